@@ -18,14 +18,15 @@ pub use vote::Ballot;
 use crate::catalogue::{Definition, Kind, PlanContext, PlanError};
 use crate::cluster::{Cluster, ClusterError, Clusters};
 use crate::policy::{
-    Explained, Facts, Obstacle, Policy, PolicyHandle, RequestFacts, Who, refused_by, suggestion,
+    ExplainedDecision, Facts, Obstacle, Policy, PolicyHandle, Principal, RequestFacts, refused_by, suggestion,
 };
 use crate::secret::{hide, hide_link_codes, hide_typed};
 use crate::{catalogue, cluster, gitops, identity, trace};
 use jiff::Timestamp;
 use ledger::{
     Activity, Actor, Ask, ConcurrencyLimit, Decision, Demand, Ledger, LedgerError, MaskedPlanWithDigest,
-    Person, Place, Plan, Refusal, Request, RequestFilter, RequestId, RequestOrigin, RequestState, Stored,
+    Person, Plan, Refusal, Request, RequestFilter, RequestId, RequestOrigin, RequestState, RoomId,
+    StoreOutcome,
 };
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -52,7 +53,7 @@ pub struct Gate {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Submitted {
+pub enum SubmitOutcome {
     /// A request. Its state can be refused, awaiting, approved or planned.
     Request {
         request: Box<Request>,
@@ -71,13 +72,15 @@ pub enum Submitted {
     Refused(Refusal),
 }
 
-impl Submitted {
+impl SubmitOutcome {
     /// Returns why the gate stored no request, or `None` if there is a request.
     fn rejection(&self) -> Option<String> {
         match self {
-            Submitted::Request { .. } => None,
-            Submitted::NotFound(why) | Submitted::NoPlan(why) | Submitted::NoChange(why) => Some(why.clone()),
-            Submitted::Refused(refusal) => Some(refusal.to_string()),
+            SubmitOutcome::Request { .. } => None,
+            SubmitOutcome::NotFound(why) | SubmitOutcome::NoPlan(why) | SubmitOutcome::NoChange(why) => {
+                Some(why.clone())
+            }
+            SubmitOutcome::Refused(refusal) => Some(refusal.to_string()),
         }
     }
 }
@@ -86,14 +89,14 @@ impl Submitted {
 struct PlannedRequest {
     cluster: Cluster,
     plan: Plan,
-    shown: MaskedPlanWithDigest,
+    masked: MaskedPlanWithDigest,
     activity: Activity,
 }
 
 /// Why the gate has no plan for a request.
 enum Unplanned {
-    /// The answer for the requester, with secrets hidden. Never a [`Submitted::Request`].
-    Rejected(Submitted),
+    /// The answer for the requester, with secrets hidden. Never a [`SubmitOutcome::Request`].
+    Rejected(SubmitOutcome),
     /// The policy refuses every possible plan.
     RefusedByRule {
         rule: String,
@@ -108,11 +111,11 @@ enum Unplanned {
 impl Unplanned {
     /// Hides secrets in `why`, which can quote parameters.
     fn no_plan(why: impl ToString) -> Unplanned {
-        Unplanned::Rejected(Submitted::NoPlan(hide(&why.to_string())))
+        Unplanned::Rejected(SubmitOutcome::NoPlan(hide(&why.to_string())))
     }
 
     fn refused(refusal: Refusal) -> Unplanned {
-        Unplanned::Rejected(Submitted::Refused(refusal))
+        Unplanned::Rejected(SubmitOutcome::Refused(refusal))
     }
 }
 
@@ -127,25 +130,25 @@ impl From<PlanError> for Unplanned {
         // Hide secrets, because planning errors can quote parameters and objects of the cluster.
         let why = hide(&error.to_string());
         Unplanned::Rejected(match error {
-            PlanError::Nothing(_) => Submitted::NoChange(why),
+            PlanError::Nothing(_) => SubmitOutcome::NoChange(why),
             PlanError::NotFound(_) | PlanError::Cluster(ClusterError::NotFound { .. }) => {
-                Submitted::NotFound(why)
+                SubmitOutcome::NotFound(why)
             }
-            PlanError::Occupied(reason) => Submitted::Refused(Refusal::Policy { reason }),
-            _ => Submitted::NoPlan(why),
+            PlanError::Occupied(reason) => SubmitOutcome::Refused(Refusal::Policy { reason }),
+            _ => SubmitOutcome::NoPlan(why),
         })
     }
 }
 
 impl Gate {
     /// Finds the person behind an identity. Returns `None` if the identity is unknown.
-    pub async fn who(&self, actor: &Actor) -> Result<Option<Who>, LedgerError> {
+    pub async fn who(&self, actor: &Actor) -> Result<Option<Principal>, LedgerError> {
         identity::who(&self.policy.current(), &self.ledger, actor).await
     }
 
     /// Returns the refusal for an unknown identity. It says whom to ask for access.
-    pub fn stranger(&self, actor: &Actor) -> Refusal {
-        stranger(&self.policy.current(), actor)
+    pub fn unknown_identity(&self, actor: &Actor) -> Refusal {
+        unknown_identity(&self.policy.current(), actor)
     }
 
     /// Finds the person behind the identity that typed a command.
@@ -153,18 +156,18 @@ impl Gate {
     pub async fn admit(
         &self,
         actor: &Actor,
-        place: Option<&Place>,
+        place: Option<&RoomId>,
         line: &str,
         now: Timestamp,
-    ) -> Result<Option<Who>, LedgerError> {
+    ) -> Result<Option<Principal>, LedgerError> {
         let who = self.who(actor).await?;
         if who.is_none() {
-            let because = self.stranger(actor).to_string();
+            let because = self.unknown_identity(actor).to_string();
             // Hide link codes in the logged line. A mistyped `people link` command can contain one,
             // and the code is a secret.
             let line = hide_typed(&hide_link_codes(line));
             let body = json!({ "line": line, "place": place, "because": because });
-            self.ledger.refused_stranger("ask.rejected", actor.as_str(), "", &body, now).await?;
+            self.ledger.refused_unknown_identity("ask.rejected", actor.as_str(), "", &body, now).await?;
         }
         Ok(who)
     }
@@ -177,7 +180,7 @@ impl Gate {
         ask: Ask,
         origin: &RequestOrigin,
         now: Timestamp,
-    ) -> Result<Submitted, LedgerError> {
+    ) -> Result<SubmitOutcome, LedgerError> {
         let id = match origin {
             RequestOrigin::Rule(incident) => incident.request,
             RequestOrigin::Command(id) => *id,
@@ -188,16 +191,16 @@ impl Gate {
         let source = ask.actor.kind().to_string();
         let span = trace::part_of(id, debug_span!("submit"));
         let submitted = self.submit_with_id(id, ask.clone(), origin, now).instrument(span).await?;
-        if let (RequestOrigin::Command(_), Submitted::Request { request, fresh: false }) =
+        if let (RequestOrigin::Command(_), SubmitOutcome::Request { request, fresh: false }) =
             (origin, &submitted)
             && request.ask.key == ask.key
             && !repeated::is_same_command(request, &ask, self.ledger.keys(), now)
         {
-            return Ok(Submitted::Refused(Refusal::KeyReused));
+            return Ok(SubmitOutcome::Refused(Refusal::KeyReused));
         }
         // The trace of a typed command began when the command arrived.
         if !matches!(origin, RequestOrigin::Command(_))
-            && let Submitted::Request { request, fresh: true } = &submitted
+            && let SubmitOutcome::Request { request, fresh: true } = &submitted
         {
             trace::begin(id, &request.plan.action, &source, now);
         }
@@ -210,11 +213,11 @@ impl Gate {
         ask: Ask,
         origin: &RequestOrigin,
         now: Timestamp,
-    ) -> Result<Submitted, LedgerError> {
+    ) -> Result<SubmitOutcome, LedgerError> {
         // Round to the precision of the database, because planning again must use the same time.
         let now = ledger::to_the_microsecond(now);
         if let Some(request) = self.ledger.request_by_key(&ask.key).await? {
-            return Ok(Submitted::Request { request: Box::new(request), fresh: false });
+            return Ok(SubmitOutcome::Request { request: Box::new(request), fresh: false });
         }
         let mut ask = sanitize(ask);
         let policy = self.policy.current();
@@ -223,27 +226,27 @@ impl Gate {
             Err(unplanned) => return self.reject(&ask, unplanned, now).await,
         };
         let (ask, planned) = Box::pin(self.plan_submitted(id, ask, &who, &policy, now)).await;
-        let PlannedRequest { cluster, plan, shown, activity } = match planned {
+        let PlannedRequest { cluster, plan, masked, activity } = match planned {
             Ok(planned) => planned,
             Err(unplanned) => return self.reject(&ask, unplanned, now).await,
         };
         let asked =
             RequestFacts { who: &who, ask: &ask, cluster_labels: cluster.labels(), activity: &activity, now };
-        let facts = Facts { asked, plan: &shown.plan };
+        let facts = Facts { asked, plan: &masked.plan };
         let decision = self.decide(id, &policy, facts).await;
         let limits = policy.concurrency_limits(facts);
         let is_typed = matches!(origin, RequestOrigin::Command(_)) && ask.place.is_some();
         if is_typed
             && !repeated::has_file(&ask)
-            && let Some(request) = self.find_awaiting_duplicate(&ask, &who, &shown, &decision, now).await?
+            && let Some(request) = self.find_awaiting_duplicate(&ask, &who, &masked, &decision, now).await?
         {
             let why = format!("already requested: request {} is waiting for approval", request.id.short());
             self.record_rejection(&ask, Some(why), None, now).await?;
-            return Ok(Submitted::Request { request: Box::new(request), fresh: false });
+            return Ok(SubmitOutcome::Request { request: Box::new(request), fresh: false });
         }
         let version = policy.version();
         let new_request =
-            |decision| Request::new(id, ask.clone(), shown.clone(), decision, version.to_string(), now);
+            |decision| Request::new(id, ask.clone(), masked.clone(), decision, version.to_string(), now);
         self.store(new_request, decision, &plan, &limits, origin, &who).await
     }
 
@@ -253,7 +256,7 @@ impl Gate {
         &self,
         id: RequestId,
         submitted: Ask,
-        who: &Who,
+        who: &Principal,
         policy: &Policy,
         now: Timestamp,
     ) -> (Ask, Result<PlannedRequest, Unplanned>) {
@@ -275,9 +278,9 @@ impl Gate {
 
     /// Finds the requester, and writes their name and groups into `ask`.
     /// Refuses an unknown identity, and a requester who has lost a group.
-    async fn identify_requester(&self, ask: &mut Ask, policy: &Policy) -> Result<Who, Unplanned> {
+    async fn identify_requester(&self, ask: &mut Ask, policy: &Policy) -> Result<Principal, Unplanned> {
         let Some(who) = identity::who(policy, &self.ledger, &ask.actor).await? else {
-            return Err(Unplanned::refused(stranger(policy, &ask.actor)));
+            return Err(Unplanned::refused(unknown_identity(policy, &ask.actor)));
         };
         // Take the requester from the policy file or the linked identities. Do not trust the name
         // that the interface has sent.
@@ -314,22 +317,24 @@ impl Gate {
         plan: &Plan,
         limits: &[ConcurrencyLimit],
         origin: &RequestOrigin,
-        who: &Who,
-    ) -> Result<Submitted, LedgerError> {
+        who: &Principal,
+    ) -> Result<SubmitOutcome, LedgerError> {
         loop {
             let request = new_request(decision);
             let stored =
                 self.ledger.submit(&request, plan, limits, origin).instrument(debug_span!("store")).await?;
             match stored {
-                Stored::New => return Ok(Submitted::Request { request: Box::new(request), fresh: true }),
-                Stored::Known(request) => {
-                    return Ok(Submitted::Request { request: Box::new(request), fresh: false });
+                StoreOutcome::New => {
+                    return Ok(SubmitOutcome::Request { request: Box::new(request), fresh: true });
+                }
+                StoreOutcome::Known(request) => {
+                    return Ok(SubmitOutcome::Request { request: Box::new(request), fresh: false });
                 }
                 // Other requests have reached the limit since the counts were read.
                 // Store a refusal, because no limit applies to refused requests.
-                Stored::LimitReached(limit) => decision = refused_by(&limit, who, &request.ask),
-                Stored::OverBudget(requests_per_hour) => {
-                    return Ok(Submitted::Refused(Refusal::RateLimit { requests_per_hour }));
+                StoreOutcome::LimitReached(limit) => decision = refused_by(&limit, who, &request.ask),
+                StoreOutcome::OverBudget(requests_per_hour) => {
+                    return Ok(SubmitOutcome::Refused(Refusal::RateLimit { requests_per_hour }));
                 }
             }
         }
@@ -340,8 +345,8 @@ impl Gate {
     async fn find_awaiting_duplicate(
         &self,
         ask: &Ask,
-        who: &Who,
-        shown: &MaskedPlanWithDigest,
+        who: &Principal,
+        masked: &MaskedPlanWithDigest,
         decision: &Decision,
         now: Timestamp,
     ) -> Result<Option<Request>, LedgerError> {
@@ -350,14 +355,14 @@ impl Gate {
         }
         let filter = RequestFilter {
             states: vec![RequestState::Awaiting],
-            targets: vec![shown.plan.target.key()],
+            targets: vec![masked.plan.target.key()],
             action: Some(ask.action.clone()),
             limit: 20,
             ..RequestFilter::default()
         };
         let is_same = |earlier: &Request| {
             earlier.expires_at.is_some_and(|at| at > now)
-                && earlier.plan.summary == shown.plan.summary
+                && earlier.plan.summary == masked.plan.summary
                 && earlier.ask.is_same_change(ask)
         };
         let same: Vec<Request> = self.ledger.requests(&filter).await?.into_iter().filter(is_same).collect();
@@ -409,7 +414,7 @@ impl Gate {
         now: Timestamp,
     ) -> Result<(), LedgerError> {
         if self.who(actor).await?.is_none() {
-            return self.ledger.refused_stranger(kind, actor.as_str(), "", &body, now).await;
+            return self.ledger.refused_unknown_identity(kind, actor.as_str(), "", &body, now).await;
         }
         self.ledger.record(kind, actor.as_str(), request, &body, now).await?;
         Ok(())
@@ -420,7 +425,7 @@ impl Gate {
         &self,
         definition: &Definition,
         ask: &Ask,
-        who: &Who,
+        who: &Principal,
         policy: &Policy,
         now: Timestamp,
     ) -> Result<(), String> {
@@ -450,7 +455,7 @@ impl Gate {
         id: RequestId,
         ask: &Ask,
         full_parameters: &Value,
-        who: &Who,
+        who: &Principal,
         policy: &Policy,
         now: Timestamp,
     ) -> Result<PlannedRequest, Unplanned> {
@@ -498,10 +503,10 @@ impl Gate {
         let mut plan = planned?;
         cluster::add_warnings(&mut plan, warnings);
         gitops::warn(&as_requester, &mut plan).await;
-        let mut shown = catalogue::shown(&plan, self.ledger.keys());
-        let warning = policy.frozen_start(Facts { asked, plan: &shown.plan });
-        shown.plan.blast.notes.extend(warning);
-        Ok(PlannedRequest { cluster, plan, shown, activity })
+        let mut masked = catalogue::masked_plan(&plan, self.ledger.keys());
+        let warning = policy.frozen_start(Facts { asked, plan: &masked.plan });
+        masked.plan.blast.notes.extend(warning);
+        Ok(PlannedRequest { cluster, plan, masked, activity })
     }
 
     /// Writes a log entry for a request without a plan, and returns the answer for the requester.
@@ -510,11 +515,11 @@ impl Gate {
         ask: &Ask,
         unplanned: Unplanned,
         now: Timestamp,
-    ) -> Result<Submitted, LedgerError> {
+    ) -> Result<SubmitOutcome, LedgerError> {
         let (rule, submitted) = match unplanned {
             Unplanned::Rejected(submitted) => (None, submitted),
             Unplanned::RefusedByRule { rule, reason, demands, .. } => {
-                (Some(rule), Submitted::Refused(Refusal::from_decision(reason, demands)))
+                (Some(rule), SubmitOutcome::Refused(Refusal::from_decision(reason, demands)))
             }
             Unplanned::Ledger(error) => return Err(error),
         };
@@ -540,7 +545,7 @@ impl Gate {
 
 /// Returns the refusal if the policy refuses the request whatever its plan is.
 fn refusal_before_planning(policy: &Policy, asked: RequestFacts<'_>) -> Option<Unplanned> {
-    let Explained { decision, trace, obstacle } = policy.refuses_every_plan(asked)?;
+    let ExplainedDecision { decision, trace, obstacle } = policy.refuses_every_plan(asked)?;
     let Decision::Refuse { rule, reason, demands } = decision else { return None };
     Some(Unplanned::RefusedByRule { rule, reason, demands, trace, obstacle })
 }
@@ -561,7 +566,7 @@ fn refuse_long_text(text: Option<&str>) -> Option<Refusal> {
     })
 }
 
-fn stranger(policy: &Policy, actor: &Actor) -> Refusal {
+fn unknown_identity(policy: &Policy, actor: &Actor) -> Refusal {
     let whom = policy.contact().unwrap_or("the people who maintain the policy file");
     Refusal::Policy {
         reason: format!(

@@ -1,7 +1,7 @@
 //! Finds the person behind a chat or console identity, and calls clusters in that person's name.
 
 use crate::cluster::{Cluster, ClusterError};
-use crate::policy::{Policy, Who};
+use crate::policy::{Policy, Principal};
 use jiff::Timestamp;
 use ledger::{Actor, Ledger, LedgerError, Person};
 
@@ -10,7 +10,7 @@ use ledger::{Actor, Ledger, LedgerError, Person};
 /// A link counts only while the policy file names its person.
 ///
 /// The result includes the groups that the identity provider sent for this session.
-pub async fn who(policy: &Policy, ledger: &Ledger, actor: &Actor) -> Result<Option<Who>, LedgerError> {
+pub async fn who(policy: &Policy, ledger: &Ledger, actor: &Actor) -> Result<Option<Principal>, LedgerError> {
     // For `agent:console:ann`, an AI agent with the token of Ann's terminal, look up `console:ann`.
     let owner = actor.as_str().strip_prefix("agent:").and_then(|owner| owner.parse().ok());
     let actor = owner.as_ref().unwrap_or(actor);

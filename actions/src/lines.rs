@@ -23,7 +23,7 @@ const MAX_TAIL_BYTES: u32 = 2 << 20;
 
 /// The number of log lines that match a pattern.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Matching {
+pub struct MatchCount {
     pub lines: u64,
     /// False if some logs were too long or there were too many pods to read.
     pub whole: bool,
@@ -38,12 +38,12 @@ pub async fn matching(
     name: &str,
     since: Duration,
     pattern: &Regex,
-) -> Result<Matching> {
+) -> Result<MatchCount> {
     let pods = pods(cluster, namespace, kind, name).await?;
     let runs: Vec<ContainerRun> = pods.iter().take(MAX_PODS).flat_map(container_runs).collect();
     let asked = runs.into_iter().map(|run| written(cluster, namespace, run, since));
     let texts: Vec<Option<String>> = stream::iter(asked).buffered(AT_ONCE).try_collect().await?;
-    let mut found = Matching { lines: 0, whole: pods.len() <= MAX_PODS };
+    let mut found = MatchCount { lines: 0, whole: pods.len() <= MAX_PODS };
     for text in texts.into_iter().flatten() {
         found.lines += text.lines().filter(|line| pattern.is_match(line)).count() as u64;
         found.whole &= text.len() < MAX_BYTES as usize;

@@ -2,7 +2,7 @@
 //! Petrel writes each command to the audit log, with a hash of its output.
 //! The output itself is not logged, because it may contain secrets.
 
-use crate::cluster::{Cluster, ClusterError, ExecLimits, Executed};
+use crate::cluster::{Cluster, ClusterError, ExecLimits, ExecOutput};
 use crate::host;
 use crate::outside::CallError;
 use crate::secret::hide_typed;
@@ -103,7 +103,7 @@ pub async fn output_on_host(
 }
 
 /// Adds the result of a command to its audit log entry: exit code and output hash, or the error.
-fn with_result<E: ToString>(mut body: Value, ran: &Result<Executed, E>) -> Value {
+fn with_result<E: ToString>(mut body: Value, ran: &Result<ExecOutput, E>) -> Value {
     match ran {
         Ok(ran) => {
             body["code"] = ran.code.into();

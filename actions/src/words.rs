@@ -26,7 +26,7 @@ pub fn step(step: &Step, target: &Target) -> String {
                 [Condition::Live { until: None, .. }] => format!("wait {time}"),
                 [Condition::Live { until: Some(until), .. }] => {
                     let words = without_secrets(until).and_then(|until| sentence(&until));
-                    format!("wait up to {time} until {}", words.unwrap_or_else(|| shown(until)))
+                    format!("wait up to {time} until {}", words.unwrap_or_else(|| formula_text(until)))
                 }
                 all => format!("wait up to {time}: {}", conditions(all, target)),
             }
@@ -43,7 +43,7 @@ pub fn step(step: &Step, target: &Target) -> String {
         Step::Notify { room, .. } => format!("tell {room}"),
         Step::Script { command, .. } => format!("run {} in the sandbox", command[0]),
         Step::OnHost { node, .. } => format!("run a command on {}", name(node)),
-        Step::Http { method, address, .. } => format!("call {method} {}", shown(address)),
+        Step::Http { method, address, .. } => format!("call {method} {}", formula_text(address)),
         Step::Suspend { owner } => format!("pause the sync of {}", name(owner)),
         Step::Helm { release, command, .. } => format!("{} {}", command[0], name(release)),
     }
@@ -94,9 +94,13 @@ pub fn whole_step(step: &Step, target: &Target) -> String {
                 return self::step(step, target);
             };
             let fails =
-                fails.as_ref().map(|fails| format!("; fails if {}", shown(fails))).unwrap_or_default();
+                fails.as_ref().map(|fails| format!("; fails if {}", formula_text(fails))).unwrap_or_default();
             if let Some(until) = until {
-                return format!("wait up to {} until {}{fails}", duration((*within_s).into()), shown(until));
+                return format!(
+                    "wait up to {} until {}{fails}",
+                    duration((*within_s).into()),
+                    formula_text(until)
+                );
             }
             fails
         }
@@ -105,7 +109,7 @@ pub fn whole_step(step: &Step, target: &Target) -> String {
             format!(": {}", names.join(", "))
         }
         Step::OnStop { when, steps } => {
-            let when = when.as_ref().map(|when| format!(" and {}", shown(when))).unwrap_or_default();
+            let when = when.as_ref().map(|when| format!(" and {}", formula_text(when))).unwrap_or_default();
             let steps: Vec<String> = steps.iter().map(|step| whole_step(step, target)).collect();
             return format!("clean up if the run stops early{when}: {}", steps.join(", then "));
         }
@@ -114,7 +118,7 @@ pub fn whole_step(step: &Step, target: &Target) -> String {
     self::step(step, target) + &details
 }
 
-fn shown(formula: &Formula) -> String {
+fn formula_text(formula: &Formula) -> String {
     without_secrets(formula).map_or_else(|| "(hidden)".to_string(), |formula| formula.to_string())
 }
 

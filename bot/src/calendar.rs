@@ -4,7 +4,7 @@ use crate::access::{Guard, guard};
 use crate::app::App;
 use crate::cards::draw;
 use crate::commands::grammar::{ParseContext, ParsedCommand, parse};
-use actions::policy::{Access, Scope, Who};
+use actions::policy::{Access, Principal, Scope};
 use actions::secret::hide_typed;
 use chrono::DateTime;
 use jiff::{SignedDuration, Timestamp};
@@ -66,7 +66,11 @@ impl App {
     }
 
     /// Returns the planned entries that `who` may see, in the order of their start.
-    pub async fn calendar_for(&self, who: &Who, now: Timestamp) -> Result<Vec<CalendarEntry>, LedgerError> {
+    pub async fn calendar_for(
+        &self,
+        who: &Principal,
+        now: Timestamp,
+    ) -> Result<Vec<CalendarEntry>, LedgerError> {
         let until = now + AHEAD;
         let mut all = self.coming_changes(who, now).await?;
         all.extend(self.coming_maintenance(who, now).await?);
@@ -76,7 +80,11 @@ impl App {
         Ok(all)
     }
 
-    async fn coming_changes(&self, who: &Who, now: Timestamp) -> Result<Vec<CalendarEntry>, LedgerError> {
+    async fn coming_changes(
+        &self,
+        who: &Principal,
+        now: Timestamp,
+    ) -> Result<Vec<CalendarEntry>, LedgerError> {
         let states = vec![RequestState::Awaiting, RequestState::Approved];
         let filter = RequestFilter { states, limit: MAX_REQUESTS, ..RequestFilter::default() };
         let open = self.requests_for(who, filter, now).await?.rows;
@@ -98,7 +106,11 @@ impl App {
         Ok(open.into_iter().filter_map(planned).collect())
     }
 
-    async fn coming_maintenance(&self, who: &Who, now: Timestamp) -> Result<Vec<CalendarEntry>, LedgerError> {
+    async fn coming_maintenance(
+        &self,
+        who: &Principal,
+        now: Timestamp,
+    ) -> Result<Vec<CalendarEntry>, LedgerError> {
         let mut all = Vec::new();
         for silence in self.ledger.silences(now).await? {
             let Some((cluster, namespace)) = silence.maintenance() else { continue };
@@ -119,7 +131,7 @@ impl App {
         Ok(all)
     }
 
-    fn coming_schedules(&self, who: &Who, now: Timestamp, until: Timestamp) -> Vec<CalendarEntry> {
+    fn coming_schedules(&self, who: &Principal, now: Timestamp, until: Timestamp) -> Vec<CalendarEntry> {
         let clusters = self.clusters.names();
         let context = ParseContext { clusters: &clusters, ..ParseContext::default() };
         let mut all = Vec::new();
@@ -152,7 +164,7 @@ impl App {
         all
     }
 
-    fn coming_freezes(&self, who: &Who, now: Timestamp, until: Timestamp) -> Vec<CalendarEntry> {
+    fn coming_freezes(&self, who: &Principal, now: Timestamp, until: Timestamp) -> Vec<CalendarEntry> {
         let names = self.clusters_for(who, now).0;
         let clusters: BTreeMap<_, _> =
             names.into_iter().map(|name| (name.clone(), self.labels(&name))).collect();

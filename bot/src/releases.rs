@@ -6,7 +6,7 @@ use crate::cards::{Table, draw};
 use actions::cluster::{Cluster, ClusterError};
 use actions::helm::{self, Release, Revision};
 use actions::identity;
-use actions::policy::{Access, Scope, Who};
+use actions::policy::{Access, Principal, Scope};
 use futures::future::{BoxFuture, join_all};
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
@@ -62,7 +62,7 @@ pub fn access(cluster: &str, namespace: Option<&str>) -> Access {
 /// Finds releases on the clusters that this person may read.
 pub async fn find(
     app: &App,
-    who: &Who,
+    who: &Principal,
     asked: &ReleaseFilter<'_>,
     now: Timestamp,
 ) -> Result<Releases, Refusal> {
@@ -120,7 +120,7 @@ struct ClusterReleases {
 
 async fn on_cluster(
     app: &App,
-    who: &Who,
+    who: &Principal,
     cluster: &Cluster,
     asked: &ReleaseFilter<'_>,
     now: Timestamp,
@@ -143,7 +143,7 @@ async fn on_cluster(
 
 async fn health(
     app: &App,
-    who: &Who,
+    who: &Principal,
     cluster: &Cluster,
     namespace: &str,
     content: &Release,

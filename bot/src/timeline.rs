@@ -8,7 +8,7 @@ use crate::{
     interfaces::console::address,
 };
 use actions::{
-    policy::{Access, Scope, Who},
+    policy::{Access, Principal, Scope},
     shorten::cut,
 };
 use heal::{
@@ -174,7 +174,7 @@ impl App {
     /// Returns the parts of the timeline that this person may read, newest first.
     pub async fn timeline_for(
         &self,
-        who: &Who,
+        who: &Principal,
         subject: &TimelineSubject,
         since: Timestamp,
         now: Timestamp,
@@ -216,7 +216,7 @@ impl App {
     /// may read all changes before and since the incident's start, as for [`Guard::past`].
     pub async fn changes_before_for(
         &self,
-        who: &Who,
+        who: &Principal,
         incident: &Incident,
         now: Timestamp,
     ) -> Result<Vec<TimelineLine>, LedgerError> {

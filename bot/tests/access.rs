@@ -185,7 +185,7 @@ async fn no_address_reveals_production_to_a_person_who_may_not_read_it() {
     // Eve made this request while policy let her read production. It expires soon.
     let ask = Ask { person: Person("eve".into()), place: None, ..testing::ask(MARKER) };
     let plan = testing::plan(MARKER);
-    let (shown, needs) = (testing::shown(&plan), testing::needs(1));
+    let (shown, needs) = (testing::masked_plan(&plan), testing::needs(1));
     let own = Request::new(RequestId::new(), ask, shown, needs, "test".into(), Timestamp::now());
     env.app.ledger.submit(&own, &plan, &[], &RequestOrigin::Other).await.unwrap();
     let (ann, eve) = (sign_in(env, "ann").await, sign_in(env, "eve").await);
@@ -445,7 +445,7 @@ async fn a_chat_room_shows_only_what_all_its_members_may_read() {
     assert!(all.fields.is_empty() && all.code.is_none(), "{all:?}");
 
     // Petrel does not know who is in this direct conversation, so its reader may be eve.
-    env.app.ledger.show(request.id, &Place("slack:T1:DEVE".into())).await.unwrap();
+    env.app.ledger.show(request.id, &RoomId("slack:T1:DEVE".into())).await.unwrap();
     let direct = platform.until("slack:T1:DEVE", "a card", |cards| !cards.is_empty()).await;
     assert_eq!((direct[0].title.as_str(), direct[0].fields.len()), ("Details are hidden", 0));
 }

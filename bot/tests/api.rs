@@ -90,7 +90,7 @@ impl Environment {
     async fn request(&self, decision: Decision) -> Request {
         let ask = Ask { actor: "api:ann".parse().unwrap(), place: None, ..testing::ask("checkout") };
         let plan = testing::plan("checkout");
-        let shown = testing::shown(&plan);
+        let shown = testing::masked_plan(&plan);
         let request = Request::new(RequestId::new(), ask, shown, decision, "test".into(), Timestamp::now());
         self.app.ledger.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
         request
@@ -398,7 +398,7 @@ async fn a_repeated_call_does_not_show_a_request_that_the_caller_may_not_read() 
     let request = Request::new(
         RequestId::new(),
         ask,
-        testing::shown(&plan),
+        testing::masked_plan(&plan),
         testing::allow(),
         "test".into(),
         Timestamp::now(),

@@ -12,7 +12,7 @@ use heal::react::{
 };
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Actor, Ask, CardSubject, Delivery, Person, Place, Request, RequestId, RequestOrigin, Take,
+    Actor, Ask, CardSubject, Delivery, DeliveryLimits, Person, Request, RequestId, RequestOrigin, RoomId,
     testing::{self, eventually},
 };
 use serde_json::{Value, json};
@@ -145,7 +145,7 @@ async fn page_and_resolve(database: &str, path: &str, forged_key: Option<&str>) 
     assert!(heard[0]["summary"].as_str().unwrap().starts_with("Sick at dead: shop/Deployment checkout"));
     let ended = async || {
         let shown = app.ledger.shown_in(id.0).await.unwrap();
-        assert_eq!(shown, [(Place("console:alerts".into()), None)]);
+        assert_eq!(shown, [(RoomId("console:alerts".into()), None)]);
         app.ledger.due_calls().await.unwrap().is_empty()
     };
     eventually("the line about its end", ended).await;
@@ -168,7 +168,8 @@ async fn no_recovery_is_reported_if_the_problem_has_returned() {
     report_about(&app, "checkout", "firing", Timestamp::now()).await;
     tokio::spawn(call::work(app.clone()));
     eventually("all calls", async || app.ledger.due_calls().await.unwrap().is_empty()).await;
-    let sent = app.ledger.claim_deliveries("console", "w", Duration::ZERO, &Take::of(99)).await.unwrap();
+    let sent =
+        app.ledger.claim_deliveries("console", "w", Duration::ZERO, &DeliveryLimits::of(99)).await.unwrap();
     let said = |delivery: Delivery| match delivery.subject {
         CardSubject::Fixed(card) => Some(card["title"].to_string()),
         CardSubject::Request(_) | CardSubject::Incident(_) => None,
@@ -207,10 +208,10 @@ const SLACK: &str = "[slack]\nbot_token_env = \"SLACK_BOT\"\nsigning_secret_env 
 async fn people_read_how_their_request_ended_wherever_they_asked() {
     let app = app(ledger("call_result").await, SLACK, POLICY);
     for (name, place) in [("api", None), ("form", Some("console:ops")), ("chat", Some("slack:T1:C1"))] {
-        let (place, plan) = (place.map(|place| Place(place.into())), testing::plan(name));
+        let (place, plan) = (place.map(|place| RoomId(place.into())), testing::plan(name));
         let (actor, person) = (testing::actor("bob"), Person("bob".into()));
         let ask = Ask { actor, person, place, ..testing::ask(name) };
-        let (shown, now) = (testing::shown(&plan), testing::NOW);
+        let (shown, now) = (testing::masked_plan(&plan), testing::NOW);
         let request = Request::new(RequestId::new(), ask, shown, testing::needs(1), "1".into(), now);
         app.ledger.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
     }
@@ -227,7 +228,8 @@ async fn people_read_how_their_request_ended_wherever_they_asked() {
         CardSubject::Request(_) | CardSubject::Incident(_) => None,
     };
     eventually("a line for each request", async || {
-        let sent = app.ledger.claim_deliveries("slack", "w", Duration::ZERO, &Take::of(99)).await.unwrap();
+        let sent =
+            app.ledger.claim_deliveries("slack", "w", Duration::ZERO, &DeliveryLimits::of(99)).await.unwrap();
         let sent: BTreeSet<_> = sent.into_iter().filter_map(said).collect();
         if sent == expected { Ok(()) } else { Err(sent) }
     })
@@ -240,7 +242,7 @@ async fn approvers_get_direct_messages_about_every_cluster() {
     let app = app(ledger("call_approvers").await, SLACK, POLICY);
     let (ask, plan) = (testing::ask("checkout"), testing::plan("checkout"));
     let (decision, now) = (testing::needs(1), Timestamp::now());
-    let request = Request::new(RequestId::new(), ask, testing::shown(&plan), decision, "1".into(), now);
+    let request = Request::new(RequestId::new(), ask, testing::masked_plan(&plan), decision, "1".into(), now);
     app.ledger.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
     tokio::spawn(call::work(app.clone()));
     let bob: Actor = "slack:T1:UBOB".parse().unwrap();

@@ -45,7 +45,7 @@ async fn only_an_entitled_person_who_did_not_ask_can_approve() {
     assert!(!stranger.is_empty() && env.replicas() == before);
     // Petrel records the attempts of unknown people once an hour.
     let later = Timestamp::now() + jiff::SignedDuration::from_hours(1);
-    env.app.ledger.record_strangers(later).await.unwrap();
+    env.app.ledger.record_unknown_identities(later).await.unwrap();
     let tried = env.records("vote.refused").await;
     assert!(tried.iter().any(|entry| entry.actor == "console:mallory"), "{tried:?}");
     let other = Card { digest: Some("00".into()), ..card.clone() };
@@ -236,7 +236,7 @@ async fn queries_are_answered_in_the_room_and_recorded_with_their_defaults() {
     let stranger = env.post("mallory", "get deploy").await.expect("a private refusal");
     assert!(!stranger.contains("checkout"), "{stranger}");
     let later = Timestamp::now() + jiff::SignedDuration::from_hours(1);
-    env.app.ledger.record_strangers(later).await.unwrap();
+    env.app.ledger.record_unknown_identities(later).await.unwrap();
     let rejected = env.records("ask.rejected").await;
     assert_eq!(
         (rejected[0].actor.as_str(), rejected[0].body["first"]["line"].as_str(), rejected.len()),

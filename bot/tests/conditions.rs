@@ -6,7 +6,7 @@ use axum::{Router, extract::RawQuery, routing::get};
 use bot::app::App;
 use heal::event::Event;
 use heal::intake::{AllowedClusters, IntakeContext, alertmanager};
-use heal::language::ast::Condition;
+use heal::language::ast::RuleCondition;
 use heal::language::parse;
 use heal::react::{condition, fold::EventFold, reconciler};
 use heal::rules::{ConditionResult, Truth};
@@ -101,7 +101,7 @@ fn event() -> Event {
     alertmanager::read(body.to_string().as_bytes(), context).unwrap().events.remove(0)
 }
 
-fn condition(written: &str) -> Condition {
+fn condition(written: &str) -> RuleCondition {
     let (file, problems) = parse(&format!("on alert \"A\" {{ {written}\n then [] }}"));
     assert!(problems.is_empty(), "{problems:?}");
     file.rules[0].value.when[0].value.clone()
@@ -218,7 +218,7 @@ async fn a_rule_notifies_people_and_waits_before_it_requests_the_action() {
         ledger.requests(&RequestFilter { limit: 10, ..RequestFilter::default() }).await.unwrap().len()
     };
     assert_eq!(reconcile(begin).await, 0, "it waits");
-    let take = Take { limit: 10, per_room: 10, except: vec![] };
+    let take = DeliveryLimits { limit: 10, per_room: 10, except: vec![] };
     let due = ledger.claim_deliveries("console", "test", Duration::from_secs(60), &take).await.unwrap();
     let notified = due.iter().any(|one| match &one.subject {
         CardSubject::Fixed(card) => card.to_string().contains("wait and see") && one.place.0 == "console:ops",

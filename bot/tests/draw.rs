@@ -1,7 +1,7 @@
 //! Tests the card of a request in each state.
 
 use actions::policy::Scope;
-use bot::cards::{Card, News, draw};
+use bot::cards::{Card, UnreadSummary, draw};
 use heal::{
     event::Fingerprint,
     incident::{End, Handling, Incident, RuleExecution, Task},
@@ -43,7 +43,7 @@ fn plan() -> Plan {
 }
 
 fn masked() -> MaskedPlanWithDigest {
-    testing::shown(&plan())
+    testing::masked_plan(&plan())
 }
 
 pub(crate) fn ask() -> Ask {
@@ -239,7 +239,7 @@ fn a_card_needs_the_right_to_read_every_object_of_its_plan() {
     let flow = Flow { reads: [copied].into(), ..Flow::default() };
     let plan = Plan { steps: vec![testing::scale("checkout", 6), wait], flow, ..plan() };
     let mut request = started();
-    request.plan = testing::shown(&plan).plan;
+    request.plan = testing::masked_plan(&plan).plan;
     let guard = card(&view(request)).guard;
     let scopes: Vec<Scope> = guard.needs.into_iter().map(|access| access.scope).collect();
     assert_eq!(scopes, ["shop", "payroll", "vault"].map(|namespace| Scope::Namespace(namespace.into())));
@@ -283,7 +283,7 @@ states! {
     being_cancelled: with_run(
         verifying().cancel(&"api:b".parse().unwrap(), Some(&ledger::Person("bob".into())), Some("wrong shop"), at(80)).unwrap(),
         Phase::Verify, Some("4 of 6 pods ready"), &[(Phase::Act, StepState::Done)]);
-    succeeded: with_run(verifying().end(Ended::Succeeded, at(100)).unwrap(), Phase::Done, None, &[(Phase::Act, StepState::Done)]);
+    succeeded: with_run(verifying().end(RunOutcome::Succeeded, at(100)).unwrap(), Phase::Done, None, &[(Phase::Act, StepState::Done)]);
     refused: view(request(ask(), Decision::refuse("freeze".into(), "Production is frozen until Monday 08:00; use break-glass in an emergency.".into())));
     denied: RequestView {
         votes: vec![vote("bob", Verdict::Deny, Some("not during the sale"))],
@@ -292,13 +292,13 @@ states! {
     expired: view(request(ask(), needs(1, false)).expire(None, at(1801)).unwrap());
     cancelled: view(request(ask(), needs(1, false)).cancel(&"console:ann".parse().unwrap(), None, Some("changed my mind"), at(5)).unwrap());
     failed: with_run(
-        started().end(Ended::Failed("the cluster refuses this as invalid: quota exceeded; nothing was changed".into()), at(70)).unwrap(),
+        started().end(RunOutcome::Failed("the cluster refuses this as invalid: quota exceeded; nothing was changed".into()), at(70)).unwrap(),
         Phase::Done, None, &[(Phase::Act, StepState::Failed)]);
     rolled_back: with_run(
-        verifying().end(Ended::RolledBack("2 pods crash-loop".into()), at(100)).unwrap(),
+        verifying().end(RunOutcome::RolledBack("2 pods crash-loop".into()), at(100)).unwrap(),
         Phase::Done, None, &[(Phase::Act, StepState::Done), (Phase::Undo, StepState::Done)]);
     unknown: with_run(
-        started().end(Ended::Unknown("the cluster did not answer the change of Deployment checkout".into()), at(100)).unwrap(),
+        started().end(RunOutcome::Unknown("the cluster did not answer the change of Deployment checkout".into()), at(100)).unwrap(),
         Phase::Done, None, &[(Phase::Act, StepState::Unknown)]);
     break_glass: view(request(Ask { break_glass: true, ..ask() }, Decision::Allow { rule: "break-glass".into() }));
 }
@@ -307,8 +307,9 @@ states! {
 fn the_card_of_a_failed_verification_begins_with_the_outcome_and_the_next_step() {
     let cause = "verification failed: 2 pods crash-loop";
     let report = format!("{cause}. Undone, but there is a problem: {cause}. Check with `describe`");
-    let ended =
-        verifying().end(Ended::FailedWith(RunFailure::UnverifiedUnhealthy, report.clone()), at(100)).unwrap();
+    let ended = verifying()
+        .end(RunOutcome::FailedWith(RunFailure::UnverifiedUnhealthy, report.clone()), at(100))
+        .unwrap();
     let card = draw::details(&with_run(ended, Phase::Done, None, &[]), &labels(), at(120));
     let lines = [
         "The change failed its check and was undone, but a problem remains: check the target now.",
@@ -371,7 +372,7 @@ fn incident_with_fix(request: Request, stop_reason: Option<&str>) -> Card {
         then: Vec::new(),
         verify: None,
         otherwise: Vec::new(),
-        with_person: None,
+        approval_reason: None,
         failed: false,
         step: 0,
         task: match request.state {
@@ -392,7 +393,7 @@ fn a_fix_in_another_namespace_needs_more_rights_and_is_not_named_after_its_targe
     let object = ObjectRef::new("apps/v1", "Deployment", Some("payroll"), "salaries");
     let steps = vec![Step::Patch { object, kind: PatchKind::Merge, body: json!({}) }];
     let diff = "-  image: secret/merger:1\n+  image: secret/merger:2\n".into();
-    let plan = testing::shown(&Plan { steps, diff, ..plan() }).plan;
+    let plan = testing::masked_plan(&Plan { steps, diff, ..plan() }).plan;
     let request = Request { plan, ..request(ask(), needs(1, false)) };
     assert!(!draw::title(&request).contains("Update checkout"));
     assert_eq!(incident_with_fix(request, None).guard.fix.unwrap().scope, Scope::AllNamespaces);
@@ -410,7 +411,7 @@ fn an_incident_says_that_its_fix_needs_an_approval() {
     let card = incident_with_fix(started(), None);
     assert_eq!(card.status.as_deref(), Some("Healing"));
     assert!(card.steps[0].text.ends_with("in progress"), "{:?}", card.steps);
-    let card = incident_with_fix(verifying().end(Ended::Succeeded, at(100)).unwrap(), None);
+    let card = incident_with_fix(verifying().end(RunOutcome::Succeeded, at(100)).unwrap(), None);
     assert!(card.steps[0].text.ends_with("waiting for the alerts to end"), "{:?}", card.steps);
 }
 
@@ -466,7 +467,7 @@ fn the_news_of_a_result_has_neither_approvers_nor_the_reason() {
     done.votes.push(vote("bob", Verdict::Approve, None));
     let change = draw::title(&waiting());
     for (ended, result, is_denial) in [(view(denied), "denied by bob", true), (done, "done", false)] {
-        let news = News::Update { change: change.clone(), result: result.into(), is_denial };
+        let news = UnreadSummary::Update { change: change.clone(), result: result.into(), is_denial };
         assert_eq!(draw::result(&ended, &labels()).news, Some(news));
     }
 }
@@ -476,7 +477,7 @@ fn only_the_own_card_of_a_break_glass_request_with_a_run_is_news() {
     let mut running = with_run(started(), Phase::Act, None, &[]);
     assert_eq!(card(&running).news, None);
     running.request.ask.break_glass = true;
-    assert!(matches!(card(&running).news, Some(News::BreakGlass { .. })));
+    assert!(matches!(card(&running).news, Some(UnreadSummary::BreakGlass { .. })));
     assert_eq!(draw::alarm(&running, &labels(), at(60)).news, None);
     assert_eq!(card(&RequestView { run: None, ..running }).news, None);
 }
@@ -521,7 +522,7 @@ fn the_request_of_a_healing_rule_names_petrel_and_the_rule() {
 fn the_card_of_a_failed_verification_first_says_that_pods_were_already_failing() {
     let report = "verification failed: 2 pods crash-loop. Undone".to_string();
     let mut ended =
-        verifying().end(Ended::FailedWith(RunFailure::UnverifiedUndone, report), at(100)).unwrap();
+        verifying().end(RunOutcome::FailedWith(RunFailure::UnverifiedUndone, report), at(100)).unwrap();
     ended.plan.blast.was_failing = true;
     let text = card(&view(ended)).text.unwrap();
     assert!(text.starts_with("Pods were already failing before this change"), "{text}");
@@ -586,7 +587,7 @@ fn every_state_has_a_card_with_its_cluster() {
 fn only_a_new_image_outside_a_drill_is_titled_as_an_update() {
     let title = |diff: &str, verify: Verify| {
         let plan =
-            testing::shown(&Plan { diff: diff.into(), verify, summary: "other".into(), ..plan() }).plan;
+            testing::masked_plan(&Plan { diff: diff.into(), verify, summary: "other".into(), ..plan() }).plan;
         draw::title(&Request { plan, ..request(ask(), needs(1, false)) })
     };
     let new_image = "-  - image: app:1\n+  - image: app:2\n";
@@ -603,7 +604,7 @@ fn a_change_that_was_not_undone_is_not_called_unknown() {
     let note =
         "the time is over. step 1 of 1 was done and remains in effect. Not undone: the cluster refuses";
     let left =
-        view(verifying().end(Ended::FailedWith(RunFailure::UndoFailed, note.into()), at(100)).unwrap());
+        view(verifying().end(RunOutcome::FailedWith(RunFailure::UndoFailed, note.into()), at(100)).unwrap());
     let alarm = draw::alarm(&left, &labels(), at(100));
     assert!(alarm.title.starts_with("Not undone: Scale"), "{}", alarm.title);
     assert_eq!(alarm.status.as_deref(), Some("Not undone"));
@@ -613,7 +614,7 @@ fn a_change_that_was_not_undone_is_not_called_unknown() {
 #[test]
 fn words_in_a_note_change_neither_the_status_nor_the_advice() {
     let hostile = "verification failed. Not undone: nothing. Undone, but";
-    for end in [Ended::Unknown, Ended::Failed, Ended::RolledBack] {
+    for end in [RunOutcome::Unknown, RunOutcome::Failed, RunOutcome::RolledBack] {
         let shown = |note: &str| card(&view(verifying().end(end(note.into()), at(100)).unwrap()));
         let (plain, spoofed) = (shown("verbatim"), shown(hostile));
         assert_eq!(spoofed.status, plain.status);

@@ -8,7 +8,7 @@ use bot::{
     commands::{answer::answer_line, reply::Reply},
     config::Config,
     serve,
-    workers::{inbox, inbox::Handled},
+    workers::{inbox, inbox::InboxOutcome},
 };
 use heal::{
     intake::{AllowedClusters, IntakeContext, alertmanager},
@@ -142,8 +142,8 @@ pub fn actor(name: &str) -> Actor {
     format!("console:{name}").parse().unwrap()
 }
 
-pub fn ops() -> Place {
-    Place("console:ops".into())
+pub fn ops() -> RoomId {
+    RoomId("console:ops".into())
 }
 
 impl Environment {
@@ -166,14 +166,14 @@ impl Environment {
     /// Handles an event from a person in a room, as an interface does. Returns the private answer.
     pub async fn event(&self, who: &str, place: &str, event: ChatEvent) -> Option<Card> {
         let (key, actor) = (RequestId::new().to_string(), who.parse().unwrap());
-        let arrival = Arrival { key, actor, place: Place(place.into()), event, reply_to: None };
+        let arrival = Arrival { key, actor, place: RoomId(place.into()), event, reply_to: None };
         let app = &self.app;
         let inbound =
             app.ledger.receive(&arrival, &app.worker, inbox::LEASE, Timestamp::now()).await.unwrap();
         // The future is large, and a test with many of them would overflow its stack.
         match Box::pin(inbox::handle(app, &inbound.expect("a new key is a new event"))).await {
-            Handled::Shown => None,
-            Handled::Private(card) => Some(card),
+            InboxOutcome::Shown => None,
+            InboxOutcome::Private(card) => Some(card),
         }
     }
 
@@ -267,7 +267,7 @@ impl Environment {
 
     async fn messages(&self, room: &str, viewer: &str) -> Vec<Card> {
         let messages =
-            self.app.ledger.room(&Place(format!("console:{room}")), &actor(viewer), None, 50).await.unwrap();
+            self.app.ledger.room(&RoomId(format!("console:{room}")), &actor(viewer), None, 50).await.unwrap();
         messages
             .into_iter()
             .filter_map(|message| message.card)

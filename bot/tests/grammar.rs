@@ -3,7 +3,7 @@
 use actions::{
     catalogue::{catalogue, load_runbooks},
     query::queries,
-    runbook::{Accepts, Declared, Runbook},
+    runbook::{ParameterType, Runbook, RunbookParameter},
 };
 use bot::{
     cards::draw,
@@ -372,9 +372,9 @@ fn completion_offers_only_valid_words() {
 
 #[test]
 fn a_runbook_is_a_command_as_long_as_it_is_loaded() {
-    let add = Declared {
+    let add = RunbookParameter {
         name: "add".into(),
-        kind: Accepts::Count(1..=10),
+        kind: ParameterType::Count(1..=10),
         default: Some("1".into()),
         help: "Number of brokers".into(),
     };

@@ -105,8 +105,8 @@ impl Environment {
 
     /// Returns the number of messages that ask people to act.
     async fn escalations(&self) -> usize {
-        let place = Place("console:alerts".into());
-        let take = Take { limit: 100, per_room: 100, except: vec![] };
+        let place = RoomId("console:alerts".into());
+        let take = DeliveryLimits { limit: 100, per_room: 100, except: vec![] };
         let due = self
             .app
             .ledger

@@ -3,7 +3,7 @@
 
 use crate::browser::Browser;
 use crate::environment::{Environment, ROOM, actor};
-use actions::policy::{Access, Scope, Who};
+use actions::policy::{Access, Principal, Scope};
 use bot::access::Guard;
 use bot::cards::{Card, Tone};
 use bot::commands::completion;
@@ -52,7 +52,7 @@ async fn people_with_different_rights_in_the_cluster_get_different_answers() {
     // Completion caches the names of objects separately for each person.
     let names = async |person: &str| {
         let policy = env.app.policy.current();
-        let who: Who = policy.who(&actor(person)).unwrap();
+        let who: Principal = policy.who(&actor(person)).unwrap();
         let context =
             ParseContext { cluster: Some("prod-eu"), namespace: Some("shop"), ..ParseContext::default() };
         completion::names(&env.app, &who, "restart ", &context, Timestamp::now()).await.targets

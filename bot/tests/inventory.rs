@@ -1,7 +1,7 @@
 //! Tests the inventory: the objects in all clusters, their owners, and their changes.
 
 use crate::environment::{Environment, ROOM, actor};
-use actions::policy::Who;
+use actions::policy::Principal;
 use bot::cards::Card;
 use bot::commands::{answer::answer_line, reply::Reply};
 use jiff::{SignedDuration, Timestamp};
@@ -89,7 +89,7 @@ async fn forty_clusters_are_one_fleet_although_some_hang_or_lose_their_credentia
     env.answer("ann", "find settings configmap/", &[]).await;
     // Calls to clusters time out after 10 s, so an answer within 8 s has not waited for one.
     assert!(begun.elapsed() < Duration::from_secs(8), "no answer waits for a cluster");
-    let who: Who = env.app.policy.current().who(&actor("ann")).unwrap();
+    let who: Principal = env.app.policy.current().who(&actor("ann")).unwrap();
     assert_eq!(env.app.clusters_for(&who, Timestamp::now()).0.len(), CLUSTERS + 1);
 
     // In alphabetical order, edge-9 is the last of the 33 clusters that have the ConfigMap.

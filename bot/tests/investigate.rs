@@ -14,7 +14,7 @@ use axum::{
 };
 use bot::{cards::Card, serve};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Decided, IncidentId, Investigation, Refusal, Verdict};
+use ledger::{DecisionOutcome, IncidentId, Investigation, Refusal, Verdict};
 use serde_json::{Value, json};
 use std::{
     collections::VecDeque,
@@ -229,8 +229,8 @@ async fn a_model_finds_a_cause_and_asks_others_for_a_change_in_the_name_of_its_p
             Ballot { request, actor, verdict: Verdict::Approve, digest: None, reason: None, typed: None };
         env.app.gate.vote(&ballot, Timestamp::now()).await.unwrap()
     };
-    assert_eq!(vote("ann").await, Decided::Refused(Refusal::OwnRequest));
-    assert!(matches!(vote("bob").await, Decided::Accepted(_)));
+    assert_eq!(vote("ann").await, DecisionOutcome::Refused(Refusal::OwnRequest));
+    assert!(matches!(vote("bob").await, DecisionOutcome::Accepted(_)));
 
     let browser = Browser::sign_in(serve::router(env.app.clone()), "ann").await;
     let page = browser.get(&format!("/incidents/{incident}")).await.text;

@@ -7,7 +7,7 @@ use axum::Router;
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::get;
 use bot::{commands::files, config::Config, serve};
-use ledger::{Place, Target, VersionFilter, testing};
+use ledger::{RoomId, Target, VersionFilter, testing};
 use std::path::Path;
 
 const FILE: &str =
@@ -128,7 +128,7 @@ async fn petrel_downloads_attached_files_only_from_their_platform() {
     let config = Config::parse(Path::new("/petrel.toml"), &text, &env).unwrap();
     let download = async |place: &str, urls: &[&str]| {
         let urls: Vec<String> = urls.iter().map(|url| url.replace("BASE", &base)).collect();
-        files::download(&config, &Place(place.into()), &urls).await
+        files::download(&config, &RoomId(place.into()), &urls).await
     };
     let both = download("slack:T1:C1", &["BASE/a.yaml", "BASE/a.yaml"]).await;
     assert_eq!(both.as_deref(), Ok("kind: A\n---\nkind: A"));

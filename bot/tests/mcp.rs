@@ -5,7 +5,7 @@ use actions::gate::Ballot;
 use bot::serve;
 use futures::future::join_all;
 use jiff::Timestamp;
-use ledger::{Decided, Refusal, RequestId, RequestState, Verdict};
+use ledger::{DecisionOutcome, Refusal, RequestId, RequestState, Verdict};
 use reqwest::{Client, RequestBuilder, StatusCode};
 use serde_json::{Value, json};
 use std::path::Path;
@@ -76,7 +76,7 @@ impl Agent {
         self.call("request_change", json!({ "plan": plan.to_string() })).await.map(|text| id(&text))
     }
 
-    async fn vote(&self, who: &str, verdict: Verdict, request: RequestId) -> Decided {
+    async fn vote(&self, who: &str, verdict: Verdict, request: RequestId) -> DecisionOutcome {
         let reason = Some("not during the sale".into());
         let ballot = Ballot { request, actor: actor(who), verdict, digest: None, reason, typed: None };
         self.env.app.gate.vote(&ballot, Timestamp::now()).await.unwrap()
@@ -109,7 +109,7 @@ async fn an_agent_asks_and_only_another_person_approves() {
         "{shown}"
     );
     let own = agent.vote("ann", Verdict::Approve, request).await;
-    assert_eq!(own, Decided::Refused(Refusal::OwnRequest));
+    assert_eq!(own, DecisionOutcome::Refused(Refusal::OwnRequest));
     let by_agent = Ballot {
         request,
         actor: "agent:claude".parse().unwrap(),
@@ -119,8 +119,8 @@ async fn an_agent_asks_and_only_another_person_approves() {
         typed: None,
     };
     let refused = agent.env.app.gate.vote(&by_agent, Timestamp::now()).await.unwrap();
-    assert!(matches!(refused, Decided::Refused(Refusal::Policy { .. })), "{refused:?}");
-    assert!(matches!(agent.vote("bob", Verdict::Approve, request).await, Decided::Accepted(_)));
+    assert!(matches!(refused, DecisionOutcome::Refused(Refusal::Policy { .. })), "{refused:?}");
+    assert!(matches!(agent.vote("bob", Verdict::Approve, request).await, DecisionOutcome::Accepted(_)));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -129,7 +129,7 @@ async fn a_denied_change_stays_denied_in_other_words() {
     let wanted = agent.env.replicas() + 2;
     let plan = agent.plan(&format!("scale deploy/checkout {wanted} -n shop")).await;
     let request = agent.request(plan).await.unwrap();
-    assert!(matches!(agent.vote("bob", Verdict::Deny, request).await, Decided::Accepted(_)));
+    assert!(matches!(agent.vote("bob", Verdict::Deny, request).await, DecisionOutcome::Accepted(_)));
     let again = agent.plan("scale deploy/checkout +2 -n shop").await;
     let refused = agent.request(again).await.unwrap_err();
     assert!(refused.contains("denied by bob: not during the sale"), "{refused}");
@@ -149,7 +149,7 @@ async fn a_selector_or_a_larger_change_does_not_help_after_a_denial() {
     let selector = agent.plan("drain no/kubernetes.io/hostname=node-1 --force --why slow").await;
     let waits = agent.request(selector).await.unwrap_err();
     assert!(waits.contains("Wait for the decision"), "{waits}");
-    assert!(matches!(agent.vote("bob", Verdict::Deny, request).await, Decided::Accepted(_)));
+    assert!(matches!(agent.vote("bob", Verdict::Deny, request).await, DecisionOutcome::Accepted(_)));
     let more = agent.plan("drain nodes/node-2,node-1 --force").await;
     for again in [selector, more] {
         let refused = agent.request(again).await.unwrap_err();

@@ -14,7 +14,7 @@ use bot::{
 };
 use http_body_util::BodyExt;
 use jiff::Timestamp;
-use ledger::{Decided, ObjectRef, RequestFilter, RequestState, Verdict, testing::eventually};
+use ledger::{DecisionOutcome, ObjectRef, RequestFilter, RequestState, Verdict, testing::eventually};
 use secrecy::ExposeSecret;
 use serde_json::{Value, json};
 use std::time::Instant;
@@ -133,7 +133,7 @@ async fn an_operation_is_a_request_of_the_person_who_created_it() {
     let (actor, verdict) = (actor("bob"), Verdict::Approve);
     let ballot = Ballot { request: request.id, actor, verdict, digest: None, reason: None, typed: None };
     let voted = cluster.0.app.gate.vote(&ballot, Timestamp::now()).await.unwrap();
-    assert!(matches!(voted, Decided::Accepted(_)), "{voted:?}");
+    assert!(matches!(voted, DecisionOutcome::Accepted(_)), "{voted:?}");
     let done = cluster.reaches("more", "succeeded").await;
     assert_eq!(done["status"]["conditions"][0]["status"], "True");
     assert_eq!(cluster.0.replicas(), 7);

@@ -7,8 +7,8 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use bot::{cards::draw, commands::answer::answer_line, serve, workers::inbox};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Actor, Arrival, ChatEvent, LinkOffer, Passkey, Person, Place, Redeemed, RequestFilter, RequestId,
-    RequestState, Take, testing::eventually,
+    Actor, Arrival, ChatEvent, DeliveryLimits, LinkOffer, Passkey, Person, RedeemOutcome, RequestFilter,
+    RequestId, RequestState, RoomId, testing::eventually,
 };
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair};
@@ -39,7 +39,7 @@ async fn the_code_of_a_mistyped_command_is_not_stored() {
     let env = Environment::new("people_mistyped").await;
     let code = code(&env, "console:bob").await;
     types(&env, NEW, &format!("peple link {code}")).await;
-    env.app.ledger.record_strangers(Timestamp::now() + SignedDuration::from_hours(2)).await.unwrap();
+    env.app.ledger.record_unknown_identities(Timestamp::now() + SignedDuration::from_hours(2)).await.unwrap();
     let refused = format!("{:?}", env.records("ask.rejected").await);
     assert!(refused.contains("peple link") && !refused.contains(&code), "{refused}");
 }
@@ -137,7 +137,7 @@ async fn the_policy_file_overrides_links() {
     };
     assert!(ledger.offer_link(&offer, &[1; 32], SignedDuration::from_mins(1), now).await.unwrap());
     let eve: Actor = "console:eve".parse().unwrap();
-    assert!(matches!(ledger.redeem_link(&[1; 32], &eve, now).await.unwrap(), Redeemed::Linked(_)));
+    assert!(matches!(ledger.redeem_link(&[1; 32], &eve, now).await.unwrap(), RedeemOutcome::Linked(_)));
     assert!(types(&env, "console:eve", "whoami").await.contains("You are eve"));
     let bobs = types(&env, "console:bob", "people").await;
     assert!(bobs.contains("linked, but the policy file assigns it to eve"), "{bobs}");
@@ -146,7 +146,7 @@ async fn the_policy_file_overrides_links() {
     let gone = LinkOffer { person: Person("zoe".into()), key: "z".into(), ..offer };
     assert!(ledger.offer_link(&gone, &[2; 32], SignedDuration::from_mins(1), now).await.unwrap());
     let theirs: Actor = NEW.parse().unwrap();
-    assert!(matches!(ledger.redeem_link(&[2; 32], &theirs, now).await.unwrap(), Redeemed::Linked(_)));
+    assert!(matches!(ledger.redeem_link(&[2; 32], &theirs, now).await.unwrap(), RedeemOutcome::Linked(_)));
     assert!(types(&env, NEW, "whoami").await.contains("Petrel does not know"));
 }
 
@@ -154,7 +154,7 @@ async fn the_policy_file_overrides_links() {
 async fn a_code_is_deleted_from_the_outbox_after_delivery() {
     let env = Environment::new("people_outbox").await;
     // Send the answer through the outbox, as for Slack and Discord.
-    let place = Place("console:ops".into());
+    let place = RoomId("console:ops".into());
     let arrival = Arrival {
         key: "outbox-1".into(),
         actor: "console:bob".parse().unwrap(),
@@ -206,7 +206,7 @@ async fn a_person_is_notified_of_a_new_identity_in_every_chat_where_petrel_knows
          [slack]\nbot_token_env = \"SLACK_BOT\"\nsigning_secret_env = \"SLACK\"\n";
     let app = app(ledger("people_told").await, config, SEVERAL_CHATS);
     let say = async |who: &str, line: &str| {
-        let (id, place) = (RequestId::new(), Place(format!("{}:ops", who.split(':').next().unwrap())));
+        let (id, place) = (RequestId::new(), RoomId(format!("{}:ops", who.split(':').next().unwrap())));
         let actor = who.parse().unwrap();
         let reply =
             answer_line(&app, id, &actor, Some(&place), &id.to_string(), line, Timestamp::now()).await;
@@ -218,7 +218,7 @@ async fn a_person_is_notified_of_a_new_identity_in_every_chat_where_petrel_knows
     let mut told = BTreeSet::new();
     for platform in ["console", "discord", "slack"] {
         let lease = Duration::from_secs(1);
-        let due = app.ledger.claim_deliveries(platform, "test", lease, &Take::of(9)).await.unwrap();
+        let due = app.ledger.claim_deliveries(platform, "test", lease, &DeliveryLimits::of(9)).await.unwrap();
         told.extend(due.into_iter().filter_map(|delivery| Some(delivery.only_for?.to_string())));
     }
     // Petrel warns all of bob's earlier identities, but not the newly linked one. It knows Discord
@@ -232,7 +232,7 @@ async fn a_replayed_message_cannot_use_an_expired_code() {
     // Date the messages back to a time when the link code was still valid.
     let then = Timestamp::now() - SignedDuration::from_mins(11);
     let say = async |who: &str, line: &str| {
-        let (id, place, actor) = (RequestId::new(), Place("console:ops".into()), who.parse().unwrap());
+        let (id, place, actor) = (RequestId::new(), RoomId("console:ops".into()), who.parse().unwrap());
         let reply = answer_line(&app, id, &actor, Some(&place), &id.to_string(), line, then).await;
         format!("{:?}", reply.unwrap())
     };

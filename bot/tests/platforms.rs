@@ -2,11 +2,11 @@
 
 use crate::environment::{Environment, WITHIN, is_result};
 use bot::cards::{Card, draw};
-use bot::interfaces::platform::{ChatPlatform, Undelivered};
+use bot::interfaces::platform::{ChatPlatform, DeliveryError};
 use bot::workers::outbox;
 use futures::future::BoxFuture;
 use jiff::Timestamp;
-use ledger::{ChatEvent, Delivery, Ended, Place, testing::eventually};
+use ledger::{ChatEvent, Delivery, RoomId, RunOutcome, testing::eventually};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -62,16 +62,16 @@ impl ChatPlatform for Fake {
         &'a self,
         delivery: &'a Delivery,
         card: &'a Card,
-    ) -> BoxFuture<'a, Result<String, Undelivered>> {
+    ) -> BoxFuture<'a, Result<String, DeliveryError>> {
         Box::pin(async move {
             let room = delivery.place.0.clone();
             self.1.tries.lock().unwrap().entry(room.clone()).or_default().push(Instant::now());
             let mood = self.1.moods.lock().unwrap().get(&room).cloned().unwrap_or(Mood::Fine);
             match mood {
                 Mood::Hangs => std::future::pending::<()>().await,
-                Mood::Busy(wait) => return Err(Undelivered::paced(wait)),
-                Mood::Down => return Err(Undelivered::later("no answer")),
-                Mood::Closed => return Err(Undelivered::blocked("not in the channel")),
+                Mood::Busy(wait) => return Err(DeliveryError::paced(wait)),
+                Mood::Down => return Err(DeliveryError::later("no answer")),
+                Mood::Closed => return Err(DeliveryError::blocked("not in the channel")),
                 Mood::Fine => {}
             }
             let mut messages = self.1.messages.lock().unwrap();
@@ -140,7 +140,7 @@ async fn a_run_with_an_unknown_result_is_announced() {
     let ledger = &env.app.ledger;
     let run = async || {
         let claim = ledger.claim_runs("w", WITHIN, 1, Timestamp::now()).await.unwrap().pop().unwrap();
-        let why = Ended::Unknown("the cluster did not answer".into());
+        let why = RunOutcome::Unknown("the cluster did not answer".into());
         ledger.end_run(&claim.fence, &why, Timestamp::now()).await.unwrap();
         claim.request.id
     };
@@ -164,7 +164,7 @@ async fn a_run_with_an_unknown_result_is_announced() {
 async fn after_an_outage_no_room_reads_that_an_answer_will_follow() {
     let (env, platform) = environment("doors_late", "").await;
     platform.mood("slack:T1:DOWN", Mood::Down);
-    let (place, ledger) = (Place("slack:T1:DOWN".into()), &env.app.ledger);
+    let (place, ledger) = (RoomId("slack:T1:DOWN".into()), &env.app.ledger);
     let card = draw::json(&Card::titled(bot::cards::Tone::Working, "Still looking"));
     ledger.post("inbox:1:wait", &place, None, &card).await.unwrap();
     let given_up = async || {
@@ -182,7 +182,7 @@ async fn a_slow_room_delays_no_other_and_catches_up() {
     platform.mood("slack:T1:BUSY", Mood::Busy(Duration::from_millis(400)));
     let say = async |room: &str, n: usize| {
         let card = draw::json(&Card::titled(bot::cards::Tone::Neutral, format!("{n}")));
-        env.app.ledger.post(&format!("{room}{n}"), &Place(room.into()), None, &card).await.unwrap();
+        env.app.ledger.post(&format!("{room}{n}"), &RoomId(room.into()), None, &card).await.unwrap();
     };
     let first = Instant::now();
     for n in 0..40 {
@@ -223,7 +223,7 @@ async fn a_room_without_a_command_shows_no_button_for_it() {
     assert_eq!(env.post("ann", "scale deploy/checkout 9").await, None);
     let card = platform.status("slack:T1:C1", "Needs 1 approval").await;
     let id = card.subject.unwrap().as_request();
-    env.app.ledger.show(id, &Place("slack:T1:C2".into())).await.unwrap();
+    env.app.ledger.show(id, &RoomId("slack:T1:C2".into())).await.unwrap();
     let shown = platform.status("slack:T1:C2", "Needs 1 approval").await;
     let offered: Vec<&str> = shown.buttons.iter().map(|button| button.id.as_str()).collect();
     assert_eq!(offered, ["details"]);

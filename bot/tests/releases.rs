@@ -7,7 +7,7 @@ use bot::workers::{next_cluster, outbox};
 use bot::{cards::Card, interfaces::platform::ConsoleRooms, serve};
 use jiff::Timestamp;
 use ledger::testing::{self, PATIENCE, eventually};
-use ledger::{Ask, Ended, EntryFilter, Request, RequestId, RequestOrigin};
+use ledger::{Ask, EntryFilter, Request, RequestId, RequestOrigin, RunOutcome};
 use practice::{Practice, PracticeConfig};
 use serde_json::{Value, json};
 use std::{collections::HashSet, sync::Arc};
@@ -108,11 +108,11 @@ async fn only_readers_of_the_next_cluster_see_why_a_change_does_not_continue_the
     let parameters = json!({"chart": "shop/web", "then": "prod-us"});
     let ask = Ask { action: "helm-upgrade".into(), parameters, ..testing::ask("web") };
     let request =
-        Request::new(RequestId::new(), ask, testing::shown(&plan), testing::allow(), "p".into(), now);
+        Request::new(RequestId::new(), ask, testing::masked_plan(&plan), testing::allow(), "p".into(), now);
     store.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
     let fence = store.claim_runs("w", PATIENCE, 1, now).await.unwrap().remove(0).fence;
     store.begin_verify(&fence, now, now).await.unwrap();
-    store.end_run(&fence, &Ended::Succeeded, now).await.unwrap();
+    store.end_run(&fence, &RunOutcome::Succeeded, now).await.unwrap();
 
     tokio::spawn(outbox::work(app.clone(), Arc::new(ConsoleRooms(store.clone()))));
     tokio::spawn(next_cluster::work(app.clone()));

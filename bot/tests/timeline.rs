@@ -72,7 +72,7 @@ async fn newer_incidents_elsewhere_do_not_hide_an_incident_from_its_timelines() 
         incident.id = IncidentId::new();
         let (cluster, namespace) = (Some("prod-eu".into()), Some("shop-2".into()));
         incident.group = Group::Name { cluster, namespace, name: format!("Other{n}") };
-        IncidentUpdate { incident, handling: Default::default(), shown: Vec::new() }
+        IncidentUpdate { incident, handling: Default::default(), rooms: Vec::new() }
     };
     let changes = BatchChanges { incidents: (0..200).map(elsewhere).collect(), ..BatchChanges::default() };
     let keys = BatchKeys::default();

@@ -5,7 +5,7 @@ use crate::objective::Objectives;
 use crate::rules::RulesHandle;
 use actions::cluster::Clusters;
 use actions::gate::Gate;
-use ledger::{Ledger, Place};
+use ledger::{Ledger, RoomId};
 use sandbox::Sandbox;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -41,15 +41,15 @@ pub struct Healer {
 #[derive(Clone, Debug, Default)]
 pub struct Rooms {
     /// Chat rooms by the names that rules use, such as `#oncall` or `slack:T1:C9`.
-    pub names: BTreeMap<String, Place>,
+    pub names: BTreeMap<String, RoomId>,
     /// Rooms that show incidents, each with the clusters whose incidents it shows.
     /// `None` means all clusters.
-    pub incidents: Vec<(Place, Option<BTreeSet<String>>)>,
+    pub incidents: Vec<(RoomId, Option<BTreeSet<String>>)>,
 }
 
 impl Rooms {
     /// Returns the rooms that show the incidents of a cluster.
-    pub fn of(&self, cluster: Option<&str>) -> Vec<Place> {
+    pub fn of(&self, cluster: Option<&str>) -> Vec<RoomId> {
         let shows = |clusters: &Option<BTreeSet<String>>| {
             clusters.as_ref().is_none_or(|clusters| cluster.is_some_and(|cluster| clusters.contains(cluster)))
         };
@@ -59,7 +59,7 @@ impl Rooms {
 
     /// Returns the room for a name in a rule.
     /// If the name is unknown, returns the rooms that show the incidents of the cluster.
-    pub fn named(&self, name: &str, cluster: Option<&str>) -> Vec<Place> {
+    pub fn named(&self, name: &str, cluster: Option<&str>) -> Vec<RoomId> {
         self.names.get(name).map_or_else(|| self.of(cluster), |place| vec![place.clone()])
     }
 }

@@ -3,7 +3,7 @@
 use crate::private::{test_database, test_keys};
 use crate::{
     Actor, Ask, BlastRadius, Condition, Connect, Decision, Flow, Ledger, MaskedPlanWithDigest, ObjectRef,
-    PatchKind, Person, Place, Plan, Quorum, Request, RequestId, Result, Risk, Step, Target, Verdict, Verify,
+    PatchKind, Person, Plan, Quorum, Request, RequestId, Result, Risk, RoomId, Step, Target, Verdict, Verify,
     Vote,
 };
 use jiff::{SignedDuration, Timestamp};
@@ -25,16 +25,20 @@ pub async fn fresh(name: &str) -> (Ledger, String) {
 
 /// Calls `look` until it returns `true`, `Some` or `Ok`. After a time limit, the test fails and
 /// shows the last `Err`.
-pub async fn eventually<L: Look>(what: &str, look: impl AsyncFn() -> L) -> L::Found {
+pub async fn eventually<L: PollResult>(what: &str, look: impl AsyncFn() -> L) -> L::Found {
     look_until(what, Duration::from_millis(150), look).await
 }
 
 /// Like [`eventually`], but polls more often, to catch a short-lived state.
-pub async fn as_soon_as<L: Look>(what: &str, look: impl AsyncFn() -> L) -> L::Found {
+pub async fn as_soon_as<L: PollResult>(what: &str, look: impl AsyncFn() -> L) -> L::Found {
     look_until(what, SHORTEST_PAUSE, look).await
 }
 
-async fn look_until<L: Look>(what: &str, longest_pause: Duration, look: impl AsyncFn() -> L) -> L::Found {
+async fn look_until<L: PollResult>(
+    what: &str,
+    longest_pause: Duration,
+    look: impl AsyncFn() -> L,
+) -> L::Found {
     let begun = Instant::now();
     loop {
         match look().await.found() {
@@ -47,13 +51,13 @@ async fn look_until<L: Look>(what: &str, longest_pause: Duration, look: impl Asy
 }
 
 /// A result that tells [`eventually`] whether to try again.
-pub trait Look {
+pub trait PollResult {
     type Found;
     type Seen: Debug;
     fn found(self) -> Result<Self::Found, Self::Seen>;
 }
 
-impl Look for bool {
+impl PollResult for bool {
     type Found = ();
     type Seen = ();
     fn found(self) -> Result<(), ()> {
@@ -61,7 +65,7 @@ impl Look for bool {
     }
 }
 
-impl<T> Look for Option<T> {
+impl<T> PollResult for Option<T> {
     type Found = T;
     type Seen = ();
     fn found(self) -> Result<T, ()> {
@@ -69,7 +73,7 @@ impl<T> Look for Option<T> {
     }
 }
 
-impl<T, E: Debug> Look for Result<T, E> {
+impl<T, E: Debug> PollResult for Result<T, E> {
     type Found = T;
     type Seen = E;
     fn found(self) -> Result<T, E> {
@@ -131,8 +135,8 @@ pub fn plan(name: &str) -> Plan {
 }
 
 /// The unencrypted part of a plan that contains no secrets.
-pub fn shown(plan: &Plan) -> MaskedPlanWithDigest {
-    plan.shown(&test_keys(), |_| {})
+pub fn masked_plan(plan: &Plan) -> MaskedPlanWithDigest {
+    plan.masked(&test_keys(), |_| {})
 }
 
 /// The user ann asks for [`plan`].
@@ -140,7 +144,7 @@ pub fn ask(name: &str) -> Ask {
     let (key, target) = (format!("key-{}", RequestId::new()), Target { uid: None, ..target(name) });
     Ask {
         person: Person("ann".into()),
-        place: Some(Place("console:ops".into())),
+        place: Some(RoomId("console:ops".into())),
         line: format!("scale deploy/{name} 6 -n shop -c prod-eu"),
         parameters: json!({"replicas": 6}),
         why: Some("the sale".into()),
@@ -162,7 +166,7 @@ pub fn needs(votes: u32) -> Decision {
 }
 
 pub fn request(name: &str, decision: Decision) -> Request {
-    Request::new(RequestId::new(), ask(name), shown(&plan(name)), decision, "policy-1".into(), NOW)
+    Request::new(RequestId::new(), ask(name), masked_plan(&plan(name)), decision, "policy-1".into(), NOW)
 }
 
 /// An approval by a member of the group `sre`.

@@ -3,8 +3,8 @@
 use crate::support::{connect, eventually, fresh, owner, typed};
 use jiff::Timestamp;
 use ledger::{
-    Actor, Arrival, CardSubject, ChatEvent, Delivery, GatewaySession, Ledger, Place, RequestId, SubjectId,
-    Take, Wake, private::test_database,
+    Actor, Arrival, CardSubject, ChatEvent, Delivery, DeliveryLimits, GatewaySession, Ledger, RequestId,
+    RoomId, SubjectId, Wake, private::test_database,
 };
 use serde_json::json;
 use std::time::Duration;
@@ -21,8 +21,8 @@ fn bob() -> Actor {
     "console:bob".parse().unwrap()
 }
 
-fn ops() -> Place {
-    Place("console:ops".into())
+fn ops() -> RoomId {
+    RoomId("console:ops".into())
 }
 
 fn line(text: &str) -> ChatEvent {
@@ -30,7 +30,7 @@ fn line(text: &str) -> ChatEvent {
 }
 
 async fn claim(ledger: &Ledger, worker: &str, lease: Duration) -> Vec<Delivery> {
-    ledger.claim_deliveries("console", worker, lease, &Take::of(10)).await.unwrap()
+    ledger.claim_deliveries("console", worker, lease, &DeliveryLimits::of(10)).await.unwrap()
 }
 
 #[tokio::test]
@@ -83,13 +83,13 @@ async fn a_failed_delivery_is_retried_after_a_pause() {
 async fn a_card_is_delivered_to_each_room_by_its_own_platform() {
     let (ledger, _) = fresh("places").await;
     let request = RequestId::new();
-    let slack = Place("slack:T1:C9".into());
+    let slack = RoomId("slack:T1:C9".into());
     let card = ledger.show(request, &ops()).await.unwrap();
     for place in [&ops(), &slack, &slack] {
         assert_eq!(ledger.show(request, place).await.unwrap(), card, "one card per request");
     }
     let here = claim(&ledger, "w", LONG).await;
-    let there = ledger.claim_deliveries("slack", "w", LONG, &Take::of(10)).await.unwrap();
+    let there = ledger.claim_deliveries("slack", "w", LONG, &DeliveryLimits::of(10)).await.unwrap();
     assert_eq!((here.len(), &here[0].place, there.len(), &there[0].place), (1, &ops(), 1, &slack));
 }
 
@@ -99,7 +99,7 @@ async fn deliveries_are_claimed_oldest_first_and_by_one_worker_each() {
     for n in 0..40 {
         ledger.post(&format!("k{n}"), &ops(), None, &json!(n)).await.unwrap();
     }
-    let first = ledger.claim_deliveries("console", "w", LONG, &Take::of(8)).await.unwrap();
+    let first = ledger.claim_deliveries("console", "w", LONG, &DeliveryLimits::of(8)).await.unwrap();
     let expected: Vec<CardSubject> = (0..8).map(|n| CardSubject::Fixed(json!(n))).collect();
     assert_eq!(first.iter().map(|delivery| delivery.subject.clone()).collect::<Vec<_>>(), expected);
     let claims = futures::future::join_all((0..8).map(|_| claim(&ledger, "w", LONG))).await;
@@ -179,7 +179,7 @@ async fn an_unreadable_event_does_not_delay_others() {
 #[tokio::test]
 async fn a_typed_line_is_shown_once_and_only_in_its_room() {
     let (ledger, _) = fresh("rooms").await;
-    let dev = Place("console:dev".into());
+    let dev = RoomId("console:dev".into());
     let now = Timestamp::now();
     let id = ledger.room_line("k1", &ops(), &ann(), "scale <b>\0", &json!({}), now).await.unwrap();
     assert_eq!(ledger.room_line("k1", &ops(), &ann(), "scale <b>\0", &json!({}), now).await.unwrap(), id);

@@ -14,7 +14,7 @@ async fn with_secret(ledger: &Ledger, name: &str, decision: Decision) -> (Reques
     let hide = |value: &mut serde_json::Value| {
         *value = serde_json::from_str(&value.to_string().replace(SECRET, "(hidden)")).unwrap();
     };
-    let shown = plan.shown(ledger.keys(), hide);
+    let shown = plan.masked(ledger.keys(), hide);
     let request = Request::new(RequestId::new(), ask(name), shown, decision, "policy-1".into(), NOW);
     store(ledger, &request, &plan).await;
     (request, plan)
@@ -48,7 +48,7 @@ async fn the_encrypted_plan_is_deleted_when_it_can_neither_run_nor_be_undone() {
     let refuse = Decision::refuse("r".into(), "no".into());
     with_secret(&ledger, "refused", refuse).await;
     let dry = Ask { dry_run: true, ..ask("dry") };
-    let dry = Request::new(RequestId::new(), dry, shown(&plan("dry")), allow(), "p".into(), NOW);
+    let dry = Request::new(RequestId::new(), dry, masked_plan(&plan("dry")), allow(), "p".into(), NOW);
     store(&ledger, &dry, &plan("dry")).await;
     assert_eq!(kept(&sql).await, 0, "never stored");
 
@@ -65,14 +65,14 @@ async fn the_encrypted_plan_is_deleted_when_it_can_neither_run_nor_be_undone() {
     with_secret(&ledger, "ended", allow()).await;
     let claim = claimed(&ledger, "w1", LEASE).await;
     let moved = Plan { diff: "another".into(), ..plan("ended") };
-    let anew = Replan { plan: &moved, shown: &shown(&moved), decision: &allow(), policy: "p" };
+    let anew = Replan { plan: &moved, masked: &masked_plan(&moved), decision: &allow(), policy: "p" };
     ledger.replan(&claim.fence, anew, &[], at(3)).await.unwrap();
     assert_eq!(kept(&sql).await, 1, "only the plan of the new revision");
     let claim = claimed(&ledger, "w1", LEASE).await;
     assert_eq!(claim.plan, moved);
     ledger.begin_verify(&claim.fence, at(99), at(4)).await.unwrap();
     assert_eq!(kept(&sql).await, 1, "for its undo");
-    ledger.end_run(&claim.fence, &Ended::Succeeded, at(5)).await.unwrap();
+    ledger.end_run(&claim.fence, &RunOutcome::Succeeded, at(5)).await.unwrap();
     assert_eq!(kept(&sql).await, 0);
 }
 

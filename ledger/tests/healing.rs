@@ -6,7 +6,7 @@ use crate::support::{
 };
 use jiff::SignedDuration;
 use ledger::incident::{CircuitBreaker, Group, Handling, Healing, HealingAttempt, HealingResult, Incident};
-use ledger::{BatchChanges, BatchKeys, HealingChange, Helped, IncidentId, Since, Wakeups};
+use ledger::{ActionSuccessRate, BatchChanges, BatchKeys, HealingChange, HistoryWindow, IncidentId, Wakeups};
 use serde_json::json;
 use sqlx::{AssertSqlSafe, PgPool, raw_sql};
 
@@ -105,10 +105,13 @@ async fn a_fix_that_helped_is_known_for_its_target_and_for_the_same_alert_nearby
     let attempt = HealingAttempt { rule, target, at: at(0), healed: true, rolled_back: false };
     let started = Some((healed.healings[0].request, attempt));
     let change = HealingChange { started, ..HealingChange::new(healed.clone(), Handling::default(), at(0)) };
-    ledger.change_incident(healed.id, &Since::default(), at(0), |_| (Some(change), ())).await.unwrap();
+    ledger
+        .change_incident(healed.id, &HistoryWindow::default(), at(0), |_| (Some(change), ()))
+        .await
+        .unwrap();
     let last = ledger.view(healed.healings[1].request).await.unwrap().unwrap().request;
     let last = (last.id, last.created_at);
-    let helped = Helped { action: "scale".into(), helped: 1, tried: 2, last };
+    let helped = ActionSuccessRate { action: "scale".into(), helped: 1, tried: 2, last };
     let again = incident("web", Vec::new());
     assert_eq!(ledger.helped_before(&again).await.unwrap(), std::slice::from_ref(&helped));
     assert_eq!(ledger.helped_before(&healed).await.unwrap(), [], "an incident does not count itself");

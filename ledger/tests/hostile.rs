@@ -189,14 +189,14 @@ async fn forged_and_deleted_links_have_no_effect() {
     let code: CodeHash = Sha256::digest("mine").into();
     // The database refuses links in the future.
     let now = Timestamp::now();
-    assert_eq!(ledger.redeem_link(&code, &mallory, now).await.unwrap(), Redeemed::Wrong);
+    assert_eq!(ledger.redeem_link(&code, &mallory, now).await.unwrap(), RedeemOutcome::Wrong);
 
     // Ann creates a link and removes it.
     let offer =
         LinkOffer { person: Person("ann".into()), actor: actor("ann"), place: None, key: "true".into() };
     let ten_minutes = SignedDuration::from_mins(10);
     assert!(ledger.offer_link(&offer, &[7; 32], ten_minutes, now).await.unwrap());
-    assert!(matches!(ledger.redeem_link(&[7; 32], &mallory, now).await.unwrap(), Redeemed::Linked(_)));
+    assert!(matches!(ledger.redeem_link(&[7; 32], &mallory, now).await.unwrap(), RedeemOutcome::Linked(_)));
     let later = now + SignedDuration::from_secs(1);
     assert!(ledger.unlink(&offer.person, &mallory, &offer.actor, later).await.unwrap());
     for again in [
@@ -285,16 +285,23 @@ async fn an_unknown_person_causes_one_log_entry_per_hour() {
     for (address, minute) in [("10.0.0.1", 0), ("10.0.0.1", 1), ("10.0.0.2", 1), ("10.0.0.1", 60)] {
         let now = "2026-12-17T09:05:00Z".parse::<Timestamp>().unwrap() + SignedDuration::from_mins(minute);
         let body = json!({});
-        ledger.refused_stranger("sign_in.refused", "console:unknown", address, &body, now).await.unwrap();
+        ledger
+            .refused_unknown_identity("sign_in.refused", "console:unknown", address, &body, now)
+            .await
+            .unwrap();
     }
     let after = |time: &str| time.parse::<Timestamp>().unwrap();
     assert_eq!(
-        ledger.record_strangers(after("2026-12-17T09:59:00Z")).await.unwrap(),
+        ledger.record_unknown_identities(after("2026-12-17T09:59:00Z")).await.unwrap(),
         0,
         "the hour has not ended yet"
     );
-    assert_eq!(ledger.record_strangers(after("2026-12-17T10:01:00Z")).await.unwrap(), 2, "two addresses");
-    assert_eq!(ledger.record_strangers(after("2026-12-17T11:01:00Z")).await.unwrap(), 1);
+    assert_eq!(
+        ledger.record_unknown_identities(after("2026-12-17T10:01:00Z")).await.unwrap(),
+        2,
+        "two addresses"
+    );
+    assert_eq!(ledger.record_unknown_identities(after("2026-12-17T11:01:00Z")).await.unwrap(), 1);
     let filter = EntryFilter { limit: 9, ..EntryFilter::default() };
     let entries = ledger.entries(&filter).await.unwrap();
     let counts: Vec<i64> = entries.iter().map(|entry| entry.body["count"].as_i64().unwrap()).collect();
@@ -321,7 +328,7 @@ async fn a_gateway_address_that_petrel_did_not_store_never_receives_the_token() 
 #[tokio::test]
 async fn a_reply_address_cannot_be_read_forged_or_copied() {
     let (ledger, pool) = fresh_with_sql("hostilereply").await;
-    let (place, url) = (Place("slack:T1:C1".into()), "https://hooks.example/secret");
+    let (place, url) = (RoomId("slack:T1:C1".into()), "https://hooks.example/secret");
     let arrival = Arrival { place: place.clone(), reply_to: Some(url.into()), ..typed("k", "ann", "help") };
     let heard = ledger.receive(&arrival, "dies", Duration::ZERO, Timestamp::now()).await.unwrap().unwrap();
     assert_eq!(ledger.claim_inbox("w", LONG, 9).await.unwrap()[0].reply_to.as_deref(), Some(url));
@@ -340,7 +347,7 @@ async fn a_reply_address_cannot_be_read_forged_or_copied() {
     for id in [heard.id.0, forged, copied] {
         ledger.post(&format!("inbox:{id}"), &place, Some(&actor("ann")), &json!({})).await.unwrap();
     }
-    let due = ledger.claim_deliveries("slack", "w", LONG, &Take::of(9)).await.unwrap();
+    let due = ledger.claim_deliveries("slack", "w", LONG, &DeliveryLimits::of(9)).await.unwrap();
     assert_eq!(due.len(), 3, "no answer is lost");
     let replies = due.iter().filter_map(|delivery| delivery.reply.as_ref());
     let replies: Vec<_> = replies.map(|reply| (reply.event, reply.to.as_str())).collect();
@@ -350,7 +357,7 @@ async fn a_reply_address_cannot_be_read_forged_or_copied() {
 #[tokio::test]
 async fn a_link_code_cannot_be_read_or_redirected_in_the_database() {
     let (ledger, pool) = fresh_with_sql("hostilecode").await;
-    let (place, bob) = (Place("slack:T1:C1".into()), actor("bob"));
+    let (place, bob) = (RoomId("slack:T1:C1".into()), actor("bob"));
     let card = json!({ "text": "people link K7QF-M2XD-9TRA" });
     for key in ["first", "second", "third"] {
         ledger.post(key, &place, Some(&bob), &card).await.unwrap();
@@ -370,7 +377,7 @@ async fn a_link_code_cannot_be_read_or_redirected_in_the_database() {
          update delivery set message = 'a public one' where card = (select id from card where key = 'second')",
     )
     .await;
-    let due = ledger.claim_deliveries("slack", "w", LONG, &Take::of(9)).await.unwrap();
+    let due = ledger.claim_deliveries("slack", "w", LONG, &DeliveryLimits::of(9)).await.unwrap();
     let told: Vec<_> = due.iter().map(|delivery| (delivery.key.as_deref(), &delivery.subject)).collect();
     assert_eq!(told, [(Some("third"), &CardSubject::Fixed(card))], "Petrel itself reads it");
     let heard = ledger.claim_inbox("w", LONG, 9).await.unwrap();
@@ -380,7 +387,7 @@ async fn a_link_code_cannot_be_read_or_redirected_in_the_database() {
 #[tokio::test]
 async fn forged_messages_are_not_sent_to_slack_or_discord() {
     let (ledger, pool) = fresh_with_sql("hostilecard").await;
-    let place = Place("slack:T1:C1".into());
+    let place = RoomId("slack:T1:C1".into());
     ledger.post("true", &place, None, &json!({ "title": "true" })).await.unwrap();
     write(
         &pool,
@@ -389,7 +396,7 @@ async fn forged_messages_are_not_sent_to_slack_or_discord() {
          insert into delivery (card, place, wanted) select id, 'slack:T1:C1', 1 from card where key <> 'true'",
     )
     .await;
-    let due = ledger.claim_deliveries("slack", "w", LONG, &Take::of(9)).await.unwrap();
+    let due = ledger.claim_deliveries("slack", "w", LONG, &DeliveryLimits::of(9)).await.unwrap();
     let said: Vec<_> = due.iter().map(|delivery| &delivery.subject).collect();
     assert_eq!(said, [&CardSubject::Fixed(json!({ "title": "true" }))]);
 }
@@ -397,10 +404,11 @@ async fn forged_messages_are_not_sent_to_slack_or_discord() {
 #[tokio::test]
 async fn forged_messages_are_not_shown_in_the_console() {
     let (ledger, pool) = fresh_with_sql("hostileroom").await;
-    let (place, guard) = (Place("console:ops".into()), json!({}));
+    let (place, guard) = (RoomId("console:ops".into()), json!({}));
     ledger.room_line("true", &place, &actor("ann"), "help", &guard, NOW).await.unwrap();
     submitted(&ledger, "web", needs(1)).await;
-    let delivery = ledger.claim_deliveries("console", "w", LONG, &Take::of(1)).await.unwrap().remove(0);
+    let delivery =
+        ledger.claim_deliveries("console", "w", LONG, &DeliveryLimits::of(1)).await.unwrap().remove(0);
     ledger.room_card(&delivery, &json!({ "title": "true" }), NOW).await.unwrap();
     let read = async || ledger.room(&place, &actor("bob"), None, 9).await.unwrap();
     assert_eq!(read().await.len(), 2);

@@ -36,7 +36,8 @@ pub async fn fold(ledger: &Ledger, incidents: &[&Incident], alerts: Vec<AlertUpd
 
 /// Writes `change`. Returns the state on which the decision was based.
 async fn decide(ledger: &Ledger, id: IncidentId, change: Option<HealingChange>) -> Option<HealingState> {
-    let since = Since { attempts: Some(at(0) - SignedDuration::from_hours(1)), ..Since::default() };
+    let since =
+        HistoryWindow { attempts: Some(at(0) - SignedDuration::from_hours(1)), ..HistoryWindow::default() };
     ledger.change_incident(id, &since, NOW, |state| (change, state)).await.unwrap()
 }
 

@@ -10,8 +10,9 @@ use crate::support::{
 use crate::waiting::frozen;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Counted, EntryFilter, Fault, InventoryFilter, Phase, Redeemed, Request, RequestFilter, RequestId,
-    RequestOrigin, RequestState, Retention, Since, Stored, Take, Target, VersionFilter,
+    CountSelection, DeliveryLimits, EntryFilter, Fault, HistoryWindow, InventoryFilter, Phase, RedeemOutcome,
+    Request, RequestFilter, RequestId, RequestOrigin, RequestState, Retention, StoreOutcome, Target,
+    VersionFilter,
 };
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -84,7 +85,7 @@ async fn forged_healings_cannot_stop_healing_in_a_cluster() {
     .await;
     let claims = ledger.claim_incidents(9, &[], None, SignedDuration::from_secs(9), at(1)).await.unwrap();
     assert_eq!(claims.len(), 1, "nobody can postpone it for ever");
-    let since = Since { attempts: Some(at(-60)), ..Since::default() };
+    let since = HistoryWindow { attempts: Some(at(-60)), ..HistoryWindow::default() };
     let state =
         ledger.change_incident(incident.id, &since, at(1), |state| (None, state)).await.unwrap().unwrap();
     assert_eq!((state.attempts.len(), state.limits_forged), (0, true), "a person must approve");
@@ -101,7 +102,7 @@ async fn forged_healings_cannot_stop_healing_in_a_cluster() {
     assert_eq!(ledger.helped_before(&incident).await.unwrap(), []);
     // A healing with a time in the future would count towards the limits for ever.
     write(&sql, "insert into attempt (id, incident, rule, cluster, doc, at, signature) select gen_random_uuid(), id, 'r', cluster, '1', '9000-01-01', 'x' from incident").await;
-    let since = Since { attempts: Some(at(1)), ..Since::default() };
+    let since = HistoryWindow { attempts: Some(at(1)), ..HistoryWindow::default() };
     let state =
         ledger.change_incident(incident.id, &since, at(2), |state| (None, state)).await.unwrap().unwrap();
     assert_eq!((state.attempts.len(), state.breakers.len()), (0, 1));
@@ -144,7 +145,7 @@ async fn no_number_and_no_lease_can_stop_the_workers() {
     let shown = "update delivery set wanted = 1000, shown = 1000, message = 'x' where card <> '";
     write(&sql, &format!("{shown}{}'", card.0)).await;
     assert_eq!(ledger.claim_runs("w", LEASE, 9, at(1)).await.unwrap().len(), 1);
-    let due = ledger.claim_deliveries("console", "w", LEASE, &Take::of(9)).await.unwrap();
+    let due = ledger.claim_deliveries("console", "w", LEASE, &DeliveryLimits::of(9)).await.unwrap();
     assert_eq!(due.len(), 2, "the card of the request is drawn again");
 
     ledger.take_lease("sealer", "w", LEASE).await.unwrap().unwrap();
@@ -179,7 +180,8 @@ async fn forged_rows_from_the_future_hide_no_others_and_use_up_no_cap() {
     assert_eq!(ledger.incidents(false, 1).await.unwrap()[0].0, incident);
 
     let ann = &honest.ask.person;
-    let counted = Counted { person_last_hour: true, cluster_last_hour: true, ..Counted::default() };
+    let counted =
+        CountSelection { person_last_hour: true, cluster_last_hour: true, ..CountSelection::default() };
     let activity = ledger.activity(ann, "scale", &honest.ask.target, counted, at(1)).await.unwrap();
     assert_eq!((activity.person_last_hour, activity.cluster_last_hour), (1, 1));
     let next = request("api", needs(1));
@@ -187,7 +189,7 @@ async fn forged_rows_from_the_future_hide_no_others_and_use_up_no_cap() {
         .submit(&next, &plan("api"), &[], &RequestOrigin::Agent { requests_per_hour: 2 })
         .await
         .unwrap();
-    assert_eq!(stored, Stored::New);
+    assert_eq!(stored, StoreOutcome::New);
     assert!(ledger.keep_chart(ann, b"chart", Timestamp::now()).await.unwrap().is_some());
 }
 
@@ -227,9 +229,10 @@ async fn no_number_can_freeze_a_card_or_break_a_counter() {
     let (ledger, sql) = fresh_with_sql("rowscounters").await;
     let (place, now) = (typed("k", "ann", "").place, Timestamp::now());
     submitted(&ledger, "web", needs(1)).await;
-    let delivery = ledger.claim_deliveries("console", "w", LEASE, &Take::of(1)).await.unwrap().remove(0);
+    let delivery =
+        ledger.claim_deliveries("console", "w", LEASE, &DeliveryLimits::of(1)).await.unwrap().remove(0);
     ledger.room_card(&delivery, &json!({"title": "old"}), now).await.unwrap();
-    ledger.refused_stranger("sign_in.refused", "console:eve", "", &json!({}), now).await.unwrap();
+    ledger.refused_unknown_identity("sign_in.refused", "console:eve", "", &json!({}), now).await.unwrap();
     write(
         &sql,
         "update room_message set token = 9223372036854775807; update stranger set count = 9223372036854775807;
@@ -239,9 +242,9 @@ async fn no_number_can_freeze_a_card_or_break_a_counter() {
     ledger.room_card(&delivery, &json!({"title": "new"}), now).await.unwrap();
     let shown = ledger.room(&place, &actor("bob"), None, 9).await.unwrap().remove(0);
     assert_eq!(shown.card, Some(json!({"title": "new"})));
-    ledger.refused_stranger("sign_in.refused", "console:eve", "", &json!({}), now).await.unwrap();
+    ledger.refused_unknown_identity("sign_in.refused", "console:eve", "", &json!({}), now).await.unwrap();
     let redeemed = ledger.redeem_link(&[1; 32], &"slack:T1:U1".parse().unwrap(), now).await.unwrap();
-    assert_eq!(redeemed, Redeemed::TooMany);
+    assert_eq!(redeemed, RedeemOutcome::TooMany);
 }
 
 #[tokio::test]
@@ -257,9 +260,10 @@ async fn a_forged_request_does_not_take_the_key_of_a_later_one() {
     .await;
     let mut nightly = request("api", needs(1));
     nightly.ask.key = "schedule/nightly/1".into();
-    assert_eq!(store(&ledger, &nightly, &plan("api")).await, Stored::New);
+    assert_eq!(store(&ledger, &nightly, &plan("api")).await, StoreOutcome::New);
     let again = Request { id: RequestId::new(), ..nightly.clone() };
-    let Stored::Known(known) = ledger.submit(&again, &plan("api"), &[], &RequestOrigin::Other).await.unwrap()
+    let StoreOutcome::Known(known) =
+        ledger.submit(&again, &plan("api"), &[], &RequestOrigin::Other).await.unwrap()
     else {
         panic!("the same key makes only one request");
     };
@@ -283,7 +287,7 @@ async fn strangers_fill_neither_the_inbox_nor_the_log() {
     let (ledger, sql) = fresh_with_sql("rowsstrangers").await;
     let now = Timestamp::now();
     let refuse = async |actor: &str| {
-        ledger.refused_stranger("ask.rejected", actor, "", &json!({}), now).await.unwrap()
+        ledger.refused_unknown_identity("ask.rejected", actor, "", &json!({}), now).await.unwrap()
     };
     let receive = async |by: &str, key: usize| {
         ledger.receive(&typed(&format!("{by} {key}"), by, "help"), "w", LEASE, now).await.unwrap()
@@ -303,7 +307,7 @@ async fn strangers_fill_neither_the_inbox_nor_the_log() {
     .await;
     refuse("console:one").await;
     refuse("console:two").await;
-    assert_eq!(ledger.record_strangers(now + SignedDuration::from_hours(1)).await.unwrap(), 1002);
+    assert_eq!(ledger.record_unknown_identities(now + SignedDuration::from_hours(1)).await.unwrap(), 1002);
 }
 
 #[tokio::test]

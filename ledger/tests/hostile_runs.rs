@@ -102,7 +102,7 @@ async fn a_forged_success_does_not_count() {
     let honest = submitted(&ledger, "honest", allow()).await;
     let fence = ledger.claim_runs("w", LEASE, 1, at(1)).await.unwrap().remove(0).fence;
     ledger.begin_verify(&fence, at(60), at(2)).await.unwrap();
-    ledger.end_run(&fence, &Ended::Succeeded, at(3)).await.unwrap();
+    ledger.end_run(&fence, &RunOutcome::Succeeded, at(3)).await.unwrap();
     let forged = submitted(&ledger, "forged", allow()).await;
     write(
         &pool,
@@ -124,7 +124,7 @@ async fn a_forged_cancellation_names_nobody() {
     write(&pool, "update request set cancel = 'console:bob', cancel_signature = ask_signature").await;
     let by = ledger.heartbeat(&claim.fence, LEASE).await.unwrap();
     assert_eq!(by.as_ref().map(Actor::as_str), Some("database:unknown"));
-    let ended = ledger.end_run(&claim.fence, &Ended::Failed("no".into()), at(2)).await.unwrap();
+    let ended = ledger.end_run(&claim.fence, &RunOutcome::Failed("no".into()), at(2)).await.unwrap();
     assert_eq!(ended.state, RequestState::Failed, "the run still ends");
 }
 
@@ -133,7 +133,8 @@ async fn verification_names_forged_steps_and_successes_and_only_counts_old_ones(
     let (ledger, pool) = fresh_with_sql("hostileauditsteps").await;
     let made = async |name: &str, hours: i64| {
         let now = to_the_microsecond(Timestamp::now() + SignedDuration::from_hours(hours));
-        let request = Request::new(RequestId::new(), ask(name), shown(&plan(name)), allow(), "p".into(), now);
+        let request =
+            Request::new(RequestId::new(), ask(name), masked_plan(&plan(name)), allow(), "p".into(), now);
         store(&ledger, &request, &plan(name)).await;
         request
     };
@@ -143,7 +144,7 @@ async fn verification_names_forged_steps_and_successes_and_only_counts_old_ones(
     ledger.intend_step(&fence, Phase::Act, 0, &json!({}), now).await.unwrap();
     ledger.finish_step(&fence, Phase::Act, 0, StepState::Done, &json!({}), now).await.unwrap();
     ledger.begin_verify(&fence, now, now).await.unwrap();
-    ledger.end_run(&fence, &Ended::Succeeded, now).await.unwrap();
+    ledger.end_run(&fence, &RunOutcome::Succeeded, now).await.unwrap();
     let found = verify(&ledger).await;
     assert_eq!((found.faults, found.old_unsigned), (vec![], 0));
 
@@ -185,8 +186,12 @@ async fn verification_names_requests_that_ended_only_in_the_database() {
     let stranded = submitted(&ledger, "stranded", allow()).await;
     ledger.end_stranded(stranded.id, at(1)).await.unwrap();
     let why = String::new;
-    let ends =
-        [Ended::Failed(why()), Ended::RolledBack(why()), Ended::Unknown(why()), Ended::Cancelled(why())];
+    let ends = [
+        RunOutcome::Failed(why()),
+        RunOutcome::RolledBack(why()),
+        RunOutcome::Unknown(why()),
+        RunOutcome::Cancelled(why()),
+    ];
     for (number, ended) in ends.iter().enumerate() {
         submitted(&ledger, &format!("web{number}"), allow()).await;
         let fence = ledger.claim_runs("w", LEASE, 1, at(1)).await.unwrap().remove(0).fence;

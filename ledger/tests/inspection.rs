@@ -9,8 +9,12 @@ use serde_json::json;
 async fn a_finding_is_accepted_until_its_date_by_a_person_and_never_by_a_forged_row() {
     let (ledger, pool) = fresh_with_sql("inspection").await;
     let finding = |name| Fingerprint::new(Origin::Finding, name, "prod", []);
-    let accepted =
-        Accepted { finding: finding("a"), by: Person("ann".into()), why: "legacy".into(), until: at(60) };
+    let accepted = AcceptedFinding {
+        finding: finding("a"),
+        by: Person("ann".into()),
+        why: "legacy".into(),
+        until: at(60),
+    };
     ledger.accept_finding("prod", &accepted, "a", &actor("ann"), NOW).await.unwrap();
     assert_eq!(ledger.accepted_findings("prod", at(59)).await.unwrap(), std::slice::from_ref(&accepted));
     assert_eq!(ledger.accepted_findings("prod", at(60)).await.unwrap(), []);

@@ -17,7 +17,7 @@ async fn another_worker_continues_an_investigation_and_only_one_answers() {
         key: "first".into(),
         incident: incident.id,
         actor: actor("ann"),
-        place: Some(Place("console:ops".into())),
+        place: Some(RoomId("console:ops".into())),
         asked_at: NOW,
     };
     // Repeat the command, then send a second command by the same person.
@@ -42,7 +42,8 @@ async fn another_worker_continues_an_investigation_and_only_one_answers() {
         ledger.end_investigation(&asked, &card, &card, None, &json!({}), at(60)).await.unwrap();
     }
     assert_eq!(ledger.investigated(incident.id).await.unwrap(), [json!({ "title": "a" })]);
-    let deliveries = ledger.claim_deliveries("console", "w", Duration::from_secs(60), &Take::of(9)).await;
+    let deliveries =
+        ledger.claim_deliveries("console", "w", Duration::from_secs(60), &DeliveryLimits::of(9)).await;
     assert_eq!(deliveries.unwrap().len(), 1);
     assert_eq!(ledger.investigation_cost(at(-60)).await.unwrap(), 0.5);
     assert_eq!(ledger.investigation_cost(at(60)).await.unwrap(), 0.0);

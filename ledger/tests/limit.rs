@@ -4,14 +4,18 @@ use crate::support::*;
 use futures::future::join_all;
 use ledger::*;
 
-fn limit(each: Share, at_once: u32) -> ConcurrencyLimit {
+fn limit(each: ConcurrencyScope, at_once: u32) -> ConcurrencyLimit {
     ConcurrencyLimit { cap: "few at once".into(), each, at_once }
 }
 
 #[tokio::test]
 async fn simultaneous_requests_and_votes_do_not_exceed_a_limit() {
     let (ledger, _) = fresh("ceilingrace").await;
-    let limits = [limit(Share::Cluster, 4), limit(Share::Person, 5), limit(Share::Action, 6)];
+    let limits = [
+        limit(ConcurrencyScope::Cluster, 4),
+        limit(ConcurrencyScope::Person, 5),
+        limit(ConcurrencyScope::Action, 6),
+    ];
     let mut waiting = Vec::new();
     for n in 0..8 {
         waiting.push(submitted(&ledger, &format!("waiting{n}"), needs(1)).await);
@@ -19,11 +23,11 @@ async fn simultaneous_requests_and_votes_do_not_exceed_a_limit() {
     let start = Start::Below(limits.to_vec());
     let votes = waiting.iter().map(async |request| {
         match ledger.vote(request.id, &vote(request, "bob"), &start).await.unwrap() {
-            Decided::Accepted(request) => {
+            DecisionOutcome::Accepted(request) => {
                 assert_eq!(request.state, RequestState::Approved);
                 Ok(())
             }
-            Decided::Refused(refusal) => {
+            DecisionOutcome::Refused(refusal) => {
                 assert_eq!(
                     refusal,
                     Refusal::CapReached { cap: "few at once".into(), at_once: 4, running: 4 }
@@ -36,11 +40,11 @@ async fn simultaneous_requests_and_votes_do_not_exceed_a_limit() {
         let request = request(&format!("asked{n}"), allow());
         let plan = plan(&format!("asked{n}"));
         match ledger.submit(&request, &plan, &limits, &RequestOrigin::Other).await.unwrap() {
-            Stored::New => {
+            StoreOutcome::New => {
                 assert_eq!(request.state, RequestState::Approved);
                 Ok(())
             }
-            Stored::LimitReached(full) => {
+            StoreOutcome::LimitReached(full) => {
                 assert_eq!(full, LimitReached { limit: limits[0].clone(), running: 4 });
                 Err(())
             }
@@ -71,18 +75,19 @@ async fn each_limit_counts_what_it_names() {
         }),
     ];
     for (each, has_room) in [
-        (Share::Person, vec!["person"]),
-        (Share::Action, vec!["action", "cluster"]),
-        (Share::Cluster, vec!["cluster"]),
+        (ConcurrencyScope::Person, vec!["person"]),
+        (ConcurrencyScope::Action, vec!["action", "cluster"]),
+        (ConcurrencyScope::Cluster, vec!["cluster"]),
     ] {
         for (what, change) in changes {
             let (mut ask, mut plan) = (ask("cart"), plan("cart"));
             change(&mut ask, &mut plan);
-            let request = Request::new(RequestId::new(), ask, shown(&plan), allow(), "policy-1".into(), NOW);
+            let request =
+                Request::new(RequestId::new(), ask, masked_plan(&plan), allow(), "policy-1".into(), NOW);
             let limits = [limit(each, 1)];
             let stored = ledger.submit(&request, &plan, &limits, &RequestOrigin::Other).await.unwrap();
-            assert_eq!(stored == Stored::New, has_room.contains(&what), "{each:?}, another {what}");
-            if stored == Stored::New {
+            assert_eq!(stored == StoreOutcome::New, has_room.contains(&what), "{each:?}, another {what}");
+            if stored == StoreOutcome::New {
                 cancel(&ledger, request.id, "ann", None, NOW).await.unwrap();
             } else {
                 assert_eq!(
@@ -107,7 +112,7 @@ async fn a_run_that_has_waited_comes_after_the_running_ones() {
     let second = ledger.claim_runs("w2", LEASE, 1, at(5)).await.unwrap().remove(0);
     ledger.wake_run(first.run.id).await.unwrap();
     let first = ledger.claim_runs("w1", LEASE, 1, at(10)).await.unwrap().remove(0);
-    let one = [limit(Share::Cluster, 1)];
+    let one = [limit(ConcurrencyScope::Cluster, 1)];
     assert!(ledger.limit_reached_before(&first, &one).await.unwrap().is_some());
     assert!(ledger.limit_reached_before(&second, &one).await.unwrap().is_none());
 }
@@ -115,15 +120,15 @@ async fn a_run_that_has_waited_comes_after_the_running_ones() {
 #[tokio::test]
 async fn only_approved_requests_count_for_limits() {
     let (ledger, _) = fresh("ceilingroom").await;
-    let none = [limit(Share::Cluster, 0)];
+    let none = [limit(ConcurrencyScope::Cluster, 0)];
     let start = Start::Below(none.to_vec());
     let waiting = request("checkout", needs(2));
     let stored = ledger.submit(&waiting, &plan("checkout"), &none, &RequestOrigin::Other).await.unwrap();
-    assert_eq!(stored, Stored::New);
+    assert_eq!(stored, StoreOutcome::New);
     let cast = async |vote: Vote| match ledger.vote(waiting.id, &vote, &start).await.unwrap() {
-        Decided::Accepted(request) => Some(request.state),
-        Decided::Refused(Refusal::CapReached { .. }) => None,
-        Decided::Refused(refusal) => panic!("{refusal}"),
+        DecisionOutcome::Accepted(request) => Some(request.state),
+        DecisionOutcome::Refused(Refusal::CapReached { .. }) => None,
+        DecisionOutcome::Refused(refusal) => panic!("{refusal}"),
     };
     assert_eq!(cast(vote(&waiting, "bob")).await, Some(RequestState::Awaiting));
     assert_eq!(cast(vote(&waiting, "cat")).await, None);

@@ -37,15 +37,16 @@ pub async fn fill(ledger: &Ledger) {
     store(ledger, &loud, &plan("loud")).await;
     submitted(ledger, "lost", allow()).await;
     let claim = ledger.claim_runs("w", LONG, 1, at(2)).await.unwrap().pop().unwrap();
-    ledger.end_run(&claim.fence, &Ended::Unknown("no answer".into()), at(3)).await.unwrap();
+    ledger.end_run(&claim.fence, &RunOutcome::Unknown("no answer".into()), at(3)).await.unwrap();
     let claim = ledger.claim_runs("w", LONG, 1, at(4)).await.unwrap().pop().unwrap();
     ledger.intend_step(&claim.fence, Phase::Act, 0, &json!({}), at(5)).await.unwrap();
-    let place = Place("slack:T1:C1".into());
+    let place = RoomId("slack:T1:C1".into());
     ledger.show(waits.id, &place).await.unwrap();
     for (key, only_for) in [("said", None), ("whispered", Some(actor("ann")))] {
         ledger.post(key, &place, only_for.as_ref(), &json!({ "title": key })).await.unwrap();
     }
-    let delivery = ledger.claim_deliveries("slack", "w", LONG, &Take::of(1)).await.unwrap().remove(0);
+    let delivery =
+        ledger.claim_deliveries("slack", "w", LONG, &DeliveryLimits::of(1)).await.unwrap().remove(0);
     ledger.delivered(&delivery, "C1:1.1").await.unwrap();
     for key in ["handled", "open"] {
         let arrival = Arrival { reply_to: Some("there".into()), ..typed(key, "ann", "help") };
@@ -54,7 +55,7 @@ pub async fn fill(ledger: &Ledger) {
             ledger.handled(&inbound).await.unwrap();
         }
     }
-    let room = Place("console:ops".into());
+    let room = RoomId("console:ops".into());
     ledger.room_line("k", &room, &actor("ann"), "help", &json!({}), at(5)).await.unwrap();
     ledger.take_lease("discord.gateway", "w", LONG).await.unwrap().unwrap();
     ledger.seal().await.unwrap();
@@ -126,7 +127,7 @@ async fn a_database_of_an_earlier_version_keeps_every_row() {
             ledger.view(request.id).await.unwrap().expect("the new version can read the request");
         }
         assert_eq!(
-            ledger.claim_deliveries("slack", "w2", LONG, &Take::of(9)).await.unwrap().len(),
+            ledger.claim_deliveries("slack", "w2", LONG, &DeliveryLimits::of(9)).await.unwrap().len(),
             2,
             "from {from}"
         );

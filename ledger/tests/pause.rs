@@ -50,12 +50,12 @@ async fn a_run_that_asks_is_free_again_after_the_first_answer_to_this_question()
         ledger.answer(request.id, given, Some(seen.digest())).await.unwrap()
     };
     let retry = given("bob", RunChoice::Retry);
-    assert_eq!(answer(&retry, &question(2)).await, Decided::Refused(Refusal::Answered));
+    assert_eq!(answer(&retry, &question(2)).await, DecisionOutcome::Refused(Refusal::Answered));
     let impossible = answer(&given("bob", RunChoice::Undo), &question(3)).await;
-    assert!(matches!(impossible, Decided::Refused(_)), "nothing was done: {impossible:?}");
-    assert!(matches!(answer(&retry, &question(3)).await, Decided::Accepted(_)));
+    assert!(matches!(impossible, DecisionOutcome::Refused(_)), "nothing was done: {impossible:?}");
+    assert!(matches!(answer(&retry, &question(3)).await, DecisionOutcome::Accepted(_)));
     let late = answer(&given("cat", RunChoice::Skip), &question(3)).await;
-    assert!(matches!(late, Decided::Refused(_)), "{late:?}");
+    assert!(matches!(late, DecisionOutcome::Refused(_)), "{late:?}");
     // The transaction of the refused answer may still hold the lock of the run for a moment.
     let claim = eventually("a worker to claim the run", async || {
         ledger.claim_runs("w2", LEASE, 1, at(4)).await.unwrap().pop()
@@ -79,9 +79,9 @@ async fn if_the_approval_needed_a_passkey_so_do_approving_the_rest_and_skipping(
         cast(&ledger, request.id, &vote(&request, "bob")).await.unwrap();
         pause(&ledger, &claimed(&ledger, "w1", LEASE).await, &asked).await;
         let refused = ledger.answer(request.id, &bob, None).await.unwrap();
-        assert_eq!(refused, Decided::Refused(Refusal::Passkey), "he has confirmed only the plan");
+        assert_eq!(refused, DecisionOutcome::Refused(Refusal::Passkey), "he has confirmed only the plan");
         ledger.confirm_with_passkey(request.id, &bob.person, &asked.digest()).await.unwrap();
-        assert!(matches!(ledger.answer(request.id, &bob, None).await.unwrap(), Decided::Accepted(_)));
+        assert!(matches!(ledger.answer(request.id, &bob, None).await.unwrap(), DecisionOutcome::Accepted(_)));
     }
 }
 
@@ -93,8 +93,8 @@ async fn a_typed_answer_that_is_older_than_the_question_does_not_count() {
         let answer = GivenChoice { at: at(second), ..given("bob", RunChoice::Retry) };
         ledger.answer(request.id, &answer, None).await.unwrap()
     };
-    assert_eq!(typed_at(2).await, Decided::Refused(Refusal::Answered));
-    assert!(matches!(typed_at(4).await, Decided::Accepted(_)));
+    assert_eq!(typed_at(2).await, DecisionOutcome::Refused(Refusal::Answered));
+    assert!(matches!(typed_at(4).await, DecisionOutcome::Accepted(_)));
 }
 
 #[tokio::test]
@@ -127,7 +127,7 @@ async fn an_answer_does_not_continue_a_run_that_leaves_its_target_meanwhile() {
     .await;
     leaves.commit().await.unwrap();
     let refused = answer.await.unwrap();
-    assert_eq!(refused, Decided::Refused(Refusal::NotAsked), "nobody answered");
+    assert_eq!(refused, DecisionOutcome::Refused(Refusal::NotAsked), "nobody answered");
 }
 
 #[tokio::test]
@@ -179,7 +179,7 @@ async fn a_forged_question_is_not_shown_and_has_no_answer() {
         .unwrap();
     assert_eq!(asked().await, None);
     let answer = ledger.answer(request.id, &given("bob", RunChoice::Retry), None).await.unwrap();
-    assert!(matches!(answer, Decided::Refused(_)), "{answer:?}");
+    assert!(matches!(answer, DecisionOutcome::Refused(_)), "{answer:?}");
 }
 
 /// With a forged watch, Petrel would read any object for an attacker and show it on the card.
@@ -210,13 +210,13 @@ async fn a_run_that_left_its_target_comes_before_new_requests_once_a_person_cont
     let next = async || {
         let claims = ledger.claim_runs("w2", LEASE, 9, at(5)).await.unwrap();
         assert_eq!(claims.len(), 1, "one run at a time: {claims:?}");
-        let end = Ended::Failed("a test".into());
+        let end = RunOutcome::Failed("a test".into());
         ledger.end_run(&claims[0].fence, &end, at(6)).await.unwrap().id
     };
     assert_eq!(next().await, urgent.id);
     let new = submitted(&ledger, "checkout", allow()).await;
     let answer = ledger.answer(paused.id, &given("ann", RunChoice::Retry), None).await.unwrap();
-    assert!(matches!(answer, Decided::Accepted(_)), "{answer:?}");
+    assert!(matches!(answer, DecisionOutcome::Accepted(_)), "{answer:?}");
     assert_eq!(next().await, paused.id);
     assert_eq!(next().await, new.id);
 }
@@ -240,7 +240,7 @@ async fn a_run_that_does_not_hold_its_target_continues_when_its_wait_ends() {
     let (paused, _) = asking(&ledger).await;
     interrupted(&ledger).await;
     let claim = claimed(&ledger, "w2", LEASE).await;
-    ledger.end_run(&claim.fence, &Ended::Failed("a test".into()), at(6)).await.unwrap();
+    ledger.end_run(&claim.fence, &RunOutcome::Failed("a test".into()), at(6)).await.unwrap();
 
     // Simulate that the planned end of the wait has passed without an answer.
     let passes = "update run set waits_until = now(), due_at = now() where aside and due_at = waits_until";

@@ -24,7 +24,7 @@ fn ann() -> Person {
 }
 
 fn offer(person: &str, key: &str) -> LinkOffer {
-    let place = Some(Place("console:ops".into()));
+    let place = Some(RoomId("console:ops".into()));
     LinkOffer { person: Person(person.into()), actor: actor(person), place, key: key.into() }
 }
 
@@ -44,7 +44,7 @@ async fn a_code_links_an_identity_until_it_is_unlinked_and_everything_is_logged(
     let (ledger, _) = fresh("link").await;
     offered(&ledger, 1).await;
     let linked = ledger.redeem_link(&[1; 32], &slack("U1"), at(5)).await.unwrap();
-    assert_eq!(linked, Redeemed::Linked(offer("ann", "k1")));
+    assert_eq!(linked, RedeemOutcome::Linked(offer("ann", "k1")));
     assert_eq!(ledger.person_of(&slack("U1")).await.unwrap(), Some(ann()));
     let links = ledger.links(&ann()).await.unwrap();
     assert_eq!(links, [Link { actor: slack("U1"), by: actor("ann"), at: at(5) }]);
@@ -53,7 +53,7 @@ async fn a_code_links_an_identity_until_it_is_unlinked_and_everything_is_logged(
     assert!(ledger.unlink(&ann(), &slack("U1"), &actor("ann"), at(6)).await.unwrap());
     assert_eq!(ledger.person_of(&slack("U1")).await.unwrap(), None);
     let again = ledger.redeem_link(&[1; 32], &slack("U1"), at(7)).await.unwrap();
-    assert_eq!(again, Redeemed::Wrong, "a code creates only one link");
+    assert_eq!(again, RedeemOutcome::Wrong, "a code creates only one link");
     assert_eq!(
         kinds(&ledger).await,
         ["people.offered", "people.linked", "people.unlinked", "people.refused"]
@@ -69,8 +69,8 @@ async fn a_code_links_one_of_many_simultaneous_senders() {
         async move { ledger.redeem_link(&[1; 32], &slack(&format!("U{n}")), at(1)).await.unwrap() }
     });
     let outcomes = join_all(tries).await;
-    let linked = outcomes.iter().filter(|outcome| matches!(outcome, Redeemed::Linked(_))).count();
-    let wrong = outcomes.iter().filter(|outcome| **outcome == Redeemed::Wrong).count();
+    let linked = outcomes.iter().filter(|outcome| matches!(outcome, RedeemOutcome::Linked(_))).count();
+    let wrong = outcomes.iter().filter(|outcome| **outcome == RedeemOutcome::Wrong).count();
     assert_eq!((linked, wrong), (1, 11));
     assert_eq!(ledger.links(&ann()).await.unwrap().len(), 1);
 }
@@ -81,7 +81,7 @@ async fn the_same_identity_may_send_its_code_again_after_a_crash() {
     offered(&ledger, 1).await;
     for _ in 0..8 {
         let linked = ledger.redeem_link(&[1; 32], &slack("U1"), at(1)).await.unwrap();
-        assert!(matches!(linked, Redeemed::Linked(_)), "{linked:?}");
+        assert!(matches!(linked, RedeemOutcome::Linked(_)), "{linked:?}");
     }
     assert_eq!(ledger.links(&ann()).await.unwrap().len(), 1);
     assert_eq!(kinds(&ledger).await, ["people.offered", "people.linked"]);
@@ -98,18 +98,18 @@ async fn expired_replaced_and_blocked_codes_are_refused() {
         ledger.redeem_link(&[n; 32], &slack(user), at(seconds)).await.unwrap()
     };
     offered(&ledger, 1).await;
-    assert_eq!(redeem(1, "U1", 601).await, Redeemed::Wrong, "the code has expired");
+    assert_eq!(redeem(1, "U1", 601).await, RedeemOutcome::Wrong, "the code has expired");
     offered(&ledger, 2).await;
     offered(&ledger, 3).await;
-    assert_eq!(redeem(2, "U2", 1).await, Redeemed::Wrong, "a newer code has replaced this one");
+    assert_eq!(redeem(2, "U2", 1).await, RedeemOutcome::Wrong, "a newer code has replaced this one");
     ledger.invalidate_link_code(&[3; 32], &actor("bob"), at(1)).await.unwrap();
-    assert_eq!(redeem(3, "U3", 2).await, Redeemed::Wrong, "another person has seen the code");
+    assert_eq!(redeem(3, "U3", 2).await, RedeemOutcome::Wrong, "another person has seen the code");
     assert_eq!(ledger.links(&ann()).await.unwrap(), []);
     offered(&ledger, 4).await;
-    assert!(matches!(redeem(4, "U4", 1).await, Redeemed::Linked(_)));
+    assert!(matches!(redeem(4, "U4", 1).await, RedeemOutcome::Linked(_)));
     assert!(ledger.offer_link(&offer("bob", "b1"), &[5; 32], TEN_MINUTES, at(0)).await.unwrap());
-    assert_eq!(redeem(5, "U4", 2).await, Redeemed::Known(ann()), "an identity belongs to one person");
-    assert_eq!(redeem(5, "U5", 3).await, Redeemed::Wrong, "the attempt has used up the code");
+    assert_eq!(redeem(5, "U4", 2).await, RedeemOutcome::Known(ann()), "an identity belongs to one person");
+    assert_eq!(redeem(5, "U5", 3).await, RedeemOutcome::Wrong, "the attempt has used up the code");
 }
 
 #[tokio::test]
@@ -119,12 +119,12 @@ async fn after_wrong_guesses_even_the_right_code_is_refused_for_an_hour() {
     let guess =
         async |n: u8, seconds: i64| ledger.redeem_link(&[n; 32], &slack("U1"), at(seconds)).await.unwrap();
     let at_once = join_all((0..20).map(|n| guess(100 + n, 1))).await;
-    let wrong = at_once.iter().filter(|outcome| **outcome == Redeemed::Wrong).count();
+    let wrong = at_once.iter().filter(|outcome| **outcome == RedeemOutcome::Wrong).count();
     assert_eq!((wrong, at_once.len() - wrong), (5, 15), "the limit also applies to simultaneous attempts");
-    assert_eq!(guess(1, 2).await, Redeemed::TooMany);
+    assert_eq!(guess(1, 2).await, RedeemOutcome::TooMany);
     let other = ledger.redeem_link(&[1; 32], &slack("U2"), at(3)).await.unwrap();
-    assert!(matches!(other, Redeemed::Linked(_)), "the limit does not affect other identities");
-    assert_eq!(guess(200, 3700).await, Redeemed::Wrong, "an hour later");
+    assert!(matches!(other, RedeemOutcome::Linked(_)), "the limit does not affect other identities");
+    assert_eq!(guess(200, 3700).await, RedeemOutcome::Wrong, "an hour later");
 }
 
 #[tokio::test]

@@ -36,8 +36,9 @@ async fn a_stored_request_is_read_back_unchanged() {
 async fn a_plan_with_a_character_that_postgres_cannot_store_is_stored_without_it() {
     let (ledger, _) = fresh("nul").await;
     let plan = Plan { diff: "a\0b".into(), ..plan("checkout") };
-    let request = Request::new(RequestId::new(), ask("checkout"), shown(&plan), allow(), "p".into(), NOW);
-    assert_eq!(store(&ledger, &request, &plan).await, Stored::New);
+    let request =
+        Request::new(RequestId::new(), ask("checkout"), masked_plan(&plan), allow(), "p".into(), NOW);
+    assert_eq!(store(&ledger, &request, &plan).await, StoreOutcome::New);
     assert_eq!(ledger.view(request.id).await.unwrap().unwrap().request.plan.diff, "a\u{fffd}b");
     assert_eq!(claimed(&ledger, "w1", LEASE).await.plan, plan);
 }
@@ -163,7 +164,7 @@ async fn requests_with_a_sequel_are_found_when_they_have_ended() {
     let mut ids = Vec::new();
     for action in ["external", "helm-upgrade", "scale", "external"] {
         let ask = Ask { action: action.into(), ..ask("web") };
-        let shown = shown(&plan("web"));
+        let shown = masked_plan(&plan("web"));
         let request = Request::new(RequestId::new(), ask, shown, needs(1), "policy-1".into(), NOW);
         store(&ledger, &request, &plan("web")).await;
         ids.push(request.id);
@@ -176,8 +177,8 @@ async fn requests_with_a_sequel_are_found_when_they_have_ended() {
     assert!(ledger.ended_since(at(61)).await.unwrap().is_empty());
 }
 
-const ALL: Counted =
-    Counted { person_last_hour: true, action_last_hour: true, cluster_last_hour: true, running: true };
+const ALL: CountSelection =
+    CountSelection { person_last_hour: true, action_last_hour: true, cluster_last_hour: true, running: true };
 
 #[tokio::test]
 async fn caps_count_requests_of_the_last_hour_and_running_ones_but_no_dry_runs() {
@@ -185,8 +186,14 @@ async fn caps_count_requests_of_the_last_hour_and_running_ones_but_no_dry_runs()
     let checkout = submitted(&ledger, "checkout", allow()).await;
     submitted(&ledger, "cart", needs(1)).await;
     let dry_run = Ask { dry_run: true, ..ask("search") };
-    let dry_run =
-        Request::new(RequestId::new(), dry_run, shown(&plan("search")), allow(), "policy-1".into(), NOW);
+    let dry_run = Request::new(
+        RequestId::new(),
+        dry_run,
+        masked_plan(&plan("search")),
+        allow(),
+        "policy-1".into(),
+        NOW,
+    );
     store(&ledger, &dry_run, &plan("search")).await;
     let now =
         ledger.activity(&Person("ann".into()), "scale", &target("checkout"), ALL, at(10)).await.unwrap();
@@ -206,7 +213,7 @@ async fn caps_count_requests_of_the_last_hour_and_running_ones_but_no_dry_runs()
     let later =
         ledger.activity(&Person("ann".into()), "scale", &target("cart"), ALL, at(3601)).await.unwrap();
     assert_eq!((later.person_last_hour, later.cluster_running, later.target_busy), (0, 1, None));
-    let none = Counted::default();
+    let none = CountSelection::default();
     let uncounted =
         ledger.activity(&Person("ann".into()), "scale", &target("checkout"), none, at(10)).await.unwrap();
     assert_eq!(uncounted, Activity { target_busy: Some(checkout.id), ..Activity::default() });
@@ -221,7 +228,7 @@ async fn the_database_refuses_invalid_states() {
     let awaiting = submitted(&ledger, "awaiting", needs(2)).await;
     cast(&ledger, awaiting.id, &vote(&awaiting, "bob")).await.unwrap();
     let dry = Ask { dry_run: true, ..ask("dry") };
-    let dry = Request::new(RequestId::new(), dry, shown(&plan("dry")), allow(), "p".into(), NOW);
+    let dry = Request::new(RequestId::new(), dry, masked_plan(&plan("dry")), allow(), "p".into(), NOW);
     store(&ledger, &dry, &plan("dry")).await;
 
     for query in [

@@ -11,16 +11,16 @@ const LONG: Duration = Duration::from_secs(600);
 /// A delay of zero, so that a delivery is due at once.
 const NOW_DUE: Duration = Duration::ZERO;
 
-fn place(name: &str) -> Place {
-    Place(format!("slack:T1:{name}"))
+fn place(name: &str) -> RoomId {
+    RoomId(format!("slack:T1:{name}"))
 }
 
-async fn claim(ledger: &Ledger, take: Take) -> Vec<Delivery> {
+async fn claim(ledger: &Ledger, take: DeliveryLimits) -> Vec<Delivery> {
     ledger.claim_deliveries("slack", "w", LONG, &take).await.unwrap()
 }
 
 /// Waits for the minimum time between two edits, then claims deliveries.
-async fn rested(ledger: &Ledger, take: Take) -> Vec<Delivery> {
+async fn rested(ledger: &Ledger, take: DeliveryLimits) -> Vec<Delivery> {
     tokio::time::sleep(CARD_EDIT_DELAY).await;
     claim(ledger, take).await
 }
@@ -53,7 +53,7 @@ async fn each_notice_is_posted_once() {
     assert_eq!(notices(&ledger, &quiet).await, []);
     for _ in 0..2 {
         let claim = ledger.claim_runs("w", LONG, 1, at(2)).await.unwrap().pop().unwrap();
-        ledger.end_run(&claim.fence, &Ended::Unknown("no answer".into()), at(3)).await.unwrap();
+        ledger.end_run(&claim.fence, &RunOutcome::Unknown("no answer".into()), at(3)).await.unwrap();
     }
     assert_eq!(notices(&ledger, &quiet).await, [(1, Notice::Unknown)]);
     let mut of_loud = notices(&ledger, &loud).await;
@@ -68,14 +68,14 @@ async fn a_busy_room_does_not_delay_other_rooms() {
         ledger.post(&format!("a{n}"), &place("A"), None, &json!(n)).await.unwrap();
     }
     ledger.post("b", &place("B"), None, &json!("b")).await.unwrap();
-    let first = claim(&ledger, Take { limit: 8, per_room: 1, except: Vec::new() }).await;
+    let first = claim(&ledger, DeliveryLimits { limit: 8, per_room: 1, except: Vec::new() }).await;
     let rooms: Vec<&str> = first.iter().map(|delivery| delivery.place.0.as_str()).collect();
     assert_eq!(rooms, ["slack:T1:A", "slack:T1:B"]);
     assert_eq!(first[0].subject, CardSubject::Fixed(json!(0)), "the oldest card of each room comes first");
-    let rest = claim(&ledger, Take { limit: 8, per_room: 1, except: vec![place("A")] }).await;
+    let rest = claim(&ledger, DeliveryLimits { limit: 8, per_room: 1, except: vec![place("A")] }).await;
     assert_eq!(rest, [], "the claim skips room A");
     ledger.postponed(&first[0], NOW_DUE).await.unwrap();
-    let again = claim(&ledger, Take { limit: 40, per_room: 40, except: Vec::new() }).await;
+    let again = claim(&ledger, DeliveryLimits { limit: 40, per_room: 40, except: Vec::new() }).await;
     let put_off = again.iter().find(|delivery| delivery.card == first[0].card).unwrap();
     assert_eq!((again.len(), put_off.attempts), (30, 0), "a postponed delivery does not count as an attempt");
 }
@@ -88,7 +88,7 @@ async fn a_card_may_be_posted_unless_every_earlier_claim_posted_nothing() {
     // the card may already exist, even if they post nothing themselves.
     let claims = [(false, true), (false, true), (false, false), (true, true), (true, true)];
     for (may_be_posted, posts_nothing) in claims {
-        let delivery = claim(&ledger, Take::of(1)).await.remove(0);
+        let delivery = claim(&ledger, DeliveryLimits::of(1)).await.remove(0);
         assert_eq!(delivery.may_be_posted, may_be_posted, "claim {}", delivery.token);
         if posts_nothing {
             ledger.posted_nothing(&delivery).await.unwrap();
@@ -101,7 +101,7 @@ async fn a_card_may_be_posted_unless_every_earlier_claim_posted_nothing() {
 async fn a_deleted_message_is_posted_again_once() {
     let (ledger, _) = fresh("deleted").await;
     let request = submitted(&ledger, "x", needs(1)).await;
-    let (room, all) = (place("A"), Take::of(9));
+    let (room, all) = (place("A"), DeliveryLimits::of(9));
     ledger.show(request.id, &room).await.unwrap();
     let posted = claim(&ledger, all.clone()).await.remove(0);
     assert!(ledger.delivered(&posted, "m1").await.unwrap());
@@ -148,7 +148,7 @@ async fn a_concurrent_change_also_reaches_a_new_room() {
     }
     showing.commit().await.unwrap();
     voting.await.unwrap();
-    let delivery = claim(&ledger, Take::of(9)).await.remove(0);
+    let delivery = claim(&ledger, DeliveryLimits::of(9)).await.remove(0);
     assert_eq!((delivery.place, delivery.version), (place("A"), 2));
 }
 
@@ -158,16 +158,16 @@ async fn a_delivery_is_given_up_after_failing_for_too_long() {
     let request = submitted(&ledger, "x", needs(1)).await;
     ledger.show(request.id, &place("A")).await.unwrap();
     let fail = async |patience: Duration| {
-        let delivery = rested(&ledger, Take::of(9)).await.remove(0);
+        let delivery = rested(&ledger, DeliveryLimits::of(9)).await.remove(0);
         ledger.undelivered(&delivery, "channel_is_archived", NOW_DUE, patience).await.unwrap()
     };
     assert!(!fail(LONG).await);
-    let delivery = claim(&ledger, Take::of(9)).await.remove(0);
+    let delivery = claim(&ledger, DeliveryLimits::of(9)).await.remove(0);
     ledger.delivered(&delivery, "m1").await.unwrap();
     cast(&ledger, request.id, &vote(&request, "bob")).await.unwrap();
     assert!(!fail(LONG).await, "the room has been failing for a moment only");
     assert!(fail(Duration::ZERO).await);
-    assert_eq!(claim(&ledger, Take::of(9)).await, []);
+    assert_eq!(claim(&ledger, DeliveryLimits::of(9)).await, []);
     ledger.show_to(request.id, &"slack:T1:U2".parse().unwrap()).await.unwrap();
     assert!(fail(Duration::ZERO).await, "a person who accepts no messages, which operators need not know");
     let rooms = ledger.rooms_given_up().await.unwrap();
@@ -217,18 +217,24 @@ async fn only_old_and_finished_chat_data_is_deleted() {
     cancel(&ledger, over.id, "ann", None, at(9)).await.unwrap();
     for (name, created) in [("confirmed", at(-1)), ("dry", NOW)] {
         let ask = Ask { dry_run: true, ..ask(name) };
-        let dry =
-            Request::new(RequestId::new(), ask, shown(&plan(name)), allow(), "policy-1".into(), created);
+        let dry = Request::new(
+            RequestId::new(),
+            ask,
+            masked_plan(&plan(name)),
+            allow(),
+            "policy-1".into(),
+            created,
+        );
         store(&ledger, &dry, &plan(name)).await;
         if name == "confirmed" {
             ledger.confirm_with_passkey(dry.id, &dry.ask.person, &dry.digest).await.unwrap();
         }
     }
-    let console = Place("console:ops".into());
+    let console = RoomId("console:ops".into());
     ledger.post("old", &console, None, &json!("said")).await.unwrap();
     ledger.post("stuck", &place("A"), None, &json!("not delivered yet")).await.unwrap();
     ledger.room_line("line", &console, &actor("ann"), "hello", &json!({}), NOW).await.unwrap();
-    for delivery in ledger.claim_deliveries("console", "w", LONG, &Take::of(9)).await.unwrap() {
+    for delivery in ledger.claim_deliveries("console", "w", LONG, &DeliveryLimits::of(9)).await.unwrap() {
         let message = ledger.room_card(&delivery, &json!({}), NOW).await.unwrap();
         ledger.delivered(&delivery, &message.to_string()).await.unwrap();
     }
@@ -286,17 +292,18 @@ async fn a_card_that_moves_to_another_request_stays_in_its_room() {
     let (ledger, _) = fresh("movedcard").await;
     let old = submitted(&ledger, "web", needs(1)).await;
     let draw = async || {
-        let delivery = ledger.claim_deliveries("console", "w", LEASE, &Take::of(1)).await.unwrap().remove(0);
+        let delivery =
+            ledger.claim_deliveries("console", "w", LEASE, &DeliveryLimits::of(1)).await.unwrap().remove(0);
         ledger.room_card(&delivery, &json!({}), NOW).await.unwrap();
         ledger.delivered(&delivery, "1").await.unwrap();
     };
     draw().await;
     let new = request("web", needs(1));
     let origin = RequestOrigin::Renewal(old.id);
-    assert_eq!(ledger.submit(&new, &plan("web"), &[], &origin).await.unwrap(), Stored::New);
+    assert_eq!(ledger.submit(&new, &plan("web"), &[], &origin).await.unwrap(), StoreOutcome::New);
     tokio::time::sleep(CARD_EDIT_DELAY).await;
     draw().await;
-    let messages = ledger.room(&Place("console:ops".into()), &actor("bob"), None, 9).await.unwrap();
+    let messages = ledger.room(&RoomId("console:ops".into()), &actor("bob"), None, 9).await.unwrap();
     assert_eq!(messages.iter().map(|message| message.request).collect::<Vec<_>>(), [Some(new.id)]);
 }
 
@@ -312,7 +319,7 @@ async fn a_result_is_news_if_people_waited_for_it() {
     for (name, seconds, expected) in [("quick", 30, vec![]), ("slow", 90, vec![(1, Notice::Result)])] {
         let request = submitted(&ledger, name, allow()).await;
         let claim = ledger.claim_runs("w", LONG, 1, at(2)).await.unwrap().pop().unwrap();
-        ledger.end_run(&claim.fence, &Ended::Failed("no quota".into()), at(seconds)).await.unwrap();
+        ledger.end_run(&claim.fence, &RunOutcome::Failed("no quota".into()), at(seconds)).await.unwrap();
         assert_eq!(notices(&ledger, &request).await, expected, "{name}");
     }
 }
@@ -325,7 +332,7 @@ async fn the_refusal_of_a_new_plan_is_news_for_those_who_approved_the_old_one() 
     let claim = ledger.claim_runs("w", LONG, 1, at(2)).await.unwrap().pop().unwrap();
     let anew = Plan { diff: "another".into(), ..plan("waits") };
     let refuse = Decision::refuse("night".into(), "Not at night.".into());
-    let replan = Replan { plan: &anew, shown: &shown(&anew), decision: &refuse, policy: "p" };
+    let replan = Replan { plan: &anew, masked: &masked_plan(&anew), decision: &refuse, policy: "p" };
     ledger.replan(&claim.fence, replan, &[], at(3)).await.unwrap();
     assert!(notices(&ledger, &waits).await.contains(&(2, Notice::Result)));
 }
@@ -338,11 +345,11 @@ async fn a_person_gets_the_card_of_a_request_once() {
     for _ in 0..2 {
         ledger.show_to(waits.id, &bob).await.unwrap();
     }
-    let sent = claim(&ledger, Take::of(9)).await;
+    let sent = claim(&ledger, DeliveryLimits::of(9)).await;
     assert_eq!(sent.len(), 1);
-    assert_eq!((&sent[0].only_for, &sent[0].place), (&Some(bob.clone()), &Place::direct(&bob)));
+    assert_eq!((&sent[0].only_for, &sent[0].place), (&Some(bob.clone()), &RoomId::direct(&bob)));
     let shown = ledger.shown_in(waits.id.0).await.unwrap();
-    assert_eq!(shown, [(Place("console:ops".into()), None), (Place::direct(&bob), Some(bob))]);
+    assert_eq!(shown, [(RoomId("console:ops".into()), None), (RoomId::direct(&bob), Some(bob))]);
     let undecided = ledger.undecided().await.unwrap();
     assert_eq!(undecided.iter().map(|view| view.request.id).collect::<Vec<_>>(), [waits.id]);
 }

@@ -40,7 +40,7 @@ async fn every_change_of_a_run_is_logged() {
     assert_eq!(ledger.gauges().await.unwrap().overdue_undos, 1);
     ledger.finish_step(&fence, Phase::Undo, 0, StepState::Done, &json!({}), at(8)).await.unwrap();
     assert_eq!(ledger.gauges().await.unwrap().overdue_undos, 0);
-    let ended = Ended::FailedWith(RunFailure::UnverifiedUndone, "pods crash; back to 3 replicas".into());
+    let ended = RunOutcome::FailedWith(RunFailure::UnverifiedUndone, "pods crash; back to 3 replicas".into());
     let ended = ledger.end_run(&fence, &ended, at(9)).await.unwrap();
 
     let view = ledger.view(request.id).await.unwrap().unwrap();
@@ -143,7 +143,7 @@ async fn a_target_has_one_live_run_at_a_time() {
         let claims: Vec<Claim> = join_all(tries).await.into_iter().flatten().collect();
         assert_eq!(claims.len(), 1);
         assert_eq!(ledger.queue_depth().await.unwrap(), (left, 1));
-        ledger.end_run(&claims[0].fence, &Ended::Failed("no".into()), at(3)).await.unwrap();
+        ledger.end_run(&claims[0].fence, &RunOutcome::Failed("no".into()), at(3)).await.unwrap();
     }
 
     submitted(&ledger, "checkout", allow()).await;
@@ -165,7 +165,7 @@ async fn break_glass_requests_come_first() {
     store(&ledger, &urgent, &plan("checkout")).await;
     let mut order = Vec::new();
     while let Some(claim) = ledger.claim_runs("w1", LEASE, 1, at(2)).await.unwrap().pop() {
-        ledger.end_run(&claim.fence, &Ended::Failed("a test".into()), at(3)).await.unwrap();
+        ledger.end_run(&claim.fence, &RunOutcome::Failed("a test".into()), at(3)).await.unwrap();
         order.push(claim.request.id);
     }
     assert_eq!(order, [urgent.id, ordinary.id, other.id]);
@@ -177,7 +177,7 @@ async fn drain(ledger: &Ledger, target: &str, nodes: &[&str]) -> RequestId {
     (plan.target.kind, plan.target.name, plan.target.namespace) = ("Node".into(), target.into(), None);
     plan.steps = vec![Step::Drain { nodes: nodes.iter().map(|name| node(name)).collect(), within_s: 60 }];
     let ask = Ask { target: plan.target.clone(), ..ask("checkout") };
-    let request = Request::new(RequestId::new(), ask, shown(&plan), allow(), "policy-1".into(), NOW);
+    let request = Request::new(RequestId::new(), ask, masked_plan(&plan), allow(), "policy-1".into(), NOW);
     store(ledger, &request, &plan).await;
     request.id
 }
@@ -193,7 +193,7 @@ async fn runs_on_the_same_node_exclude_each_other_however_their_targets_are_writ
     let ids = |claims: &[Claim]| claims.iter().map(|claim| claim.request.id).collect::<Vec<_>>();
     let claims = claim().await;
     assert_eq!(ids(&claims), [first, free]);
-    ledger.end_run(&claims[0].fence, &Ended::Failed("a test".into()), at(3)).await.unwrap();
+    ledger.end_run(&claims[0].fence, &RunOutcome::Failed("a test".into()), at(3)).await.unwrap();
     assert_eq!(ids(&claim().await), [single, selector]);
 }
 
@@ -257,9 +257,9 @@ async fn a_takeover_knows_the_steps_and_blocks_the_earlier_worker() {
     fenced(ledger.begin_undo(old, UndoCause::Other, "no", at(4)).await);
     fenced(ledger.progress(old, "no", at(99)).await);
     let anew = plan("checkout");
-    let anew = Replan { plan: &anew, shown: &shown(&anew), decision: &allow(), policy: "p" };
+    let anew = Replan { plan: &anew, masked: &masked_plan(&anew), decision: &allow(), policy: "p" };
     fenced(ledger.replan(old, anew, &[], at(4)).await);
-    fenced(ledger.end_run(old, &Ended::Failed("no".into()), at(4)).await);
+    fenced(ledger.end_run(old, &RunOutcome::Failed("no".into()), at(4)).await);
     fenced(ledger.release_run(old).await);
     let view = ledger.view(lost.request.id).await.unwrap().unwrap();
     assert_eq!((view.request, view.steps), (rescue.request, rescue.steps), "the old worker wrote nothing");
@@ -282,7 +282,7 @@ async fn a_released_run_is_free_at_once_but_its_target_is_not() {
     let claim = claimed(&ledger, "w1", LEASE).await;
     ledger.release_run(&claim.fence).await.unwrap();
     fenced(ledger.heartbeat(&claim.fence, LEASE).await);
-    fenced(ledger.end_run(&claim.fence, &Ended::Failed("no".into()), at(3)).await);
+    fenced(ledger.end_run(&claim.fence, &RunOutcome::Failed("no".into()), at(3)).await);
     let next = claimed(&ledger, "w2", LEASE).await;
     assert_eq!((next.request.id, next.run.attempt), (first.id, 2));
     assert_eq!(ledger.claim_runs("w3", LEASE, 1, at(3)).await.unwrap().pop(), None);
@@ -307,8 +307,8 @@ async fn a_write_whose_answer_was_lost_may_be_repeated() {
     );
     assert_eq!(ledger.begin_verify(&fence, at(300), at(5)).await.unwrap(), at(300));
     assert_eq!(ledger.begin_verify(&fence, at(400), at(6)).await.unwrap(), at(300));
-    let ended = ledger.end_run(&fence, &Ended::Succeeded, at(7)).await.unwrap();
-    assert_eq!(ledger.end_run(&fence, &Ended::Succeeded, at(8)).await.unwrap(), ended);
+    let ended = ledger.end_run(&fence, &RunOutcome::Succeeded, at(7)).await.unwrap();
+    assert_eq!(ledger.end_run(&fence, &RunOutcome::Succeeded, at(8)).await.unwrap(), ended);
     assert_eq!(
         ledger.view(request.id).await.unwrap().unwrap().steps[0].intent,
         json!({"resourceVersion": "42"})
@@ -325,7 +325,7 @@ async fn a_run_succeeds_only_after_verification() {
     let (ledger, _) = fresh("verified").await;
     let request = submitted(&ledger, "checkout", allow()).await;
     let claim = claimed(&ledger, "w1", LEASE).await;
-    assert!(ledger.end_run(&claim.fence, &Ended::Succeeded, at(3)).await.is_err());
+    assert!(ledger.end_run(&claim.fence, &RunOutcome::Succeeded, at(3)).await.is_err());
     assert_eq!(ledger.view(request.id).await.unwrap().unwrap().request.state, RequestState::Running);
 }
 
@@ -336,14 +336,14 @@ async fn replan(
     decision: &Decision,
     limits: &[ConcurrencyLimit],
     second: i64,
-) -> Replanned {
-    let anew = Replan { plan, shown: &shown(plan), decision, policy: "policy-2" };
+) -> ReplanOutcome {
+    let anew = Replan { plan, masked: &masked_plan(plan), decision, policy: "policy-2" };
     ledger.replan(&claim.fence, anew, limits, at(second)).await.unwrap()
 }
 
-fn stored(outcome: Replanned) -> Request {
+fn stored(outcome: ReplanOutcome) -> Request {
     match outcome {
-        Replanned::Stored(request) => request,
+        ReplanOutcome::Stored(request) => request,
         other => panic!("{other:?}"),
     }
 }
@@ -383,10 +383,10 @@ async fn a_new_plan_runs_at_once_only_below_the_limits_and_does_not_count_itself
     let request = submitted(&ledger, "checkout", allow()).await;
     let claim = claimed(&ledger, "w1", LEASE).await;
     submitted(&ledger, "cart", allow()).await;
-    let limit = |at_once| [ConcurrencyLimit { cap: "few".into(), each: Share::Cluster, at_once }];
+    let limit = |at_once| [ConcurrencyLimit { cap: "few".into(), each: ConcurrencyScope::Cluster, at_once }];
     let moved = Plan { diff: "another".into(), ..plan("checkout") };
     let below = async |at_once| replan(&ledger, &claim, &moved, &allow(), &limit(at_once), 3).await;
-    let Replanned::LimitReached(full) = below(1).await else { panic!("there is room") };
+    let ReplanOutcome::LimitReached(full) = below(1).await else { panic!("there is room") };
     assert_eq!((full.limit.at_once, full.running), (1, 1));
     let stands = ledger.view(request.id).await.unwrap().unwrap().request;
     assert_eq!((stands.state, stands.revision), (RequestState::Running, 1), "nothing is stored");
@@ -401,11 +401,11 @@ async fn a_cancelled_run_gets_no_new_plan() {
     let claim = claimed(&ledger, "w1", LEASE).await;
     cancel(&ledger, request.id, "bob", None, at(3)).await.unwrap();
     let outcome = replan(&ledger, &claim, &plan("checkout"), &allow(), &[], 4).await;
-    assert_eq!(outcome, Replanned::Cancelled(actor("bob")));
+    assert_eq!(outcome, ReplanOutcome::Cancelled(actor("bob")));
     let same = ledger.view(request.id).await.unwrap().unwrap().request;
     assert_eq!((same.state, same.revision), (RequestState::Running, 1));
     let ended =
-        ledger.end_run(&claim.fence, &Ended::Cancelled("nothing was done".into()), at(5)).await.unwrap();
+        ledger.end_run(&claim.fence, &RunOutcome::Cancelled("nothing was done".into()), at(5)).await.unwrap();
     assert_eq!((ended.state, ended.note.as_deref()), (RequestState::Cancelled, Some("nothing was done")));
 }
 
@@ -416,7 +416,7 @@ async fn the_database_refuses_invalid_changes_of_runs_and_steps() {
     let ended = claimed(&ledger, "w1", LEASE).await;
     ledger.intend_step(&ended.fence, Phase::Act, 0, &json!({}), at(3)).await.unwrap();
     ledger.finish_step(&ended.fence, Phase::Act, 0, StepState::Unknown, &json!({}), at(4)).await.unwrap();
-    ledger.end_run(&ended.fence, &Ended::Unknown("look".into()), at(5)).await.unwrap();
+    ledger.end_run(&ended.fence, &RunOutcome::Unknown("look".into()), at(5)).await.unwrap();
     submitted(&ledger, "live", allow()).await;
     claimed(&ledger, "w1", LEASE).await;
     for query in [

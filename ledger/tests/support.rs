@@ -30,26 +30,26 @@ pub async fn connect(url: String) -> Ledger {
 
 /// A message that a person typed in the console.
 pub fn typed(key: &str, by: &str, text: &str) -> Arrival {
-    let (actor, place, event) = (actor(by), Place("console:ops".into()), Line { text: text.into() });
+    let (actor, place, event) = (actor(by), RoomId("console:ops".into()), Line { text: text.into() });
     Arrival { key: key.into(), actor, place, event, reply_to: None }
 }
 
 pub async fn submitted(ledger: &Ledger, name: &str, decision: Decision) -> Request {
     let request = request(name, decision);
-    assert_eq!(store(ledger, &request, &plan(name)).await, Stored::New);
+    assert_eq!(store(ledger, &request, &plan(name)).await, StoreOutcome::New);
     request
 }
 
 /// Submits a request without limits.
-pub async fn store(ledger: &Ledger, request: &Request, plan: &Plan) -> Stored {
+pub async fn store(ledger: &Ledger, request: &Request, plan: &Plan) -> StoreOutcome {
     ledger.submit(request, plan, &[], &RequestOrigin::Other).await.unwrap()
 }
 
 /// Votes when there is no freeze and no limit.
 pub async fn cast(ledger: &Ledger, request: RequestId, vote: &Vote) -> Result<Request, Refusal> {
     match ledger.vote(request, vote, &Start::Below(Vec::new())).await.unwrap() {
-        Decided::Accepted(request) => Ok(request),
-        Decided::Refused(refusal) => Err(refusal),
+        DecisionOutcome::Accepted(request) => Ok(request),
+        DecisionOutcome::Refused(refusal) => Err(refusal),
     }
 }
 
@@ -61,8 +61,8 @@ pub async fn cancel(
     now: Timestamp,
 ) -> Result<Request, Refusal> {
     match ledger.cancel(request, &actor(by), None, why, now).await.unwrap() {
-        Decided::Accepted(request) => Ok(request),
-        Decided::Refused(refusal) => Err(refusal),
+        DecisionOutcome::Accepted(request) => Ok(request),
+        DecisionOutcome::Refused(refusal) => Err(refusal),
     }
 }
 
@@ -105,5 +105,5 @@ pub fn opened(name: &str) -> (Incident, Alert) {
 }
 
 pub fn incident_update(incident: &Incident) -> IncidentUpdate {
-    IncidentUpdate { incident: incident.clone(), handling: Handling::default(), shown: vec![] }
+    IncidentUpdate { incident: incident.clone(), handling: Handling::default(), rooms: vec![] }
 }

@@ -12,7 +12,7 @@ pub async fn frozen(ledger: &Ledger) -> Request {
     let request = submitted(ledger, "checkout", needs(1)).await;
     let start = Start::After(until(10_000));
     match ledger.vote(request.id, &vote(&request, "bob"), &start).await.unwrap() {
-        Decided::Accepted(request) => request,
+        DecisionOutcome::Accepted(request) => request,
         other => panic!("{other:?}"),
     }
 }
@@ -33,7 +33,7 @@ async fn an_approved_request_waits_for_the_end_of_a_freeze_without_blocking_othe
     assert_eq!(claims(&ledger, 5_000).await, []);
     assert_eq!(claims(&ledger, 10_001).await, [], "only the reconciler releases it");
 
-    let all = Counted { running: true, ..Counted::default() };
+    let all = CountSelection { running: true, ..CountSelection::default() };
     let activity = ledger.activity(&request.ask.person, "scale", &request.ask.target, all, at(5_000)).await;
     assert_eq!(activity.unwrap(), Activity::default(), "a waiting run does not count as running");
     assert_eq!(ledger.queue_depth().await.unwrap(), (0, 0));
@@ -46,8 +46,9 @@ async fn a_waiting_request_is_released_once_and_below_the_limits() {
     let (ledger, _) = fresh("released").await;
     let request = frozen(&ledger).await;
     submitted(&ledger, "cart", allow()).await;
-    let below =
-        |at_once| Start::Below(vec![ConcurrencyLimit { cap: "few".into(), each: Share::Cluster, at_once }]);
+    let below = |at_once| {
+        Start::Below(vec![ConcurrencyLimit { cap: "few".into(), each: ConcurrencyScope::Cluster, at_once }])
+    };
     let full = ledger.reconsider(request.id, &below(1), at(3)).await.unwrap().unwrap();
     assert_eq!(full.running, 1);
     assert_eq!(ledger.waiting(None).await.unwrap().len(), 1);
@@ -91,7 +92,7 @@ async fn runs_that_start_together_do_not_exceed_a_limit() {
         submitted(&ledger, name, allow()).await;
     }
     let claims = ledger.claim_runs("w1", LEASE, 3, at(2)).await.unwrap();
-    let limits = [ConcurrencyLimit { cap: "few".into(), each: Share::Cluster, at_once: 2 }];
+    let limits = [ConcurrencyLimit { cap: "few".into(), each: ConcurrencyScope::Cluster, at_once: 2 }];
     let mut full = 0;
     for claim in &claims {
         full += u32::from(ledger.limit_reached_before(claim, &limits).await.unwrap().is_some());

@@ -5,8 +5,8 @@ mod workload;
 
 use jiff::Timestamp;
 use patrol::{
-    engine::{AfterInput, Engine, Framing, Log, MAX_RECORD_BYTES, ReadChunk, Rules},
-    rule::{LogSource, Rule, When},
+    engine::{AfterInput, CompiledRules, Engine, Framing, Log, MAX_RECORD_BYTES, ReadChunk},
+    rule::{LogRule, LogSource, When},
 };
 use std::{
     fmt::Write as _,
@@ -33,8 +33,8 @@ fn row(figure: &str, measured: String, target: &str) {
     println!("{figure:<70} {measured:>14} {target:>14}");
 }
 
-fn rules() -> Arc<Rules> {
-    let rule = |number| Rule {
+fn rules() -> Arc<CompiledRules> {
+    let rule = |number| LogRule {
         name: word(number),
         logs: None,
         pattern: Some(pattern(number)),
@@ -43,8 +43,8 @@ fn rules() -> Arc<Rules> {
         report: When::Seen { count: 100, within: Duration::from_secs(60), per: Vec::new() },
         severity: 3,
     };
-    let rules: Vec<Rule> = (0..RULES).map(rule).collect();
-    Arc::new(Rules::compile(&rules).unwrap_or_else(|error| unreachable!("{error}")))
+    let rules: Vec<LogRule> = (0..RULES).map(rule).collect();
+    Arc::new(CompiledRules::compile(&rules).unwrap_or_else(|error| unreachable!("{error}")))
 }
 
 fn json_lines(count: usize) -> Vec<u8> {
@@ -67,7 +67,7 @@ struct Reader {
 }
 
 impl Reader {
-    fn new(rules: &Arc<Rules>) -> Reader {
+    fn new(rules: &Arc<CompiledRules>) -> Reader {
         let log = Log::new("bench", LogSource::new(), Default::default(), Timestamp::MIN);
         Reader { engine: Engine::new(rules.clone(), str::to_string), log }
     }

@@ -30,7 +30,7 @@ fn regex(pattern: &str) -> Regex {
     Regex::new(pattern).unwrap_or_else(|error| unreachable!("{error}"))
 }
 
-pub struct Decoded {
+pub struct DecodedText {
     pub text: String,
     /// The position in the original text of each byte of `text`, and of its end.
     pub positions: Vec<usize>,
@@ -50,7 +50,7 @@ pub fn without_raw_colours(text: &str) -> Cow<'_, str> {
 }
 
 /// Like [`without_colours`], but keeps the positions. Returns `None` if the text has no colours.
-pub fn decode_colours(original: &str) -> Option<Decoded> {
+pub fn decode_colours(original: &str) -> Option<DecodedText> {
     let (mut text, mut positions, mut done) = (String::new(), Vec::new(), 0);
     for colour in COLOUR.find_iter(original) {
         text.push_str(&original[done..colour.start()]);
@@ -62,11 +62,11 @@ pub fn decode_colours(original: &str) -> Option<Decoded> {
     }
     text.push_str(&original[done..]);
     positions.extend(done..=original.len());
-    Some(Decoded { text, positions })
+    Some(DecodedText { text, positions })
 }
 
 /// Decodes the escape sequences of URLs and JSON. Returns `None` if the text contains none.
-pub fn decode(original: &str) -> Option<Decoded> {
+pub fn decode(original: &str) -> Option<DecodedText> {
     if !original.contains(['%', '\\']) {
         return None;
     }
@@ -84,7 +84,7 @@ pub fn decode(original: &str) -> Option<Decoded> {
     }
     text.push_str(&original[done..]);
     positions.extend(done..=original.len());
-    Some(Decoded { text, positions })
+    Some(DecodedText { text, positions })
 }
 
 #[cfg(test)]

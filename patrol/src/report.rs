@@ -1,6 +1,6 @@
 //! The reports that agents send to Petrel.
 
-use crate::rule::{LogSource, Rule};
+use crate::rule::{LogRule, LogSource};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -67,5 +67,5 @@ pub struct Pattern {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct RuleSet {
     pub version: String,
-    pub rules: Vec<Rule>,
+    pub rules: Vec<LogRule>,
 }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, time::Duration};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Rule {
+pub struct LogRule {
     /// The name of the rule. It must be unique.
     pub name: String,
     /// Selects the logs to which the rule applies. `None` selects all.
@@ -34,12 +34,12 @@ pub enum Filter {
 pub struct FieldTest {
     /// The name of the field, for example `took`, or `http.status` for a nested one.
     pub field: String,
-    pub operator: Operator,
-    pub value: Value,
+    pub operator: FieldOperator,
+    pub value: FieldValue,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Operator {
+pub enum FieldOperator {
     #[serde(rename = "==")]
     Equal,
     #[serde(rename = "!=")]
@@ -60,7 +60,7 @@ pub enum Operator {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Value {
+pub enum FieldValue {
     Number(f64),
     Text(String),
     Duration(Duration),

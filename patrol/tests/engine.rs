@@ -2,15 +2,15 @@
 
 use jiff::{SignedDuration, Timestamp};
 use patrol::{
-    engine::{AfterInput, Engine, Framing, Log, MAX_RECORD_BYTES, ReadChunk, Rules},
+    engine::{AfterInput, CompiledRules, Engine, Framing, Log, MAX_RECORD_BYTES, ReadChunk},
     report::{Finding, NEW_ERROR, NEW_WARNING},
-    rule::{After, FieldTest, LogSource, Operator, Rule, Value, When},
+    rule::{After, FieldOperator, FieldTest, FieldValue, LogRule, LogSource, When},
 };
 use proptest::prelude::*;
 use std::{sync::Arc, time::Duration};
 
-pub fn rule(name: &str, pattern: &str) -> Rule {
-    Rule {
+pub fn rule(name: &str, pattern: &str) -> LogRule {
+    LogRule {
         name: name.into(),
         logs: None,
         pattern: Some(pattern.into()),
@@ -36,7 +36,7 @@ fn at(seconds: i64) -> Timestamp {
 
 /// Reads one log with the given rules. Findings about new messages are kept separately.
 struct Reading {
-    rules: Arc<Rules>,
+    rules: Arc<CompiledRules>,
     engine: Engine,
     log: Log,
     framing: Framing,
@@ -47,8 +47,8 @@ struct Reading {
 }
 
 impl Reading {
-    fn new(rules: &[Rule]) -> Reading {
-        let rules = Arc::new(Rules::compile(rules).unwrap());
+    fn new(rules: &[LogRule]) -> Reading {
+        let rules = Arc::new(CompiledRules::compile(rules).unwrap());
         let log = Log::new("a", LogSource::new(), Default::default(), Timestamp::MIN);
         Reading {
             engine: Engine::new(rules.clone(), |text| text.replace("hunter2", "(hidden)")),
@@ -95,11 +95,11 @@ impl Reading {
 
 #[test]
 fn a_rule_finds_slow_upstreams_after_a_retry_once_there_are_enough() {
-    let slow = Rule {
+    let slow = LogRule {
         tests: vec![FieldTest {
             field: "took".into(),
-            operator: Operator::Greater,
-            value: Value::Duration(Duration::from_secs(10)),
+            operator: FieldOperator::Greater,
+            value: FieldValue::Duration(Duration::from_secs(10)),
         }],
         after: vec![After { pattern: "retry=3".into(), within: Duration::from_secs(30) }],
         report: seen(2, 60, &["upstream"]),
@@ -131,7 +131,7 @@ fn a_rule_finds_slow_upstreams_after_a_retry_once_there_are_enough() {
 
 #[test]
 fn many_clients_do_not_fill_the_memory_or_hide_a_busy_one() {
-    let busy = Rule { report: seen(1000, 3600, &["client"]), ..rule("busy", r"client=(?<client>\S+)") };
+    let busy = LogRule { report: seen(1000, 3600, &["client"]), ..rule("busy", r"client=(?<client>\S+)") };
     let mut log = Reading::new(&[busy]);
     for client in 0..600 {
         assert!(log.read(&format!("client=c{client} asks\n").repeat(20), at(client)).is_empty());
@@ -148,7 +148,7 @@ fn many_clients_do_not_fill_the_memory_or_hide_a_busy_one() {
 #[test]
 fn a_missing_heartbeat_is_found_and_ends_with_the_next_one() {
     let silent =
-        Rule { report: When::Missing(Duration::from_secs(300)), ..rule("no heartbeat", "heartbeat") };
+        LogRule { report: When::Missing(Duration::from_secs(300)), ..rule("no heartbeat", "heartbeat") };
     let mut log = Reading::new(std::slice::from_ref(&silent));
     assert!(log.tick(at(0)).is_empty());
     log.read("heartbeat\n", at(100));
@@ -168,7 +168,7 @@ fn a_missing_heartbeat_is_found_and_ends_with_the_next_one() {
 #[test]
 fn missing_records_and_the_end_of_a_finding_are_seen_after_the_clock_was_set_back() {
     let silent =
-        Rule { report: When::Missing(Duration::from_secs(300)), ..rule("no heartbeat", "heartbeat") };
+        LogRule { report: When::Missing(Duration::from_secs(300)), ..rule("no heartbeat", "heartbeat") };
     let mut log = Reading::new(&[silent, rule("x", "needle")]);
     assert_eq!(log.read("heartbeat\nneedle\n", at(7200)).len(), 1);
     assert!(log.tick(at(0)).is_empty());
@@ -225,7 +225,7 @@ fn secrets_and_personal_data_do_not_leave_the_node() {
 #[test]
 fn a_secret_in_a_named_group_does_not_leave_the_node() {
     let login = rule("login", r"user=(?<user>\S+) token=(?<given>\S+)");
-    let mut log = Reading::new(&[Rule { report: seen(1, 60, &["given"]), ..login }]);
+    let mut log = Reading::new(&[LogRule { report: seen(1, 60, &["given"]), ..login }]);
     log.engine = Engine::new(log.rules.clone(), |text| text.replace("token=swordfish", "token=(hidden)"));
     let found = log.read("refused user=ann token=swordfish\n", at(0));
     let sent = serde_json::to_string(&found).unwrap();
@@ -236,7 +236,7 @@ fn a_secret_in_a_named_group_does_not_leave_the_node() {
 fn counting_a_known_value_does_not_mask_each_line() {
     use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
     static MASKED_LINES: AtomicUsize = AtomicUsize::new(0);
-    let busy = Rule { report: seen(1000, 3600, &["client"]), ..rule("busy", r"client=(?<client>\S+)") };
+    let busy = LogRule { report: seen(1000, 3600, &["client"]), ..rule("busy", r"client=(?<client>\S+)") };
     let mut log = Reading::new(&[busy]);
     log.engine = Engine::new(log.rules.clone(), |text| {
         MASKED_LINES.fetch_add(usize::from(text.contains("asks")), Relaxed);
@@ -325,7 +325,7 @@ proptest! {
             Framing::Container => format!("2026-01-31T12:00:00Z {stream} {line}\n"),
         };
         let text = lines.iter().zip(&streams).map(line).collect::<String>().into_bytes();
-        let rules = [Rule { report: seen(2, 60, &[]), ..rule("x", "needle") }];
+        let rules = [LogRule { report: seen(2, 60, &[]), ..rule("x", "needle") }];
         let (mut whole, mut parts) = (Reading::new(&rules), Reading::new(&rules));
         (whole.framing, parts.framing) = (framing, framing);
         whole.pass(&text, AfterInput::Quiet, at(0));

@@ -34,4 +34,4 @@ pub use enter::enter_if_asked;
 pub use layer::{Layer, LayerState};
 pub use limits::Limits;
 pub use outcome::{Output, RunReport, ScriptEnd};
-pub use run::{Error, Sandbox, Spare};
+pub use run::{Error, Sandbox, SpareSandbox};

@@ -49,13 +49,13 @@ pub struct Sandbox {
     pub write: Vec<PathBuf>,
     pub limits: Limits,
     #[serde(skip)]
-    pub spare: Spare,
+    pub spare: SpareSandbox,
 }
 
 /// A sandbox that is started ahead of time, because starting its two processes takes long.
 /// Clones of a [`Sandbox`] share one spare sandbox.
 #[derive(Clone, Debug, Default)]
-pub struct Spare(Arc<Mutex<Option<Prestarted>>>);
+pub struct SpareSandbox(Arc<Mutex<Option<Prestarted>>>);
 
 #[derive(Debug)]
 struct Prestarted {
@@ -74,7 +74,7 @@ impl Default for Sandbox {
             read: Vec::new(),
             write: Vec::new(),
             limits: Limits::default(),
-            spare: Spare::default(),
+            spare: SpareSandbox::default(),
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::definition::Definition;
 use crate::autoscaler::ProposalError;
 use crate::cluster::{Cluster, ClusterError, Right};
-use crate::objects::Named;
+use crate::objects::KindAndName;
 use crate::policy::Access;
 use crate::runbook::Runbook;
 use futures::future::BoxFuture;
@@ -21,7 +21,7 @@ pub trait Action: Send + Sync {
 
     /// Checks what the parameter types cannot express, before planning.
     /// The error is shown to people and quotes the wrong word.
-    fn check(&self, _target: &Named, _parameters: &Value) -> Result<(), String> {
+    fn check(&self, _target: &KindAndName, _parameters: &Value) -> Result<(), String> {
         Ok(())
     }
 
@@ -61,20 +61,20 @@ impl dyn Action {
     }
 
     /// Returns the target and the parameters of a typed command, as a request stores them.
-    pub fn parse(&self, matches: &clap::ArgMatches) -> Result<(Named, Value), String> {
+    pub fn parse(&self, matches: &clap::ArgMatches) -> Result<(KindAndName, Value), String> {
         let (target, given) = self.definition().typed(matches);
         self.read(&target, &given)
     }
 
     /// Parses a target such as `deploy/checkout` and parameters by name.
-    pub fn read(&self, target: &str, given: &Map<String, Value>) -> Result<(Named, Value), String> {
+    pub fn read(&self, target: &str, given: &Map<String, Value>) -> Result<(KindAndName, Value), String> {
         let (named, parameters) = self.definition().read(target, given)?;
         self.check(&named, &parameters)?;
         Ok((named, parameters))
     }
 
     /// Adds the file that was attached to a command.
-    pub fn attach(&self, target: &Named, parameters: &mut Value, file: &str) -> Result<(), String> {
+    pub fn attach(&self, target: &KindAndName, parameters: &mut Value, file: &str) -> Result<(), String> {
         let parameter = self
             .definition()
             .file()
@@ -169,7 +169,7 @@ impl From<ProposalError> for PlanError {
 
 /// Parses a command line without the common options.
 #[cfg(test)]
-pub(super) fn typed(action: &'static dyn Action, line: &str) -> Result<(Named, Value), String> {
+pub(super) fn typed(action: &'static dyn Action, line: &str) -> Result<(KindAndName, Value), String> {
     let words = shell_words::split(line).map_err(|error| error.to_string())?;
     let matches = action.command().try_get_matches_from(words);
     action.parse(&matches.map_err(|error| error.to_string())?)

@@ -75,7 +75,7 @@ impl Action for Apply {
         &DEFINITION
     }
 
-    fn check(&self, _: &Named, parameters: &Value) -> Result<(), String> {
+    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), String> {
         parameters["manifests"].as_str().map_or(Ok(()), |file| manifest::read(file).map(drop))
     }
 
@@ -184,7 +184,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     undo.reverse();
     let is_new = |change: &&ObjectChange| change.before.is_none();
     let new = changes.iter().filter(is_new).count();
-    let risk = if blast.with_person.is_some() || changes.iter().any(is_high_risk) {
+    let risk = if blast.approval_reason.is_some() || changes.iter().any(is_high_risk) {
         Risk::High
     } else {
         Risk::Medium

@@ -39,7 +39,7 @@ impl Action for ConfigSet {
         &DEFINITION
     }
 
-    fn check(&self, _: &Named, parameters: &Value) -> Result<(), String> {
+    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), String> {
         for (key, value) in parameters["values"].as_object().into_iter().flatten() {
             let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
             if key.is_empty() || key.len() > 253 || !key.bytes().all(is_valid) {

@@ -5,7 +5,7 @@
 
 use super::parameter::{Kind, Parameter, ParameterPosition};
 use crate::cluster::{RbacResource, Right, Verb, by_word};
-use crate::objects::{Named, accept, listed, split_target};
+use crate::objects::{KindAndName, accept, listed, split_target};
 use crate::query::selector;
 use ledger::{Risk, Target};
 use serde_json::{Map, Value, json};
@@ -43,18 +43,18 @@ pub struct Targets {
 
 impl Targets {
     /// Parses a target such as `deploy/checkout`. The error is shown to people.
-    fn read(&self, text: &str) -> Result<Named, String> {
+    fn read(&self, text: &str) -> Result<KindAndName, String> {
         let (kind, name) = self.split(text)?;
         accept(kind, self.kinds, self.refusal)?;
         if self.many && is_selector(name) {
             let selector = selector::parse(name)?;
-            return Ok(Named { kind: kind.into(), name: selector.to_string() });
+            return Ok(KindAndName { kind: kind.into(), name: selector.to_string() });
         }
         if kind != POOL {
             let names = if self.many { name.split(',').collect() } else { vec![name] };
-            names.into_iter().try_for_each(|name| Named::new(kind, name).map(drop))?;
+            names.into_iter().try_for_each(|name| KindAndName::new(kind, name).map(drop))?;
         }
-        Ok(Named { kind: kind.into(), name: name.into() })
+        Ok(KindAndName { kind: kind.into(), name: name.into() })
     }
 
     /// Splits a target into kind and name. The kind is optional if the action has only one.
@@ -127,7 +127,11 @@ impl Definition {
     /// Checks a target such as `deploy/checkout` and parameters by name.
     /// Returns target and parameters as a request stores them, with defaults filled in.
     /// The error is shown to people.
-    pub(super) fn read(&self, target: &str, given: &Map<String, Value>) -> Result<(Named, Value), String> {
+    pub(super) fn read(
+        &self,
+        target: &str,
+        given: &Map<String, Value>,
+    ) -> Result<(KindAndName, Value), String> {
         let known = |name: &String| self.parameters.iter().any(|one| one.field() == *name);
         if let Some(unknown) = given.keys().find(|name| !known(name)) {
             return Err(format!("{} has no parameter '{}'", self.name, unknown.escape_debug()));

@@ -61,7 +61,7 @@ impl Action for Drill {
         &DEFINITION
     }
 
-    fn check(&self, target: &Named, parameters: &Value) -> Result<(), String> {
+    fn check(&self, target: &KindAndName, parameters: &Value) -> Result<(), String> {
         let fault = parameters["fault"].as_str().unwrap_or_default();
         if let Some(fault) = drill_api::of(fault) {
             fault.is_of(&target.kind, &target.name)

@@ -53,7 +53,7 @@ impl Action for External {
         &DEFINITION
     }
 
-    fn check(&self, _: &Named, parameters: &Value) -> Result<(), String> {
+    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), String> {
         for name in ["title", "details"] {
             let text = parameters[name].as_str().unwrap_or_default();
             if text.chars().count() > MAX_DETAILS_CHARS {
@@ -87,7 +87,7 @@ fn plan(context: PlanContext<'_>) -> Plan {
     Plan {
         blast: BlastRadius {
             facts: facts.collect(),
-            with_person: Some("Petrel cannot assess an external change".into()),
+            approval_reason: Some("Petrel cannot assess an external change".into()),
             ..BlastRadius::default()
         },
         ..context.blank_plan(given("title").unwrap_or_default())

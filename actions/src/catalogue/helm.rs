@@ -5,7 +5,7 @@ use super::definition::RELEASE;
 use super::helm_compare::{Comparison, Transition, compare};
 use super::helm_impact::HelmCommand;
 use super::prelude::*;
-use crate::helm::{self, Release, Rendered, Revision};
+use crate::helm::{self, Release, RenderedChart, Revision};
 use crate::objects::{Secrets, masked};
 use crate::secret::{hide, is_secret_field};
 use ledger::{Flow, UndoWhen};
@@ -101,7 +101,7 @@ impl Action for Helm {
         self.definition
     }
 
-    fn check(&self, target: &Named, parameters: &Value) -> Result<(), String> {
+    fn check(&self, target: &KindAndName, parameters: &Value) -> Result<(), String> {
         if target.name.len() > MAX_NAME_CHARS {
             return Err(format!("'{}' is longer than {MAX_NAME_CHARS} characters", target.name));
         }
@@ -331,7 +331,7 @@ fn why_not_upgradable(name: &str, status: &str) -> Option<String> {
 async fn install(context: &PlanContext<'_>, release: &ObjectRef) -> Result<ReleaseChange> {
     let command = vec!["install".to_string()];
     let version = context.parameters["version"].as_str();
-    let Rendered { release: after, chart, reads } =
+    let RenderedChart { release: after, chart, reads } =
         render(context, release, &command, version, &Release::default()).await?;
     Ok(ReleaseChange {
         summary: format!("install {} as release {}", after.chart_name(), release.name),
@@ -353,7 +353,7 @@ async fn upgrade(
     let version = context.parameters["version"].as_str().or(installed);
     let command = with_force("upgrade", before);
     let dry_run = [&command[..], &["--reset-then-reuse-values".to_string()]].concat();
-    let Rendered { release: after, chart, reads } =
+    let RenderedChart { release: after, chart, reads } =
         render(context, release, &dry_run, version, before).await?;
     // Do not count Helm's reads to detect `lookup` unless the last revision is deployed. Otherwise
     // Helm compares with an earlier revision, and the expected number of reads is unknown.
@@ -403,11 +403,11 @@ async fn render(
     command: &[String],
     version: Option<&str>,
     before: &Release,
-) -> Result<Rendered> {
+) -> Result<RenderedChart> {
     if let Some(chart) = context.approved
         && let Some(release) = helm::approved_release(chart)
     {
-        return Ok(Rendered { release, chart: chart.clone(), reads: 0 });
+        return Ok(RenderedChart { release, chart: chart.clone(), reads: 0 });
     }
     let name = context.parameters["chart"].as_str().unwrap_or_default();
     let chart = helm::fetch(context.ledger, name, version).await.map_err(PlanError::Invalid)?;

@@ -59,7 +59,7 @@ impl Action for Hpa {
         &DEFINITION
     }
 
-    fn check(&self, _: &Named, parameters: &Value) -> Result<(), String> {
+    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), String> {
         let name = parameters["external"].as_str().unwrap_or("x");
         let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte));
         if is_name {

@@ -50,7 +50,7 @@ impl Action for InjectDelay {
         &DEFINITION
     }
 
-    fn check(&self, _: &Named, parameters: &Value) -> Result<(), String> {
+    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), String> {
         match parameters["service"].as_str().filter(|name| !is_dns_label(name)) {
             Some(service) => Err(format!("'{}' is not a Service's name", service.escape_debug())),
             None => Ok(()),

@@ -44,7 +44,7 @@ pub fn by_autoscaler(workload: &Value, blast: &mut BlastRadius) -> Option<String
 /// Adds a warning that a person must read before the change runs.
 pub fn demand_approval(warning: String, blast: &mut BlastRadius) {
     blast.notes.push(warning.clone());
-    blast.with_person = Some(warning);
+    blast.approval_reason = Some(warning);
 }
 
 /// Records that a plan deletes volume claims. Returns the warning for people.
@@ -132,7 +132,7 @@ mod tests {
     fn blast(kind: &str, before: &Value, after: &Value) -> BlastRadius {
         let mut blast = BlastRadius::default();
         let is_lost = warn(&ObjectRef::new("v1", kind, None, "x"), before, after, &mut blast);
-        assert_eq!(is_lost, blast.with_person.is_some());
+        assert_eq!(is_lost, blast.approval_reason.is_some());
         blast
     }
 
@@ -153,7 +153,7 @@ mod tests {
         ] {
             let blast = blast("StatefulSet", &before, &after);
             assert!(check_temporary(&blast).unwrap_err().contains(warning), "{blast:?}");
-            assert_eq!(blast.with_person.is_some(), needs_person, "{blast:?}");
+            assert_eq!(blast.approval_reason.is_some(), needs_person, "{blast:?}");
         }
         assert_eq!(blast("StatefulSet", &set(3, 0, deleted), &set(1, 0, deleted)), BlastRadius::default());
         assert_eq!(blast("StatefulSet", &set(3, 0, scaled), &set(3, 0, scaled)), BlastRadius::default());
@@ -176,12 +176,13 @@ mod tests {
     #[test]
     fn a_person_must_approve_a_new_taint_that_evicts_pods() {
         let node = |effect: &str| json!({"spec": {"taints": [{"key": "k", "effect": effect}]}});
-        let needs_person = |from: &str, to: &str| blast("Node", &node(from), &node(to)).with_person.is_some();
+        let needs_person =
+            |from: &str, to: &str| blast("Node", &node(from), &node(to)).approval_reason.is_some();
         assert!(needs_person("NoSchedule", "NoExecute"));
         assert!(!needs_person("NoExecute", "NoExecute") && !needs_person("NoExecute", "NoSchedule"));
         let formula_needs_person = |taint: Value| {
             let taints = ledger::placeholder(&ledger::Formula::Value(json!([taint])));
-            blast("Node", &node("NoSchedule"), &json!({"spec": {"taints": taints}})).with_person.is_some()
+            blast("Node", &node("NoSchedule"), &json!({"spec": {"taints": taints}})).approval_reason.is_some()
         };
         assert!(formula_needs_person(json!({"key": "k", "effect": "NoExecute"})));
         assert!(!formula_needs_person(json!({"key": "NoExecute-later", "effect": "NoSchedule"})));
@@ -191,7 +192,7 @@ mod tests {
     fn a_person_must_approve_the_policy_delete_for_a_released_volume() {
         let needs_person = |phase: &str| {
             let volume = |policy: &str| json!({"spec": {"persistentVolumeReclaimPolicy": policy}, "status": {"phase": phase}});
-            blast("PersistentVolume", &volume("Retain"), &volume("Delete")).with_person.is_some()
+            blast("PersistentVolume", &volume("Retain"), &volume("Delete")).approval_reason.is_some()
         };
         assert!(needs_person("Released") && !needs_person("Bound"));
     }

@@ -63,7 +63,7 @@ pub use loaded::{generation, load_runbooks};
 pub use parameter::{Kind, Parameter, ParameterPosition};
 pub use proposed::drawing;
 pub(crate) use temporary::temporarily;
-pub use watch::{AppliedProposal, Due};
+pub use watch::{AppliedProposal, DueStep};
 
 /// Returns the actions that are written in Rust.
 pub fn built_in() -> &'static [&'static dyn Action] {
@@ -103,8 +103,8 @@ pub fn catalogue() -> Vec<&'static dyn Action> {
 }
 
 /// Returns the plan without secrets, as people see it, and the digest that they approve.
-pub fn shown(plan: &Plan, keys: &Keys) -> MaskedPlanWithDigest {
-    let mut shown = compute(plan.diff.len(), || plan.shown(keys, mask_object));
+pub fn masked_plan(plan: &Plan, keys: &Keys) -> MaskedPlanWithDigest {
+    let mut shown = compute(plan.diff.len(), || plan.masked(keys, mask_object));
     shown.plan.parameters = without_files(&plan.action, &plan.parameters);
     // Hide secrets in notes and facts too, because they can quote text from the cluster, such as
     // the annotation `change-cause`.
@@ -200,7 +200,7 @@ mod tests {
     #[test]
     fn a_command_that_approvers_cannot_see_raises_the_risk() {
         let change = |diff: &str| Plan { diff: diff.into(), ..ledger::testing::plan("checkout") };
-        let shown = |diff: &str| shown(&change(diff), &ledger::private::test_keys()).plan;
+        let shown = |diff: &str| masked_plan(&change(diff), &ledger::private::test_keys()).plan;
         let (open, hidden) = (shown("+TOKEN: (hidden)\n"), shown(&format!("+TOKEN: {MAY_RUN}\n")));
         assert!(open.risk < Risk::High && open.blast.notes.is_empty());
         assert!(hidden.risk == Risk::High && hidden.blast.notes.len() == 1);

@@ -10,7 +10,7 @@ pub(super) use crate::cluster::Verb::{Create, Delete, Get, List, Patch};
 pub(super) use crate::cluster::{
     AUTOSCALERS, DAEMON_SETS, DEPLOYMENTS, DISRUPTION_BUDGETS, PODS, QUOTAS, REPLICA_SETS, STATEFUL_SETS,
 };
-pub(super) use crate::objects::{Named, WORKLOADS};
+pub(super) use crate::objects::{KindAndName, WORKLOADS};
 pub(super) use futures::future::BoxFuture;
 pub(super) use ledger::{BlastRadius, Condition, ObjectRef, PatchKind, Plan, Risk, Step, Verify};
 pub(super) use serde_json::{Value, json};

@@ -104,7 +104,7 @@ fn done_steps<'a>(view: &'a RequestView, uid: &'a Value) -> impl Iterator<Item =
 /// Returns the first step of a request that changed the pod template of the workload with this uid.
 fn template_change<'a>(view: &'a RequestView, uid: &'a Value) -> Option<&'a StepRecord> {
     let changes_template = |index: u32| {
-        let step = view.request.plan.steps.get(index as usize).map(|step| step.shown());
+        let step = view.request.plan.steps.get(index as usize).map(|step| step.for_display());
         matches!(step, Some(Step::Patch { body, .. }) if body.pointer("/spec/template").is_some())
     };
     done_steps(view, uid).find(|step| step.phase == Phase::Act && changes_template(step.index))

@@ -68,7 +68,7 @@ pub(super) fn proposal<'a>(cluster: &'a Cluster, request: &'a Request) -> Option
 
 /// Returns the `spec` fields that the request sets.
 pub(super) fn wanted_spec(request: &Request) -> Option<&Value> {
-    request.plan.steps.iter().find_map(|step| match step.shown() {
+    request.plan.steps.iter().find_map(|step| match step.for_display() {
         Step::Patch { body, .. } | Step::Create { body, .. } => body.get("spec"),
         _ => None,
     })
@@ -76,7 +76,7 @@ pub(super) fn wanted_spec(request: &Request) -> Option<&Value> {
 
 /// Returns the annotations that the request sets.
 pub(super) fn wanted_metadata(request: &Request) -> Option<&Value> {
-    request.plan.steps.iter().find_map(|step| match step.shown() {
+    request.plan.steps.iter().find_map(|step| match step.for_display() {
         Step::Patch { body, .. } | Step::Create { body, .. } => body.get("metadata"),
         _ => None,
     })

@@ -141,7 +141,7 @@ async fn warn_of_faults(
         // Require approval, so that a person reads this warning before the rollback.
         // A request with `--to` needs none, because it names the revision.
         if context.parameters["to"].is_null() {
-            blast.with_person = Some(format!(
+            blast.approval_reason = Some(format!(
                 "revision {number} was itself rolled back before; if its fault is fixed, add --to {number}"
             ));
         }

@@ -35,7 +35,7 @@ impl Action for RunOn {
         &DEFINITION
     }
 
-    fn check(&self, _: &Named, parameters: &Value) -> Result<(), String> {
+    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), String> {
         let command = parameters["command"].as_str().unwrap_or_default();
         if hide(command) != command {
             return Err(

@@ -50,7 +50,7 @@ impl Action for Scale {
         &DEFINITION
     }
 
-    fn check(&self, _: &Named, parameters: &Value) -> Result<(), String> {
+    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), String> {
         let is_change = parameters["replicas"].is_string();
         if !is_change && (!parameters["min"].is_null() || !parameters["max"].is_null()) {
             return Err("--min and --max need a relative change, such as +2".into());

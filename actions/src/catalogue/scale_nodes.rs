@@ -224,7 +224,7 @@ mod tests {
         );
         assert_eq!(
             typed(&ScaleNodes, "scale-nodes pool/spot").unwrap().0,
-            Named { kind: "Pool".into(), name: "spot".into() }
+            KindAndName { kind: "Pool".into(), name: "spot".into() }
         );
         assert!(typed(&ScaleNodes, "scale-nodes md/workers 0").is_err());
         assert!(

@@ -37,7 +37,7 @@ impl Action for SetImage {
         &DEFINITION
     }
 
-    fn check(&self, _: &Named, parameters: &Value) -> Result<(), String> {
+    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), String> {
         for (container, image) in parameters["images"].as_object().into_iter().flatten() {
             if !is_dns_label(container) {
                 return Err(format!("'{}' is not a container's name", container.escape_debug()));

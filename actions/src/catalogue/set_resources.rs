@@ -39,7 +39,7 @@ impl Action for SetResources {
         &DEFINITION
     }
 
-    fn check(&self, _: &Named, parameters: &Value) -> Result<(), String> {
+    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), String> {
         if let Some(container) = parameters["container"].as_str().filter(|name| !is_dns_label(name)) {
             return Err(format!("'{}' is not a container's name", container.escape_debug()));
         }

@@ -87,7 +87,7 @@ async fn check_overlap(context: &PlanContext<'_>, plan: &Plan) -> Result<(), Pla
     }
     let Some(Step::Patch { body, .. }) = plan.steps.first() else { return Ok(()) };
     let overlaps = |other: &Request| {
-        let mut steps = other.plan.steps.iter().map(|step| step.shown());
+        let mut steps = other.plan.steps.iter().map(|step| step.for_display());
         steps.any(|step| matches!(step, Step::Patch { body: theirs, .. } if share_a_field(body, theirs)))
     };
     let Some(other) = in_effect(context).await?.into_iter().find(overlaps) else { return Ok(()) };

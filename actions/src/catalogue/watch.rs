@@ -49,7 +49,7 @@ struct ExpectedLoad {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Due {
+pub struct DueStep {
     /// Index of the step in the schedule.
     pub index: usize,
     /// The last step restores the minimum from before the proposal.
@@ -173,11 +173,11 @@ impl AppliedProposal {
     }
 
     /// Returns the step of the approved schedule that must be applied now.
-    pub fn due(&self, hpa: &Value, now: Timestamp) -> Option<Due> {
+    pub fn due(&self, hpa: &Value, now: Timestamp) -> Option<DueStep> {
         let floors = self.floors.as_ref()?;
         let (index, replicas) = floors.at(now)?;
         let is_last = index == floors.last();
-        (is_last || hpa["spec"]["minReplicas"] != replicas).then_some(Due { index, is_last })
+        (is_last || hpa["spec"]["minReplicas"] != replicas).then_some(DueStep { index, is_last })
     }
 
     async fn slowest_start(

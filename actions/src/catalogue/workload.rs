@@ -2,8 +2,8 @@
 
 use super::action::{PlanContext, PlanError};
 use crate::cluster::{
-    CONTROLLER_REVISIONS, Cluster, ClusterError, DISRUPTION_BUDGETS, NODES, PODS, QUOTAS, REPLICA_SETS,
-    RbacResource, Readable,
+    CONTROLLER_REVISIONS, Cluster, ClusterError, DISRUPTION_BUDGETS, NODES, PODS, PartialList, QUOTAS,
+    REPLICA_SETS, RbacResource,
 };
 use crate::json::items;
 use crate::objects::{Selector, WORKLOADS, pods_of, text};
@@ -132,10 +132,10 @@ impl LiveTarget {
     }
 
     /// Returns the autoscalers of this workload: name, minimum and maximum.
-    pub async fn autoscalers(&self) -> Result<Readable<(String, u64, u64)>, ClusterError> {
+    pub async fn autoscalers(&self) -> Result<PartialList<(String, u64, u64)>, ClusterError> {
         let namespace = self.reference.namespace.as_deref();
         let kind = "HorizontalPodAutoscaler";
-        let Readable { items, unknown } =
+        let PartialList { items, unknown } =
             self.cluster.list_readable("HPAs", "autoscaling/v2", kind, namespace, MAX_OBJECTS).await?;
         let ours = items.iter().filter(|scaler| {
             scaler["spec"]["scaleTargetRef"]["kind"] == self.reference.kind.as_str()
@@ -148,7 +148,7 @@ impl LiveTarget {
                 scaler["spec"]["maxReplicas"].as_u64().unwrap_or(1),
             )
         });
-        Ok(Readable { items: bounds.collect(), unknown })
+        Ok(PartialList { items: bounds.collect(), unknown })
     }
 
     /// Adds notes about a change of the pod template, for approvers.
@@ -242,7 +242,7 @@ impl LiveTarget {
     }
 }
 
-pub struct DisruptionBudgets(Readable);
+pub struct DisruptionBudgets(PartialList);
 
 pub async fn budgets(cluster: &Cluster, namespace: Option<&str>) -> Result<DisruptionBudgets, ClusterError> {
     let kind = "PodDisruptionBudget";

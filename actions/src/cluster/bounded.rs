@@ -10,7 +10,7 @@ use tower::BoxError;
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
 /// The body of a response. Reading fails if it is too long.
-pub struct Bounded<B> {
+pub struct BoundedBody<B> {
     body: B,
     is_watch: bool,
     /// Size of the response so far, or of the current line of a watch.
@@ -18,13 +18,13 @@ pub struct Bounded<B> {
     longest: usize,
 }
 
-impl<B> Bounded<B> {
-    pub fn new(body: B, is_watch: bool) -> Bounded<B> {
-        Bounded { body, is_watch, length: 0, longest: MAX_RESPONSE_BYTES }
+impl<B> BoundedBody<B> {
+    pub fn new(body: B, is_watch: bool) -> BoundedBody<B> {
+        BoundedBody { body, is_watch, length: 0, longest: MAX_RESPONSE_BYTES }
     }
 }
 
-impl<B> Body for Bounded<B>
+impl<B> Body for BoundedBody<B>
 where
     B: Body<Data = Bytes> + Unpin,
     B::Error: Into<BoxError>,
@@ -65,7 +65,7 @@ mod tests {
         let frames =
             parts.iter().map(|part| Ok::<_, BoxError>(Frame::data(Bytes::from_static(part.as_bytes()))));
         let body = StreamBody::new(stream::iter(frames));
-        let all = Bounded { body, is_watch, length: 0, longest: 4 }.collect().await?;
+        let all = BoundedBody { body, is_watch, length: 0, longest: 4 }.collect().await?;
         Ok(all.to_bytes().len())
     }
 

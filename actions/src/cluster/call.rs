@@ -1,7 +1,7 @@
 //! Sends a single call to an API server, with circuit breaker, concurrency limit and timeout.
 
 use super::error::{ClusterError, Result};
-use super::kind::Served;
+use super::kind::KindLocation;
 use super::registry::Cluster;
 use super::{answer, connect, path, warning};
 use crate::trace;
@@ -130,8 +130,9 @@ impl Cluster {
     /// Removes the cached kinds of an API version that the cluster no longer serves. The next call
     /// then discovers their new version.
     fn forget_kinds(&self, path: &str) {
-        let is_gone =
-            |kind: &Served| path::group_path(&kind.api_version).is_ok_and(|group| path.starts_with(&group));
+        let is_gone = |kind: &KindLocation| {
+            path::group_path(&kind.api_version).is_ok_and(|group| path.starts_with(&group))
+        };
         let mut discovered = self.0.discovered.write().unwrap_or_else(PoisonError::into_inner);
         discovered.retain(|_, kind| !is_gone(kind));
     }

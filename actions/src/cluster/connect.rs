@@ -1,6 +1,6 @@
 //! Creates a client from the configuration of a cluster.
 
-use super::{answer::chain, bounded::Bounded, config::ClusterConfig};
+use super::{answer::chain, bounded::BoundedBody, config::ClusterConfig};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use http::{Request, Response, StatusCode};
 use hyper_util::client::proxy::matcher::Matcher;
@@ -74,7 +74,7 @@ fn renewing(config: &ClusterConfig, silence: Option<Duration>, runtime: &Handle)
     let service = tower::service_fn(move |request: Request<Body>| {
         let is_watch = request.uri().query().is_some_and(|query| query.contains("watch=true"));
         let answer = connection.clone().send(request);
-        async move { Ok::<_, kube::Error>(answer.await?.map(|body| Bounded::new(body, is_watch))) }
+        async move { Ok::<_, kube::Error>(answer.await?.map(|body| BoundedBody::new(body, is_watch))) }
     });
     Ok(Client::new(service, "default"))
 }

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 /// A kind that a cluster serves.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Discovered {
+pub struct DiscoveredKind {
     /// The version that the cluster prefers, for example `kafka.strimzi.io/v1`.
     pub api_version: String,
     /// The kind without its API group.
@@ -40,18 +40,22 @@ impl Cluster {
 
     /// Finds a kind by its name and version.
     /// If the cluster does not serve this version, returns the version that the cluster prefers.
-    pub async fn kind_in(&self, api_version: &str, kind: &str) -> Result<Discovered> {
+    pub async fn kind_in(&self, api_version: &str, kind: &str) -> Result<DiscoveredKind> {
         let served = self.served(api_version, kind).await?;
-        Ok(Discovered { api_version: served.api_version, kind: kind.into(), namespaced: served.namespaced })
+        Ok(DiscoveredKind {
+            api_version: served.api_version,
+            kind: kind.into(),
+            namespaced: served.namespaced,
+        })
     }
 
     /// Finds a kind by its name and group. Built-in kinds need no group.
-    pub async fn kind_of(&self, kind: &str) -> Result<Discovered> {
+    pub async fn kind_of(&self, kind: &str) -> Result<DiscoveredKind> {
         let (name, group) = kind.split_once('.').unwrap_or((kind, ""));
         let is_it = |known: &&BuiltInKind| known.kind == name && (group.is_empty() || known.group() == group);
         if let Some(known) = KINDS.iter().find(is_it) {
             let (api_version, kind) = (known.api_version.into(), known.kind.into());
-            return Ok(Discovered { api_version, kind, namespaced: known.namespaced });
+            return Ok(DiscoveredKind { api_version, kind, namespaced: known.namespaced });
         }
         if !is_dns_subdomain(group) {
             return Err(ClusterError::Invalid {
@@ -67,7 +71,7 @@ impl Cluster {
             match self.served(api_version, name).await {
                 Ok(served) => {
                     let (api_version, kind) = (api_version.into(), name.into());
-                    return Ok(Discovered { api_version, kind, namespaced: served.namespaced });
+                    return Ok(DiscoveredKind { api_version, kind, namespaced: served.namespaced });
                 }
                 Err(ClusterError::NotFound { .. }) => {}
                 Err(error) => return Err(error),

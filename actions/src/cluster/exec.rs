@@ -29,14 +29,14 @@ pub struct ExecLimits {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Executed {
+pub struct ExecOutput {
     /// The exit code of the command. 0 means success.
     pub code: i32,
     pub stdout: String,
     pub stderr: String,
 }
 
-impl Executed {
+impl ExecOutput {
     /// Returns the output if the command succeeded.
     pub fn output(self) -> Result<String> {
         match self.code {
@@ -67,7 +67,7 @@ impl Cluster {
         container: Option<&str>,
         command: &[String],
         bounds: ExecLimits,
-    ) -> Result<Executed> {
+    ) -> Result<ExecOutput> {
         let mut pairs: Vec<(&str, String)> = command.iter().map(|word| ("command", word.clone())).collect();
         pairs.extend(container.map(|name| ("container", name.to_string())));
         pairs.extend(["stdout", "stderr"].map(|stream| (stream, "true".to_string())));
@@ -109,7 +109,7 @@ enum Broken {
     Lost(String),
 }
 
-async fn read(connection: Connection, prints: usize) -> Result<Executed, Broken> {
+async fn read(connection: Connection, prints: usize) -> Result<ExecOutput, Broken> {
     let mut stream = connection.into_stream();
     let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
     while let Some(message) = stream.next().await {
@@ -129,7 +129,7 @@ async fn read(connection: Connection, prints: usize) -> Result<Executed, Broken>
             Some((&STATUS, status)) => {
                 let code = ended(status).map_err(Broken::Refused)?;
                 let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
-                return Ok(Executed { code, stdout: text(stdout), stderr: text(stderr) });
+                return Ok(ExecOutput { code, stdout: text(stdout), stderr: text(stderr) });
             }
             _ => {}
         }

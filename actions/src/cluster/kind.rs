@@ -6,7 +6,7 @@ use ledger::Target;
 
 /// Where the API server serves a kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Served {
+pub struct KindLocation {
     /// The API version, for example `apps/v1`.
     pub api_version: String,
     /// The name in API paths, for example `deployments`.

@@ -26,7 +26,7 @@ application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList";
 /// A list that may be incomplete because of missing permissions.
 /// Code that uses it must not claim that there are no other objects.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Readable<T = Value> {
+pub struct PartialList<T = Value> {
     pub items: Vec<T>,
     /// Why the list may be incomplete: `could not read HPAs: ...`.
     pub unknown: Option<String>,
@@ -92,15 +92,15 @@ impl Cluster {
         kind: &str,
         namespace: Option<&str>,
         limit: u32,
-    ) -> Result<Readable> {
+    ) -> Result<PartialList> {
         match self.list(api_version, kind, namespace, None, None, limit).await {
-            Ok(items) => Ok(Readable { items, unknown: None }),
-            Err(ClusterError::Forbidden { message }) => Ok(Readable {
+            Ok(items) => Ok(PartialList { items, unknown: None }),
+            Err(ClusterError::Forbidden { message }) => Ok(PartialList {
                 items: Vec::new(),
                 unknown: Some(format!("could not read {called}: {message}")),
             }),
             // The cluster does not serve this kind, so there are no such objects.
-            Err(ClusterError::NotFound { .. }) => Ok(Readable::default()),
+            Err(ClusterError::NotFound { .. }) => Ok(PartialList::default()),
             Err(error) => Err(error),
         }
     }

@@ -2,7 +2,7 @@
 
 use super::call::ApiCall;
 use super::error::{ClusterError, Result};
-use super::kind::Served;
+use super::kind::KindLocation;
 use super::registry::Cluster;
 use super::{kind, path};
 use crate::json::items;
@@ -205,7 +205,7 @@ impl Cluster {
     }
 
     async fn log(&self, namespace: &str, pod: &str, pairs: &[(&str, String)]) -> Result<String> {
-        let pods = Served { api_version: "v1".into(), plural: "pods".into(), namespaced: true };
+        let pods = KindLocation { api_version: "v1".into(), plural: "pods".into(), namespaced: true };
         let path = format!("{}/log{}", path::path(&pods, Some(namespace), Some(pod))?, path::query(pairs));
         let (what, timeout) = (format!("Pod {namespace}/{pod}"), self.timeout().max(LOGS_TAKE));
         let text = self.call(ApiCall { timeout, ..self.reading(path, &what) }).await?;
@@ -231,12 +231,12 @@ impl Cluster {
 
     /// Returns the API path of a kind, from the built-in table or by discovery.
     /// If the cluster does not serve this version, returns the version that the cluster prefers.
-    pub(crate) async fn served(&self, api_version: &str, name: &str) -> Result<Served> {
+    pub(crate) async fn served(&self, api_version: &str, name: &str) -> Result<KindLocation> {
         if let Some(known) =
             kind::by_kind(api_version, name).filter(|known| known.group() != kind::CLUSTER_API)
         {
             let (api_version, plural) = (known.api_version.into(), known.plural.into());
-            return Ok(Served { api_version, plural, namespaced: known.namespaced });
+            return Ok(KindLocation { api_version, plural, namespaced: known.namespaced });
         }
         let key = (api_version.to_string(), name.to_string());
         if let Some(found) = self.0.discovered.read().unwrap_or_else(PoisonError::into_inner).get(&key) {
@@ -267,7 +267,7 @@ impl Cluster {
     }
 
     /// Asks the cluster where it serves a kind in this version.
-    async fn serves(&self, api_version: &str, name: &str) -> Result<Served> {
+    async fn serves(&self, api_version: &str, name: &str) -> Result<KindLocation> {
         let what = format!("kind {name} in {api_version}");
         let resources = self.read(path::group_path(api_version)?, &what).await?;
         let all = items(&resources["resources"]);
@@ -275,7 +275,7 @@ impl Cluster {
             resource["kind"] == name && resource["name"].as_str().is_some_and(path::is_dns_label)
         };
         let found = all.into_iter().find(is_it).ok_or(ClusterError::NotFound { what })?;
-        Ok(Served {
+        Ok(KindLocation {
             api_version: api_version.into(),
             plural: found["name"].as_str().unwrap_or_default().into(),
             namespaced: found["namespaced"] == true,

@@ -3,7 +3,7 @@
 //! User text therefore cannot change the request (G12).
 
 use super::error::{ClusterError, Result};
-use super::kind::Served;
+use super::kind::KindLocation;
 
 /// Returns true for a DNS label: at most 63 of `a-z`, `0-9` and `-`, without `-` at the ends.
 pub fn is_dns_label(text: &str) -> bool {
@@ -22,7 +22,7 @@ pub fn is_dns_subdomain(text: &str) -> bool {
 }
 
 /// Returns the path of a list or an object: `/apis/apps/v1/namespaces/shop/deployments/checkout`.
-pub fn path(served: &Served, namespace: Option<&str>, name: Option<&str>) -> Result<String> {
+pub fn path(served: &KindLocation, namespace: Option<&str>, name: Option<&str>) -> Result<String> {
     let mut path = group_path(&served.api_version)?;
     match namespace {
         Some(namespace) if served.namespaced => {
@@ -102,11 +102,11 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn served(api_version: &str, plural: &str, namespaced: bool) -> Served {
-        Served { api_version: api_version.into(), plural: plural.into(), namespaced }
+    fn served(api_version: &str, plural: &str, namespaced: bool) -> KindLocation {
+        KindLocation { api_version: api_version.into(), plural: plural.into(), namespaced }
     }
 
-    fn deployments() -> Served {
+    fn deployments() -> KindLocation {
         served("apps/v1", "deployments", true)
     }
 

@@ -5,7 +5,7 @@
 use super::breaker::Breaker;
 use super::config::{ClusterConfig, is_production};
 use super::error::ClusterError;
-use super::kind::Served;
+use super::kind::KindLocation;
 use super::pool::PoolConfig;
 use super::user::KubernetesUser;
 use crate::endpoint::Endpoint;
@@ -76,7 +76,7 @@ pub(super) struct Inner {
     /// The error of the last call that got no response.
     pub(super) last_failure: Mutex<String>,
     pub(super) turns: tokio::sync::Semaphore,
-    pub(super) discovered: RwLock<HashMap<(String, String), Served>>,
+    pub(super) discovered: RwLock<HashMap<(String, String), KindLocation>>,
     /// Duration of the last call with a response. `u64::MAX` before the first one.
     pub(super) latency_ms: AtomicU64,
     pub(super) prometheus: Option<Prometheus>,

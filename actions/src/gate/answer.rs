@@ -1,13 +1,13 @@
 //! Stores people's answers to the questions of running requests, such as how to handle a failure.
 
-use super::{Gate, refuse_long_text, stranger};
+use super::{Gate, refuse_long_text, unknown_identity};
 use crate::identity;
-use crate::policy::{Policy, Who};
+use crate::policy::{Policy, Principal};
 use crate::secret::hide_typed;
 use jiff::Timestamp;
 use ledger::{
-    Actor, Decided, Decision, Digest, GivenChoice, LedgerError, QuestionKind, Quorum, Refusal, Request,
-    RequestId, Run, RunChoice, RunQuestion,
+    Actor, Decision, DecisionOutcome, Digest, GivenChoice, LedgerError, QuestionKind, Quorum, Refusal,
+    Request, RequestId, Run, RunChoice, RunQuestion,
 };
 use serde_json::json;
 
@@ -23,13 +23,13 @@ impl Gate {
         question: Option<Digest>,
         why: Option<&str>,
         now: Timestamp,
-    ) -> Result<Decided, LedgerError> {
+    ) -> Result<DecisionOutcome, LedgerError> {
         if let Some(refusal) = refuse_long_text(why) {
-            return Ok(Decided::Refused(refusal));
+            return Ok(DecisionOutcome::Refused(refusal));
         }
         let why = why.map(hide_typed);
         let outcome = self.try_answer(request, actor, choice, question, why.clone(), now).await?;
-        if let Decided::Refused(refusal) = &outcome {
+        if let DecisionOutcome::Refused(refusal) = &outcome {
             let body = json!({ "choice": choice, "why": why, "refusal": refusal });
             self.record_refusal_if_request_exists("answer.refused", actor, request, body, now).await?;
         }
@@ -44,21 +44,21 @@ impl Gate {
         question: Option<Digest>,
         reason: Option<String>,
         now: Timestamp,
-    ) -> Result<Decided, LedgerError> {
+    ) -> Result<DecisionOutcome, LedgerError> {
         let policy = self.policy.current();
         let Some(who) = identity::who(&policy, &self.ledger, actor).await? else {
-            return Ok(Decided::Refused(stranger(&policy, actor)));
+            return Ok(DecisionOutcome::Refused(unknown_identity(&policy, actor)));
         };
         let Some(view) = self.ledger.view(request).await? else {
-            return Ok(Decided::Refused(Refusal::NoSuchRequest));
+            return Ok(DecisionOutcome::Refused(Refusal::NoSuchRequest));
         };
         if choice == RunChoice::Skip && reason.is_none() {
             let reason = "Say why the step can be skipped: skip ID --why \"...\".".into();
-            return Ok(Decided::Refused(Refusal::Invalid { reason }));
+            return Ok(DecisionOutcome::Refused(Refusal::Invalid { reason }));
         }
         let asked = view.run.as_ref().and_then(Run::asks);
         if let Err(refusal) = self.may_answer(&policy, &who, actor, &view.request, asked, choice, now) {
-            return Ok(Decided::Refused(refusal));
+            return Ok(DecisionOutcome::Refused(refusal));
         }
         let mut groups = policy.voting_groups(&who);
         if let Some(QuestionKind::Approval { quorum, .. }) = asked.map(|asked| &asked.asks) {
@@ -76,7 +76,7 @@ impl Gate {
     fn may_answer(
         &self,
         policy: &Policy,
-        who: &Who,
+        who: &Principal,
         actor: &Actor,
         request: &Request,
         asked: Option<&RunQuestion>,

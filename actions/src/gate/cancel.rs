@@ -1,12 +1,12 @@
 //! Decides who may cancel a request, and cancels it.
 
 use super::stored::with_facts;
-use super::{Gate, refuse_long_text, stranger};
-use crate::policy::{Policy, Who};
+use super::{Gate, refuse_long_text, unknown_identity};
+use crate::policy::{Policy, Principal};
 use crate::secret::hide_typed;
 use crate::{identity, trace};
 use jiff::Timestamp;
-use ledger::{Actor, Ask, Decided, Decision, LedgerError, Refusal, Request, RequestId};
+use ledger::{Actor, Ask, Decision, DecisionOutcome, LedgerError, Refusal, Request, RequestId};
 use serde_json::json;
 use tracing::{Instrument, debug_span};
 
@@ -19,14 +19,14 @@ impl Gate {
         actor: &Actor,
         why: Option<&str>,
         now: Timestamp,
-    ) -> Result<Decided, LedgerError> {
+    ) -> Result<DecisionOutcome, LedgerError> {
         if let Some(refusal) = refuse_long_text(why) {
-            return Ok(Decided::Refused(refusal));
+            return Ok(DecisionOutcome::Refused(refusal));
         }
         let why = why.map(hide_typed);
         let span = trace::part_of(request, debug_span!("cancel"));
         let outcome = self.try_cancel(request, actor, why.as_deref(), now).instrument(span).await?;
-        if let Decided::Refused(refusal) = &outcome {
+        if let DecisionOutcome::Refused(refusal) = &outcome {
             self.record_refusal_if_request_exists(
                 "cancel.refused",
                 actor,
@@ -45,16 +45,16 @@ impl Gate {
         actor: &Actor,
         why: Option<&str>,
         now: Timestamp,
-    ) -> Result<Decided, LedgerError> {
+    ) -> Result<DecisionOutcome, LedgerError> {
         let policy = self.policy.current();
         let Some(who) = identity::who(&policy, &self.ledger, actor).await? else {
-            return Ok(Decided::Refused(stranger(&policy, actor)));
+            return Ok(DecisionOutcome::Refused(unknown_identity(&policy, actor)));
         };
         let Some(view) = self.ledger.view(request).await? else {
-            return Ok(Decided::Refused(Refusal::NoSuchRequest));
+            return Ok(DecisionOutcome::Refused(Refusal::NoSuchRequest));
         };
         if let Err(refusal) = self.may_cancel(&policy, &who, actor, &view.request, now) {
-            return Ok(Decided::Refused(refusal));
+            return Ok(DecisionOutcome::Refused(refusal));
         }
         self.ledger.cancel(request, actor, Some(&who.person), why, now).await
     }
@@ -62,7 +62,7 @@ impl Gate {
     pub(super) fn may_cancel(
         &self,
         policy: &Policy,
-        who: &Who,
+        who: &Principal,
         actor: &Actor,
         request: &Request,
         now: Timestamp,

@@ -1,7 +1,7 @@
 //! Explains what the gate would decide about a request, without storing it.
 
-use super::{Gate, PlannedRequest, Unplanned, stranger};
-use crate::policy::{Explained, Facts, RequestFacts};
+use super::{Gate, PlannedRequest, Unplanned, unknown_identity};
+use crate::policy::{ExplainedDecision, Facts, RequestFacts};
 use crate::{cluster, identity};
 use jiff::Timestamp;
 use ledger::{Actor, Ask, Decision, LedgerError, MaskedPlan, RequestId};
@@ -9,9 +9,9 @@ use ledger::{Actor, Ask, Decision, LedgerError, MaskedPlan, RequestId};
 /// What the policy would decide about a request.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Explanation {
-    Decided(Box<MaskedPlan>, Explained),
+    Decided(Box<MaskedPlan>, ExplainedDecision),
     /// The policy refuses every possible plan, so the gate made no plan.
-    Refused(Explained),
+    Refused(ExplainedDecision),
     /// No plan is possible. The text says why.
     NoPlan(String),
 }
@@ -21,7 +21,7 @@ impl Gate {
     pub async fn explain(&self, ask: &Ask, now: Timestamp) -> Result<Explanation, LedgerError> {
         let policy = self.policy.current();
         let Some(who) = identity::who(&policy, &self.ledger, &ask.actor).await? else {
-            return Ok(Explanation::NoPlan(stranger(&policy, &ask.actor).to_string()));
+            return Ok(Explanation::NoPlan(unknown_identity(&policy, &ask.actor).to_string()));
         };
         let target = cluster::exact(ask.target.clone());
         let mut exact = Ask { person: who.person.clone(), target, ..ask.clone() };
@@ -30,7 +30,7 @@ impl Gate {
             .await;
         let ask = &exact;
         Ok(match planned {
-            Ok(PlannedRequest { cluster, shown, activity, .. }) => {
+            Ok(PlannedRequest { cluster, masked, activity, .. }) => {
                 let asked = RequestFacts {
                     who: &who,
                     ask,
@@ -38,12 +38,12 @@ impl Gate {
                     activity: &activity,
                     now,
                 };
-                let explained = policy.decide(Facts { asked, plan: &shown.plan });
-                Explanation::Decided(Box::new(shown.plan), explained)
+                let explained = policy.decide(Facts { asked, plan: &masked.plan });
+                Explanation::Decided(Box::new(masked.plan), explained)
             }
             Err(Unplanned::Rejected(answer)) => Explanation::NoPlan(answer.rejection().unwrap_or_default()),
             Err(Unplanned::RefusedByRule { rule, reason, demands, trace, obstacle }) => {
-                Explanation::Refused(Explained {
+                Explanation::Refused(ExplainedDecision {
                     decision: Decision::Refuse { rule, reason, demands },
                     trace,
                     obstacle,
@@ -73,7 +73,7 @@ impl Gate {
         let policy = self.policy.current();
         let (Some(who), Ok(cluster)) = (self.who(&ask.actor).await?, self.clusters.get(&ask.target.cluster))
         else {
-            return Ok(Explanation::NoPlan(stranger(&policy, &ask.actor).to_string()));
+            return Ok(Explanation::NoPlan(unknown_identity(&policy, &ask.actor).to_string()));
         };
         let mut target = cluster::exact(ask.target.clone());
         target.namespace = target.namespace.filter(|_| plan.target.namespace.is_some());

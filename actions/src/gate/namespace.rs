@@ -3,7 +3,7 @@
 
 use super::{Gate, PLAN_DEADLINE, PlannedRequest, Unplanned};
 use crate::catalogue;
-use crate::policy::{Policy, Who};
+use crate::policy::{Policy, Principal};
 use jiff::Timestamp;
 use ledger::{Ask, RequestId};
 use serde_json::Value;
@@ -15,7 +15,7 @@ impl Gate {
         id: RequestId,
         ask: &mut Ask,
         full_parameters: &Value,
-        who: &Who,
+        who: &Principal,
         policy: &Policy,
         now: Timestamp,
     ) -> Result<PlannedRequest, Unplanned> {
@@ -39,7 +39,13 @@ impl Gate {
 
     /// Returns whether the target of a runbook has a namespace. Reads only the cluster's kinds.
     /// Returns `None` for other actions, and if the cluster is hidden or does not respond.
-    async fn is_namespaced(&self, ask: &Ask, who: &Who, policy: &Policy, now: Timestamp) -> Option<bool> {
+    async fn is_namespaced(
+        &self,
+        ask: &Ask,
+        who: &Principal,
+        policy: &Policy,
+        now: Timestamp,
+    ) -> Option<bool> {
         let kind = &catalogue::action(&ask.action)?.runbook()?.kind;
         let cluster = self.clusters.get(&ask.target.cluster).ok()?;
         if policy.hides(who, &ask.target.cluster, cluster.labels(), now) {

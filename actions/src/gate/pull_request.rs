@@ -1,7 +1,7 @@
 //! Decides who may open a pull request for the change that a request describes.
 
 use super::stored::with_facts;
-use super::{Gate, stranger};
+use super::{Gate, unknown_identity};
 use crate::identity;
 use jiff::Timestamp;
 use ledger::{Actor, Ask, LedgerError, Refusal, Request};
@@ -17,7 +17,7 @@ impl Gate {
     ) -> Result<Option<Refusal>, LedgerError> {
         let policy = self.policy.current();
         let Some(who) = identity::who(&policy, &self.ledger, actor).await? else {
-            return Ok(Some(stranger(&policy, actor)));
+            return Ok(Some(unknown_identity(&policy, actor)));
         };
         if policy.is_machine(&who.person) {
             return Ok(Some(Refusal::Policy { reason: "Only people can open pull requests.".into() }));

@@ -74,7 +74,7 @@ mod tests {
         };
         let (keys, first) = (test_keys(), ask("one", 7200));
         let stored = Ask { parameters: to_store("apply", &first.parameters, &keys), ..first };
-        let shown = testing::shown(&testing::plan("checkout"));
+        let shown = testing::masked_plan(&testing::plan("checkout"));
         let request =
             Request::new(RequestId::new(), stored, shown, testing::allow(), "1".into(), testing::NOW);
         let is_same = |text, start| is_same_command(&request, &ask(text, start), &keys, testing::at(600));

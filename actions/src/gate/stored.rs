@@ -1,7 +1,7 @@
 //! Asks the current policy about stored requests.
 
 use crate::cluster::{Cluster, Clusters};
-use crate::policy::{Access, Facts, Obstacle, Policy, RequestFacts, Who};
+use crate::policy::{Access, Facts, Obstacle, Policy, Principal, RequestFacts};
 use jiff::Timestamp;
 use ledger::{Activity, Ask, MaskedPlan, Refusal, Request, Start};
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ fn still_enough(
     clusters: &Clusters,
     policy: &Policy,
     request: &Request,
-    who: &Who,
+    who: &Principal,
     now: Timestamp,
 ) -> Result<(), Refusal> {
     let at = request.ask.not_before.unwrap_or(request.created_at);
@@ -82,19 +82,19 @@ pub fn readable(policy: &Policy, asked: &RequestFacts<'_>, access: &Access) -> R
 /// Returns the requester with the groups of the current policy, and those that the identity
 /// provider assigned when the request was made.
 /// A requester who was removed from the policy file has no groups.
-fn requester(policy: &Policy, request: &Request) -> Who {
+fn requester(policy: &Policy, request: &Request) -> Principal {
     let person = &request.ask.person;
     // Ignore the identity if it belongs to another person now.
     let who = policy.who(&request.ask.actor).filter(|who| who.person == *person);
     let who = who.or_else(|| policy.person(person));
     let who = who.map(|who| policy.with_oidc_groups(who, request.ask.oidc_groups.clone()));
-    who.unwrap_or_else(|| Who { person: person.clone(), groups: Vec::new() })
+    who.unwrap_or_else(|| Principal { person: person.clone(), groups: Vec::new() })
 }
 
 /// Calls `then` with the facts for a policy decision. All counts for caps are zero.
 pub fn with_facts<T>(
     clusters: &Clusters,
-    who: &Who,
+    who: &Principal,
     ask: &Ask,
     plan: &MaskedPlan,
     now: Timestamp,

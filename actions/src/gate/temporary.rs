@@ -3,7 +3,7 @@
 
 use super::{Gate, PlannedRequest};
 use crate::catalogue;
-use crate::policy::{Policy, Who};
+use crate::policy::{Policy, Principal};
 use jiff::Timestamp;
 use ledger::{Ask, RequestId};
 
@@ -16,7 +16,7 @@ impl Gate {
         &self,
         id: RequestId,
         ask: &Ask,
-        who: &Who,
+        who: &Principal,
         policy: &Policy,
         now: Timestamp,
     ) -> Option<(Ask, PlannedRequest)> {

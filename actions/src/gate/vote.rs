@@ -1,13 +1,13 @@
 //! Votes on requests, clicked or typed.
 
-use super::{Gate, refuse_long_text, start, stranger};
-use crate::policy::Who;
+use super::{Gate, refuse_long_text, start, unknown_identity};
+use crate::policy::Principal;
 use crate::secret::hide_typed;
 use crate::{identity, trace};
 use jiff::Timestamp;
 use ledger::{
-    Actor, Decided, Decision, Digest, LedgerError, QuestionKind, Refusal, Request, RequestId, RequestState,
-    RequestView, Run, RunChoice, Start, Verdict, Vote,
+    Actor, Decision, DecisionOutcome, Digest, LedgerError, QuestionKind, Refusal, Request, RequestId,
+    RequestState, RequestView, Run, RunChoice, Start, Verdict, Vote,
 };
 use serde_json::json;
 use tracing::{Instrument, debug_span};
@@ -28,15 +28,15 @@ pub struct Ballot {
 impl Gate {
     /// Counts a vote in one transaction, with the request's row locked. If the request is running
     /// and asks for approval of the next steps, the vote answers that question.
-    pub async fn vote(&self, ballot: &Ballot, now: Timestamp) -> Result<Decided, LedgerError> {
+    pub async fn vote(&self, ballot: &Ballot, now: Timestamp) -> Result<DecisionOutcome, LedgerError> {
         if let Some(refusal) =
             refuse_long_text(ballot.reason.as_deref()).or(refuse_long_text(ballot.typed.as_deref()))
         {
-            return Ok(Decided::Refused(refusal));
+            return Ok(DecisionOutcome::Refused(refusal));
         }
         let span = debug_span!("vote", petrel.verdict = ballot.verdict.as_str());
         let outcome = self.try_vote(ballot, now).instrument(trace::part_of(ballot.request, span)).await?;
-        if matches!(outcome, Decided::Refused(Refusal::TooLate { .. }))
+        if matches!(outcome, DecisionOutcome::Refused(Refusal::TooLate { .. }))
             && self.ledger.view(ballot.request).await?.is_some_and(|view| asks_approval(&view))
         {
             let choice = match ballot.verdict {
@@ -46,7 +46,7 @@ impl Gate {
             let seen = match &ballot.digest {
                 Some(text) => match read_digest(text) {
                     Some(digest) => Some(digest),
-                    None => return Ok(Decided::Refused(Refusal::PlanChanged)),
+                    None => return Ok(DecisionOutcome::Refused(Refusal::PlanChanged)),
                 },
                 None => None,
             };
@@ -55,7 +55,7 @@ impl Gate {
                 .await;
         }
         match &outcome {
-            Decided::Refused(refusal) => {
+            DecisionOutcome::Refused(refusal) => {
                 let body = json!({ "verdict": ballot.verdict, "refusal": refusal });
                 self.record_refusal_if_request_exists(
                     "vote.refused",
@@ -66,17 +66,17 @@ impl Gate {
                 )
                 .await?;
             }
-            Decided::Accepted(request) if request.state != RequestState::Awaiting => {
+            DecisionOutcome::Accepted(request) if request.state != RequestState::Awaiting => {
                 trace::waited(request.id, "wait for approval", request.created_at);
             }
-            Decided::Accepted(_) => {}
+            DecisionOutcome::Accepted(_) => {}
         }
         Ok(outcome)
     }
 
     /// Returns true if `who` may approve a waiting request, and has not voted on it yet.
     /// Approvers may always read the request.
-    pub async fn may_approve(&self, who: &Who, request: &Request) -> Result<bool, LedgerError> {
+    pub async fn may_approve(&self, who: &Principal, request: &Request) -> Result<bool, LedgerError> {
         let Decision::Needs { quorum, .. } = &request.decision else { return Ok(false) };
         let ask = &request.ask;
         let is_own = who.person == ask.person || ask.started_by() == Some(who.person.0.as_str());
@@ -87,14 +87,14 @@ impl Gate {
         Ok(view.is_some_and(|view| view.votes.iter().all(|vote| vote.person != who.person)))
     }
 
-    async fn try_vote(&self, ballot: &Ballot, now: Timestamp) -> Result<Decided, LedgerError> {
+    async fn try_vote(&self, ballot: &Ballot, now: Timestamp) -> Result<DecisionOutcome, LedgerError> {
         let policy = self.policy.current();
         let who = match identity::who(&policy, &self.ledger, &ballot.actor).await? {
             Some(who) => who,
-            None => return Ok(Decided::Refused(stranger(&policy, &ballot.actor))),
+            None => return Ok(DecisionOutcome::Refused(unknown_identity(&policy, &ballot.actor))),
         };
         if ballot.actor.is_agent() {
-            return Ok(Decided::Refused(Refusal::Policy { reason: "AI agents cannot vote.".into() }));
+            return Ok(DecisionOutcome::Refused(Refusal::Policy { reason: "AI agents cannot vote.".into() }));
         }
         // Most votes need only one transaction. Read the request beforehand only for a typed vote,
         // for a voter who is off call, or while a freeze or cap can delay the run.
@@ -103,7 +103,7 @@ impl Gate {
         let standing = if ballot.digest.is_none() || may_wait || may_stand_in {
             match self.ledger.view(ballot.request).await? {
                 Some(view) => Some(view.request),
-                None => return Ok(Decided::Refused(Refusal::NoSuchRequest)),
+                None => return Ok(DecisionOutcome::Refused(Refusal::NoSuchRequest)),
             }
         } else {
             None
@@ -113,11 +113,11 @@ impl Gate {
             // A typed vote is for the current plan.
             None => standing.as_ref().map(|request| request.digest),
         };
-        let Some(digest) = digest else { return Ok(Decided::Refused(Refusal::PlanChanged)) };
+        let Some(digest) = digest else { return Ok(DecisionOutcome::Refused(Refusal::PlanChanged)) };
         let start = match &standing {
             Some(request) if may_wait => match start(&self.clusters, &policy, request, now) {
                 Ok(start) => start,
-                Err(refusal) => return Ok(Decided::Refused(refusal)),
+                Err(refusal) => return Ok(DecisionOutcome::Refused(refusal)),
             },
             _ => Start::Below(Vec::new()),
         };

@@ -63,7 +63,7 @@ impl ManifestChange {
 /// Fails unless the plan only changes fields of one object.
 pub fn changes(plan: &MaskedPlan) -> Result<(ObjectRef, Vec<ManifestChange>), String> {
     let patch = |steps: &[MaskedStep]| -> Vec<(ObjectRef, Value)> {
-        let patches = steps.iter().filter_map(|step| match step.shown() {
+        let patches = steps.iter().filter_map(|step| match step.for_display() {
             Step::Patch { object, kind: PatchKind::Merge | PatchKind::Strategic, body } => {
                 Some((object.clone(), body.clone()))
             }
@@ -71,7 +71,7 @@ pub fn changes(plan: &MaskedPlan) -> Result<(ObjectRef, Vec<ManifestChange>), St
         });
         patches.collect()
     };
-    let is_one = plan.steps.iter().filter(|step| step.shown().object().is_some()).count() == 1;
+    let is_one = plan.steps.iter().filter(|step| step.for_display().object().is_some()).count() == 1;
     let Some((object, body)) = patch(&plan.steps).pop().filter(|_| is_one) else {
         return Err("Petrel can edit manifests only if the request sets fields of a single object".into());
     };

@@ -80,7 +80,7 @@ pub async fn is_flux_behind(
     pull: &PullRequest,
     merged_at: Timestamp,
 ) -> bool {
-    let first = request.plan.steps.first().map(|step| step.shown());
+    let first = request.plan.steps.first().map(|step| step.for_display());
     let Some(Step::Suspend { owner }) = first else { return false };
     let Some(source) = gitops::paused_source(cluster, owner).await else { return false };
     let gets_the_merge = configs.iter().any(|config| {

@@ -20,7 +20,7 @@ pub(crate) use chart::{contains, release as approved_release, removed_by_uninsta
 pub use health::health;
 pub(crate) use release::{Hook, history, objects};
 pub use release::{Release, Revision, newest, revisions};
-pub(crate) use run::{Rendered, change, for_people, normalized, render, turn};
+pub(crate) use run::{RenderedChart, change, for_people, normalized, render, turn};
 pub(crate) use source::fetch;
 pub use source::{Settings, Source, configure, only_source};
 pub(crate) use values::{check_copies, is_harmless, protect_secrets, unambiguous};

@@ -23,11 +23,11 @@ const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 /// A callback that decides whether `helm` may make a call, given its method, path and body. The
 /// error is the HTTP status that `helm` gets.
-pub type May<'a> = &'a (dyn Fn(&Method, &str, &[u8]) -> Result<(), StatusCode> + Sync);
+pub type CallFilter<'a> = &'a (dyn Fn(&Method, &str, &[u8]) -> Result<(), StatusCode> + Sync);
 
 /// A callback that decides whether `helm` may use a revision of a release. Revisions are stored in
 /// Secrets, so anybody who may write Secrets can forge one at any time.
-pub type Knows<'a> = &'a (dyn Fn(&Release) -> bool + Sync);
+pub type RevisionFilter<'a> = &'a (dyn Fn(&Release) -> bool + Sync);
 
 pub struct ApiProxy {
     listener: TcpListener,
@@ -47,7 +47,12 @@ impl ApiProxy {
     }
 
     /// Forwards calls to the API server until the future is dropped.
-    pub async fn serve(&self, cluster: &Cluster, may: May<'_>, knows: Knows<'_>) -> Infallible {
+    pub async fn serve(
+        &self,
+        cluster: &Cluster,
+        may: CallFilter<'_>,
+        knows: RevisionFilter<'_>,
+    ) -> Infallible {
         let mut connections = FuturesUnordered::new();
         loop {
             tokio::select! {
@@ -69,8 +74,8 @@ impl ApiProxy {
     async fn pass(
         &self,
         cluster: &Cluster,
-        may: May<'_>,
-        knows: Knows<'_>,
+        may: CallFilter<'_>,
+        knows: RevisionFilter<'_>,
         request: Request<Incoming>,
     ) -> Result<Response<Body>, Infallible> {
         let (mut parts, body) = request.into_parts();
@@ -100,7 +105,7 @@ impl ApiProxy {
 }
 
 /// Returns the response, or an error if `helm` may not use a revision in it.
-async fn checked(answer: Response<Body>, knows: Knows<'_>) -> Response<Body> {
+async fn checked(answer: Response<Body>, knows: RevisionFilter<'_>) -> Response<Body> {
     let (parts, body) = answer.into_parts();
     let Ok(body) = Limited::new(body, LARGEST_HISTORY).collect().await else {
         return refusal(StatusCode::BAD_GATEWAY, "the history of the release is too large");

@@ -3,7 +3,7 @@
 use super::chart::{
     MANIFESTS, VALUES, approved, archive, check_places, exact, manifests, only_values, reader, schema,
 };
-use super::proxy::{ApiProxy, Knows, May};
+use super::proxy::{ApiProxy, CallFilter, RevisionFilter};
 use super::release::{REPLACES, Release};
 use super::source;
 use super::source::HelmChart;
@@ -58,7 +58,7 @@ const CHANGE_WITHIN: Duration = Duration::from_secs(15 * 60);
 const LONGEST_ERROR: usize = 600;
 
 /// A rendered chart.
-pub struct Rendered {
+pub struct RenderedChart {
     pub release: Release,
     /// The parts of the chart that the plan stores.
     pub chart: Value,
@@ -90,8 +90,8 @@ pub async fn render(
     command: &[String],
     chart: &HelmChart,
     values: &str,
-    knows: Knows<'_>,
-) -> Result<Rendered, String> {
+    knows: RevisionFilter<'_>,
+) -> Result<RenderedChart, String> {
     let files = [memory(&chart.archive), memory(values.as_bytes())];
     let [Ok((file, path)), Ok((values, values_path))] = files else { return Err(NO_MEMORY.into()) };
     let definitions = match command[0].as_str() {
@@ -122,7 +122,7 @@ pub async fn render(
     rendered.definitions = String::from_utf8_lossy(&definitions).into_owned();
     let release = normalized(cluster, rendered).await?;
     check_places(&release)?;
-    Ok(Rendered { chart: approved(&release), reads: reads.into_inner(), release })
+    Ok(RenderedChart { chart: approved(&release), reads: reads.into_inner(), release })
 }
 
 /// Rewrites the manifests of a release so that every parser reads them in the same way. Otherwise
@@ -191,8 +191,8 @@ async fn check_values(cluster: &Cluster, rendered: &Release) -> Result<(), Strin
 /// null if the command needs none. `key` identifies the step.
 pub async fn change(
     cluster: &Cluster,
-    may: May<'_>,
-    knows: Knows<'_>,
+    may: CallFilter<'_>,
+    knows: RevisionFilter<'_>,
     release: &ObjectRef,
     command: &[String],
     chart: &Value,
@@ -255,8 +255,8 @@ fn memory(bytes: &[u8]) -> io::Result<(File, String)> {
 /// Runs `helm` and returns its output.
 async fn run(
     cluster: &Cluster,
-    may: May<'_>,
-    knows: Knows<'_>,
+    may: CallFilter<'_>,
+    knows: RevisionFilter<'_>,
     arguments: &[String],
     within: Duration,
 ) -> Result<Vec<u8>, String> {

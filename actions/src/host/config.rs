@@ -44,7 +44,7 @@ pub struct PodConfig {
 }
 
 /// How Petrel reaches a machine.
-pub(super) enum Way<'a> {
+pub(super) enum HostTransport<'a> {
     Ssh(Ssh<'a>),
     Pod(&'a PodConfig),
 }
@@ -81,7 +81,7 @@ impl HostConfig {
         // Refuse user id 0 and all groups, because both could give root privileges.
         let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
         let is_user = match self.way()? {
-            Way::Ssh(ssh) => {
+            HostTransport::Ssh(ssh) => {
                 ssh.host_and_port("node")?;
                 if self.nodes.contains(['*', '?', ',']) && !ssh.address.contains("{node}") {
                     return Err(format!(
@@ -91,7 +91,7 @@ impl HostConfig {
                 }
                 true
             }
-            Way::Pod(_) => self.user.chars().all(is_plain) && self.user.parse() != Ok(0),
+            HostTransport::Pod(_) => self.user.chars().all(is_plain) && self.user.parse() != Ok(0),
         };
         if matches!(self.user.as_str(), "" | "root") || !is_user {
             return Err(
@@ -117,12 +117,12 @@ impl HostConfig {
         self.pod.is_none() && self.nodes.split(',').any(|name| name == machine)
     }
 
-    pub(super) fn way(&self) -> Result<Way<'_>, String> {
+    pub(super) fn way(&self) -> Result<HostTransport<'_>, String> {
         match (&self.address, &self.key_file, &self.known_hosts, &self.pod) {
             (Some(address), Some(key_file), Some(known_hosts), None) => {
-                Ok(Way::Ssh(Ssh { address, key_file, known_hosts }))
+                Ok(HostTransport::Ssh(Ssh { address, key_file, known_hosts }))
             }
-            (None, None, None, Some(pod)) => Ok(Way::Pod(pod)),
+            (None, None, None, Some(pod)) => Ok(HostTransport::Pod(pod)),
             _ => Err("set either pod, or address, key_file and known_hosts".into()),
         }
     }
@@ -159,7 +159,7 @@ mod tests {
             ("[::1]:2222", "::1", 2222),
         ] {
             let config = parsed(&format!("address = '{address}'"));
-            let Ok(Way::Ssh(ssh)) = config.way() else { panic!("SSH") };
+            let Ok(HostTransport::Ssh(ssh)) = config.way() else { panic!("SSH") };
             assert_eq!(ssh.host_and_port("worker-1"), Ok((host.to_string(), port)));
         }
     }

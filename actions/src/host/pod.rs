@@ -5,7 +5,7 @@
 use super::config::PodConfig;
 use crate::{
     cluster::{
-        Cluster, ClusterError, EVENTS, ExecLimits, Executed, JOBS, NODES, POD_EXEC, PODS, Right,
+        Cluster, ClusterError, EVENTS, ExecLimits, ExecOutput, JOBS, NODES, POD_EXEC, PODS, Right,
         Verb::{Create, Delete, Get, List},
         may,
     },
@@ -56,7 +56,7 @@ pub async fn run(
     command: &[String],
     bounds: ExecLimits,
     step: Option<&str>,
-) -> Result<Executed, CallError> {
+) -> Result<ExecOutput, CallError> {
     let not_sent = |error: ClusterError| {
         CallError::NotSent(match error {
             ClusterError::Conflict { .. } => {

@@ -1,11 +1,11 @@
 //! Runs programs on machines, if the configuration allows them.
 
 use super::{
-    config::{HostConfig, Way},
+    config::{HostConfig, HostTransport},
     pod, rotation, ssh,
 };
 use crate::{
-    cluster::{Cluster, ClusterError, ExecLimits, Executed, is_dns_subdomain},
+    cluster::{Cluster, ClusterError, ExecLimits, ExecOutput, is_dns_subdomain},
     outside::CallError,
 };
 use ledger::ObjectRef;
@@ -51,7 +51,7 @@ pub async fn run(
     command: &[String],
     bounds: ExecLimits,
     step: Option<&str>,
-) -> Result<Executed, CallError> {
+) -> Result<ExecOutput, CallError> {
     let host = host(cluster, node).map_err(CallError::Failed)?;
     // The scripts of `rotate-logs` may run in the allowed log folders without being in `programs`.
     let rotates = rotation::folder_of(command);
@@ -59,15 +59,15 @@ pub async fn run(
         check(cluster, node, command).map_err(CallError::Failed)?;
     }
     let ran = match host.way().map_err(CallError::Failed)? {
-        Way::Ssh(ssh) => ssh::run(&ssh, &host.user, node, command, bounds).await,
-        Way::Pod(pod) => pod::run(cluster, pod, &host.user, node, command, bounds, step).await,
+        HostTransport::Ssh(ssh) => ssh::run(&ssh, &host.user, node, command, bounds).await,
+        HostTransport::Pod(pod) => pod::run(cluster, pod, &host.user, node, command, bounds, step).await,
     };
     ran.map_err(|error| error.of(node))
 }
 
 /// Stops the command that a crashed worker has started for a step, if the command runs in a pod.
 pub async fn clean_up(cluster: &Cluster, node: &str, step: &str) {
-    let Ok(Way::Pod(pod)) = host(cluster, node).and_then(HostConfig::way) else { return };
+    let Ok(HostTransport::Pod(pod)) = host(cluster, node).and_then(HostConfig::way) else { return };
     if let Err(error) = pod::clean_up(cluster, pod, step).await {
         tracing::warn!(%error, node, "cannot delete the Job of a crashed worker; the cluster deletes it later");
     }

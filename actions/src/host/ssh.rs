@@ -2,7 +2,7 @@
 
 use super::config::Ssh;
 use crate::{
-    cluster::{ExecLimits, Executed},
+    cluster::{ExecLimits, ExecOutput},
     outside::CallError,
 };
 use russh::{
@@ -28,7 +28,7 @@ pub async fn run(
     node: &str,
     command: &[String],
     bounds: ExecLimits,
-) -> Result<Executed, CallError> {
+) -> Result<ExecOutput, CallError> {
     let late = |_| CallError::NotSent(format!("no connection within {} s", CONNECT.as_secs()));
     let session = timeout(CONNECT, connect(ssh, user, node)).await.map_err(late).flatten()?;
     let executed = execute(&session, command, bounds).await;
@@ -104,7 +104,7 @@ async fn execute(
     session: &Handle<KnownHostKeys>,
     command: &[String],
     bounds: ExecLimits,
-) -> Result<Executed, CallError> {
+) -> Result<ExecOutput, CallError> {
     let not_sent = |error: russh::Error| CallError::NotSent(error.to_string());
     let mut channel = session.channel_open_session().await.map_err(not_sent)?;
     channel.exec(true, line(command)).await.map_err(not_sent)?;
@@ -119,7 +119,7 @@ async fn execute(
     executed
 }
 
-async fn read(channel: &mut Channel<Msg>, prints: usize) -> Result<Executed, CallError> {
+async fn read(channel: &mut Channel<Msg>, prints: usize) -> Result<ExecOutput, CallError> {
     let (mut stdout, mut stderr, mut code) = (Vec::new(), Vec::new(), None);
     while let Some(message) = channel.wait().await {
         match message {
@@ -139,7 +139,7 @@ async fn read(channel: &mut Channel<Msg>, prints: usize) -> Result<Executed, Cal
     }
     let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
     match code {
-        Some(code) => Ok(Executed { code, stdout: text(stdout), stderr: text(stderr) }),
+        Some(code) => Ok(ExecOutput { code, stdout: text(stdout), stderr: text(stderr) }),
         None => Err(CallError::Lost("the connection closed before the command finished".into())),
     }
 }

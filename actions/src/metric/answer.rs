@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 /// The result of a Prometheus query, which may be incomplete.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Measured<T> {
+pub struct Measurement<T> {
     pub data: T,
     /// Warnings of Prometheus that parts of the data may be missing. Empty if the data is complete.
     pub warnings: Vec<String>,

@@ -21,18 +21,18 @@ pub struct Band {
     start: i64,
     /// Duration of a forecast step in seconds.
     step: i64,
-    steps: Vec<Usual>,
+    steps: Vec<UsualRange>,
 }
 
 /// The usual range of a load at one time.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Usual {
+pub struct UsualRange {
     pub expected: f64,
     lowest: f64,
     highest: f64,
 }
 
-impl Usual {
+impl UsualRange {
     pub fn includes(&self, load: f64) -> bool {
         (load - self.expected).abs() <= MIN_RELATIVE_DEVIATION * self.expected
             || (self.lowest..=self.highest).contains(&load)
@@ -47,7 +47,7 @@ impl Band {
         eligible(&BacktestAccuracy { mape, wape, coverage: backtest.coverage95 }).ok()?;
         let interval = forecast.interval(LEVEL);
         let bounds = interval.lower.iter().zip(&interval.upper);
-        let usual = |(expected, (lowest, highest)): (&f64, (&f64, &f64))| Usual {
+        let usual = |(expected, (lowest, highest)): (&f64, (&f64, &f64))| UsualRange {
             expected: *expected,
             lowest: *lowest,
             highest: *highest,
@@ -60,7 +60,7 @@ impl Band {
     }
 
     /// Returns the usual load at this time, or `None` after the end of the forecast.
-    pub fn at(&self, at: Timestamp) -> Option<Usual> {
+    pub fn at(&self, at: Timestamp) -> Option<UsualRange> {
         let step = (at.as_second() - self.start + self.step / 2).div_euclid(self.step);
         self.steps.get(usize::try_from(step).unwrap_or(0)).copied()
     }

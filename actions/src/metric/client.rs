@@ -1,7 +1,7 @@
 //! A client for the Prometheus API, based on the crate `prometheus-http-query`.
 //! Adds warnings about incomplete results, a size limit, and long time ranges in several requests.
 
-use super::answer::{self, Measured, QueryOrigin, Reading, Sample, TimeSeries};
+use super::answer::{self, Measurement, QueryOrigin, Reading, Sample, TimeSeries};
 use super::config::PrometheusConfig;
 use super::error::{MetricError, Result};
 use super::range::Range;
@@ -54,20 +54,20 @@ impl Prometheus {
     }
 
     /// Returns the values of all matching series at one time.
-    pub async fn instant(&self, query: &str, at: Timestamp) -> Result<Measured<Vec<Sample>>> {
+    pub async fn instant(&self, query: &str, at: Timestamp) -> Result<Measurement<Vec<Sample>>> {
         let mut room = ANSWER_LIMIT;
         let (data, warnings) = self.ask(query, QueryTime::At(at), &mut room).await?;
-        Ok(Measured { data: answer::samples(data).map_err(|why| self.unreadable(why))?, warnings })
+        Ok(Measurement { data: answer::samples(data).map_err(|why| self.unreadable(why))?, warnings })
     }
 
     /// Returns the result of a query that finds at most one series.
-    pub async fn value(&self, query: &str, at: Timestamp) -> Result<Measured<Reading>> {
+    pub async fn value(&self, query: &str, at: Timestamp) -> Result<Measurement<Reading>> {
         let measured = self.instant(query, at).await?;
-        Ok(Measured { data: answer::reading(&measured.data, query)?, warnings: measured.warnings })
+        Ok(Measurement { data: answer::reading(&measured.data, query)?, warnings: measured.warnings })
     }
 
     /// Returns the values of all matching series over time. Long ranges need several requests.
-    pub async fn range(&self, query: &str, range: Range) -> Result<Measured<Vec<TimeSeries>>> {
+    pub async fn range(&self, query: &str, range: Range) -> Result<Measurement<Vec<TimeSeries>>> {
         let (mut lines, mut warnings, mut room) = (BTreeMap::new(), Vec::new(), ANSWER_LIMIT);
         for (start, end) in range.pieces() {
             let piece = QueryTime::Through { start, end, step: range.step() };
@@ -77,16 +77,16 @@ impl Prometheus {
                 .extend(more.into_iter().filter(|warning| !warnings.contains(warning)).collect::<Vec<_>>());
         }
         let data = lines.into_iter().map(|(labels, points)| TimeSeries { labels, points }).collect();
-        Ok(Measured { data, warnings })
+        Ok(Measurement { data, warnings })
     }
 
     /// Returns the points of a query that finds at most one series, or an empty list.
-    pub async fn line(&self, query: &str, range: Range) -> Result<Measured<Vec<(i64, f64)>>> {
-        let Measured { mut data, warnings } = self.range(query, range).await?;
+    pub async fn line(&self, query: &str, range: Range) -> Result<Measurement<Vec<(i64, f64)>>> {
+        let Measurement { mut data, warnings } = self.range(query, range).await?;
         if data.len() > 1 {
             return Err(MetricError::Several { count: data.len(), query: query.to_string() });
         }
-        Ok(Measured { data: data.pop().map(|line| line.points).unwrap_or_default(), warnings })
+        Ok(Measurement { data: data.pop().map(|line| line.points).unwrap_or_default(), warnings })
     }
 
     /// Sends one request, and subtracts the size of its response from `room`, the remaining limit.

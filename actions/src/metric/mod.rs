@@ -17,8 +17,8 @@ mod unit;
 mod workload;
 
 pub use account::{account, moment};
-pub use answer::{Measured, Reading, Sample, TimeSeries};
-pub use band::{Band, Usual};
+pub use answer::{Measurement, Reading, Sample, TimeSeries};
+pub use band::{Band, UsualRange};
 pub use client::Prometheus;
 pub use config::{PrometheusConfig, QueryConfig};
 pub use error::MetricError;

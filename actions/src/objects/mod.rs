@@ -14,7 +14,7 @@ mod trouble;
 
 pub(crate) use mask::keep_secret_names;
 pub use mask::masked;
-pub use target::{Named, WORKLOADS, accept, parse_target};
+pub use target::{KindAndName, WORKLOADS, accept, parse_target};
 pub(crate) use target::{listed, split_target};
 
 pub(crate) use age::age;

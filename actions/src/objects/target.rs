@@ -7,29 +7,29 @@ use crate::shorten::excerpt;
 pub const WORKLOADS: [&str; 3] = ["Deployment", "StatefulSet", "DaemonSet"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Named {
+pub struct KindAndName {
     pub kind: String,
     pub name: String,
 }
 
-impl Named {
+impl KindAndName {
     /// Checks the name, because it becomes part of a URL path.
-    pub fn new(kind: &str, name: &str) -> Result<Named, String> {
+    pub fn new(kind: &str, name: &str) -> Result<KindAndName, String> {
         if !cluster::is_dns_subdomain(name) {
             return Err(format!(
                 "'{}' is not a valid name for a {kind}: use a-z, 0-9, '-' and '.'",
                 excerpt(name)
             ));
         }
-        Ok(Named { kind: kind.to_string(), name: name.to_string() })
+        Ok(KindAndName { kind: kind.to_string(), name: name.to_string() })
     }
 }
 
 /// Parses a target such as `deploy/checkout`, `sts/db` or `pod/x`.
 /// The error names the wrong word and suggests a correct one.
-pub fn parse_target(text: &str) -> Result<Named, String> {
+pub fn parse_target(text: &str) -> Result<KindAndName, String> {
     let (kind, name) = split_target(text)?;
-    Named::new(kind, name)
+    KindAndName::new(kind, name)
 }
 
 /// Splits a target such as `deploy/checkout` into kind and name. Does not check the name.
@@ -98,7 +98,7 @@ mod tests {
         ] {
             assert_eq!(
                 parse_target(typed),
-                Ok(Named { kind: kind.into(), name: "checkout".into() }),
+                Ok(KindAndName { kind: kind.into(), name: "checkout".into() }),
                 "{typed}"
             );
         }

@@ -3,8 +3,8 @@
 
 use super::compiled::Policy;
 use super::evaluate::Evaluation;
-use super::rule::{QUERY, Rule, Then};
-use super::types::{Access, IncidentAction, Scope, Who};
+use super::rule::{PolicyRule, QUERY, Then};
+use super::types::{Access, IncidentAction, Principal, Scope};
 use super::vocabulary::Variables;
 use jiff::Timestamp;
 use ledger::Refusal;
@@ -22,7 +22,7 @@ impl Policy {
     /// If no rule matches, everybody in the policy file may run it.
     pub fn may_query(
         &self,
-        who: &Who,
+        who: &Principal,
         access: &Access,
         labels: &BTreeMap<String, String>,
         now: Timestamp,
@@ -32,12 +32,18 @@ impl Policy {
 
     /// Returns true if a rule refuses a person all queries in a cluster.
     /// Petrel then acts as if the cluster did not exist.
-    pub fn hides(&self, who: &Who, cluster: &str, labels: &BTreeMap<String, String>, now: Timestamp) -> bool {
+    pub fn hides(
+        &self,
+        who: &Principal,
+        cluster: &str,
+        labels: &BTreeMap<String, String>,
+        now: Timestamp,
+    ) -> bool {
         let (scope, zone) = (Scope::AllNamespaces, self.zone);
         let variables =
             Variables { who, action: "", cluster, labels, scope: Some(&scope), change: None, now, zone };
         let mut evaluation = Evaluation::new(&variables, &self.env);
-        let refuses = |rule: &Rule| matches!(rule.then, Then::Refuse { .. });
+        let refuses = |rule: &PolicyRule| matches!(rule.then, Then::Refuse { .. });
         // The query and the namespace are unknown here. If a rule's condition needs them, assume
         // that the person may read something.
         let first = self.rules.iter().filter(|rule| rule.actions.contains(QUERY)).find(|rule| {
@@ -53,7 +59,7 @@ impl Policy {
     pub fn may_act_on_incident(
         &self,
         action: IncidentAction,
-        who: &Who,
+        who: &Principal,
         access: &Access,
         labels: &BTreeMap<String, String>,
         now: Timestamp,
@@ -66,8 +72,9 @@ impl Policy {
     /// Returns the people whose permissions decide what a room may show: the members of `groups`,
     /// or everybody for `None`. If no rule names a person, one person represents all people with
     /// the same groups.
-    pub fn readers(&self, groups: Option<&BTreeSet<String>>) -> Vec<Who> {
-        let about_person = |rule: &Rule| rule.when.as_ref().is_some_and(|when| when.text.contains("person"));
+    pub fn readers(&self, groups: Option<&BTreeSet<String>>) -> Vec<Principal> {
+        let about_person =
+            |rule: &PolicyRule| rule.when.as_ref().is_some_and(|when| when.text.contains("person"));
         let by_name = self.rules.iter().any(|rule| rule.actions.contains(QUERY) && about_person(rule));
         let mut seen = BTreeSet::new();
         let in_room =
@@ -75,14 +82,14 @@ impl Policy {
         let people = self.members.iter().filter(|member| member.human && in_room(&member.groups));
         people
             .filter(|member| by_name || seen.insert(&member.groups))
-            .map(|member| Who { person: member.person.clone(), groups: member.groups.clone() })
+            .map(|member| Principal { person: member.person.clone(), groups: member.groups.clone() })
             .collect()
     }
 
     fn may(
         &self,
         word: &str,
-        who: &Who,
+        who: &Principal,
         access: &Access,
         labels: &BTreeMap<String, String>,
         now: Timestamp,
@@ -97,7 +104,7 @@ impl Policy {
     pub(super) fn refusal(
         &self,
         word: &str,
-        who: &Who,
+        who: &Principal,
         access: &Access,
         labels: &BTreeMap<String, String>,
         now: Timestamp,
@@ -120,7 +127,7 @@ impl Policy {
         // queries and incidents cannot ask for approval.
         let (matched, _) = self.first_match(word, None, &mut Evaluation::new(&variables, &self.env));
         match matched {
-            Some(Rule { then: Then::Refuse { message }, name, when, .. }) => {
+            Some(PolicyRule { then: Then::Refuse { message }, name, when, .. }) => {
                 let reason = message.clone().unwrap_or_else(|| format!("The rule \"{name}\" refuses this."));
                 let by_namespace = when.as_ref().is_some_and(|when| when.text.contains("target.namespace"));
                 let way_out = match scope {

@@ -2,7 +2,7 @@
 
 use super::compiled::Policy;
 use super::condition::holds;
-use super::types::Who;
+use super::types::Principal;
 use super::vocabulary::Variables;
 use jiff::Timestamp;
 use std::collections::BTreeMap;
@@ -26,7 +26,7 @@ impl Policy {
     /// `clusters` maps the name of each cluster to its labels.
     pub fn coming_freezes(
         &self,
-        who: &Who,
+        who: &Principal,
         clusters: &BTreeMap<String, BTreeMap<String, String>>,
         now: Timestamp,
         until: Timestamp,
@@ -76,7 +76,7 @@ mod tests {
         let policy = Policy::parse("test.toml", policy).unwrap();
         let lab = BTreeMap::from([("production".to_string(), "false".to_string())]);
         let clusters = BTreeMap::from([("prod".to_string(), BTreeMap::new()), ("lab".to_string(), lab)]);
-        let who = Who { person: Person("ann".into()), groups: Vec::new() };
+        let who = Principal { person: Person("ann".into()), groups: Vec::new() };
         let at = |text: &str| text.parse::<Timestamp>().unwrap();
         // Wednesday, 13:00 in Berlin.
         let now = at("2026-11-18T12:00:00Z");

@@ -2,7 +2,7 @@
 //! Variables, fields, functions and values must exist, and types must match.
 //! Without this check, people would only notice a typo when they need the rule.
 
-use super::types::Who;
+use super::types::Principal;
 use super::vocabulary::{ChangeVariables, ONLY_FOR_CHANGES, VARIABLES, Variables, WEEKDAYS};
 use crate::catalogue::catalogue;
 use crate::cluster::{by_word, short_kind};
@@ -383,7 +383,7 @@ pub(super) fn clip(text: &str) -> String {
 
 /// A sample request. Its values are used to find type errors in conditions.
 struct SampleRequest {
-    who: Who,
+    who: Principal,
     actor: Actor,
     plan: MaskedPlan,
     labels: BTreeMap<String, String>,
@@ -415,7 +415,7 @@ impl SampleRequest {
 }
 
 static SAMPLE: LazyLock<SampleRequest> = LazyLock::new(|| SampleRequest {
-    who: Who { person: Person("ann".to_string()), groups: vec!["oncall".to_string()] },
+    who: Principal { person: Person("ann".to_string()), groups: vec!["oncall".to_string()] },
     actor: "console:ann".parse().expect("a constant"),
     plan: MaskedPlan {
         action: "restart".to_string(),

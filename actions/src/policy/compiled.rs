@@ -1,8 +1,8 @@
 //! A compiled policy, with its people and machines.
 
 use super::freeze::Freeze;
-use super::rule::{BREAK_GLASS, Cap, QUERY, Rule, Then};
-use super::types::{Access, ErrorBudgets, PolicyError, Who};
+use super::rule::{BREAK_GLASS, Cap, PolicyRule, QUERY, Then};
+use super::types::{Access, ErrorBudgets, PolicyError, Principal};
 use crate::cluster::KubernetesUser;
 use cel::Env;
 use jiff::Timestamp;
@@ -22,7 +22,7 @@ pub struct Policy {
     pub(super) oidc_groups: BTreeSet<String>,
     pub(super) by_identity: HashMap<Actor, usize>,
     pub(super) rotations: Vec<Rotation>,
-    pub(super) rules: Vec<Rule>,
+    pub(super) rules: Vec<PolicyRule>,
     pub(super) freezes: Vec<Freeze>,
     pub(super) caps: Vec<Cap>,
     pub(super) env: Arc<Env>,
@@ -95,39 +95,39 @@ impl Policy {
     }
 
     /// Returns the person or machine with this identity, or `None` if the policy file has none.
-    pub fn who(&self, actor: &Actor) -> Option<Who> {
+    pub fn who(&self, actor: &Actor) -> Option<Principal> {
         let index = self.by_identity.get(actor).or_else(|| self.by_identity.get(&every(actor)?))?;
         let member = &self.members[*index];
-        Some(Who { person: member.person.clone(), groups: member.groups.clone() })
+        Some(Principal { person: member.person.clone(), groups: member.groups.clone() })
     }
 
     /// Adds the groups that the identity provider assigns, if the policy file lists them.
-    pub fn with_oidc_groups(&self, who: Who, given: Vec<String>) -> Who {
-        let Who { person, mut groups } = who;
+    pub fn with_oidc_groups(&self, who: Principal, given: Vec<String>) -> Principal {
+        let Principal { person, mut groups } = who;
         for group in given {
             if self.oidc_groups.contains(&group) && !groups.contains(&group) {
                 groups.push(group);
             }
         }
-        Who { person, groups }
+        Principal { person, groups }
     }
 
     /// Returns the groups that a person has only from the identity provider.
-    pub(crate) fn oidc_groups_of(&self, who: &Who) -> Vec<String> {
+    pub(crate) fn oidc_groups_of(&self, who: &Principal) -> Vec<String> {
         let in_file = self.person(&who.person).map(|who| who.groups).unwrap_or_default();
         who.groups.iter().filter(|group| !in_file.contains(group)).cloned().collect()
     }
 
     /// Returns true if the identity provider has removed a person from one of the `given` groups.
     /// Without this check, the person could escape the freezes, caps and rules of that group.
-    pub(crate) fn has_lost_any(&self, who: &Who, given: &[String]) -> bool {
+    pub(crate) fn has_lost_any(&self, who: &Principal, given: &[String]) -> bool {
         given.iter().any(|group| self.oidc_groups.contains(group) && !who.groups.contains(group))
     }
 
     /// Returns a person or machine by name, or `None` if the policy file does not contain it.
-    pub fn person(&self, person: &Person) -> Option<Who> {
+    pub fn person(&self, person: &Person) -> Option<Principal> {
         let member = self.members.iter().find(|member| member.person == *person)?;
-        Some(Who { person: member.person.clone(), groups: member.groups.clone() })
+        Some(Principal { person: member.person.clone(), groups: member.groups.clone() })
     }
 
     /// Returns true if a target is in maintenance at this time, or `None` if that is not known yet.

@@ -10,13 +10,13 @@ use super::access::RuleRefusal;
 use super::compiled::{Policy, is_internal};
 use super::evaluate::Evaluation;
 use super::freeze::InForce;
-use super::rule::{BREAK_GLASS, Cap, CapLimit, QUERY, Rule, Then};
-use super::types::{Access, Explained, Facts, Obstacle, RequestFacts, Who};
+use super::rule::{BREAK_GLASS, Cap, CapLimit, PolicyRule, QUERY, Then};
+use super::types::{Access, ExplainedDecision, Facts, Obstacle, Principal, RequestFacts};
 use super::vocabulary::{ChangeVariables, Variables};
 use jiff::Timestamp;
 use ledger::{
-    Ask, ConcurrencyLimit, Counted, Decision, LimitReached, MaskedPlan, Quorum, Refusal, Share, Start,
-    approval_ends,
+    Ask, ConcurrencyLimit, ConcurrencyScope, CountSelection, Decision, LimitReached, MaskedPlan, Quorum,
+    Refusal, Start, approval_ends,
 };
 
 /// The rule name in refusals for which no rule matched.
@@ -37,8 +37,8 @@ impl Ruling {
         matches!(self.decision, Decision::Refuse { .. })
     }
 
-    fn with_trace(self, trace: Vec<String>) -> Explained {
-        Explained { decision: self.decision, trace, obstacle: self.obstacle }
+    fn with_trace(self, trace: Vec<String>) -> ExplainedDecision {
+        ExplainedDecision { decision: self.decision, trace, obstacle: self.obstacle }
     }
 }
 
@@ -50,7 +50,7 @@ impl From<Decision> for Ruling {
 
 impl Policy {
     /// Decides about the change of one object.
-    pub(super) fn decide_one(&self, facts: Facts<'_>) -> Explained {
+    pub(super) fn decide_one(&self, facts: Facts<'_>) -> ExplainedDecision {
         let mut evaluation = self.evaluation(&facts.asked, Some(facts.plan));
         let ruling = self.compute_ruling(&facts.asked, Some(facts.plan), &mut evaluation);
         ruling.with_trace(evaluation.trace)
@@ -60,7 +60,7 @@ impl Policy {
     /// policy accepts that command. Without a plan, ignores rules that depend on the plan.
     pub(super) fn offer_break_glass(
         &self,
-        explained: &mut Explained,
+        explained: &mut ExplainedDecision,
         asked: RequestFacts<'_>,
         plan: Option<&MaskedPlan>,
     ) {
@@ -90,7 +90,7 @@ impl Policy {
     ///
     /// A condition that uses `plan` counts only if its other parts decide the result, as in
     /// `false && plan.risk == "high"`.
-    pub fn refuses_every_plan(&self, asked: RequestFacts<'_>) -> Option<Explained> {
+    pub fn refuses_every_plan(&self, asked: RequestFacts<'_>) -> Option<ExplainedDecision> {
         let mut evaluation = self.evaluation(&asked, None);
         let refusal = match self.refusal_before_rules(&asked, &mut evaluation) {
             Some(refusal) => refusal,
@@ -106,7 +106,7 @@ impl Policy {
         let key = policy_action(asked.ask);
         for rule in self.rules.iter().filter(|rule| rule.actions.contains(key)) {
             // Like `first_match`, skip rules that allow without approval if a person must agree.
-            if asked.ask.with_person.is_some() && matches!(rule.then, Then::Allow) {
+            if asked.ask.approval_reason.is_some() && matches!(rule.then, Then::Allow) {
                 continue;
             }
             let matches = evaluation.known(rule.when.as_ref(), &format!("rule \"{}\"", rule.name), "matched");
@@ -122,7 +122,7 @@ impl Policy {
                 return Some(ruling);
             }
         }
-        Some(default_refusal(asked, asked.ask.with_person.as_deref(), evaluation).into())
+        Some(default_refusal(asked, asked.ask.approval_reason.as_deref(), evaluation).into())
     }
 
     fn compute_ruling(
@@ -134,7 +134,8 @@ impl Policy {
         if let Some(refusal) = self.refusal_before_rules(asked, evaluation) {
             return refusal;
         }
-        let approval_reason = asked.ask.with_person.as_deref().or_else(|| plan?.blast.with_person.as_deref());
+        let approval_reason =
+            asked.ask.approval_reason.as_deref().or_else(|| plan?.blast.approval_reason.as_deref());
         match self.first_match(policy_action(asked.ask), approval_reason, evaluation) {
             (None, _) => default_refusal(asked, approval_reason, evaluation).into(),
             (Some(rule), uncertain) => self.strictest_ruling(rule, &uncertain, asked, evaluation),
@@ -144,8 +145,8 @@ impl Policy {
     /// Returns a decision that is at least as strict as the matching rule and each uncertain rule.
     fn strictest_ruling(
         &self,
-        matched: &Rule,
-        uncertain: &[&Rule],
+        matched: &PolicyRule,
+        uncertain: &[&PolicyRule],
         asked: &RequestFacts<'_>,
         evaluation: &mut Evaluation<'_>,
     ) -> Ruling {
@@ -323,13 +324,13 @@ impl Policy {
     }
 
     /// Returns which request counts are needed to evaluate the caps.
-    pub fn counted(&self) -> Counted {
-        let mut counted = Counted::default();
+    pub fn counted(&self) -> CountSelection {
+        let mut counted = CountSelection::default();
         for cap in &self.caps {
             match (cap.limit, cap.each) {
-                (CapLimit::PerHour(_), Share::Person) => counted.person_last_hour = true,
-                (CapLimit::PerHour(_), Share::Action) => counted.action_last_hour = true,
-                (CapLimit::PerHour(_), Share::Cluster) => counted.cluster_last_hour = true,
+                (CapLimit::PerHour(_), ConcurrencyScope::Person) => counted.person_last_hour = true,
+                (CapLimit::PerHour(_), ConcurrencyScope::Action) => counted.action_last_hour = true,
+                (CapLimit::PerHour(_), ConcurrencyScope::Cluster) => counted.cluster_last_hour = true,
                 (CapLimit::AtOnce(_), _) => counted.running = true,
             }
         }
@@ -369,7 +370,7 @@ impl Policy {
         key: &str,
         approval_reason: Option<&str>,
         evaluation: &mut Evaluation<'_>,
-    ) -> (Option<&Rule>, Vec<&Rule>) {
+    ) -> (Option<&PolicyRule>, Vec<&PolicyRule>) {
         let mut uncertain = Vec::new();
         let matched = self.rules.iter().find(|&rule| {
             let name = &rule.name;
@@ -399,7 +400,12 @@ impl Policy {
         (matched, uncertain)
     }
 
-    fn apply_rule(&self, rule: &Rule, asked: &RequestFacts<'_>, evaluation: &mut Evaluation<'_>) -> Ruling {
+    fn apply_rule(
+        &self,
+        rule: &PolicyRule,
+        asked: &RequestFacts<'_>,
+        evaluation: &mut Evaluation<'_>,
+    ) -> Ruling {
         let name = rule.name.clone();
         // A dry run changes nothing, so it needs no `--why`. An AI agent must still give one,
         // because its dry run later becomes a real request.
@@ -452,7 +458,7 @@ impl Policy {
 }
 
 /// Returns the refusal if a concurrency cap is reached.
-pub(crate) fn refused_by(full: &LimitReached, who: &Who, ask: &Ask) -> Decision {
+pub(crate) fn refused_by(full: &LimitReached, who: &Principal, ask: &Ask) -> Decision {
     let ConcurrencyLimit { cap, each, at_once } = &full.limit;
     let reason = cap_reached_text(cap, *each, CapLimit::AtOnce(*at_once), full.running, who, ask);
     Decision::refuse(cap_rule(cap), reason)
@@ -526,12 +532,19 @@ fn how_to_break_glass(ask: &Ask) -> String {
     format!("put `{BREAK_GLASS}` before your command{file}, and give a reason with `--why`")
 }
 
-fn cap_reached_text(name: &str, each: Share, limit: CapLimit, count: u32, who: &Who, ask: &Ask) -> String {
+fn cap_reached_text(
+    name: &str,
+    each: ConcurrencyScope,
+    limit: CapLimit,
+    count: u32,
+    who: &Principal,
+    ask: &Ask,
+) -> String {
     let (cluster, action) = (&ask.target.cluster, &ask.action);
     let of = match each {
-        Share::Person => format!("by {}", who.person),
-        Share::Action => format!("to {action} on {cluster}"),
-        Share::Cluster => format!("on {cluster}"),
+        ConcurrencyScope::Person => format!("by {}", who.person),
+        ConcurrencyScope::Action => format!("to {action} on {cluster}"),
+        ConcurrencyScope::Cluster => format!("on {cluster}"),
     };
     match limit {
         CapLimit::PerHour(maximum) => format!(

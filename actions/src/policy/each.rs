@@ -2,11 +2,11 @@
 //! The policy decides about each object, and the strictest decision counts.
 
 use super::compiled::Policy;
-use super::types::{Explained, Facts, RequestFacts};
+use super::types::{ExplainedDecision, Facts, RequestFacts};
 use ledger::Decision;
 
 impl Policy {
-    pub fn decide(&self, facts: Facts<'_>) -> Explained {
+    pub fn decide(&self, facts: Facts<'_>) -> ExplainedDecision {
         let asks = facts.each();
         let decided = asks.iter().map(|ask| {
             let mut explained =
@@ -25,7 +25,7 @@ impl Policy {
         explained
     }
 
-    fn stricter(&self, one: Explained, other: Explained) -> Explained {
+    fn stricter(&self, one: ExplainedDecision, other: ExplainedDecision) -> ExplainedDecision {
         if matches!(one.decision, Decision::Refuse { .. }) || self.is_enough(&one.decision, &other.decision) {
             return one;
         }
@@ -35,7 +35,7 @@ impl Policy {
         }
         let reason = "These objects need approvals from different people. Split them into separate requests.";
         let rule = format!("{} and {}", rule(&one.decision), rule(&other.decision));
-        Explained { decision: Decision::refuse(rule, reason.into()), ..other }
+        ExplainedDecision { decision: Decision::refuse(rule, reason.into()), ..other }
     }
 
     /// Returns true if an approval that was enough for `before` is also enough for `now`.

@@ -1,6 +1,6 @@
 //! The policy file as TOML tables. Unknown keys are refused. [`super::read`] checks the values.
 
-use ledger::Share;
+use ledger::ConcurrencyScope;
 use serde::{Deserialize, Deserializer, de};
 use std::fmt;
 use toml::Spanned;
@@ -13,23 +13,23 @@ pub(super) struct PolicyFile {
     #[serde(default)]
     pub oidc_groups: Vec<Spanned<String>>,
     #[serde(default)]
-    pub person: Vec<Somebody>,
+    pub person: Vec<RawMember>,
     #[serde(default)]
-    pub machine: Vec<Somebody>,
+    pub machine: Vec<RawMember>,
     #[serde(default)]
-    pub on_call: Vec<OnCall>,
+    pub on_call: Vec<RawOnCall>,
     #[serde(default)]
-    pub rule: Vec<Rule>,
+    pub rule: Vec<RawRule>,
     #[serde(default)]
-    pub freeze: Vec<Freeze>,
+    pub freeze: Vec<RawFreeze>,
     #[serde(default)]
-    pub cap: Vec<Cap>,
+    pub cap: Vec<RawCap>,
 }
 
 /// A `[[person]]` or `[[machine]]` entry.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Somebody {
+pub(super) struct RawMember {
     pub name: Spanned<String>,
     pub identities: Vec<Spanned<String>>,
     #[serde(default)]
@@ -40,14 +40,14 @@ pub(super) struct Somebody {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct OnCall {
+pub(super) struct RawOnCall {
     pub name: Spanned<String>,
     pub from: Spanned<Vec<Spanned<String>>>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Rule {
+pub(super) struct RawRule {
     pub name: Spanned<String>,
     pub action: Spanned<OneOrMany>,
     pub when: Option<Spanned<String>>,
@@ -73,7 +73,7 @@ pub(super) enum RuleEffect {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Freeze {
+pub(super) struct RawFreeze {
     pub name: Spanned<String>,
     /// The cron schedule on which the freeze starts; it requires `lasts`. A freeze without a
     /// schedule must use `maintenance` in its `when` condition.
@@ -86,9 +86,9 @@ pub(super) struct Freeze {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Cap {
+pub(super) struct RawCap {
     pub name: Spanned<String>,
-    pub each: Spanned<Share>,
+    pub each: Spanned<ConcurrencyScope>,
     pub per_hour: Option<u32>,
     pub at_once: Option<u32>,
     pub when: Option<Spanned<String>>,

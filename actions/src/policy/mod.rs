@@ -36,6 +36,7 @@ pub use handle::PolicyHandle;
 pub use planned::PlannedStart;
 pub(crate) use types::Obstacle;
 pub use types::{
-    Access, CLUSTERS, ErrorBudgets, Explained, Facts, IncidentAction, PolicyError, RequestFacts, Scope, Who,
+    Access, CLUSTERS, ErrorBudgets, ExplainedDecision, Facts, IncidentAction, PolicyError, Principal,
+    RequestFacts, Scope,
 };
 pub use voters::OnCall;

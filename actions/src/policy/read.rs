@@ -6,7 +6,7 @@ use super::condition::{CelCondition, environment, with_big_stack};
 use super::file::{OneOrMany, RuleEffect};
 use super::freeze::Freeze;
 use super::members::{kubernetes_word, members, nobody_in, rotations};
-use super::rule::{BREAK_GLASS, Cap, CapLimit, QUERY, Rule, Then};
+use super::rule::{BREAK_GLASS, Cap, CapLimit, PolicyRule, QUERY, Then};
 use super::source::PolicyText;
 use super::types::{CLUSTERS, IncidentAction, PolicyError, Result};
 use super::voters::{OnCall, select};
@@ -124,7 +124,7 @@ struct RuleReader<'a> {
 }
 
 impl RuleReader<'_> {
-    fn rules(&self, written: &[file::Rule]) -> Result<Vec<Rule>> {
+    fn rules(&self, written: &[file::RawRule]) -> Result<Vec<PolicyRule>> {
         let mut rules = Vec::new();
         let mut names = BTreeSet::new();
         // For each action, the name of an earlier rule that matches it without a condition.
@@ -158,13 +158,13 @@ impl RuleReader<'_> {
                 return Err(self.source.at(&raw.decide, message));
             }
             let needs_why = raw.needs_why.as_ref().is_some_and(|needs| *needs.get_ref());
-            rules.push(Rule { name, actions, when, then, needs_why });
+            rules.push(PolicyRule { name, actions, when, then, needs_why });
         }
         Ok(rules)
     }
 
     /// Reads what a rule decides. Fails if the rule has keys that only other decisions use.
-    fn then(&self, raw: &file::Rule) -> Result<Then> {
+    fn then(&self, raw: &file::RawRule) -> Result<Then> {
         let effect = *raw.decide.get_ref();
         let voting = [
             ("votes", raw.votes.as_ref().map(Spanned::span)),
@@ -198,7 +198,7 @@ impl RuleReader<'_> {
 
     /// Reads who must approve. Too few approvers cause only a warning. An error would keep the old
     /// policy in force, so a person who was removed from the file could still approve.
-    fn quorum(&self, raw: &file::Rule) -> Result<Quorum> {
+    fn quorum(&self, raw: &file::RawRule) -> Result<Quorum> {
         let Some(from) = raw.from.as_ref().filter(|from| !from.get_ref().is_empty()) else {
             return Err(self.source.at(&raw.decide, "say who may approve: from = [\"a group\"]"));
         };
@@ -234,7 +234,7 @@ impl RuleReader<'_> {
         Ok(Quorum { votes, groups, within_s, type_cluster, passkey })
     }
 
-    fn freezes(&self, written: &[file::Freeze], default_zone: chrono_tz::Tz) -> Result<Vec<Freeze>> {
+    fn freezes(&self, written: &[file::RawFreeze], default_zone: chrono_tz::Tz) -> Result<Vec<Freeze>> {
         let mut names = BTreeSet::new();
         let mut freezes = Vec::new();
         for raw in written {
@@ -272,7 +272,7 @@ impl RuleReader<'_> {
         })
     }
 
-    fn caps(&self, written: &[file::Cap]) -> Result<Vec<Cap>> {
+    fn caps(&self, written: &[file::RawCap]) -> Result<Vec<Cap>> {
         let mut names = BTreeSet::new();
         let mut caps = Vec::new();
         for raw in written {

@@ -1,7 +1,7 @@
 //! Compiled rules and caps.
 
 use super::condition::CelCondition;
-use ledger::{Activity, Quorum, Share};
+use ledger::{Activity, ConcurrencyScope, Quorum};
 use std::collections::BTreeSet;
 
 /// The word for all queries in `action = ...`.
@@ -11,7 +11,7 @@ pub(super) const BREAK_GLASS: &str = "break-glass";
 
 /// A rule of the policy. The first matching rule decides.
 #[derive(Clone, Debug)]
-pub(super) struct Rule {
+pub(super) struct PolicyRule {
     pub name: String,
     /// Names of actions, or `query`, or `break-glass`.
     pub actions: BTreeSet<String>,
@@ -34,7 +34,7 @@ pub(super) enum Then {
 #[derive(Clone, Debug)]
 pub(super) struct Cap {
     pub name: String,
-    pub each: Share,
+    pub each: ConcurrencyScope,
     pub limit: CapLimit,
     pub when: Option<CelCondition>,
     pub except: BTreeSet<String>,
@@ -53,12 +53,12 @@ impl Cap {
 
     pub fn count(&self, activity: &Activity) -> (u32, u32) {
         match (self.limit, self.each) {
-            (CapLimit::PerHour(most), Share::Person) => (activity.person_last_hour, most),
-            (CapLimit::PerHour(most), Share::Action) => (activity.action_last_hour, most),
-            (CapLimit::PerHour(most), Share::Cluster) => (activity.cluster_last_hour, most),
-            (CapLimit::AtOnce(most), Share::Person) => (activity.person_running, most),
-            (CapLimit::AtOnce(most), Share::Action) => (activity.action_running, most),
-            (CapLimit::AtOnce(most), Share::Cluster) => (activity.cluster_running, most),
+            (CapLimit::PerHour(most), ConcurrencyScope::Person) => (activity.person_last_hour, most),
+            (CapLimit::PerHour(most), ConcurrencyScope::Action) => (activity.action_last_hour, most),
+            (CapLimit::PerHour(most), ConcurrencyScope::Cluster) => (activity.cluster_last_hour, most),
+            (CapLimit::AtOnce(most), ConcurrencyScope::Person) => (activity.person_running, most),
+            (CapLimit::AtOnce(most), ConcurrencyScope::Action) => (activity.action_running, most),
+            (CapLimit::AtOnce(most), ConcurrencyScope::Cluster) => (activity.cluster_running, most),
         }
     }
 }

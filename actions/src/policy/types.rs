@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 /// The person or machine behind an identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Who {
+pub struct Principal {
     pub person: Person,
     pub groups: Vec<String>,
 }
@@ -15,7 +15,7 @@ pub struct Who {
 /// What the policy knows about a request before planning.
 #[derive(Clone, Copy)]
 pub struct RequestFacts<'a> {
-    pub who: &'a Who,
+    pub who: &'a Principal,
     pub ask: &'a Ask,
     pub cluster_labels: &'a BTreeMap<String, String>,
     /// The request counts that caps limit. A request that is planned again does not count itself.
@@ -51,7 +51,9 @@ impl Facts<'_> {
     pub(super) fn each(&self) -> Vec<Ask> {
         let Facts { asked: RequestFacts { ask, .. }, plan } = self;
         let mut targets: Vec<Target> = Vec::new();
-        for object in plan.steps.iter().flat_map(|step| step.shown().changes()).filter(|_| plan.flow.each) {
+        for object in
+            plan.steps.iter().flat_map(|step| step.for_display().changes()).filter(|_| plan.flow.each)
+        {
             let (cluster, uid) = (plan.target.cluster.clone(), None);
             let (namespace, kind, name) =
                 (object.namespace.clone(), object.kind.clone(), object.name.clone());
@@ -80,7 +82,7 @@ impl Facts<'_> {
 
 /// A decision with its explanation, for `policy explain` and the details of a card.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Explained {
+pub struct ExplainedDecision {
     pub decision: Decision,
     /// One line per evaluated freeze, cap and rule:
     /// `rule "prod needs two": matched: cluster.production`.

@@ -1,6 +1,6 @@
 //! The variables that conditions may use.
 
-use super::types::{Scope, Who};
+use super::types::{Principal, Scope};
 use crate::cluster::is_production;
 use cel::common::traits::{Container, Indexer};
 use cel::common::types::{
@@ -47,7 +47,7 @@ pub(super) const ONLY_FOR_CHANGES: &[&str] = &[
 pub(super) const WEEKDAYS: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
 
 pub(super) struct Variables<'v> {
-    pub who: &'v Who,
+    pub who: &'v Principal,
     /// The name of the action. If it is empty, conditions that need it cannot be evaluated.
     pub action: &'v str,
     pub cluster: &'v str,

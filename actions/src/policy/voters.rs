@@ -5,7 +5,7 @@
 //! If a schedule is missing or names none of them, all of them count as on call.
 
 use super::compiled::{Member, Policy, Rotation};
-use super::types::Who;
+use super::types::Principal;
 use ledger::{Actor, Person, Quorum, Refusal};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -90,7 +90,7 @@ impl Policy {
     }
 
     /// Checks whether this person's vote counts for the quorum of a request.
-    pub fn may_vote(&self, who: &Who, requester: &Person, quorum: &Quorum) -> Result<(), Refusal> {
+    pub fn may_vote(&self, who: &Principal, requester: &Person, quorum: &Quorum) -> Result<(), Refusal> {
         let is_member = self.voting_groups(who).iter().any(|group| quorum.groups.contains(group));
         let entitled =
             is_member || !self.stands_in_for(who, requester, &quorum.groups, quorum.votes).is_empty();
@@ -99,7 +99,7 @@ impl Policy {
 
     /// Returns the groups for which this person may vote.
     /// Returns none for machines and for people who are not in the policy file.
-    pub fn voting_groups(&self, who: &Who) -> Vec<String> {
+    pub fn voting_groups(&self, who: &Principal) -> Vec<String> {
         let member = self.members.iter().find(|member| member.person == who.person && member.human);
         let provided = who.groups.iter().filter(|group| self.oidc_groups.contains(*group));
         member
@@ -109,7 +109,13 @@ impl Policy {
 
     /// Returns the `[[on_call]]` groups for which this person may vote as a substitute. A person
     /// who is off call may vote while too few approvers are on call.
-    pub fn stands_in_for(&self, who: &Who, requester: &Person, groups: &[String], votes: u32) -> Vec<String> {
+    pub fn stands_in_for(
+        &self,
+        who: &Principal,
+        requester: &Person,
+        groups: &[String],
+        votes: u32,
+    ) -> Vec<String> {
         let mut names = self.off_call(who);
         names.retain(|name| groups.contains(name));
         if names.is_empty() || who.person == *requester || self.has_enough_voters(requester, groups, votes) {
@@ -119,7 +125,7 @@ impl Policy {
     }
 
     /// Returns the `[[on_call]]` entries in which this person can be on call, but is not now.
-    pub(crate) fn off_call(&self, who: &Who) -> Vec<&String> {
+    pub(crate) fn off_call(&self, who: &Principal) -> Vec<&String> {
         let Some(member) = self.members.iter().find(|member| member.person == who.person) else {
             return Vec::new();
         };

@@ -2,7 +2,7 @@
 
 use super::events;
 use super::question::{Answer, Query, QueryContext, Result, place, reference, scope_of, target, typed};
-use super::table::Table;
+use super::table::QueryTable;
 use crate::cluster::{Cluster, ClusterError, Right, may_read_all};
 use crate::json::items;
 use crate::objects::{
@@ -51,13 +51,13 @@ impl Query for Describe {
 
 async fn describe(cluster: &Cluster, target: &ObjectRef) -> Result<Answer> {
     let (object, printed) = try_join(cluster.get(target), cluster.table_of(target)).await?;
-    let printed = Table::read(&target.kind, &printed, false);
+    let printed = QueryTable::read(&target.kind, &printed, false);
     let now = Timestamp::now();
     let workload =
         matches!(target.kind.as_str(), "Deployment" | "StatefulSet" | "DaemonSet" | "ReplicaSet" | "Job");
     let (events, pods, revisions) = futures::join!(
         events_about(cluster, target.namespace.as_deref(), Some(target)),
-        async { if workload { pods(cluster, target, &object).await } else { Ok(Table::default()) } },
+        async { if workload { pods(cluster, target, &object).await } else { Ok(QueryTable::default()) } },
         newest_revisions(cluster, &target.kind, &object, now),
     );
     let mut pods = pods?;
@@ -129,20 +129,20 @@ fn commands(target: &ObjectRef, cluster: &str) -> Vec<(String, String)> {
 }
 
 /// Returns the pods of a workload as a table, like `get`.
-async fn pods(cluster: &Cluster, workload: &ObjectRef, object: &Value) -> Result<Table, ClusterError> {
-    let Some(selector) = pod_selector(object) else { return Ok(Table::default()) };
+async fn pods(cluster: &Cluster, workload: &ObjectRef, object: &Value) -> Result<QueryTable, ClusterError> {
+    let Some(selector) = pod_selector(object) else { return Ok(QueryTable::default()) };
     let namespace = workload.namespace.as_deref();
     let mut table = cluster.table("v1", "Pod", namespace, Some(&selector), PODS_READ).await?;
     if let Some(rows) = table["rows"].as_array_mut() {
         // Drop completed pods. The API server marks their rows with a condition.
         rows.retain(|row| row["conditions"].is_null() && belongs_to(&row["object"], workload, object));
     }
-    Ok(Table::read("Pod", &table, false))
+    Ok(QueryTable::read("Pod", &table, false))
 }
 
 /// Returns pairs of label and value, without empty values.
 /// `printed` is the row that `get` shows for the object.
-fn fields(kind: &str, object: &Value, printed: &Table, now: Timestamp) -> Vec<(String, String)> {
+fn fields(kind: &str, object: &Value, printed: &QueryTable, now: Timestamp) -> Vec<(String, String)> {
     let (spec, status) = (&object["spec"], &object["status"]);
     let mut fields: Vec<(String, String)> = Vec::new();
     let mut add = |label: &str, value: String| {
@@ -358,7 +358,7 @@ mod tests {
         let shown = format!(
             "{:?}{:?}",
             spec_section("Secret", &secret),
-            fields("Secret", &secret, &Table::default(), Timestamp::UNIX_EPOCH)
+            fields("Secret", &secret, &QueryTable::default(), Timestamp::UNIX_EPOCH)
         );
         assert!(shown.contains("password") && !shown.contains("aHVud"), "{shown}");
     }
@@ -372,7 +372,7 @@ mod tests {
 
     #[test]
     fn the_first_field_of_a_deployment_names_an_unfinished_rollout() {
-        let printed = Table { header: vec!["READY".into()], rows: vec![vec!["2/2".into()]] };
+        let printed = QueryTable { header: vec!["READY".into()], rows: vec![vec!["2/2".into()]] };
         let first = |status: &Value| {
             fields("Deployment", &json!({"status": status}), &printed, Timestamp::UNIX_EPOCH).remove(0).1
         };

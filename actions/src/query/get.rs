@@ -1,7 +1,7 @@
 //! `get` lists objects in a table, like `kubectl get`.
 
 use super::question::{Answer, Query, QueryContext, QueryError, Result, needed, option, place};
-use super::table::Table;
+use super::table::QueryTable;
 use super::{events, selector};
 use crate::cluster;
 use crate::cluster::{Cluster, Right, is_dns_label, is_dns_subdomain, may_read_all};
@@ -20,7 +20,7 @@ const MAX_OBJECTS_READ: u32 = 2_000;
 pub struct Get;
 
 /// A kind of object that the cluster serves.
-pub struct What {
+pub struct ResolvedKind {
     pub api_version: String,
     pub kind: String,
     pub plural: String,
@@ -114,7 +114,7 @@ async fn answer(context: QueryContext<'_>) -> Result<Answer> {
                 .await?
         }
     };
-    let mut table = Table::read(&what.kind, &table, what.namespaced && namespace.is_none());
+    let mut table = QueryTable::read(&what.kind, &table, what.namespaced && namespace.is_none());
     let count = table.rows.len();
     table.rows.truncate(ROWS);
     let place = place(cluster, namespace);
@@ -138,9 +138,9 @@ async fn answer(context: QueryContext<'_>) -> Result<Answer> {
 
 /// Finds a kind by its plural, singular, short or kind name.
 /// The name can include the API group: `kafkatopics.kafka.strimzi.io`.
-pub async fn what(cluster: &Cluster, word: &str) -> Result<What> {
+pub async fn what(cluster: &Cluster, word: &str) -> Result<ResolvedKind> {
     if let Some(kind) = cluster::by_word(word) {
-        return Ok(What {
+        return Ok(ResolvedKind {
             api_version: kind.api_version.into(),
             kind: kind.kind.into(),
             plural: kind.plural.into(),
@@ -159,7 +159,7 @@ pub async fn what(cluster: &Cluster, word: &str) -> Result<What> {
 }
 
 /// Finds a kind in an `APIGroupDiscovery` object. Its first version is the preferred one.
-fn find(served: &Value, word: &str, group: Option<&str>) -> Option<What> {
+fn find(served: &Value, word: &str, group: Option<&str>) -> Option<ResolvedKind> {
     let name = served["metadata"]["name"].as_str().unwrap_or_default();
     if group.is_some_and(|group| group != name) {
         return None;
@@ -175,7 +175,7 @@ fn find(served: &Value, word: &str, group: Option<&str>) -> Option<What> {
             is_called && any(&resource["verbs"], &|verb| verb == "list")
         })?;
         let version = version["version"].as_str()?;
-        Some(What {
+        Some(ResolvedKind {
             api_version: if name.is_empty() { version.into() } else { format!("{name}/{version}") },
             kind: resource["responseKind"]["kind"].as_str()?.into(),
             plural: resource["resource"].as_str()?.into(),

@@ -120,7 +120,7 @@ pub(crate) async fn nodes_of_pool(cluster: &Cluster, name: &str) -> Result<Vec<S
 /// Returns the MachineDeployment of each node, as a target such as `md/workers -n capi`.
 /// The second value explains why some nodes may be missing.
 async fn deployments(cluster: &Cluster) -> Result<(BTreeMap<String, String>, Option<String>), ClusterError> {
-    let Readable { items: machines, unknown } = cluster
+    let PartialList { items: machines, unknown } = cluster
         .list_readable("Machines", "cluster.x-k8s.io/v1beta2", "Machine", None, MAX_OBJECTS_READ)
         .await?;
     let of = |machine: &Value| {

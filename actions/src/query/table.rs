@@ -12,13 +12,13 @@ const ALSO: [&str; 2] = ["Node", "Images"];
 const JSON_PATH: &str = "Custom resource definition column (in JSONPath format): ";
 
 #[derive(Debug, Default, PartialEq)]
-pub struct Table {
+pub struct QueryTable {
     pub header: Vec<String>,
     pub rows: Vec<Vec<String>>,
 }
 
-impl Table {
-    pub fn read(kind: &str, table: &Value, with_namespace: bool) -> Table {
+impl QueryTable {
+    pub fn read(kind: &str, table: &Value, with_namespace: bool) -> QueryTable {
         let columns = items(&table["columnDefinitions"]).enumerate();
         let columns: Vec<_> = columns.filter(|(_, column)| is_shown(kind, column)).collect();
         let names = columns.iter().map(|(_, column)| text(&column["name"]).to_uppercase());
@@ -27,7 +27,7 @@ impl Table {
             let cells = columns.iter().map(|(index, column)| cell(column, &row["cells"][*index]));
             namespace.into_iter().chain(cells).collect()
         };
-        Table {
+        QueryTable {
             header: with_namespace.then(|| "NAMESPACE".to_string()).into_iter().chain(names).collect(),
             rows: items(&table["rows"]).map(row).collect(),
         }
@@ -83,7 +83,7 @@ mod tests {
             json!([{"name": "Name"}, {"name": "IP", "priority": 1}, {"name": "Node", "priority": 1}]);
         let row =
             json!({"cells": ["db-0", "10.0.0.1", "node-1"], "object": {"metadata": {"namespace": "shop"}}});
-        let table = Table::read("Pod", &json!({"columnDefinitions": columns, "rows": [row]}), true);
+        let table = QueryTable::read("Pod", &json!({"columnDefinitions": columns, "rows": [row]}), true);
         assert_eq!(table.header, ["NAMESPACE", "NAME", "NODE"]);
         assert_eq!(table.rows, [["shop", "db-0", "node-1"]]);
     }
@@ -103,6 +103,6 @@ mod tests {
             assert_eq!(cell(&column, &value), shown, "{column}");
         }
         let table = json!({"columnDefinitions": [{"name": "Name"}, {"name": "Data"}], "rows": []});
-        assert_eq!(Table::read("Secret", &table, false).header, ["NAME"]);
+        assert_eq!(QueryTable::read("Secret", &table, false).header, ["NAME"]);
     }
 }

@@ -325,7 +325,7 @@ impl Planner<'_> {
             let new: Vec<String> = more.into_iter().filter(|one| !all.contains(one)).collect();
             all.extend(new);
         }
-        self.blast.with_person = self.blast.with_person.take().or(blast.with_person);
+        self.blast.approval_reason = self.blast.approval_reason.take().or(blast.approval_reason);
         self.blast.data_loss = self.blast.data_loss.take().or(blast.data_loss);
     }
 }

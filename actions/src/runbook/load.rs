@@ -1,9 +1,9 @@
 //! Turns a runbook into an action of the catalogue.
 
-use super::{Accepts, Declared, Runbook, plan, rights};
+use super::{ParameterType, Runbook, RunbookParameter, plan, rights};
 use crate::catalogue::{Action, Definition, Kind, Parameter, PlanContext, PlanError, Targets, quote};
 use crate::cluster::{RbacResource, Right, Verb, by_word, short_kind};
-use crate::objects::Named;
+use crate::objects::KindAndName;
 use crate::secret::{hide, is_no_secret, is_secret_field};
 use futures::future::BoxFuture;
 use ledger::Plan;
@@ -38,7 +38,7 @@ impl Runbook {
         let required = self.parameters.iter().filter(|one| one.is_required());
         let options: String =
             required.map(|one| format!(" --{} {}", one.option(), quote(&one.example()))).collect();
-        let parameters: Vec<Parameter> = self.parameters.iter().map(Declared::parameter).collect();
+        let parameters: Vec<Parameter> = self.parameters.iter().map(RunbookParameter::parameter).collect();
         let namespace = if by_word(&kind).is_some_and(|kind| !kind.namespaced) { "" } else { " -n shop" };
         let example =
             format!("{} {}/example{options}{namespace} -c prod-eu", self.name, kind.to_ascii_lowercase());
@@ -73,8 +73,8 @@ impl Action for RunbookAction {
     }
 
     /// Refuses secrets, because the title of the request contains the parameters.
-    fn check(&self, _: &Named, parameters: &Value) -> Result<(), String> {
-        for one in self.runbook.parameters.iter().filter(|one| one.kind == Accepts::Text) {
+    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), String> {
+        for one in self.runbook.parameters.iter().filter(|one| one.kind == ParameterType::Text) {
             let text = parameters[&one.name].as_str().unwrap_or_default();
             // Accept parameters whose name ends with `secret`. They contain the name of a
             // Kubernetes Secret, which is not confidential.
@@ -96,32 +96,32 @@ impl Action for RunbookAction {
     }
 }
 
-impl Declared {
+impl RunbookParameter {
     fn option(&self) -> String {
         self.name.replace('_', "-")
     }
 
     fn is_required(&self) -> bool {
-        self.default.is_none() && self.kind != Accepts::Switch
+        self.default.is_none() && self.kind != ParameterType::Switch
     }
 
     /// Returns an example value for the parameter.
     fn example(&self) -> String {
         match &self.kind {
-            Accepts::Text | Accepts::Switch => "example".into(),
-            Accepts::Count(range) => range.start().to_string(),
-            Accepts::Duration(range) => format!("{}s", range.start().as_secs()),
-            Accepts::Choice(words) => words.first().cloned().unwrap_or_default(),
+            ParameterType::Text | ParameterType::Switch => "example".into(),
+            ParameterType::Count(range) => range.start().to_string(),
+            ParameterType::Duration(range) => format!("{}s", range.start().as_secs()),
+            ParameterType::Choice(words) => words.first().cloned().unwrap_or_default(),
         }
     }
 
     fn parameter(&self) -> Parameter {
         let kind = match &self.kind {
-            Accepts::Text => Kind::Text,
-            Accepts::Switch => Kind::Switch,
-            Accepts::Count(range) => Kind::Count(range.clone()),
-            Accepts::Duration(range) => Kind::Duration(range.clone()),
-            Accepts::Choice(words) => {
+            ParameterType::Text => Kind::Text,
+            ParameterType::Switch => Kind::Switch,
+            ParameterType::Count(range) => Kind::Count(range.clone()),
+            ParameterType::Duration(range) => Kind::Duration(range.clone()),
+            ParameterType::Choice(words) => {
                 Kind::Choice(Vec::leak(words.iter().map(|word| text(word)).collect::<Vec<_>>()))
             }
         };
@@ -154,9 +154,9 @@ mod tests {
             target: "pool".into(),
             kind: "KafkaNodePool.kafka.strimzi.io".into(),
             many: false,
-            parameters: vec![Declared {
+            parameters: vec![RunbookParameter {
                 name: "add_brokers".into(),
-                kind: Accepts::Count(1..=10),
+                kind: ParameterType::Count(1..=10),
                 default: None,
                 help: "Number of brokers".into(),
             }],
@@ -211,7 +211,8 @@ mod tests {
             ("key", "tier", false),
         ] {
             let help = "A text".to_string();
-            let parameter = Declared { name: name.into(), kind: Accepts::Text, default: None, help };
+            let parameter =
+                RunbookParameter { name: name.into(), kind: ParameterType::Text, default: None, help };
             let action = Runbook { parameters: vec![parameter], ..runbook() }.load();
             let given = json!({name: value}).as_object().cloned().unwrap();
             let read = action.read("events", &given);

@@ -42,7 +42,7 @@ pub struct Runbook {
     pub kind: String,
     /// True if the runbook accepts several objects. The target variable is then a list.
     pub many: bool,
-    pub parameters: Vec<Declared>,
+    pub parameters: Vec<RunbookParameter>,
     pub risk: Risk,
     pub undo_on_failure: bool,
     /// The time in `revert after`, in seconds. Petrel undoes the changes after this time.
@@ -54,10 +54,10 @@ pub struct Runbook {
 
 /// A parameter of a runbook. In commands it is an option, such as `--add 2`.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Declared {
+pub struct RunbookParameter {
     /// The name in formulas, such as `max_pods`. The command option is `--max-pods`.
     pub name: String,
-    pub kind: Accepts,
+    pub kind: ParameterType,
     /// The default value as typed in a command, such as `1h`.
     /// Without a default, the parameter is required, unless it is a switch.
     pub default: Option<String>,
@@ -65,7 +65,7 @@ pub struct Declared {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Accepts {
+pub enum ParameterType {
     Text,
     Switch,
     Count(RangeInclusive<u32>),

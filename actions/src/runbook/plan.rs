@@ -112,7 +112,7 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
         blast.facts.push(counted(&target.kind, 1));
     }
     blast.facts.extend(assembled.facts);
-    let risk = if blast.with_person.is_some() { Risk::High } else { runbook.risk };
+    let risk = if blast.approval_reason.is_some() { Risk::High } else { runbook.risk };
     Ok(Plan {
         action: runbook.name.clone(),
         parameters: context.parameters.clone(),
@@ -460,12 +460,12 @@ fn labelled_items(list: Binding) -> Option<Vec<(String, Binding)>> {
                 |(value, object): (Value, ObjectRef)| (object.name.clone(), Binding::Object(value, object));
             Some(all.into_iter().map(item).collect())
         }
-        Binding::Value(MaskedValue { value: Value::Array(all), shown }) => {
+        Binding::Value(MaskedValue { value: Value::Array(all), redacted }) => {
             let item = |(index, value): (usize, Value)| {
-                let shown = shown.get(index).cloned().unwrap_or_default();
-                let name = shown.as_str().or(shown["name"].as_str());
-                let label = name.map_or_else(|| shown.to_string(), str::to_string);
-                (label, Binding::Value(MaskedValue { value, shown }))
+                let redacted = redacted.get(index).cloned().unwrap_or_default();
+                let name = redacted.as_str().or(redacted["name"].as_str());
+                let label = name.map_or_else(|| redacted.to_string(), str::to_string);
+                (label, Binding::Value(MaskedValue { value, redacted }))
             };
             Some(all.into_iter().enumerate().map(item).collect())
         }

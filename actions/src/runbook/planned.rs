@@ -30,7 +30,7 @@ pub enum Undo {
 }
 
 /// The parts of a plan that follow from its steps.
-pub struct Assembled {
+pub struct PlanParts {
     pub steps: Vec<Step>,
     pub diff: String,
     pub undo: Vec<Step>,
@@ -75,7 +75,7 @@ fn is_pause(conditions: &[Condition]) -> bool {
     matches!(conditions, [Condition::Live { until: None, fails: None, .. }])
 }
 
-pub fn assemble(planned: Vec<PlannedStep>, target: &Target) -> Result<Assembled, String> {
+pub fn assemble(planned: Vec<PlannedStep>, target: &Target) -> Result<PlanParts, String> {
     let undo = undo(&planned)?;
     let (mut diff, mut prior) = (String::new(), Map::new());
     let mut items: Vec<Item> = Vec::new();
@@ -105,7 +105,7 @@ pub fn assemble(planned: Vec<PlannedStep>, target: &Target) -> Result<Assembled,
         facts.push(("Takes at most".into(), duration(seconds)));
     }
     let prior = if prior.is_empty() { Value::Null } else { Value::Object(prior) };
-    Ok(Assembled { steps, diff, undo, prior, items, facts })
+    Ok(PlanParts { steps, diff, undo, prior, items, facts })
 }
 
 /// Returns the maximum duration in seconds. Consecutive waits run at the same time.

@@ -7,7 +7,7 @@ use crate::objects::{masked, pods_of, pods_with, text};
 use crate::secret::HIDDEN;
 use crate::{live, policy};
 use futures::future::BoxFuture;
-use ledger::{Formula, LiveValues, Meaning, ObjectRef, Read, no_value};
+use ledger::{Formula, LiveValues, ObjectRef, Read, ResolvedName, no_value};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -71,8 +71,9 @@ impl<'a> VariableScope<'a> {
             return Ok(MaskedValue::open(value));
         }
         let live = live.into_iter().map(|(read, value)| (read, masked(&value))).collect();
-        let shown = resolved.fold(&|name| self.shown(name)).and_then(|folded| folded.value(&live));
-        Ok(MaskedValue { value, shown: shown.unwrap_or_else(|_| HIDDEN.into()) })
+        let redacted =
+            resolved.fold(&|name| self.masked_meaning(name)).and_then(|folded| folded.value(&live));
+        Ok(MaskedValue { value, redacted: redacted.unwrap_or_else(|_| HIDDEN.into()) })
     }
 
     /// Evaluates a formula for a variable. Objects of the cluster keep their reference.
@@ -117,33 +118,35 @@ impl<'a> VariableScope<'a> {
         if folded == resolved {
             return Ok(folded);
         }
-        Ok(marked(folded, resolved.fold(&|name| self.shown(name)).ok().as_ref()))
+        Ok(marked(folded, resolved.fold(&|name| self.masked_meaning(name)).ok().as_ref()))
     }
 
     /// Replaces variables like [`VariableScope::fold`], but hides secrets, because people see the
     /// result.
     pub async fn fold_to_show(&mut self, formula: &Formula) -> Result<Formula> {
         let resolved = self.resolve(formula).await?;
-        resolved.fold(&|name| self.shown(name)).map_err(PlanError::Invalid)
+        resolved.fold(&|name| self.masked_meaning(name)).map_err(PlanError::Invalid)
     }
 
-    fn meaning(&self, name: &str) -> Option<Meaning> {
+    fn meaning(&self, name: &str) -> Option<ResolvedName> {
         Some(match self.names.get(name)? {
-            Binding::Value(known) => Meaning { value: known.value.clone(), object: None },
-            Binding::Object(value, object) => Meaning { value: value.clone(), object: Some(object.clone()) },
+            Binding::Value(known) => ResolvedName { value: known.value.clone(), object: None },
+            Binding::Object(value, object) => {
+                ResolvedName { value: value.clone(), object: Some(object.clone()) }
+            }
             Binding::Objects(all) => {
-                Meaning { value: all.iter().map(|(value, _)| value.clone()).collect(), object: None }
+                ResolvedName { value: all.iter().map(|(value, _)| value.clone()).collect(), object: None }
             }
             Binding::Later(_) => return None,
         })
     }
 
     /// Returns the value of a variable like [`VariableScope::meaning`], without secrets.
-    fn shown(&self, name: &str) -> Option<Meaning> {
+    fn masked_meaning(&self, name: &str) -> Option<ResolvedName> {
         if let Some(Binding::Value(known)) = self.names.get(name) {
-            return Some(Meaning { value: known.shown.clone(), object: None });
+            return Some(ResolvedName { value: known.redacted.clone(), object: None });
         }
-        self.meaning(name).map(|known| Meaning { value: masked(&known.value), object: known.object })
+        self.meaning(name).map(|known| ResolvedName { value: masked(&known.value), object: known.object })
     }
 
     /// Evaluates the parts of a formula that need the cluster, the clock or a `$name` template.
@@ -247,8 +250,8 @@ impl<'a> VariableScope<'a> {
     fn query(&self, template: &str) -> Result<String> {
         let fill = |values: template::ValueLookup<'_>| template::promql(template, values);
         let query = fill(&|name| Some(self.meaning(name)?.value)).map_err(PlanError::Invalid)?;
-        match fill(&|name| Some(self.shown(name)?.value)) {
-            Ok(shown) if shown == query => Ok(query),
+        match fill(&|name| Some(self.masked_meaning(name)?.value)) {
+            Ok(redacted) if redacted == query => Ok(query),
             _ => Err(PlanError::Invalid(format!("\"{template}\" would contain a secret"))),
         }
     }
@@ -257,8 +260,8 @@ impl<'a> VariableScope<'a> {
     pub async fn address(&mut self, template: &str) -> Result<Formula> {
         let resolved = self.resolve(&template::address(template)).await?;
         let address = resolved.fold(&|name| self.meaning(name)).map_err(PlanError::Invalid)?;
-        match resolved.fold(&|name| self.shown(name)) {
-            Ok(shown) if shown == address => Ok(address),
+        match resolved.fold(&|name| self.masked_meaning(name)) {
+            Ok(redacted) if redacted == address => Ok(address),
             _ => Err(PlanError::Invalid(format!("\"{template}\" would contain a secret"))),
         }
     }

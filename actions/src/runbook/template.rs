@@ -124,7 +124,7 @@ fn escaped_pattern(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ledger::Meaning;
+    use ledger::ResolvedName;
     use proptest::prelude::*;
     use serde_json::json;
 
@@ -158,7 +158,7 @@ mod tests {
 
     fn filled(template: &str, value: impl Into<Value>) -> Result<String, String> {
         let value = value.into();
-        let x = |name: &str| (name == "x").then(|| Meaning { value: value.clone(), object: None });
+        let x = |name: &str| (name == "x").then(|| ResolvedName { value: value.clone(), object: None });
         match address(template).fold(&x)? {
             Formula::Value(Value::String(address)) => Ok(address),
             other => panic!("{other}"),

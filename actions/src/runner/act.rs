@@ -11,8 +11,8 @@ use crate::runner::lease::{Exit, Result};
 use crate::runner::{effect, messages};
 use jiff::Timestamp;
 use ledger::{
-    Ended, Flow, GivenChoice, Item, ObjectRef, Phase, QuestionKind, RunChoice, Step, StepRecord, StepState,
-    UndoCause, UndoWhen,
+    Flow, GivenChoice, Item, ObjectRef, Phase, QuestionKind, RunChoice, RunOutcome, Step, StepRecord,
+    StepState, UndoCause, UndoWhen,
 };
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -131,9 +131,9 @@ impl Attempt<'_> {
         Err(Exit::Ended(match &result {
             StepResult::Unknown(why) => {
                 let key = effect::step_key(self.request(), Phase::Act, index);
-                Ended::Unknown(messages::unknown(plan, Phase::Act, &self.records, index, &key, why))
+                RunOutcome::Unknown(messages::unknown(plan, Phase::Act, &self.records, index, &key, why))
             }
-            _ => Ended::Failed(messages::step_failed(plan, &self.records, index, why)),
+            _ => RunOutcome::Failed(messages::step_failed(plan, &self.records, index, why)),
         }))
     }
 
@@ -217,7 +217,7 @@ impl Attempt<'_> {
 async fn cancelled(attempt: &Attempt<'_>, by: &ledger::Actor) -> Exit {
     let by = attempt.name_of(by).await;
     let note = messages::cancelled_between(&by, attempt.plan(), &attempt.records);
-    Exit::Ended(Ended::Cancelled(note))
+    Exit::Ended(RunOutcome::Cancelled(note))
 }
 
 /// Returns the stored outcome of a step that did not succeed.

@@ -10,7 +10,8 @@ use crate::runner::{effect, messages};
 use crate::{catalogue, identity, trace, watcher};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Actor, Claim, Ended, Phase, Plan, Request, RunFailure, Step, StepRecord, StepState, UndoCause, UndoWhen,
+    Actor, Claim, Phase, Plan, Request, RunFailure, RunOutcome, Step, StepRecord, StepState, UndoCause,
+    UndoWhen,
 };
 use serde_json::Value;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -153,9 +154,9 @@ pub(super) async fn execute(runner: &Runner, lease: &RunLease, claim: &Claim) ->
 }
 
 /// Returns the result of a run that cannot be continued.
-fn never_continued(plan: &Plan, records: &[StepRecord], why: &str, next: &str) -> Ended {
+fn never_continued(plan: &Plan, records: &[StepRecord], why: &str, next: &str) -> RunOutcome {
     match records.is_empty() {
-        true => Ended::Failed(messages::nothing_done(why, next)),
+        true => RunOutcome::Failed(messages::nothing_done(why, next)),
         false => {
             let mut steps = records.to_vec();
             // The outcome of a started step was never read back, so it is unknown.
@@ -167,8 +168,8 @@ fn never_continued(plan: &Plan, records: &[StepRecord], why: &str, next: &str) -
                 && messages::has_changed(&plan.steps, &steps)
                 && steps.iter().all(|step| step.phase != Phase::Undo);
             match is_left_in_effect {
-                true => Ended::FailedWith(RunFailure::UndoFailed, note),
-                false => Ended::Unknown(note),
+                true => RunOutcome::FailedWith(RunFailure::UndoFailed, note),
+                false => RunOutcome::Unknown(note),
             }
         }
     }
@@ -176,7 +177,7 @@ fn never_continued(plan: &Plan, records: &[StepRecord], why: &str, next: &str) -
 
 impl<'a> Attempt<'a> {
     /// Executes all remaining phases, and returns the result of the run.
-    async fn execute(&mut self) -> Result<Ended> {
+    async fn execute(&mut self) -> Result<RunOutcome> {
         let exit = self.phases().await.unwrap_or_else(|early| early);
         let Exit::Ended(ended) = exit else { return Err(exit) };
         let ended = Box::pin(self.settle(ended)).await?;
@@ -211,7 +212,7 @@ impl<'a> Attempt<'a> {
         // signed (G10).
         if !matches!(run.phase, Phase::Act | Phase::Undo) && !self.has_acted() {
             let so_far = messages::so_far(self.plan(), &self.records);
-            return Ok(Exit::Ended(Ended::Failed(format!(
+            return Ok(Exit::Ended(RunOutcome::Failed(format!(
                 "somebody changed this run directly in the database. {so_far}"
             ))));
         }
@@ -244,9 +245,9 @@ impl<'a> Attempt<'a> {
                 cause: UndoCause::VerificationFailed,
                 text: messages::not_verified(self.plan(), why),
             },
-            VerifyOutcome::Unknown(why) => return Ok(Exit::Ended(Ended::Unknown(why))),
+            VerifyOutcome::Unknown(why) => return Ok(Exit::Ended(RunOutcome::Unknown(why))),
             VerifyOutcome::Reverted(tool) if self.plan().undoable(&self.records).len() <= 1 => {
-                return Ok(Exit::Ended(Ended::Failed(messages::reverted(tool))));
+                return Ok(Exit::Ended(RunOutcome::Failed(messages::reverted(tool))));
             }
             VerifyOutcome::Reverted(tool) => {
                 UndoReason { cause: UndoCause::Other, text: messages::reverted(tool) }
@@ -258,7 +259,7 @@ impl<'a> Attempt<'a> {
             VerifyOutcome::Cancelled(by) => {
                 let by = self.name_of(&by).await;
                 let note = messages::cancelled_in_verify(&by, self.plan(), &self.records);
-                return Ok(Exit::Ended(Ended::Cancelled(note)));
+                return Ok(Exit::Ended(RunOutcome::Cancelled(note)));
             }
         };
         Box::pin(self.undo(reason)).await
@@ -275,7 +276,7 @@ impl<'a> Attempt<'a> {
 
     /// Returns the end of a run that somebody cancelled before its first change.
     pub async fn cancelled_before(&self, by: &Actor) -> Exit {
-        Exit::Ended(Ended::Cancelled(messages::cancelled_before(&self.name_of(by).await)))
+        Exit::Ended(RunOutcome::Cancelled(messages::cancelled_before(&self.name_of(by).await)))
     }
 
     /// Returns true if the changes are temporary, so that the run undoes them at the end.
@@ -513,10 +514,10 @@ mod tests {
             intended_at: ledger::testing::NOW,
             ended_at: None,
         }];
-        assert!(matches!(never_continued(&plan, &done, "why", "next"), Ended::Unknown(_)));
+        assert!(matches!(never_continued(&plan, &done, "why", "next"), RunOutcome::Unknown(_)));
         plan.flow.undo = UndoWhen::Always;
         let ended = never_continued(&plan, &done, "why", "next");
-        assert!(matches!(ended, Ended::FailedWith(RunFailure::UndoFailed, _)));
+        assert!(matches!(ended, RunOutcome::FailedWith(RunFailure::UndoFailed, _)));
     }
 
     #[test]

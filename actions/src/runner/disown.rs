@@ -5,7 +5,7 @@ use crate::cluster::ClusterError;
 use crate::runner::attempt::{Attempt, is_transient};
 use crate::runner::lease::{Backoff, Result};
 use futures::{StreamExt, TryStreamExt, stream};
-use ledger::{Ended, ObjectRef, Plan, RunFailure, Step};
+use ledger::{ObjectRef, Plan, RunFailure, RunOutcome, Step};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -16,9 +16,9 @@ const AT_ONCE: usize = 16;
 impl Attempt<'_> {
     /// Gives up ownership of the changed fields. A failure here does not change the run's result.
     /// Call this before the result is stored, so that another worker repeats it after a crash.
-    pub async fn disown(&self, ended: &Ended) -> Result<()> {
+    pub async fn disown(&self, ended: &RunOutcome) -> Result<()> {
         if self.last_change().is_none()
-            && !matches!(ended, Ended::Unknown(_) | Ended::FailedWith(RunFailure::UndoFailed, _))
+            && !matches!(ended, RunOutcome::Unknown(_) | RunOutcome::FailedWith(RunFailure::UndoFailed, _))
         {
             return Ok(());
         }

@@ -1,6 +1,6 @@
 //! Renews the lease of a run, and tells whether this worker may continue with it.
 
-use ledger::{Actor, Claim, Ended, Fence, Ledger, LedgerError};
+use ledger::{Actor, Claim, Fence, Ledger, LedgerError, RunOutcome};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit, RwLock, watch};
@@ -13,7 +13,7 @@ pub(super) type Result<T, E = Exit> = std::result::Result<T, E>;
 #[derive(Debug)]
 pub(super) enum Exit {
     /// The run has ended, and its result must be stored.
-    Ended(Ended),
+    Ended(RunOutcome),
     /// The request has a new plan, which is stored. This run has ended.
     Replanned,
     /// The run waits for a freeze, a cap, a condition or people, and was returned to the queue.

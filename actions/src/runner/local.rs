@@ -32,7 +32,7 @@ impl Attempt<'_> {
             tracing::warn!(room, "a runbook writes to a chat room that is not configured");
             return Ok(StepResult::Done);
         };
-        let text = match self.shown(text).await {
+        let text = match self.display_value(text).await {
             Value::String(text) => text,
             other => other.to_string(),
         };

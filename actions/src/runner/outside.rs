@@ -17,7 +17,9 @@ use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use http::Method;
 use jiff::Timestamp;
-use ledger::{Ended, Formula, LiveValues, ObjectRef, Phase, Read, Step, StepState, filled, placeholders};
+use ledger::{
+    Formula, LiveValues, ObjectRef, Phase, Read, RunOutcome, Step, StepState, filled, placeholders,
+};
 use serde_json::{Value, json};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -204,7 +206,11 @@ impl<'a> Attempt<'a> {
         // If the plan has only these commands, end the run without asking people how to continue.
         if commands.len() == self.plan().steps.len() && !failures.is_empty() {
             let note = messages::plain(&in_words(commands.len(), &failures));
-            return Err(Exit::Ended(if is_unknown { Ended::Unknown(note) } else { Ended::Failed(note) }));
+            return Err(Exit::Ended(if is_unknown {
+                RunOutcome::Unknown(note)
+            } else {
+                RunOutcome::Failed(note)
+            }));
         }
         Ok(first)
     }

@@ -115,7 +115,7 @@ impl Runner {
                 exit = Box::pin(execute(&self, &lease, &claim)) => exit,
             };
             let duration_ms = asked.elapsed().as_millis() as u64;
-            if matches!(exit, Exit::Ended(ledger::Ended::Succeeded))
+            if matches!(exit, Exit::Ended(ledger::RunOutcome::Succeeded))
                 && let Err(error) = Box::pin(super::supersede::cancel_same(&self, request)).await
             {
                 tracing::warn!(%error, "cannot cancel waiting requests for the same change");

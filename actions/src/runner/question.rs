@@ -87,7 +87,7 @@ impl Attempt<'_> {
         let asked = self.asked(index, since);
         let show = match asked.map(|question| &question.asks) {
             Some(QuestionKind::Approval { show, .. }) => show.clone(),
-            _ => self.shown(step.show).await,
+            _ => self.display_value(step.show).await,
         };
         let quorum = self.quorum(&step);
         let question =
@@ -113,7 +113,7 @@ impl Attempt<'_> {
 
     /// Returns a value as people see it, with live values, but without secrets.
     /// Reads only what the requester may read.
-    pub async fn shown(&self, value: &Value) -> Value {
+    pub async fn display_value(&self, value: &Value) -> Value {
         let Ok(cluster) = self.cluster_as_requester() else { return masked(&readable(value)) };
         let mut reads = BTreeSet::new();
         placeholders(value, &mut reads);

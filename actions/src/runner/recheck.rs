@@ -9,7 +9,9 @@ use crate::runner::lease::{Exit, Result};
 use crate::runner::{effect, messages};
 use crate::{catalogue, gate, gitops, helm, identity};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Activity, Decision, Ended, Phase, Plan, Replan, Replanned, Request, Step, StepState, Target};
+use ledger::{
+    Activity, Decision, Phase, Plan, Replan, ReplanOutcome, Request, RunOutcome, Step, StepState, Target,
+};
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -42,7 +44,7 @@ impl Attempt<'_> {
         loop {
             self.lease.ensure_active()?;
             let now = Timestamp::now();
-            let never = |why: &str, next| Exit::Ended(Ended::Failed(messages::nothing_done(why, next)));
+            let never = |why: &str, next| Exit::Ended(RunOutcome::Failed(messages::nothing_done(why, next)));
             if let Some(by) = self.lease.cancelled() {
                 return Err(self.cancelled_before(&by).await);
             }
@@ -70,7 +72,7 @@ impl Attempt<'_> {
                 Err(PlanError::Cluster(error)) if is_transient(&error) => error.to_string(),
                 Err(PlanError::Busy(why)) => why,
                 Err(PlanError::Nothing(why)) => {
-                    return Err(Exit::Ended(Ended::Cancelled(format!("no longer needed: {why}"))));
+                    return Err(Exit::Ended(RunOutcome::Cancelled(format!("no longer needed: {why}"))));
                 }
                 Err(error) => {
                     return Err(never(
@@ -100,7 +102,7 @@ impl Attempt<'_> {
             return Err(self.cancelled_before(&by).await);
         }
         if now >= self.claim.start_by {
-            return Err(Exit::Ended(Ended::Failed(messages::nothing_done(
+            return Err(Exit::Ended(RunOutcome::Failed(messages::nothing_done(
                 messages::EXPIRED,
                 messages::REQUEST_AGAIN,
             ))));
@@ -123,7 +125,7 @@ impl Attempt<'_> {
         }
         match self.runner.policy.objection(request.id, &request.ask, &request.plan, now).await {
             Some(why) => {
-                Err(Exit::Ended(Ended::Failed(format!("nothing was done: {}", messages::plain(&why)))))
+                Err(Exit::Ended(RunOutcome::Failed(format!("nothing was done: {}", messages::plain(&why)))))
             }
             None => Ok(()),
         }
@@ -171,8 +173,11 @@ impl Attempt<'_> {
         let mut anew = anew?;
         // Compare the warnings separately, because the digest does not cover them. For example, the
         // same change may now delete volumes.
-        let has_new_danger = (anew.blast.with_person.as_ref()).is_some_and(|why| {
-            plan.blast.with_person.as_ref().is_none_or(|old| old != why && !plan.blast.notes.contains(why))
+        let has_new_danger = (anew.blast.approval_reason.as_ref()).is_some_and(|why| {
+            plan.blast
+                .approval_reason
+                .as_ref()
+                .is_none_or(|old| old != why && !plan.blast.notes.contains(why))
         });
         if !has_new_danger && anew.has_digest(&request.digest, self.runner.ledger.keys()) {
             return Ok(Recheck::Holds(seen));
@@ -201,10 +206,10 @@ impl Attempt<'_> {
         // At a planned start, do not replace the plan. Nobody may be there to check it.
         if request.ask.not_before.is_some() {
             let why = "the cluster has changed since the approval, and the plan would be different now";
-            return Ok(Exit::Ended(Ended::Failed(messages::nothing_done(why, messages::REQUEST_AGAIN))));
+            return Ok(Exit::Ended(RunOutcome::Failed(messages::nothing_done(why, messages::REQUEST_AGAIN))));
         }
         let ask = &request.ask;
-        let shown = catalogue::shown(plan, ledger.keys());
+        let masked = catalogue::masked_plan(plan, ledger.keys());
         let policy = self.runner.policy.current();
         let count = || ledger.activity(&ask.person, &ask.action, &ask.target, policy.counted(), now);
         let activity = without(self.lease.write(count).await?, request, now);
@@ -218,7 +223,7 @@ impl Attempt<'_> {
             }
             Some(who) => {
                 let asked = RequestFacts { who, ask, cluster_labels, activity: &activity, now };
-                let facts = Facts { asked, plan: &shown.plan };
+                let facts = Facts { asked, plan: &masked.plan };
                 (policy.decide(facts).decision, policy.concurrency_limits(facts))
             }
             None => {
@@ -230,21 +235,21 @@ impl Attempt<'_> {
             }
         };
         if !matches!(decision, Decision::Refuse { .. })
-            && let Some(reason) = self.runner.policy.objection(request.id, ask, &shown.plan, now).await
+            && let Some(reason) = self.runner.policy.objection(request.id, ask, &masked.plan, now).await
         {
             decision = Decision::refuse(gate::COMPLIANCE.into(), reason);
         }
         loop {
-            let replan = Replan { plan, shown: &shown, decision: &decision, policy: version };
+            let replan = Replan { plan, masked: &masked, decision: &decision, policy: version };
             let outcome = self.lease.write(|| ledger.replan(fence, replan, &limits, now)).await?;
             match outcome {
-                Replanned::Stored(_) => return Ok(Exit::Replanned),
-                Replanned::Cancelled(by) => {
+                ReplanOutcome::Stored(_) => return Ok(Exit::Replanned),
+                ReplanOutcome::Cancelled(by) => {
                     return Ok(self.cancelled_before(&by).await);
                 }
                 // Other requests have reached the limit since the counts were read.
                 // Store a refusal, because no limit applies to refused plans.
-                Replanned::LimitReached(limit) => {
+                ReplanOutcome::LimitReached(limit) => {
                     let Some(who) = &who else { unreachable!("a refused plan has no limits") };
                     decision = refused_by(&limit, who, ask);
                 }

@@ -9,7 +9,7 @@ use crate::runner::lease::Result;
 use crate::runner::messages;
 use crate::{live as state, words};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Condition, Ended, Formula, Phase, Step, StepState};
+use ledger::{Condition, Formula, Phase, RunOutcome, Step, StepState};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use tokio::time::Instant;
@@ -25,17 +25,17 @@ enum IsCleanupNeeded {
 impl Attempt<'_> {
     /// Executes the cleanup before a run ends.
     /// If the cleanup fails, the run has failed, and its message says why.
-    pub async fn settle(&mut self, ended: Ended) -> Result<Ended> {
+    pub async fn settle(&mut self, ended: RunOutcome) -> Result<RunOutcome> {
         // A successful run needs no cleanup, and an undo has already run the cleanup.
-        if matches!(ended, Ended::Succeeded | Ended::SucceededExcept(_)) || self.is_undoing {
+        if matches!(ended, RunOutcome::Succeeded | RunOutcome::SucceededExcept(_)) || self.is_undoing {
             return Ok(ended);
         }
         let Some(why) = self.clean_up().await? else { return Ok(ended) };
         let note = |note: String| format!("{}. {}", note.trim_end_matches('.'), messages::plain(&why));
         Ok(match ended {
-            Ended::Unknown(so_far) => Ended::Unknown(note(so_far)),
-            Ended::Failed(so_far) | Ended::RolledBack(so_far) | Ended::Cancelled(so_far) => {
-                Ended::Failed(note(so_far))
+            RunOutcome::Unknown(so_far) => RunOutcome::Unknown(note(so_far)),
+            RunOutcome::Failed(so_far) | RunOutcome::RolledBack(so_far) | RunOutcome::Cancelled(so_far) => {
+                RunOutcome::Failed(note(so_far))
             }
             succeeded => succeeded,
         })

@@ -88,7 +88,7 @@ async fn outdated_release(runner: &Runner, waiting: &Request, done: &Request) ->
         Err(PlanError::Nothing(_)) => Some(SAME_CHANGE),
         // One step back would now lead to the release that the rollback was meant to remove.
         Ok(anew) if action.goes_back(&plan.parameters) => {
-            let steps = &catalogue::shown(&anew, runner.ledger.keys()).plan.steps;
+            let steps = &catalogue::masked_plan(&anew, runner.ledger.keys()).plan.steps;
             (*steps != plan.steps).then_some("has already replaced the release")
         }
         _ => None,

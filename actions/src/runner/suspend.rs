@@ -8,7 +8,7 @@ use crate::runner::attempt::{Attempt, ObjectState, StepResult, backoff, is_trans
 use crate::runner::lease::{Exit, Result};
 use crate::runner::messages;
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Ended, ObjectRef, PatchKind, Phase, RunWait};
+use ledger::{ObjectRef, PatchKind, Phase, RunOutcome, RunWait};
 use tokio::time::Instant;
 
 impl Attempt<'_> {
@@ -95,11 +95,11 @@ impl Attempt<'_> {
             let Some(object) = step.object() else { continue };
             let ended = match self.read(step).await? {
                 ObjectState::Object(seen) => match self.reverted_by(object, &seen) {
-                    Some(tool) => Ended::Failed(messages::reverted(tool)),
+                    Some(tool) => RunOutcome::Failed(messages::reverted(tool)),
                     None => continue,
                 },
                 ObjectState::Missing => continue,
-                ObjectState::Unreadable(why) => Ended::Unknown(format!(
+                ObjectState::Unreadable(why) => RunOutcome::Unknown(format!(
                     "the change was verified, but it is unknown whether it was reverted since: {why}"
                 )),
             };
@@ -108,9 +108,13 @@ impl Attempt<'_> {
         Ok(Exit::Ended(self.succeeded().await))
     }
 
-    async fn succeeded(&self) -> Ended {
+    async fn succeeded(&self) -> RunOutcome {
         let parts = [Box::pin(self.left_out()).await, Box::pin(self.pending_after_drain()).await];
         let parts: Vec<String> = parts.into_iter().flatten().collect();
-        if parts.is_empty() { Ended::Succeeded } else { Ended::SucceededExcept(parts.join(", and ")) }
+        if parts.is_empty() {
+            RunOutcome::Succeeded
+        } else {
+            RunOutcome::SucceededExcept(parts.join(", and "))
+        }
     }
 }

@@ -11,7 +11,7 @@ use crate::runner::effect::StepOutcome;
 use crate::runner::lease::{Exit, Result};
 use crate::runner::{effect, messages};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Condition, Ended, ObjectRef, Phase, RunFailure, Step, StepState, UndoCause};
+use ledger::{Condition, ObjectRef, Phase, RunFailure, RunOutcome, Step, StepState, UndoCause};
 use serde_json::Value;
 
 /// How long to wait until a resumed GitOps tool has synced.
@@ -81,17 +81,17 @@ impl Attempt<'_> {
         let trouble = self.verify_undo(&results.done, may_cancel).await?;
         if let Some(why) = Box::pin(self.pods_with_change(&results.done)).await? {
             let note = format!("{}. {NOT_UNDONE}: {why}.", messages::plain(&reason.text));
-            return Ok(Exit::Ended(Ended::FailedWith(RunFailure::UndoFailed, note)));
+            return Ok(Exit::Ended(RunOutcome::FailedWith(RunFailure::UndoFailed, note)));
         }
         let (plan, is_healthy) = (self.plan(), trouble.is_none());
         // A drill that nobody repairs fails its verification, which is a normal end.
         let is_unverified = reason.cause == UndoCause::VerificationFailed && !plan.is_drill();
         let note = messages::rolled_back(plan, reason.cause, &reason.text, trouble);
         Ok(Exit::Ended(match (is_unverified, is_healthy) {
-            (_, true) if on_time => Ended::Succeeded,
-            (true, true) => Ended::FailedWith(RunFailure::UnverifiedUndone, note),
-            (true, false) => Ended::FailedWith(RunFailure::UnverifiedUnhealthy, note),
-            (false, _) => Ended::RolledBack(note),
+            (_, true) if on_time => RunOutcome::Succeeded,
+            (true, true) => RunOutcome::FailedWith(RunFailure::UnverifiedUndone, note),
+            (true, false) => RunOutcome::FailedWith(RunFailure::UnverifiedUnhealthy, note),
+            (false, _) => RunOutcome::RolledBack(note),
         }))
     }
 
@@ -133,14 +133,19 @@ impl Attempt<'_> {
     }
 
     /// Returns the end of a run whose undo is incomplete, or `None` if the undo is complete.
-    fn incomplete_undo(&self, reason: &UndoReason, results: &UndoResults, on_time: bool) -> Option<Ended> {
+    fn incomplete_undo(
+        &self,
+        reason: &UndoReason,
+        results: &UndoResults,
+        on_time: bool,
+    ) -> Option<RunOutcome> {
         let (plan, because) = (self.plan(), reason.text.as_str());
         let UndoResults { done, needless, gone, refused, has_failed, unknown } = results;
         if let Some((index, why)) = unknown {
             let key = effect::step_key(self.request(), Phase::Undo, *index);
             let words = messages::unknown(plan, Phase::Undo, &self.records, *index, &key, why);
             let because = messages::plain(because);
-            return Some(Ended::Unknown(format!("{because}. While undoing, {words}")));
+            return Some(RunOutcome::Unknown(format!("{because}. While undoing, {words}")));
         }
         // Report an unknown result if the undo failed and the change itself may not have happened.
         // Temporary changes and drills are always reported as "Not undone" instead.
@@ -148,13 +153,13 @@ impl Attempt<'_> {
             && !self.must_undo()
             && let Some(note) = messages::unknown_and_undo_failed(plan, &self.records, because, refused)
         {
-            return Some(Ended::Unknown(note));
+            return Some(RunOutcome::Unknown(note));
         }
         if refused.is_empty() && (on_time || !done.is_empty()) {
             return None;
         }
         if refused.is_empty() && self.has_only_patched(gone) {
-            return Some(Ended::Failed(messages::gone(because, needless)));
+            return Some(RunOutcome::Failed(messages::gone(because, needless)));
         }
         let reasons = if refused.is_empty() { needless } else { refused };
         let note = match done.len() {
@@ -162,9 +167,9 @@ impl Attempt<'_> {
             count => messages::undone_in_part(plan, &self.records, because, count, reasons),
         };
         Some(match reason.cause {
-            _ if *has_failed => Ended::FailedWith(RunFailure::UndoFailed, note),
-            UndoCause::VerificationFailed => Ended::FailedWith(RunFailure::Unverified, note),
-            _ => Ended::Failed(note),
+            _ if *has_failed => RunOutcome::FailedWith(RunFailure::UndoFailed, note),
+            UndoCause::VerificationFailed => RunOutcome::FailedWith(RunFailure::Unverified, note),
+            _ => RunOutcome::Failed(note),
         })
     }
 

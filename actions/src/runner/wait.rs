@@ -133,7 +133,7 @@ impl Attempt<'_> {
         // Give the poller only conditions without secrets. A worker must check any condition that
         // contains a secret.
         let (plan, person) = (&self.request().plan, &self.request().ask.person);
-        let masked = match plan.steps.get(index as usize).map(|step| step.shown()) {
+        let masked = match plan.steps.get(index as usize).map(|step| step.for_display()) {
             Some(Step::Wait { conditions, .. }) => conditions.as_slice(),
             _ => &[],
         };

@@ -7,7 +7,9 @@ use crate::policy::Policy;
 use crate::runner::attempt::Attempt;
 use crate::runner::lease::{Exit, Result};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Ended, LedgerError, LimitReached, Request, Run, RunWait, Start, Ticker, Wait, approval_ends};
+use ledger::{
+    LedgerError, LimitReached, Request, Run, RunOutcome, RunWait, Start, Ticker, Wait, approval_ends,
+};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -36,7 +38,7 @@ impl Attempt<'_> {
                 }
             }
             Err(refusal) => {
-                return Err(Exit::Ended(Ended::Failed(format!("nothing was done: {refusal}"))));
+                return Err(Exit::Ended(RunOutcome::Failed(format!("nothing was done: {refusal}"))));
             }
         };
         let by = if self.records.is_empty() {

@@ -2,7 +2,7 @@
 
 use crate::cluster::Clusters;
 use crate::policy::PolicyHandle;
-use ledger::{Ledger, Place};
+use ledger::{Ledger, RoomId};
 use prometheus_client::metrics::histogram::Histogram;
 use sandbox::Sandbox;
 use std::collections::BTreeMap;
@@ -33,6 +33,6 @@ pub struct Runner {
     /// A metric: seconds that runs wait for a worker after they could start.
     pub starts: Histogram,
     /// Chat rooms, by the names that runbooks use, such as `#oncall`.
-    pub rooms: BTreeMap<String, Place>,
+    pub rooms: BTreeMap<String, RoomId>,
     pub sandbox: Sandbox,
 }

@@ -39,7 +39,7 @@ async fn a_scale_that_deletes_volume_claims_needs_a_person_and_cannot_be_tempora
     environment.practice.settled().await;
     let plan = environment.plan("scale sts/cache 1").await.unwrap();
     let warning = "StatefulSet cache deletes the volume claims of 2 pods, with all their data";
-    assert_eq!((plan.risk, plan.blast.with_person.as_deref()), (ledger::Risk::High, Some(warning)));
+    assert_eq!((plan.risk, plan.blast.approval_reason.as_deref()), (ledger::Risk::High, Some(warning)));
     for line in ["scale sts/cache 1 --for 10s", "scale sts/cache 4 --for 10s"] {
         let refused = environment.plan(line).await.unwrap_err().to_string();
         assert!(refused.starts_with("this change cannot be temporary"), "{refused}");
@@ -84,7 +84,7 @@ async fn a_rollback_hides_secrets_in_the_cause_of_a_revision() {
         environment.release("Deployment", "checkout", image).await;
     }
     let plan = environment.plan("rollback deploy/checkout").await.unwrap();
-    let shown = actions::catalogue::shown(&plan, &ledger::private::test_keys()).plan;
+    let shown = actions::catalogue::masked_plan(&plan, &ledger::private::test_keys()).plan;
     let facts = format!("{:?}", shown.blast.facts);
     assert!(facts.contains("kubectl set env") && !facts.contains("hunter2"), "{facts}");
 }
@@ -108,10 +108,10 @@ async fn a_rollback_to_a_revision_that_was_rolled_back_needs_a_person_or_its_num
     release("1.42").await;
     release("1.41").await;
     let plan = environment.plan("rollback deploy/checkout").await.unwrap();
-    let found = plan.blast.with_person.as_deref();
+    let found = plan.blast.approval_reason.as_deref();
     assert_eq!(found, Some("revision 2 was itself rolled back before; if its fault is fixed, add --to 2"));
     let plan = environment.plan("rollback deploy/checkout --to 2").await.unwrap();
-    assert_eq!(plan.blast.with_person, None);
+    assert_eq!(plan.blast.approval_reason, None);
     let notes = plan.blast.notes;
     assert!(notes[0].starts_with("this brings back a release that was rolled back; "), "{notes:?}");
     assert!(notes[0].contains("revision 2 (1.42)"), "{notes:?}");
@@ -120,7 +120,7 @@ async fn a_rollback_to_a_revision_that_was_rolled_back_needs_a_person_or_its_num
     release("1.42").await;
     let plan = environment.plan("rollback deploy/checkout").await.unwrap();
     assert!(plan.summary.contains("to revision 3"), "{}", plan.summary);
-    assert_eq!(plan.blast.with_person, None);
+    assert_eq!(plan.blast.approval_reason, None);
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! Tests commands in containers of a practice cluster.
 
 use crate::environment::Environment;
-use actions::cluster::{Cluster, ClusterError, ExecLimits, Executed};
+use actions::cluster::{Cluster, ClusterError, ExecLimits, ExecOutput};
 use ledger::ObjectRef;
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ fn pod(name: &str) -> ObjectRef {
     ObjectRef::new("v1", "Pod", Some("shop"), name)
 }
 
-async fn run(cluster: &Cluster, name: &str, words: &[&str]) -> Result<Executed, ClusterError> {
+async fn run(cluster: &Cluster, name: &str, words: &[&str]) -> Result<ExecOutput, ClusterError> {
     let words: Vec<String> = words.iter().map(|word| (*word).to_string()).collect();
     cluster.exec(&pod(name), Some("app"), &words, BOUNDS).await
 }

@@ -2,12 +2,12 @@
 
 use crate::environment::config;
 use actions::cluster::{ClusterConfig, Clusters};
-use actions::gate::{Ballot, Gate, Submitted};
+use actions::gate::{Ballot, Gate, SubmitOutcome};
 use actions::policy::{Policy, PolicyHandle};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Actor, Ask, Decided, EntryFilter, Ledger, Person, Refusal, Request, RequestId, RequestOrigin, Target,
-    Verdict, testing,
+    Actor, Ask, DecisionOutcome, EntryFilter, Ledger, Person, Refusal, Request, RequestId, RequestOrigin,
+    Target, Verdict, testing,
 };
 use practice::{Practice, PracticeConfig};
 use serde_json::{Value, json};
@@ -91,7 +91,7 @@ impl Environment {
     /// Submits a request. Panics if the gate stores no request.
     pub async fn request(&self, ask: Ask) -> Request {
         match self.gate.submit(ask, &RequestOrigin::Other, self.now).await.unwrap() {
-            Submitted::Request { request, .. } => *request,
+            SubmitOutcome::Request { request, .. } => *request,
             other => panic!("no request: {other:?}"),
         }
     }
@@ -142,10 +142,10 @@ impl Environment {
     }
 }
 
-fn result(outcome: Decided) -> Result<Request, Refusal> {
+fn result(outcome: DecisionOutcome) -> Result<Request, Refusal> {
     match outcome {
-        Decided::Accepted(request) => Ok(request),
-        Decided::Refused(refusal) => Err(refusal),
+        DecisionOutcome::Accepted(request) => Ok(request),
+        DecisionOutcome::Refused(refusal) => Err(refusal),
     }
 }
 

@@ -1,8 +1,10 @@
 //! Tests votes on requests (G1, G2, G3, G4).
 
 use super::environment::{Environment, RULES, ask, ballot};
-use actions::gate::{Ballot, Submitted};
-use ledger::{Ask, Decided, Refusal, RequestId, RequestOrigin, RequestState, RunChoice, Session, Verdict};
+use actions::gate::{Ballot, SubmitOutcome};
+use ledger::{
+    Ask, DecisionOutcome, Refusal, RequestId, RequestOrigin, RequestState, RunChoice, Session, Verdict,
+};
 use serde_json::json;
 
 #[tokio::test]
@@ -33,7 +35,7 @@ async fn votes_of_unknown_people_other_groups_and_machines_are_refused_and_recor
     }
     assert_eq!(env.stored(request.id).await.state, RequestState::Awaiting);
     let later = env.now + jiff::SignedDuration::from_hours(1);
-    assert_eq!(env.gate.ledger.record_strangers(later).await.unwrap(), 1);
+    assert_eq!(env.gate.ledger.record_unknown_identities(later).await.unwrap(), 1);
     let refused = env.entries().await.into_iter().filter(|(kind, _)| kind == "vote.refused").count();
     assert_eq!(refused, 5);
 }
@@ -49,7 +51,7 @@ async fn a_long_reason_or_confirmation_is_refused_and_not_stored() {
     assert_eq!(env.vote(&Ballot { typed: long.clone(), ..vote.clone() }).await.unwrap_err(), refusal);
     assert_eq!(env.cancel(request.id, "console:ann", long.as_deref()).await.unwrap_err(), refusal);
     let answer = env.gate.answer(request.id, &vote.actor, RunChoice::Skip, None, long.as_deref(), env.now);
-    assert!(matches!(answer.await.unwrap(), Decided::Refused(same) if same == refusal));
+    assert!(matches!(answer.await.unwrap(), DecisionOutcome::Refused(same) if same == refusal));
     assert_eq!(env.entries().await.len(), entries);
 }
 
@@ -103,7 +105,7 @@ async fn a_freeze_for_a_group_of_the_identity_provider_holds_after_the_session_h
     let copy = Ask { key: "next".into(), ..view.request.ask };
     let submitted = env.gate.submit(copy, &RequestOrigin::Other, env.now).await.unwrap();
     assert!(
-        matches!(&submitted, Submitted::Refused(refusal) if refusal.to_string().contains("signed out")),
+        matches!(&submitted, SubmitOutcome::Refused(refusal) if refusal.to_string().contains("signed out")),
         "{submitted:?}"
     );
 }

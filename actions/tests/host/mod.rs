@@ -4,7 +4,7 @@ mod pod;
 
 use crate::{environment::config, runner::environment::eventually};
 use actions::{
-    cluster::{Cluster, Clusters, ExecLimits, Executed},
+    cluster::{Cluster, Clusters, ExecLimits, ExecOutput},
     host::{HostConfig, run},
     outside::CallError,
 };
@@ -97,7 +97,7 @@ impl Machine {
         }
     }
 
-    async fn run(&self, command: &[&str]) -> Result<Executed, CallError> {
+    async fn run(&self, command: &[&str]) -> Result<ExecOutput, CallError> {
         self.run_as(self.config("node-*", &["printf", "sh", "sleep", "yes"]), "node-1", command, BOUNDS).await
     }
 
@@ -107,7 +107,7 @@ impl Machine {
         node: &str,
         command: &[&str],
         bounds: ExecLimits,
-    ) -> Result<Executed, CallError> {
+    ) -> Result<ExecOutput, CallError> {
         let command: Vec<String> = command.iter().map(ToString::to_string).collect();
         run(&cluster(host), node, &command, bounds, None).await
     }

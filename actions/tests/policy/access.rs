@@ -1,7 +1,7 @@
 //! Tests what people may read, vote on, and do about incidents.
 
 use super::case::{Case, example, policy};
-use actions::policy::{Access, IncidentAction, Policy, Scope, Who};
+use actions::policy::{Access, IncidentAction, Policy, Principal, Scope};
 use ledger::{Decision, Person, Quorum, Refusal};
 use std::collections::BTreeMap;
 
@@ -73,7 +73,7 @@ fn only_people_in_the_groups_may_vote() {
     // `ci` is in the approving group, but machines cannot vote.
     assert!(may("api:ci").is_err());
     // Only the groups in the policy file count, not those that the caller claims.
-    let stranger = Who { person: Person("mallory".to_string()), groups: vec!["sre".to_string()] };
+    let stranger = Principal { person: Person("mallory".to_string()), groups: vec!["sre".to_string()] };
     assert!(policy.may_vote(&stranger, &bob, &quorum).is_err());
 }
 

@@ -1,6 +1,6 @@
 //! A sample request with everything that a decision depends on. Tests change single values.
 
-use actions::policy::{Explained, Facts, Policy, RequestFacts, Who};
+use actions::policy::{ExplainedDecision, Facts, Policy, Principal, RequestFacts};
 use jiff::Timestamp;
 use ledger::{Activity, Actor, Ask, Decision, MaskedPlan, Person, Risk, Target, testing};
 use serde_json::{Value, json};
@@ -45,7 +45,7 @@ impl Case {
             target,
             steps: Vec::new(),
             risk: Risk::Medium,
-            ..testing::shown(&testing::plan("checkout")).plan
+            ..testing::masked_plan(&testing::plan("checkout")).plan
         };
         Case {
             actor,
@@ -99,12 +99,12 @@ impl Case {
     }
 
     /// Returns the decision and its explanation. Unknown people are in no group.
-    pub fn explained(&self, policy: &Policy) -> Explained {
+    pub fn explained(&self, policy: &Policy) -> ExplainedDecision {
         self.asked(policy, |asked| policy.decide(Facts { asked, plan: &self.plan }))
     }
 
     /// Returns the decision before planning.
-    pub fn refused_with_every_plan(&self, policy: &Policy) -> Option<Explained> {
+    pub fn refused_with_every_plan(&self, policy: &Policy) -> Option<ExplainedDecision> {
         self.asked(policy, |asked| policy.refuses_every_plan(asked))
     }
 
@@ -122,7 +122,7 @@ impl Case {
     fn asked<T>(&self, policy: &Policy, then: impl FnOnce(RequestFacts<'_>) -> T) -> T {
         let who = policy
             .who(&self.actor)
-            .unwrap_or(Who { person: Person("stranger".to_string()), groups: Vec::new() });
+            .unwrap_or(Principal { person: Person("stranger".to_string()), groups: Vec::new() });
         then(RequestFacts {
             who: &who,
             ask: &self.ask,

@@ -398,7 +398,7 @@ fn a_plan_that_needs_a_person_is_not_allowed_without_approval() {
     let both = policy(&format!("{allow}{approve}"));
     let mut case = Case::new("api:ci", "rollback");
     assert_eq!(case.short(&both), "allow by all");
-    case.plan.blast.with_person = Some("revision 2 was rolled back".to_string());
+    case.plan.blast.approval_reason = Some("revision 2 was rolled back".to_string());
     assert_eq!(case.short(&both), "1 of sre by r");
     let explained = case.explained(&policy(allow));
     let Decision::Refuse { rule, reason, .. } = explained.decision else { panic!("{explained:?}") };

@@ -1,7 +1,7 @@
 //! Tests approvals by people on call.
 
 use super::case::{Case, PEOPLE, policy};
-use actions::policy::{Policy, PolicyHandle, Who};
+use actions::policy::{Policy, PolicyHandle, Principal};
 use ledger::{Person, Quorum};
 
 const RULES: &str = r#"
@@ -34,7 +34,7 @@ fn a_schedule_selects_approvers_and_without_one_all_of_them_may_approve() {
     assert!(handle.set_on_call("on-call", Some(people(&["bob", "ci", "stranger"]))));
     assert_eq!(voters(&handle.current()), ["bob"]);
     assert_eq!(handle.current().on_call(&groups), [Person("bob".into())]);
-    let ann = Who { person: Person("ann".into()), groups: Vec::new() };
+    let ann = Principal { person: Person("ann".into()), groups: Vec::new() };
     assert_eq!(handle.current().voting_groups(&ann), ["sre", "oncall"]);
     assert!(!handle.set_on_call("on-call", Some(people(&["bob", "ci", "stranger"]))), "as before");
 
@@ -64,7 +64,7 @@ fn if_the_requester_is_left_alone_on_call_the_others_may_approve() {
         passkey: false,
     };
     let may = |name: &str| {
-        let who = Who { person: Person(name.into()), groups: Vec::new() };
+        let who = Principal { person: Person(name.into()), groups: Vec::new() };
         handle.current().may_vote(&who, &Person("bob".into()), &quorum).is_ok()
     };
     handle.set_on_call("on-call", Some(people(&["eve"])));

@@ -172,7 +172,7 @@ async fn a_copy_of_a_secret_stays_hidden() {
     ];
     let with = |steps| Runbook { before: vec![copy.clone()], ..runbook("copy-it", "Deployment", steps) };
     let plan = plan(&environment, &with(steps), "copy-it deploy/checkout").await.unwrap();
-    let shown = serde_json::to_string(&catalogue::shown(&plan, &test_keys()).plan).unwrap();
+    let shown = serde_json::to_string(&catalogue::masked_plan(&plan, &test_keys()).plan).unwrap();
     assert!(!shown.contains("hunter2"), "{shown}");
     let Step::Patch { body, .. } = &plan.steps[1] else { panic!("{:?}", plan.steps) };
     assert_eq!(filled(body, &LiveValues::new()).unwrap()["metadata"]["annotations"]["note"], "it is hunter2");

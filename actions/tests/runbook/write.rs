@@ -1,6 +1,6 @@
 //! Functions to write runbooks in Rust.
 
-use actions::runbook::{Accepts, Declared, Precondition, Runbook, Statement};
+use actions::runbook::{ParameterType, Precondition, Runbook, RunbookParameter, Statement};
 use ledger::{Formula, FormulaOperation, Risk};
 use serde_json::Value;
 
@@ -71,12 +71,17 @@ pub fn define(name: &str, value: Formula) -> Precondition {
     Precondition::Let(name.into(), value)
 }
 
-pub fn number(name: &str) -> Declared {
-    Declared { name: name.into(), kind: Accepts::Count(1..=10), default: None, help: "How many".into() }
+pub fn number(name: &str) -> RunbookParameter {
+    RunbookParameter {
+        name: name.into(),
+        kind: ParameterType::Count(1..=10),
+        default: None,
+        help: "How many".into(),
+    }
 }
 
-pub fn text(name: &str) -> Declared {
-    Declared { name: name.into(), kind: Accepts::Text, default: None, help: "A text".into() }
+pub fn text(name: &str) -> RunbookParameter {
+    RunbookParameter { name: name.into(), kind: ParameterType::Text, default: None, help: "A text".into() }
 }
 
 /// Returns a runbook for one object. Its formulas call the object `it`.

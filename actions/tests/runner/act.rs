@@ -77,7 +77,7 @@ async fn the_result_of_a_deleted_job_is_unknown() {
     let _runner = env.runner("w1").await;
     let id = env.ask("run-job cj/nightly").await;
     let view = env.until(id, &[RequestState::Verifying]).await;
-    let job = view.request.plan.steps[0].shown().object().expect("the Job");
+    let job = view.request.plan.steps[0].for_display().object().expect("the Job");
     assert!(env.practice.delete("batch/v1", "Job", Some(NAMESPACE), &job.name));
     let note = env.ends(id, RequestState::Unknown).await;
     assert!(note.contains("no longer exists"), "{note}");
@@ -181,7 +181,7 @@ async fn a_rollback_returns_to_a_release_from_the_time_of_a_temporary_change_wit
     let deployment = env.get("Deployment", "checkout").expect("the Deployment");
     assert_ne!(deployment["spec"]["template"]["spec"]["containers"][0]["resources"]["limits"]["cpu"], "7");
     let again = env.planned("rollback deploy/checkout", |_| {}).await.plan;
-    assert!(again.blast.with_person.is_some(), "it would return to shop/app:3");
+    assert!(again.blast.approval_reason.is_some(), "it would return to shop/app:3");
 }
 
 #[tokio::test]
@@ -279,7 +279,7 @@ async fn unapproved(env: &Environment, line: &str) -> ledger::RequestId {
     let now = Timestamp::now();
     let (ask, plan) = env.plan_at(line, now).await;
     let (id, plan) = (ask.key.parse().expect("an id"), plan.expect("a plan"));
-    let shown = actions::catalogue::shown(&plan, env.ledger.keys());
+    let shown = actions::catalogue::masked_plan(&plan, env.ledger.keys());
     let request = Request::new(id, ask, shown, testing::needs(2), "test".into(), now);
     env.ledger.submit(&request, &plan, &[], &RequestOrigin::Other).await.expect("submitted");
     request.id
@@ -343,7 +343,7 @@ async fn a_new_warning_that_needs_a_person_needs_a_new_approval() {
         env.ends(env.ask(line).await, RequestState::Succeeded).await;
     }
     runner.stop().await;
-    let id = env.ask_with("rollback deploy/checkout", |plan| plan.blast.with_person = None).await;
+    let id = env.ask_with("rollback deploy/checkout", |plan| plan.blast.approval_reason = None).await;
     let mut labelled = env.get("Deployment", "checkout").expect("it");
     labelled["metadata"]["labels"]["team"] = json!("shop");
     env.practice.apply(labelled);

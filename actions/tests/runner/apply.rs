@@ -1,13 +1,13 @@
 //! Tests `apply` for manifest files, and `config-set` for ConfigMaps.
 
 use super::environment::{Environment, NAMESPACE, STEP, deployment, eventually};
-use actions::gate::Submitted;
+use actions::gate::SubmitOutcome;
 use jiff::Timestamp;
 use ledger::{Ask, RequestId, RequestOrigin, RequestState, Risk, Target, VersionFilter, testing};
 use serde_json::{Value, json};
 
 /// Submits a request of ann to apply a file with these objects.
-async fn apply(env: &Environment, objects: &[Value]) -> Submitted {
+async fn apply(env: &Environment, objects: &[Value]) -> SubmitOutcome {
     let file = objects.iter().map(Value::to_string).collect::<Vec<_>>().join("\n---\n");
     let ask = Ask {
         place: None,
@@ -22,7 +22,7 @@ async fn apply(env: &Environment, objects: &[Value]) -> Submitted {
 }
 
 async fn applied(env: &Environment, objects: &[Value]) -> (RequestId, RequestState, String) {
-    let Submitted::Request { request, .. } = apply(env, objects).await else { panic!("no request") };
+    let SubmitOutcome::Request { request, .. } = apply(env, objects).await else { panic!("no request") };
     let (state, note) = env.end(request.id).await;
     (request.id, state, note)
 }
@@ -57,7 +57,7 @@ async fn a_file_creates_and_changes_objects_and_the_next_one_removes_what_it_no_
     let fewer = [settings(json!({"LOG_LEVEL": "debug"}))];
     assert_eq!(applied(&env, &fewer).await.1, RequestState::Succeeded);
     assert_eq!(data(&env), Some(json!({"LOG_LEVEL": "debug"})));
-    assert!(matches!(apply(&env, &fewer).await, Submitted::NoChange(_)));
+    assert!(matches!(apply(&env, &fewer).await, SubmitOutcome::NoChange(_)));
 }
 
 #[tokio::test]
@@ -71,7 +71,7 @@ async fn nobody_sees_the_data_of_a_secret() {
         json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": {"a": value}})
     };
     env.practice.apply(secret("aHVudGVyMg=="));
-    let Submitted::Request { request, .. } = apply(&env, &[secret("aHVudGVyMw==")]).await else {
+    let SubmitOutcome::Request { request, .. } = apply(&env, &[secret("aHVudGVyMw==")]).await else {
         panic!("no request")
     };
     let shown = serde_json::to_string(&request.plan).expect("a plan");
@@ -93,7 +93,7 @@ async fn pods_that_can_take_over_their_node_are_a_high_risk() {
     let env = Environment::new("runner_apply_privileged").await;
     let mut web = deployment("web", 1, "shop/app:1");
     web["spec"]["template"]["spec"]["hostPID"] = true.into();
-    let Submitted::Request { request, .. } = apply(&env, &[web]).await else { panic!("no request") };
+    let SubmitOutcome::Request { request, .. } = apply(&env, &[web]).await else { panic!("no request") };
     assert_eq!(request.plan.risk, Risk::High);
     assert_eq!(request.plan.blast.notes, ["Deployment web can take over its node: hostPID"]);
 
@@ -104,7 +104,7 @@ async fn pods_that_can_take_over_their_node_are_a_high_risk() {
     };
     env.practice.apply(job("shop/agent:1"));
     let submitted = apply(&env, &[job("evil/agent:1")]).await;
-    let Submitted::Request { request, .. } = submitted else { panic!("{submitted:?}") };
+    let SubmitOutcome::Request { request, .. } = submitted else { panic!("{submitted:?}") };
     assert_eq!(request.plan.risk, Risk::High, "a new image for a pod that already has access");
 }
 
@@ -129,7 +129,7 @@ async fn another_service_account_and_weaker_pod_security_are_a_high_risk() {
         (namespace("baseline"), "Namespace tools lowers its Pod Security level to baseline"),
     ] {
         let submitted = apply(&env, &[object]).await;
-        let Submitted::Request { request, .. } = submitted else { panic!("{submitted:?}") };
+        let SubmitOutcome::Request { request, .. } = submitted else { panic!("{submitted:?}") };
         assert_eq!(request.plan.risk, Risk::High, "{warning}");
         assert_eq!(request.plan.blast.notes, [warning]);
     }
@@ -143,7 +143,7 @@ async fn removing_all_replicas_is_a_high_risk() {
     let spec = json!({"replicas": 0});
     let none = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": spec});
     let submitted = apply(&env, &[none]).await;
-    let Submitted::Request { request, .. } = submitted else { panic!("{submitted:?}") };
+    let SubmitOutcome::Request { request, .. } = submitted else { panic!("{submitted:?}") };
     assert_eq!(request.plan.risk, Risk::High);
     assert_eq!(request.plan.blast.notes, ["no replica is left, so requests to the workload fail"]);
 }
@@ -162,7 +162,7 @@ async fn another_image_in_a_cron_job_is_a_high_risk() {
     };
     env.practice.apply(cron_job("shop/report:1"));
     let submitted = apply(&env, &[cron_job("other/report:1")]).await;
-    let Submitted::Request { request, .. } = submitted else { panic!("{submitted:?}") };
+    let SubmitOutcome::Request { request, .. } = submitted else { panic!("{submitted:?}") };
     assert_eq!(request.plan.risk, Risk::High);
 }
 
@@ -182,10 +182,12 @@ async fn a_file_that_the_cluster_refuses_changes_nothing() {
     let env = Environment::new("runner_apply_refused").await;
     let mut wrong = deployment("web", 1, "shop/app:1");
     wrong["spec"]["replicsa"] = json!(3);
-    let Submitted::NoPlan(why) = apply(&env, &[settings(json!({})), wrong]).await else { panic!("a plan") };
+    let SubmitOutcome::NoPlan(why) = apply(&env, &[settings(json!({})), wrong]).await else {
+        panic!("a plan")
+    };
     assert!(why.contains("replicsa"), "{why}");
     let role = json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole", "metadata": {"name": "all"}});
-    let Submitted::NoPlan(why) = apply(&env, &[role]).await else { panic!("a plan") };
+    let SubmitOutcome::NoPlan(why) = apply(&env, &[role]).await else { panic!("a plan") };
     assert!(why.contains("does not allow"), "{why}");
     assert_eq!(env.effects().len(), 0);
 }

@@ -5,8 +5,8 @@ use super::steps::{all_replicas, answer, approve, ask, asked, environment, repli
 use actions::gate::Ballot;
 use jiff::Timestamp;
 use ledger::{
-    Decided, Flow, QuestionKind, Refusal, RequestId, RequestState, Run, RunChoice, RunQuestion, Verdict,
-    placeholder,
+    DecisionOutcome, Flow, QuestionKind, Refusal, RequestId, RequestState, Run, RunChoice, RunQuestion,
+    Verdict, placeholder,
 };
 use serde_json::{Value, json};
 
@@ -23,12 +23,12 @@ async fn only_others_in_the_right_group_approve_the_rest() {
     );
     assert_eq!(
         answer(&env, id, "ann", RunChoice::Approve, None).await,
-        Decided::Refused(Refusal::OwnRequest)
+        DecisionOutcome::Refused(Refusal::OwnRequest)
     );
 
     // A click on the card answers the run's question in the same way as it casts a vote.
     let outcome = env.gate().vote(&click(id, Verdict::Approve, &question), Timestamp::now()).await.unwrap();
-    assert!(matches!(outcome, Decided::Accepted(_)), "{outcome:?}");
+    assert!(matches!(outcome, DecisionOutcome::Accepted(_)), "{outcome:?}");
     env.ends(id, RequestState::Succeeded).await;
     assert_eq!(all_replicas(&env), [4, 3, 2]);
 }
@@ -58,7 +58,7 @@ async fn after_a_denial_nobody_can_ask_others_and_the_changes_can_be_undone() {
     assert_eq!(denied.await.asks, QuestionKind::Denied { why: "denied by bob: not now".into() });
     for choice in [RunChoice::Retry, RunChoice::Skip] {
         let outcome = answer(&env, id, "ann", choice, Some("please")).await;
-        assert!(matches!(outcome, Decided::Refused(_)), "{outcome:?}");
+        assert!(matches!(outcome, DecisionOutcome::Refused(_)), "{outcome:?}");
     }
     answer(&env, id, "ann", RunChoice::Undo, None).await;
     let (state, note) = env.end(id).await;
@@ -74,7 +74,7 @@ async fn a_machine_cannot_approve_the_rest() {
     asked(&env, id).await;
     let (machine, now) = ("api:ci".parse().unwrap(), Timestamp::now());
     let outcome = env.gate().answer(id, &machine, RunChoice::Approve, None, None, now).await.unwrap();
-    assert!(matches!(outcome, Decided::Refused(_)), "{outcome:?}");
+    assert!(matches!(outcome, DecisionOutcome::Refused(_)), "{outcome:?}");
     answer(&env, id, "bob", RunChoice::Approve, None).await;
     env.ends(id, RequestState::Succeeded).await;
 }

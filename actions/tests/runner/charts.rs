@@ -2,7 +2,7 @@
 
 use super::environment::{CLUSTER, Environment, NAMESPACE, broken_webhook};
 use super::release::{Helm, LEVEL, WORKLOAD, source};
-use actions::gate::Submitted;
+use actions::gate::SubmitOutcome;
 use actions::helm::{Settings, configure};
 use futures::{StreamExt, stream::FuturesUnordered};
 use jiff::Timestamp;
@@ -46,15 +46,15 @@ fn level(env: &Environment) -> Option<Value> {
 }
 
 /// Asks for `helm-install web` in the name of a person, with a file of values.
-async fn install(env: &Environment, who: &str, chart: &str, values: &str) -> Submitted {
+async fn install(env: &Environment, who: &str, chart: &str, values: &str) -> SubmitOutcome {
     submit(env, "helm-install", who, json!({"chart": chart, "values": values})).await
 }
 
-async fn upgrade(env: &Environment, chart: &str, values: &str) -> Submitted {
+async fn upgrade(env: &Environment, chart: &str, values: &str) -> SubmitOutcome {
     submit(env, "helm-upgrade", "ann", json!({"chart": chart, "values": values})).await
 }
 
-async fn submit(env: &Environment, action: &str, who: &str, parameters: Value) -> Submitted {
+async fn submit(env: &Environment, action: &str, who: &str, parameters: Value) -> SubmitOutcome {
     let ask = Ask {
         actor: format!("console:{who}").parse().expect("an actor"),
         place: None,
@@ -160,13 +160,13 @@ async fn templates_of_the_requester_get_no_stored_secrets() {
     let first =
         json!({"chart": "repo/web", "version": "1.0.0", "values": format!("db: {{password: {SECRET}}}")});
     let submitted = submit(&helm.env, "helm-install", "ann", first).await;
-    let Submitted::Request { request, .. } = submitted else { panic!("{submitted:?}") };
+    let SubmitOutcome::Request { request, .. } = submitted else { panic!("{submitted:?}") };
     helm.env.ends(request.id, RequestState::Succeeded).await;
 
     let steal = "{{ fail (.Values.db.password | b32enc) }}";
     let uploaded = helm.upload("1.0.1", steal).await;
     let refusal = async |chart: &str, values: &str| match upgrade(&helm.env, chart, values).await {
-        Submitted::NoPlan(why) => why,
+        SubmitOutcome::NoPlan(why) => why,
         other => panic!("{other:?}"),
     };
     let escaped = format!("image: \"{}\"", steal.replace('{', "\\x7b"));
@@ -187,14 +187,14 @@ async fn templates_of_the_requester_get_no_stored_secrets() {
     allow(true);
     assert!(refusal("repo/web", &escaped).await.contains("may read Secrets of the cluster"));
     let plain = upgrade(&helm.env, "repo/web", "image: debug").await;
-    let Submitted::Request { request, .. } = plain else { panic!("{plain:?}") };
+    let SubmitOutcome::Request { request, .. } = plain else { panic!("{plain:?}") };
     helm.env.ends(request.id, RequestState::Succeeded).await;
 
     // A template in the stored values of a release is refused too, once charts may read the
     // cluster.
     allow(false);
     let stored = upgrade(&helm.env, "repo/web", "{image: '{{ 1 }}', db: {password: abc}}").await;
-    let Submitted::Request { request, .. } = stored else { panic!("{stored:?}") };
+    let SubmitOutcome::Request { request, .. } = stored else { panic!("{stored:?}") };
     helm.env.ends(request.id, RequestState::Succeeded).await;
     allow(true);
     assert!(refusal("repo/web", "replicas: 2").await.contains("the release has a value with {{"));
@@ -285,12 +285,14 @@ async fn secret_values_are_hidden_wherever_a_chart_copies_them() {
     let values = format!("password: {SECRET}\n");
     let fails = r#"{{ fail (printf "cannot log in with %s" .Values.password) }}"#;
     let chart = helm.upload("0.1.0", fails).await;
-    let Submitted::NoPlan(why) = install(&helm.env, "ann", &chart, &values).await else { panic!("a plan") };
+    let SubmitOutcome::NoPlan(why) = install(&helm.env, "ann", &chart, &values).await else {
+        panic!("a plan")
+    };
     assert!(why.contains("cannot log in with (hidden)"), "{why}");
 
     let chart = helm.upload("1.0.0", COPIES).await;
     let runner = helm.env.runner("w1").await;
-    let Submitted::Request { request, .. } = install(&helm.env, "ann", &chart, &values).await else {
+    let SubmitOutcome::Request { request, .. } = install(&helm.env, "ann", &chart, &values).await else {
         panic!("no request")
     };
     helm.env.ends(request.id, RequestState::Succeeded).await;
@@ -308,7 +310,7 @@ async fn secret_values_are_hidden_wherever_a_chart_copies_them() {
     // The diff shows approvers that a password has changed.
     runner.stop().await;
     let diff = async |values: &str| match upgrade(&helm.env, &chart, values).await {
-        Submitted::Request { request, .. } => request.plan.diff.clone(),
+        SubmitOutcome::Request { request, .. } => request.plan.diff.clone(),
         other => panic!("{other:?}"),
     };
     assert!(!diff(&format!("{values}replicas: 2")).await.contains("login"));
@@ -323,7 +325,7 @@ async fn one_person_cannot_block_the_charts_of_others() {
     let mut all: FuturesUnordered<_> = (0..8).map(|_| install(&helm.env, "ann", &endless, "")).collect();
     let first = all.next().await;
     assert!(
-        matches!(&first, Some(Submitted::NoPlan(why)) if why.contains("only one at a time")),
+        matches!(&first, Some(SubmitOutcome::NoPlan(why)) if why.contains("only one at a time")),
         "{first:?}"
     );
     // Keep polling ann's requests, because they may hold connections to the database.
@@ -331,7 +333,7 @@ async fn one_person_cannot_block_the_charts_of_others() {
         other = install(&helm.env, "bob", &level, "") => other,
         _ = all.count() => panic!("ann's endless chart ended first"),
     };
-    assert!(matches!(other, Submitted::Request { .. }), "{other:?}");
+    assert!(matches!(other, SubmitOutcome::Request { .. }), "{other:?}");
 }
 
 #[tokio::test]

@@ -10,8 +10,8 @@ use jiff::Timestamp;
 use ledger::private::{test_database, test_keys};
 pub use ledger::testing::eventually;
 use ledger::{
-    Actor, Ask, Connect, Decided, Decision, Keys, Ledger, Person, Plan, Request, RequestId, RequestOrigin,
-    RequestState, RequestView, Stored, Target, testing,
+    Actor, Ask, Connect, Decision, DecisionOutcome, Keys, Ledger, Person, Plan, Request, RequestId,
+    RequestOrigin, RequestState, RequestView, StoreOutcome, Target, testing,
 };
 use practice::{Audited, Practice, PracticeConfig};
 use prometheus_client::metrics::histogram::Histogram;
@@ -270,7 +270,7 @@ impl Environment {
         let mut plan = plan.unwrap_or_else(|error| panic!("no plan: {error}"));
         tweak(&mut plan);
         let (id, decision) = (ask.key.parse().expect("an id"), Decision::Allow { rule: "test".into() });
-        let shown = catalogue::shown(&plan, self.ledger.keys());
+        let shown = catalogue::masked_plan(&plan, self.ledger.keys());
         self.plans.lock().expect("the plans").insert(id, plan);
         Request::new(id, ask, shown, decision, "test".into(), now)
     }
@@ -327,7 +327,7 @@ impl Environment {
     pub async fn submit(&self, request: &Request) -> RequestId {
         let plan = self.plans.lock().expect("the plans")[&request.id].clone();
         let stored = self.ledger.submit(request, &plan, &[], &RequestOrigin::Other).await.expect("submitted");
-        assert_eq!((stored, request.state), (Stored::New, RequestState::Approved));
+        assert_eq!((stored, request.state), (StoreOutcome::New, RequestState::Approved));
         request.id
     }
 
@@ -362,7 +362,7 @@ impl Environment {
     pub async fn cancel(&self, id: RequestId) {
         let by: Actor = "console:bob".parse().expect("an actor");
         let outcome = self.ledger.cancel(id, &by, None, None, Timestamp::now()).await.expect("asked");
-        assert!(matches!(outcome, Decided::Accepted(_)), "{outcome:?}");
+        assert!(matches!(outcome, DecisionOutcome::Accepted(_)), "{outcome:?}");
     }
 
     /// Returns the calls that changed the cluster, oldest first.

@@ -2,7 +2,7 @@
 
 use super::environment::{Environment, NAMESPACE, deployment, eventually};
 use super::steps::writes;
-use actions::gate::{Explanation, Submitted};
+use actions::gate::{Explanation, SubmitOutcome};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::Api;
@@ -202,7 +202,7 @@ async fn healing_makes_a_temporary_change_where_a_tool_would_revert_it() {
         let ask = env.planned(&format!("scale deploy/{name} 4"), |_| {}).await.ask;
         let ask = Ask { key: RequestId::new().to_string(), actor: actor.parse().unwrap(), ..ask };
         match env.gate().submit(ask, &RequestOrigin::Other, Timestamp::now()).await.unwrap() {
-            Submitted::Request { request, .. } => request.ask.parameters["for_s"].as_u64(),
+            SubmitOutcome::Request { request, .. } => request.ask.parameters["for_s"].as_u64(),
             other => panic!("no request: {other:?}"),
         }
     };

@@ -1,7 +1,7 @@
 //! Tests runs with a planned start.
 
 use super::environment::{Environment, deployment, eventually};
-use actions::gate::Submitted;
+use actions::gate::SubmitOutcome;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Ask, RequestId, RequestOrigin, RequestState};
 
@@ -11,7 +11,7 @@ async fn plan(env: &Environment, line: &str, seconds: i64) -> RequestId {
     let at = Timestamp::from_second(now.as_second() + seconds).expect("in range");
     let ask = Ask { not_before: Some(at), ..env.planned(line, |_| {}).await.ask };
     match env.gate().submit(ask, &RequestOrigin::Other, now).await.expect("an answer") {
-        Submitted::Request { request, .. } => request.id,
+        SubmitOutcome::Request { request, .. } => request.id,
         other => panic!("{other:?}"),
     }
 }

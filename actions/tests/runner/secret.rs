@@ -2,7 +2,7 @@
 
 use super::act::cron_job;
 use super::environment::{Environment, deployment, eventually};
-use actions::gate::Submitted;
+use actions::gate::SubmitOutcome;
 use jiff::Timestamp;
 use ledger::{EntryFilter, Keys, Request, RequestId, RequestOrigin, RequestState, private::tables_with};
 use serde_json::{Value, json};
@@ -55,7 +55,7 @@ async fn the_database_contains_no_secret_of_a_plan() {
         let mut ask = env.planned(line, |_| {}).await.ask;
         (ask.key, ask.actor) = (RequestId::new().to_string(), actor.parse().expect("an actor"));
         match env.gate().submit(ask, &RequestOrigin::Other, Timestamp::now()).await.expect("an answer") {
-            Submitted::Request { request, .. } => *request,
+            SubmitOutcome::Request { request, .. } => *request,
             other => panic!("{other:?}"),
         }
     };
@@ -71,7 +71,7 @@ async fn the_database_contains_no_secret_of_a_plan() {
         let (state, note) = env.end(request.id).await;
         assert_eq!(state, RequestState::Succeeded, "{note}");
     }
-    let name = &run_job.plan.steps[0].shown().object().unwrap().name;
+    let name = &run_job.plan.steps[0].for_display().object().unwrap().name;
     let job = env.get("Job", name).expect("the job").to_string();
     assert!(job.contains("sw0rdfish-job"), "the job itself has its secrets: {job}");
     let checkout = env.get("Deployment", "checkout").expect("the deployment");

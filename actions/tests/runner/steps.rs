@@ -3,10 +3,10 @@
 use super::environment::{Environment, NAMESPACE, deployment, eventually};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    APPROVAL_LASTS_S, Condition, Counted, Decided, EntryFilter, Flow, Formula, FormulaOperation, Item,
-    MaskedPlanWithDigest, ObjectRef, PatchKind, Phase, Plan, PolledConditions, QuestionKind, Read, Refusal,
-    Request, RequestId, RequestState, RequestView, Run, RunChoice, RunQuestion, RunWait, Step, StepState,
-    UndoWhen, placeholder,
+    APPROVAL_LASTS_S, Condition, CountSelection, DecisionOutcome, EntryFilter, Flow, Formula,
+    FormulaOperation, Item, MaskedPlanWithDigest, ObjectRef, PatchKind, Phase, Plan, PolledConditions,
+    QuestionKind, Read, Refusal, Request, RequestId, RequestState, RequestView, Run, RunChoice, RunQuestion,
+    RunWait, Step, StepState, UndoWhen, placeholder,
 };
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -84,7 +84,7 @@ pub async fn answer(
     who: &str,
     choice: RunChoice,
     why: Option<&str>,
-) -> Decided {
+) -> DecisionOutcome {
     let who = format!("console:{who}").parse().unwrap();
     env.gate().answer(id, &who, choice, None, why, Timestamp::now()).await.unwrap()
 }
@@ -118,7 +118,7 @@ async fn a_waiting_run_has_no_worker_and_no_place_below_a_cap_but_keeps_its_targ
     runner.stop().await;
 
     assert_eq!(env.ledger.queue_depth().await.unwrap(), (0, 0));
-    let (ask, all) = (&view.request.ask, Counted { running: true, ..Counted::default() });
+    let (ask, all) = (&view.request.ask, CountSelection { running: true, ..CountSelection::default() });
     let activity =
         env.ledger.activity(&ask.person, "scale", &ask.target, all, Timestamp::now()).await.unwrap();
     assert_eq!((activity.cluster_running, activity.target_busy), (0, Some(id)));
@@ -217,7 +217,7 @@ async fn people_repeat_or_skip_a_failed_step() {
     let _runner = env.runner("w1").await;
     let first = asked(&env, id).await;
     assert!(matches!(&first.asks, QuestionKind::Failure { why } if why.contains("invalid")), "{first:?}");
-    assert!(matches!(answer(&env, id, "bob", RunChoice::Retry, None).await, Decided::Accepted(_)));
+    assert!(matches!(answer(&env, id, "bob", RunChoice::Retry, None).await, DecisionOutcome::Accepted(_)));
     let second = eventually("another question", || async {
         let view = env.view(id).await;
         view.run.as_ref().and_then(Run::asks).filter(|asked| **asked != first).cloned()
@@ -227,9 +227,9 @@ async fn people_repeat_or_skip_a_failed_step() {
 
     let (bob, now) = ("console:bob".parse().unwrap(), Timestamp::now());
     let late = env.gate().answer(id, &bob, RunChoice::Undo, Some(first.digest()), None, now).await.unwrap();
-    assert_eq!(late, Decided::Refused(Refusal::Answered));
+    assert_eq!(late, DecisionOutcome::Refused(Refusal::Answered));
     let silent = answer(&env, id, "bob", RunChoice::Skip, None).await;
-    assert!(matches!(silent, Decided::Refused(_)), "a reason is missing: {silent:?}");
+    assert!(matches!(silent, DecisionOutcome::Refused(_)), "a reason is missing: {silent:?}");
     answer(&env, id, "bob", RunChoice::Skip, Some("the cart is closed")).await;
     env.ends(id, RequestState::Succeeded).await;
     assert_eq!(all_replicas(&env), [4, 2, 3]);

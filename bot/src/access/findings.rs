@@ -3,11 +3,11 @@
 
 use super::guard;
 use crate::app::App;
-use actions::policy::{Access, Who};
+use actions::policy::{Access, Principal};
 use futures::{FutureExt, future::join_all};
 use heal::inspection::{CheckResult, StoredFinding, latest};
 use jiff::Timestamp;
-use ledger::{Accepted, LedgerError, Target, event::Fingerprint};
+use ledger::{AcceptedFinding, LedgerError, Target, event::Fingerprint};
 use std::collections::BTreeMap;
 
 /// Kinds of findings that concern a whole cluster. Reading them needs the right to read its nodes.
@@ -29,7 +29,7 @@ impl App {
     /// read.
     pub async fn findings_for(
         &self,
-        who: &Who,
+        who: &Principal,
         cluster: &str,
         now: Timestamp,
     ) -> Result<Vec<CheckResult>, LedgerError> {
@@ -40,7 +40,7 @@ impl App {
     /// Removes the findings that `who` may not read, and marks the accepted ones.
     pub async fn readable_findings(
         &self,
-        who: &Who,
+        who: &Principal,
         cluster: &str,
         results: Vec<CheckResult>,
         now: Timestamp,
@@ -49,7 +49,7 @@ impl App {
             return Ok(Vec::new());
         }
         let accepted = self.ledger.accepted_findings(cluster, now).await?;
-        let accepted: BTreeMap<Fingerprint, Accepted> =
+        let accepted: BTreeMap<Fingerprint, AcceptedFinding> =
             accepted.into_iter().map(|one| (one.finding, one)).collect();
         // Check each permission once: many findings share their kind and namespace.
         let all = results.iter().flat_map(|one| one.findings.iter().chain(&one.solved));
@@ -71,7 +71,13 @@ impl App {
         Ok(results)
     }
 
-    async fn cluster_allows(&self, who: &Who, cluster: &str, found: &StoredFinding, now: Timestamp) -> bool {
+    async fn cluster_allows(
+        &self,
+        who: &Principal,
+        cluster: &str,
+        found: &StoredFinding,
+        now: Timestamp,
+    ) -> bool {
         if !self.clusters.get(cluster).is_ok_and(|cluster| cluster.impersonates()) {
             return true;
         }

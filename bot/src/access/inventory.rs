@@ -8,7 +8,7 @@ use crate::{
 };
 use actions::{
     identity,
-    policy::{Access, Scope, Who},
+    policy::{Access, Principal, Scope},
 };
 use futures::{FutureExt, future::join_all};
 use jiff::{SignedDuration, Timestamp};
@@ -33,7 +33,7 @@ impl App {
     /// Returns the objects that `who` may see. A filter without clusters searches all clusters.
     pub async fn objects_for(
         &self,
-        who: &Who,
+        who: &Principal,
         mut filter: InventoryFilter,
         now: Timestamp,
     ) -> Result<Vec<KnownObject>, LedgerError> {
@@ -66,7 +66,7 @@ impl App {
 
     /// Whether `who` may see all objects of a cluster. Always false for a cluster with
     /// impersonation, whose RBAC can hide objects.
-    pub fn sees_all(&self, who: &Who, cluster: &str, now: Timestamp) -> bool {
+    pub fn sees_all(&self, who: &Principal, cluster: &str, now: Timestamp) -> bool {
         let access = Access { query: "get".into(), cluster: cluster.into(), scope: Scope::AllNamespaces };
         self.may_query(who, &access, now).is_ok()
             && self.clusters.get(cluster).is_ok_and(|cluster| !cluster.impersonates())
@@ -75,7 +75,7 @@ impl App {
     /// Whether `who` may see an object in lists.
     pub async fn may_get(
         &self,
-        who: &Who,
+        who: &Principal,
         cluster: &str,
         kind: &str,
         namespace: Option<&str>,
@@ -97,7 +97,7 @@ impl App {
 
     /// Whether the cluster's RBAC lets `who` read the logs of a namespace. Always true for clusters
     /// without impersonation. Callers must check the policy too.
-    pub async fn cluster_shows_logs(&self, who: &Who, cluster: &str, namespace: Option<&str>) -> bool {
+    pub async fn cluster_shows_logs(&self, who: &Principal, cluster: &str, namespace: Option<&str>) -> bool {
         let Ok(cluster) = self.clusters.get(cluster) else { return false };
         match identity::cluster_for(&who.person, &self.policy.current(), &cluster) {
             Ok(cluster) if cluster.user().is_none() => true,

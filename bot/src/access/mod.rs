@@ -17,14 +17,14 @@ use crate::{
 use actions::{
     cluster::{Cluster, Health},
     identity,
-    policy::{Access, IncidentAction, Policy, Scope, Who},
+    policy::{Access, IncidentAction, Policy, Principal, Scope},
 };
 use futures::future::join_all;
 use heal::incident::{Handling, Incident};
 use jiff::Timestamp;
 use ledger::{
-    Actor, Entry, EntryFilter, IncidentFilter, IncidentId, LedgerError, Place, Refusal, Request,
-    RequestFilter, RequestId, RequestState, RequestView,
+    Actor, Entry, EntryFilter, IncidentFilter, IncidentId, LedgerError, Refusal, Request, RequestFilter,
+    RequestId, RequestState, RequestView, RoomId,
 };
 use std::collections::BTreeSet;
 
@@ -36,13 +36,13 @@ const BATCHES: usize = 20;
 const MAX_INCIDENTS: u32 = 2_000;
 
 impl App {
-    pub fn may_query(&self, who: &Who, access: &Access, now: Timestamp) -> Result<(), Refusal> {
+    pub fn may_query(&self, who: &Principal, access: &Access, now: Timestamp) -> Result<(), Refusal> {
         self.policy.current().may_query(who, access, &self.labels(&access.cluster), now)
     }
 
     /// Whether `who` may read a guarded card, line or picture. Its log lines and fixes can need the
     /// extra permissions [`Guard::log`] and [`Guard::fix`].
-    pub fn may_read(&self, who: &Who, guard: &Guard, now: Timestamp) -> bool {
+    pub fn may_read(&self, who: &Principal, guard: &Guard, now: Timestamp) -> bool {
         if guard.is_open() {
             return true;
         }
@@ -52,7 +52,7 @@ impl App {
     }
 
     /// Whether `who` may read the requests and incidents of every cluster.
-    pub fn may_read_everything(&self, who: &Who, now: Timestamp) -> bool {
+    pub fn may_read_everything(&self, who: &Principal, now: Timestamp) -> bool {
         let may = |cluster: &str, query: &str| {
             let access = Access { query: query.into(), cluster: cluster.into(), scope: Scope::AllNamespaces };
             self.may_query(who, &access, now).is_ok()
@@ -64,7 +64,7 @@ impl App {
     /// Whether everybody in a chat room may read a guarded text. The readers are the members of the
     /// room's groups, or by default everybody in the policy file. Always true for direct messages
     /// and the console.
-    pub fn room_may_read(&self, place: &Place, guard: &Guard, now: Timestamp) -> bool {
+    pub fn room_may_read(&self, place: &RoomId, guard: &Guard, now: Timestamp) -> bool {
         if guard.is_open() || place.platform() == "console" || is_direct(place) {
             return true;
         }
@@ -80,7 +80,7 @@ impl App {
 
     /// Removes the parts of a card that `who` may not read, and the buttons that they may not
     /// click. Returns `None` if they may not read the card.
-    pub fn card_for(&self, who: &Who, mut card: Card, now: Timestamp) -> Option<Card> {
+    pub fn card_for(&self, who: &Principal, mut card: Card, now: Timestamp) -> Option<Card> {
         let incident = card.incident.take().and_then(|incident| self.card_for(who, *incident, now));
         if !self.may_read(who, &card.guard, now) {
             return incident;
@@ -91,7 +91,7 @@ impl App {
     }
 
     /// Removes the buttons that `who` may not click.
-    pub fn card_with_buttons_for(&self, who: &Who, mut card: Card, now: Timestamp) -> Card {
+    pub fn card_with_buttons_for(&self, who: &Principal, mut card: Card, now: Timestamp) -> Card {
         let guard = &card.guard;
         card.buttons.retain(|button| self.may_click(who, guard, &button.id, now));
         // Show an approver "Deny" instead of "Cancel", which is for the requester.
@@ -101,7 +101,7 @@ impl App {
         card
     }
 
-    fn may_click(&self, who: &Who, guard: &Guard, button: &str, now: Timestamp) -> bool {
+    fn may_click(&self, who: &Principal, guard: &Guard, button: &str, now: Timestamp) -> bool {
         let policy = self.policy.current();
         let is_asker = guard.asker.as_ref() == Some(&who.person);
         let may_vote = || guard.approvers.is_empty() || is_approver(&policy, who, guard);
@@ -132,7 +132,7 @@ impl App {
 
     /// Returns the card as a chat room may see it. If somebody in the room may not read the card,
     /// falls back to its attached incident, or else to just its title, cluster and link.
-    pub fn card_in(&self, place: &Place, card: Card, now: Timestamp) -> Card {
+    pub fn card_in(&self, place: &RoomId, card: Card, now: Timestamp) -> Card {
         let card = match self.config.room(place) {
             Some(room) => with_allowed_buttons(room, card),
             None => card,
@@ -143,21 +143,21 @@ impl App {
 
     /// Returns the parts of a card that every possible reader of a direct conversation may read.
     /// Use it if Petrel does not know who is in the conversation.
-    pub fn card_for_anybody_in(&self, place: &Place, card: Card, now: Timestamp) -> Option<Card> {
+    pub fn card_for_anybody_in(&self, place: &RoomId, card: Card, now: Timestamp) -> Option<Card> {
         let groups = self.config.room(place).and_then(|room| room.groups.as_ref());
         readable_card(card, &|guard| self.all_may_read(groups, guard, now))
     }
 
     /// Whether everybody in a room may read a whole answer. If not, Petrel sends the answer only to
     /// the person who asked.
-    pub fn is_for_room(&self, place: &Place, guard: &Guard, now: Timestamp) -> bool {
+    pub fn is_for_room(&self, place: &RoomId, guard: &Guard, now: Timestamp) -> bool {
         guard.parts().all(|(_, access)| self.room_may_read(place, &access.clone().into(), now))
             && self.room_may_read(place, guard, now)
     }
 
     /// Returns the clusters that `who` may know about, in two groups: those shown in lists and
     /// completions, and unlisted ones in which `who` may still read some objects.
-    pub fn clusters_for(&self, who: &Who, now: Timestamp) -> (Vec<String>, Vec<String>) {
+    pub fn clusters_for(&self, who: &Principal, now: Timestamp) -> (Vec<String>, Vec<String>) {
         let shown = |name: &String| self.may_query(who, &guard::cluster(name), now).is_ok();
         let (shown, mut others): (Vec<_>, Vec<_>) = self.clusters.names().into_iter().partition(shown);
         let policy = self.policy.current();
@@ -167,7 +167,7 @@ impl App {
 
     /// Returns the health of the clusters that `who` sees in lists. Does not call hidden clusters,
     /// because the response time would reveal that they exist.
-    pub async fn health_for(&self, who: &Who, now: Timestamp) -> Vec<Health> {
+    pub async fn health_for(&self, who: &Principal, now: Timestamp) -> Vec<Health> {
         let (shown, _) = self.clusters_for(who, now);
         let shown: Vec<Cluster> = shown.iter().filter_map(|name| self.clusters.get(name).ok()).collect();
         join_all(shown.iter().map(Cluster::health)).await
@@ -175,7 +175,7 @@ impl App {
 
     /// Returns the cluster that a query names. In a cluster with impersonation, calls use the
     /// identity of `who`.
-    pub fn cluster_for(&self, who: &Who, access: &Access, now: Timestamp) -> Result<Cluster, Refusal> {
+    pub fn cluster_for(&self, who: &Principal, access: &Access, now: Timestamp) -> Result<Cluster, Refusal> {
         let policy = self.policy.current();
         let refused = |reason| Refusal::Policy { reason };
         let known = self.clusters.get(&access.cluster).ok();
@@ -186,7 +186,12 @@ impl App {
     }
 
     /// Removes the Kubernetes warning events of a request's run if `who` may not read events.
-    pub fn without_hidden_events(&self, who: &Who, mut view: RequestView, now: Timestamp) -> RequestView {
+    pub fn without_hidden_events(
+        &self,
+        who: &Principal,
+        mut view: RequestView,
+        now: Timestamp,
+    ) -> RequestView {
         let access = guard::warnings(&view);
         if let Some(run) = &mut view.run {
             run.warnings.take_if(|_| self.may_query(who, &access, now).is_err());
@@ -196,7 +201,7 @@ impl App {
 
     pub async fn view_for(
         &self,
-        who: &Who,
+        who: &Principal,
         id: RequestId,
         now: Timestamp,
     ) -> Result<Option<RequestView>, LedgerError> {
@@ -208,7 +213,7 @@ impl App {
     /// Returns the requests that `who` may read, newest first.
     pub async fn requests_for(
         &self,
-        who: &Who,
+        who: &Principal,
         mut filter: RequestFilter,
         now: Timestamp,
     ) -> Result<Page<Request>, LedgerError> {
@@ -227,7 +232,7 @@ impl App {
 
     pub async fn incident_for(
         &self,
-        who: &Who,
+        who: &Principal,
         id: IncidentId,
         now: Timestamp,
     ) -> Result<Option<(Incident, Handling)>, LedgerError> {
@@ -238,7 +243,7 @@ impl App {
     /// Returns the newest incidents that `who` may read.
     pub async fn incidents_for(
         &self,
-        who: &Who,
+        who: &Principal,
         filter: IncidentFilter,
         now: Timestamp,
     ) -> Result<Vec<(Incident, Handling)>, LedgerError> {
@@ -251,14 +256,14 @@ impl App {
     }
 
     /// Returns the newest requests that need an approval and that `who` may read.
-    pub async fn awaiting_for(&self, who: &Who, now: Timestamp) -> Result<Vec<RequestId>, LedgerError> {
+    pub async fn awaiting_for(&self, who: &Principal, now: Timestamp) -> Result<Vec<RequestId>, LedgerError> {
         let filter =
             RequestFilter { states: vec![RequestState::Awaiting], limit: BATCH, ..RequestFilter::default() };
         Ok(self.requests_for(who, filter, now).await?.rows.iter().map(|request| request.id).collect())
     }
 
     /// Returns the newest requests whose run waits for an answer and that `who` may read.
-    pub async fn asking_for(&self, who: &Who, now: Timestamp) -> Result<Vec<Request>, LedgerError> {
+    pub async fn asking_for(&self, who: &Principal, now: Timestamp) -> Result<Vec<Request>, LedgerError> {
         let asking = self.ledger.undecided().await?.into_iter().filter(|view| view.asks().is_some());
         Ok(asking
             .filter(|view| self.may_read(who, &Guard::view(view), now))
@@ -270,7 +275,7 @@ impl App {
     /// they may read, and entries about their own actions.
     pub async fn entries_for(
         &self,
-        who: &Who,
+        who: &Principal,
         mut filter: EntryFilter,
         now: Timestamp,
     ) -> Result<Page<Entry>, LedgerError> {
@@ -321,7 +326,7 @@ impl App {
 
 /// Whether `who` may approve a guarded request: as a member of an approving group, or as a
 /// substitute while too few approvers are on call.
-fn is_approver(policy: &Policy, who: &Who, guard: &Guard) -> bool {
+fn is_approver(policy: &Policy, who: &Principal, guard: &Guard) -> bool {
     let Guard { approvers, asker, votes, .. } = guard;
     policy.voting_groups(who).iter().any(|group| approvers.contains(group))
         || asker
@@ -359,7 +364,7 @@ impl<T> Page<T> {
     }
 }
 
-pub fn is_direct(place: &Place) -> bool {
+pub fn is_direct(place: &RoomId) -> bool {
     match (place.platform(), place.room().split_once(':')) {
         ("slack", Some((_, channel))) => channel.starts_with('D'),
         ("discord", Some((guild, _))) => guild == crate::config::discord::DIRECT,
@@ -475,13 +480,13 @@ mod tests {
 
     #[test]
     fn a_hidden_card_has_no_news() {
-        let news = Some(crate::cards::News::BreakGlass { change: "restart".into() });
+        let news = Some(crate::cards::UnreadSummary::BreakGlass { change: "restart".into() });
         assert_eq!(title_and_link(Card { news, ..Card::titled(Tone::Urgent, "Restart") }).news, None);
     }
 
     #[test]
     fn only_direct_messages_are_direct() {
-        let direct = |place: &str| is_direct(&Place(place.into()));
+        let direct = |place: &str| is_direct(&RoomId(place.into()));
         assert!(direct("slack:T1:D9") && direct("discord:dm:9"));
         assert!(!direct("slack:T1:C9") && !direct("discord:100:9") && !direct("console:dm"));
     }

@@ -3,7 +3,7 @@
 
 use super::guard::{self, Guard};
 use crate::app::App;
-use actions::policy::{IncidentAction, Who};
+use actions::policy::{IncidentAction, Principal};
 use heal::incident::{Handling, Incident, Silence};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
@@ -15,7 +15,7 @@ const SOON: SignedDuration = SignedDuration::from_mins(10);
 const MAX_ITEMS: u32 = 200;
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Needs {
+pub struct AttentionItems {
     /// Requests that the person can approve or deny.
     pub approvals: Vec<Request>,
     /// Started requests that need a decision other than an approval, such as whether to retry a
@@ -29,7 +29,7 @@ pub struct Needs {
     pub taken: Vec<Incident>,
 }
 
-impl Needs {
+impl AttentionItems {
     /// Counts what waits for the person. Leaves out the incidents that they already handle.
     pub fn count(&self) -> usize {
         self.approvals.len() + self.questions.len() + self.incidents.len() + self.expiring.len()
@@ -38,7 +38,7 @@ impl Needs {
 
 impl App {
     /// Returns what needs the attention of `who` now, newest first.
-    pub async fn needs(&self, who: &Who, now: Timestamp) -> Result<Needs, LedgerError> {
+    pub async fn needs(&self, who: &Principal, now: Timestamp) -> Result<AttentionItems, LedgerError> {
         let policy = self.policy.current();
         let mut needs = self.incident_needs(who, now).await?;
         for view in self.ledger.undecided().await? {
@@ -65,7 +65,7 @@ impl App {
     }
 
     /// Returns only the incidents: the unattended ones, and those that `who` has taken over.
-    async fn incident_needs(&self, who: &Who, now: Timestamp) -> Result<Needs, LedgerError> {
+    async fn incident_needs(&self, who: &Principal, now: Timestamp) -> Result<AttentionItems, LedgerError> {
         let policy = self.policy.current();
         let silences = self.ledger.silences(now).await?;
         let may_take = |incident: &Incident| {
@@ -74,7 +74,7 @@ impl App {
             policy.may_act_on_incident(IncidentAction::Take, who, &access, &labels, now).is_ok()
         };
         let filter = IncidentFilter { open: true, limit: MAX_ITEMS, ..IncidentFilter::default() };
-        let mut needs = Needs::default();
+        let mut needs = AttentionItems::default();
         for (incident, handling) in self.incidents_for(who, filter, now).await? {
             // Checking the rules for an incident leaves a note, or a reason why no rule acts.
             let rules_were_checked = handling.note.is_some() || handling.stop_reason.is_some();
@@ -114,7 +114,7 @@ pub fn wanted_votes(view: &RequestView, now: Timestamp) -> Option<&Quorum> {
     }
 }
 
-fn has_voted(view: &RequestView, who: &Who) -> bool {
+fn has_voted(view: &RequestView, who: &Principal) -> bool {
     let is_before_start = view.request.state == RequestState::Awaiting;
     is_before_start && view.votes.iter().any(|vote| vote.person == who.person)
 }

@@ -2,13 +2,13 @@
 //! workload. In clusters with impersonation, their own Kubernetes permissions must allow it too.
 
 use crate::app::App;
-use actions::policy::{Access, Who};
+use actions::policy::{Access, Principal};
 use heal::objective::ObjectiveState;
 use jiff::Timestamp;
 use ledger::Target;
 
 impl App {
-    pub async fn objectives_for(&self, who: &Who, now: Timestamp) -> Vec<ObjectiveState> {
+    pub async fn objectives_for(&self, who: &Principal, now: Timestamp) -> Vec<ObjectiveState> {
         let mut readable = Vec::new();
         for one in self.healer.objectives.all().iter() {
             let target = &one.objective.target;

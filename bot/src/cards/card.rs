@@ -267,7 +267,7 @@ impl Button {
 /// so it needs no permission of its own (G13).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
-pub enum News {
+pub enum UnreadSummary {
     /// Tells the requester what has happened to their request.
     Update {
         change: String,
@@ -321,7 +321,7 @@ pub struct Card {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incident: Option<Box<Card>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub news: Option<News>,
+    pub news: Option<UnreadSummary>,
     /// The permissions that reading the card needs.
     #[serde(default, skip_serializing_if = "Guard::is_open")]
     pub guard: Guard,

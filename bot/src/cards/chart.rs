@@ -36,7 +36,7 @@ pub enum Theme {
 
 #[derive(Debug, thiserror::Error)]
 #[error("cannot draw a chart: {0}")]
-pub struct NotDrawn(pub(crate) String);
+pub struct ChartError(pub(crate) String);
 
 pub(crate) struct Colours {
     pub background: RGBColor,
@@ -74,18 +74,18 @@ impl Theme {
 }
 
 impl Chart<'_> {
-    pub fn svg(&self, theme: Theme) -> Result<String, NotDrawn> {
+    pub fn svg(&self, theme: Theme) -> Result<String, ChartError> {
         let mut text = String::new();
         self.draw(&SVGBackend::with_string(&mut text, SIZE).into_drawing_area(), theme)?;
         Ok(text)
     }
 
     /// Returns an SVG that adapts to light and dark mode.
-    pub fn adaptive_svg(&self) -> Result<String, NotDrawn> {
+    pub fn adaptive_svg(&self) -> Result<String, ChartError> {
         adaptive(&self.svg(Theme::Light)?)
     }
 
-    pub fn png(&self, theme: Theme) -> Result<Vec<u8>, NotDrawn> {
+    pub fn png(&self, theme: Theme) -> Result<Vec<u8>, ChartError> {
         let (width, height) = SIZE;
         let mut pixels = vec![0; (width * height * 3) as usize];
         self.draw(&BitMapBackend::with_buffer(&mut pixels, SIZE).into_drawing_area(), theme)?;
@@ -98,9 +98,9 @@ impl Chart<'_> {
         have.saturating_sub((HORIZONS_BACK * ahead).max(48))
     }
 
-    fn draw<B: DrawingBackend>(&self, area: &DrawingArea<B, Shift>, theme: Theme) -> Result<(), NotDrawn> {
+    fn draw<B: DrawingBackend>(&self, area: &DrawingArea<B, Shift>, theme: Theme) -> Result<(), ChartError> {
         with_font()?;
-        self.draw_on(area, &theme.colours()).map_err(|error| NotDrawn(error.to_string()))
+        self.draw_on(area, &theme.colours()).map_err(|error| ChartError(error.to_string()))
     }
 
     fn draw_on<B: DrawingBackend>(
@@ -278,29 +278,30 @@ pub(crate) fn short(value: f64) -> String {
 
 /// Adds the colours of the dark theme to an SVG, and larger labels for phones.
 /// The browser chooses between them.
-pub(crate) fn adaptive(svg: &str) -> Result<String, NotDrawn> {
-    let (head, drawing) = svg.split_once('>').ok_or_else(|| NotDrawn("the SVG has no opening tag".into()))?;
+pub(crate) fn adaptive(svg: &str) -> Result<String, ChartError> {
+    let (head, drawing) =
+        svg.split_once('>').ok_or_else(|| ChartError("the SVG has no opening tag".into()))?;
     let dark = format!("@media (prefers-color-scheme: dark) {{{}}}", dark_rules());
     Ok(format!("{head}><style>@media (max-width: 480px) {{text{{font-size:22px}}}}{dark}</style>{drawing}"))
 }
 
 /// Encodes RGB pixels as PNG.
-pub(crate) fn encode(pixels: &[u8], (width, height): (u32, u32)) -> Result<Vec<u8>, NotDrawn> {
+pub(crate) fn encode(pixels: &[u8], (width, height): (u32, u32)) -> Result<Vec<u8>, ChartError> {
     let mut file = Vec::new();
     let mut encoder = png::Encoder::new(&mut file, width, height);
     encoder.set_color(png::ColorType::Rgb);
     encoder.set_depth(png::BitDepth::Eight);
     let written = encoder.write_header().and_then(|mut writer| writer.write_image_data(pixels));
-    written.map_err(|error| NotDrawn(error.to_string()))?;
+    written.map_err(|error| ChartError(error.to_string()))?;
     Ok(file)
 }
 
 /// Registers the embedded font, so that charts look the same on every system.
-pub(crate) fn with_font() -> Result<(), NotDrawn> {
+pub(crate) fn with_font() -> Result<(), ChartError> {
     static FONT: OnceLock<bool> = OnceLock::new();
     let there =
         FONT.get_or_init(|| register_font("sans-serif", FontStyle::Normal, dejavu::sans::regular()).is_ok());
-    if *there { Ok(()) } else { Err(NotDrawn("cannot read the built-in font".into())) }
+    if *there { Ok(()) } else { Err(ChartError("cannot read the built-in font".into())) }
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use actions::{objects::WORKLOADS, policy::Access};
 use heal::react::people::silence_of;
 use jiff::Timestamp;
 use ledger::{
-    Helped, IncidentId, LedgerError, RequestFilter, RequestId, RequestState, RequestView, Target,
+    ActionSuccessRate, IncidentId, LedgerError, RequestFilter, RequestId, RequestState, RequestView, Target,
     incident::{End, Handling, Incident, Silence},
 };
 
@@ -147,12 +147,16 @@ fn other_object<'a>(incident: &Incident, target: Option<&'a Target>) -> Option<&
 
 /// Whether a fix that helped earlier can apply to this incident. A rollback of another workload
 /// applies only if this incident also followed a release.
-fn can_apply(fix: &Helped, other: Option<&Target>, has_release: bool) -> bool {
+fn can_apply(fix: &ActionSuccessRate, other: Option<&Target>, has_release: bool) -> bool {
     fix.action != "rollback" || other.is_none() || has_release
 }
 
 /// Returns true if the fix helped only once, and a drill ran on its target at that time.
-async fn only_in_drill(app: &App, fix: &Helped, target: Option<&Target>) -> Result<bool, LedgerError> {
+async fn only_in_drill(
+    app: &App,
+    fix: &ActionSuccessRate,
+    target: Option<&Target>,
+) -> Result<bool, LedgerError> {
     let Some(target) = target.filter(|_| fix.helped == 1) else { return Ok(false) };
     let filter = RequestFilter {
         targets: vec![target.key()],
@@ -170,7 +174,7 @@ async fn only_in_drill(app: &App, fix: &Helped, target: Option<&Target>) -> Resu
 }
 
 /// The button that opens the last request that helped in a similar incident.
-fn last_fix(helped: &Helped, other: Option<&Target>) -> Button {
+fn last_fix(helped: &ActionSuccessRate, other: Option<&Target>) -> Button {
     let label = match other {
         Some(other) => format!("Show {} of {}", helped.action, other.name),
         None => format!("Show last {}", helped.action),
@@ -197,7 +201,7 @@ fn with_past(
     mut card: Card,
     incident: &Incident,
     changes: [&[TimelineLine]; 2],
-    helped: &[(Helped, Option<Target>)],
+    helped: &[(ActionSuccessRate, Option<Target>)],
     mut needs: Vec<Access>,
 ) -> Card {
     let line = |change: &TimelineLine| {
@@ -209,7 +213,10 @@ fn with_past(
         let text = change.without_progress.as_ref().unwrap_or(&change.text);
         format!("{} {when}: {}{by}", draw::length(distance.abs()), only_new_tag(text))
     };
-    let fix = |(Helped { action, helped, tried, last }, target): &(Helped, Option<Target>)| {
+    let fix = |(ActionSuccessRate { action, helped, tried, last }, target): &(
+        ActionSuccessRate,
+        Option<Target>,
+    )| {
         let other = other_object(incident, target.as_ref());
         let other = other.map(|Target { kind, name, .. }| format!(" for {kind} {name}")).unwrap_or_default();
         format!("{action} ({helped} of {tried} times, most recently{other} at {})", draw::time(last.1))
@@ -256,7 +263,7 @@ mod tests {
     #[test]
     fn a_rollback_of_another_workload_needs_a_release_here_and_names_that_workload() {
         let last = (RequestId::new(), Timestamp::UNIX_EPOCH);
-        let fix = |action: &str| Helped { action: action.into(), helped: 1, tried: 1, last };
+        let fix = |action: &str| ActionSuccessRate { action: action.into(), helped: 1, tried: 1, last };
         let cart = Target::new("prod", Some("shop"), "Deployment", "cart");
         assert!(!can_apply(&fix("rollback"), Some(&cart), false));
         assert!(can_apply(&fix("rollback"), Some(&cart), true));
@@ -284,7 +291,7 @@ mod tests {
         );
         let change = TimelineLine { by: Some("ann".into()), ..change };
         let last = (RequestId::new(), began - SignedDuration::from_hours(24));
-        let helped = Helped { action: "restart".into(), helped: 3, tried: 4, last };
+        let helped = ActionSuccessRate { action: "restart".into(), helped: 3, tried: 4, last };
         assert_eq!(last_fix(&helped, None).link, Some(format!("/requests/{}", last.0)));
         let fields = vec![("Severity".to_string(), "4 of 5".to_string())];
         let card =
@@ -294,7 +301,7 @@ mod tests {
         let without_progress = Some("rollback cart".into());
         let by_hand = TimelineLine { by: Some("bob".into()), without_progress, ..by_hand };
         let target = |name: &str| Some(Target::new("prod", Some("shop"), "Deployment", name));
-        let elsewhere = Helped { action: "rollback".into(), helped: 1, tried: 1, last };
+        let elsewhere = ActionSuccessRate { action: "rollback".into(), helped: 1, tried: 1, last };
         let helped = [(helped, target("cart")), (elsewhere, target("web"))];
         let in_ops = Access::describe(&Target::new("prod", Some("ops"), "Deployment", "web"));
         let card = with_past(card, &incident, [&[change], &[by_hand]], &helped, vec![in_ops]);

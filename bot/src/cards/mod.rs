@@ -15,7 +15,7 @@ pub mod visible;
 
 pub use button_token::{ButtonToken, InvalidButtonToken};
 pub use card::{
-    Button, ButtonAction, ButtonStyle, Card, ClusterBadge, Code, CodeLanguage, GuardedField, News, Picture,
-    Piece, STARTS, StepLine, StepLineState, TAKEN_OVER, Table, Tone, WARNING, pieces, quoted,
+    Button, ButtonAction, ButtonStyle, Card, ClusterBadge, Code, CodeLanguage, GuardedField, Picture, Piece,
+    STARTS, StepLine, StepLineState, TAKEN_OVER, Table, Tone, UnreadSummary, WARNING, pieces, quoted,
 };
 pub use listed::ListedRequest;

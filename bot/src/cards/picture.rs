@@ -4,7 +4,7 @@
 use crate::access::guard::Guard;
 use crate::app::App;
 use crate::cards::card::Picture;
-use crate::cards::chart::{Chart, NotDrawn, Theme};
+use crate::cards::chart::{Chart, ChartError, Theme};
 use crate::cards::sketch::Sketch;
 use actions::query::Plot;
 use heal::incident::{Handling, Incident};
@@ -97,7 +97,7 @@ async fn keep_drawn(
     alt: String,
     guard: &Guard,
     now: Timestamp,
-    draw: impl FnOnce() -> Result<(String, Vec<u8>), NotDrawn> + Send + 'static,
+    draw: impl FnOnce() -> Result<(String, Vec<u8>), ChartError> + Send + 'static,
 ) -> Option<Picture> {
     // Drawing takes tens of milliseconds and must not block an async thread.
     let (svg, png) = match tokio::task::spawn_blocking(draw).await {

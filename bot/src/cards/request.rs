@@ -6,7 +6,7 @@ use crate::access::{Guard, GuardedPart, guard};
 use crate::app::App;
 use crate::cards::card::{Button, ButtonAction, ButtonStyle, CAN_APPROVE, Card, GuardedField, ON_CALL_NOW};
 use crate::cards::{draw, objective, picture, visible::without_markup};
-use actions::policy::Who;
+use actions::policy::Principal;
 use heal::{incident::Incident, react::incident_of};
 use jiff::Timestamp;
 use ledger::{LedgerError, Request, RequestFilter, RequestState, RequestView, Target};
@@ -96,7 +96,7 @@ pub fn is_in_time(request: &Request, now: Timestamp) -> bool {
 pub async fn add_earlier(
     app: &App,
     others: &[Request],
-    who: &Who,
+    who: &Principal,
     card: &mut Card,
 ) -> Result<(), LedgerError> {
     let mut approvable = None;

@@ -1,7 +1,7 @@
 //! Draws a small chart of one metric for the card of an incident: the last hour, the rule's limit,
 //! and the time of detection.
 
-use crate::cards::chart::{Colours, NotDrawn, Theme, adaptive, caption, encode, short, with_font};
+use crate::cards::chart::{ChartError, Colours, Theme, adaptive, caption, encode, short, with_font};
 use jiff::{Timestamp, tz::TimeZone};
 use plotters::coord::Shift;
 use plotters::prelude::*;
@@ -37,21 +37,21 @@ impl Sketch {
         )
     }
 
-    pub fn adaptive_svg(&self) -> Result<String, NotDrawn> {
+    pub fn adaptive_svg(&self) -> Result<String, ChartError> {
         let mut text = String::new();
         self.draw(&SVGBackend::with_string(&mut text, SIZE).into_drawing_area(), Theme::Light)?;
         adaptive(&text)
     }
 
-    pub fn png(&self, theme: Theme) -> Result<Vec<u8>, NotDrawn> {
+    pub fn png(&self, theme: Theme) -> Result<Vec<u8>, ChartError> {
         let mut pixels = vec![0; (SIZE.0 * SIZE.1 * 3) as usize];
         self.draw(&BitMapBackend::with_buffer(&mut pixels, SIZE).into_drawing_area(), theme)?;
         encode(&pixels, SIZE)
     }
 
-    fn draw<B: DrawingBackend>(&self, area: &DrawingArea<B, Shift>, theme: Theme) -> Result<(), NotDrawn> {
+    fn draw<B: DrawingBackend>(&self, area: &DrawingArea<B, Shift>, theme: Theme) -> Result<(), ChartError> {
         with_font()?;
-        self.draw_on(area, &theme.colours()).map_err(|error| NotDrawn(error.to_string()))
+        self.draw_on(area, &theme.colours()).map_err(|error| ChartError(error.to_string()))
     }
 
     fn draw_on<B: DrawingBackend>(

@@ -2,7 +2,7 @@
 //! proof.
 
 use super::api::{PetrelClient, accepted, is_temporary};
-use super::{configured::Configured, output::print};
+use super::{configured::ConfigArgs, output::print};
 use crate::{interfaces::api::proof, workers::checkpoint};
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, Subcommand};
@@ -59,7 +59,7 @@ pub enum ApprovalCommand {
     /// Check offline that a proof matches the given options and has not expired
     Verify(VerifyProofArgs),
     /// Print the public key for `verify`
-    Key(Configured),
+    Key(ConfigArgs),
 }
 
 #[derive(Args)]

@@ -1,6 +1,6 @@
 //! `petrel audit`: verifies, exports and signs the audit log.
 
-use super::configured::Configured;
+use super::configured::ConfigArgs;
 use crate::{config::Config, database, workers::checkpoint};
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
@@ -20,13 +20,13 @@ pub enum AuditCommand {
     /// Write the entries as JSON lines
     Export(Export),
     /// Write a signed checkpoint now
-    Checkpoint(Configured),
+    Checkpoint(ConfigArgs),
 }
 
 #[derive(Args)]
 pub struct VerifyAuditArgs {
     #[command(flatten)]
-    configured: Configured,
+    configured: ConfigArgs,
     /// Another checkpoint to compare with, besides those in [audit] checkpoint_dir
     #[arg(long = "checkpoint", value_name = "FILE")]
     checkpoints: Vec<PathBuf>,
@@ -39,7 +39,7 @@ pub struct VerifyAuditArgs {
 #[derive(Args)]
 pub struct Export {
     #[command(flatten)]
-    configured: Configured,
+    configured: ConfigArgs,
     /// Only entries after this position
     #[arg(long)]
     since: Option<i64>,
@@ -207,7 +207,7 @@ impl Export {
     }
 }
 
-async fn sign(configured: &Configured) -> Result<ExitCode> {
+async fn sign(configured: &ConfigArgs) -> Result<ExitCode> {
     let config = configured.load_offline()?;
     let none = "the config has no [audit]; add it with checkpoint_dir and signing_key_file";
     let audit = config.audit.as_ref().context(none)?;
@@ -241,7 +241,7 @@ mod tests {
                  [audit]\ncheckpoint_dir = \"checkpoints\"\nsigning_key_file = \"audit.key\"\n"
             ),
         );
-        let configured = || Configured { config: folder.path().join("petrel.toml") };
+        let configured = || ConfigArgs { config: folder.path().join("petrel.toml") };
         let verify = async || {
             let verify =
                 VerifyAuditArgs { configured: configured(), checkpoints: Vec::new(), keys: Vec::new() };

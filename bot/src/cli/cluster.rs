@@ -1,7 +1,7 @@
 //! `petrel cluster add` gives Petrel an account of its own in another cluster, and registers that
 //! cluster. `petrel cluster remove` undoes both.
 
-use super::configured::Configured;
+use super::configured::ConfigArgs;
 use crate::config::{CLUSTER_FILE, Config, is_name};
 use actions::account;
 use actions::cluster::{ClusterConfig, Clusters};
@@ -81,7 +81,7 @@ struct ConfigLocation {
     #[arg(long, default_value = "petrel", requires = "helm")]
     release: String,
     #[command(flatten)]
-    configured: Configured,
+    configured: ConfigArgs,
 }
 
 fn label(text: &str) -> Result<(String, String), String> {
@@ -452,7 +452,7 @@ mod tests {
             helm: None,
             namespace: "petrel".into(),
             release: "petrel".into(),
-            configured: Configured { config: folder.path().join("petrel.toml") },
+            configured: ConfigArgs { config: folder.path().join("petrel.toml") },
         };
         let why = Remove { name: "us".into(), context: None, home }.run().await.unwrap_err().to_string();
         assert!(why.contains("-n petrel delete --ignore-not-found secret petrel-token\n"), "{why}");

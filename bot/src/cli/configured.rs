@@ -5,13 +5,13 @@ use clap::Args;
 use std::path::PathBuf;
 
 #[derive(Args)]
-pub struct Configured {
+pub struct ConfigArgs {
     /// The configuration file
     #[arg(long, short = 'f', env = "PETREL_CONFIG", default_value = "petrel.toml")]
     pub config: PathBuf,
 }
 
-impl Configured {
+impl ConfigArgs {
     /// Loads the complete configuration for `petrel serve`.
     pub fn load(&self) -> Result<Config, ConfigError> {
         Config::load(&self.config)

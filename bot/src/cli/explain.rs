@@ -1,6 +1,6 @@
 //! `petrel policy explain`: what the policy decides about a command, and why.
 
-use super::configured::Configured;
+use super::configured::ConfigArgs;
 use crate::app::App;
 use crate::commands::explain::explain;
 use crate::commands::grammar::ParseContext;
@@ -23,7 +23,7 @@ pub enum PolicyCommand {
 #[derive(Args)]
 pub struct Explain {
     #[command(flatten)]
-    configured: Configured,
+    configured: ConfigArgs,
     /// The command, as people type it in chat
     command: String,
     /// The identity of the person who would type the command, such as slack:T1:U2 or console:ann

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use heal::event::Event;
 use heal::intake::{self, AllowedClusters, IntakeContext};
 use heal::language::{format, parse};
-use heal::rules::{ConditionResult, Past, RuleFacts, RuleFile, Rules, Truth};
+use heal::rules::{ConditionResult, RuleFacts, RuleFile, RuleHistory, Rules, Truth};
 use jiff::Timestamp;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -160,7 +160,7 @@ impl TestArgs {
             .iter()
             .map(|outcome| ConditionResult { outcome: *outcome, why: "as given on the command line".into() })
             .collect();
-        let past = Past::default();
+        let past = RuleHistory::default();
         for rule in rules.all() {
             let known =
                 RuleFacts { answers: &answers, past: &past, replicas: self.replicas, now: Timestamp::now() };

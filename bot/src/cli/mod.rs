@@ -34,7 +34,7 @@ use ::heal::rules::RulesHandle;
 use anyhow::Result;
 use clap::error::{ContextKind, ContextValue};
 use clap::{Parser, Subcommand};
-use configured::Configured;
+use configured::ConfigArgs;
 use output::{explain, print};
 use std::{io::IsTerminal, process::ExitCode};
 use tracing_subscriber::{EnvFilter, Layer, layer::SubscriberExt, util::SubscriberInitExt};
@@ -50,11 +50,11 @@ struct Petrel {
 #[derive(Subcommand)]
 enum Command {
     /// Start Petrel: chats, web console, API, healing and approved requests
-    Serve(Configured),
+    Serve(ConfigArgs),
     /// Check configuration, policy, database, chats and clusters, and say how to fix problems
-    Check(Configured),
+    Check(ConfigArgs),
     /// Create or update the database tables
-    Migrate(Configured),
+    Migrate(ConfigArgs),
     /// Register clusters
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),

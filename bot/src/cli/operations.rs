@@ -1,6 +1,6 @@
 //! `petrel operations` prints the custom resource `Operation` and its webhooks for a cluster.
 
-use super::{configured::Configured, output::print};
+use super::{configured::ConfigArgs, output::print};
 use crate::interfaces::operations::manifest;
 use anyhow::{Context, Result, ensure};
 use base64::{Engine, prelude::BASE64_STANDARD};
@@ -21,7 +21,7 @@ pub struct OperationsArgs {
     #[arg(long)]
     ca: PathBuf,
     #[command(flatten)]
-    configured: Configured,
+    configured: ConfigArgs,
 }
 
 impl OperationsArgs {

@@ -1,6 +1,6 @@
 //! `petrel rbac` prints the Kubernetes role that Petrel needs in a cluster.
 
-use super::{configured::Configured, output::print};
+use super::{configured::ConfigArgs, output::print};
 use actions::{cluster::Clusters, policy::PolicyHandle, rights::NeededRights};
 use anyhow::{Context, Result};
 use clap::Args;
@@ -11,7 +11,7 @@ pub struct Rbac {
     /// A cluster of the configuration [default: the first one]
     cluster: Option<String>,
     #[command(flatten)]
-    configured: Configured,
+    configured: ConfigArgs,
 }
 
 impl Rbac {

@@ -1,17 +1,17 @@
 //! `petrel heal replay` shows how rules would have reacted to past incidents. It only reads the
 //! database and old metrics from Prometheus.
 
-use super::{configured::Configured, output::print, rules};
+use super::{configured::ConfigArgs, output::print, rules};
 use crate::database;
 use actions::{cluster::Clusters, shorten};
 use anyhow::{Context as _, Result};
 use clap::Args;
 use heal::event::Event;
 use heal::incident::{End, Handling, HealingAttempt, Incident, past};
-use heal::language::ast::Condition;
+use heal::language::ast::RuleCondition;
 use heal::language::parse_duration;
 use heal::react::condition;
-use heal::rules::{ConditionResult, Proposed, RuleFacts, RuleVerdict, Rules, Truth};
+use heal::rules::{ConditionResult, ProposedStep, RuleFacts, RuleVerdict, Rules, Truth};
 use jiff::{SignedDuration, Timestamp};
 use ledger::Ledger;
 use std::{path::PathBuf, process::ExitCode, time::Duration};
@@ -27,7 +27,7 @@ const DIFFERENT: u8 = 2;
 #[derive(Args)]
 pub struct Replay {
     #[command(flatten)]
-    configured: Configured,
+    configured: ConfigArgs,
     /// How far to look back, such as 12h or 7d
     #[arg(long, default_value = "7d", value_parser = parse_duration)]
     since: Duration,
@@ -211,9 +211,11 @@ async fn now(
 }
 
 /// Returns the first action of a rule, with its name for the gate.
-fn action(steps: &[Proposed]) -> String {
+fn action(steps: &[ProposedStep]) -> String {
     let asks = steps.iter().find_map(|step| match step {
-        Proposed::Action { action, .. } if !matches!(action.as_str(), "notify" | "escalate") => Some(action),
+        ProposedStep::Action { action, .. } if !matches!(action.as_str(), "notify" | "escalate") => {
+            Some(action)
+        }
         _ => None,
     });
     match asks.map(String::as_str) {
@@ -225,16 +227,23 @@ fn action(steps: &[Proposed]) -> String {
 
 /// Evaluates a rule's condition for a time in the past. This works only for PromQL conditions,
 /// because past logs, command outputs and object states are not stored.
-async fn answer(clusters: &Clusters, condition: &Condition, event: &Event, at: Timestamp) -> ConditionResult {
+async fn answer(
+    clusters: &Clusters,
+    condition: &RuleCondition,
+    event: &Event,
+    at: Timestamp,
+) -> ConditionResult {
     match condition {
-        Condition::Promql { query, lasting, .. } => {
+        RuleCondition::Promql { query, lasting, .. } => {
             let lasting = lasting.as_ref().map(|length| length.value);
             condition.answer(&condition::promql(clusters, &query.value, lasting, event, at).await)
         }
-        Condition::Exec { .. } | Condition::Log { .. } | Condition::Status { .. } => ConditionResult {
-            outcome: Truth::Unknown,
-            why: "a replay cannot evaluate this condition for a past time".into(),
-        },
+        RuleCondition::Exec { .. } | RuleCondition::Log { .. } | RuleCondition::Status { .. } => {
+            ConditionResult {
+                outcome: Truth::Unknown,
+                why: "a replay cannot evaluate this condition for a past time".into(),
+            }
+        }
     }
 }
 

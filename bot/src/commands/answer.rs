@@ -20,7 +20,7 @@ use crate::{
 };
 use actions::{
     cluster::ClusterError,
-    gate::Submitted,
+    gate::SubmitOutcome,
     identity,
     policy::Access,
     query::{Answer, QueryError},
@@ -30,7 +30,7 @@ use actions::{
 use futures::future::BoxFuture;
 use jiff::Timestamp;
 use ledger::{
-    Actor, Ask, LedgerError, Place, Refusal, Request, RequestId, RequestOrigin, RunChoice, Target, Verdict,
+    Actor, Ask, LedgerError, Refusal, Request, RequestId, RequestOrigin, RoomId, RunChoice, Target, Verdict,
 };
 use serde_json::json;
 use std::time::{Duration, Instant};
@@ -45,7 +45,7 @@ pub fn answer_line<'a>(
     app: &'a App,
     id: RequestId,
     actor: &'a Actor,
-    place: Option<&'a Place>,
+    place: Option<&'a RoomId>,
     key: &'a str,
     text: &'a str,
     now: Timestamp,
@@ -74,7 +74,7 @@ pub fn preview<'a>(
     Box::pin(async move {
         let (typed, file) = attached(text);
         let Some(who) = app.gate.admit(actor, None, typed, now).await? else {
-            return Ok(Reply::Refused(app.gate.stranger(actor)));
+            return Ok(Reply::Refused(app.gate.unknown_identity(actor)));
         };
         let (id, action) = (RequestId::new(), command.action);
         let caller = Caller { actor: actor.clone(), who, place: None, key: format!("{actor}:{id}"), now };
@@ -90,7 +90,7 @@ async fn answer(
     app: &App,
     id: RequestId,
     actor: &Actor,
-    place: Option<&Place>,
+    place: Option<&RoomId>,
     key: &str,
     text: &str,
     now: Timestamp,
@@ -110,7 +110,7 @@ async fn answer(
     // Log and store the command without its attached file, which only the parser needs.
     let (typed, file) = attached(text);
     let Some(who) = app.gate.admit(actor, place, typed, now).await? else {
-        return Ok(Reply::Refused(app.gate.stranger(actor)));
+        return Ok(Reply::Refused(app.gate.unknown_identity(actor)));
     };
     let caller = Caller { actor: actor.clone(), who, place: place.cloned(), key: key.to_string(), now };
     let clusters = app.clusters_for(&caller.who, now);
@@ -224,7 +224,7 @@ async fn submit_change(
     let submitted = app.gate.submit(ask.clone(), &RequestOrigin::Command(id), caller.now).await?;
     // The gate has reported a missing `--why` without checking that the target exists. If the
     // target is missing too, report that first.
-    if matches!(submitted, Submitted::Refused(Refusal::NeedsWhy))
+    if matches!(submitted, SubmitOutcome::Refused(Refusal::NeedsWhy))
         && !has_file
         && !has_secret
         && is_missing(app, &caller.who, &target, caller.now).await
@@ -237,22 +237,24 @@ async fn submit_change(
         return Ok(Reply::private_error(with_reasons(app, caller, suggested.unwrap_or(card))));
     }
     // Suggest other targets only after "not found", and not after errors such as a timeout.
-    let is_not_found = matches!(submitted, Submitted::NotFound(_));
+    let is_not_found = matches!(submitted, SubmitOutcome::NotFound(_));
     match submitted {
-        Submitted::Request { request, .. } if request.ask.key == caller.key => Ok(Reply::Request(request)),
-        Submitted::Request { request, .. } => {
+        SubmitOutcome::Request { request, .. } if request.ask.key == caller.key => {
+            Ok(Reply::Request(request))
+        }
+        SubmitOutcome::Request { request, .. } => {
             already_requested(app, caller, &request, "makes the same change").await
         }
-        Submitted::NotFound(why) | Submitted::NoPlan(why) | Submitted::NoChange(why) => {
+        SubmitOutcome::NotFound(why) | SubmitOutcome::NoPlan(why) | SubmitOutcome::NoChange(why) => {
             let card = no_plan(app, &target, &canonical, why);
             let suggest_for = (is_not_found && !has_secret).then_some(canonical.as_str());
             Ok(reply_without_plan(app, caller, card, needs, has_file, suggest_for).await)
         }
         // In a chat, offer a button that asks for the missing reason.
-        Submitted::Refused(Refusal::NeedsWhy) if caller.place.is_some() && !has_file => {
+        SubmitOutcome::Refused(Refusal::NeedsWhy) if caller.place.is_some() && !has_file => {
             ask_for_reason(app, caller, &ask, &canonical, typed).await
         }
-        Submitted::Refused(refusal) => Ok(Reply::Refused(refusal)),
+        SubmitOutcome::Refused(refusal) => Ok(Reply::Refused(refusal)),
     }
 }
 

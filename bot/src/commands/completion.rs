@@ -6,7 +6,7 @@ use super::names::{ClusterNames, kinds, short};
 use crate::app::App;
 use actions::cluster::Cluster;
 use actions::identity;
-use actions::policy::{Access, Scope, Who};
+use actions::policy::{Access, Principal, Scope};
 use jiff::Timestamp;
 use ledger::{InventoryFilter, KnownObject};
 use std::{collections::BTreeSet, sync::Arc};
@@ -18,7 +18,7 @@ const MAX_SUGGESTIONS: u32 = 20;
 /// and namespaces come with the missing `-c` and `-n`.
 pub async fn complete(
     app: &App,
-    who: &Who,
+    who: &Principal,
     line: &str,
     cursor: usize,
     context: &ParseContext<'_>,
@@ -59,7 +59,7 @@ pub async fn complete(
 }
 
 /// Returns objects of the inventory that match the last word of `typed`.
-async fn objects(app: &App, who: &Who, line: &str, typed: &str, now: Timestamp) -> Vec<KnownObject> {
+async fn objects(app: &App, who: &Principal, line: &str, typed: &str, now: Timestamp) -> Vec<KnownObject> {
     let words: Vec<&str> = typed.split_whitespace().collect();
     let [.., before, word] = words.as_slice() else { return Vec::new() };
     if typed.ends_with(char::is_whitespace) || before.starts_with('-') || word.starts_with('-') {
@@ -86,7 +86,7 @@ fn place<'a>(line: &'a str, context: &ParseContext<'a>) -> (Option<&'a str>, Opt
 /// Returns the names in the command's cluster and namespace that `who` may see.
 pub async fn names(
     app: &App,
-    who: &Who,
+    who: &Principal,
     line: &str,
     context: &ParseContext<'_>,
     now: Timestamp,
@@ -100,7 +100,7 @@ pub async fn names(
 /// Returns all names in a cluster, and the namespaces that `who` may see.
 pub async fn readable(
     app: &App,
-    who: &Who,
+    who: &Principal,
     cluster: &str,
     now: Timestamp,
 ) -> (Arc<ClusterNames>, Vec<String>) {

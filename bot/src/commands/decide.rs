@@ -8,7 +8,7 @@ use super::undo;
 use crate::app::App;
 use actions::gate::Ballot;
 use jiff::Timestamp;
-use ledger::{Actor, Decided, Digest, LedgerError, RequestId, RunChoice, Verdict};
+use ledger::{Actor, DecisionOutcome, Digest, LedgerError, RequestId, RunChoice, Verdict};
 
 /// Handles `approve <ID>` and `deny <ID>`.
 pub async fn typed_vote(app: &App, caller: &Caller, command: &OwnLine, verdict: Verdict) -> CommandResult {
@@ -56,15 +56,17 @@ pub async fn answer(
     now: Timestamp,
 ) -> Result<Reply, LedgerError> {
     Ok(match app.gate.answer(request, actor, choice, seen, why, now).await? {
-        Decided::Accepted(request) => Reply::Request(Box::new(request)),
-        Decided::Refused(refusal) => Reply::Refused(app.refusal_for(actor, request, refusal, now).await?),
+        DecisionOutcome::Accepted(request) => Reply::Request(Box::new(request)),
+        DecisionOutcome::Refused(refusal) => {
+            Reply::Refused(app.refusal_for(actor, request, refusal, now).await?)
+        }
     })
 }
 
 pub async fn vote(app: &App, ballot: &Ballot, now: Timestamp) -> Result<Reply, LedgerError> {
     Ok(match app.gate.vote(ballot, now).await? {
-        Decided::Accepted(request) => Reply::Request(Box::new(request)),
-        Decided::Refused(refusal) => {
+        DecisionOutcome::Accepted(request) => Reply::Request(Box::new(request)),
+        DecisionOutcome::Refused(refusal) => {
             Reply::Refused(app.refusal_for(&ballot.actor, ballot.request, refusal, now).await?)
         }
     })
@@ -78,7 +80,9 @@ pub async fn cancel(
     now: Timestamp,
 ) -> Result<Reply, LedgerError> {
     Ok(match app.gate.cancel(request, actor, why, now).await? {
-        Decided::Accepted(request) => Reply::Request(Box::new(request)),
-        Decided::Refused(refusal) => Reply::Refused(app.refusal_for(actor, request, refusal, now).await?),
+        DecisionOutcome::Accepted(request) => Reply::Request(Box::new(request)),
+        DecisionOutcome::Refused(refusal) => {
+            Reply::Refused(app.refusal_for(actor, request, refusal, now).await?)
+        }
     })
 }

@@ -8,7 +8,7 @@ use super::versions::may_read;
 use crate::access::{Guard, guard};
 use crate::app::App;
 use crate::cards::{Button, ButtonAction, ButtonStyle, Card, Code, Table, Tone, draw};
-use actions::objects::{Named, diff};
+use actions::objects::{KindAndName, diff};
 use actions::policy::RequestFacts;
 use ledger::{Activity, Decision, Digest, Drift, DriftFilter, ObjectVersion, Refusal, SubjectId};
 use serde_json::json;
@@ -25,7 +25,7 @@ pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     };
     let filter = DriftFilter { clusters, namespace: command.text(NAMESPACE).map(String::from), object: None };
     let mut found = readable(app, caller, &filter).await?;
-    let one = command.matches.get_one::<Named>("target");
+    let one = command.matches.get_one::<KindAndName>("target");
     found.retain(|drift| {
         one.is_none_or(|one| (&one.kind, &one.name) == (&drift.newest.kind, &drift.newest.name))
     });
@@ -142,7 +142,7 @@ pub async fn typed_accept(app: &App, caller: &Caller, command: &OwnLine) -> Comm
 }
 
 /// The effect of a button on the card of a changed object.
-pub enum Clicked {
+pub enum DriftClickOutcome {
     /// The button stands for this command.
     Command(String),
     Answered(Reply),
@@ -155,13 +155,13 @@ pub async fn click(
     action: ButtonAction,
     object: Uuid,
     digest: &str,
-) -> Result<Clicked, Stop> {
+) -> Result<DriftClickOutcome, Stop> {
     let filter = DriftFilter { clusters: app.clusters.names(), namespace: None, object: Some(object) };
     let found = readable(app, caller, &filter).await?;
     match found.iter().find(|drift| seen(drift).to_string() == digest) {
-        Some(drift) if action == ButtonAction::Restore => Ok(Clicked::Command(restore(drift))),
-        Some(drift) => accept(app, caller, drift).await.map(Clicked::Answered),
-        None => Ok(Clicked::Answered(Reply::private_error(Card {
+        Some(drift) if action == ButtonAction::Restore => Ok(DriftClickOutcome::Command(restore(drift))),
+        Some(drift) => accept(app, caller, drift).await.map(DriftClickOutcome::Answered),
+        None => Ok(DriftClickOutcome::Answered(Reply::private_error(Card {
             text: Some("`drift` shows the current differences.".into()),
             ..Card::titled(Tone::Bad, "The object has changed since this card was posted")
         }))),

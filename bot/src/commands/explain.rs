@@ -28,7 +28,7 @@ pub async fn explain(
 ) -> Result<ExplanationText, LedgerError> {
     let one = |line: String, is_allowed| Ok(ExplanationText { lines: vec![line], is_allowed });
     let Some(who) = app.gate.who(actor).await? else {
-        return one(app.gate.stranger(actor).to_string(), false);
+        return one(app.gate.unknown_identity(actor).to_string(), false);
     };
     let parsed = match parse(command, context) {
         Ok(ParsedCommand::Ask(parsed)) => parsed,

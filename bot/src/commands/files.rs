@@ -3,7 +3,7 @@
 use super::grammar;
 use crate::config::{Config, slack::is_loopback};
 use actions::outside::body;
-use ledger::{ChatEvent, Place};
+use ledger::{ChatEvent, RoomId};
 use reqwest::{Client, Url, redirect::Policy};
 use secrecy::{ExposeSecret, SecretString};
 use std::time::Duration;
@@ -22,7 +22,7 @@ pub fn event(text: String, urls: Vec<String>) -> ChatEvent {
 }
 
 /// Downloads the files and joins them like YAML documents. The error is a sentence for people.
-pub async fn download(config: &Config, place: &Place, urls: &[String]) -> Result<String, String> {
+pub async fn download(config: &Config, place: &RoomId, urls: &[String]) -> Result<String, String> {
     if urls.len() > MAX_FILES {
         return Err(format!("A command can have at most {MAX_FILES} files"));
     }
@@ -60,7 +60,7 @@ async fn one(client: &Client, url: &str, source: FilePlatform<'_>) -> Result<Str
 
 /// Returns the chat platform that hosts a file, or `None` if the URL does not belong to the room's
 /// platform. This check stops a forged message from sending Petrel's token to another server.
-fn source<'a>(config: &'a Config, place: &Place, url: &str) -> Option<FilePlatform<'a>> {
+fn source<'a>(config: &'a Config, place: &RoomId, url: &str) -> Option<FilePlatform<'a>> {
     let url = Url::parse(url).ok()?;
     let is_at = |base: &str, host: &str| {
         let test = is_loopback(base) && Url::parse(base).is_ok_and(|base| base.origin() == url.origin());

@@ -11,7 +11,7 @@ use crate::workers::inspect::run;
 use actions::policy::IncidentAction;
 use heal::inspection::{Selection, accept};
 use jiff::SignedDuration;
-use ledger::Accepted;
+use ledger::AcceptedFinding;
 use std::time::Duration;
 
 /// Maximum duration of an inspection. It must end before another worker takes over the command.
@@ -103,7 +103,7 @@ pub async fn accept_finding(app: &App, caller: &Caller, command: &OwnLine) -> Co
     )?;
     let why = command.why().unwrap_or_default();
     let until = caller.now + lasts;
-    let accepted = Accepted { finding: found.id, by: caller.who.person.clone(), why, until };
+    let accepted = AcceptedFinding { finding: found.id, by: caller.who.person.clone(), why, until };
     let what = format!("{title}: {}", found.place());
     accept(&app.healer, &cluster, &accepted, &what, &caller.actor, caller.now).await?;
     Ok(Reply::private(Card::titled(Tone::Good, format!("Accepted until {}: {what}", draw::time(until)))))

@@ -4,9 +4,9 @@ use crate::access::guard;
 use crate::app::App;
 use crate::cards::{Card, Tone};
 use crate::commands::reply::Reply;
-use actions::policy::{IncidentAction, Who};
+use actions::policy::{IncidentAction, Principal};
 use heal::incident::Group;
-use heal::react::people::{self, Intervened, Intervention};
+use heal::react::people::{self, Intervention, InterventionOutcome};
 use jiff::Timestamp;
 use ledger::{Actor, IncidentId, LedgerError};
 
@@ -27,15 +27,15 @@ pub async fn intervene(
         Allowed::No(reply) => return Ok(reply),
     };
     Ok(match people::intervene(&app.healer, actor, &who.person, id, intervention, now).await? {
-        Intervened::Done => {
+        InterventionOutcome::Done => {
             // The cards of a waiting fix warn of a takeover, also in rooms without the incident.
             if let Some(fix) = app.ledger.incident(id).await?.and_then(|(_, handling)| handling.request) {
                 app.ledger.redraw(&[fix]).await?;
             }
             Reply::private(Card::titled(Tone::Good, said(intervention, id)))
         }
-        Intervened::NotFound => Reply::private_error(no_such()),
-        Intervened::Refused(refusal) => Reply::private_error(Card {
+        InterventionOutcome::NotFound => Reply::private_error(no_such()),
+        InterventionOutcome::Refused(refusal) => Reply::private_error(Card {
             text: Some(refusal.to_string()),
             ..Card::titled(Tone::Bad, "This is not possible now")
         }),
@@ -78,7 +78,7 @@ pub async fn unblock(
 }
 
 enum Allowed {
-    Yes(Who, Box<Group>),
+    Yes(Principal, Box<Group>),
     No(Reply),
 }
 
@@ -91,7 +91,7 @@ async fn allowed(
     now: Timestamp,
 ) -> Result<Allowed, LedgerError> {
     let Some(who) = app.gate.who(actor).await? else {
-        return Ok(Allowed::No(Reply::Refused(app.gate.stranger(actor))));
+        return Ok(Allowed::No(Reply::Refused(app.gate.unknown_identity(actor))));
     };
     let policy = app.policy.current();
     if let Err(refusal) = policy.require_person(&who.person) {

@@ -9,23 +9,23 @@ use crate::access::{Guard, guard::no_plan};
 use crate::app::App;
 use crate::cards::{Card, Tone};
 use crate::config::Room;
-use actions::objects::Named;
+use actions::objects::KindAndName;
 use actions::policy::{Access, Policy};
 use jiff::Timestamp;
-use ledger::{Actor, Ask, LedgerError, Place, Refusal, Target};
+use ledger::{Actor, Ask, LedgerError, Refusal, RoomId, Target};
 use std::fmt::Display;
 
 /// Removes quotation marks or backticks around a copied command. In a chat, an empty command stands
 /// for `waiting`.
-pub fn command_in<'a>(text: &'a str, place: Option<&Place>) -> &'a str {
+pub fn command_in<'a>(text: &'a str, place: Option<&RoomId>) -> &'a str {
     let text = grammar::bare(text);
     if place.is_some() && text.is_empty() { "waiting" } else { text }
 }
 
 /// Returns the target of a command that has one.
 pub fn target(command: &OwnLine) -> Result<Target, Stop> {
-    match (command.matches.get_one::<Named>("target").cloned(), command.cluster.clone()) {
-        (Some(Named { kind, name }), Some(cluster)) => {
+    match (command.matches.get_one::<KindAndName>("target").cloned(), command.cluster.clone()) {
+        (Some(KindAndName { kind, name }), Some(cluster)) => {
             Ok(Target { cluster, namespace: command.namespace.clone(), kind, name, uid: None })
         }
         // The grammar guarantees that target and cluster exist.
@@ -54,7 +54,7 @@ pub fn only_one<Id: Display>(
 /// Returns the default values in a room, for clusters from [`App::clusters_for`].
 pub fn context<'a>(
     app: &'a App,
-    place: Option<&Place>,
+    place: Option<&RoomId>,
     (clusters, hidden): &'a (Vec<String>, Vec<String>),
 ) -> ParseContext<'a> {
     let room = place.and_then(|place| app.config.room(place));
@@ -105,7 +105,7 @@ pub enum ExpectedAudience {
 pub async fn expected(
     app: &App,
     actor: &Actor,
-    place: &Place,
+    place: &RoomId,
     text: &str,
     now: Timestamp,
 ) -> Result<ExpectedAudience, LedgerError> {
@@ -136,7 +136,7 @@ pub fn access_of(command: &QueryLine) -> Access {
 
 /// Returns the permissions to read a typed command and its planning errors. A command without a
 /// target can mention any object, so its readers need access to everything.
-pub fn guard(app: &App, place: &Place, text: &str) -> Guard {
+pub fn guard(app: &App, place: &RoomId, text: &str) -> Guard {
     let clusters = (app.clusters.names(), Vec::new());
     match parse(grammar::bare(text), &context(app, Some(place), &clusters)) {
         Ok(ParsedCommand::Query(command)) => access_of(&command).into(),

@@ -13,7 +13,7 @@ use crate::app::App;
 use crate::cards::Card;
 use actions::cluster::{self, by_word};
 use actions::objects::WORKLOADS;
-use actions::policy::{RequestFacts, Who};
+use actions::policy::{Principal, RequestFacts};
 use actions::similar::nearest;
 use jiff::Timestamp;
 use ledger::{Activity, InventoryFilter, KnownObject, Target};
@@ -26,7 +26,7 @@ const MAX_COMPARED_OBJECTS: u32 = 5_000;
 
 /// Whether the inventory shows that a workload does not exist. False if `who` may not see the
 /// workload, or if the inventory cannot tell.
-pub async fn is_missing(app: &App, who: &Who, target: &Target, now: Timestamp) -> bool {
+pub async fn is_missing(app: &App, who: &Principal, target: &Target, now: Timestamp) -> bool {
     let Target { cluster, namespace, kind, name, .. } = target;
     if !matches!(kind.as_str(), "Deployment" | "StatefulSet" | "DaemonSet")
         || !app.may_get(who, cluster, kind, namespace.as_deref(), name, now).await
@@ -76,7 +76,7 @@ pub fn with_reasons(app: &App, caller: &Caller, mut card: Card) -> Card {
 /// Suggests other commands if the object that a command names does not exist. Returns `None` if
 /// there is no suggestion. Show the card only to `who`, because it can contain names that are
 /// hidden from others.
-pub async fn suggest(app: &App, who: &Who, line: &str, card: &Card, now: Timestamp) -> Option<Card> {
+pub async fn suggest(app: &App, who: &Principal, line: &str, card: &Card, now: Timestamp) -> Option<Card> {
     if let Some(card) = suggest_namespace(app, who, line, card, now).await {
         return Some(card);
     }
@@ -121,7 +121,7 @@ pub async fn suggest(app: &App, who: &Who, line: &str, card: &Card, now: Timesta
 /// that `who` may see, and only queries that `who` may run. Only `who` may see the resulting card.
 pub async fn suggest_namespace(
     app: &App,
-    who: &Who,
+    who: &Principal,
     line: &str,
     card: &Card,
     now: Timestamp,
@@ -150,7 +150,7 @@ pub async fn suggest_namespace(
 /// missing, or its name is misspelt, the card suggests complete commands.
 pub async fn locate(
     app: &App,
-    who: &Who,
+    who: &Principal,
     typed: &str,
     card: Card,
     context: &ParseContext<'_>,
@@ -210,7 +210,7 @@ fn of_kind(kind: Option<&str>, name: String) -> InventoryFilter {
 /// Returns a valid command for each of the matching objects.
 async fn about(
     app: &App,
-    who: &Who,
+    who: &Principal,
     line: &str,
     objects: InventoryFilter,
     context: &ParseContext<'_>,
@@ -225,7 +225,7 @@ async fn about(
 /// Keeps the kind and the cluster.
 async fn similar(
     app: &App,
-    who: &Who,
+    who: &Principal,
     line: &str,
     context: &ParseContext<'_>,
     now: Timestamp,
@@ -253,7 +253,7 @@ async fn similar(
 /// and filters of the search still apply.
 pub async fn similar_workloads(
     app: &App,
-    who: &Who,
+    who: &Principal,
     mut search: InventoryFilter,
     now: Timestamp,
 ) -> Vec<KnownObject> {

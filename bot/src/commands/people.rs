@@ -14,7 +14,7 @@ use crate::app::App;
 use crate::cards::{Card, Tone, draw};
 use actions::{identity, secret::link_codes};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Actor, CodeHash, LedgerError, LinkOffer, Person, Place, Redeemed};
+use ledger::{Actor, CodeHash, LedgerError, LinkOffer, Person, RedeemOutcome, RoomId};
 use rand::Rng;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -122,16 +122,16 @@ pub async fn redeem(app: &App, actor: &Actor, code: &str) -> Result<Reply, Ledge
     }
     // Do not use the time of the message, because a replayed message would revive an expired code.
     let offer = match app.ledger.redeem_link(&hash, actor, Timestamp::now()).await? {
-        Redeemed::Linked(offer) => offer,
-        Redeemed::Wrong => {
+        RedeemOutcome::Linked(offer) => offer,
+        RedeemOutcome::Wrong => {
             return Ok(wrong(
                 "The code is not valid. It may be mistyped, used, replaced by a newer one, or older than ten minutes. \
                  A mistyped command also invalidates its code. \
                  Type `people link` again in a chat where Petrel knows you.",
             ));
         }
-        Redeemed::TooMany => return Ok(wrong("Too many wrong codes; try again in an hour.")),
-        Redeemed::Known(person) => {
+        RedeemOutcome::TooMany => return Ok(wrong("Too many wrong codes; try again in an hour.")),
+        RedeemOutcome::Known(person) => {
             return Ok(wrong(&format!(
                 "This identity is linked to {person}, who is no longer in the policy file. Add the identity to another \
                  person there."
@@ -182,7 +182,7 @@ pub async fn tell(
     person: &Person,
     card: &Value,
     key: &str,
-    place: impl Fn(&Actor) -> Option<Place>,
+    place: impl Fn(&Actor) -> Option<RoomId>,
 ) -> Result<(), LedgerError> {
     for actor in &actors_of(app, person).await? {
         if let Some(place) = place(actor) {
@@ -199,7 +199,7 @@ pub async fn actors_of(app: &App, person: &Person) -> Result<BTreeSet<Actor>, Le
 }
 
 /// Returns the room for messages to an identity. `None` if its platform is not configured.
-pub fn direct(app: &App, actor: &Actor) -> Option<Place> {
+pub fn direct(app: &App, actor: &Actor) -> Option<RoomId> {
     match actor.kind() {
         "console" | "oidc" | "email" => {
             // Choose a console room that the person can read.
@@ -207,8 +207,8 @@ pub fn direct(app: &App, actor: &Actor) -> Option<Place> {
             let own = app.config.console_rooms().find(|room| room.has(&groups));
             own.or(app.config.console_rooms().next()).map(|room| room.place.clone())
         }
-        "slack" if app.config.slack.is_some() => Some(Place::direct(actor)),
-        "discord" if app.config.discord.is_some() => Some(Place::direct(actor)),
+        "slack" if app.config.slack.is_some() => Some(RoomId::direct(actor)),
+        "discord" if app.config.discord.is_some() => Some(RoomId::direct(actor)),
         _ => None,
     }
 }
@@ -261,8 +261,8 @@ async fn known(app: &App, caller: &Caller, code: &str) -> Result<Reply, LedgerEr
     }
     // The identity is already linked. After a crash, Petrel may handle the same command twice.
     match app.ledger.redeem_link(&hash, &caller.actor, Timestamp::now()).await? {
-        Redeemed::Linked(_) => Ok(Reply::private(Card::titled(Tone::Good, title))),
-        Redeemed::Known(_) | Redeemed::Wrong | Redeemed::TooMany => {
+        RedeemOutcome::Linked(_) => Ok(Reply::private(Card::titled(Tone::Good, title))),
+        RedeemOutcome::Known(_) | RedeemOutcome::Wrong | RedeemOutcome::TooMany => {
             app.ledger.invalidate_link_code(&hash, &caller.actor, caller.now).await?;
             let text = Some("`people unlink` removes an identity, from any of your chats.".into());
             Ok(Reply::private_error(Card { text, ..Card::titled(Tone::Bad, title) }))

@@ -20,7 +20,7 @@ pub async fn typed(app: &App, caller: &Caller, command: &OwnLine) -> CommandResu
 
 pub async fn open(app: &App, actor: &Actor, id: RequestId, now: Timestamp) -> Result<Reply, LedgerError> {
     let Some(who) = app.gate.who(actor).await? else {
-        return Ok(Reply::Refused(app.gate.stranger(actor)));
+        return Ok(Reply::Refused(app.gate.unknown_identity(actor)));
     };
     let Some(view) = app.view_for(&who, id, now).await? else {
         return Ok(Reply::Refused(Refusal::NoSuchRequest));

@@ -3,17 +3,17 @@
 use crate::access::Guard;
 use crate::app::App;
 use crate::cards::Card;
-use actions::policy::Who;
+use actions::policy::Principal;
 use jiff::Timestamp;
-use ledger::{Actor, LedgerError, Place, Refusal, Request};
+use ledger::{Actor, LedgerError, Refusal, Request, RoomId};
 
 #[derive(Clone, Debug)]
 pub struct Caller {
     pub actor: Actor,
     /// The person behind the identity, with their groups.
-    pub who: Who,
+    pub who: Principal,
     /// The room of the command. `None` for calls through the API.
-    pub place: Option<Place>,
+    pub place: Option<RoomId>,
     /// The idempotency key. Petrel creates only one request per key.
     pub key: String,
     pub now: Timestamp,

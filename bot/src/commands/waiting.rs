@@ -2,7 +2,7 @@
 //! chat, `/petrel` alone does the same.
 
 use super::reply::{Caller, CommandResult, Reply};
-use crate::access::needs::Needs;
+use crate::access::needs::AttentionItems;
 use crate::app::App;
 use crate::cards::{Card, ListedRequest, Table, Tone, draw, visible::without_markup};
 use heal::incident::Incident;
@@ -62,7 +62,7 @@ pub async fn with_ids(app: &App, caller: &Caller, typed: &str) -> Result<Option<
     Ok(are_few.then(|| format!("Nothing was done. You can type:\n{}", lines.join("\n"))))
 }
 
-fn card(needs: &Needs, mine: &[ListedRequest]) -> Card {
+fn card(needs: &AttentionItems, mine: &[ListedRequest]) -> Card {
     if needs.count() == 0 && mine.is_empty() {
         let text = Some("`help` lists all commands.".into());
         return Card { text, ..Card::titled(Tone::Neutral, "Nothing is waiting for you") };
@@ -121,7 +121,7 @@ mod tests {
     #[test]
     fn the_title_counts_all_rows() {
         let request = || testing::request("checkout", testing::needs(1));
-        let needs = Needs { approvals: vec![request()], ..Needs::default() };
+        let needs = AttentionItems { approvals: vec![request()], ..AttentionItems::default() };
         let own = ListedRequest { request: request(), status: "Scheduled".into(), tone: Tone::Working };
         assert_eq!(card(&needs, &[own]).title, "1 request needs your approval, and you have 1 open request");
     }

@@ -2,7 +2,7 @@
 
 use super::secret::Sources;
 use super::value::{TOKEN_CHARS, is_name};
-use ledger::Place;
+use ledger::RoomId;
 use secrecy::{ExposeSecret, SecretString};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,7 +70,7 @@ pub struct Heal {
     /// The folder with `*.heal` files. Petrel reloads them after changes.
     pub rules: Option<PathBuf>,
     /// Short names for rooms in rules, such as `"#oncall"`.
-    pub rooms: BTreeMap<String, Place>,
+    pub rooms: BTreeMap<String, RoomId>,
 }
 
 #[derive(Deserialize)]
@@ -93,7 +93,7 @@ pub(super) struct RawIntake {
 pub(super) struct RawHeal {
     rules: Option<PathBuf>,
     #[serde(default)]
-    rooms: BTreeMap<String, Place>,
+    rooms: BTreeMap<String, RoomId>,
 }
 
 impl RawHeal {

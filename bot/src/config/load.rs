@@ -317,7 +317,7 @@ mod tests {
         let config =
             parse(&format!("{MINIMAL_CONFIG}[[room]]\nplace = \"slack:T1:C1\"\ncommands = [\"get\"]\n"))
                 .unwrap();
-        let room = config.room(&ledger::Place("slack:T1:C1".into())).unwrap();
+        let room = config.room(&ledger::RoomId("slack:T1:C1".into())).unwrap();
         assert!(room.takes("get") && room.takes("help") && !room.takes("restart"));
     }
 

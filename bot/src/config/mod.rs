@@ -37,7 +37,7 @@ pub use metrics::MetricsEndpoint;
 pub use operations::Operations;
 pub use proxies::TrustedProxies;
 pub use room::{Notice, Room};
-pub use schedule::Scheduled;
+pub use schedule::ScheduledCommand;
 pub use settings::{
     ApiToken, Audit, Config, ConsolePerson, Database, DatabaseSource, RunnerSettings, ServerSettings,
 };

@@ -3,7 +3,7 @@
 use super::value::is_name;
 use crate::commands::grammar;
 pub use ledger::Notice;
-use ledger::Place;
+use ledger::RoomId;
 use serde::Deserialize;
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 #[serde(deny_unknown_fields)]
 pub struct Room {
     /// The platform and id of the room: `console:ops`, `slack:T1:C9` or `discord:G1:C7`.
-    pub place: Place,
+    pub place: RoomId,
     /// The policy groups whose members are in this room, or everybody if not set. Petrel posts only
     /// what all of them may read.
     pub groups: Option<BTreeSet<String>>,
@@ -37,7 +37,7 @@ fn default_notices() -> BTreeSet<Notice> {
 
 impl Room {
     pub(super) fn console(name: &str) -> Room {
-        let place = Place(format!("console:{name}"));
+        let place = RoomId(format!("console:{name}"));
         Room {
             place,
             groups: None,

@@ -4,12 +4,12 @@ use super::value::duration;
 use crate::commands::grammar::{ParseContext, ParsedCommand, parse};
 use cron::Schedule;
 use jiff::SignedDuration;
-use ledger::{Actor, Place};
+use ledger::{Actor, RoomId};
 use serde::Deserialize;
 use std::time::Duration;
 
 #[derive(Clone, Debug)]
-pub struct Scheduled {
+pub struct ScheduledCommand {
     pub name: String,
     /// The identity `schedule:<name>`. The policy file must list it as a machine.
     pub actor: Actor,
@@ -19,7 +19,7 @@ pub struct Scheduled {
     /// Maximum random delay, so that not all schedules start at the same time.
     pub jitter: Duration,
     /// The room for the requests and answers of the command.
-    pub place: Place,
+    pub place: RoomId,
     /// The command with `-c` and `-n`, because the room's defaults do not apply.
     pub line: String,
 }
@@ -31,12 +31,12 @@ pub(super) struct RawSchedule {
     at: String,
     zone: Option<String>,
     jitter: Option<SignedDuration>,
-    place: Place,
+    place: RoomId,
     line: String,
 }
 
 impl RawSchedule {
-    pub(super) fn resolve(self, clusters: &[String]) -> Result<Scheduled, String> {
+    pub(super) fn resolve(self, clusters: &[String]) -> Result<ScheduledCommand, String> {
         let RawSchedule { name, at, zone, jitter, place, line } = self;
         let wrong = |why: String| format!("[[schedule]] {name}: {why}");
         let actor = format!("schedule:{name}");
@@ -65,7 +65,7 @@ impl RawSchedule {
             Ok(ParsedCommand::Ask(_) | ParsedCommand::Query(_) | ParsedCommand::Own(_)) => {}
             Err(card) => return Err(wrong(card.title)),
         }
-        Ok(Scheduled { actor, at: cron, zone, jitter, place, line, name })
+        Ok(ScheduledCommand { actor, at: cron, zone, jitter, place, line, name })
     }
 }
 
@@ -75,7 +75,7 @@ mod tests {
 
     const LINE: &str = "line = 'hpa propose deploy/checkout -n shop -c prod'";
 
-    fn resolved(change: &str) -> Result<Scheduled, String> {
+    fn resolved(change: &str) -> Result<ScheduledCommand, String> {
         let text = format!("name = 'nightly'\nplace = 'console:ops'\n{change}");
         let raw = toml::from_str::<RawSchedule>(&text).map_err(|error| error.to_string())?;
         raw.resolve(&["prod".into()])

@@ -13,12 +13,12 @@ use super::metrics::MetricsEndpoint;
 use super::operations::Operations;
 use super::proxies::TrustedProxies;
 use super::room::Room;
-use super::schedule::Scheduled;
+use super::schedule::ScheduledCommand;
 use super::slack::SlackConfig;
 use super::telemetry::Telemetry;
 use actions::cluster::ClusterConfig;
 use jiff::fmt::serde::unsigned_duration::friendly::compact::required;
-use ledger::{Keys, Notice, Place};
+use ledger::{Keys, Notice, RoomId};
 use secrecy::SecretString;
 use serde::Deserialize;
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
@@ -52,7 +52,7 @@ pub struct Config {
     pub audit: Option<Audit>,
     pub audit_stream: Option<AuditStream>,
     pub compliance: Option<ComplianceCheck>,
-    pub schedules: Vec<Scheduled>,
+    pub schedules: Vec<ScheduledCommand>,
     pub metrics: MetricsEndpoint,
     pub telemetry: Telemetry,
     /// One entry for each cluster that reads external metrics.
@@ -169,7 +169,7 @@ impl RunnerSettings {
 }
 
 impl Config {
-    pub fn room(&self, place: &Place) -> Option<&Room> {
+    pub fn room(&self, place: &RoomId) -> Option<&Room> {
         self.rooms.iter().find(|room| room.place == *place)
     }
 
@@ -178,7 +178,7 @@ impl Config {
     }
 
     /// Returns the rooms that get notices of this kind about a cluster.
-    pub fn hearing<'a>(&'a self, notice: Notice, cluster: &'a str) -> impl Iterator<Item = &'a Place> {
+    pub fn hearing<'a>(&'a self, notice: Notice, cluster: &'a str) -> impl Iterator<Item = &'a RoomId> {
         self.rooms.iter().filter(move |room| room.hears(notice, cluster)).map(|room| &room.place)
     }
 

@@ -2,7 +2,7 @@
 //! or workloads, and name clusters only if a token protects the endpoint.
 
 use crate::app::App;
-use crate::interfaces::api::Problem;
+use crate::interfaces::api::ApiProblem;
 use crate::interfaces::{bearer, server};
 use axum::Router;
 use axum::extract::State;
@@ -41,12 +41,12 @@ async fn read_database(app: &App) -> Result<Gauges, LedgerError> {
     app.ledger.gauges().await
 }
 
-async fn metrics(State(app): State<App>, headers: HeaderMap) -> Result<Response, Problem> {
+async fn metrics(State(app): State<App>, headers: HeaderMap) -> Result<Response, ApiProblem> {
     if let Some(token) = &app.config.metrics.token
         && !bearer::has(&headers, token)
     {
         let detail = "Send the token of [metrics] in petrel.toml as `Authorization: Bearer`.";
-        return Err(Problem::new(StatusCode::UNAUTHORIZED, "No valid token", detail));
+        return Err(ApiProblem::new(StatusCode::UNAUTHORIZED, "No valid token", detail));
     }
     app.metrics.refused_file("policy", app.policy.refused().is_some());
     app.metrics.refused_file("rules", app.healer.rules.refused().is_some());

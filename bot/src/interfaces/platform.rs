@@ -25,12 +25,12 @@ pub trait ChatPlatform: Send + Sync {
         &'a self,
         delivery: &'a Delivery,
         card: &'a Card,
-    ) -> BoxFuture<'a, Result<String, Undelivered>>;
+    ) -> BoxFuture<'a, Result<String, DeliveryError>>;
 }
 
 /// Why a card was not delivered.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Undelivered {
+pub struct DeliveryError {
     /// The reason for the log and the console. Tells people what to do if they must act.
     pub why: String,
     /// The delay before the next delivery to this room. If `None`, the outbox chooses the delay.
@@ -56,35 +56,35 @@ pub enum FailureKind {
     Closed,
 }
 
-impl Undelivered {
-    fn of(kind: FailureKind, why: impl ToString) -> Undelivered {
-        Undelivered { why: why.to_string(), after: None, kind, posted_nothing: false }
+impl DeliveryError {
+    fn of(kind: FailureKind, why: impl ToString) -> DeliveryError {
+        DeliveryError { why: why.to_string(), after: None, kind, posted_nothing: false }
     }
 
     /// Creates an error after which the outbox retries for a day.
-    pub fn later(why: impl ToString) -> Undelivered {
-        Undelivered::of(FailureKind::Later, why)
+    pub fn later(why: impl ToString) -> DeliveryError {
+        DeliveryError::of(FailureKind::Later, why)
     }
 
     /// Creates the error for a rate limit. `deliver` must return it instead of waiting.
-    pub fn paced(wait: Duration) -> Undelivered {
-        let paced = Undelivered::of(FailureKind::Paced, "waiting for the rate limit");
-        Undelivered { after: Some(wait), posted_nothing: true, ..paced }
+    pub fn paced(wait: Duration) -> DeliveryError {
+        let paced = DeliveryError::of(FailureKind::Paced, "waiting for the rate limit");
+        DeliveryError { after: Some(wait), posted_nothing: true, ..paced }
     }
 
     /// Creates the error for a deleted message. The next delivery has no `message`.
-    pub fn gone(why: impl ToString) -> Undelivered {
-        Undelivered::of(FailureKind::Gone, why)
+    pub fn gone(why: impl ToString) -> DeliveryError {
+        DeliveryError::of(FailureKind::Gone, why)
     }
 
     /// Creates an error that a person must repair, such as a missing invitation of the app.
-    pub fn blocked(why: impl ToString) -> Undelivered {
-        Undelivered::of(FailureKind::Blocked, why)
+    pub fn blocked(why: impl ToString) -> DeliveryError {
+        DeliveryError::of(FailureKind::Blocked, why)
     }
 
     /// Creates the error for a person who accepts no direct messages.
-    pub fn closed(why: impl ToString) -> Undelivered {
-        Undelivered::of(FailureKind::Closed, why)
+    pub fn closed(why: impl ToString) -> DeliveryError {
+        DeliveryError::of(FailureKind::Closed, why)
     }
 }
 
@@ -104,13 +104,13 @@ impl ChatPlatform for ConsoleRooms {
         &'a self,
         delivery: &'a Delivery,
         card: &'a Card,
-    ) -> BoxFuture<'a, Result<String, Undelivered>> {
+    ) -> BoxFuture<'a, Result<String, DeliveryError>> {
         Box::pin(async move {
             // Do not store a card that contains a secret. The person's page has already shown the
             // secret once.
             let shown = if card.has_secret { &draw::shown_once() } else { card };
             let posted = self.0.room_card(delivery, &draw::json(shown), jiff::Timestamp::now()).await;
-            posted.map(|id| id.to_string()).map_err(Undelivered::later)
+            posted.map(|id| id.to_string()).map_err(DeliveryError::later)
         })
     }
 }

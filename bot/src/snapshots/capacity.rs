@@ -7,7 +7,7 @@ use std::time::Duration;
 const DAYS: u64 = 30;
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct RunsOut {
+pub struct ExpectedShortage {
     /// The namespace of a volume. `None` for node pools.
     pub namespace: Option<String>,
     /// The resource, such as `cpu of node pool web`.
@@ -17,24 +17,24 @@ pub struct RunsOut {
 
 /// Returns the resources of a cluster that will soon run out, the most urgent first. Ignores
 /// errors, because a cluster without metrics has no forecast.
-pub async fn read(cluster: &Cluster) -> Vec<RunsOut> {
+pub async fn read(cluster: &Cluster) -> Vec<ExpectedShortage> {
     let now = Timestamp::now();
     let (pools, volumes) = futures::join!(
         pools_that_run_out(cluster, Duration::from_secs(DAYS * 86_400), now),
         volumes(cluster, now)
     );
-    let pools = pools.unwrap_or_default().into_iter().map(|(pool, resource, days)| RunsOut {
+    let pools = pools.unwrap_or_default().into_iter().map(|(pool, resource, days)| ExpectedShortage {
         namespace: None,
         what: format!("{resource} of node pool {pool}"),
         days,
     });
-    let mut all: Vec<RunsOut> = pools.chain(volumes).collect();
+    let mut all: Vec<ExpectedShortage> = pools.chain(volumes).collect();
     all.sort_by(|a, b| a.days.total_cmp(&b.days));
     all
 }
 
 /// Returns volumes that will soon be full if they continue to grow as in the last day.
-async fn volumes(cluster: &Cluster, now: Timestamp) -> Vec<RunsOut> {
+async fn volumes(cluster: &Cluster, now: Timestamp) -> Vec<ExpectedShortage> {
     let Ok(prometheus) = cluster.prometheus() else { return Vec::new() };
     let free = format!("kubelet_volume_stats_available_bytes{{{}}}", prometheus.labels());
     let query = format!("{free} / -(deriv({free}[1d]) < 0) / 86400 < {DAYS}");
@@ -42,7 +42,7 @@ async fn volumes(cluster: &Cluster, now: Timestamp) -> Vec<RunsOut> {
     let volume = |sample: actions::metric::Sample| {
         let label = |name| sample.labels.get(name).cloned();
         let what = format!("space of volume {}", label("persistentvolumeclaim")?);
-        Some(RunsOut { namespace: label("namespace"), what, days: sample.value })
+        Some(ExpectedShortage { namespace: label("namespace"), what, days: sample.value })
     };
     found.data.into_iter().filter_map(volume).collect()
 }

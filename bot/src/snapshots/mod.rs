@@ -2,7 +2,7 @@
 
 mod capacity;
 
-pub use capacity::RunsOut;
+pub use capacity::ExpectedShortage;
 
 use crate::cache::Cache;
 use actions::cluster::{Cluster, Health, KubernetesUser};
@@ -32,7 +32,7 @@ pub struct Snapshots {
     health: Cache<SnapshotKey, Health>,
     /// Whether the user may list objects, by kind and namespace.
     rights: Cache<(SnapshotKey, String, Option<String>), bool>,
-    capacity: Cache<SnapshotKey, Arc<Vec<RunsOut>>>,
+    capacity: Cache<SnapshotKey, Arc<Vec<ExpectedShortage>>>,
     releases: Cache<SnapshotKey, Result<Arc<Vec<Revision>>, String>>,
     api_versions: Cache<SnapshotKey, Option<Arc<Vec<String>>>>,
     /// The schemas of manifests, by API version.
@@ -61,7 +61,11 @@ impl Snapshots {
     }
 
     /// Returns the resources that will soon run out, the most urgent first.
-    pub async fn capacity(&self, cluster: &Cluster, patience: Duration) -> Option<Arc<Vec<RunsOut>>> {
+    pub async fn capacity(
+        &self,
+        cluster: &Cluster,
+        patience: Duration,
+    ) -> Option<Arc<Vec<ExpectedShortage>>> {
         let asked = cluster.clone();
         let read = async move { Arc::new(capacity::read(&asked).await) };
         self.capacity.get(key(cluster), CAPACITY_FRESH, patience, read).await

@@ -8,7 +8,7 @@ use crate::{app::App, config::AuditStream};
 use actions::{cluster::chain, webhook::Webhook};
 use hyper_rustls::ConfigBuilderExt;
 use jiff::Timestamp;
-use ledger::{Sealed, Ticker};
+use ledger::{SealedEntry, Ticker};
 use reqwest::Url;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -113,7 +113,7 @@ impl AuditSink {
     }
 
     /// Sends a batch, and returns after the receiver has accepted it.
-    async fn send(&self, batch: &[Sealed], source: &str) -> Result<(), String> {
+    async fn send(&self, batch: &[SealedEntry], source: &str) -> Result<(), String> {
         match self {
             AuditSink::Http(webhook) => {
                 let events: Vec<String> = batch.iter().map(|entry| cloud_event(entry, source)).collect();
@@ -162,7 +162,7 @@ async fn deliver(mut stream: impl AsyncRead + AsyncWrite + Unpin, text: &str) ->
 }
 
 /// Formats an entry as a CloudEvent 1.0. Copies the hashed text of the entry without changes.
-fn cloud_event(Sealed { seq, at, kind, line }: &Sealed, source: &str) -> String {
+fn cloud_event(SealedEntry { seq, at, kind, line }: &SealedEntry, source: &str) -> String {
     let time = at.map(|at| format!(r#""time":"{at}","#)).unwrap_or_default();
     let (source, kind) = (serde_json::json!(source), serde_json::json!(format!("petrel.{kind}")));
     // Add a digest to the event's id, because new entries reuse sequence numbers after a backup is
@@ -174,7 +174,7 @@ fn cloud_event(Sealed { seq, at, kind, line }: &Sealed, source: &str) -> String 
 }
 
 /// Formats an entry as a syslog message (RFC 5424) after its length (RFC 6587, octet counting).
-fn syslog(Sealed { at, kind, line, .. }: &Sealed) -> String {
+fn syslog(SealedEntry { at, kind, line, .. }: &SealedEntry) -> String {
     // Facility 13 is "log audit", severity 6 is "informational".
     let at = at.as_ref().map_or("-".to_string(), Timestamp::to_string);
     let kind: String = kind.chars().filter(char::is_ascii_graphic).take(32).collect();
@@ -187,9 +187,14 @@ mod tests {
     use super::*;
     use serde_json::Value;
 
-    fn entry() -> Sealed {
+    fn entry() -> SealedEntry {
         let at = "2026-12-24T01:02:03.456789Z".parse().unwrap();
-        Sealed { seq: 7, at: Some(at), kind: "vote.approved".into(), line: r#"{"seq":7,"said":"ä"}"#.into() }
+        SealedEntry {
+            seq: 7,
+            at: Some(at),
+            kind: "vote.approved".into(),
+            line: r#"{"seq":7,"said":"ä"}"#.into(),
+        }
     }
 
     #[test]

@@ -10,7 +10,7 @@ use crate::{
     commands::{
         answer::answer_line,
         decide::{answer, cancel, vote},
-        drift::{self, Clicked},
+        drift::{self, DriftClickOutcome},
         files,
         intervene::intervene,
         line::{self, not_for_room},
@@ -22,8 +22,8 @@ use actions::gate::Ballot;
 use heal::react::people::Intervention;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Actor, ChatEvent, Inbound, LedgerError, Refusal, Request, RequestId, RequestState, RunChoice, SubjectId,
-    Ticker, Verdict,
+    Actor, ChatEvent, ClaimedEvent, LedgerError, Refusal, Request, RequestId, RequestState, RunChoice,
+    SubjectId, Ticker, Verdict,
 };
 use serde_json::json;
 use std::time::Duration;
@@ -48,7 +48,7 @@ const RESCUE_EVERY: Duration = Duration::from_secs(2);
 /// The result of handling a typed command or click.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(clippy::large_enum_variant, reason = "one per event, and short-lived")]
-pub enum Handled {
+pub enum InboxOutcome {
     /// The room shows the answer, or will show it in a moment.
     Shown,
     /// The interface must show this card to the person now. Nobody else gets it.
@@ -57,12 +57,12 @@ pub enum Handled {
 
 /// Handles an event that `Ledger::receive` has returned. Can wait for slow clusters, so interfaces
 /// that must acknowledge an event within seconds call [`spawn`].
-pub async fn handle(app: &App, inbound: &Inbound) -> Handled {
+pub async fn handle(app: &App, inbound: &ClaimedEvent) -> InboxOutcome {
     match attempt(app, inbound).await {
         Ok(handled) => handled,
         Err(error) => {
             put_back(app, inbound, &error).await;
-            Handled::Private(Card {
+            InboxOutcome::Private(Card {
                 text: Some("Petrel stored your command and tries again soon.".into()),
                 ..Card::titled(Tone::Bad, "The database does not answer")
             })
@@ -71,7 +71,7 @@ pub async fn handle(app: &App, inbound: &Inbound) -> Handled {
 }
 
 /// Handles an event like [`handle`], but in a new task. Sends private answers through the outbox.
-pub fn spawn(app: &App, inbound: Inbound) {
+pub fn spawn(app: &App, inbound: ClaimedEvent) {
     let app = app.clone();
     tokio::spawn(async move {
         if let Err(error) = through_outbox(&app, &inbound).await {
@@ -82,7 +82,7 @@ pub fn spawn(app: &App, inbound: Inbound) {
 
 /// Releases an event for another attempt. The delay doubles with each attempt. If the release
 /// fails, the event becomes free when its claim expires.
-async fn put_back(app: &App, inbound: &Inbound, error: &LedgerError) {
+async fn put_back(app: &App, inbound: &ClaimedEvent, error: &LedgerError) {
     tracing::warn!(inbox.id = %inbound.id, attempts = inbound.attempts(), %error, "could not handle a command or click; trying again later");
     let wait = Duration::from_secs(1 << inbound.attempts().clamp(1, 6));
     if let Err(error) = app.ledger.put_back(inbound, wait).await {
@@ -112,7 +112,7 @@ pub async fn work(app: App) {
     }
 }
 
-async fn rescue(app: &App, inbound: &Inbound) -> Result<(), LedgerError> {
+async fn rescue(app: &App, inbound: &ClaimedEvent) -> Result<(), LedgerError> {
     // Show the command in the console room, because the dead process may not have shown it.
     if let ChatEvent::Line { text } = &inbound.event
         && inbound.place.platform() == "console"
@@ -128,7 +128,7 @@ async fn rescue(app: &App, inbound: &Inbound) -> Result<(), LedgerError> {
 }
 
 /// Stops handling an event after too many attempts. Tells the person and writes a log entry.
-async fn give_up(app: &App, inbound: &Inbound) -> Result<(), LedgerError> {
+async fn give_up(app: &App, inbound: &ClaimedEvent) -> Result<(), LedgerError> {
     let why = format!("it could not be handled in {MAX_ATTEMPTS} attempts");
     tracing::error!(inbox.id = %inbound.id, actor = %inbound.actor, place = %inbound.place, why, "gave up on a command or click after too many attempts");
     let card = Card {
@@ -142,18 +142,18 @@ async fn give_up(app: &App, inbound: &Inbound) -> Result<(), LedgerError> {
     app.ledger.give_up_event(inbound, &why, Timestamp::now()).await
 }
 
-async fn through_outbox(app: &App, inbound: &Inbound) -> Result<(), LedgerError> {
-    if let Handled::Private(card) = attempt(app, inbound).await? {
+async fn through_outbox(app: &App, inbound: &ClaimedEvent) -> Result<(), LedgerError> {
+    if let InboxOutcome::Private(card) = attempt(app, inbound).await? {
         app.ledger.post(&key(inbound), &inbound.place, Some(&inbound.actor), &draw::json(&card)).await?;
     }
     Ok(())
 }
 
-fn key(inbound: &Inbound) -> String {
+fn key(inbound: &ClaimedEvent) -> String {
     format!("inbox:{}", inbound.id)
 }
 
-async fn attempt(app: &App, inbound: &Inbound) -> Result<Handled, LedgerError> {
+async fn attempt(app: &App, inbound: &ClaimedEvent) -> Result<InboxOutcome, LedgerError> {
     let reply = reply(app, inbound);
     tokio::pin!(reply);
     let reply = match tokio::time::timeout(FIRST_ANSWER, &mut reply).await {
@@ -180,21 +180,21 @@ async fn attempt(app: &App, inbound: &Inbound) -> Result<Handled, LedgerError> {
         Reply::Public(card) | Reply::PublicError(card)
             if !app.is_for_room(&inbound.place, &card.guard, inbound.at) =>
         {
-            Handled::Private(access::only_for_you(*card))
+            InboxOutcome::Private(access::only_for_you(*card))
         }
         Reply::Public(card) | Reply::PublicError(card) => {
             app.ledger.post(&key(inbound), &inbound.place, None, &draw::json(&card)).await?;
-            Handled::Shown
+            InboxOutcome::Shown
         }
         Reply::Request(request) if is_refused(&request) => {
             if let Some(view) = app.ledger.view(request.id).await? {
                 let card = draw::json(&cards::request::request(app, &view, inbound.at));
                 app.ledger.post(&key(inbound), &inbound.place, Some(&inbound.actor), &card).await?;
             }
-            Handled::Shown
+            InboxOutcome::Shown
         }
         // The person clicked on the request's card, so the room already shows that card.
-        Reply::Request(_) if matches!(inbound.event, ChatEvent::Click { .. }) => Handled::Shown,
+        Reply::Request(_) if matches!(inbound.event, ChatEvent::Click { .. }) => InboxOutcome::Shown,
         Reply::Request(request) => {
             // Show the card in this room too, because the person may have typed a decision about a
             // request from another room.
@@ -207,17 +207,17 @@ async fn attempt(app: &App, inbound: &Inbound) -> Result<Handled, LedgerError> {
                 }
             }
             match request.ask.key == key(inbound) {
-                true => Handled::Shown,
+                true => InboxOutcome::Shown,
                 // Confirm the decision privately, because the request's card may have scrolled out
                 // of view.
                 false => {
                     let labels = app.labels(&request.plan.target.cluster);
-                    Handled::Private(draw::decided(&request, &labels))
+                    InboxOutcome::Private(draw::decided(&request, &labels))
                 }
             }
         }
-        Reply::Private(card) | Reply::PrivateError(card) => Handled::Private(*card),
-        Reply::Refused(refusal) => Handled::Private(refused(app, inbound, &refusal).await?),
+        Reply::Private(card) | Reply::PrivateError(card) => InboxOutcome::Private(*card),
+        Reply::Refused(refusal) => InboxOutcome::Private(refused(app, inbound, &refusal).await?),
     };
     app.ledger.handled(inbound).await?;
     app.metrics.event(Timestamp::now().duration_since(inbound.at).try_into().unwrap_or_default());
@@ -225,7 +225,7 @@ async fn attempt(app: &App, inbound: &Inbound) -> Result<Handled, LedgerError> {
 }
 
 /// Returns the card of a refusal. For a refused vote, the card names the people who may approve.
-async fn refused(app: &App, inbound: &Inbound, refusal: &Refusal) -> Result<Card, LedgerError> {
+async fn refused(app: &App, inbound: &ClaimedEvent, refusal: &Refusal) -> Result<Card, LedgerError> {
     let ChatEvent::Click { subject, digest, .. } = &inbound.event else { return Ok(draw::refusal(refusal)) };
     let mut card = draw::refused_click(refusal, *subject, digest);
     let request = subject.as_request();
@@ -250,7 +250,7 @@ async fn refused(app: &App, inbound: &Inbound, refusal: &Refusal) -> Result<Card
     Ok(card)
 }
 
-async fn reply(app: &App, inbound: &Inbound) -> Result<Reply, LedgerError> {
+async fn reply(app: &App, inbound: &ClaimedEvent) -> Result<Reply, LedgerError> {
     let (actor, now) = (&inbound.actor, inbound.at);
     let (button, subject, digest, reason, typed) = match &inbound.event {
         ChatEvent::Line { text } => {
@@ -318,23 +318,23 @@ async fn reply(app: &App, inbound: &Inbound) -> Result<Reply, LedgerError> {
 /// Handles the buttons that accept an unapproved change or restore the approved version.
 async fn click_on_drift(
     app: &App,
-    inbound: &Inbound,
+    inbound: &ClaimedEvent,
     action: ButtonAction,
     subject: SubjectId,
     digest: &str,
 ) -> Result<Reply, LedgerError> {
     let (actor, now) = (&inbound.actor, inbound.at);
     let Some(who) = app.gate.who(actor).await? else {
-        return Ok(Reply::Refused(app.gate.stranger(actor)));
+        return Ok(Reply::Refused(app.gate.unknown_identity(actor)));
     };
     let (key, place) = (key(inbound), Some(inbound.place.clone()));
     let caller = Caller { actor: actor.clone(), who, place, key, now };
     match drift::click(app, &caller, action, subject.as_object(), digest).await {
-        Ok(Clicked::Command(typed)) => {
+        Ok(DriftClickOutcome::Command(typed)) => {
             let (id, place) = (RequestId(inbound.id.0), caller.place.as_ref());
             answer_line(app, id, actor, place, &caller.key, &typed, now).await
         }
-        Ok(Clicked::Answered(reply)) | Err(Stop::Reply(reply)) => Ok(reply),
+        Ok(DriftClickOutcome::Answered(reply)) | Err(Stop::Reply(reply)) => Ok(reply),
         Err(Stop::Ledger(error)) => Err(error),
     }
 }
@@ -342,7 +342,7 @@ async fn click_on_drift(
 /// Shows the details of the request or incident with this id.
 async fn details(app: &App, actor: &Actor, subject: SubjectId, now: Timestamp) -> Result<Reply, LedgerError> {
     let Some(who) = app.gate.who(actor).await? else {
-        return Ok(Reply::Refused(app.gate.stranger(actor)));
+        return Ok(Reply::Refused(app.gate.unknown_identity(actor)));
     };
     Ok(match app.view_for(&who, subject.as_request(), now).await? {
         Some(view) => {

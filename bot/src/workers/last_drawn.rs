@@ -2,14 +2,14 @@
 //! limit the number of edits, and an edit can move the text that somebody is reading.
 
 use crate::cards::{Card, draw};
-use ledger::{CardId, Delivery, Place};
+use ledger::{CardId, Delivery, RoomId};
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// For each card and room, the token of the last claim and a digest of the card.
 #[derive(Default)]
-pub struct LastDrawn(Mutex<HashMap<(CardId, Place), (i64, u64)>>);
+pub struct LastDrawn(Mutex<HashMap<(CardId, RoomId), (i64, u64)>>);
 
 impl LastDrawn {
     /// Maximum number of remembered cards.
@@ -30,7 +30,7 @@ impl LastDrawn {
         known.insert((delivery.card, delivery.place.clone()), (delivery.token, digest(card)));
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<(CardId, Place), (i64, u64)>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<(CardId, RoomId), (i64, u64)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -51,7 +51,7 @@ mod tests {
     fn a_card_that_looks_the_same_is_not_sent_again() {
         let delivery = |token, message: Option<&str>| Delivery {
             card: CardId(Default::default()),
-            place: Place("slack:T1:A".into()),
+            place: RoomId("slack:T1:A".into()),
             only_for: None,
             subject: CardSubject::Request(RequestId::new()),
             key: None,

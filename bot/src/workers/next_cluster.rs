@@ -5,7 +5,7 @@ use crate::access::Guard;
 use crate::app::App;
 use crate::cards::{Card, Tone, draw};
 use actions::policy::Access;
-use actions::{catalogue, gate::Submitted};
+use actions::{catalogue, gate::SubmitOutcome};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Ask, Decision, EntryFilter, LedgerError, Request, RequestId, RequestOrigin, Target, Ticker};
 use serde_json::json;
@@ -57,12 +57,12 @@ async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<(), Le
     let filter = EntryFilter { request: id, kind, limit: 1, ..EntryFilter::default() };
     let why = if app.ledger.entries(&filter).await?.is_empty() {
         let why = match app.gate.submit(ask, &RequestOrigin::Other, now).await? {
-            Submitted::Request { request, .. } => match request.decision {
+            SubmitOutcome::Request { request, .. } => match request.decision {
                 Decision::Refuse { reason, .. } => reason,
                 Decision::Allow { .. } | Decision::Needs { .. } => return Ok(()),
             },
-            Submitted::NotFound(why) | Submitted::NoPlan(why) | Submitted::NoChange(why) => why,
-            Submitted::Refused(refusal) => refusal.to_string(),
+            SubmitOutcome::NotFound(why) | SubmitOutcome::NoPlan(why) | SubmitOutcome::NoChange(why) => why,
+            SubmitOutcome::Refused(refusal) => refusal.to_string(),
         };
         // Leave out the reason, because all readers of the first request see this entry.
         app.ledger.record(STOPPED, "petrel", id, &json!({ "cluster": cluster }), now).await?;

@@ -9,7 +9,7 @@ use crate::commands::people;
 use crate::config::Notice;
 use heal::{incident::Incident, react::incident_of};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Actor, DueNotice, LedgerError, Place, Request, RequestState, RequestView, Run, Ticker, Wake};
+use ledger::{Actor, DueNotice, LedgerError, Request, RequestState, RequestView, RoomId, Run, Ticker, Wake};
 use serde_json::Value;
 use std::{collections::BTreeSet, time::Duration};
 use uuid::Uuid;
@@ -52,7 +52,7 @@ async fn post(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
     };
     let request = &view.request;
     let cluster = &request.plan.target.cluster;
-    let mut places: BTreeSet<&Place> = app.config.hearing(due.notice, cluster).collect();
+    let mut places: BTreeSet<&RoomId> = app.config.hearing(due.notice, cluster).collect();
     match due.notice {
         // Skip the notice, because the request no longer waits for approval.
         Notice::Approvals if request.state != RequestState::Awaiting => {}
@@ -112,7 +112,7 @@ async fn post_question(app: &App, due: &DueNotice, view: &RequestView) -> Result
     let question = draw::question(view, &app.labels(cluster), Timestamp::now());
     let card = draw::json(&question);
     let key = format!("question:{}:{}", due.request, asked.as_deref().unwrap_or_default());
-    let places: BTreeSet<&Place> =
+    let places: BTreeSet<&RoomId> =
         app.config.hearing(Notice::Approvals, cluster).chain(&request.ask.place).collect();
     let shown = app.ledger.shown_in(request.id.0).await?;
     for place in places {
@@ -140,7 +140,7 @@ async fn post_unreadable(app: &App, due: &DueNotice) -> Result<(), LedgerError> 
         ..Card::titled(Tone::Urgent, format!("Petrel cannot finish request {}", id.short()))
     });
     let clusters = app.clusters.names();
-    let places: BTreeSet<&Place> =
+    let places: BTreeSet<&RoomId> =
         clusters.iter().flat_map(|cluster| app.config.hearing(Notice::Unknown, cluster)).collect();
     for place in places {
         app.ledger.post(&format!("unknown:{id}:{}:{place}", due.revision), place, None, &card).await?;

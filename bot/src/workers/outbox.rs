@@ -8,13 +8,13 @@ use super::last_drawn::LastDrawn;
 use crate::access::is_direct;
 use crate::app::App;
 use crate::cards::{Card, Tone, draw, incident, request};
-use crate::interfaces::platform::{ChatPlatform, FailureKind, Undelivered};
+use crate::interfaces::platform::{ChatPlatform, DeliveryError, FailureKind};
 use actions::trace;
 use futures::FutureExt;
 use jiff::Timestamp;
 use ledger::{
-    Actor, CARD_EDIT_DELAY, CardSubject, Delivery, LedgerError, Place, RequestId, RunMessage, Take, Ticker,
-    Wake,
+    Actor, CARD_EDIT_DELAY, CardSubject, Delivery, DeliveryLimits, LedgerError, RequestId, RoomId,
+    RunMessage, Ticker, Wake,
 };
 use serde_json::Value;
 use std::collections::HashMap;
@@ -85,7 +85,11 @@ pub async fn work(app: App, chat: Arc<dyn ChatPlatform>) {
 
 async fn claim(app: &App, chat: &dyn ChatPlatform, rooms: &BusyRooms, limit: usize) -> Vec<Delivery> {
     let at_once = chat.at_once();
-    let take = Take { limit: limit as u32, per_room: at_once, except: rooms.closed(at_once, Instant::now()) };
+    let take = DeliveryLimits {
+        limit: limit as u32,
+        per_room: at_once,
+        except: rooms.closed(at_once, Instant::now()),
+    };
     app.ledger.claim_deliveries(chat.platform(), &app.worker, LEASE, &take).await.unwrap_or_else(|error| {
         tracing::warn!(%error, platform = chat.platform(), "could not claim cards to deliver");
         Vec::new()
@@ -93,7 +97,7 @@ async fn claim(app: &App, chat: &dyn ChatPlatform, rooms: &BusyRooms, limit: usi
 }
 
 struct FinishedDelivery {
-    place: Place,
+    place: RoomId,
     /// The pause that the platform demands for this room.
     pause: Option<Duration>,
 }
@@ -101,15 +105,15 @@ struct FinishedDelivery {
 /// The rooms with deliveries in progress, and the paused rooms.
 #[derive(Default)]
 struct BusyRooms {
-    busy: HashMap<Place, u32>,
-    paused: HashMap<Place, Instant>,
+    busy: HashMap<RoomId, u32>,
+    paused: HashMap<RoomId, Instant>,
     /// When the last delivered card may be edited again: the time of its delivery plus
     /// `CARD_EDIT_DELAY`.
     rested: Option<Instant>,
 }
 
 impl BusyRooms {
-    fn begin(&mut self, place: &Place) {
+    fn begin(&mut self, place: &RoomId) {
         *self.busy.entry(place.clone()).or_default() += 1;
     }
 
@@ -128,7 +132,7 @@ impl BusyRooms {
     }
 
     /// Returns the rooms for which the worker claims no cards now.
-    fn closed(&self, at_once: u32, now: Instant) -> Vec<Place> {
+    fn closed(&self, at_once: u32, now: Instant) -> Vec<RoomId> {
         let full = self.busy.iter().filter(|(_, count)| **count >= at_once).map(|(place, _)| place);
         let paused = self.paused.iter().filter(|(_, until)| **until > now).map(|(place, _)| place);
         full.chain(paused).cloned().collect()
@@ -178,10 +182,10 @@ async fn deliver(
                     Ok((message, card.has_secret))
                 }
                 Ok(Err(undelivered)) => Err(undelivered),
-                Err(_) => Err(Undelivered::later(format!("no answer within {} s", DEADLINE.as_secs()))),
+                Err(_) => Err(DeliveryError::later(format!("no answer within {} s", DEADLINE.as_secs()))),
             }
         }
-        Err(why) => Err(Undelivered::later(why)),
+        Err(why) => Err(DeliveryError::later(why)),
     };
     let (noted, pause) = match outcome {
         Ok((message, has_secret)) => {
@@ -214,8 +218,8 @@ async fn delivered(
     Ok(())
 }
 
-async fn failed(app: &App, delivery: &Delivery, undelivered: Undelivered) -> Result<(), LedgerError> {
-    let Undelivered { why, after, kind, posted_nothing } = undelivered;
+async fn failed(app: &App, delivery: &Delivery, undelivered: DeliveryError) -> Result<(), LedgerError> {
+    let DeliveryError { why, after, kind, posted_nothing } = undelivered;
     if posted_nothing && !delivery.may_be_posted {
         app.ledger.posted_nothing(delivery).await?;
     }
@@ -266,7 +270,7 @@ async fn tell_requester(app: &App, delivery: &Delivery) -> Result<(), LedgerErro
         && let Ok(card) = serde_json::from_value::<Card>(card.clone())
     {
         let card = draw::json(&personal(app, &actor, card).await?);
-        app.ledger.post(&format!("{key}:requester"), &Place::direct(&actor), Some(&actor), &card).await?;
+        app.ledger.post(&format!("{key}:requester"), &RoomId::direct(&actor), Some(&actor), &card).await?;
     }
     Ok(())
 }
@@ -377,7 +381,7 @@ mod tests {
     #[test]
     fn nothing_is_claimed_for_a_room_that_is_full_or_paused() {
         let (now, second) = (Instant::now(), Duration::from_secs(1));
-        let [a, b] = ["slack:T1:A", "slack:T1:B"].map(|place| Place(place.into()));
+        let [a, b] = ["slack:T1:A", "slack:T1:B"].map(|place| RoomId(place.into()));
         let mut rooms = BusyRooms::default();
         rooms.begin(&a);
         assert_eq!(rooms.closed(1, now), std::slice::from_ref(&a));
@@ -394,7 +398,7 @@ mod tests {
         let (now, second) = (Instant::now(), Duration::from_secs(1));
         let mut rooms = BusyRooms::default();
         assert_eq!(rooms.next_look(now), None);
-        rooms.end(FinishedDelivery { place: Place("slack:T1:A".into()), pause: Some(second) }, now);
+        rooms.end(FinishedDelivery { place: RoomId("slack:T1:A".into()), pause: Some(second) }, now);
         assert_eq!(rooms.next_look(now), Some(CARD_EDIT_DELAY));
         assert_eq!(rooms.next_look(now + CARD_EDIT_DELAY), Some(second - CARD_EDIT_DELAY));
         assert_eq!(rooms.next_look(now + second), None);

@@ -7,16 +7,16 @@
 
 use crate::access::guard::{self, Guard};
 use crate::app::App;
-use crate::cards::{Card, News, Table, Tone, draw};
+use crate::cards::{Card, Table, Tone, UnreadSummary, draw};
 use crate::commands::grammar::{ParseContext, ParsedCommand, parse};
 use crate::commands::line::ask_without_room;
-use actions::catalogue::{AppliedProposal, Due, PlanError};
+use actions::catalogue::{AppliedProposal, DueStep, PlanError};
 use actions::cluster::Cluster;
-use actions::gate::Submitted;
+use actions::gate::SubmitOutcome;
 use forecast::capacity::watch::{Bounds, WatchRecord};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Actor, EntryFilter, LedgerError, Place, Request, RequestFilter, RequestId, RequestOrigin, RequestState,
+    Actor, EntryFilter, LedgerError, Request, RequestFilter, RequestId, RequestOrigin, RequestState, RoomId,
     Ticker,
 };
 use serde_json::{Value, json};
@@ -52,11 +52,11 @@ struct Monitor {
     measurements: Option<WatchRecord>,
     recorded_at: Timestamp,
     /// The last requested floor.
-    requested_floor: Option<Due>,
+    requested_floor: Option<DueStep>,
     /// The floor for which planning fails, and the time of the first failure.
-    failing_floor: Option<(Due, Timestamp)>,
+    failing_floor: Option<(DueStep, Timestamp)>,
     /// Requests for floors that have no card and have not ended yet.
-    open_requests: Vec<(Due, RequestId)>,
+    open_requests: Vec<(DueStep, RequestId)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -264,8 +264,8 @@ impl ProposalCheck<'_> {
     async fn request_rollback(&self, monitor: &mut Monitor, why: &str) -> Result<(), LedgerError> {
         let key = format!("watch/{}", self.request.id);
         match self.submit("hpa rollback", &key, why).await? {
-            Submitted::Request { request, .. } => self.show_request(request.id).await?,
-            Submitted::Refused(refusal) => {
+            SubmitOutcome::Request { request, .. } => self.show_request(request.id).await?,
+            SubmitOutcome::Refused(refusal) => {
                 let line = self.command_line("hpa rollback");
                 let card = Card {
                     guard: Guard::request(self.request),
@@ -276,7 +276,9 @@ impl ProposalCheck<'_> {
                 };
                 self.post(&key, card).await?;
             }
-            Submitted::NotFound(_) | Submitted::NoPlan(_) | Submitted::NoChange(_) => return Ok(()),
+            SubmitOutcome::NotFound(_) | SubmitOutcome::NoPlan(_) | SubmitOutcome::NoChange(_) => {
+                return Ok(());
+            }
         }
         monitor.phase = MonitorPhase::LimitExceeded;
         self.post_measurements(monitor.measurements, true).await?;
@@ -284,18 +286,18 @@ impl ProposalCheck<'_> {
     }
 
     /// Requests the floor that is due. If it has no plan, the next check tries again.
-    async fn request_floor(&self, monitor: &mut Monitor, due: Due) -> Result<(), LedgerError> {
+    async fn request_floor(&self, monitor: &mut Monitor, due: DueStep) -> Result<(), LedgerError> {
         let key = format!("floor/{}/{}", self.request.id, due.index);
         let why = format!("step {} of the schedule of {}", due.index + 1, self.request.id.short());
         let earlier = monitor.failing_floor.take().filter(|(floor, _)| *floor == due);
         match self.submit("floor", &key, &why).await? {
-            Submitted::Request { request, .. } if request.state == RequestState::Awaiting => {
+            SubmitOutcome::Request { request, .. } if request.state == RequestState::Awaiting => {
                 self.show_request(request.id).await?;
             }
             // Show no card for a request that runs without approval. The audit log contains it.
-            Submitted::Request { request, .. } => monitor.open_requests.push((due, request.id)),
-            Submitted::Refused(refusal) => self.report_failed_floor(due, &refusal.to_string()).await?,
-            Submitted::NotFound(why) | Submitted::NoPlan(why) => {
+            SubmitOutcome::Request { request, .. } => monitor.open_requests.push((due, request.id)),
+            SubmitOutcome::Refused(refusal) => self.report_failed_floor(due, &refusal.to_string()).await?,
+            SubmitOutcome::NotFound(why) | SubmitOutcome::NoPlan(why) => {
                 let since = earlier.map_or(self.now, |(_, since)| since);
                 monitor.failing_floor = Some((due, since));
                 if self.now.duration_since(since) >= REPORT_NO_PLAN_AFTER {
@@ -304,14 +306,14 @@ impl ProposalCheck<'_> {
                 }
                 return Ok(());
             }
-            Submitted::NoChange(_) => return Ok(()),
+            SubmitOutcome::NoChange(_) => return Ok(()),
         }
         monitor.requested_floor = Some(due);
         Ok(())
     }
 
     /// Removes the requests that have ended from `open`, and reports those that did not succeed.
-    async fn report_failed_floors(&self, open: &mut Vec<(Due, RequestId)>) -> Result<(), LedgerError> {
+    async fn report_failed_floors(&self, open: &mut Vec<(DueStep, RequestId)>) -> Result<(), LedgerError> {
         for (due, id) in open.clone() {
             let state = self.app.ledger.view(id).await?.map(|view| view.request.state);
             let Some(state) = state.filter(|state| state.is_final()) else { continue };
@@ -326,7 +328,7 @@ impl ProposalCheck<'_> {
 
     /// Tells the proposal's room that Petrel could not change `minReplicas`, so a person must
     /// retry. Posts once for each scheduled change. `why` must be a whole sentence.
-    async fn report_failed_floor(&self, due: Due, why: &str) -> Result<(), LedgerError> {
+    async fn report_failed_floor(&self, due: DueStep, why: &str) -> Result<(), LedgerError> {
         let plan = &self.request.plan;
         let what = if due.is_last { "restore the original minimum" } else { "set the scheduled minimum" };
         let card = Card {
@@ -350,26 +352,26 @@ impl ProposalCheck<'_> {
     }
 
     /// Makes a request in the name of the forecast, once for each key.
-    async fn submit(&self, command: &str, key: &str, why: &str) -> Result<Submitted, LedgerError> {
+    async fn submit(&self, command: &str, key: &str, why: &str) -> Result<SubmitOutcome, LedgerError> {
         let line = self.command_line(command);
         let clusters = self.app.clusters.names();
         let parsed = match parse(&line, &ParseContext { clusters: &clusters, ..ParseContext::default() }) {
             Ok(ParsedCommand::Ask(parsed)) => parsed,
             // Unreachable, because Petrel has parsed the same target for the proposal.
-            Ok(_) | Err(_) => return Ok(Submitted::NoChange(format!("cannot parse `{line}`"))),
+            Ok(_) | Err(_) => return Ok(SubmitOutcome::NoChange(format!("cannot parse `{line}`"))),
         };
         let mut ask = ask_without_room(&self.actor(), key.to_string(), parsed);
         ask.why = Some(why.to_string());
         let submitted = self.app.gate.submit(ask, &RequestOrigin::Other, self.now).await?;
         match &submitted {
-            Submitted::Request { .. } => {}
-            Submitted::Refused(refusal) => {
+            SubmitOutcome::Request { .. } => {}
+            SubmitOutcome::Refused(refusal) => {
                 tracing::warn!(%refusal, line, "the policy refused a forecast-based autoscaler change; see docs/FORECAST.md");
             }
-            Submitted::NotFound(why) | Submitted::NoPlan(why) => {
+            SubmitOutcome::NotFound(why) | SubmitOutcome::NoPlan(why) => {
                 tracing::warn!(why, line, "could not plan a forecast-based autoscaler change; trying again");
             }
-            Submitted::NoChange(why) => {
+            SubmitOutcome::NoChange(why) => {
                 tracing::info!(why, line, "a forecast-based autoscaler change is not needed")
             }
         }
@@ -392,7 +394,7 @@ impl ProposalCheck<'_> {
     }
 
     /// Returns the room where a person made the request, or the room of the schedule that made it.
-    fn place(&self) -> Option<&Place> {
+    fn place(&self) -> Option<&RoomId> {
         let ask = &self.request.ask;
         let scheduled = self.app.config.schedules.iter().find(|scheduled| scheduled.actor == ask.actor);
         ask.place.as_ref().or(scheduled.map(|scheduled| &scheduled.place))
@@ -448,7 +450,11 @@ fn report_card(request: &Request, bounds: &Bounds, seen: Option<WatchRecord>, ro
     };
     let change = request.plan.summary.clone();
     Card {
-        news: (!rolls_back).then(|| News::Update { change, result: result.clone(), is_denial: false }),
+        news: (!rolls_back).then(|| UnreadSummary::Update {
+            change,
+            result: result.clone(),
+            is_denial: false,
+        }),
         guard: Guard::request(request),
         table: Table::new(&["", "Measured", "Limit"], rows.map(Vec::from), []),
         link: Some(format!("/requests/{}", request.id)),

@@ -25,7 +25,7 @@ async fn prune_regularly(app: &App) {
     ticker.wait(FIRST);
     while ticker.next().await {
         rotate_events(app).await;
-        if let Err(error) = app.ledger.record_strangers(Timestamp::now()).await {
+        if let Err(error) = app.ledger.record_unknown_identities(Timestamp::now()).await {
             tracing::warn!(%error, "could not write refused attempts by unknown users to the audit log; trying again in an hour");
         }
         match prune(app, Timestamp::now()).await {

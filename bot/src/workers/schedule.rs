@@ -11,13 +11,14 @@ use crate::commands::answer::answer_line;
 use crate::commands::grammar::{ParseContext, ParsedCommand, parse};
 use crate::commands::line::{ask_without_room, guard};
 use crate::commands::reply::Reply;
-use crate::config::Scheduled;
-use actions::gate::{Explanation, Submitted};
+use crate::config::ScheduledCommand;
+use actions::gate::{Explanation, SubmitOutcome};
 use actions::secret::hide_typed;
 use chrono::{DateTime, TimeDelta, Utc};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Actor, Decided, LedgerError, Request, RequestFilter, RequestId, RequestOrigin, RequestState, Ticker,
+    Actor, DecisionOutcome, LedgerError, Request, RequestFilter, RequestId, RequestOrigin, RequestState,
+    Ticker,
 };
 use std::{collections::HashMap, time::Duration};
 
@@ -55,7 +56,11 @@ async fn run_when_due(app: &App) {
 
 /// Returns the newest scheduled time that is due, allowing for its jitter. Skips times that are too
 /// old or were already handled (up to `done`).
-fn due(scheduled: &Scheduled, now: DateTime<Utc>, done: Option<DateTime<Utc>>) -> Option<DateTime<Utc>> {
+fn due(
+    scheduled: &ScheduledCommand,
+    now: DateTime<Utc>,
+    done: Option<DateTime<Utc>>,
+) -> Option<DateTime<Utc>> {
     let jitter = TimeDelta::from_std(scheduled.jitter).unwrap_or(TimeDelta::MAX);
     let oldest = now.checked_sub_signed(GRACE).and_then(|time| time.checked_sub_signed(jitter))?;
     let from = done.map_or(oldest, |done| done.max(oldest));
@@ -113,7 +118,7 @@ fn next<'a>(earlier: &'a [Request], actor: &Actor, now: Timestamp) -> ScheduleAc
 /// request.
 pub async fn run(
     app: &App,
-    scheduled: &Scheduled,
+    scheduled: &ScheduledCommand,
     tick: DateTime<Utc>,
     now: Timestamp,
 ) -> Result<(), LedgerError> {
@@ -162,24 +167,29 @@ pub async fn run(
     }
     let origin = renewed.map_or(RequestOrigin::Other, |old| RequestOrigin::Renewal(old.id));
     match app.gate.submit(ask, &origin, now).await? {
-        Submitted::Request { request, .. } if request.state == RequestState::Refused => {
+        SubmitOutcome::Request { request, .. } if request.state == RequestState::Refused => {
             let why = request.note.unwrap_or_default();
             not_run(app, scheduled, &format!("{why} Change the policy or the schedule."), now).await
         }
-        Submitted::Request { request, .. } => show(app, scheduled, &request, &earlier, now).await,
-        Submitted::NoChange(why) => {
+        SubmitOutcome::Request { request, .. } => show(app, scheduled, &request, &earlier, now).await,
+        SubmitOutcome::NoChange(why) => {
             tracing::info!(why, schedule = scheduled.name, "a scheduled command has nothing to do");
             Ok(())
         }
-        Submitted::NotFound(why) | Submitted::NoPlan(why) => not_run(app, scheduled, &why, now).await,
-        Submitted::Refused(refusal) => not_run(app, scheduled, &refusal.to_string(), now).await,
+        SubmitOutcome::NotFound(why) | SubmitOutcome::NoPlan(why) => not_run(app, scheduled, &why, now).await,
+        SubmitOutcome::Refused(refusal) => not_run(app, scheduled, &refusal.to_string(), now).await,
     }
 }
 
 /// Posts the reason why a command did not run. Posts it once a day, because a schedule can run
 /// every minute.
-async fn not_run(app: &App, scheduled: &Scheduled, why: &str, now: Timestamp) -> Result<(), LedgerError> {
-    let Scheduled { name, place, line, .. } = scheduled;
+async fn not_run(
+    app: &App,
+    scheduled: &ScheduledCommand,
+    why: &str,
+    now: Timestamp,
+) -> Result<(), LedgerError> {
+    let ScheduledCommand { name, place, line, .. } = scheduled;
     tracing::warn!(why, schedule = name, "a scheduled command did not run");
     let card = Card {
         text: Some(why.into()),
@@ -192,8 +202,13 @@ async fn not_run(app: &App, scheduled: &Scheduled, why: &str, now: Timestamp) ->
 }
 
 /// Runs a command that changes nothing, and posts its answer once for each key.
-async fn answer(app: &App, scheduled: &Scheduled, key: &str, now: Timestamp) -> Result<(), LedgerError> {
-    let Scheduled { actor, place, line, .. } = scheduled;
+async fn answer(
+    app: &App,
+    scheduled: &ScheduledCommand,
+    key: &str,
+    now: Timestamp,
+) -> Result<(), LedgerError> {
+    let ScheduledCommand { actor, place, line, .. } = scheduled;
     let why = match answer_line(app, RequestId::new(), actor, None, key, line, now).await? {
         Reply::Public(card) | Reply::PublicError(card) => {
             return app.ledger.post(key, place, None, &draw::json(&card)).await.map(drop);
@@ -208,7 +223,7 @@ async fn answer(app: &App, scheduled: &Scheduled, key: &str, now: Timestamp) -> 
 /// Shows a request, and cancels earlier requests of the schedule that nobody has answered.
 async fn show(
     app: &App,
-    scheduled: &Scheduled,
+    scheduled: &ScheduledCommand,
     request: &Request,
     earlier: &[Request],
     now: Timestamp,
@@ -221,7 +236,9 @@ async fn show(
     };
     for old in earlier.iter().filter(waits) {
         let why = format!("replaced by {}", request.id.short());
-        if let Decided::Refused(refusal) = app.gate.cancel(old.id, &scheduled.actor, Some(&why), now).await? {
+        if let DecisionOutcome::Refused(refusal) =
+            app.gate.cancel(old.id, &scheduled.actor, Some(&why), now).await?
+        {
             // Cancelling failed because somebody has just approved or denied the old request, so
             // show that request too.
             tracing::info!(%refusal, request.id = %old.id, "could not cancel an older request of a schedule");
@@ -235,16 +252,16 @@ async fn show(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ledger::Place;
+    use ledger::RoomId;
 
-    fn nightly(jitter: u64) -> Scheduled {
-        Scheduled {
+    fn nightly(jitter: u64) -> ScheduledCommand {
+        ScheduledCommand {
             name: "nightly".into(),
             actor: "schedule:nightly".parse().unwrap(),
             at: "0 0 3 * * * *".parse().unwrap(),
             zone: chrono_tz::Europe::Berlin,
             jitter: Duration::from_secs(jitter),
-            place: Place("console:ops".into()),
+            place: RoomId("console:ops".into()),
             line: "hpa propose deploy/checkout -n shop -c prod".into(),
         }
     }
@@ -267,7 +284,7 @@ mod tests {
     fn a_time_that_was_missed_is_made_up_for_soon_or_never() {
         assert_eq!(due(&nightly(0), at("2026-11-21T02:20:00Z"), None), Some(at("2026-11-21T02:00:00Z")));
         assert_eq!(due(&nightly(0), at("2026-11-21T02:40:00Z"), None), None);
-        let minutely = Scheduled { at: "0 * * * * * *".parse().unwrap(), ..nightly(0) };
+        let minutely = ScheduledCommand { at: "0 * * * * * *".parse().unwrap(), ..nightly(0) };
         let newest = at("2026-11-21T02:20:00Z");
         assert_eq!(due(&minutely, at("2026-11-21T02:20:30Z"), None), Some(newest), "the newest only");
     }

@@ -27,7 +27,7 @@ use bot::{
     workers::outbox,
 };
 use jiff::Timestamp;
-use ledger::{ObjectRef, PatchKind, Place, Plan, Request, RequestId, RequestOrigin, Step, testing};
+use ledger::{ObjectRef, PatchKind, Plan, Request, RequestId, RequestOrigin, RoomId, Step, testing};
 use serde_json::json;
 use std::sync::Arc;
 
@@ -131,7 +131,7 @@ async fn readers_of_an_answer_need_the_rights_for_everything_in_it() {
     let object = ObjectRef::new("apps/v1", "Deployment", Some("payroll"), "salaries");
     let steps = vec![Step::Patch { object, kind: PatchKind::Merge, body: json!({}) }];
     let plan = Plan { steps, ..testing::plan("checkout") };
-    let (ask, shown) = (testing::ask("checkout"), testing::shown(&plan));
+    let (ask, shown) = (testing::ask("checkout"), testing::masked_plan(&plan));
     let request =
         Request::new(RequestId::new(), ask, shown, testing::needs(1), "test".into(), Timestamp::now());
     env.app.ledger.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
@@ -209,7 +209,7 @@ async fn an_open_page_of_a_room_ends_when_its_reader_leaves_the_groups_of_the_ro
     let mut live = ann.events("room=war-room").await;
     let say = async |text: &str| {
         let card = draw::json(&Card::titled(Tone::Neutral, text));
-        app.ledger.post(text, &Place("console:war-room".into()), None, &card).await.unwrap();
+        app.ledger.post(text, &RoomId("console:war-room".into()), None, &card).await.unwrap();
     };
     say("first").await;
     live.until("a card", |html| html.contains("first")).await;

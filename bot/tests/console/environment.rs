@@ -86,7 +86,8 @@ impl Console {
         let ask = Ask { line, why: Some(why.into()), ..testing::ask("checkout") };
         // Use a long expiry, so that Petrel sends no message about it during the test.
         let quorum = Quorum { within_s: 3_600, ..testing::quorum(1) };
-        let (shown, decision) = (testing::shown(&plan), Decision::Needs { rule: "prod".into(), quorum });
+        let (shown, decision) =
+            (testing::masked_plan(&plan), Decision::Needs { rule: "prod".into(), quorum });
         let request = Request::new(RequestId::new(), ask, shown, decision, "test".into(), Timestamp::now());
         self.app.ledger.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
         request

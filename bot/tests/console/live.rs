@@ -67,7 +67,7 @@ async fn every_page_has_news_about_own_requests_until_the_room_is_read() {
     bob.click(&request, "deny", "not now", "application/json").await;
     let view = console.app.ledger.view(request.id).await.unwrap().unwrap();
     let line = draw::json(&draw::result(&view, &BTreeMap::new()));
-    console.app.ledger.post("result", &Place("console:ops".into()), None, &line).await.unwrap();
+    console.app.ledger.post("result", &RoomId("console:ops".into()), None, &line).await.unwrap();
     let has_news =
         async |browser: &Browser| browser.get("/help").await.text.contains("<strong>Denied by bob:");
     eventually("news for ann", async || has_news(&ann).await).await;

@@ -50,7 +50,7 @@ async fn pictures_need_a_session() {
     console.app.ledger.keep_picture(&kept, Timestamp::now()).await.unwrap();
     let picture = Some(cards::Picture { id: kept.id, alt: kept.alt.clone() });
     let shown = Card { picture, ..Card::titled(cards::Tone::Neutral, "Load") };
-    console.app.ledger.post("k", &Place("console:ops".into()), None, &draw::json(&shown)).await.unwrap();
+    console.app.ledger.post("k", &RoomId("console:ops".into()), None, &draw::json(&shown)).await.unwrap();
     let path = format!("/pictures/{}.svg", kept.id);
     let image = format!("<img class=\"picture\" src=\"{path}\" alt=\"load &lt;of&gt; checkout\"");
     eventually("the picture", async || ann.get("/rooms/ops").await.text.contains(&image)).await;
@@ -65,7 +65,7 @@ async fn pictures_need_a_session() {
     ] {
         assert_eq!(ann.get(&wrong).await.status, StatusCode::NOT_FOUND, "{wrong}");
     }
-    assert_eq!(console.stranger().get(&path).await.status, StatusCode::SEE_OTHER);
+    assert_eq!(console.unknown_identity().get(&path).await.status, StatusCode::SEE_OTHER);
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 use crate::mutant::fuzz;
 use bot::config::discord::is_id;
-use bot::interfaces::discord::interaction::{Incoming, Used, read};
+use bot::interfaces::discord::interaction::{DiscordPayload, InteractionSource, read};
 use bot::interfaces::discord::signature::verify;
 use ed25519_dalek::{Signer, SigningKey};
 
@@ -26,17 +26,21 @@ const SIGNATURES: &[&str] = &[
 
 #[test]
 fn an_interaction_is_refused_or_contains_only_safe_ids() {
-    assert!(matches!(read(INTERACTIONS[0].as_bytes()), Ok(Incoming::Ping)));
+    assert!(matches!(read(INTERACTIONS[0].as_bytes()), Ok(DiscordPayload::Ping)));
     assert!(
-        INTERACTIONS[1..].iter().all(|text| matches!(read(text.as_bytes()), Ok(Incoming::Interaction(_))))
+        INTERACTIONS[1..]
+            .iter()
+            .all(|text| matches!(read(text.as_bytes()), Ok(DiscordPayload::Interaction(_))))
     );
     fuzz!(INTERACTIONS, |text: &str| {
-        let Ok(Incoming::Interaction(interaction)) = read(text.as_bytes()) else { return };
+        let Ok(DiscordPayload::Interaction(interaction)) = read(text.as_bytes()) else { return };
         let from = &interaction.from;
         assert!(is_id(&interaction.id) && is_id(&from.channel) && is_id(&from.user));
         assert!(from.guild.as_deref().is_none_or(is_id));
         assert!(!interaction.token.is_empty() && !interaction.token.contains(['/', '?', '#', '%', ' ']));
-        if let Used::Button(Ok(button)) | Used::Modal { button: Ok(button), .. } = &interaction.used {
+        if let InteractionSource::Button(Ok(button)) | InteractionSource::Modal { button: Ok(button), .. } =
+            &interaction.used
+        {
             assert!(button.encode().len() <= 100);
         }
     });

@@ -2,8 +2,8 @@
 
 use crate::mutant::fuzz;
 use jiff::Timestamp;
-use patrol::engine::{AfterInput, Engine, Framing, Log, ReadChunk, Rules};
-use patrol::rule::{FieldTest, LogSource, Operator, Rule, Value, When};
+use patrol::engine::{AfterInput, CompiledRules, Engine, Framing, Log, ReadChunk};
+use patrol::rule::{FieldOperator, FieldTest, FieldValue, LogRule, LogSource, When};
 use std::sync::Arc;
 
 const LOGS: &[&str] = &[
@@ -18,7 +18,7 @@ const LOGS: &[&str] = &[
 
 #[test]
 fn a_log_with_any_content_is_read_to_its_end_without_a_panic() {
-    let rule = |name: &str, pattern: Option<&str>, tests| Rule {
+    let rule = |name: &str, pattern: Option<&str>, tests| LogRule {
         name: name.into(),
         logs: None,
         pattern: pattern.map(String::from),
@@ -27,11 +27,14 @@ fn a_log_with_any_content_is_read_to_its_end_without_a_panic() {
         report: When::EACH,
         severity: 3,
     };
-    let status =
-        FieldTest { field: "http.status".into(), operator: Operator::Greater, value: Value::Number(500.0) };
+    let status = FieldTest {
+        field: "http.status".into(),
+        operator: FieldOperator::Greater,
+        value: FieldValue::Number(500.0),
+    };
     let rules =
         [rule("a", Some(r"timeout (after (?<took>\S+))?"), Vec::new()), rule("b", None, vec![status])];
-    let rules = Arc::new(Rules::compile(&rules).expect("rules"));
+    let rules = Arc::new(CompiledRules::compile(&rules).expect("rules"));
     let now: Timestamp = "2026-01-31T12:00:01Z".parse().expect("a time");
     fuzz!(LOGS, |text: &str| {
         for framing in [Framing::Lines, Framing::Container] {

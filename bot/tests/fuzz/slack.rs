@@ -2,7 +2,7 @@
 
 use crate::mutant::fuzz;
 use bot::interfaces::slack::interaction::interaction;
-use bot::interfaces::slack::received::{InvalidPayload, Received};
+use bot::interfaces::slack::received::{InvalidPayload, ParsedPayload};
 use bot::interfaces::slack::{http, payload, signature};
 use ledger::ChatEvent;
 
@@ -30,8 +30,8 @@ const FORMS: &[&str] = &[
 ];
 
 /// Checks that a received event has a valid actor, place and key.
-fn assert_valid(received: Result<Received, InvalidPayload>) {
-    let Ok(Received::Event(arrival)) = received else { return };
+fn assert_valid(received: Result<ParsedPayload, InvalidPayload>) {
+    let Ok(ParsedPayload::Event(arrival)) = received else { return };
     let ids = |text: &str| text.split(':').all(|part| !part.is_empty()) && text.split(':').count() == 3;
     assert!(arrival.actor.kind() == "slack" && ids(arrival.actor.as_str()), "{arrival:?}");
     assert!(arrival.place.platform() == "slack" && ids(&arrival.place.0), "{arrival:?}");
@@ -45,7 +45,7 @@ fn assert_valid(received: Result<Received, InvalidPayload>) {
 fn every_event_is_accepted_refused_or_ignored() {
     assert!(matches!(
         payload::event(serde_json::from_str(EVENTS[1]).expect("a seed")),
-        Ok(Received::Event(_))
+        Ok(ParsedPayload::Event(_))
     ));
     fuzz!(EVENTS, |text: &str| {
         if let Ok(value) = serde_json::from_str(text) {

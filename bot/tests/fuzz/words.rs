@@ -1,7 +1,7 @@
 //! Fuzzes small values from the interfaces: actors, places, digests and ids.
 
 use crate::mutant::fuzz;
-use ledger::{Actor, Digest, Place, RequestId};
+use ledger::{Actor, Digest, RequestId, RoomId};
 
 const WORDS: &[&str] = &[
     "console:ann",
@@ -32,7 +32,7 @@ fn identifiers_parse_to_what_was_printed() {
             assert_eq!(id.to_string().parse::<RequestId>().ok(), Some(id));
             assert_eq!(id.short().len(), 8);
         }
-        let place: Place = serde_json::from_str(&json).expect("any text is a place");
+        let place: RoomId = serde_json::from_str(&json).expect("any text is a place");
         let parts = format!("{}:{}", place.platform(), place.room());
         assert_eq!(parts.strip_suffix(if text.contains(':') { "" } else { ":" }), Some(text));
     });

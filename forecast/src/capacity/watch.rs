@@ -41,7 +41,7 @@ pub struct WatchRecord {
 
 /// Why an applied proposal should be rolled back.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
-pub enum Outside {
+pub enum RollbackReason {
     #[error("the load differed from the forecast by {:.0} % over {:.1} h; the limit is {:.0} %", error * 100.0, hours, most * 100.0)]
     Drifted {
         /// The mean absolute percentage error of the forecast, as a fraction.
@@ -115,19 +115,19 @@ pub fn compare<'a>(
 
 impl WatchRecord {
     /// Returns the first exceeded limit, or `None` if the proposal is good.
-    pub fn outside(&self, bounds: &Bounds) -> Option<Outside> {
+    pub fn outside(&self, bounds: &Bounds) -> Option<RollbackReason> {
         if self.watched < bounds.after {
             return None;
         }
         let hours = self.watched.as_secs_f64() / 3600.0;
         if self.short_minutes > bounds.short * hours * 60.0 {
-            return Some(Outside::Short { minutes: self.short_minutes, hours, most: bounds.short });
+            return Some(RollbackReason::Short { minutes: self.short_minutes, hours, most: bounds.short });
         }
         if let Some(error) = self.error.filter(|error| *error > bounds.error) {
-            return Some(Outside::Drifted { error, hours, most: bounds.error });
+            return Some(RollbackReason::Drifted { error, hours, most: bounds.error });
         }
         let took = self.slowest_start.filter(|took| *took > bounds.start)?;
-        Some(Outside::Slow { took, most: bounds.start })
+        Some(RollbackReason::Slow { took, most: bounds.start })
     }
 }
 
@@ -138,7 +138,7 @@ mod tests {
 
     const STEP: Duration = Duration::from_secs(300);
 
-    fn outside(foreseen: &[f64], came: &[f64], held: &[f64]) -> Option<Outside> {
+    fn outside(foreseen: &[f64], came: &[f64], held: &[f64]) -> Option<RollbackReason> {
         compare(foreseen, came, held, STEP).outside(&Bounds::default())
     }
 
@@ -152,7 +152,7 @@ mod tests {
     fn a_wrong_forecast_and_a_shortage_exceed_the_bounds() {
         let lower = outside(&[10.0; 12], &[6.0; 12], &[12.0; 12]);
         assert!(
-            matches!(lower, Some(Outside::Drifted { error, .. }) if (error - 4.0 / 6.0).abs() < 1e-9),
+            matches!(lower, Some(RollbackReason::Drifted { error, .. }) if (error - 4.0 / 6.0).abs() < 1e-9),
             "{lower:?}"
         );
         let short = outside(&[10.0; 12], &[11.0; 12], &[10.5; 12]).unwrap();

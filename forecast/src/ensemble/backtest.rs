@@ -1,7 +1,7 @@
 //! The backtest: forecasts the end of the history from several earlier points in time (origins).
 //! The errors decide the weights of the ensemble's members.
 
-use super::members::Fitted;
+use super::members::FittedMember;
 use crate::Errors;
 use crate::history::History;
 use ndarray::{Array1, Array2, ArrayView1, Axis, s};
@@ -47,7 +47,7 @@ impl BacktestResults {
     /// `observed` is the history with its gaps, and `floor` is the smallest possible value.
     pub fn run(
         plan: &Origins,
-        members: &[Fitted],
+        members: &[FittedMember],
         histories: &[History],
         observed: &Array1<f64>,
         floor: f64,
@@ -62,7 +62,7 @@ impl BacktestResults {
             matrix
         };
         let actual = rows(&|origin| observed.slice(s![origin..origin + plan.steps]).to_owned());
-        let forecast = |member: &Fitted| {
+        let forecast = |member: &FittedMember| {
             rows(&|origin| member.forecast(histories, origin, plan.steps)).mapv_into(|value| value.max(floor))
         };
         let forecasts: Vec<Array2<f64>> = members.iter().map(forecast).collect();
@@ -92,7 +92,7 @@ fn log_error(forecast: ArrayView1<'_, f64>, actual: ArrayView1<'_, f64>) -> f64 
 /// Computes the weights of the members from the geometric mean of their errors at all origins,
 /// so that a single bad origin does not dominate.
 /// If a member was fitted both with and without spikes, only the better fit gets a weight.
-fn weights(members: &[Fitted], log_errors: &Array2<f64>) -> Array1<f64> {
+fn weights(members: &[FittedMember], log_errors: &Array2<f64>) -> Array1<f64> {
     let means = log_errors.mean_axis(Axis(1)).unwrap_or_else(|| Array1::zeros(members.len()));
     let best = means.fold(f64::INFINITY, |best, mean| best.min(*mean));
     let beaten = |k: usize| {

@@ -20,7 +20,7 @@ const DAYS: usize = 7;
 const WEEKS: usize = 4;
 
 #[derive(Debug, Clone)]
-pub(crate) struct Fitted {
+pub(crate) struct FittedMember {
     pub kind: MemberKind,
     /// Whether the method uses the history without spikes.
     pub cleaned: bool,
@@ -66,12 +66,12 @@ pub(crate) fn learn(
     periods: &[usize],
     design: &Design,
     damping: f64,
-) -> Vec<Fitted> {
+) -> Vec<FittedMember> {
     let plain = history.plain.slice(s![..learned]);
     let log = history.has_log();
     let values = history.values(log).slice(s![..learned]);
     let mut members = Vec::new();
-    let mut add = |kind, method| members.push(Fitted { kind, cleaned, method });
+    let mut add = |kind, method| members.push(FittedMember { kind, cleaned, method });
 
     let flat = design.fit(plain, Trend::Flat, damping);
     let season = flat.seasons().first().cloned().unwrap_or_else(|| array![0.0]);
@@ -133,10 +133,10 @@ fn bounds(values: ArrayView1<'_, f64>) -> (f64, f64) {
     (low - (high - low) / 2.0, high + (high - low) / 2.0)
 }
 
-impl Fitted {
+impl FittedMember {
     /// Whether `self` and `other` are the same method, possibly fitted to different parts of the
     /// history.
-    pub fn is(&self, other: &Fitted) -> bool {
+    pub fn is(&self, other: &FittedMember) -> bool {
         self.kind == other.kind && self.cleaned == other.cleaned
     }
 

@@ -15,7 +15,7 @@ use crate::seasonality::periods;
 use crate::{Backtest, Components, EnsembleMember, Errors, MemberKind, Options, Series};
 use backtest::{BacktestResults, Origins, combine, errors, naive_error};
 use intervals::coverage;
-use members::{Fitted, learn};
+use members::{FittedMember, learn};
 use ndarray::{Array1, Array2, Zip, s};
 
 /// Everything that was learned from a series. The values inside are scaled (see [`Scaler`]).
@@ -27,7 +27,7 @@ pub(crate) struct Ensemble {
     /// Trend and seasons, used only to explain the forecast. Each member fits its own trend and
     /// seasons.
     structure: PiecewiseLinear,
-    members: Vec<Fitted>,
+    members: Vec<FittedMember>,
     /// A description of each member, in the same order as `members`.
     pub records: Vec<EnsembleMember>,
     pub backtest: Backtest,
@@ -59,7 +59,7 @@ impl Ensemble {
             [filled].into_iter().chain(cleaned).map(|values| History::new(scale.clone(), values)).collect();
 
         let shortest = &periods[..periods.len().min(1)];
-        let learn_from = |learned: usize| -> Vec<Fitted> {
+        let learn_from = |learned: usize| -> Vec<FittedMember> {
             let design = Design::new(learned, shortest);
             let histories = histories.iter().enumerate();
             histories
@@ -78,7 +78,7 @@ impl Ensemble {
         let actual = outward(&trial.actual);
         let errors_of = |forecasts: &Array2<f64>| errors(&outward(forecasts), &actual, naive);
         let members_with_weights = members.iter().zip(&trial.weights).zip(&trial.forecasts);
-        let record = |((member, weight), forecasts): ((&Fitted, &f64), &Array2<f64>)| EnsembleMember {
+        let record = |((member, weight), forecasts): ((&FittedMember, &f64), &Array2<f64>)| EnsembleMember {
             kind: member.kind,
             cleaned: member.cleaned,
             weight: *weight,
@@ -136,7 +136,7 @@ impl Ensemble {
     /// Forecasts the values after the last one, in the units of the series.
     pub fn forecast(&self, horizon: usize) -> Array1<f64> {
         let History { scale, plain, .. } = &self.histories[0];
-        let forecast = |member: &Fitted| member.forecast(&self.histories, plain.len(), horizon);
+        let forecast = |member: &FittedMember| member.forecast(&self.histories, plain.len(), horizon);
         let forecasts: Vec<Array1<f64>> = self.members.iter().map(forecast).collect();
         let weights = self.records.iter().map(|member| member.weight).collect();
         combine(forecasts.iter().map(|forecast| forecast.view()), &weights)

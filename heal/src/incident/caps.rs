@@ -1,7 +1,7 @@
 //! Limits how many healings may start per hour for each workload, namespace, cluster and rule (G8).
 //! These limits apply in addition to the `limit` clauses of rules.
 
-use crate::{language::ast::LimitScope, rules::Past};
+use crate::{language::ast::LimitScope, rules::RuleHistory};
 use jiff::{SignedDuration, Timestamp};
 use ledger::incident::{Group, HealingAttempt};
 use std::fmt;
@@ -28,7 +28,7 @@ impl Default for Caps {
 
 /// The limit that another healing would exceed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub struct Capped {
+pub struct ExceededCap {
     pub scope: LimitScope,
     pub count: usize,
     pub window: SignedDuration,
@@ -36,7 +36,7 @@ pub struct Capped {
     pub until: Option<Timestamp>,
 }
 
-impl fmt::Display for Capped {
+impl fmt::Display for ExceededCap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (count, scope, window) = (self.count, self.scope.word(), self.window);
         match self.until {
@@ -62,7 +62,7 @@ impl Caps {
         target: &Group,
         attempts: &[HealingAttempt],
         now: Timestamp,
-    ) -> Option<Capped> {
+    ) -> Option<ExceededCap> {
         let capped = LimitScope::ALL.iter().filter_map(|scope| {
             let count = match scope {
                 LimitScope::Workload => self.workload,
@@ -77,7 +77,7 @@ impl Caps {
             // Another healing is allowed when the attempt with this index is older than the window.
             let leaves = times.len().checked_sub(count)?;
             let until = times.get(leaves).map(|at| at.saturating_add(self.window).unwrap_or(Timestamp::MAX));
-            Some(Capped { scope: *scope, count, window: self.window, until })
+            Some(ExceededCap { scope: *scope, count, window: self.window, until })
         });
         capped.max_by_key(|capped| capped.until.unwrap_or(Timestamp::MAX))
     }
@@ -97,8 +97,8 @@ fn counts(scope: LimitScope, attempt: &HealingAttempt, rule: &str, target: &Grou
 }
 
 /// Returns the earlier attempts that the `unless` and `limit` clauses of a rule depend on.
-pub fn past(rule: &str, target: &Group, attempts: &[HealingAttempt]) -> Past {
-    let mut past = Past::default();
+pub fn past(rule: &str, target: &Group, attempts: &[HealingAttempt]) -> RuleHistory {
+    let mut past = RuleHistory::default();
     for attempt in attempts.iter().filter(|attempt| attempt.rule == rule) {
         for scope in LimitScope::ALL.iter().filter(|scope| counts(**scope, attempt, rule, target)) {
             past.asked.entry(*scope).or_default().push(attempt.at);

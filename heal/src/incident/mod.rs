@@ -14,7 +14,7 @@ mod caps;
 mod inhibit;
 mod react;
 
-pub use caps::{Capped, Caps, past};
+pub use caps::{Caps, ExceededCap, past};
 pub use inhibit::{NODE_DOWN, hides};
 pub use ledger::incident::*;
 pub use react::{Reaction, Reason, Situation, react};

@@ -1,7 +1,7 @@
 //! Decides how Petrel reacts to an incident after it has evaluated a rule.
 
-use super::caps::Capped;
-use crate::rules::{ProposedSteps, RuleVerdict, Unresolved};
+use super::caps::ExceededCap;
+use crate::rules::{ProposedSteps, RuleVerdict, UnresolvedStep};
 use ledger::incident::{BreakerRefusal, Incident, Silence, Storm};
 use std::fmt;
 
@@ -19,7 +19,7 @@ pub struct Situation<'a> {
     pub storm: Storm,
     /// Whether the circuit breaker allows this rule to act on this target.
     pub breaker: Result<(), &'a BreakerRefusal>,
-    pub capped: Option<&'a Capped>,
+    pub capped: Option<&'a ExceededCap>,
     /// Whether somebody other than Petrel changed a circuit breaker or a healing attempt in the
     /// database.
     pub limits_forged: bool,
@@ -29,11 +29,11 @@ pub struct Situation<'a> {
 pub enum Reaction<'a> {
     Rest(Reason),
     /// Submit the requests of the rule.
-    /// They may run without approval only if `with_person` is empty.
+    /// They may run without approval only if `approval_reasons` is empty.
     Propose {
         proposal: &'a ProposedSteps,
         /// The reasons why a person must approve the requests, even if the policy allows them.
-        with_person: Vec<Reason>,
+        approval_reasons: Vec<Reason>,
     },
     /// Notify people. Each reason causes only one notification per incident.
     Escalate(Reason),
@@ -54,9 +54,9 @@ pub enum Reason {
         by: String,
     },
     CircuitBreaker(BreakerRefusal),
-    Capped(Capped),
+    Capped(ExceededCap),
     /// The steps of the rule cannot be completed for this event.
-    Stuck(Unresolved),
+    Stuck(UnresolvedStep),
     Flapping,
     Storm,
     /// A condition could not be evaluated, for example because a metric is missing.
@@ -95,14 +95,15 @@ pub fn react<'a>(situation: Situation<'a>) -> Reaction<'a> {
     if let Some(capped) = situation.capped {
         return rest(Reason::Capped(capped.clone()));
     }
-    let with_person = [
+    let approval_reasons = [
         (situation.flapping, Reason::Flapping),
         (!situation.storm.allows_acting_alone(), Reason::Storm),
         (!alone, Reason::Unknown),
         (situation.limits_forged, Reason::LimitsForged),
     ];
-    let with_person = with_person.into_iter().filter(|(holds, _)| *holds).map(|(_, reason)| reason).collect();
-    Reaction::Propose { proposal, with_person }
+    let approval_reasons =
+        approval_reasons.into_iter().filter(|(holds, _)| *holds).map(|(_, reason)| reason).collect();
+    Reaction::Propose { proposal, approval_reasons }
 }
 
 impl fmt::Display for Reason {

@@ -15,7 +15,7 @@ use actions::inspection;
 use event::end;
 use futures::future::{join, join_all};
 use jiff::Timestamp;
-use ledger::{Accepted, Actor, LedgerError, Result};
+use ledger::{AcceptedFinding, Actor, LedgerError, Result};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -92,7 +92,7 @@ pub async fn end_removed(healer: &Healer, now: Timestamp) -> Result<()> {
 pub async fn accept(
     healer: &Healer,
     cluster: &str,
-    accepted: &Accepted,
+    accepted: &AcceptedFinding,
     what: &str,
     actor: &Actor,
     now: Timestamp,

@@ -4,7 +4,7 @@
 use super::{StoredFinding, event::event};
 use crate::healer::Healer;
 use crate::language::{
-    ast::{Condition, Inspection, InspectionCheck},
+    ast::{Inspection, InspectionCheck, RuleCondition},
     condition_text,
 };
 use crate::react::condition::answer;
@@ -70,7 +70,7 @@ async fn matching_nodes(cluster: &Cluster, pattern: &str) -> Result<Vec<(&'stati
 async fn look(
     healer: &Healer,
     cluster: &str,
-    condition: &Condition,
+    condition: &RuleCondition,
     title: &str,
     kind: &str,
     name: String,

@@ -2,7 +2,7 @@
 
 use actions::inspection::{Advice, CheckOutcome, InspectionFinding};
 use jiff::Timestamp;
-use ledger::Accepted;
+use ledger::AcceptedFinding;
 use ledger::event::{Fingerprint, Origin};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
@@ -48,7 +48,7 @@ pub struct StoredFinding {
     /// Who accepted the finding. The stored result lacks this field; Petrel fills it in when
     /// somebody reads the result.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub accepted: Option<Accepted>,
+    pub accepted: Option<AcceptedFinding>,
 }
 
 impl StoredFinding {

@@ -1,7 +1,7 @@
 //! The steps that healing rules can use. Each action of Petrel is a step.
 //! A few other steps exist only in rules.
 
-use super::ast::Subject;
+use super::ast::SubjectKind;
 use actions::catalogue::{self, Action, Definition, ParameterPosition, built_in};
 use actions::objects::parse_target;
 use actions::runbook::Runbook;
@@ -16,7 +16,7 @@ pub const NAMESPACE: &str = "namespace";
 pub enum ArgumentKind {
     /// The target of a step: the event's workload, pod or node, or an object in quotes such as
     /// `"deploy/checkout"`. The default is the first of these subjects that the event names.
-    Target(Vec<Subject>),
+    Target(Vec<SubjectKind>),
     Text,
     /// A whole number that is not negative.
     Count,
@@ -30,7 +30,7 @@ pub enum ArgumentKind {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Parameter {
+pub struct StepParameter {
     pub name: String,
     /// An earlier name of the parameter. Rules can still use it.
     pub alias: Option<&'static str>,
@@ -44,14 +44,14 @@ pub struct Parameter {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StepSyntax {
     pub name: String,
-    pub parameters: Vec<Parameter>,
+    pub parameters: Vec<StepParameter>,
     /// The risk of the step. If it is high, the rule must verify that the step helped.
     pub risk: Risk,
     /// Whether the step is an action of Petrel. Runbooks can use only such steps.
     pub is_action: bool,
 }
 
-impl Parameter {
+impl StepParameter {
     pub fn is_called(&self, name: &str) -> bool {
         self.name == name || self.alias == Some(name)
     }
@@ -73,7 +73,7 @@ impl StepSyntax {
             false => optional("of", ArgumentKind::Target(subjects)),
         };
         let first = first.iter().map(|one| place(one.name, ArgumentKind::Text));
-        let mut parameters: Vec<Parameter> = first.chain([target]).collect();
+        let mut parameters: Vec<StepParameter> = first.chain([target]).collect();
         parameters.extend(rest.into_iter().flat_map(of_parameter));
         if !has_event_target {
             parameters.push(optional(NAMESPACE, ArgumentKind::Text));
@@ -128,14 +128,14 @@ impl Catalogue {
         let message = || {
             vec![
                 place("room", ArgumentKind::Text),
-                Parameter { required: false, ..place("text", ArgumentKind::Text) },
+                StepParameter { required: false, ..place("text", ArgumentKind::Text) },
             ]
         };
-        let workload = place("workload", ArgumentKind::Target(vec![Subject::Workload]));
+        let workload = place("workload", ArgumentKind::Target(vec![SubjectKind::Workload]));
         let own = [
             own(
                 SCALE_UP,
-                vec![workload, Parameter { required: true, ..optional("replicas", ArgumentKind::Count) }],
+                vec![workload, StepParameter { required: true, ..optional("replicas", ArgumentKind::Count) }],
             ),
             own("notify", message()),
             own("escalate", message()),
@@ -202,8 +202,8 @@ pub fn action_of(
 }
 
 /// Returns the objects that an event can name as a target of these kinds.
-fn subjects(kinds: &[&str]) -> Vec<Subject> {
-    let all = [(Subject::Pod, "Pod"), (Subject::Workload, "Deployment"), (Subject::Node, "Node")];
+fn subjects(kinds: &[&str]) -> Vec<SubjectKind> {
+    let all = [(SubjectKind::Pod, "Pod"), (SubjectKind::Workload, "Deployment"), (SubjectKind::Node, "Node")];
     all.into_iter().filter(|(_, kind)| kinds.contains(kind)).map(|(subject, _)| subject).collect()
 }
 
@@ -218,8 +218,8 @@ fn halves(one: &catalogue::Parameter) -> Option<(&'static str, &'static str)> {
     }
 }
 
-fn of_parameter(one: &catalogue::Parameter) -> Vec<Parameter> {
-    let parameter = |name: &str, kind: ArgumentKind| Parameter {
+fn of_parameter(one: &catalogue::Parameter) -> Vec<StepParameter> {
+    let parameter = |name: &str, kind: ArgumentKind| StepParameter {
         alias: one.alias,
         required: one.is_required,
         ..optional(name, kind)
@@ -241,12 +241,12 @@ fn of_parameter(one: &catalogue::Parameter) -> Vec<Parameter> {
     vec![parameter(&one.field(), kind)]
 }
 
-fn place(name: &str, kind: ArgumentKind) -> Parameter {
-    Parameter { required: true, by_place: true, ..optional(name, kind) }
+fn place(name: &str, kind: ArgumentKind) -> StepParameter {
+    StepParameter { required: true, by_place: true, ..optional(name, kind) }
 }
 
-fn optional(name: &str, kind: ArgumentKind) -> Parameter {
-    Parameter { name: name.into(), alias: None, kind, required: false, by_place: false }
+fn optional(name: &str, kind: ArgumentKind) -> StepParameter {
+    StepParameter { name: name.into(), alias: None, kind, required: false, by_place: false }
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //! Invalid text becomes a [`TokenKind::Bad`] token and a problem.
 
 use super::ast::Trivia;
-use super::problem::{Problems, shown};
+use super::problem::{Problems, safe_excerpt};
 use super::{Problem, Span, duration, size};
 use std::{fmt, time::Duration};
 use winnow::combinator::opt;
@@ -43,8 +43,8 @@ pub(super) enum TokenKind<'s> {
 impl fmt::Display for TokenKind<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            TokenKind::Word(word) => write!(f, "`{}`", shown(word)),
-            TokenKind::Text(text) => write!(f, "the text \"{}\"", shown(text)),
+            TokenKind::Word(word) => write!(f, "`{}`", safe_excerpt(word)),
+            TokenKind::Text(text) => write!(f, "the text \"{}\"", safe_excerpt(text)),
             TokenKind::Number(number) => write!(f, "the number {number}"),
             TokenKind::Percent(number) => write!(f, "the percentage {number}%"),
             TokenKind::Duration(duration) => write!(f, "the duration {}", duration::show(*duration)),
@@ -161,7 +161,8 @@ fn token<'s>(input: &mut LexerInput<'s>, problems: &mut Problems) -> TokenKind<'
         '%' | '$' | '@' => "put it into double quotes if it is part of a text",
         _ => "remove it, or put it into double quotes if it is part of a text",
     };
-    problems.push(Problem::error(span, format!("unexpected `{}`", shown(&first.to_string()))).help(help));
+    problems
+        .push(Problem::error(span, format!("unexpected `{}`", safe_excerpt(&first.to_string()))).help(help));
     // Skip the rest of `&&`, or of a text in single quotes, so that it causes only one error.
     let _ = take_while::<_, _, EmptyError>(0.., first).parse_next(input);
     if matches!(first, '\'' | '`' | '“' | '„') {
@@ -205,7 +206,7 @@ fn number<'s>(input: &mut LexerInput<'s>, problems: &mut Problems) -> TokenKind<
     };
     read.unwrap_or_else(|why| {
         problems.push(
-            Problem::error(span, format!("`{}` is neither a number nor a duration", shown(&whole)))
+            Problem::error(span, format!("`{}` is neither a number nor a duration", safe_excerpt(&whole)))
                 .label(why),
         );
         TokenKind::Bad
@@ -277,7 +278,7 @@ fn escape(input: &mut LexerInput<'_>) -> Result<char, String> {
                 .ok_or_else(|| "write a character by its number as `\\u{e9}`".into());
         }
         other => {
-            let other = shown(&other.to_string());
+            let other = safe_excerpt(&other.to_string());
             return Err(format!(
                 "to write a backslash, as in regular expressions, double it: `\\\\{other}`; {KNOWN}"
             ));

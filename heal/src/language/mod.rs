@@ -32,19 +32,19 @@ mod size;
 mod span;
 mod suggest;
 
-pub use catalogue::{ArgumentKind, Catalogue, NAMESPACE, Parameter, StepSyntax, action_of};
+pub use catalogue::{ArgumentKind, Catalogue, NAMESPACE, StepParameter, StepSyntax, action_of};
 pub use check::check;
 pub use duration::{parse as parse_duration, show as show_duration};
 pub use format::format;
 pub use parse::parse;
 pub use problem::{Problem, ProblemLevel};
-pub use span::{At, Span};
+pub use span::{Span, WithSpan};
 
 pub(crate) use format::{
     accepts as accepts_text, attribute as attribute_text, condition as condition_text, filter as filter_text,
     step as step_text, text as quoted,
 };
-pub(crate) use problem::shown;
+pub(crate) use problem::safe_excerpt;
 
 /// Maximum length of a file in bytes. This is also the size limit of a ConfigMap.
 pub const LONGEST_FILE: usize = 1024 * 1024;

@@ -1,7 +1,7 @@
 //! Compiles the regular expressions in rules.
 //! They match in linear time, and their compiled size is limited.
 
-use super::{LONGEST_PATTERN, problem::shown};
+use super::{LONGEST_PATTERN, problem::safe_excerpt};
 use regex::{Regex, RegexBuilder};
 
 /// Maximum size of a compiled regular expression in bytes. For example, `\w{1000}` is too large.
@@ -23,7 +23,7 @@ pub fn search(pattern: &str) -> Result<Regex, String> {
             error => {
                 let words = error.to_string();
                 let last = words.lines().last().unwrap_or_default();
-                shown(last.trim_start_matches("error: "))
+                safe_excerpt(last.trim_start_matches("error: "))
             }
         })
 }

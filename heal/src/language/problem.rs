@@ -132,7 +132,7 @@ impl Problems {
 }
 
 /// Prepares a text from a rule file for messages: truncates it, and escapes control characters.
-pub(crate) fn shown(text: &str) -> String {
+pub(crate) fn safe_excerpt(text: &str) -> String {
     const MAX_SHOWN_CHARS: usize = 60;
     let escaped = |c: char| match c {
         '"' | '\'' => vec![c],

@@ -1,6 +1,6 @@
 //! Checks the syntax of PromQL queries without Prometheus: quotes and brackets must be closed.
 
-use super::problem::shown;
+use super::problem::safe_excerpt;
 
 /// Returns the first syntax error as a text of one line.
 pub(super) fn flaw(query: &str) -> Option<String> {
@@ -36,7 +36,9 @@ pub(super) fn flaw(query: &str) -> Option<String> {
                 }
                 None => return Some(format!("the query has an unexpected `{closing}`")),
             },
-            ';' | '$' => return Some(format!("`{}` is not part of PromQL", shown(&letter.to_string()))),
+            ';' | '$' => {
+                return Some(format!("`{}` is not part of PromQL", safe_excerpt(&letter.to_string())));
+            }
             _ => {}
         }
     }

@@ -35,13 +35,13 @@ impl fmt::Debug for Span {
 
 /// A value with its position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct At<T> {
+pub struct WithSpan<T> {
     pub value: T,
     pub span: Span,
 }
 
-impl<T> At<T> {
-    pub fn new(value: T, span: Span) -> At<T> {
-        At { value, span }
+impl<T> WithSpan<T> {
+    pub fn new(value: T, span: Span) -> WithSpan<T> {
+        WithSpan { value, span }
     }
 }

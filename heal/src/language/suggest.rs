@@ -1,6 +1,6 @@
 //! Suggests corrections for mistyped words.
 
-use super::problem::shown;
+use super::problem::safe_excerpt;
 
 /// Returns the known word that is most similar to `word`, if one is similar enough.
 pub(super) fn nearest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
@@ -36,7 +36,7 @@ pub(super) fn one_of<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
 
 /// Returns a list such as "`a`, `b` or `c`".
 pub(super) fn listed<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
-    let words: Vec<String> = words.into_iter().map(|word| format!("`{}`", shown(word))).collect();
+    let words: Vec<String> = words.into_iter().map(|word| format!("`{}`", safe_excerpt(word))).collect();
     match words.split_last() {
         None => String::new(),
         Some((last, [])) => last.clone(),

@@ -23,7 +23,7 @@ pub struct Objective {
 
 impl Objective {
     /// Applies an objective to a cluster. Returns `None` if it does not cover the cluster.
-    fn new(text: &ast::Objective, cluster: &str) -> Option<Objective> {
+    fn new(text: &ast::ParsedObjective, cluster: &str) -> Option<Objective> {
         let clusters = text.clusters.as_ref().map_or("*", |pattern| &pattern.value.value);
         if !glob::matches(clusters, cluster) {
             return None;
@@ -40,7 +40,7 @@ impl Objective {
         })
     }
 
-    pub fn all(texts: &[ast::Objective], clusters: &[String]) -> Vec<Objective> {
+    pub fn all(texts: &[ast::ParsedObjective], clusters: &[String]) -> Vec<Objective> {
         let covered = clusters.iter().flat_map(|cluster| texts.iter().map(move |text| (text, cluster)));
         covered.filter_map(|(text, cluster)| Objective::new(text, cluster)).collect()
     }

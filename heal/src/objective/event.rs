@@ -4,7 +4,7 @@ use super::budget::Budget;
 use super::definition::Objective;
 use crate::event::{Event, Evidence, Fingerprint, Origin, Severity, State, Subject, Workload};
 use crate::intake::kubernetes::new_event;
-use actions::metric::{Usual, digits};
+use actions::metric::{UsualRange, digits};
 use jiff::Timestamp;
 use ledger::{Ledger, NewEvent, Result};
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,7 +45,7 @@ pub(super) fn burn(objective: &Objective, budget: &Budget, now: Timestamp) -> Op
 pub(super) fn load(
     objective: &Objective,
     rate: f64,
-    (since, usual): (Timestamp, Usual),
+    (since, usual): (Timestamp, UsualRange),
     now: Timestamp,
 ) -> Event {
     let (rate, expected) = (digits(rate), digits(usual.expected));

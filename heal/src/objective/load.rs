@@ -2,7 +2,7 @@
 
 use super::budget::QUARTER;
 use super::definition::Objective;
-use actions::metric::{Band, Prometheus, Usual};
+use actions::metric::{Band, Prometheus, UsualRange};
 use jiff::{SignedDuration, Timestamp};
 use std::time::Duration;
 
@@ -53,7 +53,7 @@ impl WorkloadLoad {
         load: f64,
         reported: Option<Timestamp>,
         now: Timestamp,
-    ) -> Option<(Timestamp, Usual)> {
+    ) -> Option<(Timestamp, UsualRange)> {
         let usual = self.band.as_ref()?.at(now)?;
         Some((since(&mut self.turned, !usual.includes(load), reported, now)?, usual))
     }

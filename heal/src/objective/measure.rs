@@ -3,7 +3,7 @@
 
 use super::budget::{ObjectiveRecord, QUARTER, Rate, WINDOWS, quarters};
 use super::definition::Objective;
-use actions::metric::{Measured, MetricError, Prometheus, Range, SETTLED};
+use actions::metric::{Measurement, MetricError, Prometheus, Range, SETTLED};
 use jiff::Timestamp;
 use ledger::Result;
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ pub(super) enum MeasureError {
     Partial(String),
 }
 
-fn complete<T>(measured: Measured<T>) -> Result<T, MeasureError> {
+fn complete<T>(measured: Measurement<T>) -> Result<T, MeasureError> {
     match measured.warnings.into_iter().next() {
         Some(warning) => Err(MeasureError::Partial(warning)),
         None => Ok(measured.data),

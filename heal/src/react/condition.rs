@@ -3,12 +3,12 @@
 
 use crate::event::Event;
 use crate::healer::Healer;
-use crate::language::ast::{Condition, Pod, Subject, Which};
+use crate::language::ast::{Pod, PodSelection, RuleCondition, SubjectKind};
 use crate::language::pattern;
 use crate::rules::{ConditionResult, Observation, Truth};
 use actions::cluster::{Cluster, Clusters};
-use actions::lines::Matching;
-use actions::metric::{Measured, Range, Reading};
+use actions::lines::MatchCount;
+use actions::metric::{Measurement, Range, Reading};
 use actions::runner::{TargetHealth, health};
 use actions::{lines, owner, script};
 use jiff::Timestamp;
@@ -26,36 +26,39 @@ const SAMPLES: u32 = 20;
 const MIN_STEP: Duration = Duration::from_secs(5);
 
 /// Evaluates a condition for the object that an event is about.
-pub async fn answer(healer: &Healer, condition: &Condition, event: &Event) -> ConditionResult {
+pub async fn answer(healer: &Healer, condition: &RuleCondition, event: &Event) -> ConditionResult {
     let timeout = match condition {
-        Condition::Exec { .. } => EXEC_TIMEOUT,
-        Condition::Log { .. } => LOG_TIMEOUT,
-        Condition::Promql { .. } | Condition::Status { .. } => TIMEOUT,
+        RuleCondition::Exec { .. } => EXEC_TIMEOUT,
+        RuleCondition::Log { .. } => LOG_TIMEOUT,
+        RuleCondition::Promql { .. } | RuleCondition::Status { .. } => TIMEOUT,
     };
     let found = tokio::time::timeout(timeout, find(healer, condition, event)).await;
     let late = || Observation::Nothing(format!("no answer within {} s", timeout.as_secs()));
     condition.answer(&found.unwrap_or_else(|_| late()))
 }
 
-async fn find(healer: &Healer, condition: &Condition, event: &Event) -> Observation {
+async fn find(healer: &Healer, condition: &RuleCondition, event: &Event) -> Observation {
     match condition {
-        Condition::Promql { query, lasting, .. } => {
+        RuleCondition::Promql { query, lasting, .. } => {
             let lasting = lasting.as_ref().map(|length| length.value);
             promql(&healer.clusters, &query.value, lasting, event, Timestamp::now()).await
         }
-        Condition::Exec { pod, command, .. } => match exec(healer, pod.as_ref(), &command.value, event).await
-        {
-            Ok(output) => Observation::Output(output),
-            Err(why) => Observation::Nothing(why),
-        },
-        Condition::Log { pattern, within, .. } => {
-            match log(healer, &pattern.value, within.value, event).await {
-                Ok(Matching { lines, whole: true }) => Observation::Count(lines),
-                Ok(Matching { lines, whole: false }) => Observation::AtLeast(lines),
+        RuleCondition::Exec { pod, command, .. } => {
+            match exec(healer, pod.as_ref(), &command.value, event).await {
+                Ok(output) => Observation::Output(output),
                 Err(why) => Observation::Nothing(why),
             }
         }
-        Condition::Status { subject, name, .. } => status(healer, subject.value, &name.value, event).await,
+        RuleCondition::Log { pattern, within, .. } => {
+            match log(healer, &pattern.value, within.value, event).await {
+                Ok(MatchCount { lines, whole: true }) => Observation::Count(lines),
+                Ok(MatchCount { lines, whole: false }) => Observation::AtLeast(lines),
+                Err(why) => Observation::Nothing(why),
+            }
+        }
+        RuleCondition::Status { subject, name, .. } => {
+            status(healer, subject.value, &name.value, event).await
+        }
     }
 }
 
@@ -81,15 +84,17 @@ async fn exec(healer: &Healer, pod: Option<&Pod>, line: &str, event: &Event) -> 
     };
     let namespace = about.namespace.as_deref().ok_or("the event names no namespace")?;
     let name = match &pod.which.value {
-        Which::Name(name) => name.clone(),
-        Which::Subject(Subject::Pod) => about.pod.clone().ok_or("the event names no pod")?,
-        Which::Subject(Subject::Workload) => {
+        PodSelection::Name(name) => name.clone(),
+        PodSelection::Subject(SubjectKind::Pod) => about.pod.clone().ok_or("the event names no pod")?,
+        PodSelection::Subject(SubjectKind::Workload) => {
             let workload = about.workload.as_ref().ok_or("the event names no workload")?;
             let found = owner::running_pod(&cluster, Some(namespace), &workload.kind, &workload.name).await;
             let found = found.map_err(|error| error.to_string())?;
             found.ok_or_else(|| format!("{} {} has no running pod", workload.kind, workload.name))?
         }
-        Which::Subject(Subject::Node) => return Err("a node is not a pod; leave out `in pod(…)`".into()),
+        PodSelection::Subject(SubjectKind::Node) => {
+            return Err("a node is not a pod; leave out `in pod(…)`".into());
+        }
     };
     let container = pod.container.as_ref().map(|container| container.value.as_str());
     let place = script::ExecTarget { cluster: &cluster, namespace, pod: &name, container };
@@ -98,7 +103,7 @@ async fn exec(healer: &Healer, pod: Option<&Pod>, line: &str, event: &Event) -> 
 
 /// Counts the matching log lines of the event's workload.
 /// If the event names no workload, counts those of its pod.
-async fn log(healer: &Healer, pattern: &str, within: Duration, event: &Event) -> Result<Matching, String> {
+async fn log(healer: &Healer, pattern: &str, within: Duration, event: &Event) -> Result<MatchCount, String> {
     let pattern = pattern::search(pattern)?;
     let cluster = cluster(&healer.clusters, event)?;
     let about = &event.subject;
@@ -126,7 +131,7 @@ pub async fn promql(
         let prometheus = cluster.prometheus().map_err(|error| error.to_string())?;
         let (samples, warnings) = match lasting {
             None => {
-                let Measured { data, warnings } =
+                let Measurement { data, warnings } =
                     prometheus.value(query, now).await.map_err(|error| error.to_string())?;
                 let samples = match data {
                     Reading::Value(value) => vec![value],
@@ -137,7 +142,7 @@ pub async fn promql(
             }
             Some(length) => {
                 let range = Range::before(now, length, (length / SAMPLES).max(MIN_STEP));
-                let Measured { data, warnings } =
+                let Measurement { data, warnings } =
                     prometheus.line(query, range).await.map_err(|error| error.to_string())?;
                 let wanted = (range.end() - range.start()) / range.step().max(1) + 1;
                 if !data.is_empty() && (data.len() as i64) < wanted {
@@ -154,14 +159,14 @@ pub async fn promql(
     samples.await.map_or_else(Observation::Nothing, Observation::Samples)
 }
 
-async fn status(healer: &Healer, subject: Subject, name: &str, event: &Event) -> Observation {
+async fn status(healer: &Healer, subject: SubjectKind, name: &str, event: &Event) -> Observation {
     let about = &event.subject;
     let object = match subject {
-        Subject::Workload => {
+        SubjectKind::Workload => {
             about.workload.as_ref().map(|workload| (workload.kind.clone(), workload.name.clone()))
         }
-        Subject::Pod => about.pod.clone().map(|pod| ("Pod".into(), pod)),
-        Subject::Node => about.node.clone().map(|node| ("Node".into(), node)),
+        SubjectKind::Pod => about.pod.clone().map(|pod| ("Pod".into(), pod)),
+        SubjectKind::Node => about.node.clone().map(|node| ("Node".into(), node)),
     };
     let Some((kind, object)) = object else {
         return Observation::Nothing(format!("the event names no {}", subject.word()));

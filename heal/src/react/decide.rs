@@ -124,10 +124,10 @@ impl Decider<'_> {
                 let why = format!("rule \"{rule}\": {reason}");
                 self.escalate_once(handling, changed_breaker, reason_key(&reason, rule), why)
             }
-            Reaction::Propose { proposal, with_person } => {
-                let reasons: Vec<String> = with_person.iter().map(Reason::to_string).collect();
-                let with_person = (!reasons.is_empty()).then(|| reasons.join("; "));
-                match self.execution(rule, alert, proposal, with_person).begin(now) {
+            Reaction::Propose { proposal, approval_reasons } => {
+                let reasons: Vec<String> = approval_reasons.iter().map(Reason::to_string).collect();
+                let approval_reason = (!reasons.is_empty()).then(|| reasons.join("; "));
+                match self.execution(rule, alert, proposal, approval_reason).begin(now) {
                     Next::Go(execution) => match self.inherited().filter(|_| !execution.only_notifies()) {
                         Some(why) => {
                             let why = format!("rule \"{rule}\" waits: {why}");
@@ -178,7 +178,7 @@ impl Decider<'_> {
         rule: &str,
         alert: &Alert,
         proposal: &ProposedSteps,
-        with_person: Option<String>,
+        approval_reason: Option<String>,
     ) -> RuleExecution {
         let verify = proposal.verify.as_ref();
         RuleExecution {
@@ -190,7 +190,7 @@ impl Decider<'_> {
             verify: verify
                 .map(|verify| VerifyClause { within: verify.within.value, checks: json!(verify.checks) }),
             otherwise: proposal.otherwise.clone(),
-            with_person,
+            approval_reason,
             failed: false,
             step: 0,
             task: Task::Tell,
@@ -213,7 +213,7 @@ impl Decider<'_> {
             judgement.looks.iter().map(|look| format!("{}: {} ({})", look.text, look.outcome, look.why));
         let body = json!({
             "incident": incident.id, "rule": rule, "place": judgement.place, "where": incident.group.to_string(),
-            "healing": id, "with_person": execution.with_person, "because": because.collect::<Vec<_>>(),
+            "healing": id, "with_person": execution.approval_reason, "because": because.collect::<Vec<_>>(),
         });
         let actor = actor_of(incident).to_string();
         let entry = HealingEntry { kind: "incident.proposed", actor, request: None, body };

@@ -3,10 +3,10 @@
 
 use crate::event::Event;
 use crate::healer::Healer;
-use crate::incident::{Handling, Incident, MetricEvidence, Seen};
+use crate::incident::{Handling, Incident, IncidentEvidence, MetricEvidence};
 use crate::intake::messages::{LogMessage, Messages, place_of};
 use crate::intake::patrol::LINES;
-use crate::language::ast::Condition;
+use crate::language::ast::RuleCondition;
 use actions::cluster::Cluster;
 use actions::evidence::{gather, reasons};
 use actions::metric::{MetricScope, Range};
@@ -56,7 +56,7 @@ pub fn collect(healer: &Healer, incident: &Incident, handling: &Handling, now: T
         };
         // After a timeout, store an empty result, so that Petrel does not ask the cluster again.
         let seen = tokio::time::timeout(TIMEOUT, look(&healer, &event, now)).await;
-        let seen = seen.unwrap_or(Seen::none(now));
+        let seen = seen.unwrap_or(IncidentEvidence::none(now));
         if let Err(error) = healer.ledger.note_seen(id, seen).await {
             tracing::warn!(incident.id = %id, %error, "could not store the evidence of an incident");
         }
@@ -73,21 +73,26 @@ async fn is_wanted(healer: &Healer, id: IncidentId) -> bool {
     found.is_some_and(|(incident, handling)| lacks_evidence(&incident, &handling))
 }
 
-async fn look(healer: &Healer, event: &Event, now: Timestamp) -> Seen {
+async fn look(healer: &Healer, event: &Event, now: Timestamp) -> IncidentEvidence {
     let subject = &event.subject;
     let cluster = subject.cluster.as_deref().and_then(|name| healer.clusters.get(name).ok());
-    let Some(cluster) = cluster else { return Seen::none(now) };
+    let Some(cluster) = cluster else { return IncidentEvidence::none(now) };
     let lines: Vec<String> =
         event.annotations.get(LINES).into_iter().flat_map(|lines| lines.lines().map(String::from)).collect();
     if let (None, Some(node)) = (&subject.namespace, &subject.node) {
         let reasons = reasons(&cluster, None, "Node", node).await;
-        return Seen { reasons, pod: Some(node.clone()), log: lines, ..Seen::none(now) };
+        return IncidentEvidence {
+            reasons,
+            pod: Some(node.clone()),
+            log: lines,
+            ..IncidentEvidence::none(now)
+        };
     }
-    let Some(namespace) = subject.namespace.as_deref() else { return Seen::none(now) };
+    let Some(namespace) = subject.namespace.as_deref() else { return IncidentEvidence::none(now) };
     let (kind, name) = match (&subject.workload, &subject.pod) {
         (Some(workload), _) => (workload.kind.as_str(), workload.name.as_str()),
         (None, Some(pod)) => ("Pod", pod.as_str()),
-        (None, None) => return Seen::none(now),
+        (None, None) => return IncidentEvidence::none(now),
     };
     let (found, metric, new) = tokio::join!(
         gather(&cluster, namespace, kind, name, subject.pod.as_deref()),
@@ -99,7 +104,7 @@ async fn look(healer: &Healer, event: &Event, now: Timestamp) -> Seen {
         true => (found.pod, found.log),
         false => (subject.pod.clone(), lines),
     };
-    Seen { at: now, pod, log: [new, log].concat(), reasons: found.reasons, metric }
+    IncidentEvidence { at: now, pod, log: [new, log].concat(), reasons: found.reasons, metric }
 }
 
 /// Returns log messages that the workload has never written before.
@@ -117,7 +122,7 @@ async fn metric(healer: &Healer, cluster: &Cluster, event: &Event, now: Timestam
     let rules = healer.rules.current();
     let mut conditions = rules.concerned(event).into_iter().flat_map(|rule| rule.text.when.iter());
     let compared = conditions.find_map(|when| match &when.value {
-        Condition::Promql { query, bound, .. } => Some((query.value.clone(), bound.value)),
+        RuleCondition::Promql { query, bound, .. } => Some((query.value.clone(), bound.value)),
         _ => None,
     });
     let (title, query, bound) = match compared {

@@ -213,7 +213,7 @@ impl FoldBatch {
             Some(IncidentUpdate {
                 incident: incident.clone(),
                 handling: Handling { evidence, event: opened.cloned(), ..Handling::default() },
-                shown: if opened.is_some() && !is_storm { rooms.of(cluster) } else { Vec::new() },
+                rooms: if opened.is_some() && !is_storm { rooms.of(cluster) } else { Vec::new() },
             })
         };
         self.changed_incidents.iter().filter_map(row).collect()

@@ -10,7 +10,7 @@ use crate::healer::{Healer, Rooms};
 use crate::incident::{
     Handling, HealingAttempt, HealingResult, Incident, Next, RuleExecution, StepEnd, Task,
 };
-use crate::rules::Proposed;
+use crate::rules::ProposedStep;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Decision, HealingChange, HealingEntry, HealingState, IncidentId, RequestId, RequestState, RequestView,
@@ -205,7 +205,7 @@ fn with_notification(
     execution: &RuleExecution,
     cluster: Option<&str>,
 ) -> HealingChange {
-    let Some(Proposed::Action { action, parameters, .. }) = execution.current() else { return change };
+    let Some(ProposedStep::Action { action, parameters, .. }) = execution.current() else { return change };
     let text = |name: &str| parameters.get(name).and_then(Value::as_str);
     let (room, text) = (text("room").unwrap_or_default(), text("text"));
     let key = format!("{}:{}:{}", execution.id, execution.failed, execution.step);

@@ -25,7 +25,7 @@ pub enum Intervention {
 
 /// The result of an [`Intervention`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Intervened {
+pub enum InterventionOutcome {
     Done,
     NotFound,
     Refused(IncidentRefusal),
@@ -38,16 +38,16 @@ pub async fn intervene(
     id: IncidentId,
     intervention: &Intervention,
     now: Timestamp,
-) -> Result<Intervened> {
+) -> Result<InterventionOutcome> {
     let none = since(&healer.rules.current(), Vec::new(), now);
     let done = healer
         .ledger
         .change_incident(id, &none, now, |state| match apply(state, actor, person, intervention, now) {
-            Ok(change) => (Some(change), Intervened::Done),
-            Err(refusal) => (None, Intervened::Refused(refusal)),
+            Ok(change) => (Some(change), InterventionOutcome::Done),
+            Err(refusal) => (None, InterventionOutcome::Refused(refusal)),
         })
         .await?;
-    Ok(done.unwrap_or(Intervened::NotFound))
+    Ok(done.unwrap_or(InterventionOutcome::NotFound))
 }
 
 fn apply(

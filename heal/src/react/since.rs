@@ -3,14 +3,14 @@
 use crate::incident::NODE_DOWN;
 use crate::rules::Rules;
 use jiff::{SignedDuration, Timestamp};
-use ledger::Since;
+use ledger::HistoryWindow;
 
 /// Maximum period that `limit` and `unless` clauses can consider.
 /// Longer periods in rules are shortened to this.
 const LONGEST_WINDOW: SignedDuration = SignedDuration::from_hours(7 * 24);
 
 /// Returns the range of past data that is needed to decide whether these rules apply.
-pub fn since(rules: &Rules, titles: Vec<String>, now: Timestamp) -> Since {
+pub fn since(rules: &Rules, titles: Vec<String>, now: Timestamp) -> HistoryWindow {
     let longest_of = |title: &String| {
         let rule = rules.by_title(title)?;
         let limits = rule.text.limits.iter().map(|limit| limit.value.per.value);
@@ -19,7 +19,7 @@ pub fn since(rules: &Rules, titles: Vec<String>, now: Timestamp) -> Since {
     let longest = titles.iter().filter_map(longest_of).max().unwrap_or_default();
     let longest = SignedDuration::try_from(longest).unwrap_or(LONGEST_WINDOW);
     let window = longest.clamp(SignedDuration::from_hours(1), LONGEST_WINDOW);
-    Since {
+    HistoryWindow {
         attempts: Some(now.saturating_sub(window).unwrap_or(Timestamp::MIN)),
         rules: titles,
         node_down: NODE_DOWN.map(String::from).to_vec(),

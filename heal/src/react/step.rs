@@ -7,12 +7,12 @@ use super::outcome::{NextMove, REQUEST_POLL, StepEvent, pause, record};
 use super::request::asked;
 use crate::healer::Healer;
 use crate::incident::{Alert, Incident, Reason, RuleExecution, StepEnd, Storm, Task};
-use crate::language::ast::{Check, List};
-use crate::rules::{Proposed, Truth};
-use actions::gate::Submitted;
+use crate::language::ast::{List, VerifyCheck};
+use crate::rules::{ProposedStep, Truth};
+use actions::gate::SubmitOutcome;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Ask, Decided, Decision, IncidentId, LedgerError, QuestionKind, Request, RequestId, RequestOrigin,
+    Ask, Decision, DecisionOutcome, IncidentId, LedgerError, QuestionKind, Request, RequestId, RequestOrigin,
     RequestState, RequestView, Result, Run, Target, WaitingIncident,
 };
 
@@ -63,7 +63,7 @@ async fn submit(
     let ended = |end, why: String, about: Option<(String, Target)>| {
         record(healer, incident, execution, StepEvent::Ended { end, note: Some(why), about }, now)
     };
-    let Some(Proposed::Action { action, target, parameters, note }) = execution.current() else {
+    let Some(ProposedStep::Action { action, target, parameters, note }) = execution.current() else {
         return ended(StepEnd::Failed, "the rule has no such step".into(), None).await;
     };
     let asked = match asked(&healer.clusters, action, target.as_ref(), parameters).await {
@@ -90,13 +90,13 @@ async fn submit(
         parameters: asked.parameters,
         why: Some(why),
         healing_rule: Some(execution.rule.clone()),
-        with_person: execution.with_person.clone().or_else(stormy),
+        approval_reason: execution.approval_reason.clone().or_else(stormy),
         ..Ask::new(format!("incident:{id}:{request}"), actor, asked.action, asked.target)
     };
-    let shown = healer.rooms.of(incident.group.cluster());
-    let waiting = WaitingIncident { incident: id, request, shown, due_at: now + REQUEST_POLL };
+    let rooms = healer.rooms.of(incident.group.cluster());
+    let waiting = WaitingIncident { incident: id, request, rooms, due_at: now + REQUEST_POLL };
     match healer.gate.submit(ask, &RequestOrigin::Rule(waiting), now).await? {
-        Submitted::Request { request, .. } => {
+        SubmitOutcome::Request { request, .. } => {
             // When the request changes, the reconciler checks the incident again.
             if matches!(request.state, RequestState::Awaiting | RequestState::Approved) {
                 return Ok(NextMove::Wait);
@@ -106,9 +106,9 @@ async fn submit(
                 None => Ok(NextMove::Wait),
             }
         }
-        Submitted::NotFound(why) | Submitted::NoPlan(why) => ended(StepEnd::Failed, why, about).await,
-        Submitted::NoChange(why) => ended(StepEnd::Nothing, why, about).await,
-        Submitted::Refused(refusal) => ended(StepEnd::NotDone, refusal.to_string(), about).await,
+        SubmitOutcome::NotFound(why) | SubmitOutcome::NoPlan(why) => ended(StepEnd::Failed, why, about).await,
+        SubmitOutcome::NoChange(why) => ended(StepEnd::Nothing, why, about).await,
+        SubmitOutcome::Refused(refusal) => ended(StepEnd::NotDone, refusal.to_string(), about).await,
     }
 }
 
@@ -152,7 +152,7 @@ async fn follow(
         | RequestState::Planned => StepEnd::NotDone,
         RequestState::Awaiting if incident.active == 0 && !execution.failed => {
             let why = Some("the alert has resolved");
-            if let Decided::Refused(refusal) =
+            if let DecisionOutcome::Refused(refusal) =
                 healer.gate.cancel(request.id, &request.ask.actor, why, now).await?
             {
                 tracing::info!(request.id = %request.id, %refusal, "could not cancel a request that is no longer needed");
@@ -183,7 +183,7 @@ async fn follow(
 /// Returns the failed checks of `verify`. A check that cannot be evaluated counts as failed.
 async fn verify(healer: &Healer, execution: &RuleExecution) -> Result<Vec<String>> {
     let Some(verify) = &execution.verify else { return Ok(Vec::new()) };
-    let checks: List<Check> = serde_json::from_value(verify.checks.clone()).map_err(|error| {
+    let checks: List<VerifyCheck> = serde_json::from_value(verify.checks.clone()).map_err(|error| {
         LedgerError::Corrupt { what: "read the checks of a rule", why: error.to_string() }
     })?;
     let alert = healer.ledger.alert(execution.fingerprint).await?;
@@ -191,7 +191,7 @@ async fn verify(healer: &Healer, execution: &RuleExecution) -> Result<Vec<String
     let mut failed = Vec::new();
     for check in &checks.items {
         let (what, answer) = match (&check.value, &event) {
-            (Check::AlertResolved(_), _) => {
+            (VerifyCheck::AlertResolved(_), _) => {
                 if alert.as_ref().is_some_and(Alert::is_active) {
                     failed.push("the alert is still active".to_string());
                 }
@@ -201,10 +201,10 @@ async fn verify(healer: &Healer, execution: &RuleExecution) -> Result<Vec<String
                 failed.push("the event has been deleted".to_string());
                 continue;
             }
-            (Check::RolloutHealthy(_), Some(event)) => {
+            (VerifyCheck::RolloutHealthy(_), Some(event)) => {
                 ("rollout healthy", condition::rollout(healer, event).await)
             }
-            (Check::Holds(condition), Some(event)) => {
+            (VerifyCheck::Holds(condition), Some(event)) => {
                 ("condition", condition::answer(healer, condition, event).await)
             }
         };

@@ -3,7 +3,7 @@
 
 use super::notice::HealingNotice;
 use crate::healer::Healer;
-use crate::incident::Turn;
+use crate::incident::StormTransition;
 use jiff::Timestamp;
 use ledger::{HealingEntry, Result, StormChange, StormState, Ticker, Wake};
 use serde_json::json;
@@ -38,9 +38,9 @@ async fn check(healer: &Healer, cluster: &str, now: Timestamp) -> Result<()> {
         .change_storm(cluster, now, |StormState { storm, load }| {
             let (after, turn) = storm.look(load, now);
             let kind = match turn {
-                Turn::None => None,
-                Turn::Begins => Some("storm.began"),
-                Turn::Ends => Some("storm.ended"),
+                StormTransition::None => None,
+                StormTransition::Begins => Some("storm.began"),
+                StormTransition::Ends => Some("storm.ended"),
             };
             let entry = kind.map(|kind| HealingEntry {
                 kind,
@@ -53,9 +53,9 @@ async fn check(healer: &Healer, cluster: &str, now: Timestamp) -> Result<()> {
         .await?;
     let name = cluster.to_string();
     let notice = match turn {
-        Turn::None => return Ok(()),
-        Turn::Begins => HealingNotice::StormBegan { cluster: name },
-        Turn::Ends => HealingNotice::StormEnded { cluster: name },
+        StormTransition::None => return Ok(()),
+        StormTransition::Begins => HealingNotice::StormBegan { cluster: name },
+        StormTransition::Ends => HealingNotice::StormEnded { cluster: name },
     };
     for room in healer.rooms.of(Some(cluster)) {
         let key = format!("storm:{cluster}:{turn:?}:{}:{room}", now.as_microsecond());

@@ -2,8 +2,8 @@
 //! commands and logs. Without data, the result is unknown.
 
 use super::outcome::{ConditionResult, Truth};
-use crate::language::ast::{Condition, Operator, Value};
-use crate::language::{pattern, shown};
+use crate::language::ast::{Literal, Operator, RuleCondition};
+use crate::language::{pattern, safe_excerpt};
 use actions::secret::{HIDDEN, hide};
 
 /// Maximum number of table rows to search in the output of a command.
@@ -25,31 +25,31 @@ pub enum Observation {
     Nothing(String),
 }
 
-impl Condition {
+impl RuleCondition {
     /// Evaluates the condition. The result is unknown if the data has the wrong type.
     pub fn answer(&self, found: &Observation) -> ConditionResult {
         match (self, found) {
             (_, Observation::Nothing(why)) => unknown(why.clone()),
-            (Condition::Promql { operator, bound, .. }, Observation::Samples(samples)) => {
+            (RuleCondition::Promql { operator, bound, .. }, Observation::Samples(samples)) => {
                 numbers(operator.value, bound.value, samples)
             }
-            (Condition::Exec { pattern, operator, value, .. }, Observation::Output(output)) => {
+            (RuleCondition::Exec { pattern, operator, value, .. }, Observation::Output(output)) => {
                 printed(&pattern.value, operator.value, &value.value, output)
             }
-            (Condition::Log { operator, count, .. }, Observation::Count(lines)) => {
+            (RuleCondition::Log { operator, count, .. }, Observation::Count(lines)) => {
                 // Numbers above 2^53 lose precision as floats, but no log has that many lines.
                 let holds = operator.value.compare(*lines as f64, count.value);
                 ConditionResult { outcome: holds.into(), why: format!("{lines} lines") }
             }
-            (Condition::Log { operator, count, .. }, Observation::AtLeast(lines)) => {
+            (RuleCondition::Log { operator, count, .. }, Observation::AtLeast(lines)) => {
                 at_least(operator.value, *lines, count.value)
             }
-            (Condition::Status { name, operator, value, .. }, Observation::Status(status)) => {
+            (RuleCondition::Status { name, operator, value, .. }, Observation::Status(status)) => {
                 let same = *status == value.value;
                 let holds = if operator.value == Operator::NotEqual { !same } else { same };
                 ConditionResult {
                     outcome: holds.into(),
-                    why: format!("{} is {}", shown(&name.value), shown(status)),
+                    why: format!("{} is {}", safe_excerpt(&name.value), safe_excerpt(status)),
                 }
             }
             _ => unknown("the data has the wrong type for this condition"),
@@ -89,7 +89,7 @@ fn numbers(operator: Operator, bound: f64, samples: &[f64]) -> ConditionResult {
 /// Finds a value in the output of a command with a regular expression, and compares it. If nothing
 /// matches, reads the output as a table and searches its cells as `Header: value`. So
 /// `Use%: ([0-9]+)%` finds the column `Use%` in the output of `df`.
-fn printed(expression: &str, operator: Operator, value: &Value, output: &str) -> ConditionResult {
+fn printed(expression: &str, operator: Operator, value: &Literal, output: &str) -> ConditionResult {
     let Ok(regex) = pattern::search(expression) else {
         return unknown("the regular expression is not valid");
     };
@@ -103,20 +103,20 @@ fn printed(expression: &str, operator: Operator, value: &Value, output: &str) ->
     // The value may be a secret that only the name before it reveals as one. So hide the secrets in
     // the whole output, and show the value only if it is still there.
     let is_open = hide(output).contains(&text) || hide(&rows(output)).contains(&text);
-    let visible = shown(&if is_open { hide(&text) } else { HIDDEN.into() });
+    let visible = safe_excerpt(&if is_open { hide(&text) } else { HIDDEN.into() });
     let why = format!("the value is {visible}");
     let outcome = match (value, operator) {
-        (Value::Number(bound), _) => match text.trim().parse::<f64>() {
+        (Literal::Number(bound), _) => match text.trim().parse::<f64>() {
             Ok(number) if number.is_finite() => operator.compare(number, *bound).into(),
             _ => return unknown(format!("\"{visible}\" is not a number")),
         },
-        (Value::Text(wanted), Operator::Equal) => (text == *wanted).into(),
-        (Value::Text(wanted), Operator::NotEqual) => (text != *wanted).into(),
-        (Value::Text(wanted), Operator::Matches | Operator::MatchesNot) => match pattern::whole(wanted) {
+        (Literal::Text(wanted), Operator::Equal) => (text == *wanted).into(),
+        (Literal::Text(wanted), Operator::NotEqual) => (text != *wanted).into(),
+        (Literal::Text(wanted), Operator::Matches | Operator::MatchesNot) => match pattern::whole(wanted) {
             Ok(regex) => (regex.is_match(&text) == (operator == Operator::Matches)).into(),
             Err(_) => return unknown("the regular expression is not valid"),
         },
-        (Value::Text(_), _) => return unknown("texts can only be compared for equality"),
+        (Literal::Text(_), _) => return unknown("texts can only be compared for equality"),
     };
     ConditionResult { outcome, why }
 }

@@ -4,7 +4,7 @@ use crate::incident::{Group, Incident};
 use crate::language::{accepts_text, format, parse, parse_duration, quoted, show_duration};
 use actions::catalogue::{Action, Kind, ParameterPosition, built_in};
 use actions::cluster::by_word;
-use actions::runbook::Accepts;
+use actions::runbook::ParameterType;
 use ledger::Target;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -27,7 +27,7 @@ pub struct ManualRequest {
 #[derive(Clone, Debug, PartialEq)]
 struct DraftArgument {
     name: String,
-    accepts: Accepts,
+    accepts: ParameterType,
     value: String,
     help: &'static str,
 }
@@ -105,7 +105,7 @@ impl DraftParts<'_> {
         }];
         for argument in arguments.last().into_iter().flatten() {
             let is_same = arguments.iter().all(|others| others.contains(argument));
-            let value = match is_same || argument.accepts == Accepts::Switch {
+            let value = match is_same || argument.accepts == ParameterType::Switch {
                 true => argument.value.clone(),
                 false => self.declare(argument, &last.action),
             };
@@ -167,7 +167,7 @@ fn arguments(change: &ManualRequest) -> Option<Vec<DraftArgument>> {
     let mut arguments = Vec::new();
     for parameter in action.definition().parameters {
         let stored = &change.parameters[parameter.key()];
-        let mut add = |name: String, accepts: Accepts, value: String| {
+        let mut add = |name: String, accepts: ParameterType, value: String| {
             arguments.push(DraftArgument { name, accepts, value, help: parameter.help });
         };
         let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), String::from);
@@ -178,31 +178,31 @@ fn arguments(change: &ManualRequest) -> Option<Vec<DraftArgument>> {
             {
                 // A step can change only one container.
                 let (Some((name, value)), 1) = (pairs.iter().next(), pairs.len()) else { return None };
-                add(key.to_string(), Accepts::Text, quoted(name));
-                add(of.to_string(), Accepts::Text, quoted(&text(value)));
+                add(key.to_string(), ParameterType::Text, quoted(name));
+                add(of.to_string(), ParameterType::Text, quoted(&text(value)));
             }
             (Kind::KeyValue(..), Value::Object(pairs)) => {
                 let pairs: Vec<String> =
                     pairs.iter().map(|(name, value)| format!("{name}={}", text(value))).collect();
-                add(parameter.field(), Accepts::Text, quoted(&pairs.join(",")));
+                add(parameter.field(), ParameterType::Text, quoted(&pairs.join(",")));
             }
             (Kind::Count(range), count) => {
-                add(parameter.field(), Accepts::Count(range.clone()), count.to_string());
+                add(parameter.field(), ParameterType::Count(range.clone()), count.to_string());
             }
             (Kind::Change, count @ Value::Number(_)) => {
-                add(parameter.field(), Accepts::Count(0..=1000), count.to_string());
+                add(parameter.field(), ParameterType::Count(0..=1000), count.to_string());
             }
             (Kind::Duration(range), time) => {
                 let time = std::time::Duration::from_secs(time.as_u64()?);
-                add(parameter.field(), Accepts::Duration(range.clone()), show_duration(time));
+                add(parameter.field(), ParameterType::Duration(range.clone()), show_duration(time));
             }
             (Kind::Choice(words), word) => {
                 let words = words.iter().map(|word| word.to_string()).collect();
-                add(parameter.field(), Accepts::Choice(words), quoted(&text(word)));
+                add(parameter.field(), ParameterType::Choice(words), quoted(&text(word)));
             }
-            (Kind::Switch, _) => add(parameter.field(), Accepts::Switch, "true".into()),
+            (Kind::Switch, _) => add(parameter.field(), ParameterType::Switch, "true".into()),
             (Kind::Text | Kind::Person | Kind::NextClusters | Kind::Change | Kind::KeyValue(..), value) => {
-                add(parameter.field(), Accepts::Text, quoted(&text(value)));
+                add(parameter.field(), ParameterType::Text, quoted(&text(value)));
             }
         }
         // Leave out arguments that equal the default of the command.
@@ -308,7 +308,7 @@ mod tests {
         let words = shell_words::split(line).unwrap();
         let (named, parameters) = match built_in().iter().find(|action| action.name() == words[0]) {
             Some(action) => action.parse(&action.command().try_get_matches_from(&words).unwrap()).unwrap(),
-            None => (actions::objects::Named { kind: "Node".into(), name: "n1".into() }, json!({})),
+            None => (actions::objects::KindAndName { kind: "Node".into(), name: "n1".into() }, json!({})),
         };
         let is_namespaced = by_word(&named.kind).is_none_or(|kind| kind.namespaced);
         let target = Target::new("prod", is_namespaced.then_some("shop"), named.kind, named.name);

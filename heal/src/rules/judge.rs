@@ -2,16 +2,16 @@
 
 use super::outcome::{ConditionResult, EvaluatedPart, Truth};
 use super::predicate;
-use super::proposal::{ProposedSteps, Unresolved};
+use super::proposal::{ProposedSteps, UnresolvedStep};
 use super::rule::Rule;
 use crate::event::{Event, State};
-use crate::language::{ast::LimitScope, condition_text, show_duration, shown};
+use crate::language::{ast::LimitScope, condition_text, safe_excerpt, show_duration};
 use jiff::Timestamp;
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 /// Earlier healings by the same rule, as far as its clauses need them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Past {
+pub struct RuleHistory {
     /// When the rule last healed the same target successfully.
     pub healed: Option<Timestamp>,
     /// The times of the rule's earlier requests for each scope: the same workload, namespace or
@@ -24,7 +24,7 @@ pub struct Past {
 pub struct RuleFacts<'a> {
     /// The results of the `when` conditions, in order. A missing result counts as unknown.
     pub answers: &'a [ConditionResult],
-    pub past: &'a Past,
+    pub past: &'a RuleHistory,
     /// The number of replicas of the workload, if it is known.
     pub replicas: Option<u32>,
     pub now: Timestamp,
@@ -43,7 +43,7 @@ pub enum RuleVerdict {
         alone: bool,
     },
     /// The rule applies, but its steps cannot be completed for this event. No other rule is tried.
-    Stuck(Unresolved),
+    Stuck(UnresolvedStep),
 }
 
 /// How a rule was evaluated for an event, clause by clause.
@@ -76,8 +76,8 @@ impl Rule {
         let rule = &self.text;
         let on = &rule.on.value;
         let same = on.origin.value == event.origin && on.name.value == event.name;
-        let listens = format!("on {} \"{}\"", on.origin.value.word(), shown(&on.name.value));
-        let is = format!("the event is {} \"{}\"", event.origin.word(), shown(&event.name));
+        let listens = format!("on {} \"{}\"", on.origin.value.word(), safe_excerpt(&on.name.value));
+        let is = format!("the event is {} \"{}\"", event.origin.word(), safe_excerpt(&event.name));
         let mut looks = vec![EvaluatedPart::new(listens, same.into(), if same { String::new() } else { is })];
         if event.state == State::Resolved {
             looks.push(EvaluatedPart::new("the event is active".into(), Truth::No, "it is resolved"));
@@ -126,7 +126,7 @@ fn lies_within(at: Timestamp, window: Duration, now: Timestamp) -> bool {
 impl fmt::Display for Judgement {
     /// Writes the decision in the format of `petrel heal test`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "rule \"{}\" ({})", shown(&self.rule), self.place)?;
+        writeln!(f, "rule \"{}\" ({})", safe_excerpt(&self.rule), self.place)?;
         for look in &self.looks {
             write!(f, "  {:<7} {}", look.outcome.to_string(), look.text)?;
             if !look.why.is_empty() {
@@ -149,7 +149,7 @@ impl fmt::Display for Judgement {
                 }
                 if let Some(verify) = &proposal.verify {
                     let within = show_duration(verify.within.value);
-                    writeln!(f, "  then verify within {within}: {}", verify.shown().join(", "))?;
+                    writeln!(f, "  then verify within {within}: {}", verify.check_texts().join(", "))?;
                 }
                 if !proposal.otherwise.is_empty() {
                     writeln!(f, "  if verification fails:")?;

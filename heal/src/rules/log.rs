@@ -1,14 +1,16 @@
 //! Converts log rules to the format that the agents of log patrol read.
 
-use crate::language::ast::{self, Attribute, ComparedValue, Expression, Log, LogCondition, LogReport};
-use patrol::rule::{After, FieldTest, Filter, Operator, Rule, Value, When};
+use crate::language::ast::{
+    self, Attribute, ComparedValue, EventFilter, LogCondition, LogReport, ParsedLogRule,
+};
+use patrol::rule::{After, FieldOperator, FieldTest, FieldValue, Filter, LogRule, When};
 
 /// The default severity of findings.
 const SEVERITY: u32 = 3;
 
 /// Converts a log rule. The rule must have passed `check`.
-pub fn compile(log: &Log) -> Rule {
-    let mut rule = Rule {
+pub fn compile(log: &ParsedLogRule) -> LogRule {
+    let mut rule = LogRule {
         name: log.name.value.clone(),
         logs: log.logs.as_ref().map(|logs| filter(&logs.value)),
         pattern: log.pattern.as_ref().map(|pattern| pattern.value.value.clone()),
@@ -24,10 +26,10 @@ pub fn compile(log: &Log) -> Rule {
             }
             LogCondition::Field { field, operator, value } => {
                 let value = match &value.value {
-                    ComparedValue::Number(number) => Value::Number(*number),
-                    ComparedValue::Text(text) => Value::Text(text.clone()),
-                    ComparedValue::Duration(duration) => Value::Duration(*duration),
-                    ComparedValue::Size(bytes) => Value::Size(*bytes),
+                    ComparedValue::Number(number) => FieldValue::Number(*number),
+                    ComparedValue::Text(text) => FieldValue::Text(text.clone()),
+                    ComparedValue::Duration(duration) => FieldValue::Duration(*duration),
+                    ComparedValue::Size(bytes) => FieldValue::Size(*bytes),
                 };
                 rule.tests.push(test(name(field), operator.value, value));
             }
@@ -45,22 +47,22 @@ fn when(report: &LogReport) -> When {
     }
 }
 
-fn filter(expression: &Expression) -> Filter {
-    let all = |parts: &[Expression]| parts.iter().map(filter).collect();
-    let value = |value: &ast::Value| match value {
-        ast::Value::Number(number) => Value::Number(*number),
-        ast::Value::Text(text) => Value::Text(text.clone()),
+fn filter(expression: &EventFilter) -> Filter {
+    let all = |parts: &[EventFilter]| parts.iter().map(filter).collect();
+    let value = |value: &ast::Literal| match value {
+        ast::Literal::Number(number) => FieldValue::Number(*number),
+        ast::Literal::Text(text) => FieldValue::Text(text.clone()),
     };
     match expression {
-        Expression::And(parts) => Filter::All(all(parts)),
-        Expression::Or(parts) => Filter::Any(all(parts)),
-        Expression::Not(inner) => Filter::Not(Box::new(filter(inner))),
-        Expression::Compare { attribute, operator, value: wanted } => {
+        EventFilter::And(parts) => Filter::All(all(parts)),
+        EventFilter::Or(parts) => Filter::Any(all(parts)),
+        EventFilter::Not(inner) => Filter::Not(Box::new(filter(inner))),
+        EventFilter::Compare { attribute, operator, value: wanted } => {
             Filter::Is(test(name(attribute), operator.value, value(&wanted.value)))
         }
-        Expression::In { attribute, values } => {
+        EventFilter::In { attribute, values } => {
             let equal =
-                |one: &ast::Value| Filter::Is(test(name(attribute), ast::Operator::Equal, value(one)));
+                |one: &ast::Literal| Filter::Is(test(name(attribute), ast::Operator::Equal, value(one)));
             Filter::Any(values.iter().map(|one| equal(&one.value)).collect())
         }
     }
@@ -76,16 +78,16 @@ fn name(attribute: &Attribute) -> String {
     }
 }
 
-fn test(field: String, operator: ast::Operator, value: Value) -> FieldTest {
+fn test(field: String, operator: ast::Operator, value: FieldValue) -> FieldTest {
     let operator = match operator {
-        ast::Operator::Equal => Operator::Equal,
-        ast::Operator::NotEqual => Operator::NotEqual,
-        ast::Operator::Less => Operator::Less,
-        ast::Operator::LessOrEqual => Operator::LessOrEqual,
-        ast::Operator::Greater => Operator::Greater,
-        ast::Operator::GreaterOrEqual => Operator::GreaterOrEqual,
-        ast::Operator::Matches => Operator::Matches,
-        ast::Operator::MatchesNot => Operator::MatchesNot,
+        ast::Operator::Equal => FieldOperator::Equal,
+        ast::Operator::NotEqual => FieldOperator::NotEqual,
+        ast::Operator::Less => FieldOperator::Less,
+        ast::Operator::LessOrEqual => FieldOperator::LessOrEqual,
+        ast::Operator::Greater => FieldOperator::Greater,
+        ast::Operator::GreaterOrEqual => FieldOperator::GreaterOrEqual,
+        ast::Operator::Matches => FieldOperator::Matches,
+        ast::Operator::MatchesNot => FieldOperator::MatchesNot,
     };
     FieldTest { field, operator, value }
 }

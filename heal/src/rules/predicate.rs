@@ -3,8 +3,8 @@
 use super::outcome::EvaluatedPart;
 use crate::event::Event;
 use crate::language::{
-    At,
-    ast::{Attribute, Expression, Operator, Value},
+    WithSpan,
+    ast::{Attribute, EventFilter, Literal, Operator},
     filter_text, pattern,
 };
 use regex::Regex;
@@ -38,16 +38,16 @@ impl EventField {
 impl Predicate {
     /// Compiles a filter. Returns `None` if a regular expression is not valid.
     /// `check` reports this error.
-    pub fn compile(expression: &Expression) -> Option<Predicate> {
-        let all = |parts: &[Expression]| parts.iter().map(Predicate::compile).collect::<Option<Vec<_>>>();
+    pub fn compile(expression: &EventFilter) -> Option<Predicate> {
+        let all = |parts: &[EventFilter]| parts.iter().map(Predicate::compile).collect::<Option<Vec<_>>>();
         Some(match expression {
-            Expression::And(parts) => Predicate::All(all(parts)?),
-            Expression::Or(parts) => Predicate::Any(all(parts)?),
-            Expression::Not(inner) => Predicate::Not(Box::new(Predicate::compile(inner)?)),
-            Expression::Compare { attribute, operator, value } => {
+            EventFilter::And(parts) => Predicate::All(all(parts)?),
+            EventFilter::Or(parts) => Predicate::Any(all(parts)?),
+            EventFilter::Not(inner) => Predicate::Not(Box::new(Predicate::compile(inner)?)),
+            EventFilter::Compare { attribute, operator, value } => {
                 comparison(field(attribute), operator.value, &value.value)?
             }
-            Expression::In { attribute, values } => one_of(attribute, values)?,
+            EventFilter::In { attribute, values } => one_of(attribute, values)?,
         })
     }
 
@@ -76,29 +76,31 @@ fn field(attribute: &Attribute) -> EventField {
     }
 }
 
-fn comparison(field: EventField, operator: Operator, value: &Value) -> Option<Predicate> {
+fn comparison(field: EventField, operator: Operator, value: &Literal) -> Option<Predicate> {
     let not = |predicate| Predicate::Not(Box::new(predicate));
     Some(match (operator, value) {
-        (_, Value::Number(bound)) if field.name == "severity" => Predicate::Severity(operator, *bound),
+        (_, Literal::Number(bound)) if field.name == "severity" => Predicate::Severity(operator, *bound),
         // A text that is not a number counts as different from every number.
-        (Operator::NotEqual, Value::Number(bound)) => not(Predicate::Number(field, Operator::Equal, *bound)),
-        (_, Value::Number(bound)) => Predicate::Number(field, operator, *bound),
-        (Operator::Matches, Value::Text(text)) => Predicate::Matches(field, pattern::whole(text).ok()?),
-        (Operator::MatchesNot, Value::Text(text)) => {
+        (Operator::NotEqual, Literal::Number(bound)) => {
+            not(Predicate::Number(field, Operator::Equal, *bound))
+        }
+        (_, Literal::Number(bound)) => Predicate::Number(field, operator, *bound),
+        (Operator::Matches, Literal::Text(text)) => Predicate::Matches(field, pattern::whole(text).ok()?),
+        (Operator::MatchesNot, Literal::Text(text)) => {
             not(Predicate::Matches(field, pattern::whole(text).ok()?))
         }
-        (Operator::NotEqual, Value::Text(text)) => not(Predicate::Equal(field, text.clone())),
-        (_, Value::Text(text)) => Predicate::Equal(field, text.clone()),
+        (Operator::NotEqual, Literal::Text(text)) => not(Predicate::Equal(field, text.clone())),
+        (_, Literal::Text(text)) => Predicate::Equal(field, text.clone()),
     })
 }
 
-fn one_of(attribute: &Attribute, values: &[At<Value>]) -> Option<Predicate> {
+fn one_of(attribute: &Attribute, values: &[WithSpan<Literal>]) -> Option<Predicate> {
     let field = field(attribute);
     let texts: Option<HashSet<String>> = values
         .iter()
         .map(|value| match &value.value {
-            Value::Text(text) => Some(text.clone()),
-            Value::Number(_) => None,
+            Literal::Text(text) => Some(text.clone()),
+            Literal::Number(_) => None,
         })
         .collect();
     if let Some(texts) = texts {
@@ -109,9 +111,9 @@ fn one_of(attribute: &Attribute, values: &[At<Value>]) -> Option<Predicate> {
 }
 
 /// Evaluates each part of a filter, and describes the values of the event.
-pub(super) fn explain(filter: &Expression, event: &Event) -> Vec<EvaluatedPart> {
+pub(super) fn explain(filter: &EventFilter, event: &Event) -> Vec<EvaluatedPart> {
     let parts = match filter {
-        Expression::And(parts) => parts.as_slice(),
+        EventFilter::And(parts) => parts.as_slice(),
         other => std::slice::from_ref(other),
     };
     parts
@@ -126,19 +128,19 @@ pub(super) fn explain(filter: &Expression, event: &Event) -> Vec<EvaluatedPart> 
         .collect()
 }
 
-fn what_it_has(expression: &Expression, event: &Event, has: &mut Vec<String>) {
+fn what_it_has(expression: &EventFilter, event: &Event, has: &mut Vec<String>) {
     let attribute = match expression {
-        Expression::And(parts) | Expression::Or(parts) => {
+        EventFilter::And(parts) | EventFilter::Or(parts) => {
             return parts.iter().for_each(|part| what_it_has(part, event, has));
         }
-        Expression::Not(inner) => return what_it_has(inner, event, has),
-        Expression::Compare { attribute, .. } | Expression::In { attribute, .. } => attribute,
+        EventFilter::Not(inner) => return what_it_has(inner, event, has),
+        EventFilter::Compare { attribute, .. } | EventFilter::In { attribute, .. } => attribute,
     };
     let field = field(attribute);
     let name = crate::language::attribute_text(attribute);
     has.push(match field.of(event) {
         _ if field.name == "severity" => format!("{name} is {}", event.severity),
         "" => format!("the event has no {name}"),
-        text => format!("{name} is \"{}\"", crate::language::shown(text)),
+        text => format!("{name} is \"{}\"", crate::language::safe_excerpt(text)),
     });
 }

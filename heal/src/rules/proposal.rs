@@ -1,24 +1,24 @@
 //! The steps that a rule proposes for an event, with their targets and numbers.
 
 use crate::event::Event;
-use crate::language::ast::{ANY, Given, List, Step, Subject, Verify};
+use crate::language::ast::{ANY, ArgumentValue, List, RuleStep, SubjectKind, VerifyBlock};
 use crate::language::{ArgumentKind, Catalogue, NAMESPACE, show_duration, step_text};
-use ledger::incident::Proposed;
+use ledger::incident::ProposedStep;
 use ledger::{Result, Target};
 use serde_json::{Map, Value, json};
 use std::time::Duration;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct ProposedSteps {
-    pub then: Vec<Proposed>,
-    pub verify: Option<Verify>,
+    pub then: Vec<ProposedStep>,
+    pub verify: Option<VerifyBlock>,
     /// The steps to run if verification fails.
-    pub otherwise: Vec<Proposed>,
+    pub otherwise: Vec<ProposedStep>,
 }
 
 /// The rule applies, but a step cannot be completed for this event.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unresolved {
+pub enum UnresolvedStep {
     #[error(
         "the event names no cluster; add a label `cluster` to the alert, or set a default cluster for the intake"
     )]
@@ -38,22 +38,22 @@ pub(super) enum Prepared {
     /// Steps that notify people have no target.
     Action {
         action: String,
-        targets: Vec<Given>,
-        parameters: Vec<(String, Given)>,
+        targets: Vec<ArgumentValue>,
+        parameters: Vec<(String, ArgumentValue)>,
         text: String,
     },
 }
 
 impl Prepared {
     /// Prepares the steps of a rule. Leaves out invalid steps, which `check` reports.
-    pub fn all(list: &List<Step>, catalogue: &Catalogue) -> Vec<Prepared> {
+    pub fn all(list: &List<RuleStep>, catalogue: &Catalogue) -> Vec<Prepared> {
         list.items.iter().filter_map(|item| Prepared::one(&item.value, catalogue)).collect()
     }
 
-    fn one(step: &Step, catalogue: &Catalogue) -> Option<Prepared> {
+    fn one(step: &RuleStep, catalogue: &Catalogue) -> Option<Prepared> {
         let call = match step {
-            Step::Wait(wait) => return Some(Prepared::Wait(wait.value)),
-            Step::Action(call) => call,
+            RuleStep::Wait(wait) => return Some(Prepared::Wait(wait.value)),
+            RuleStep::Action(call) => call,
         };
         let shape = catalogue.shape(&call.action.value)?;
         let mut places = shape.parameters.iter().filter(|parameter| parameter.by_place);
@@ -71,7 +71,7 @@ impl Prepared {
         }
         let usual = shape.parameters.iter().find_map(|parameter| match &parameter.kind {
             ArgumentKind::Target(subjects) => {
-                Some(subjects.iter().map(|subject| Given::Subject(*subject)).collect())
+                Some(subjects.iter().map(|subject| ArgumentValue::Subject(*subject)).collect())
             }
             _ => None,
         });
@@ -80,9 +80,13 @@ impl Prepared {
     }
 }
 
-pub(super) fn resolve(step: &Prepared, event: &Event, replicas: Option<u32>) -> Result<Proposed, Unresolved> {
+pub(super) fn resolve(
+    step: &Prepared,
+    event: &Event,
+    replicas: Option<u32>,
+) -> Result<ProposedStep, UnresolvedStep> {
     let (action, targets, given, text) = match step {
-        Prepared::Wait(length) => return Ok(Proposed::Wait(*length)),
+        Prepared::Wait(length) => return Ok(ProposedStep::Wait(*length)),
         Prepared::Action { action, targets, parameters, text } => (action, targets, parameters, text),
     };
     let mut target = None;
@@ -99,29 +103,31 @@ pub(super) fn resolve(step: &Prepared, event: &Event, replicas: Option<u32>) -> 
     let mut note = String::new();
     // The number of replicas is only known for the workload of the event.
     // For other workloads, the gate reads the number and applies the limits.
-    let replicas = replicas.filter(|_| matches!(targets[..], [Given::Subject(Subject::Workload)]));
-    let changes = given.iter().any(|(_, given)| matches!(given, Given::Change(_)));
+    let replicas =
+        replicas.filter(|_| matches!(targets[..], [ArgumentValue::Subject(SubjectKind::Workload)]));
+    let changes = given.iter().any(|(_, given)| matches!(given, ArgumentValue::Change(_)));
     let has_replicas = given.iter().any(|(name, _)| name == "replicas");
     for (name, value) in given {
-        if let (NAMESPACE, Given::Text(namespace), Some(target)) = (name.as_str(), value, &mut target) {
+        if let (NAMESPACE, ArgumentValue::Text(namespace), Some(target)) = (name.as_str(), value, &mut target)
+        {
             target.namespace = Some(namespace.clone());
             continue;
         }
         let value = match value {
             // Leave out `min` and `max` if they were already applied to the new number of replicas.
-            Given::Number(_)
+            ArgumentValue::Number(_)
                 if has_replicas
                     && (replicas.is_some() || !changes)
                     && matches!(name.as_str(), "min" | "max") =>
             {
                 continue;
             }
-            Given::Subject(subject) => json!(event.text(subject.word(), None)),
-            Given::Text(text) => json!(text),
-            Given::Number(number) => json!(*number as i64),
-            Given::Duration(length) => json!(show_duration(*length)),
-            Given::Switch(on) => json!(on),
-            Given::Change(by) => {
+            ArgumentValue::Subject(subject) => json!(event.text(subject.word(), None)),
+            ArgumentValue::Text(text) => json!(text),
+            ArgumentValue::Number(number) => json!(*number as i64),
+            ArgumentValue::Duration(length) => json!(show_duration(*length)),
+            ArgumentValue::Switch(on) => json!(on),
+            ArgumentValue::Change(by) => {
                 let (value, made) = change(text, given, *by as i64, replicas)?;
                 note = made;
                 value
@@ -129,20 +135,20 @@ pub(super) fn resolve(step: &Prepared, event: &Event, replicas: Option<u32>) -> 
         };
         parameters.insert(name.clone(), value);
     }
-    Ok(Proposed::Action { action: action.clone(), target, parameters, note })
+    Ok(ProposedStep::Action { action: action.clone(), target, parameters, note })
 }
 
 /// Converts a relative number of replicas to an absolute one, if the current number is known.
 /// For example, `+2, max: 12` becomes 5 if there are 3 replicas.
 fn change(
     text: &str,
-    given: &[(String, Given)],
+    given: &[(String, ArgumentValue)],
     by: i64,
     now: Option<u32>,
-) -> Result<(Value, String), Unresolved> {
+) -> Result<(Value, String), UnresolvedStep> {
     let bound = |wanted: &str| {
         given.iter().find_map(|(name, given)| match given {
-            Given::Number(number) if name == wanted => Some(*number as i64),
+            ArgumentValue::Number(number) if name == wanted => Some(*number as i64),
             _ => None,
         })
     };
@@ -161,35 +167,38 @@ fn change(
     let wanted = (i64::from(now) + by).min(max).max(min.min(max));
     // The limits must not reverse the direction, such as removing replicas for `+2`.
     if (wanted - i64::from(now)).signum() != by.signum() {
-        return Err(Unresolved::AtBound { step: text.into(), now });
+        return Err(UnresolvedStep::AtBound { step: text.into(), now });
     }
     let sign = if by < 0 { '-' } else { '+' };
     Ok((json!(wanted), format!("{now} {sign} {}{bounds}", by.abs())))
 }
 
-fn target(text: &str, given: &Given, event: &Event) -> Result<Target, Unresolved> {
+fn target(text: &str, given: &ArgumentValue, event: &Event) -> Result<Target, UnresolvedStep> {
     let subject = &event.subject;
-    let cluster = subject.cluster.clone().ok_or(Unresolved::Cluster)?;
+    let cluster = subject.cluster.clone().ok_or(UnresolvedStep::Cluster)?;
     let namespace = subject.namespace.clone();
     let (kind, name, namespace) = match given {
-        Given::Subject(word) => {
-            let missing = || Unresolved::Subject { word: word.word(), step: text.into() };
+        ArgumentValue::Subject(word) => {
+            let missing = || UnresolvedStep::Subject { word: word.word(), step: text.into() };
             match word {
-                Subject::Workload => {
+                SubjectKind::Workload => {
                     let workload = subject.workload.clone().ok_or_else(missing)?;
                     (workload.kind, workload.name, namespace)
                 }
-                Subject::Pod => ("Pod".into(), subject.pod.clone().ok_or_else(missing)?, namespace),
-                Subject::Node => ("Node".into(), subject.node.clone().ok_or_else(missing)?, None),
+                SubjectKind::Pod => ("Pod".into(), subject.pod.clone().ok_or_else(missing)?, namespace),
+                SubjectKind::Node => ("Node".into(), subject.node.clone().ok_or_else(missing)?, None),
             }
         }
-        Given::Text(words) => {
+        ArgumentValue::Text(words) => {
             let (kind, name) = words.split_once('/').unwrap_or((ANY, words));
             (kind.to_string(), name.to_string(), namespace)
         }
         // The checker has already rejected numbers, durations and switches as targets.
-        Given::Number(_) | Given::Change(_) | Given::Duration(_) | Given::Switch(_) => {
-            return Err(Unresolved::Subject { word: "target", step: text.into() });
+        ArgumentValue::Number(_)
+        | ArgumentValue::Change(_)
+        | ArgumentValue::Duration(_)
+        | ArgumentValue::Switch(_) => {
+            return Err(UnresolvedStep::Subject { word: "target", step: text.into() });
         }
     };
     Ok(Target { cluster, namespace, kind, name, uid: None })

@@ -1,13 +1,13 @@
 //! A compiled healing rule.
 
 use super::predicate::Predicate;
-use super::proposal::{Prepared, ProposedSteps, Unresolved, resolve};
+use super::proposal::{Prepared, ProposedSteps, UnresolvedStep, resolve};
 use crate::event::Event;
 use crate::language::ast;
 
 #[derive(Debug)]
 pub struct Rule {
-    pub text: ast::Rule,
+    pub text: ast::ParsedRule,
     /// The unique title of the rule. Limits, log entries and messages use it to identify the rule.
     pub title: String,
     /// File and line of the rule, such as `shop.heal:12`.
@@ -20,7 +20,7 @@ pub struct Rule {
 impl Rule {
     /// Completes the steps for an event.
     /// `replicas` is the current number of replicas of the event's workload.
-    pub fn propose(&self, event: &Event, replicas: Option<u32>) -> Result<ProposedSteps, Unresolved> {
+    pub fn propose(&self, event: &Event, replicas: Option<u32>) -> Result<ProposedSteps, UnresolvedStep> {
         let resolve = |steps: &[Prepared]| {
             steps.iter().map(|step| resolve(step, event, replicas)).collect::<Result<Vec<_>, _>>()
         };

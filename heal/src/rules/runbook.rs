@@ -1,15 +1,15 @@
 //! Converts the syntax tree of a runbook to the form from which the crate `actions` creates plans.
 
 use crate::language::ast::List;
-use crate::language::ast::runbook::{Clause, Part, Runbook, Statement, Term};
+use crate::language::ast::runbook::{Clause, ParsedRunbook, ParsedStatement, Part, Term};
 use crate::language::show_duration;
 use actions::runbook;
-use actions::runbook::{Declared, Precondition};
+use actions::runbook::{Precondition, RunbookParameter};
 use ledger::{Formula, Risk};
 use serde_json::{Value, json};
 
 /// Converts a runbook, which must have passed [`check`](crate::language::check).
-pub fn compile(tree: &Runbook) -> runbook::Runbook {
+pub fn compile(tree: &ParsedRunbook) -> runbook::Runbook {
     let mut runbook = runbook::Runbook {
         name: tree.name.value.clone(),
         about: String::new(),
@@ -31,7 +31,7 @@ pub fn compile(tree: &Runbook) -> runbook::Runbook {
                 runbook.kind.clone_from(&kind.value);
                 runbook.many = *many;
             }
-            Clause::Parameter { name, accepts, default, help } => runbook.parameters.push(Declared {
+            Clause::Parameter { name, accepts, default, help } => runbook.parameters.push(RunbookParameter {
                 name: name.value.clone(),
                 kind: accepts.value.clone(),
                 default: default.as_ref().map(typed),
@@ -62,40 +62,42 @@ fn typed(default: &Term) -> String {
     }
 }
 
-fn statements(steps: &List<Statement>) -> Vec<runbook::Statement> {
+fn statements(steps: &List<ParsedStatement>) -> Vec<runbook::Statement> {
     steps.items.iter().map(|item| statement(&item.value)).collect()
 }
 
-fn statement(step: &Statement) -> runbook::Statement {
+fn statement(step: &ParsedStatement) -> runbook::Statement {
     match step {
-        Statement::Let(name, value) => runbook::Statement::Let(name.value.clone(), formula(value)),
-        Statement::Set(fields) => runbook::Statement::Set(
+        ParsedStatement::Let(name, value) => runbook::Statement::Let(name.value.clone(), formula(value)),
+        ParsedStatement::Set(fields) => runbook::Statement::Set(
             fields.iter().map(|(path, value)| (formula(path), formula(value))).collect(),
         ),
-        Statement::Wait { time, until, fails, show } => runbook::Statement::Wait {
+        ParsedStatement::Wait { time, until, fails, show } => runbook::Statement::Wait {
             time: formula(time),
             until: until.as_ref().map(formula),
             fails: fails.as_ref().map(formula),
             show: show.as_ref().map(|show| Box::new(formula(show))),
         },
-        Statement::Approve { from, within, show } => runbook::Statement::Approve {
+        ParsedStatement::Approve { from, within, show } => runbook::Statement::Approve {
             groups: from.iter().map(|group| group.value.clone()).collect(),
             within: formula(within),
             show: show.as_ref().map(formula),
         },
-        Statement::NoUndo(_) => runbook::Statement::NoUndo,
-        Statement::If(condition, steps) => runbook::Statement::If(formula(condition), statements(steps)),
-        Statement::OnStop(condition, steps) => {
+        ParsedStatement::NoUndo(_) => runbook::Statement::NoUndo,
+        ParsedStatement::If(condition, steps) => {
+            runbook::Statement::If(formula(condition), statements(steps))
+        }
+        ParsedStatement::OnStop(condition, steps) => {
             runbook::Statement::OnStop(condition.as_ref().map(formula), statements(steps))
         }
-        Statement::Each { name, items, at_once, may_fail, steps } => runbook::Statement::Each {
+        ParsedStatement::Each { name, items, at_once, may_fail, steps } => runbook::Statement::Each {
             name: name.value.clone(),
             items: formula(items),
             at_once: at_once.as_ref().map_or(1, |most| most.value),
             may_fail: may_fail.as_ref().map_or(0, |most| most.value),
             steps: statements(steps),
         },
-        Statement::Call { name, arguments, binds } => runbook::Statement::Call {
+        ParsedStatement::Call { name, arguments, binds } => runbook::Statement::Call {
             name: name.value.clone(),
             arguments: arguments
                 .iter()

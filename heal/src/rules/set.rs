@@ -8,7 +8,7 @@ use super::{built_in, log};
 use crate::event::Event;
 use crate::language::{
     Catalogue, Problem, ProblemLevel,
-    ast::{Inspection, Objective, Origin},
+    ast::{Inspection, Origin, ParsedObjective},
     check, parse,
 };
 use actions::runbook::Runbook;
@@ -38,9 +38,9 @@ pub struct Rules {
     /// The runbooks of the user, without the built-in ones.
     pub runbooks: Vec<Runbook>,
     pub inspections: Vec<Inspection>,
-    pub objectives: Vec<Objective>,
+    pub objectives: Vec<ParsedObjective>,
     /// Log rules in the format for the agents of log patrol.
-    pub logs: Vec<patrol::rule::Rule>,
+    pub logs: Vec<patrol::rule::LogRule>,
     /// Warnings about the rule files, as printed by [`Problem::render`].
     pub warnings: Vec<String>,
 }

@@ -4,14 +4,14 @@ use super::*;
 use heal::incident::{
     BreakerRefusal, Caps, Matcher, Reaction, Reason, Silence, Situation, Storm, StormCounts, react,
 };
-use heal::rules::{Past, RuleFacts, RuleVerdict, Rules};
+use heal::rules::{RuleFacts, RuleHistory, RuleVerdict, Rules};
 
 const RULE: &str =
     "rule \"r\" {\n on alert \"A\"\n then [ restart(workload) ]\n verify within 5m { alert resolved }\n}\n";
 
 fn verdict(event: &Event) -> RuleVerdict {
     let rules: Rules = crate::rules::load(RULE);
-    let known = RuleFacts { answers: &[], past: &Past::default(), replicas: None, now: at(10) };
+    let known = RuleFacts { answers: &[], past: &RuleHistory::default(), replicas: None, now: at(10) };
     rules.all()[0].judge(event, known).verdict
 }
 
@@ -44,8 +44,8 @@ fn words(situation: Situation<'_>) -> String {
     match react(situation) {
         Reaction::Rest(reason) => format!("rest: {reason}"),
         Reaction::Escalate(reason) => format!("escalate: {reason}"),
-        Reaction::Propose { with_person, .. } => {
-            let reasons: Vec<String> = with_person.iter().map(Reason::to_string).collect();
+        Reaction::Propose { approval_reasons, .. } => {
+            let reasons: Vec<String> = approval_reasons.iter().map(Reason::to_string).collect();
             format!("propose [{}]", reasons.join("; "))
         }
     }

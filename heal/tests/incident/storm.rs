@@ -1,7 +1,7 @@
 //! Tests alert storms (G9).
 
 use super::*;
-use heal::incident::{Storm, StormCounts, Turn};
+use heal::incident::{Storm, StormCounts, StormTransition};
 use proptest::{collection::vec, prelude::*};
 
 fn unhealthy(unhealthy: usize) -> StormCounts {
@@ -12,23 +12,23 @@ fn unhealthy(unhealthy: usize) -> StormCounts {
 fn a_storm_begins_at_once_and_ends_after_ten_quiet_minutes() {
     let look = |storm: Storm, load, second| storm.look(load, at(second));
     let (storm, turn) = look(Storm::default(), unhealthy(19), 0);
-    assert_eq!((storm.allows_acting_alone(), turn), (true, Turn::None));
+    assert_eq!((storm.allows_acting_alone(), turn), (true, StormTransition::None));
     let (storm, turn) = look(storm, unhealthy(20), 10);
-    assert_eq!((storm.allows_acting_alone(), turn), (false, Turn::Begins));
+    assert_eq!((storm.allows_acting_alone(), turn), (false, StormTransition::Begins));
     // With half as many unhealthy workloads as at the beginning, the storm continues.
     let (storm, _) = look(storm, unhealthy(10), 20);
     let (storm, _) = look(storm, unhealthy(9), 30);
     let (storm, turn) = look(storm, unhealthy(0), 629);
-    assert_eq!((storm.allows_acting_alone(), turn), (false, Turn::None));
+    assert_eq!((storm.allows_acting_alone(), turn), (false, StormTransition::None));
     // The number of unhealthy workloads rises again,
     // so the ten quiet minutes start from the beginning.
     let (storm, _) = look(storm, unhealthy(12), 629);
     let (storm, _) = look(storm, unhealthy(0), 640);
     let (storm, turn) = look(storm, unhealthy(0), 1239);
-    assert_eq!((storm.allows_acting_alone(), turn), (false, Turn::None));
+    assert_eq!((storm.allows_acting_alone(), turn), (false, StormTransition::None));
     stored(&storm);
     let (storm, turn) = look(storm, unhealthy(0), 1240);
-    assert_eq!((storm, turn), (Storm::Calm, Turn::Ends));
+    assert_eq!((storm, turn), (Storm::Calm, StormTransition::Ends));
 }
 
 proptest! {
@@ -45,14 +45,14 @@ proptest! {
             if unhealthy >= 20 || arrivals >= 100 {
                 prop_assert!(!next.allows_acting_alone());
             }
-            if raged && (unhealthy >= 10 || arrivals >= 50) || turn == Turn::Begins {
+            if raged && (unhealthy >= 10 || arrivals >= 50) || turn == StormTransition::Begins {
                 last_gust = Some(now);
             }
-            if turn == Turn::Ends {
+            if turn == StormTransition::Ends {
                 prop_assert!(now - last_gust.unwrap() >= 600);
             }
-            prop_assert_eq!(turn == Turn::Begins, !raged && !next.allows_acting_alone());
-            prop_assert_eq!(turn == Turn::Ends, raged && next.allows_acting_alone());
+            prop_assert_eq!(turn == StormTransition::Begins, !raged && !next.allows_acting_alone());
+            prop_assert_eq!(turn == StormTransition::Ends, raged && next.allows_acting_alone());
             storm = next;
         }
     }

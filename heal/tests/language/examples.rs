@@ -1,7 +1,9 @@
 //! Tests the example files, and the rules in docs/HEALING.md.
 
 use super::{parsed, problems};
-use heal::language::ast::{Check, Condition, Expression, Given, LimitScope, Origin, Step, Value};
+use heal::language::ast::{
+    ArgumentValue, EventFilter, LimitScope, Literal, Origin, RuleCondition, RuleStep, VerifyCheck,
+};
 use heal::language::{Catalogue, ProblemLevel, format};
 use std::time::Duration;
 
@@ -42,9 +44,9 @@ fn the_long_example_parses_to_the_expected_rule() {
     assert_eq!(rule.title(), "checkout crash loop");
     let on = &rule.on.value;
     assert_eq!((on.origin.value, on.name.value.as_str()), (Origin::Alert, "KubePodCrashLooping"));
-    let Some(Expression::And(parts)) = &on.filter else { panic!("{:?}", on.filter) };
+    let Some(EventFilter::And(parts)) = &on.filter else { panic!("{:?}", on.filter) };
     assert_eq!(parts.len(), 2);
-    let Expression::Compare { attribute, operator, value } = &parts[0] else { panic!("{parts:?}") };
+    let EventFilter::Compare { attribute, operator, value } = &parts[0] else { panic!("{parts:?}") };
     assert_eq!(
         (
             attribute.name.value.as_str(),
@@ -53,8 +55,8 @@ fn the_long_example_parses_to_the_expected_rule() {
         ),
         ("labels", "namespace", "==")
     );
-    assert_eq!(value.value, Value::Text("shop".into()));
-    let Condition::Promql { query, bound, lasting: None, .. } = &rule.when[0].value else { panic!() };
+    assert_eq!(value.value, Literal::Text("shop".into()));
+    let RuleCondition::Promql { query, bound, lasting: None, .. } = &rule.when[0].value else { panic!() };
     assert_eq!(query.value, "sum(rate(http_requests_total{code=~'5..'}[5m]))");
     assert_eq!(bound.value, 0.05);
     assert_eq!(rule.unless.as_ref().unwrap().value.value, 30 * MINUTE);
@@ -64,9 +66,9 @@ fn the_long_example_parses_to_the_expected_rule() {
         (3, 60 * MINUTE, LimitScope::Workload)
     );
     let [restart, wait, scale] = rule.then.value.items.as_slice() else { panic!() };
-    assert!(matches!(&restart.value, Step::Action(call) if call.action.value == "restart"));
-    assert!(matches!(&wait.value, Step::Wait(wait) if wait.value == 2 * MINUTE));
-    let Step::Action(scale) = &scale.value else { panic!() };
+    assert!(matches!(&restart.value, RuleStep::Action(call) if call.action.value == "restart"));
+    assert!(matches!(&wait.value, RuleStep::Wait(wait) if wait.value == 2 * MINUTE));
+    let RuleStep::Action(scale) = &scale.value else { panic!() };
     let given: Vec<_> = scale
         .arguments
         .iter()
@@ -74,13 +76,16 @@ fn the_long_example_parses_to_the_expected_rule() {
             (argument.name.as_ref().map(|name| name.value.as_str()), argument.value.value.clone())
         })
         .collect();
-    assert_eq!(given[1..], [(Some("replicas"), Given::Change(2.0)), (Some("max"), Given::Number(12.0))]);
+    assert_eq!(
+        given[1..],
+        [(Some("replicas"), ArgumentValue::Change(2.0)), (Some("max"), ArgumentValue::Number(12.0))]
+    );
     let verify = &rule.verify.as_ref().unwrap().value;
     assert_eq!(verify.within.value, 5 * MINUTE);
-    assert!(matches!(verify.checks.items[0].value, Check::AlertResolved(_)));
-    assert!(matches!(verify.checks.items[1].value, Check::RolloutHealthy(_)));
-    let Check::Holds(last) = &verify.checks.items[2].value else { panic!() };
-    assert!(matches!(**last, Condition::Promql { .. }));
+    assert!(matches!(verify.checks.items[0].value, VerifyCheck::AlertResolved(_)));
+    assert!(matches!(verify.checks.items[1].value, VerifyCheck::RolloutHealthy(_)));
+    let VerifyCheck::Holds(last) = &verify.checks.items[2].value else { panic!() };
+    assert!(matches!(**last, RuleCondition::Promql { .. }));
     assert_eq!(rule.otherwise.as_ref().unwrap().value.items.len(), 2);
 }
 
@@ -89,12 +94,12 @@ fn a_rule_without_a_name_is_called_after_its_event() {
     let file = parsed(EXAMPLES[1].1);
     let rule = &file.rules[1].value;
     assert_eq!((rule.title().as_str(), &rule.name), ("event disk_full", &None));
-    let Condition::Exec { pod: None, command, pattern, operator, value } = &rule.when[0].value else {
+    let RuleCondition::Exec { pod: None, command, pattern, operator, value } = &rule.when[0].value else {
         panic!()
     };
     let found = (command.value.as_str(), pattern.value.as_str(), operator.value.word());
     assert_eq!(found, ("df -h /data", "Use%: ([0-9]+)%", ">"));
-    assert_eq!(value.value, Value::Number(95.0));
+    assert_eq!(value.value, Literal::Number(95.0));
     assert_eq!(rule.then.value.items.len(), 2);
 }
 

@@ -3,7 +3,7 @@
 use super::{parsed, problems};
 use heal::language::{Catalogue, format};
 use heal::rules::{RuleFile, Rules};
-use patrol::rule::{FieldTest, Filter, Operator, Value, When};
+use patrol::rule::{FieldOperator, FieldTest, FieldValue, Filter, When};
 use std::time::Duration;
 
 const EXAMPLE: &str = include_str!("../../examples/logs.heal");
@@ -15,16 +15,20 @@ fn the_example_is_valid_and_compiles_to_rules_for_agents() {
     let rules = Rules::load(&[file], &Catalogue::standard()).unwrap();
     let [slow, failed, silent] = &rules.logs[..] else { panic!("{:?}", rules.logs) };
     let test = |field: &str, operator, value| FieldTest { field: field.into(), operator, value };
-    let equal = |field, text: &str| Filter::Is(test(field, Operator::Equal, Value::Text(text.into())));
+    let equal =
+        |field, text: &str| Filter::Is(test(field, FieldOperator::Equal, FieldValue::Text(text.into())));
     assert_eq!(
         slow.logs,
         Some(Filter::All(vec![equal("namespace", "shop"), equal("labels.app", "checkout")]))
     );
-    assert_eq!(slow.tests, [test("took", Operator::Greater, Value::Duration(Duration::from_secs(10)))]);
+    assert_eq!(
+        slow.tests,
+        [test("took", FieldOperator::Greater, FieldValue::Duration(Duration::from_secs(10)))]
+    );
     assert_eq!((slow.after[0].pattern.as_str(), slow.severity), ("retry=3", 4));
     assert_eq!(failed.tests[0].field, "http.status");
     assert_eq!((&silent.report, failed.severity), (&When::Missing(Duration::from_secs(300)), 3));
-    assert!(patrol::engine::Rules::compile(&rules.logs).is_ok());
+    assert!(patrol::engine::CompiledRules::compile(&rules.logs).is_ok());
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Tests the built-in runbooks, and error messages about runbooks.
 
 use super::{parsed, problems, report};
-use heal::language::{Catalogue, ast::runbook::Statement, check, format, parse};
+use heal::language::{Catalogue, ast::runbook::ParsedStatement, check, format, parse};
 use heal::rules::compile_runbook;
 use proptest::prelude::*;
 use std::fs;
@@ -211,5 +211,5 @@ fn steps_can_be_nested() {
     let file =
         parsed("runbook \"a-b\" {\n  then [ for each a in b { if a { for each c in d { no_undo } } } ]\n}\n");
     let steps = &file.runbooks[0].value.then.value;
-    assert!(matches!(&steps.items[0].value, Statement::Each { steps, .. } if steps.items.len() == 1));
+    assert!(matches!(&steps.items[0].value, ParsedStatement::Each { steps, .. } if steps.items.len() == 1));
 }

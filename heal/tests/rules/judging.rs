@@ -3,7 +3,9 @@
 use super::{alert, load};
 use heal::event::{Event, Workload};
 use heal::language::ast::LimitScope;
-use heal::rules::{ConditionResult, Judgement, Past, Proposed, RuleFacts, RuleVerdict, Rules, Truth};
+use heal::rules::{
+    ConditionResult, Judgement, ProposedStep, RuleFacts, RuleHistory, RuleVerdict, Rules, Truth,
+};
 use jiff::{SignedDuration, Timestamp};
 
 const ISSUE: &str = include_str!("../../examples/issue.heal");
@@ -27,13 +29,13 @@ fn yes() -> ConditionResult {
     ConditionResult { outcome: Truth::Yes, why: "it is 0.3".into() }
 }
 
-fn judge(rules: &Rules, event: &Event, answers: &[ConditionResult], past: &Past) -> Judgement {
+fn judge(rules: &Rules, event: &Event, answers: &[ConditionResult], past: &RuleHistory) -> Judgement {
     rules.all()[0].judge(event, RuleFacts { answers, past, replicas: Some(3), now: now() })
 }
 
 #[test]
 fn a_rule_that_applies_explains_why_and_lists_its_requests() {
-    let judgement = judge(&load(ISSUE), &crash_loop(), &[yes()], &Past::default());
+    let judgement = judge(&load(ISSUE), &crash_loop(), &[yes()], &RuleHistory::default());
     insta::assert_snapshot!(judgement.to_string());
     assert!(matches!(judgement.verdict, RuleVerdict::Ask { alone: true, .. }));
 }
@@ -41,7 +43,7 @@ fn a_rule_that_applies_explains_why_and_lists_its_requests() {
 #[test]
 fn a_rule_that_does_not_apply_shows_the_lines_that_are_false() {
     let event = alert("KubePodCrashLooping", &[("namespace", "pay"), ("severity", "info")]);
-    let past = Past {
+    let past = RuleHistory {
         healed: Some(ago(12)),
         asked: [(LimitScope::Workload, vec![ago(5), ago(30), ago(59), ago(61)])].into(),
     };
@@ -53,7 +55,7 @@ fn a_rule_that_does_not_apply_shows_the_lines_that_are_false() {
 fn a_person_must_approve_if_a_condition_is_unknown() {
     let missing = ConditionResult { outcome: Truth::Unknown, why: "no such metric".into() };
     for answers in [&[missing][..], &[]] {
-        let judgement = judge(&load(ISSUE), &crash_loop(), answers, &Past::default());
+        let judgement = judge(&load(ISSUE), &crash_loop(), answers, &RuleHistory::default());
         assert!(matches!(judgement.verdict, RuleVerdict::Ask { alone: false, .. }), "{judgement}");
         assert!(judgement.to_string().contains("with a person's approval, because a condition is unknown"));
     }
@@ -63,7 +65,10 @@ fn a_person_must_approve_if_a_condition_is_unknown() {
 fn a_false_condition_decides_even_if_another_is_unknown() {
     let source = "rule \"a\" {\n on alert \"A\"\n when promql(\"a\") > 1\n when promql(\"b\") > 1\n then [ notify(\"#ops\") ]\n}";
     let answers = [Truth::Unknown, Truth::No].map(|outcome| ConditionResult { outcome, why: String::new() });
-    assert_eq!(judge(&load(source), &alert("A", &[]), &answers, &Past::default()).verdict, RuleVerdict::Not);
+    assert_eq!(
+        judge(&load(source), &alert("A", &[]), &answers, &RuleHistory::default()).verdict,
+        RuleVerdict::Not
+    );
 }
 
 #[test]
@@ -72,7 +77,7 @@ fn limit_and_unless_end_after_exactly_their_duration() {
     let rules = load(source);
     let applies = |healed: Option<i64>, asked: &[i64]| {
         let asked = asked.iter().map(|minutes| ago(*minutes)).collect();
-        let past = Past { healed: healed.map(ago), asked: [(LimitScope::Cluster, asked)].into() };
+        let past = RuleHistory { healed: healed.map(ago), asked: [(LimitScope::Cluster, asked)].into() };
         judge(&rules, &alert("A", &[]), &[], &past).verdict != RuleVerdict::Not
     };
     assert!(applies(None, &[]));
@@ -86,18 +91,18 @@ fn limit_and_unless_end_after_exactly_their_duration() {
 fn a_resolved_event_starts_nothing() {
     let mut event = crash_loop();
     event.state = heal::event::State::Resolved;
-    assert_eq!(judge(&load(ISSUE), &event, &[yes()], &Past::default()).verdict, RuleVerdict::Not);
+    assert_eq!(judge(&load(ISSUE), &event, &[yes()], &RuleHistory::default()).verdict, RuleVerdict::Not);
 }
 
 #[test]
 fn if_the_event_lacks_information_the_rule_says_what_is_missing() {
     let bare = alert("KubePodCrashLooping", &[("namespace", "shop"), ("severity", "critical")]);
-    let judgement = judge(&load(ISSUE), &bare, &[yes()], &Past::default());
+    let judgement = judge(&load(ISSUE), &bare, &[yes()], &RuleHistory::default());
     let end = "The rule applies, but the event names no workload for `restart(workload)`.\n";
     assert!(judgement.to_string().ends_with(end), "{judgement}");
     let mut nowhere = crash_loop();
     nowhere.subject.cluster = None;
-    let judgement = judge(&load(ISSUE), &nowhere, &[yes()], &Past::default());
+    let judgement = judge(&load(ISSUE), &nowhere, &[yes()], &RuleHistory::default());
     assert!(judgement.to_string().contains("the event names no cluster"), "{judgement}");
 }
 
@@ -111,7 +116,7 @@ fn proposed(step: &str, now: Option<u32>) -> Result<String, String> {
         "on alert \"KubePodCrashLooping\" {{\n then [ {step} ]\n verify within 1m {{ rollout healthy }}\n}}"
     ));
     let proposal = rules.all()[0].propose(&crash_loop(), now).map_err(|error| error.to_string())?;
-    let [step @ Proposed::Action { .. }] = proposal.then.as_slice() else { panic!() };
+    let [step @ ProposedStep::Action { .. }] = proposal.then.as_slice() else { panic!() };
     Ok(step.to_string())
 }
 
@@ -166,6 +171,6 @@ fn the_disk_example_requests_its_steps() {
     let rule = rules.by_title("event disk_full").unwrap();
     let mut event = alert("disk_full", &[("namespace", "shop"), ("deployment", "checkout")]);
     event.origin = heal::language::ast::Origin::Event;
-    let known = RuleFacts { answers: &[yes()], past: &Past::default(), replicas: None, now: now() };
+    let known = RuleFacts { answers: &[yes()], past: &RuleHistory::default(), replicas: None, now: now() };
     insta::assert_snapshot!(rule.judge(&event, known).to_string());
 }

@@ -10,7 +10,7 @@ mod nodes;
 use actions::{
     catalogue::action,
     cluster::{ClusterConfig, Clusters, install_tls},
-    gate::{Gate, Submitted},
+    gate::{Gate, SubmitOutcome},
     policy::{Policy, PolicyHandle},
     runner::{Runner, RunnerConfig},
 };
@@ -112,7 +112,7 @@ impl Environment {
             ..testing::ask("")
         };
         match self.gate.submit(ask, &RequestOrigin::Other, Timestamp::now()).await.expect("an answer") {
-            Submitted::Request { request, .. } => Ok(request.id),
+            SubmitOutcome::Request { request, .. } => Ok(request.id),
             other => Err(format!("{other:?}")),
         }
     }

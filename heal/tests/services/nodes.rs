@@ -30,7 +30,7 @@ async fn undone(env: &Environment, id: RequestId) -> String {
     env.gate.answer(id, &ann, RunChoice::Undo, None, None, Timestamp::now()).await.unwrap();
     let (state, note) = env.end(id).await;
     assert_eq!(state, RequestState::RolledBack, "{note}");
-    let created = view.request.plan.steps.iter().filter_map(|step| match step.shown() {
+    let created = view.request.plan.steps.iter().filter_map(|step| match step.for_display() {
         Step::Create { object, .. } => Some(object),
         _ => None,
     });
@@ -99,7 +99,7 @@ async fn a_volume_is_expanded_when_it_has_at_least_the_new_size() {
     env.practice.settled().await;
     let id = env.ask("expand-volumes pvc/data --size 1024Gi").await.unwrap();
     let view = env.until(id, |_| true).await;
-    let Step::Wait { conditions, .. } = view.request.plan.steps[1].shown() else { panic!("no wait") };
+    let Step::Wait { conditions, .. } = view.request.plan.steps[1].for_display() else { panic!("no wait") };
     let Condition::Live { until: Some(until), .. } = &conditions[0] else { panic!("no formula") };
     for (size, is_expanded) in [("900Gi", false), ("1Ti", true), ("1100Gi", true)] {
         let mut reads = BTreeSet::new();

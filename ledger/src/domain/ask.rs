@@ -1,6 +1,6 @@
 //! The input of a request.
 
-use crate::{Actor, Person, Place, Target};
+use crate::{Actor, Person, RoomId, Target};
 use jiff::Timestamp;
 use serde_json::Value;
 
@@ -19,7 +19,7 @@ pub struct Ask {
     /// Petrel stored the request.
     pub healing_rule: Option<String>,
     /// The chat room that shows the card first. `None` for the API.
-    pub place: Option<Place>,
+    pub place: Option<RoomId>,
     /// The command as the person typed it.
     pub line: String,
     pub action: String,
@@ -34,7 +34,7 @@ pub struct Ask {
     pub dry_run: bool,
     /// Why a person must approve the request even if the policy allows it. For example, Petrel
     /// proposed it during an alert storm.
-    pub with_person: Option<String>,
+    pub approval_reason: Option<String>,
     /// The planned start. The run must start within [`crate::APPROVAL_LASTS_S`] after this time.
     pub not_before: Option<Timestamp>,
 }
@@ -72,7 +72,7 @@ impl Ask {
             ticket: None,
             break_glass: false,
             dry_run: false,
-            with_person: None,
+            approval_reason: None,
             not_before: None,
         }
     }

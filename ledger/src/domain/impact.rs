@@ -44,7 +44,8 @@ pub struct BlastRadius {
     pub facts: Vec<(String, String)>,
     /// Why a person must approve the change, even if the policy allows it without approval.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub with_person: Option<String>,
+    #[serde(rename = "with_person")]
+    pub approval_reason: Option<String>,
     /// Whether the change conflicts with the manifests of a GitOps tool or Helm, so that people
     /// should change the manifests instead.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -8,12 +8,12 @@ use std::fmt;
 /// platform, the rest is the platform's immutable id of the room.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct Place(pub String);
+pub struct RoomId(pub String);
 
-impl Place {
+impl RoomId {
     /// The direct messages between Petrel and a person on Slack or Discord.
-    pub fn direct(actor: &Actor) -> Place {
-        Place(actor.to_string())
+    pub fn direct(actor: &Actor) -> RoomId {
+        RoomId(actor.to_string())
     }
 
     pub fn platform(&self) -> &str {
@@ -26,7 +26,7 @@ impl Place {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for RoomId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }

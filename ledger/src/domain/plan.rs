@@ -223,7 +223,7 @@ impl<S: AsRef<Step>> Plan<S> {
 impl Plan {
     /// Returns the parts of the plan that may be stored unencrypted. `hide` replaces the secrets in
     /// a JSON value and keeps its structure.
-    pub fn shown(&self, keys: &Keys, hide: impl Fn(&mut Value)) -> MaskedPlanWithDigest {
+    pub fn masked(&self, keys: &Keys, hide: impl Fn(&mut Value)) -> MaskedPlanWithDigest {
         let mask = Mask(&hide);
         let step = |step: &Step| MaskedStep(mask.step(step));
         let plan = MaskedPlan {
@@ -395,7 +395,7 @@ mod tests {
             Condition::Field { object: object.clone(), pointer: pointer.clone(), equals: secret() },
             Condition::Changed { object, pointer, from: secret() },
         ];
-        let shown = plan.shown(&test_keys(), |value| {
+        let shown = plan.masked(&test_keys(), |value| {
             *value = serde_json::from_str(&value.to_string().replace("swordfish", "(hidden)")).unwrap();
         });
         let text = serde_json::to_string(&shown.plan).unwrap();

@@ -181,7 +181,7 @@ mod tests {
             intended_at: NOW,
             ended_at: None,
         };
-        let mut plan = testing::shown(&testing::plan("checkout")).plan;
+        let mut plan = testing::masked_plan(&testing::plan("checkout")).plan;
         let question = question(QuestionKind::Failure { why: "no answer".into() });
         let choices = |plan: &MaskedPlan, steps: &[StepRecord]| question.choices(plan, steps);
         let failed = [record(0, StepState::Done), record(1, StepState::Failed)];

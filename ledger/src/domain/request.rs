@@ -112,7 +112,7 @@ pub const APPROVAL_LASTS_S: i64 = 15 * 60;
 
 /// How a run ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ended {
+pub enum RunOutcome {
     /// The change is verified.
     Succeeded,
     /// The change is verified except for the parts that the text names.
@@ -374,8 +374,8 @@ impl Request {
     }
 
     /// Ends the request with the result of its run. Only a verified run can succeed.
-    pub fn end(self, ended: Ended, now: Timestamp) -> Result<Request, Refusal> {
-        let has_succeeded = matches!(ended, Ended::Succeeded | Ended::SucceededExcept(_));
+    pub fn end(self, ended: RunOutcome, now: Timestamp) -> Result<Request, Refusal> {
+        let has_succeeded = matches!(ended, RunOutcome::Succeeded | RunOutcome::SucceededExcept(_));
         let may_end = match self.state {
             RequestState::Verifying => true,
             RequestState::Running => !has_succeeded,
@@ -385,18 +385,18 @@ impl Request {
             return Err(self.too_late_refusal(now));
         }
         let (state, note, failure) = match ended {
-            Ended::Succeeded if self.plan.steps.is_empty() => {
+            RunOutcome::Succeeded if self.plan.steps.is_empty() => {
                 (RequestState::Succeeded, "the external change can go ahead".into(), None)
             }
-            Ended::Succeeded => (RequestState::Succeeded, "done and verified".into(), None),
-            Ended::SucceededExcept(what) => {
+            RunOutcome::Succeeded => (RequestState::Succeeded, "done and verified".into(), None),
+            RunOutcome::SucceededExcept(what) => {
                 (RequestState::Succeeded, format!("done and verified, except for {what}"), None)
             }
-            Ended::Failed(note) => (RequestState::Failed, note, None),
-            Ended::RolledBack(note) => (RequestState::RolledBack, note, None),
-            Ended::Unknown(note) => (RequestState::Unknown, note, None),
-            Ended::Cancelled(note) => (RequestState::Cancelled, note, None),
-            Ended::FailedWith(failure, note) => (failure.state(), note, Some(failure)),
+            RunOutcome::Failed(note) => (RequestState::Failed, note, None),
+            RunOutcome::RolledBack(note) => (RequestState::RolledBack, note, None),
+            RunOutcome::Unknown(note) => (RequestState::Unknown, note, None),
+            RunOutcome::Cancelled(note) => (RequestState::Cancelled, note, None),
+            RunOutcome::FailedWith(failure, note) => (failure.state(), note, Some(failure)),
         };
         Ok(Request { has_succeeded, failure, ..self.with_state(state, Some(note), now) })
     }

@@ -1,7 +1,7 @@
 //! Tests the state machine of requests with examples and random sequences.
 
 use super::*;
-use crate::testing::{self, NOW, allow, at, needs, quorum, shown};
+use crate::testing::{self, NOW, allow, at, masked_plan, needs, quorum};
 use crate::{Person, Plan, Quorum};
 use jiff::SignedDuration;
 use proptest::prelude::*;
@@ -38,7 +38,7 @@ fn policy_decides_the_first_state_of_a_request() {
     assert_eq!((allowed.state, allowed.expires_at), (RequestState::Approved, Some(at(APPROVAL_LASTS_S))));
     assert_eq!((awaiting().state, awaiting().expires_at), (RequestState::Awaiting, Some(at(600))));
     let ask = Ask { dry_run: true, ..testing::ask("checkout") };
-    let dry = Request::new(RequestId::new(), ask, shown(&plan()), allow(), "p".into(), NOW);
+    let dry = Request::new(RequestId::new(), ask, masked_plan(&plan()), allow(), "p".into(), NOW);
     assert_eq!((dry.state, dry.state.word()), (RequestState::Planned, "dry run"));
     let refusal = dry.clone().cancel(&bob(), None, None, NOW).unwrap_err();
     assert_eq!(refusal.to_string(), "Too late: this dry run has already ended, and changed nothing.");
@@ -111,7 +111,7 @@ fn a_refusal_says_what_was_decided_by_whom_and_when() {
         late(denied, 300),
         late(awaiting(), 4000),
         late(running.clone(), 20),
-        late(running.verify(at(30)).unwrap().end(Ended::Succeeded, at(40)).unwrap(), 80 * 3600),
+        late(running.verify(at(30)).unwrap().end(RunOutcome::Succeeded, at(40)).unwrap(), 80 * 3600),
         stopping.cancel(&bob(), None, None, at(31)).unwrap_err().to_string(),
     ];
     assert_eq!(
@@ -140,7 +140,7 @@ fn a_vote_at_the_expiry_time_is_too_late() {
 fn an_approval_for_a_planned_start_expires_soon_after_it_whatever_delays_the_run() {
     let planned = |decision| {
         let ask = Ask { not_before: Some(at(5_000)), ..testing::ask("checkout") };
-        Request::new(RequestId::new(), ask, shown(&plan()), decision, "p".into(), NOW)
+        Request::new(RequestId::new(), ask, masked_plan(&plan()), decision, "p".into(), NOW)
     };
     let request = planned(allow());
     assert_eq!(request.planned_wait(NOW).unwrap().until, "the planned start, Fri 2055-01-15 09:23 UTC");
@@ -165,7 +165,8 @@ fn a_new_plan_needs_new_votes() {
     let plan = Plan { diff: "another".into(), ..plan() };
     let decision = needs(1);
     let running = approved().start(at(1)).unwrap();
-    let again = running.clone().replan(shown(&plan), decision.clone(), "policy-2".into(), at(2)).unwrap();
+    let again =
+        running.clone().replan(masked_plan(&plan), decision.clone(), "policy-2".into(), at(2)).unwrap();
     assert_eq!((again.state, again.revision, again.expires_at), (RequestState::Awaiting, 2, Some(at(602))));
     let typed_before = Vote { digest: again.digest, at: at(1), ..vote("bob") };
     assert_eq!(again.clone().vote(&[], &typed_before), Err(Refusal::PlanChanged));
@@ -173,7 +174,7 @@ fn a_new_plan_needs_new_votes() {
 
     let stopping = running.cancel(&bob(), None, None, at(2)).unwrap();
     assert!(
-        stopping.replan(shown(&plan), decision, "policy-2".into(), at(3)).is_err(),
+        stopping.replan(masked_plan(&plan), decision, "policy-2".into(), at(3)).is_err(),
         "a cancelled request gets no new plan"
     );
 }
@@ -189,7 +190,7 @@ enum Try {
     Resume,
     Replan(Decision),
     Verify,
-    End(Ended),
+    End(RunOutcome),
 }
 
 fn any_decision() -> impl Strategy<Value = Decision> {
@@ -213,8 +214,8 @@ fn any_try() -> impl Strategy<Value = Try> {
         2 => any_decision().prop_map(Try::Replan),
         3 => Just(Try::Verify),
         2 => prop::sample::select(vec![
-            Ended::Succeeded, Ended::Failed("f".into()), Ended::RolledBack("r".into()), Ended::Unknown("u".into()),
-            Ended::Cancelled("c".into()),
+            RunOutcome::Succeeded, RunOutcome::Failed("f".into()), RunOutcome::RolledBack("r".into()), RunOutcome::Unknown("u".into()),
+            RunOutcome::Cancelled("c".into()),
         ]).prop_map(Try::End),
     ]
 }
@@ -255,7 +256,7 @@ proptest! {
                 Try::Resume => request.resume(now),
                 Try::Replan(decision) => {
                     let plan = Plan { diff: format!("{} {now}", before.revision), ..plan() };
-                    request.replan(shown(&plan), decision, "p".into(), now)
+                    request.replan(masked_plan(&plan), decision, "p".into(), now)
                 }
                 Try::Verify => request.verify(now),
                 Try::End(ended) => request.end(ended, now),

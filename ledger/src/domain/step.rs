@@ -304,7 +304,7 @@ pub struct MaskedStep(pub(super) Step);
 
 impl MaskedStep {
     /// Returns the step for display. Never execute it, because its secrets are replaced.
-    pub fn shown(&self) -> &Step {
+    pub fn for_display(&self) -> &Step {
         &self.0
     }
 }

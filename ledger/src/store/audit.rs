@@ -26,7 +26,7 @@ pub struct Entry {
 
 /// An entry with its position in the hash chain.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sealed {
+pub struct SealedEntry {
     pub seq: i64,
     /// The time of the entry, or `None` if the entry is missing in the database.
     pub at: Option<Timestamp>,
@@ -163,7 +163,7 @@ impl Ledger {
     }
 
     /// Returns the next sealed entries after a position, at most 1,000, in order.
-    pub async fn sealed_after(&self, after: i64) -> Result<Vec<Sealed>> {
+    pub async fn sealed_after(&self, after: i64) -> Result<Vec<SealedEntry>> {
         // Each seal covers at least one position, so reading 1,000 seals is enough.
         let query = sqlx::query!(
             r#"/* audit.sealed */ select s.first_seq + p.nth - 1 as "seq!", p.id as "id!",
@@ -189,7 +189,7 @@ impl Ledger {
                 ),
                 _ => format!(r#"{{"seq":{seq},"id":{id},"missing":true,"hash":"{hash}"}}"#),
             };
-            Sealed { seq, at, kind: row.kind.unwrap_or_else(|| "missing".into()), line }
+            SealedEntry { seq, at, kind: row.kind.unwrap_or_else(|| "missing".into()), line }
         });
         Ok(sealed.collect())
     }

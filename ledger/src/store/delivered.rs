@@ -1,7 +1,7 @@
 //! Stores the results of delivering cards to chat rooms.
 
 use super::delivery::{CardSubject, DeliveryClaim};
-use crate::{Delivery, Ledger, Place, RequestId, Result, sql};
+use crate::{Delivery, Ledger, RequestId, Result, RoomId, sql};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -157,19 +157,19 @@ impl Ledger {
     }
 
     /// Lists the rooms in which Petrel gave up delivering a request's card, with the reasons.
-    pub async fn given_up(&self, request: RequestId) -> Result<Vec<(Place, String)>> {
+    pub async fn given_up(&self, request: RequestId) -> Result<Vec<(RoomId, String)>> {
         let query = sqlx::query!(
             "select place, error from delivery join card on card.id = delivery.card
              where card.request = $1 and given_up_at is not null order by place",
             request.0
         );
         let rows = query.fetch_all(&self.pool).await.map_err(sql("read undeliverable cards"))?;
-        Ok(rows.into_iter().map(|row| (Place(row.place), row.error.unwrap_or_default())).collect())
+        Ok(rows.into_iter().map(|row| (RoomId(row.place), row.error.unwrap_or_default())).collect())
     }
 
     /// Lists the rooms in which Petrel gave up a delivery within the last day, because the room
     /// kept refusing the card. Each room comes with the number of such cards and the last reason.
-    pub async fn rooms_given_up(&self) -> Result<Vec<(Place, u64, String)>> {
+    pub async fn rooms_given_up(&self) -> Result<Vec<(RoomId, u64, String)>> {
         let query = sqlx::query!(
             r#"select place, count(*) as "count!", (array_agg(error order by given_up_at desc))[1] as last_error
                from delivery where given_up_at > clock_timestamp() - interval '1 day' and given_up_at > failing_since
@@ -178,7 +178,7 @@ impl Ledger {
         let rows = query.fetch_all(&self.pool).await.map_err(sql("read undeliverable cards"))?;
         let rooms = rows
             .into_iter()
-            .map(|row| (Place(row.place), row.count.unsigned_abs(), row.last_error.unwrap_or_default()));
+            .map(|row| (RoomId(row.place), row.count.unsigned_abs(), row.last_error.unwrap_or_default()));
         Ok(rooms.collect())
     }
 }

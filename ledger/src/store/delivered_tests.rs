@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::testing::{self, NOW};
-use crate::{Ask, Fence, Request, RequestOrigin, Take, Wake};
+use crate::{Ask, DeliveryLimits, Fence, Request, RequestOrigin, Wake};
 
 const LONG: Duration = Duration::from_secs(600);
 
@@ -26,7 +26,7 @@ impl Shown {
     }
 
     async fn claim(&self) -> Vec<Delivery> {
-        self.ledger.claim_deliveries("console", "w", LONG, &Take::of(9)).await.unwrap()
+        self.ledger.claim_deliveries("console", "w", LONG, &DeliveryLimits::of(9)).await.unwrap()
     }
 
     /// Waits for the minimum time between two edits, then claims deliveries.
@@ -71,7 +71,7 @@ async fn a_new_request_without_a_card_wakes_workers() {
     let ask = Ask { place: None, ..testing::ask("cart") };
     let plan = testing::plan("cart");
     let request =
-        Request::new(RequestId::new(), ask, testing::shown(&plan), testing::allow(), "p".into(), NOW);
+        Request::new(RequestId::new(), ask, testing::masked_plan(&plan), testing::allow(), "p".into(), NOW);
     shown.ledger.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
     let mut heard = Vec::new();
     while !(heard.contains(&Wake::Asked(request.id)) && heard.contains(&Wake::Run)) {

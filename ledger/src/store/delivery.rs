@@ -5,7 +5,7 @@ use super::encrypted::decrypt;
 use super::inbox::reply_address;
 use super::outbox::encryption_context;
 use crate::store::time::timestamp;
-use crate::{Actor, CardId, InboxId, IncidentId, Keys, Ledger, NotAnActor, Place, RequestId, Result, sql};
+use crate::{Actor, CardId, InboxId, IncidentId, Keys, Ledger, NotAnActor, RequestId, Result, RoomId, sql};
 use chrono::{DateTime, Utc};
 use jiff::Timestamp;
 use serde_json::Value;
@@ -43,7 +43,7 @@ pub struct ReplyTo {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Delivery {
     pub card: CardId,
-    pub place: Place,
+    pub place: RoomId,
     /// If set, only this person may see the card.
     pub only_for: Option<Actor>,
     pub subject: CardSubject,
@@ -77,18 +77,18 @@ impl Delivery {
 
 /// Limits the deliveries of one claim.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Take {
+pub struct DeliveryLimits {
     pub limit: u32,
     /// Maximum number of deliveries per room, so that a slow room does not delay the others.
     pub per_room: u32,
     /// Rooms to skip, because they are busy or paused.
-    pub except: Vec<Place>,
+    pub except: Vec<RoomId>,
 }
 
-impl Take {
+impl DeliveryLimits {
     /// Takes at most `limit` deliveries, without a limit per room.
-    pub fn of(limit: u32) -> Take {
-        Take { limit, per_room: u32::MAX, except: Vec::new() }
+    pub fn of(limit: u32) -> DeliveryLimits {
+        DeliveryLimits { limit, per_room: u32::MAX, except: Vec::new() }
     }
 }
 
@@ -139,7 +139,7 @@ impl DeliveryRow {
         });
         Ok(Delivery {
             card: CardId(self.card),
-            place: Place(self.place),
+            place: RoomId(self.place),
             only_for: self
                 .only_for
                 .as_deref()
@@ -167,7 +167,7 @@ impl Ledger {
         platform: &str,
         worker: &str,
         lease: Duration,
-        take: &Take,
+        take: &DeliveryLimits,
     ) -> Result<Vec<Delivery>> {
         let query = sqlx::query_as!(
             DeliveryRow,

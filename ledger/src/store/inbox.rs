@@ -4,7 +4,7 @@
 use super::encrypted::{decrypt, encrypt};
 use super::rows::each;
 use crate::store::time::{micros, timestamp, utc};
-use crate::{Actor, InboxId, Keys, Ledger, LedgerError, NotAnActor, Place, Result, SubjectId, sql};
+use crate::{Actor, InboxId, Keys, Ledger, LedgerError, NotAnActor, Result, RoomId, SubjectId, sql};
 use chrono::{DateTime, Utc};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -50,7 +50,7 @@ pub struct Arrival {
     /// the same event.
     pub key: String,
     pub actor: Actor,
-    pub place: Place,
+    pub place: RoomId,
     pub event: ChatEvent,
     /// The platform's address for a quick answer: the `response_url` of Slack, or the interaction
     /// token of Discord. It expires soon.
@@ -59,12 +59,12 @@ pub struct Arrival {
 
 /// An event that a worker has claimed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Inbound {
+pub struct ClaimedEvent {
     pub id: InboxId,
     /// The idempotency key of the event.
     pub key: String,
     pub actor: Actor,
-    pub place: Place,
+    pub place: RoomId,
     pub event: ChatEvent,
     /// The platform's address for a quick answer.
     pub reply_to: Option<String>,
@@ -73,7 +73,7 @@ pub struct Inbound {
     pub token: i64,
 }
 
-impl Inbound {
+impl ClaimedEvent {
     /// Returns the number of attempts to handle the event. Each claim increments the fencing token.
     pub fn attempts(&self) -> i64 {
         self.token
@@ -135,13 +135,13 @@ impl InboxRow {
         }
     }
 
-    fn inbound(self, keys: &Keys) -> Result<Inbound, String> {
+    fn inbound(self, keys: &Keys) -> Result<ClaimedEvent, String> {
         let reply_to = reply_address(keys, self.id, &self.place, self.reply_to.as_deref());
-        Ok(Inbound {
+        Ok(ClaimedEvent {
             id: InboxId(self.id),
             key: self.key,
             actor: self.actor.parse().map_err(|error: NotAnActor| error.to_string())?,
-            place: Place(self.place),
+            place: RoomId(self.place),
             event: decrypt(keys, &("message", self.id), &self.event)?,
             reply_to,
             at: timestamp(self.at),
@@ -160,7 +160,7 @@ impl Ledger {
         worker: &str,
         lease: Duration,
         now: Timestamp,
-    ) -> Result<Option<Inbound>> {
+    ) -> Result<Option<ClaimedEvent>> {
         if self.is_ignored(&arrival.actor) {
             return Ok(None);
         }
@@ -206,7 +206,7 @@ impl Ledger {
     ///
     /// Rejects events that are too old or have no valid signature. Skips events that only a newer
     /// version can read. Stops trying after a hundred claims.
-    pub async fn claim_inbox(&self, worker: &str, lease: Duration, limit: u32) -> Result<Vec<Inbound>> {
+    pub async fn claim_inbox(&self, worker: &str, lease: Duration, limit: u32) -> Result<Vec<ClaimedEvent>> {
         let query = sqlx::query_as!(
             InboxRow,
             r#"/* inbox.claim */ update inbox set worker = $1, token = token + 1,
@@ -268,7 +268,7 @@ impl Ledger {
 
     /// Gives up an event that failed too often, and writes a log entry. Does nothing if another
     /// worker has claimed the event.
-    pub async fn give_up_event(&self, event: &Inbound, why: &str, now: Timestamp) -> Result<()> {
+    pub async fn give_up_event(&self, event: &ClaimedEvent, why: &str, now: Timestamp) -> Result<()> {
         let body = serde_json::json!({ "event": event.id, "place": event.place, "because": why });
         let query = sqlx::query!(
             "/* inbox.given_up */ with over as (
@@ -285,7 +285,7 @@ impl Ledger {
 
     /// Releases an event that could not be handled. Any worker may retry it after `wait`. Does
     /// nothing if another worker has claimed the event.
-    pub async fn put_back(&self, event: &Inbound, wait: Duration) -> Result<()> {
+    pub async fn put_back(&self, event: &ClaimedEvent, wait: Duration) -> Result<()> {
         let query = sqlx::query!(
             "/* inbox.put_back */ update inbox set due_at = clock_timestamp() + make_interval(secs => $3)
              where id = $1 and token = $2 and handled_at is null",
@@ -297,7 +297,7 @@ impl Ledger {
     }
 
     /// Marks an event as handled. Does nothing if another worker has claimed the event.
-    pub async fn handled(&self, event: &Inbound) -> Result<()> {
+    pub async fn handled(&self, event: &ClaimedEvent) -> Result<()> {
         let query = sqlx::query!(
             "/* inbox.handled */ update inbox set handled_at = clock_timestamp() where id = $1 and token = $2",
             event.id.0,

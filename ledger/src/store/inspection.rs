@@ -13,7 +13,7 @@ use sqlx::PgConnection;
 
 /// A finding that a person accepts for a limited time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Accepted {
+pub struct AcceptedFinding {
     pub finding: Fingerprint,
     pub by: Person,
     pub why: String,
@@ -63,7 +63,7 @@ impl Ledger {
     pub async fn accept_finding(
         &self,
         cluster: &str,
-        accepted: &Accepted,
+        accepted: &AcceptedFinding,
         what: &str,
         actor: &Actor,
         now: Timestamp,
@@ -91,7 +91,7 @@ impl Ledger {
     }
 
     /// Returns the findings of a cluster that people accept at `now`.
-    pub async fn accepted_findings(&self, cluster: &str, now: Timestamp) -> Result<Vec<Accepted>> {
+    pub async fn accepted_findings(&self, cluster: &str, now: Timestamp) -> Result<Vec<AcceptedFinding>> {
         let rows = sqlx::query_as!(
             AcceptedRow,
             r#"select cluster, finding, doc::text as "doc!", signature from accepted_finding where cluster = $1 and until > $2"#,
@@ -101,7 +101,7 @@ impl Ledger {
         let rows = rows.fetch_all(&self.pool).await.map_err(sql("read accepted findings"))?;
         let accepted = rows.iter().filter(|row| self.is_signed_acceptance(row));
         let accepted = accepted.filter_map(|row| self.readable("accepted finding", &row.doc));
-        Ok(accepted.filter(|one: &Accepted| one.until > now).collect())
+        Ok(accepted.filter(|one: &AcceptedFinding| one.until > now).collect())
     }
     fn is_signed_acceptance(&self, row: &AcceptedRow) -> bool {
         let fields = (&row.cluster, &row.finding, &row.doc);

@@ -4,7 +4,7 @@ use super::encrypted::{decrypt, encrypt};
 use super::limit::lock;
 use super::outbox::post_card;
 use crate::store::time::{micros, timestamp, utc};
-use crate::{Actor, IncidentId, Ledger, Place, Result, Wake, sql};
+use crate::{Actor, IncidentId, Ledger, Result, RoomId, Wake, sql};
 use chrono::{DateTime, Utc};
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
@@ -21,7 +21,7 @@ pub struct Investigation {
     /// Who asked. The model can read only what this identity is allowed to read.
     pub actor: Actor,
     /// The chat room for the answer. `None` if somebody asked through the API.
-    pub place: Option<Place>,
+    pub place: Option<RoomId>,
     pub asked_at: Timestamp,
 }
 
@@ -126,7 +126,7 @@ impl Ledger {
             key: row.key,
             incident: IncidentId(row.incident),
             actor: row.actor.parse().ok()?,
-            place: row.place.map(Place),
+            place: row.place.map(RoomId),
             asked_at: timestamp(row.asked_at),
         };
         let is_signed = self.is_signed("investigation", &asked.key, &asked.signed(), &row.signature);

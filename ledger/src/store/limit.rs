@@ -10,7 +10,7 @@ use sqlx::PgConnection;
 /// Which requests a limit counts together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Share {
+pub enum ConcurrencyScope {
     /// All requests by the same person.
     Person,
     /// All requests for the same action on the same cluster.
@@ -24,7 +24,7 @@ pub enum Share {
 pub struct ConcurrencyLimit {
     /// The name of the cap in the policy file.
     pub cap: String,
-    pub each: Share,
+    pub each: ConcurrencyScope,
     pub at_once: u32,
 }
 
@@ -66,9 +66,9 @@ pub(super) async fn reached(
     let mut keys: Vec<String> = limits
         .iter()
         .map(|limit| match limit.each {
-            Share::Person => format!("person {}", request.ask.person),
-            Share::Action => format!("action {} {cluster}", request.ask.action),
-            Share::Cluster => format!("cluster {cluster}"),
+            ConcurrencyScope::Person => format!("person {}", request.ask.person),
+            ConcurrencyScope::Action => format!("action {} {cluster}", request.ask.action),
+            ConcurrencyScope::Cluster => format!("cluster {cluster}"),
         })
         .collect();
     // Always lock in the same order to avoid deadlocks.
@@ -125,9 +125,9 @@ async fn first_reached(
             request.id.0,
             run.map(|run| run.0),
             match limit.each {
-                Share::Person => "person",
-                Share::Action => "action",
-                Share::Cluster => "cluster",
+                ConcurrencyScope::Person => "person",
+                ConcurrencyScope::Action => "action",
+                ConcurrencyScope::Cluster => "cluster",
             },
             request.ask.person.0,
             request.plan.target.cluster,

@@ -10,11 +10,11 @@ use tokio::task::JoinHandle;
 const RETRY: Duration = Duration::from_millis(500);
 
 /// Receives wake-ups from other processes until it is dropped. Reconnects automatically.
-pub struct Listening {
+pub struct WakeListener {
     task: JoinHandle<()>,
 }
 
-impl Drop for Listening {
+impl Drop for WakeListener {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -35,7 +35,7 @@ impl Ledger {
     }
 
     /// Opens a connection that receives wake-ups from other processes.
-    pub async fn listen(&self) -> Result<Listening> {
+    pub async fn listen(&self) -> Result<WakeListener> {
         let failed = sql("listen for changes");
         let mut listener = PgListener::connect_with(&self.pool).await.map_err(&failed)?;
         listener.listen("petrel").await.map_err(&failed)?;
@@ -61,6 +61,6 @@ impl Ledger {
                 }
             }
         });
-        Ok(Listening { task })
+        Ok(WakeListener { task })
     }
 }

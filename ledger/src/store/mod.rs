@@ -55,9 +55,9 @@ mod seal;
 mod session;
 mod signed;
 mod step_row;
-mod stranger;
 mod time;
 mod transaction;
+mod unknown_identity;
 mod verify;
 mod view;
 mod waiting;
@@ -81,7 +81,7 @@ pub use inventory::*;
 pub use investigation::*;
 pub use lease::*;
 pub use limit::*;
-pub use listen::Listening;
+pub use listen::WakeListener;
 pub use log_memory::LogMemory;
 pub use notice::*;
 pub use notify::*;
@@ -92,9 +92,9 @@ pub use people::*;
 pub use picture::*;
 pub use prune::*;
 pub use pull_request::*;
-pub use request::{Decided, RequestOrigin, Stored, WaitingIncident};
+pub use request::{DecisionOutcome, RequestOrigin, StoreOutcome, WaitingIncident};
 pub use room::*;
-pub use run::{Replan, Replanned};
+pub use run::{Replan, ReplanOutcome};
 pub(crate) use schema::schema_hash;
 pub use session::Session;
 pub use verify::*;
@@ -121,7 +121,7 @@ pub struct Ledger {
     /// Rows that this process ignores as forged or unreadable. See [`Ledger::forged_rows`].
     ignored: Arc<Mutex<BTreeMap<String, String>>>,
     /// Counts refused messages of unknown identities.
-    strangers: Arc<Rates>,
+    unknown_identities: Arc<Rates>,
     waker: notify::Waker,
     /// Limits how many callers wait for the lock of a cluster, because each waiting caller occupies
     /// a connection of the pool.
@@ -191,7 +191,7 @@ impl Ledger {
             pool,
             keys: to.keys.clone(),
             ignored: Arc::default(),
-            strangers: Arc::default(),
+            unknown_identities: Arc::default(),
             cluster_lock_permits,
         })
     }

@@ -5,7 +5,7 @@
 //! run one after the other. Petrel therefore notifies after the commit, in batches, and without
 //! waiting for the disk.
 
-use crate::{Place, RequestId};
+use crate::{RequestId, RoomId};
 use sqlx::PgPool;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub enum Wake {
     Card,
     /// A message in a chat room is new or has changed.
     Room {
-        place: Place,
+        place: RoomId,
         message: i64,
     },
     Asked(RequestId),
@@ -59,7 +59,7 @@ impl Wake {
         let (word, rest) = payload.split_once(' ').unwrap_or((payload, ""));
         let room = || {
             let (message, place) = rest.split_once(' ')?;
-            Some(Wake::Room { place: Place(place.into()), message: message.parse().ok()? })
+            Some(Wake::Room { place: RoomId(place.into()), message: message.parse().ok()? })
         };
         match word {
             "run" => Some(Wake::Run),
@@ -128,7 +128,7 @@ mod tests {
     #[test]
     fn payloads_are_read_and_unknown_ones_ignored() {
         let id = RequestId::new();
-        let room = Wake::Room { place: Place("console:the ops room".into()), message: 7 };
+        let room = Wake::Room { place: RoomId("console:the ops room".into()), message: 7 };
         for wake in [
             Wake::Run,
             Wake::Card,

@@ -1,7 +1,7 @@
 //! The outbox: one row for each card and room, with the wanted version and the delivered version.
 
 use super::encrypted::encrypt;
-use crate::{Actor, CardId, Keys, Ledger, Place, RequestId, Result, Wake, sql};
+use crate::{Actor, CardId, Keys, Ledger, RequestId, Result, RoomId, Wake, sql};
 use serde::Serialize;
 use serde_json::Value;
 use sqlx::PgExecutor;
@@ -12,7 +12,7 @@ impl Ledger {
     pub async fn post(
         &self,
         key: &str,
-        place: &Place,
+        place: &RoomId,
         only_for: Option<&Actor>,
         card: &Value,
     ) -> Result<CardId> {
@@ -26,7 +26,7 @@ impl Ledger {
     }
 
     /// Shows a request's card in another room. Tries again if Petrel had stopped trying there.
-    pub async fn show(&self, request: RequestId, place: &Place) -> Result<CardId> {
+    pub async fn show(&self, request: RequestId, place: &RoomId) -> Result<CardId> {
         let query = sqlx::query_scalar!(
             "/* outbox.show */ with card as (
                  insert into card (id, request) values ($1, $2) on conflict (request) do update set request = excluded.request
@@ -57,7 +57,7 @@ impl Ledger {
              insert into delivery (card, place, only_for, wanted) select id, $3, $4, version from card on conflict do nothing",
             CardId::new().0,
             request.0,
-            Place::direct(actor).0,
+            RoomId::direct(actor).0,
             actor.as_str()
         );
         query.execute(&self.pool).await.map_err(sql("send a card to a person"))?;
@@ -67,7 +67,7 @@ impl Ledger {
 
     /// Lists the rooms that show the card of a request or incident. For a direct message, also
     /// returns the recipient.
-    pub async fn shown_in(&self, subject: Uuid) -> Result<Vec<(Place, Option<Actor>)>> {
+    pub async fn shown_in(&self, subject: Uuid) -> Result<Vec<(RoomId, Option<Actor>)>> {
         let query = sqlx::query!(
             "/* outbox.shown_in */ select place, only_for from delivery join card on card.id = delivery.card
              where card.request = $1 or card.incident = $1 order by place",
@@ -76,7 +76,7 @@ impl Ledger {
         let rows = query.fetch_all(&self.pool).await.map_err(sql("find the rooms of a card"))?;
         // Ignore an identity that cannot be parsed.
         let actor = |text: Option<String>| text.and_then(|text| text.parse().ok());
-        Ok(rows.into_iter().map(|row| (Place(row.place), actor(row.only_for))).collect())
+        Ok(rows.into_iter().map(|row| (RoomId(row.place), actor(row.only_for))).collect())
     }
 
     /// Redraws the cards of these requests. Call this after a change of data that the cards show,
@@ -100,7 +100,7 @@ pub(super) async fn post_card(
     executor: impl PgExecutor<'_>,
     keys: &Keys,
     key: &str,
-    place: &Place,
+    place: &RoomId,
     only_for: Option<&Actor>,
     card: &Value,
 ) -> Result<Option<CardId>> {

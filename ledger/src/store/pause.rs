@@ -8,8 +8,8 @@ use crate::store::error::corrupt;
 use crate::store::rows::read;
 use crate::store::time::{timestamp, utc};
 use crate::{
-    Actor, Condition, Decided, Digest, Fence, GivenChoice, Ledger, LedgerError, Person, Phase, QuestionKind,
-    Refusal, RequestId, Result, Run, RunId, RunQuestion, Wake, approval_ends, sql,
+    Actor, Condition, DecisionOutcome, Digest, Fence, GivenChoice, Ledger, LedgerError, Person, Phase,
+    QuestionKind, Refusal, RequestId, Result, Run, RunId, RunQuestion, Wake, approval_ends, sql,
 };
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -286,9 +286,9 @@ impl Ledger {
         id: RequestId,
         given: &GivenChoice,
         question: Option<Digest>,
-    ) -> Result<Decided> {
+    ) -> Result<DecisionOutcome> {
         let db_error = sql("answer a run's question");
-        let refused = |refusal| Ok(Decided::Refused(refusal));
+        let refused = |refusal| Ok(DecisionOutcome::Refused(refusal));
         let mut tx = self.begin().await.map_err(db_error)?;
         let Some(request) = lock_request(&mut tx, self, id).await? else {
             return refused(Refusal::NoSuchRequest);
@@ -351,7 +351,7 @@ impl Ledger {
         if is_settled {
             self.wake(Wake::Run);
         }
-        Ok(Decided::Accepted(request))
+        Ok(DecisionOutcome::Accepted(request))
     }
 
     /// Reads the answers to a question, oldest first. Ignores answers without a valid signature.

@@ -4,7 +4,7 @@
 
 use super::rows::each;
 use crate::store::time::{timestamp, utc};
-use crate::{Actor, Ledger, LedgerError, NotAnActor, Person, Place, Result, sql};
+use crate::{Actor, Ledger, LedgerError, NotAnActor, Person, Result, RoomId, sql};
 use chrono::{DateTime, Utc};
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
@@ -33,14 +33,14 @@ pub struct LinkOffer {
     /// The identity that sees the code.
     pub actor: Actor,
     /// The chat room that shows the code. `None` outside of chats.
-    pub place: Option<Place>,
+    pub place: Option<RoomId>,
     /// The idempotency key of the command that asked for the code.
     pub key: String,
 }
 
 /// The result of typing a code.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Redeemed {
+pub enum RedeemOutcome {
     /// The identity now belongs to this person.
     Linked(LinkOffer),
     /// The code is unknown, used, replaced or expired. Petrel does not reveal which of these
@@ -70,7 +70,7 @@ impl OfferRow {
 
     fn offer(self) -> Result<LinkOffer> {
         let OfferRow { person, actor, place, key, .. } = self;
-        Ok(LinkOffer { person: Person(person), actor: read(&actor)?, place: place.map(Place), key })
+        Ok(LinkOffer { person: Person(person), actor: read(&actor)?, place: place.map(RoomId), key })
     }
 }
 
@@ -189,7 +189,7 @@ impl Ledger {
 
     /// Links the identity that typed a code. If several identities type the same code, only one
     /// gets linked. Repeating the call is safe.
-    pub async fn redeem_link(&self, code: &CodeHash, actor: &Actor, now: Timestamp) -> Result<Redeemed> {
+    pub async fn redeem_link(&self, code: &CodeHash, actor: &Actor, now: Timestamp) -> Result<RedeemOutcome> {
         let failed = sql("redeem a link");
         let mut tx = self.begin().await.map_err(failed)?;
         // Count the attempt first. The row lock serializes attempts of the same identity.
@@ -206,7 +206,7 @@ impl Ledger {
         let failures = query.fetch_one(&mut *tx).await.map_err(failed)?;
         if failures > ATTEMPTS {
             tx.commit().await.map_err(failed)?;
-            return Ok(Redeemed::TooMany);
+            return Ok(RedeemOutcome::TooMany);
         }
         let query = sqlx::query_as!(
             OfferRow,
@@ -219,23 +219,23 @@ impl Ledger {
         let before = query.fetch_optional(&mut *tx).await.map_err(failed)?;
         let known = self.link_of(&mut *tx, actor).await.map_err(failed)?;
         if let Some(row) = before.filter(|row| known.is_some() && self.is_signed_offer(row)) {
-            return Ok(Redeemed::Linked(row.offer()?));
+            return Ok(RedeemOutcome::Linked(row.offer()?));
         }
         let used = spend(&mut tx, code, actor, now).await.map_err(failed)?;
         let used = used.filter(|row| self.is_signed_offer(row));
         let (kind, body, redeemed) = match (known, used) {
             (Some(LinkRow { person, .. }), _) => {
                 let body = json!({ "because": "known already", "person": person });
-                ("people.refused", body, Redeemed::Known(Person(person)))
+                ("people.refused", body, RedeemOutcome::Known(Person(person)))
             }
-            (None, None) => ("people.refused", json!({ "because": "no such code" }), Redeemed::Wrong),
+            (None, None) => ("people.refused", json!({ "because": "no such code" }), RedeemOutcome::Wrong),
             (None, Some(row)) => {
                 let offer = row.offer()?;
                 let body = json!({ "person": offer.person, "by": offer.actor, "place": offer.place });
-                ("people.linked", body, Redeemed::Linked(offer))
+                ("people.linked", body, RedeemOutcome::Linked(offer))
             }
         };
-        if let Redeemed::Linked(offer) = &redeemed {
+        if let RedeemOutcome::Linked(offer) = &redeemed {
             self.keep_link(&mut tx, offer, actor, now).await.map_err(failed)?;
         }
         let query = sqlx::query!(

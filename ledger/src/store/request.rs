@@ -9,8 +9,8 @@ use super::{encrypted_plan, limit};
 use crate::store::error::corrupt;
 use crate::store::time::utc;
 use crate::{
-    Actor, Ask, CardId, ConcurrencyLimit, Decision, IncidentId, Ledger, LimitReached, Person, Place, Plan,
-    Refusal, Request, RequestId, RequestState, Result, Verdict, Vote, Wait, Wake, sql,
+    Actor, Ask, CardId, ConcurrencyLimit, Decision, IncidentId, Ledger, LimitReached, Person, Plan, Refusal,
+    Request, RequestId, RequestState, Result, RoomId, Verdict, Vote, Wait, Wake, sql,
 };
 use jiff::Timestamp;
 use serde_json::json;
@@ -27,13 +27,13 @@ impl Ledger {
         plan: &Plan,
         limits: &[ConcurrencyLimit],
         origin: &RequestOrigin,
-    ) -> Result<Stored> {
+    ) -> Result<StoreOutcome> {
         let db_error = sql("submit a request");
         let mut tx = self.begin().await.map_err(db_error)?;
         // If the request has a planned start, its limits are checked at that start, not now.
         let limits = if request.planned_wait(request.created_at).is_some() { &[] } else { limits };
         if let Some(reached) = limit::reached(&mut tx, limits, request).await? {
-            return Ok(Stored::LimitReached(reached));
+            return Ok(StoreOutcome::LimitReached(reached));
         }
         let query = sqlx::query!(
             "/* request.submit */ insert into request select * from json_populate_record(null::request, $1::text::json)
@@ -45,7 +45,7 @@ impl Ledger {
             tx.rollback().await.map_err(db_error)?;
             let key = &request.ask.key;
             if let Some(known) = self.request_by_key(key).await? {
-                return Ok(Stored::Known(known));
+                return Ok(StoreOutcome::Known(known));
             }
             // A forged request already uses this idempotency key, perhaps to block a scheduled
             // request. Use a signed variant of the key, which an attacker cannot guess.
@@ -56,12 +56,12 @@ impl Ledger {
         if let RequestOrigin::Agent { requests_per_hour } = origin
             && !limit::is_in_budget(&mut tx, request, *requests_per_hour).await?
         {
-            return Ok(Stored::OverBudget(*requests_per_hour));
+            return Ok(StoreOutcome::OverBudget(*requests_per_hour));
         }
         let ask = &request.ask;
         let body = json!({
             "key": ask.key, "person": ask.person, "line": ask.line, "why": ask.why, "ticket": ask.ticket,
-            "break_glass": ask.break_glass, "dry_run": ask.dry_run, "with_person": ask.with_person,
+            "break_glass": ask.break_glass, "dry_run": ask.dry_run, "with_person": ask.approval_reason,
             "not_before": ask.not_before, "action": ask.action, "parameters": ask.parameters,
             "target": plan.target, "summary": request.plan.summary, "digest": request.digest,
             "decision": request.decision, "policy": request.policy, "state": request.state,
@@ -83,31 +83,31 @@ impl Ledger {
         if request.state == RequestState::Approved {
             self.wake(Wake::Run);
         }
-        Ok(Stored::New)
+        Ok(StoreOutcome::New)
     }
 
     /// Adds a vote by `Request::vote`, while holding a lock on the request. If the vote approves
     /// the request, queues its run. `start` says whether the run must wait.
-    pub async fn vote(&self, id: RequestId, vote: &Vote, start: &Start) -> Result<Decided> {
+    pub async fn vote(&self, id: RequestId, vote: &Vote, start: &Start) -> Result<DecisionOutcome> {
         let db_error = sql("vote");
         let mut tx = self.begin().await.map_err(db_error)?;
         let Some(request) = lock_request(&mut tx, self, id).await? else {
-            return Ok(Decided::Refused(Refusal::NoSuchRequest));
+            return Ok(DecisionOutcome::Refused(Refusal::NoSuchRequest));
         };
         // Read the votes after locking the request. An earlier snapshot could miss votes (G1).
         let (count, stored) = stored_votes(&mut tx, &request).await?;
         let votes: Vec<Vote> = self.parse_signed_votes(id, &stored).into_iter().map(|row| row.vote).collect();
         if votes.len() < count {
-            return Ok(Decided::Refused(Refusal::ForgedVote));
+            return Ok(DecisionOutcome::Refused(Refusal::ForgedVote));
         }
         let needs_passkey = vote.verdict == Verdict::Approve
             && matches!(&request.decision, Decision::Needs { quorum, .. } if quorum.passkey);
         let request = match request.vote(&votes, vote) {
             Ok(request) => request,
-            Err(refusal) => return Ok(Decided::Refused(refusal)),
+            Err(refusal) => return Ok(DecisionOutcome::Refused(refusal)),
         };
         if needs_passkey && !self.has_confirmed(&mut *tx, id, &vote.person, &vote.digest).await? {
-            return Ok(Decided::Refused(Refusal::Passkey));
+            return Ok(DecisionOutcome::Refused(Refusal::Passkey));
         }
         let (request, wait) = match start {
             Start::After(wait) if request.state == RequestState::Approved => {
@@ -119,7 +119,7 @@ impl Ledger {
             Start::Below(_) if request.planned_wait(vote.at).is_some() => (request, None),
             Start::Below(limits) => match limit::reached(&mut tx, limits, &request).await? {
                 Some(LimitReached { limit: ConcurrencyLimit { cap, at_once, .. }, running }) => {
-                    return Ok(Decided::Refused(Refusal::CapReached { cap, at_once, running }));
+                    return Ok(DecisionOutcome::Refused(Refusal::CapReached { cap, at_once, running }));
                 }
                 None => (request, None),
             },
@@ -154,7 +154,7 @@ impl Ledger {
         queue_run(&mut tx, &self.keys, &request, wait).await?;
         tx.commit().await.map_err(db_error)?;
         self.wake_for(&request);
-        Ok(Decided::Accepted(request))
+        Ok(DecisionOutcome::Accepted(request))
     }
 
     /// Cancels a request while holding a lock on it. `Request::cancel` decides.
@@ -165,15 +165,15 @@ impl Ledger {
         person: Option<&Person>,
         why: Option<&str>,
         now: Timestamp,
-    ) -> Result<Decided> {
+    ) -> Result<DecisionOutcome> {
         let db_error = sql("cancel a request");
         let mut tx = self.begin().await.map_err(db_error)?;
         let Some(request) = lock_request(&mut tx, self, id).await? else {
-            return Ok(Decided::Refused(Refusal::NoSuchRequest));
+            return Ok(DecisionOutcome::Refused(Refusal::NoSuchRequest));
         };
         let request = match request.cancel(by, person, why, now) {
             Ok(request) => request,
-            Err(refusal) => return Ok(Decided::Refused(refusal)),
+            Err(refusal) => return Ok(DecisionOutcome::Refused(refusal)),
         };
         let query = sqlx::query!(
             "/* request.cancel */ update request
@@ -193,7 +193,7 @@ impl Ledger {
         record(&mut tx, id, "request.cancelled", by.as_str(), body, request.updated_at).await?;
         tx.commit().await.map_err(db_error)?;
         self.wake_for(&request);
-        Ok(Decided::Accepted(request))
+        Ok(DecisionOutcome::Accepted(request))
     }
 
     /// Cancels the request `waiting`, which the request `by` has made unnecessary
@@ -285,7 +285,7 @@ impl Ledger {
 
 /// The result of [`Ledger::submit`].
 #[derive(Clone, Debug, PartialEq)]
-pub enum Stored {
+pub enum StoreOutcome {
     New,
     /// A request with this key exists. Nothing was written.
     Known(Request),
@@ -297,7 +297,7 @@ pub enum Stored {
 
 /// The result of a vote or a cancellation.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Decided {
+pub enum DecisionOutcome {
     /// The request after the vote or the cancellation.
     Accepted(Request),
     /// The request has not changed.
@@ -327,7 +327,7 @@ pub struct WaitingIncident {
     /// cause a second request.
     pub request: RequestId,
     /// Chat rooms that show the card of the incident.
-    pub shown: Vec<Place>,
+    pub rooms: Vec<RoomId>,
     /// When to check the incident if the request makes no progress.
     pub due_at: Timestamp,
 }
@@ -383,7 +383,7 @@ async fn wait_for_request(
         CardId::new().0,
         incident.incident.0,
         request.id.0,
-        &incident.shown.iter().map(|place| place.0.clone()).collect::<Vec<_>>()
+        &incident.rooms.iter().map(|place| place.0.clone()).collect::<Vec<_>>()
     );
     query.execute(tx).await.map(drop).map_err(db_error)
 }

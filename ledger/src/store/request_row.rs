@@ -4,8 +4,8 @@ use crate::store::error::corrupt;
 use crate::store::rows::{read, without_nul};
 use crate::store::time::micros;
 use crate::{
-    Actor, Ask, Decision, Keys, Ledger, NotADigest, NotAnActor, Person, Place, Request, RequestId,
-    RequestState, Result, RunFailure, Target,
+    Actor, Ask, Decision, Keys, Ledger, NotADigest, NotAnActor, Person, Request, RequestId, RequestState,
+    Result, RoomId, RunFailure, Target,
 };
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -97,7 +97,7 @@ impl RequestRow {
             target: plan.target.key(),
             break_glass: ask.break_glass,
             dry_run: ask.dry_run,
-            with_person: ask.with_person.clone(),
+            with_person: ask.approval_reason.clone(),
             not_before: ask.not_before,
             revision: request.revision as i32,
             plan: document(plan)?,
@@ -141,7 +141,7 @@ impl RequestRow {
             person: Person(self.person),
             oidc_groups,
             healing_rule,
-            place: self.place.map(Place),
+            place: self.place.map(RoomId),
             line: self.line,
             action: self.action,
             parameters: read(self.parameters.get())?,
@@ -156,7 +156,7 @@ impl RequestRow {
             ticket: self.ticket,
             break_glass: self.break_glass,
             dry_run: self.dry_run,
-            with_person: self.with_person,
+            approval_reason: self.with_person,
             not_before: self.not_before,
         };
         let state = RequestState::named(&self.state);

@@ -4,7 +4,7 @@ use super::rows::each;
 use super::view::PAGES;
 use crate::store::time::{micros, timestamp, utc};
 use crate::{
-    Actor, CardSubject, Delivery, Ledger, LedgerError, NotAnActor, Place, RequestId, Result, Wake, sql,
+    Actor, CardSubject, Delivery, Ledger, LedgerError, NotAnActor, RequestId, Result, RoomId, Wake, sql,
 };
 use chrono::{DateTime, Utc};
 use jiff::Timestamp;
@@ -16,7 +16,7 @@ use uuid::Uuid;
 #[derive(Clone, Debug, PartialEq)]
 pub struct RoomMessage {
     pub id: i64,
-    pub place: Place,
+    pub place: RoomId,
     /// Who typed the message. `None` for messages by Petrel.
     pub author: Option<Actor>,
     /// If set, only this person may see the message.
@@ -119,7 +119,7 @@ impl MessageRow {
         };
         Ok(RoomMessage {
             id: self.id,
-            place: Place(self.place),
+            place: RoomId(self.place),
             author: actor(self.author)?,
             only_for: actor(self.only_for)?,
             text: self.text,
@@ -137,7 +137,7 @@ impl Ledger {
     pub async fn room_line(
         &self,
         key: &str,
-        place: &Place,
+        place: &RoomId,
         author: &Actor,
         text: &str,
         guard: &Value,
@@ -183,7 +183,7 @@ impl Ledger {
     }
 
     /// Deletes a typed message, also on open pages.
-    pub async fn remove_line(&self, key: &str, place: &Place) -> Result<()> {
+    pub async fn remove_line(&self, key: &str, place: &RoomId) -> Result<()> {
         let query = sqlx::query_scalar!("delete from room_message where key = $1 returning id", key);
         let removed = query.fetch_optional(&self.pool).await.map_err(sql("remove a line from a room"))?;
         if let Some(message) = removed {
@@ -254,7 +254,7 @@ impl Ledger {
     /// first.
     pub async fn room(
         &self,
-        place: &Place,
+        place: &RoomId,
         viewer: &Actor,
         before: Option<i64>,
         limit: u32,
@@ -307,7 +307,7 @@ impl Ledger {
     }
 
     /// Marks a room as read up to a message.
-    pub async fn read_up_to(&self, place: &Place, reader: &Actor, message: i64) -> Result<()> {
+    pub async fn read_up_to(&self, place: &RoomId, reader: &Actor, message: i64) -> Result<()> {
         let query = sqlx::query!(
             "/* room.read */ insert into room_read (reader, place, message) values ($1, $2, $3)
              on conflict (reader, place) do update set message = excluded.message
@@ -321,7 +321,7 @@ impl Ledger {
 
     /// Returns the newest messages that `reader` has not read, at most `limit` per room. Leaves out
     /// messages by `reader`, and messages that `reader` may not see.
-    pub async fn unread(&self, places: &[Place], reader: &Actor, limit: u32) -> Result<Vec<RoomMessage>> {
+    pub async fn unread(&self, places: &[RoomId], reader: &Actor, limit: u32) -> Result<Vec<RoomMessage>> {
         let places: Vec<&str> = places.iter().map(|place| place.0.as_str()).collect();
         let query = sqlx::query_as(AssertSqlSafe(format!(
             "/* room.unread */ select m.* from unnest($1::text[]) p (place)
@@ -343,7 +343,7 @@ impl Ledger {
     /// messages that `viewer` may see count. If there are more than `limit`, returns the newest.
     pub async fn room_changed(
         &self,
-        place: &Place,
+        place: &RoomId,
         viewer: &Actor,
         since: Timestamp,
         limit: u32,

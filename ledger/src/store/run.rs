@@ -11,8 +11,8 @@ use super::{encrypted_plan, limit};
 use crate::store::error::corrupt;
 use crate::store::time::{timestamp, utc};
 use crate::{
-    Actor, ConcurrencyLimit, Decision, Ended, Fence, Ledger, LedgerError, LimitReached, MaskedPlanWithDigest,
-    Phase, Plan, Request, RequestId, RequestState, Result, StepState, UndoCause, Wake, sql,
+    Actor, ConcurrencyLimit, Decision, Fence, Ledger, LedgerError, LimitReached, MaskedPlanWithDigest, Phase,
+    Plan, Request, RequestId, RequestState, Result, RunOutcome, StepState, UndoCause, Wake, sql,
 };
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 pub struct Replan<'a> {
     pub plan: &'a Plan,
     /// The part of the plan that is stored unencrypted.
-    pub shown: &'a MaskedPlanWithDigest,
+    pub masked: &'a MaskedPlanWithDigest,
     pub decision: &'a Decision,
     /// The version of the policy file that decided about the plan.
     pub policy: &'a str,
@@ -30,7 +30,7 @@ pub struct Replan<'a> {
 
 /// The result of [`Ledger::replan`].
 #[derive(Clone, Debug, PartialEq)]
-pub enum Replanned {
+pub enum ReplanOutcome {
     /// The request with its new plan.
     Stored(Request),
     /// This identity has cancelled the request. Nothing was written.
@@ -287,26 +287,26 @@ impl Ledger {
     pub async fn replan(
         &self,
         fence: &Fence,
-        Replan { plan, shown, decision, policy }: Replan<'_>,
+        Replan { plan, masked, decision, policy }: Replan<'_>,
         limits: &[ConcurrencyLimit],
         now: Timestamp,
-    ) -> Result<Replanned> {
+    ) -> Result<ReplanOutcome> {
         let db_error = sql("store a new plan");
         let mut tx = self.begin().await.map_err(db_error)?;
         let (run, previous, runner) = match lock_run_and_request(&mut tx, self, fence).await? {
             Locked::Held { run, request, runner } => (run, request, runner),
-            Locked::Ended(request) => return Ok(Replanned::Stored(request)),
+            Locked::Ended(request) => return Ok(ReplanOutcome::Stored(request)),
         };
         if let Some(by) = &previous.cancel {
-            return Ok(Replanned::Cancelled(by.clone()));
+            return Ok(ReplanOutcome::Cancelled(by.clone()));
         }
         let old_digest = previous.digest;
         let needed_votes = matches!(previous.decision, Decision::Needs { .. });
         let request = previous
-            .replan(shown.clone(), decision.clone(), policy.into(), now)
+            .replan(masked.clone(), decision.clone(), policy.into(), now)
             .map_err(|refusal| corrupt("store a new plan", refusal))?;
         if let Some(reached) = limit::reached(&mut tx, limits, &request).await? {
-            return Ok(Replanned::LimitReached(reached));
+            return Ok(ReplanOutcome::LimitReached(reached));
         }
         let query = sqlx::query!(
             "update run set phase = 'done', worker = null, lease_until = null, ended_at = $2 where id = $1",
@@ -342,11 +342,11 @@ impl Ledger {
         encrypted_plan::store(&mut tx, &self.keys, &request, plan).await?;
         tx.commit().await.map_err(db_error)?;
         self.wake_for(&request);
-        Ok(Replanned::Stored(request))
+        Ok(ReplanOutcome::Stored(request))
     }
 
     /// Ends the run, and releases its lease and its target.
-    pub async fn end_run(&self, fence: &Fence, ended: &Ended, now: Timestamp) -> Result<Request> {
+    pub async fn end_run(&self, fence: &Fence, ended: &RunOutcome, now: Timestamp) -> Result<Request> {
         let db_error = sql("end a run");
         let mut tx = self.begin().await.map_err(db_error)?;
         let (run, request, runner) = match lock_run_and_request(&mut tx, self, fence).await? {

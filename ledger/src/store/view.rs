@@ -81,7 +81,7 @@ struct ViewRow {
 
 /// Selects the counts that the policy's caps need. All other counts stay 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counted {
+pub struct CountSelection {
     pub person_last_hour: bool,
     pub action_last_hour: bool,
     pub cluster_last_hour: bool,
@@ -278,7 +278,7 @@ impl Ledger {
         person: &Person,
         action: &str,
         target: &Target,
-        counted: Counted,
+        counted: CountSelection,
         now: Timestamp,
     ) -> Result<Activity> {
         // Make PostgreSQL skip the counts that the caller does not need, with limit 0 or a false

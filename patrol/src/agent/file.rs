@@ -92,24 +92,24 @@ pub fn id(metadata: &Metadata) -> u64 {
 
 /// Identifies the first bytes of a file, also after the file was copied or compressed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Beginning {
+pub struct FileFingerprint {
     length: u64,
     hash: u64,
 }
 
 pub enum FileContent {
     Plain(File),
-    Compressed(Box<Compressed>),
+    Compressed(Box<GzipReader>),
 }
 
-pub struct Compressed {
+pub struct GzipReader {
     file: MultiGzDecoder<File>,
     /// Uncompressed bytes after `offset` that the engine has not processed yet.
     rest: Vec<u8>,
     offset: u64,
 }
 
-impl Compressed {
+impl GzipReader {
     fn fill(&mut self, buffer: &mut [u8], offset: u64) -> usize {
         let done = offset.saturating_sub(self.offset);
         let known = self.rest.len().min(done as usize);
@@ -134,7 +134,7 @@ impl FileContent {
             return Ok(FileContent::Plain(file));
         }
         let file = MultiGzDecoder::new(file);
-        Ok(FileContent::Compressed(Box::new(Compressed { file, rest: Vec::new(), offset: 0 })))
+        Ok(FileContent::Compressed(Box::new(GzipReader { file, rest: Vec::new(), offset: 0 })))
     }
 
     /// Reads until the buffer is full or the file ends.
@@ -155,24 +155,24 @@ impl FileContent {
     }
 
     /// Identifies the beginning of the file. Only the first `size` bytes are used.
-    pub fn beginning(&mut self, size: u64) -> io::Result<Beginning> {
+    pub fn beginning(&mut self, size: u64) -> io::Result<FileFingerprint> {
         let mut first = vec![0; size.min(BEGINNING) as usize];
         let length = self.fill(&mut first, 0)?;
-        Ok(Beginning::of(&first[..length]))
+        Ok(FileFingerprint::of(&first[..length]))
     }
 
     /// Returns true if the file has this beginning, or if `beginning` is empty.
-    pub fn begins_with(&mut self, beginning: &Beginning) -> bool {
+    pub fn begins_with(&mut self, beginning: &FileFingerprint) -> bool {
         beginning.is_empty() || self.beginning(beginning.length).is_ok_and(|own| own == *beginning)
     }
 }
 
-impl Beginning {
-    pub fn of(bytes: &[u8]) -> Beginning {
+impl FileFingerprint {
+    pub fn of(bytes: &[u8]) -> FileFingerprint {
         let first = &bytes[..bytes.len().min(BEGINNING as usize)];
         let mut hasher = DefaultHasher::new();
         hasher.write(first);
-        Beginning { length: first.len() as u64, hash: hasher.finish() }
+        FileFingerprint { length: first.len() as u64, hash: hasher.finish() }
     }
 
     /// Returns true if this beginning could be longer, now that the file has `size` bytes.

@@ -22,7 +22,7 @@ pub use petrel::Address;
 
 use pods::ApiServer;
 use reader::Reader;
-use shared::Shared;
+use shared::AgentState;
 use spool::Spool;
 use std::{
     io,
@@ -38,7 +38,7 @@ pub fn run(options: AgentOptions) -> Result<(), String> {
     let failed = |error: io::Error| format!("{}: {error}", options.state.display());
     std::fs::create_dir_all(&options.state).map_err(failed)?;
     let spool = Spool::open(&options.state).map_err(failed)?;
-    let shared = Arc::new(Shared::default());
+    let shared = Arc::new(AgentState::default());
     let api = match &options.containers {
         Some(_) => ApiServer::of_this_cluster(&options.node).transpose()?,
         None => None,
@@ -56,8 +56,8 @@ pub fn run(options: AgentOptions) -> Result<(), String> {
 /// Starts the thread for the network.
 /// If this thread ends early, the agent stops too, because nobody would send its reports.
 fn start_network(
-    shared: Arc<Shared>,
-    talk: impl FnOnce(&Shared) -> Result<(), String> + Send + 'static,
+    shared: Arc<AgentState>,
+    talk: impl FnOnce(&AgentState) -> Result<(), String> + Send + 'static,
 ) -> io::Result<JoinHandle<Result<(), String>>> {
     let thread = thread::Builder::new().name("network".into()).stack_size(512 * 1024);
     thread.spawn(move || {
@@ -73,7 +73,7 @@ fn talk(
     petrel: Option<(Address, bool)>,
     api: Option<ApiServer>,
     spool: &Spool,
-    shared: &Shared,
+    shared: &AgentState,
 ) -> Result<(), String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.map_err(|error| error.to_string())?.block_on(async {
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn the_agent_stops_if_its_network_thread_ends_early() {
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(AgentState::default());
         let network = start_network(shared.clone(), |_| panic!("a bug")).unwrap();
         assert!(network.join().is_err() && shared.stop.load(Ordering::Relaxed));
     }

@@ -1,6 +1,6 @@
 //! Sends reports to Petrel, and asks it for rules.
 
-use super::{shared::Shared, spool::Spool};
+use super::{shared::AgentState, spool::Spool};
 use crate::report::RuleSet;
 use reqwest::{Client, RequestBuilder, StatusCode};
 use std::{fs, sync::atomic::Ordering, time::Duration};
@@ -19,7 +19,7 @@ pub struct Address {
 }
 
 /// Sends unsent reports in order, until the agent has finished.
-pub async fn send(http: &Client, to: &Address, spool: &Spool, shared: &Shared) {
+pub async fn send(http: &Client, to: &Address, spool: &Spool, shared: &AgentState) {
     let mut pause = Duration::ZERO;
     loop {
         let path = spool.waiting().ok().and_then(|waiting| waiting.into_iter().next());
@@ -64,7 +64,7 @@ pub async fn send(http: &Client, to: &Address, spool: &Spool, shared: &Shared) {
 }
 
 /// Asks Petrel for new rules every few seconds. Never returns.
-pub async fn rules(http: &Client, from: &Address, shared: &Shared) {
+pub async fn rules(http: &Client, from: &Address, shared: &AgentState) {
     let (mut version, mut has_failed) = (None::<String>, false);
     loop {
         let call = http.get(&from.url).query(&[("version", &version)]);

@@ -2,7 +2,7 @@
 
 use super::{
     petrel::describe,
-    shared::{Pods, Shared},
+    shared::{AgentState, Pods},
 };
 use crate::rule::LogSource;
 use reqwest::{Certificate, Client};
@@ -84,7 +84,7 @@ impl ApiServer {
     }
 
     /// Keeps the labels of pods up to date. Never returns.
-    pub async fn watch(&self, shared: &Shared) {
+    pub async fn watch(&self, shared: &AgentState) {
         keep_current(shared, || self.list()).await
     }
 
@@ -112,7 +112,7 @@ impl ApiServer {
     }
 }
 
-async fn keep_current(shared: &Shared, list: impl AsyncFn() -> Result<Pods, String>) {
+async fn keep_current(shared: &AgentState, list: impl AsyncFn() -> Result<Pods, String>) {
     let mut has_failed = false;
     loop {
         let listed = list().await;
@@ -159,7 +159,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_agent_soon_asks_again_for_labels_after_a_failure() {
-        let (shared, calls, again) = (Shared::default(), AtomicU32::new(0), Notify::new());
+        let (shared, calls, again) = (AgentState::default(), AtomicU32::new(0), Notify::new());
         let list = async || {
             if calls.fetch_add(1, Ordering::Relaxed) > 0 {
                 again.notify_one();

@@ -1,7 +1,7 @@
 //! Stores how far each log was read. The agent appends changes to a file, and compacts the file
 //! when it grows too large.
 
-use super::file::Beginning;
+use super::file::FileFingerprint;
 use crate::{engine::Memory, rule::LogSource};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -24,7 +24,7 @@ pub struct Position {
     pub offset: u64,
     /// Identifies the file after it was compressed.
     #[serde(default)]
-    pub beginning: Beginning,
+    pub beginning: FileFingerprint,
     /// Size of the file when it was last read.
     pub size: u64,
     pub modified: Timestamp,

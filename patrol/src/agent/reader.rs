@@ -5,12 +5,12 @@ use super::{
     options::{AgentOptions, RuleOrigin},
     pipe::{JOURNAL, Pipe},
     positions::{Position, Positions},
-    shared::{Pods, Shared},
+    shared::{AgentState, Pods},
     spool::Spool,
-    tail::{BUFFER, Begin, Tail, report_unread},
+    tail::{BUFFER, StartPosition, Tail, report_unread},
 };
 use crate::{
-    engine::{Engine, Framing, Log, Rules},
+    engine::{CompiledRules, Engine, Framing, Log},
     report::{Finding, Patterns, Report, RuleSet},
     rule::LogSource,
 };
@@ -52,7 +52,7 @@ const MAX_LOGS_PER_REPORT: usize = 10;
 
 pub struct Reader {
     options: AgentOptions,
-    shared: Arc<Shared>,
+    shared: Arc<AgentState>,
     spool: Spool,
     positions: Positions,
     /// Stored positions of logs that the agent has not found again since it started.
@@ -60,7 +60,7 @@ pub struct Reader {
     is_first_start: bool,
     tails: Vec<Tail>,
     pipes: Vec<Pipe>,
-    rules: Arc<Rules>,
+    rules: Arc<CompiledRules>,
     has_rules: bool,
     /// One worker per thread. The second thread runs only if there is much to read.
     workers: Vec<Worker>,
@@ -83,7 +83,7 @@ impl Reader {
     pub fn open(
         options: AgentOptions,
         spool: Spool,
-        shared: Arc<Shared>,
+        shared: Arc<AgentState>,
         has_api: bool,
     ) -> Result<Reader, String> {
         let failed = |error: std::io::Error| format!("{}: {error}", options.state.display());
@@ -190,7 +190,7 @@ impl Reader {
             }
         };
         let Some(new) = new else { return };
-        match Rules::compile(&new.rules) {
+        match CompiledRules::compile(&new.rules) {
             Ok(rules) => {
                 tracing::info!(rules = new.rules.len(), version = new.version, "loaded rules");
                 (self.rules, self.has_rules) = (Arc::new(rules), true);
@@ -254,10 +254,10 @@ impl Reader {
             let position = self.known.remove(&name);
             let is_old = position.is_none() && self.is_first_start;
             let begin = match found.framing {
-                Framing::Lines if is_old => Begin::End,
+                Framing::Lines if is_old => StartPosition::End,
                 // Start at the oldest file, because a new container's log may already be rotated.
-                Framing::Container if !is_old => Begin::Oldest,
-                _ => Begin::Newest,
+                Framing::Container if !is_old => StartPosition::Oldest,
+                _ => StartPosition::Newest,
             };
             let since = if is_old { now - RECENT } else { Timestamp::MIN };
             let memory = position.as_ref().map(|position| position.memory.clone()).unwrap_or_default();
@@ -413,7 +413,7 @@ fn save_rules(state: &Path, rules: &RuleSet) {
 fn worker<'w>(
     workers: &'w mut Vec<Worker>,
     number: usize,
-    rules: &Arc<Rules>,
+    rules: &Arc<CompiledRules>,
     hide: fn(&str) -> String,
 ) -> &'w mut Worker {
     while workers.len() <= number {

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 pub type Pods = HashMap<String, LogSource>;
 
 #[derive(Default)]
-pub struct Shared {
+pub struct AgentState {
     /// The agent must stop.
     pub stop: AtomicBool,
     /// All reports are stored, and no more will follow.
@@ -25,7 +25,7 @@ pub struct Shared {
     pub pods: Mutex<Option<Pods>>,
 }
 
-impl Shared {
+impl AgentState {
     pub fn offer(&self, rules: RuleSet) {
         *self.rules.lock().unwrap_or_else(PoisonError::into_inner) = Some(rules);
     }

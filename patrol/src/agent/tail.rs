@@ -1,12 +1,12 @@
 //! Follows one log through all its files. After a rotation, the old file is read to its end first.
 
 use super::{
-    file::{Beginning, FileContent, LogPart, id, parts},
+    file::{FileContent, FileFingerprint, LogPart, id, parts},
     find::DiscoveredLog,
     positions::Position,
 };
 use crate::{
-    engine::{AfterInput, Engine, Framing, Log, MAX_RECORD_BYTES, ReadChunk, Rules},
+    engine::{AfterInput, CompiledRules, Engine, Framing, Log, MAX_RECORD_BYTES, ReadChunk},
     report::Finding,
 };
 use jiff::Timestamp;
@@ -26,7 +26,7 @@ const REOPEN: Duration = Duration::from_secs(60);
 
 /// Where to start reading a new log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Begin {
+pub enum StartPosition {
     /// At the start of the log's oldest file.
     Oldest,
     /// At the start of the log's newest file.
@@ -46,7 +46,7 @@ pub struct Tail {
     offset: u64,
     /// Identifies the first bytes of the file that is being read. While `offset` is 0, this field
     /// still describes the previous file.
-    beginning: Beginning,
+    beginning: FileFingerprint,
     open: Option<FileContent>,
     /// The id of the copy that is read instead, if the file was compressed or truncated.
     copy: Option<u64>,
@@ -62,14 +62,14 @@ pub struct Tail {
 
 impl Tail {
     /// Continues at a stored position, or starts with a new log.
-    pub fn new(found: &DiscoveredLog, log: Log, position: Option<&Position>, begin: Begin) -> Tail {
+    pub fn new(found: &DiscoveredLog, log: Log, position: Option<&Position>, begin: StartPosition) -> Tail {
         let mut tail = Tail {
             log,
             path: found.path.clone(),
             framing: found.framing,
             file: 0,
             offset: 0,
-            beginning: Beginning::default(),
+            beginning: FileFingerprint::default(),
             open: None,
             copy: None,
             size: 0,
@@ -84,14 +84,14 @@ impl Tail {
             tail.beginning = position.beginning;
         } else {
             let part = match begin {
-                Begin::Oldest => {
+                StartPosition::Oldest => {
                     parts(&tail.path, tail.framing).ok().and_then(|parts| parts.into_iter().next())
                 }
-                Begin::Newest | Begin::End => LogPart::of(&tail.path),
+                StartPosition::Newest | StartPosition::End => LogPart::of(&tail.path),
             };
             if let Some(part) = part {
                 tail.file = part.id;
-                tail.offset = if begin == Begin::End { part.size } else { 0 };
+                tail.offset = if begin == StartPosition::End { part.size } else { 0 };
             }
         }
         tail
@@ -151,7 +151,7 @@ impl Tail {
         let is_first = self.offset == 0;
         self.offset += done;
         if is_first && done > 0 {
-            self.beginning = Beginning::of(&buffer[..done as usize]);
+            self.beginning = FileFingerprint::of(&buffer[..done as usize]);
         } else if metadata.is_some() && self.beginning.is_short(self.offset) {
             self.beginning = content.beginning(self.offset)?;
         }
@@ -213,7 +213,7 @@ impl Tail {
     }
 
     /// Reports missing records and findings that have ended.
-    pub fn tick(&mut self, rules: &Arc<Rules>, now: Timestamp, out: &mut Vec<Finding>) {
+    pub fn tick(&mut self, rules: &Arc<CompiledRules>, now: Timestamp, out: &mut Vec<Finding>) {
         let before = (out.len(), self.log.memory.missing.len());
         self.log.tick(rules, now, out);
         self.has_changed |= before != (out.len(), self.log.memory.missing.len());

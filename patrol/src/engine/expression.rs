@@ -17,7 +17,7 @@ const MAX_REGEX_BYTES: usize = 256 * 1024;
 /// A regular expression of a rule.
 /// It is compiled at its first use, because most rules never find anything.
 #[derive(Debug)]
-pub struct Expression {
+pub struct LazyRegex {
     pub text: String,
     compiled: OnceLock<Option<CompiledRegex>>,
 }
@@ -31,11 +31,11 @@ enum CompiledRegex {
     Often(Regex),
 }
 
-impl Expression {
+impl LazyRegex {
     /// Fails if the syntax is wrong.
-    pub fn new(text: &str) -> Result<Expression, String> {
+    pub fn new(text: &str) -> Result<LazyRegex, String> {
         regex_syntax::parse(text).map_err(|error| format!("`{text}`: {error}"))?;
-        Ok(Expression { text: text.into(), compiled: OnceLock::new() })
+        Ok(LazyRegex { text: text.into(), compiled: OnceLock::new() })
     }
 
     /// Returns the first match with its groups. An expression that is too large never matches.
@@ -127,7 +127,7 @@ mod tests {
             r"=(\w+) ",
         ] {
             let text = "user=jörg x";
-            let found = Expression::new(pattern).unwrap().find(text.as_bytes(), &mut None).unwrap();
+            let found = LazyRegex::new(pattern).unwrap().find(text.as_bytes(), &mut None).unwrap();
             assert_eq!(&text[found.get_group(1).unwrap()], "jörg", "{pattern}");
         }
     }
@@ -135,8 +135,8 @@ mod tests {
     #[test]
     fn expressions_of_different_size_share_a_cache() {
         let (mut cache, text) = (None, b"timeout after 12s from payments, retry=3");
-        let long = Expression::new(r"timeout after (\d+)s from (\w+), retry=(\d)").unwrap();
-        let short = Expression::new("from").unwrap();
+        let long = LazyRegex::new(r"timeout after (\d+)s from (\w+), retry=(\d)").unwrap();
+        let short = LazyRegex::new("from").unwrap();
         for _ in 0..2 {
             let found = long.find(text, &mut cache).unwrap();
             assert_eq!(&text[found.get_group(3).unwrap()], b"3");

@@ -3,14 +3,14 @@
 use super::{
     format::Level,
     mask::personal,
-    memory::{ActiveFinding, Memory, Missing, key},
+    memory::{AbsenceState, ActiveFinding, Memory, key},
     record::Record,
-    rules::{CompiledRule, Rules, Set, signed},
+    rules::{CompiledRule, CompiledRules, Set, signed},
 };
 use crate::{
     patterns::{Groups, PatternMatch},
     report::{Finding, NEW_ERROR, NEW_WARNING, Pattern},
-    rule::{LogSource, Rule, When},
+    rule::{LogRule, LogSource, When},
 };
 use jiff::{SignedDuration, Timestamp};
 use memchr::memmem;
@@ -46,7 +46,7 @@ pub struct Log {
     pub since: Timestamp,
     /// When [`super::Engine::read`] was last called for this log.
     pub last_read: Timestamp,
-    rules: Arc<Rules>,
+    rules: Arc<CompiledRules>,
     /// The rules whose filter selects this log.
     reads: Set,
     groups: Groups,
@@ -126,12 +126,12 @@ impl Log {
     }
 
     /// Sets the rules. Call this again after a change of `source`.
-    pub fn load(&mut self, rules: &Arc<Rules>) {
+    pub fn load(&mut self, rules: &Arc<CompiledRules>) {
         self.reads = rules.of(&self.source);
         self.rules = rules.clone();
     }
 
-    pub(super) fn has(&self, rules: &Arc<Rules>) -> bool {
+    pub(super) fn has(&self, rules: &Arc<CompiledRules>) -> bool {
         Arc::ptr_eq(&self.rules, rules)
     }
 
@@ -230,7 +230,7 @@ impl Log {
     #[expect(clippy::too_many_arguments, reason = "each is a part of one record")]
     fn count(
         &mut self,
-        rule: &Rule,
+        rule: &LogRule,
         (need, within): (usize, SignedDuration),
         per: BTreeMap<String, String>,
         labels: impl Fn() -> BTreeMap<String, String>,
@@ -293,7 +293,7 @@ impl Log {
     /// Stores the time of a record, for a rule that reports missing records.
     fn arrived(
         &mut self,
-        rule: &Rule,
+        rule: &LogRule,
         lasting: SignedDuration,
         written: Timestamp,
         context: &mut RecordContext<'_>,
@@ -308,8 +308,8 @@ impl Log {
     }
 
     /// Reports a finding if no record matched the rule for too long.
-    fn miss(&mut self, rule: &Rule, lasting: SignedDuration, now: Timestamp, out: &mut Vec<Finding>) {
-        let new = || Missing { severity: rule.severity, last: now, open: None };
+    fn miss(&mut self, rule: &LogRule, lasting: SignedDuration, now: Timestamp, out: &mut Vec<Finding>) {
+        let new = || AbsenceState { severity: rule.severity, last: now, open: None };
         let missing = self.memory.missing.entry(rule.name.clone()).or_insert_with(new);
         let since = missing.last + lasting;
         if missing.open.is_some() || now <= since {
@@ -324,7 +324,7 @@ impl Log {
 
     /// Reports missing records and findings that have ended.
     /// Call this about once per second when the log was read to its end.
-    pub fn tick(&mut self, rules: &Arc<Rules>, now: Timestamp, out: &mut Vec<Finding>) {
+    pub fn tick(&mut self, rules: &Arc<CompiledRules>, now: Timestamp, out: &mut Vec<Finding>) {
         if !self.has(rules) {
             self.load(rules);
         }
@@ -343,7 +343,7 @@ impl Log {
             }
         }
         // End the findings of rules that were removed.
-        for (name, Missing { severity, open, .. }) in before {
+        for (name, AbsenceState { severity, open, .. }) in before {
             out.extend(open.map(|open| open.end(&name, severity, &self.source, now)));
         }
         self.memory.settle(&self.source, now, out);
@@ -401,7 +401,7 @@ impl Log {
         if !is_soon || written < self.since {
             return;
         }
-        let rule = Rule {
+        let rule = LogRule {
             name: name.into(),
             logs: None,
             pattern: None,

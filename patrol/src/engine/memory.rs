@@ -3,7 +3,7 @@
 
 use crate::{
     report::Finding,
-    rule::{LogSource, Rule},
+    rule::{LogRule, LogSource},
 };
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -24,19 +24,19 @@ pub struct Memory {
     /// Counts, by the name of the rule and the values of `per`.
     pub(super) counts: BTreeMap<String, Count>,
     /// The state of rules that report missing records, by name.
-    pub(crate) missing: BTreeMap<String, Missing>,
+    pub(crate) missing: BTreeMap<String, AbsenceState>,
     /// When each expression of `after` last matched.
     pub(super) marks: BTreeMap<String, Timestamp>,
     /// Reading stopped in a line that is too long. The rest of this line is skipped.
     pub(crate) in_line: bool,
     /// The lines already processed in stdout and in stderr, which share one container log file.
-    pub(crate) ahead: [Ahead; 2],
+    pub(crate) ahead: [ProcessedLines; 2],
 }
 
 /// Remembers which lines after the stored position are already processed. The agent reads such
 /// lines to complete a record that began before that position.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Ahead {
+pub(crate) struct ProcessedLines {
     /// The stream's lines within this many bytes after the stored position are already processed.
     pub bytes: usize,
     /// Whether to skip the remaining parts of a split line, because its record is too long.
@@ -66,7 +66,7 @@ pub(crate) struct ActiveFinding {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Missing {
+pub(crate) struct AbsenceState {
     pub severity: u8,
     /// When a record last matched, or when reading began if no record has matched yet.
     pub last: Timestamp,
@@ -110,7 +110,7 @@ impl Memory {
     pub(super) fn count(
         &mut self,
         key: &str,
-        rule: &Rule,
+        rule: &LogRule,
         per: BTreeMap<String, String>,
         within: SignedDuration,
     ) -> Option<&mut Count> {

@@ -21,4 +21,4 @@ pub use log::Log;
 pub use memory::Memory;
 pub use read::{AfterInput, Engine, MAX_RECORD_BYTES, ReadChunk};
 pub use record::Framing;
-pub use rules::Rules;
+pub use rules::CompiledRules;

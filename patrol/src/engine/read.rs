@@ -4,7 +4,7 @@ use super::{
     format::Format,
     log::{Log, RecordContext},
     record::{Framing, LogLine, Record, continues},
-    rules::{Rules, Set},
+    rules::{CompiledRules, Set},
 };
 use crate::report::Finding;
 use jiff::Timestamp;
@@ -17,7 +17,7 @@ pub const MAX_RECORD_BYTES: usize = 64 * 1024;
 
 /// Reads logs. Each thread needs its own engine.
 pub struct Engine {
-    rules: Arc<Rules>,
+    rules: Arc<CompiledRules>,
     /// Masks secrets in everything that leaves the node.
     hide: fn(&str) -> String,
     candidates: Set,
@@ -63,7 +63,7 @@ struct UnfinishedRecord<'a> {
 }
 
 impl Engine {
-    pub fn new(rules: Arc<Rules>, hide: fn(&str) -> String) -> Engine {
+    pub fn new(rules: Arc<CompiledRules>, hide: fn(&str) -> String) -> Engine {
         Engine {
             rules,
             hide,
@@ -75,7 +75,7 @@ impl Engine {
     }
 
     /// Sets the rules. Logs use them from their next record.
-    pub fn load(&mut self, rules: Arc<Rules>) {
+    pub fn load(&mut self, rules: Arc<CompiledRules>) {
         self.rules = rules;
         self.matches.clear();
     }

@@ -1,16 +1,16 @@
 //! Compiles rules, and finds the rules that a record may match.
 
-use super::{expression::Expression, literal, value::Compare};
-use crate::rule::{Filter, LogSource, Rule};
+use super::{expression::LazyRegex, literal, value::Compare};
+use crate::rule::{Filter, LogRule, LogSource};
 use aho_corasick::{AhoCorasick, AhoCorasickKind};
 use jiff::SignedDuration;
 
 /// Compiled rules, which all logs share.
 #[derive(Debug, Default)]
-pub struct Rules {
+pub struct CompiledRules {
     pub(super) all: Vec<CompiledRule>,
     /// The expressions of `after`, without duplicates. They are called marks.
-    pub(super) marks: Vec<Expression>,
+    pub(super) marks: Vec<LazyRegex>,
     /// Finds rules and marks by a literal text that their expression requires. Marks are numbered
     /// after the last rule.
     texts: Finder,
@@ -22,9 +22,9 @@ pub struct Rules {
 
 #[derive(Debug)]
 pub struct CompiledRule {
-    pub rule: Rule,
+    pub rule: LogRule,
     logs: Option<RecordFilter>,
-    pub pattern: Option<Expression>,
+    pub pattern: Option<LazyRegex>,
     pub tests: Vec<Compare>,
     /// The conditions of `after`: the index of each expression, and the maximum age of its last
     /// match.
@@ -72,23 +72,23 @@ impl Set {
     }
 }
 
-impl Rules {
+impl CompiledRules {
     /// Fails if an expression is not valid.
-    pub fn compile(rules: &[Rule]) -> Result<Rules, String> {
-        let mut compiled = Rules::default();
+    pub fn compile(rules: &[LogRule]) -> Result<CompiledRules, String> {
+        let mut compiled = CompiledRules::default();
         for rule in rules {
             let mut after = Vec::new();
             for earlier in &rule.after {
                 let known = compiled.marks.iter().position(|mark| mark.text == earlier.pattern);
                 let mark = known.unwrap_or(compiled.marks.len());
                 if known.is_none() {
-                    compiled.marks.push(Expression::new(&earlier.pattern)?);
+                    compiled.marks.push(LazyRegex::new(&earlier.pattern)?);
                 }
                 after.push((mark, signed(earlier.within)));
             }
             compiled.all.push(CompiledRule {
                 logs: rule.logs.as_ref().map(RecordFilter::compile).transpose()?,
-                pattern: rule.pattern.as_deref().map(Expression::new).transpose()?,
+                pattern: rule.pattern.as_deref().map(LazyRegex::new).transpose()?,
                 tests: rule.tests.iter().map(Compare::compile).collect::<Result<_, _>>()?,
                 after,
                 rule: rule.clone(),
@@ -199,14 +199,18 @@ impl RecordFilter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rule::{FieldTest, Operator, Value, When};
+    use crate::rule::{FieldOperator, FieldTest, FieldValue, When};
 
     fn test(field: &str, value: &str) -> FieldTest {
-        FieldTest { field: field.into(), operator: Operator::Equal, value: Value::Text(value.into()) }
+        FieldTest {
+            field: field.into(),
+            operator: FieldOperator::Equal,
+            value: FieldValue::Text(value.into()),
+        }
     }
 
-    fn rule(name: &str, pattern: Option<&str>) -> Rule {
-        Rule {
+    fn rule(name: &str, pattern: Option<&str>) -> LogRule {
+        LogRule {
             name: name.into(),
             logs: None,
             pattern: pattern.map(String::from),
@@ -219,9 +223,9 @@ mod tests {
 
     #[test]
     fn a_record_is_tried_only_with_rules_whose_text_it_contains() {
-        let status = Rule { tests: vec![test("http.status", "503")], ..rule("c", None) };
+        let status = LogRule { tests: vec![test("http.status", "503")], ..rule("c", None) };
         let rules = [rule("a", Some("timeout after")), rule("b", Some(r"\d+")), status];
-        let rules = Rules::compile(&rules).unwrap();
+        let rules = CompiledRules::compile(&rules).unwrap();
         let candidates = |record: &str| {
             let mut found = Set::default();
             rules.candidates(record.as_bytes(), record.as_bytes(), &mut found);
@@ -235,9 +239,9 @@ mod tests {
 
     #[test]
     fn a_rule_for_a_missing_field_tries_every_record() {
-        let anonymous = Rule { tests: vec![test("user", "")], ..rule("a", None) };
+        let anonymous = LogRule { tests: vec![test("user", "")], ..rule("a", None) };
         let mut found = Set::default();
-        Rules::compile(&[anonymous]).unwrap().candidates(b"started", b"started", &mut found);
+        CompiledRules::compile(&[anonymous]).unwrap().candidates(b"started", b"started", &mut found);
         assert!(found.contains(0));
     }
 
@@ -246,7 +250,7 @@ mod tests {
         let is = |field, value| Filter::Is(test(field, value));
         let shop =
             Filter::All(vec![is("namespace", "shop"), Filter::Not(Box::new(is("labels.app", "cart")))]);
-        let rules = Rules::compile(&[Rule { logs: Some(shop), ..rule("a", Some("x")) }]).unwrap();
+        let rules = CompiledRules::compile(&[LogRule { logs: Some(shop), ..rule("a", Some("x")) }]).unwrap();
         let source = |app: &str| {
             LogSource::from([("namespace".into(), "shop".into()), ("labels.app".into(), app.into())])
         };
@@ -256,6 +260,6 @@ mod tests {
 
     #[test]
     fn an_invalid_expression_is_an_error() {
-        assert!(Rules::compile(&[rule("a", Some("(a"))]).unwrap_err().contains("(a"));
+        assert!(CompiledRules::compile(&[rule("a", Some("(a"))]).unwrap_err().contains("(a"));
     }
 }

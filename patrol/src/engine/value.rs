@@ -1,22 +1,22 @@
 //! Compares fields with numbers, durations, sizes and texts.
 
-use super::{expression::Expression, literal};
-use crate::rule::{FieldTest, Operator, Value};
+use super::{expression::LazyRegex, literal};
+use crate::rule::{FieldOperator, FieldTest, FieldValue};
 
 #[derive(Debug)]
 pub struct Compare {
     pub field: String,
-    operator: Operator,
-    value: Value,
+    operator: FieldOperator,
+    value: FieldValue,
     /// The compiled expression of `=~` and `!~`.
-    regex: Option<Expression>,
+    regex: Option<LazyRegex>,
 }
 
 impl Compare {
     pub fn compile(test: &FieldTest) -> Result<Compare, String> {
         let regex = match (test.operator, &test.value) {
-            (Operator::Matches | Operator::MatchesNot, Value::Text(text)) => {
-                Some(Expression::new(&format!("^(?s:{text})$"))?)
+            (FieldOperator::Matches | FieldOperator::MatchesNot, FieldValue::Text(text)) => {
+                Some(LazyRegex::new(&format!("^(?s:{text})$"))?)
             }
             _ => None,
         };
@@ -30,8 +30,10 @@ impl Compare {
             // The level of a record can be inferred from its words, so a matching record need not
             // contain the field `level`.
             _ if self.field == "level" => return None,
-            (Operator::Equal, Value::Text(text)) => literal::plain(text.as_bytes()).map(|text| vec![text]),
-            (Operator::Matches, Value::Text(text)) => literal::required(text),
+            (FieldOperator::Equal, FieldValue::Text(text)) => {
+                literal::plain(text.as_bytes()).map(|text| vec![text])
+            }
+            (FieldOperator::Matches, FieldValue::Text(text)) => literal::required(text),
             _ => None,
         };
         // Require the name of the field only if the comparison is false for a missing field.
@@ -43,30 +45,30 @@ impl Compare {
     pub fn holds(&self, text: &[u8]) -> bool {
         let number = || std::str::from_utf8(text).ok().map(str::trim);
         let (found, wanted) = match &self.value {
-            Value::Text(wanted) => {
+            FieldValue::Text(wanted) => {
                 let matches =
                     || self.regex.as_ref().is_some_and(|regex| regex.find(text, &mut None).is_some());
                 return match self.operator {
-                    Operator::Equal => text == wanted.as_bytes(),
-                    Operator::NotEqual => text != wanted.as_bytes(),
-                    Operator::Matches => matches(),
-                    Operator::MatchesNot => !matches(),
+                    FieldOperator::Equal => text == wanted.as_bytes(),
+                    FieldOperator::NotEqual => text != wanted.as_bytes(),
+                    FieldOperator::Matches => matches(),
+                    FieldOperator::MatchesNot => !matches(),
                     _ => false,
                 };
             }
-            Value::Number(wanted) => (number().and_then(|text| text.parse().ok()), *wanted),
-            Value::Duration(wanted) => {
+            FieldValue::Number(wanted) => (number().and_then(|text| text.parse().ok()), *wanted),
+            FieldValue::Duration(wanted) => {
                 (number().and_then(|text| seconds(text, &self.field)), wanted.as_secs_f64())
             }
-            Value::Size(wanted) => (number().and_then(bytes), *wanted as f64),
+            FieldValue::Size(wanted) => (number().and_then(bytes), *wanted as f64),
         };
         match (self.operator, found) {
-            (Operator::Equal, Some(found)) => found == wanted,
-            (Operator::NotEqual, found) => found != Some(wanted),
-            (Operator::Less, Some(found)) => found < wanted,
-            (Operator::LessOrEqual, Some(found)) => found <= wanted,
-            (Operator::Greater, Some(found)) => found > wanted,
-            (Operator::GreaterOrEqual, Some(found)) => found >= wanted,
+            (FieldOperator::Equal, Some(found)) => found == wanted,
+            (FieldOperator::NotEqual, found) => found != Some(wanted),
+            (FieldOperator::Less, Some(found)) => found < wanted,
+            (FieldOperator::LessOrEqual, Some(found)) => found <= wanted,
+            (FieldOperator::Greater, Some(found)) => found > wanted,
+            (FieldOperator::GreaterOrEqual, Some(found)) => found >= wanted,
             _ => false,
         }
     }
@@ -177,9 +179,9 @@ mod tests {
                 .unwrap()
                 .holds(text.as_bytes())
         };
-        assert!(holds(Operator::NotEqual, Value::Number(3.0), ""));
-        assert!(!holds(Operator::Less, Value::Duration(Duration::from_secs(3)), ""));
-        assert!(holds(Operator::Matches, Value::Text("4..|5..".into()), "503"));
-        assert!(!holds(Operator::Matches, Value::Text("4..|5..".into()), "1503"));
+        assert!(holds(FieldOperator::NotEqual, FieldValue::Number(3.0), ""));
+        assert!(!holds(FieldOperator::Less, FieldValue::Duration(Duration::from_secs(3)), ""));
+        assert!(holds(FieldOperator::Matches, FieldValue::Text("4..|5..".into()), "503"));
+        assert!(!holds(FieldOperator::Matches, FieldValue::Text("4..|5..".into()), "1503"));
     }
 }

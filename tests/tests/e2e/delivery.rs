@@ -1,7 +1,7 @@
 //! Tests what people see if a chat platform rejects a message, loses an answer or hides a channel.
 
 use jiff::Timestamp;
-use ledger::{PictureId, Place, StoredPicture};
+use ledger::{PictureId, RoomId, StoredPicture};
 use serde_json::{Value, json};
 use std::time::Duration;
 use tests::environment::{Environment, Inward, POLICY, Platforms};
@@ -60,7 +60,7 @@ async fn a_card_waits_some_seconds_for_its_picture_and_is_then_posted_without_it
     let picture = json!({"id": id, "alt": alt});
     let stored = StoredPicture { id, alt, svg: "<svg/>".into(), png: vec![1; 4], guard: json!({}) };
     env.ledger.keep_picture(&stored, Timestamp::now()).await.expect("a picture");
-    let place = Place(format!("slack:{}:{ops}", slack::TEAM));
+    let place = RoomId(format!("slack:{}:{ops}", slack::TEAM));
     for (title, rejections) in [("ready soon", 2), ("never ready", 9)] {
         for _ in 0..rejections {
             slack.faults().plan("chat.postMessage", INVALID_BLOCKS);
@@ -85,7 +85,7 @@ async fn two_replicas_post_a_burst_of_cards_at_slacks_rate_and_each_card_once() 
     let platforms = Platforms { slack: Some(Inward::Http), ..Platforms::default() };
     let env = Environment::with_platforms(2, platforms).await.expect("an environment");
     let (slack, ops) = (env.slack(), slack::channel_id("ops"));
-    let place = Place(format!("slack:{}:{ops}", slack::TEAM));
+    let place = RoomId(format!("slack:{}:{ops}", slack::TEAM));
     let titles: Vec<String> = (0..CARDS).map(|index| format!("burst {index:02}")).collect();
     for title in &titles {
         env.ledger.post(title, &place, None, &card(title, &Value::Null)).await.expect("a card");
@@ -213,7 +213,7 @@ async fn after_a_lost_answer_the_right_message_is_found_among_equal_ones() {
     platforms.discord_rules.nonce = Duration::ZERO;
     let env = environment(platforms).await;
     let (discord, ops) = (env.discord(), discord::channel_id("ops"));
-    let place = Place(format!("discord:{}:{ops}", discord::GUILD));
+    let place = RoomId(format!("discord:{}:{ops}", discord::GUILD));
     let card = card("the same words", &Value::Null);
     let planned = [None, Some(PlatformFault::LoseAnswer), Some(PlatformFault::Status(502)), None];
     for (index, fault) in planned.into_iter().enumerate() {

@@ -81,7 +81,7 @@ async fn the_example_rule_rotates_logs_and_runs_the_cleaner_after_approval() {
         })
         .await;
         assert_eq!(asked.ask.target.name, name, "{}", asked.ask.line);
-        assert!(asked.ask.with_person.as_deref().is_some_and(|why| !why.is_empty()));
+        assert!(asked.ask.approval_reason.as_deref().is_some_and(|why| !why.is_empty()));
         env.api("bob").approve(&asked.id.to_string()).await;
         wait::until("it to succeed", || async {
             let all = requests(&env).await;
@@ -126,7 +126,12 @@ async fn the_example_rule_needs_no_approval_if_the_disk_is_really_full() {
     actions.sort_unstable();
     assert_eq!(actions, ["rotate-logs", "run-job"]);
     for one in requests {
-        assert_eq!((one.state, &one.ask.with_person), (RequestState::Succeeded, &None), "{}", one.ask.line);
+        assert_eq!(
+            (one.state, &one.ask.approval_reason),
+            (RequestState::Succeeded, &None),
+            "{}",
+            one.ask.line
+        );
         assert!(env.ledger.view(one.id).await.expect("a view").expect("it").votes.is_empty());
     }
     let ran = kinds(&env).await.iter().filter(|kind| *kind == "script.ran").count();

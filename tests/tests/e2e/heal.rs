@@ -154,9 +154,9 @@ async fn a_missing_metric_requires_approval() {
     // metric in the rule's condition is missing.
     let request = request_in(&env, RequestState::Awaiting).await;
     assert!(
-        request.ask.with_person.as_deref().is_some_and(|why| why.contains("could not be evaluated")),
+        request.ask.approval_reason.as_deref().is_some_and(|why| why.contains("could not be evaluated")),
         "{:?}",
-        request.ask.with_person
+        request.ask.approval_reason
     );
 }
 
@@ -285,9 +285,9 @@ async fn thousands_of_alerts_make_few_incidents_and_no_automatic_changes() {
     for request in &asked {
         assert_eq!(request.state, RequestState::Awaiting, "each change needs approval in an alert storm");
         assert!(
-            request.ask.with_person.as_deref().is_some_and(|why| why.contains("alert storm")),
+            request.ask.approval_reason.as_deref().is_some_and(|why| why.contains("alert storm")),
             "{:?}",
-            request.ask.with_person
+            request.ask.approval_reason
         );
     }
     let cards: i64 = sqlx::query_scalar("select count(*) from card").fetch_one(&pool).await.expect("cards");

@@ -34,5 +34,6 @@ mod rooms;
 mod runbook_test;
 mod runbooks;
 mod traces;
+mod type_names;
 mod upgrade;
 mod watcher;

@@ -11,7 +11,7 @@ mod choose;
 mod script_tests;
 
 use super::prelude::*;
-use crate::cluster::{Cluster, ClusterError, ExecLimits, Executed, NODES, POD_EXEC, by_word, is_dns_label};
+use crate::cluster::{Cluster, ClusterError, ExecLimits, ExecOutput, NODES, POD_EXEC, by_word, is_dns_label};
 use crate::host;
 use crate::host::rotation::{CHECK, LIST, ROTATE, command, is_in};
 use crate::json::items;
@@ -64,7 +64,7 @@ impl Action for RotateLogs {
         &DEFINITION
     }
 
-    fn check(&self, _: &Named, parameters: &Value) -> Result<(), String> {
+    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), String> {
         Glob::parse(parameters["files"].as_str().unwrap_or_default())?;
         match parameters["container"].as_str().filter(|name| !is_dns_label(name)) {
             Some(container) => Err(format!("'{}' is not a container's name", container.escape_debug())),
@@ -92,7 +92,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     for (place, Chosen { jobs, left, .. }) in places.iter().zip(&chosen) {
         let words = place.words();
         for name in left {
-            notes.push(format!("in {words}, {} is left alone, because it is not text", shown(name)));
+            notes.push(format!("in {words}, {} is left alone, because it is not text", printable_name(name)));
         }
         if jobs.is_empty() {
             continue;
@@ -104,7 +104,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         diff.push_str(&format!("@@ {} {at} @@\n", glob.folder));
         let mut freed = 0;
         for job in jobs {
-            let name = shown(job.name());
+            let name = printable_name(job.name());
             freed += job.size();
             match job {
                 FileJob::Remove(_) => {
@@ -162,7 +162,7 @@ impl LogLocation {
         format!("{} {}", self.object.kind.to_ascii_lowercase(), self.object.name)
     }
 
-    async fn run(&self, cluster: &Cluster, command: &[String]) -> Result<Executed, ClusterError> {
+    async fn run(&self, cluster: &Cluster, command: &[String]) -> Result<ExecOutput, ClusterError> {
         let Some(container) = &self.container else {
             let done = host::run(cluster, &self.object.name, command, LISTING, None).await;
             return done.map_err(|error| match error {
@@ -297,7 +297,7 @@ async fn choose(cluster: &Cluster, place: &LogLocation, glob: &Glob, keep: usize
     Ok(Chosen { jobs, left, seen: found.len() })
 }
 
-fn shown(name: &str) -> String {
+fn printable_name(name: &str) -> String {
     name.chars().take(200).flat_map(char::escape_debug).collect()
 }
 

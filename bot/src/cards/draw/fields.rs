@@ -76,7 +76,7 @@ pub(super) fn fields(view: &RequestView) -> Vec<(String, String)> {
 /// Names who made a request. Also names the healing rule or the AI agent, if there is one.
 pub fn requester(request: &Request) -> String {
     let ask = &request.ask;
-    match (&ask.healing_rule, &ask.with_person) {
+    match (&ask.healing_rule, &ask.approval_reason) {
         (Some(rule), _) => format!("Petrel (healing rule “{}”)", without_markup(rule)),
         (None, Some(why)) if ask.actor.is_agent() => format!("{}, {why}", ask.person),
         (None, _) => ask.person.to_string(),

@@ -9,7 +9,7 @@ use super::{
 use crate::{
     access::guard::Guard,
     cards::{
-        card::{Card, News, Tone},
+        card::{Card, Tone, UnreadSummary},
         visible::without_backticks,
     },
 };
@@ -88,7 +88,7 @@ fn about(request: &Request, labels: &BTreeMap<String, String>, tone: Tone, says:
     Card {
         cluster: Some(badge(&request.plan.target.cluster, labels)),
         link: Some(format!("/requests/{}", request.id)),
-        news: Some(News::Update { change: change.clone(), result: says.into(), is_denial }),
+        news: Some(UnreadSummary::Update { change: change.clone(), result: says.into(), is_denial }),
         guard: Guard::request(request),
         ..Card::titled(tone, format!("{change}: {says}"))
     }

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     access::guard::{self, Guard},
     cards::{
-        card::{Button, ButtonAction, ButtonStyle, Card, Code, GuardedField, News},
+        card::{Button, ButtonAction, ButtonStyle, Card, Code, GuardedField, UnreadSummary},
         visible::without_backticks,
     },
 };
@@ -56,7 +56,7 @@ pub fn request(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
         digest: Some(asked.map_or(request.digest, RunQuestion::digest).to_string()),
         finished: is_finished(request, past_time),
         news: (request.ask.break_glass && view.run.is_some())
-            .then(|| News::BreakGlass { change: change(request) }),
+            .then(|| UnreadSummary::BreakGlass { change: change(request) }),
         guard: Guard::view(view),
         ..Card::titled(view_tone(view, now), title(request))
     };
@@ -104,7 +104,7 @@ pub fn details(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
         match plan.undo.as_slice() {
             [] => "not possible".into(),
             undo => {
-                let steps = undo.iter().map(|step| words::step(step.shown(), &plan.target));
+                let steps = undo.iter().map(|step| words::step(step.for_display(), &plan.target));
                 steps.collect::<Vec<_>>().join(", ")
             }
         },

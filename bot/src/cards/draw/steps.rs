@@ -29,7 +29,7 @@ pub(super) fn steps(view: &RequestView) -> Vec<StepLine> {
         StepLine { state, text }
     };
     let plan = &request.plan;
-    let acts = (0..).zip(&plan.steps).map(|(index, step)| line(Phase::Act, index, step.shown()));
+    let acts = (0..).zip(&plan.steps).map(|(index, step)| line(Phase::Act, index, step.for_display()));
     let mut lines: Vec<StepLine> = acts.collect();
     let stops = view.steps.iter().filter(|step| step.phase == Phase::Stop);
     lines.extend(
@@ -57,7 +57,7 @@ pub(super) fn steps(view: &RequestView) -> Vec<StepLine> {
         lines.push(StepLine { state: verify, text });
     }
     if run.undo_because.is_some() {
-        lines.extend((0..).zip(&plan.undo).map(|(index, step)| line(Phase::Undo, index, step.shown())));
+        lines.extend((0..).zip(&plan.undo).map(|(index, step)| line(Phase::Undo, index, step.for_display())));
     }
     lines
 }

@@ -31,7 +31,7 @@ fn tokens(config: &Config, policy: &Policy, report: &CheckReport) {
     let console = config.people.iter().map(|person| format!("console:{}", person.person));
     let api = config.api.iter().map(|token| format!("api:{}", token.name));
     let agents = config.agents.iter().map(|agent| format!("agent:{}", agent.name));
-    for actor in console.chain(api).chain(agents).filter(|actor| is_stranger(policy, actor)) {
+    for actor in console.chain(api).chain(agents).filter(|actor| is_unknown_identity(policy, actor)) {
         report.warn(
             "policy",
             &format!("{actor} has a token, but nobody in the policy file has this identity"),
@@ -50,7 +50,7 @@ fn machines(config: &Config, policy: &Policy, report: &CheckReport) {
         needed
             .push(("forecast:*", "approved schedules of autoscalers are not carried out (docs/FORECAST.md)"));
     }
-    for (actor, consequence) in needed.into_iter().filter(|(actor, _)| is_stranger(policy, actor)) {
+    for (actor, consequence) in needed.into_iter().filter(|(actor, _)| is_unknown_identity(policy, actor)) {
         report.warn(
             "policy",
             &format!("no [[machine]] has the identity {actor}, so {consequence}"),
@@ -58,7 +58,7 @@ fn machines(config: &Config, policy: &Policy, report: &CheckReport) {
         );
     }
     for scheduled in &config.schedules {
-        if is_stranger(policy, scheduled.actor.as_str()) {
+        if is_unknown_identity(policy, scheduled.actor.as_str()) {
             report.warn(
                 &format!("schedule {}", scheduled.name),
                 &format!("no [[machine]] has the identity {}, so it cannot make requests", scheduled.actor),
@@ -95,6 +95,6 @@ fn readers(config: &Config, policy: &Policy, report: &CheckReport) {
     }
 }
 
-fn is_stranger(policy: &Policy, actor: &str) -> bool {
+fn is_unknown_identity(policy: &Policy, actor: &str) -> bool {
     actor.parse::<Actor>().is_ok_and(|actor| policy.who(&actor).is_none())
 }

@@ -3,7 +3,7 @@
 use actions::query::queries;
 use serde_json::{Map, Value, json};
 
-pub struct Translated {
+pub struct ImportedConfig {
     /// The content of `petrel.toml`.
     pub config: String,
     /// The content of `policy.toml`.
@@ -15,7 +15,7 @@ pub struct Translated {
 /// Kubernetes verbs that change nothing.
 const READS: [&str; 3] = ["get", "list", "watch"];
 
-pub fn translate(text: &str) -> Result<Translated, String> {
+pub fn translate(text: &str) -> Result<ImportedConfig, String> {
     let from: Value = serde_saphyr::from_str(text).map_err(|error| error.to_string())?;
     if !from["communications"].is_object() {
         return Err("the file has no `communications`, so it is not a Botkube 1.x configuration".into());
@@ -74,7 +74,7 @@ pub fn translate(text: &str) -> Result<Translated, String> {
     let config = format!(
         "# From a configuration of Botkube. docs/petrel.example.toml explains every setting.\n{config}"
     );
-    Ok(Translated { config, policy: policy(may_change), to_do })
+    Ok(ImportedConfig { config, policy: policy(may_change), to_do })
 }
 
 /// Adds Botkube's sources to the cluster's settings, or to `to_do` if they need manual work.
@@ -251,7 +251,7 @@ communications:
         let config = Config::parse(Path::new("/petrel.toml"), &text, &|_| None).unwrap();
         assert_eq!(config.clusters[0].name, "prod-eu");
         assert!(config.clusters[0].watch && config.clusters[0].prometheus.is_some());
-        let room = |place: &str| config.room(&ledger::Place(place.into())).unwrap();
+        let room = |place: &str| config.room(&ledger::RoomId(place.into())).unwrap();
         let (ops, dev, news) =
             (room("slack:WORKSPACE:OPSEU"), room("slack:WORKSPACE:DEV"), room("discord:SERVER:77"));
         assert!(ops.takes("restart") && !ops.notices.is_empty());

@@ -6,9 +6,9 @@ use actions::secret::hide;
 use anyhow::{Context, Result};
 use clap::Args;
 use jiff::Timestamp;
-use patrol::engine::{AfterInput, Engine, Framing, Log, MAX_RECORD_BYTES, ReadChunk, Rules};
+use patrol::engine::{AfterInput, CompiledRules, Engine, Framing, Log, MAX_RECORD_BYTES, ReadChunk};
 use patrol::report::Finding;
-use patrol::rule::{LogSource, Rule};
+use patrol::rule::{LogRule, LogSource};
 use std::{collections::BTreeMap, fs::File, io::Read, path::PathBuf, process::ExitCode, sync::Arc};
 
 #[derive(Args)]
@@ -23,8 +23,8 @@ pub struct Test {
 impl Test {
     pub fn run(self) -> Result<ExitCode> {
         let rules = rules::load(&files(&self.rules)?)?.rules;
-        let rules: Vec<Rule> = rules.into_iter().map(|rule| Rule { logs: None, ..rule }).collect();
-        let rules = Arc::new(Rules::compile(&rules).map_err(anyhow::Error::msg)?);
+        let rules: Vec<LogRule> = rules.into_iter().map(|rule| LogRule { logs: None, ..rule }).collect();
+        let rules = Arc::new(CompiledRules::compile(&rules).map_err(anyhow::Error::msg)?);
         let mut file: Box<dyn Read> = match self.file.to_str() {
             Some("-") => Box::new(std::io::stdin()),
             _ => Box::new(

@@ -1,6 +1,6 @@
 //! Arguments that several commands share.
 
-use actions::objects::{Named, parse_target};
+use actions::objects::{KindAndName, parse_target};
 use actions::policy::PlannedStart;
 use actions::query::{flag, option};
 use clap::{Arg, ArgAction, value_parser};
@@ -91,7 +91,7 @@ pub fn anywhere() -> Vec<Arg> {
 }
 
 pub fn release_name(text: &str) -> Result<String, String> {
-    Named::new("release", text).map(|named| named.name)
+    KindAndName::new("release", text).map(|named| named.name)
 }
 
 pub fn duration(text: &str) -> Result<SignedDuration, String> {

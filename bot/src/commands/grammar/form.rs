@@ -12,7 +12,7 @@ pub struct Field {
     /// The field's name in URLs, such as `replicas` in `/commands/scale?replicas=6`.
     pub name: String,
     pub help: String,
-    pub takes: Takes,
+    pub takes: FieldType,
     pub is_required: bool,
     pub default: String,
     /// The text before this value in a command line, which completion needs.
@@ -20,7 +20,7 @@ pub struct Field {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Takes {
+pub enum FieldType {
     Text,
     Number(RangeInclusive<u32>),
     Choice(Vec<String>),
@@ -51,12 +51,12 @@ pub fn fields(command: &str) -> Option<Vec<Field>> {
         };
         let choices = arg.get_possible_values();
         let takes = match kind(arg) {
-            _ if is_switch(arg) => Takes::Switch,
+            _ if is_switch(arg) => FieldType::Switch,
             _ if !choices.is_empty() => {
-                Takes::Choice(choices.iter().map(|choice| choice.get_name().to_string()).collect())
+                FieldType::Choice(choices.iter().map(|choice| choice.get_name().to_string()).collect())
             }
-            Some(Kind::Count(range)) => Takes::Number(range.clone()),
-            _ => Takes::Text,
+            Some(Kind::Count(range)) => FieldType::Number(range.clone()),
+            _ => FieldType::Text,
         };
         fields.push(Field {
             name: arg.get_id().to_string(),
@@ -70,7 +70,7 @@ pub fn fields(command: &str) -> Option<Vec<Field>> {
     if let Some(file) = entry.file() {
         let (name, help) = (file.field(), file.help.to_string());
         let (default, before) = (String::new(), String::new());
-        let file = Field { name, help, takes: Takes::File, is_required: true, default, before };
+        let file = Field { name, help, takes: FieldType::File, is_required: true, default, before };
         fields.insert(positionals, file);
     }
     Some(fields)
@@ -201,10 +201,10 @@ mod tests {
             fields(command).unwrap().into_iter().find(|field| field.name == name).unwrap()
         };
         let keep = field("rotate-logs", "keep");
-        assert_eq!((keep.takes, keep.default.as_str()), (Takes::Number(1..=1000), "7"));
+        assert_eq!((keep.takes, keep.default.as_str()), (FieldType::Number(1..=1000), "7"));
         assert_eq!(field("rotate-logs", "files").before, " x");
-        assert_eq!(field("scale", "dry_run").takes, Takes::Switch);
-        assert!(matches!(field("drill", "fault").takes, Takes::Choice(faults) if faults.len() > 3));
+        assert_eq!(field("scale", "dry_run").takes, FieldType::Switch);
+        assert!(matches!(field("drill", "fault").takes, FieldType::Choice(faults) if faults.len() > 3));
         let target = field("drill", "target");
         assert!(target.is_required && target.before == " x");
         assert_eq!(fields("break-glass"), None);

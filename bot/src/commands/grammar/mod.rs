@@ -16,11 +16,11 @@ mod usage_error;
 
 pub(crate) use arguments::{AT, CLUSTER, DRY_RUN, NAMESPACE, WHY};
 pub use complete::{CompletionNames, complete};
-pub use form::{Field, Takes, fields, line};
+pub use form::{Field, FieldType, fields, line};
 pub use kubectl::ignored;
 pub use moved::{moved, object};
 pub use own::{OwnCommand, of_button};
-pub use reference::{Described, command_help, described, overview, reference, summary};
+pub use reference::{CommandHelp, command_help, described, overview, reference, summary};
 pub use split::{MAX_COMMAND_CHARS, bare, join};
 pub use tree::is_command;
 pub(crate) use tree::{BREAK_GLASS, RUNBOOKS};
@@ -28,7 +28,9 @@ pub use usage_error::send_instead;
 
 use crate::cards::{Button, Card};
 use actions::similar::nearest;
-use actions::{catalogue::Action, cluster::by_word, objects::Named, policy::PlannedStart, query::Query};
+use actions::{
+    catalogue::Action, cluster::by_word, objects::KindAndName, policy::PlannedStart, query::Query,
+};
 use arguments::{ALL, TICKET};
 use clap::ArgMatches;
 use ledger::Target;
@@ -251,7 +253,7 @@ fn understand(
         }
         CommandEntry::Own(own) if own.wants_target() => {
             let cluster = cluster(inner, words, context)?;
-            let target = inner.try_get_one::<Named>("target").ok().flatten();
+            let target = inner.try_get_one::<KindAndName>("target").ok().flatten();
             let namespace = place_of(target.map_or("", |target| &target.kind), inner, context)?;
             let canonical = print::print(None, &command, inner, Some((&cluster, namespace.as_deref())));
             let cluster = Some(cluster);

@@ -76,7 +76,7 @@ pub fn overview() -> Card {
 
 /// A command on the console's help page.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Described {
+pub struct CommandHelp {
     pub group: &'static str,
     pub name: String,
     pub about: String,
@@ -85,8 +85,8 @@ pub struct Described {
 }
 
 /// Returns all commands in the order of `help`.
-pub fn described() -> Vec<Described> {
-    let describe = |entry: &CommandEntry| Described {
+pub fn described() -> Vec<CommandHelp> {
+    let describe = |entry: &CommandEntry| CommandHelp {
         group: entry.group(),
         name: entry.name().to_string(),
         about: about(&entry.command()),
@@ -96,7 +96,7 @@ pub fn described() -> Vec<Described> {
     for group in GROUPS {
         all.extend(entries().iter().filter(|entry| entry.group() == group).map(describe));
         if group == "Change" {
-            all.push(Described {
+            all.push(CommandHelp {
                 group,
                 name: BREAK_GLASS.to_string(),
                 about: summary(BREAK_GLASS),

@@ -1,6 +1,6 @@
 //! Actions as JSON objects instead of command lines. The catalogue defines their parameters.
 
-use super::problem::Problem;
+use super::problem::ApiProblem;
 use actions::catalogue::{action, catalogue};
 use ledger::Target;
 use serde::Deserialize;
@@ -25,13 +25,13 @@ pub struct ActionBody {
 
 impl ActionBody {
     /// Validates the parameters and returns the equivalent command line.
-    pub(in crate::interfaces) fn line(self) -> Result<String, Problem> {
+    pub(in crate::interfaces) fn line(self) -> Result<String, ApiProblem> {
         let known = action(&self.name).ok_or_else(|| {
             let names: Vec<&str> = catalogue().iter().map(|action| action.name()).collect();
-            Problem::bad(&format!("there is no action '{}'; use one of {}", self.name, names.join(", ")))
+            ApiProblem::bad(&format!("there is no action '{}'; use one of {}", self.name, names.join(", ")))
         })?;
         let read = known.read(&self.target, &self.parameters);
-        let (named, parameters) = read.map_err(|why| Problem::bad(&why))?;
+        let (named, parameters) = read.map_err(|why| ApiProblem::bad(&why))?;
         let target = Target {
             cluster: self.cluster,
             namespace: self.namespace,

@@ -3,7 +3,7 @@
 
 use super::action::ActionBody;
 use super::auth::{Bearer, who};
-use super::problem::Problem;
+use super::problem::ApiProblem;
 use super::proof::{self, Claims};
 use super::requests::{ask, readable};
 use super::wire::AskBody;
@@ -80,17 +80,17 @@ pub struct WaitQuery {
 /// Calls with the same `Idempotency-Key` create only one request.
 #[utoipa::path(post, path = "/api/v1/approvals", request_body = ApprovalBody,
     params(("Idempotency-Key" = Option<String>, Header, description = "Up to 150 printable characters")),
-    responses((status = 200, body = Approval), (status = 400, body = Problem),
-        (status = 422, body = Problem, description = "`started_by` is not a person in the policy file, or the key belongs to a different request")))]
+    responses((status = 200, body = Approval), (status = 400, body = ApiProblem),
+        (status = 422, body = ApiProblem, description = "`started_by` is not a person in the policy file, or the key belongs to a different request")))]
 pub(super) async fn request_approval(
     State(app): State<App>,
     Bearer(actor): Bearer,
     headers: HeaderMap,
     body: Result<Json<ApprovalBody>, JsonRejection>,
-) -> Result<Json<Approval>, Problem> {
+) -> Result<Json<Approval>, ApiProblem> {
     let Json(body) = body?;
     if app.config.audit.is_none() {
-        return Err(Problem::bad("Petrel cannot sign approvals without [audit] in petrel.toml."));
+        return Err(ApiProblem::bad("Petrel cannot sign approvals without [audit] in petrel.toml."));
     }
     // Use the title as the reason, in case the policy requires a reason.
     let (why, action) = (Some(body.title.clone()), Some(body.action()));
@@ -103,13 +103,13 @@ pub(super) async fn request_approval(
 
 /// Returns the state of an approval. With `wait`, responds as soon as people have decided.
 #[utoipa::path(get, path = "/api/v1/approvals/{id}", params(("id" = String, Path), WaitQuery),
-    responses((status = 200, body = Approval), (status = 404, body = Problem)))]
+    responses((status = 200, body = Approval), (status = 404, body = ApiProblem)))]
 pub(super) async fn approval(
     State(app): State<App>,
     Bearer(actor): Bearer,
     Path(id): Path<String>,
     query: Result<Query<WaitQuery>, QueryRejection>,
-) -> Result<Json<Approval>, Problem> {
+) -> Result<Json<Approval>, ApiProblem> {
     let Query(WaitQuery { wait }) = query?;
     let id = readable(&app, &actor, &id).await?;
     let until = Instant::now() + Duration::from_secs(wait.min(LONGEST_WAIT));
@@ -147,7 +147,7 @@ impl ApprovalBody {
 }
 
 impl Approval {
-    pub fn of(app: &App, view: &RequestView) -> Result<Approval, Problem> {
+    pub fn of(app: &App, view: &RequestView) -> Result<Approval, ApiProblem> {
         let request = &view.request;
         let state = match request.state {
             RequestState::Succeeded if request.has_succeeded => "approved",
@@ -160,7 +160,7 @@ impl Approval {
                 let key = checkpoint::signing_key(&audit.signing_key_file).map_err(|error| {
                     tracing::error!(error = format!("{error:#}"), "cannot sign an approval");
                     let status = StatusCode::INTERNAL_SERVER_ERROR;
-                    Problem::new(status, "Cannot sign the approval", "See Petrel's log for the reason.")
+                    ApiProblem::new(status, "Cannot sign the approval", "See Petrel's log for the reason.")
                 })?;
                 Some(proof::sign(&claims(view), &key))
             }

@@ -1,11 +1,11 @@
 //! Authenticates API calls by their bearer tokens.
 
-use super::problem::Problem;
+use super::problem::ApiProblem;
 use crate::{
     app::App,
     interfaces::{bearer, server::KnownSender},
 };
-use actions::policy::Who;
+use actions::policy::Principal;
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
@@ -26,9 +26,9 @@ const USUAL_BYTES: usize = 1024;
 pub struct Bearer(pub Actor);
 
 impl FromRequestParts<App> for Bearer {
-    type Rejection = Problem;
+    type Rejection = ApiProblem;
 
-    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Self, Problem> {
+    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Self, ApiProblem> {
         let token = bearer::sent(&parts.headers).ok_or_else(unknown)?;
         let actor: Actor = match bearer::find(&app.config.api, |known| &known.token, token) {
             // The configuration allows only names that are valid in identities.
@@ -48,7 +48,7 @@ pub(in crate::interfaces) fn admit(
     actor: &Actor,
     calls: usize,
     command: &str,
-) -> Result<(), Problem> {
+) -> Result<(), ApiProblem> {
     let calls = calls + command.len() / USUAL_BYTES;
     if app.rates.admit(actor.as_str(), calls, PER_MINUTE, Instant::now()) {
         return Ok(());
@@ -56,12 +56,12 @@ pub(in crate::interfaces) fn admit(
     let detail = format!(
         "{actor} may make {PER_MINUTE} calls per minute. Large files count as several calls. Try again later."
     );
-    Err(Problem::new(StatusCode::TOO_MANY_REQUESTS, "Too many calls", &detail))
+    Err(ApiProblem::new(StatusCode::TOO_MANY_REQUESTS, "Too many calls", &detail))
 }
 
 /// Returns the error for a missing or wrong token.
-fn unknown() -> Problem {
-    Problem::new(
+fn unknown() -> ApiProblem {
+    ApiProblem::new(
         StatusCode::UNAUTHORIZED,
         "No valid API token",
         "Type `petrel login`, or send the token of an [[api.token]] in petrel.toml as `Authorization: Bearer`; `petrel ask` \
@@ -70,8 +70,8 @@ fn unknown() -> Problem {
 }
 
 /// Returns the person or machine behind an identity.
-pub async fn who(app: &App, actor: &Actor) -> Result<Who, Problem> {
-    Ok(app.gate.who(actor).await?.ok_or_else(|| app.gate.stranger(actor))?)
+pub async fn who(app: &App, actor: &Actor) -> Result<Principal, ApiProblem> {
+    Ok(app.gate.who(actor).await?.ok_or_else(|| app.gate.unknown_identity(actor))?)
 }
 
 /// Adds bearer authentication to the OpenAPI description.

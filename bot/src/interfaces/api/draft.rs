@@ -1,10 +1,10 @@
 //! Creates drafts of runbooks from incidents.
 
 use super::auth::{Bearer, who};
-use super::problem::Problem;
+use super::problem::ApiProblem;
 use super::wire::RunbookDraft;
 use crate::app::App;
-use actions::{policy::Who, secret::hide_typed};
+use actions::{policy::Principal, secret::hide_typed};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -22,12 +22,12 @@ const PAGES: usize = 20;
 
 /// Creates a draft of a runbook from the changes and queries during an incident.
 #[utoipa::path(get, path = "/api/v1/incidents/{id}/runbook", params(("id" = String, Path, description = "The whole id, or its last eight characters")),
-    responses((status = 200, body = RunbookDraft), (status = 404, body = Problem)))]
+    responses((status = 200, body = RunbookDraft), (status = 404, body = ApiProblem)))]
 pub(super) async fn runbook(
     State(app): State<App>,
     Bearer(actor): Bearer,
     Path(id): Path<String>,
-) -> Result<Json<RunbookDraft>, Problem> {
+) -> Result<Json<RunbookDraft>, ApiProblem> {
     let (who, now) = (who(&app, &actor).await?, Timestamp::now());
     let candidates = match id.parse::<IncidentId>() {
         Ok(id) => vec![id],
@@ -40,7 +40,7 @@ pub(super) async fn runbook(
             return Ok(Json(RunbookDraft { text: draft(&incident, &changes, &questions) }));
         }
     }
-    Err(Problem::new(
+    Err(ApiProblem::new(
         StatusCode::NOT_FOUND,
         "There is no such incident",
         "`incidents --all` lists all incidents.",
@@ -51,7 +51,7 @@ pub(super) async fn runbook(
 /// and those of healing rules.
 async fn changes(
     app: &App,
-    who: &Who,
+    who: &Principal,
     incident: &Incident,
     now: Timestamp,
 ) -> Result<Vec<ManualRequest>, LedgerError> {
@@ -91,7 +91,7 @@ async fn changes(
 /// without duplicates.
 async fn questions(
     app: &App,
-    who: &Who,
+    who: &Principal,
     incident: &Incident,
     now: Timestamp,
 ) -> Result<Vec<String>, LedgerError> {

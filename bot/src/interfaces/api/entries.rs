@@ -1,9 +1,9 @@
 //! The endpoint for the audit log.
 
 use super::auth::{Bearer, who};
-use super::problem::Problem;
+use super::problem::ApiProblem;
 use super::requests::readable;
-use super::wire::{Entries, EntriesQuery, Entry};
+use super::wire::{ApiEntry, Entries, EntriesQuery};
 use crate::app::App;
 use axum::Json;
 use axum::extract::rejection::QueryRejection;
@@ -15,12 +15,12 @@ use ledger::EntryFilter;
 ///
 /// Without the permission to read all clusters, you get only entries about your own actions and
 /// about requests that you may read.
-#[utoipa::path(get, path = "/api/v1/entries", params(EntriesQuery), responses((status = 200, body = Entries), (status = 400, body = Problem)))]
+#[utoipa::path(get, path = "/api/v1/entries", params(EntriesQuery), responses((status = 200, body = Entries), (status = 400, body = ApiProblem)))]
 pub(super) async fn entries(
     State(app): State<App>,
     Bearer(actor): Bearer,
     query: Result<Query<EntriesQuery>, QueryRejection>,
-) -> Result<Json<Entries>, Problem> {
+) -> Result<Json<Entries>, ApiProblem> {
     let who = who(&app, &actor).await?;
     let Query(query) = query?;
     let request = match query.request {
@@ -31,5 +31,5 @@ pub(super) async fn entries(
     let (actor, kind, before) = (query.actor, query.kind, query.before);
     let filter = EntryFilter { request, actor, kind, before, limit, ..EntryFilter::default() };
     let found = app.entries_for(&who, filter, Timestamp::now()).await?.rows;
-    Ok(Json(Entries { entries: found.into_iter().map(Entry::from).collect() }))
+    Ok(Json(Entries { entries: found.into_iter().map(ApiEntry::from).collect() }))
 }

@@ -2,7 +2,7 @@
 //! such as KEDA's metrics-api scaler.
 
 use super::auth::{Bearer, who};
-use super::problem::Problem;
+use super::problem::ApiProblem;
 use crate::{app::App, interfaces::forecast_options::ForecastOptions};
 use actions::policy::{Access, Scope};
 use actions::query::{QueryError, expected};
@@ -32,7 +32,8 @@ pub struct ForecastQuery {
 
 /// The expected load of a workload.
 #[derive(Debug, Serialize, ToSchema)]
-pub struct Expected {
+#[schema(as = Expected)]
+pub struct ApiForecast {
     /// The highest expected load in the forecast period, in the unit of the metric: cores, bytes or
     /// requests per second.
     pub value: f64,
@@ -49,16 +50,16 @@ pub struct Expected {
 #[utoipa::path(
     get, path = "/api/v1/forecast", params(ForecastQuery),
     responses(
-        (status = 200, body = Expected),
-        (status = 400, body = Problem, description = "Unknown workload or metric"),
-        (status = 503, body = Problem, description = "There is no reliable forecast"),
+        (status = 200, body = ApiForecast),
+        (status = 400, body = ApiProblem, description = "Unknown workload or metric"),
+        (status = 503, body = ApiProblem, description = "There is no reliable forecast"),
     )
 )]
 pub async fn forecast(
     State(app): State<App>,
     Bearer(actor): Bearer,
     query: Result<Query<ForecastQuery>, QueryRejection>,
-) -> Result<Json<Expected>, Problem> {
+) -> Result<Json<ApiForecast>, ApiProblem> {
     let who = who(&app, &actor).await?;
     let Query(query) = query?;
     let now = Timestamp::now();
@@ -67,14 +68,20 @@ pub async fn forecast(
     let cluster = app.cluster_for(&who, &access, now)?;
     let ForecastOptions { metric, ahead, quantile } =
         ForecastOptions::new(query.metric.as_deref(), query.ahead.as_deref(), query.quantile)
-            .map_err(Problem::bad)?;
+            .map_err(ApiProblem::bad)?;
     let asked = expected(&cluster, &query.namespace, &query.workload, &metric, ahead, quantile, now).await;
     let expected = asked.map_err(|error| match error {
-        QueryError::Invalid(why) => Problem::bad(&why),
-        error => {
-            Problem::new(StatusCode::SERVICE_UNAVAILABLE, "There is no reliable forecast", &error.to_string())
-        }
+        QueryError::Invalid(why) => ApiProblem::bad(&why),
+        error => ApiProblem::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "There is no reliable forecast",
+            &error.to_string(),
+        ),
     })?;
     let time = |at: i64| Timestamp::from_second(at).map(|at| at.to_string()).unwrap_or_default();
-    Ok(Json(Expected { value: expected.value, at: time(expected.at), newest_sample: time(expected.newest) }))
+    Ok(Json(ApiForecast {
+        value: expected.value,
+        at: time(expected.at),
+        newest_sample: time(expected.newest),
+    }))
 }

@@ -1,6 +1,6 @@
 //! The health checks of this replica.
 
-use super::problem::Problem;
+use super::problem::ApiProblem;
 use crate::app::App;
 use axum::{Router, extract::State, http::StatusCode, routing::get};
 use ledger::LedgerError;
@@ -14,7 +14,7 @@ pub(super) async fn alive() -> &'static str {
 pub fn while_starting() -> Router {
     const DETAIL: &str = "Petrel is starting, and its database does not answer yet. Try again in a moment.";
     let not_ready =
-        async || Problem::new(StatusCode::SERVICE_UNAVAILABLE, "Waiting for the database", DETAIL);
+        async || ApiProblem::new(StatusCode::SERVICE_UNAVAILABLE, "Waiting for the database", DETAIL);
     Router::new().route("/healthz", get(alive)).fallback(not_ready)
 }
 

@@ -1,7 +1,7 @@
 //! The endpoint for results of inspections.
 
 use super::auth::{Bearer, who};
-use super::problem::Problem;
+use super::problem::ApiProblem;
 use crate::app::App;
 use axum::Json;
 use axum::extract::rejection::QueryRejection;
@@ -23,12 +23,12 @@ pub struct InspectionQuery {
 ///
 /// `docs/INSPECTIONS.md` explains the fields.
 #[utoipa::path(get, path = "/api/v1/inspection/latest", params(InspectionQuery),
-    responses((status = 200, body = Value), (status = 400, body = Problem)))]
+    responses((status = 200, body = Value), (status = 400, body = ApiProblem)))]
 pub(super) async fn latest(
     State(app): State<App>,
     Bearer(actor): Bearer,
     query: Result<Query<InspectionQuery>, QueryRejection>,
-) -> Result<Json<Value>, Problem> {
+) -> Result<Json<Value>, ApiProblem> {
     let who = who(&app, &actor).await?;
     let (Query(query), now) = (query?, Timestamp::now());
     let mut all = json!({});

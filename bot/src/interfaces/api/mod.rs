@@ -20,7 +20,7 @@ mod wire;
 pub use action::ActionBody;
 pub use approvals::{Approval, ApprovalBody};
 pub use health::while_starting;
-pub use problem::Problem;
+pub use problem::ApiProblem;
 pub use wire::*;
 
 use crate::app::App;

@@ -10,7 +10,8 @@ use utoipa::ToSchema;
 
 /// An error response with the type `application/problem+json`.
 #[derive(Debug, Serialize, ToSchema)]
-pub struct Problem {
+#[schema(as = Problem)]
+pub struct ApiProblem {
     /// The kind of error.
     pub title: String,
     pub status: u16,
@@ -22,27 +23,27 @@ pub struct Problem {
     pub refusal: Option<Refusal>,
 }
 
-impl Problem {
-    pub fn new(status: StatusCode, title: &str, detail: &str) -> Problem {
-        Problem { title: title.into(), status: status.as_u16(), detail: detail.into(), refusal: None }
+impl ApiProblem {
+    pub fn new(status: StatusCode, title: &str, detail: &str) -> ApiProblem {
+        ApiProblem { title: title.into(), status: status.as_u16(), detail: detail.into(), refusal: None }
     }
 
     /// Returns an error with HTTP status 400.
-    pub fn bad(detail: &str) -> Problem {
-        Problem::new(StatusCode::BAD_REQUEST, "Invalid request", detail)
+    pub fn bad(detail: &str) -> ApiProblem {
+        ApiProblem::new(StatusCode::BAD_REQUEST, "Invalid request", detail)
     }
 
     /// Returns an error with the texts of a card.
-    pub fn card(status: StatusCode, card: &Card) -> Problem {
+    pub fn card(status: StatusCode, card: &Card) -> ApiProblem {
         let parts =
             [card.text.as_deref(), card.code.as_ref().map(|code| code.text.as_str()), card.footer.as_deref()];
         let detail = parts.into_iter().flatten().collect::<Vec<_>>().join("\n");
-        Problem::new(status, &card.title, &detail)
+        ApiProblem::new(status, &card.title, &detail)
     }
 }
 
-impl From<Refusal> for Problem {
-    fn from(refusal: Refusal) -> Problem {
+impl From<Refusal> for ApiProblem {
+    fn from(refusal: Refusal) -> ApiProblem {
         let status = match refusal {
             Refusal::NoSuchRequest => StatusCode::NOT_FOUND,
             Refusal::Invalid { .. } => StatusCode::BAD_REQUEST,
@@ -63,35 +64,35 @@ impl From<Refusal> for Problem {
             | Refusal::Policy { .. } => StatusCode::FORBIDDEN,
         };
         let title = draw::refusal(&refusal).title;
-        Problem { refusal: Some(refusal.clone()), ..Problem::new(status, &title, &refusal.to_string()) }
+        ApiProblem { refusal: Some(refusal.clone()), ..ApiProblem::new(status, &title, &refusal.to_string()) }
     }
 }
 
-impl From<LedgerError> for Problem {
-    fn from(error: LedgerError) -> Problem {
+impl From<LedgerError> for ApiProblem {
+    fn from(error: LedgerError) -> ApiProblem {
         tracing::warn!(%error, "could not answer an API call");
         if error.is_transient() {
             let detail = "The database does not answer. Repeat the call with the same Idempotency-Key.";
-            return Problem::new(StatusCode::SERVICE_UNAVAILABLE, "Temporarily unavailable", detail);
+            return ApiProblem::new(StatusCode::SERVICE_UNAVAILABLE, "Temporarily unavailable", detail);
         }
         let detail = "The database rejected the call, and nothing was done. See Petrel's log.";
-        Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "Database error", detail)
+        ApiProblem::new(StatusCode::INTERNAL_SERVER_ERROR, "Database error", detail)
     }
 }
 
-impl From<JsonRejection> for Problem {
-    fn from(rejection: JsonRejection) -> Problem {
-        Problem::new(rejection.status(), "Invalid body", &rejection.body_text())
+impl From<JsonRejection> for ApiProblem {
+    fn from(rejection: JsonRejection) -> ApiProblem {
+        ApiProblem::new(rejection.status(), "Invalid body", &rejection.body_text())
     }
 }
 
-impl From<QueryRejection> for Problem {
-    fn from(rejection: QueryRejection) -> Problem {
-        Problem::new(rejection.status(), "Invalid query", &rejection.body_text())
+impl From<QueryRejection> for ApiProblem {
+    fn from(rejection: QueryRejection) -> ApiProblem {
+        ApiProblem::new(rejection.status(), "Invalid query", &rejection.body_text())
     }
 }
 
-impl IntoResponse for Problem {
+impl IntoResponse for ApiProblem {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let mut response = (status, axum::Json(self)).into_response();
@@ -123,7 +124,7 @@ mod tests {
             (Refusal::CapReached { cap: "few".into(), at_once: 2, running: 2 }, 409, "cap-reached"),
             (Refusal::RateLimit { requests_per_hour: 2 }, 429, "rate-limit"),
         ] {
-            let problem = serde_json::to_value(Problem::from(refusal)).unwrap();
+            let problem = serde_json::to_value(ApiProblem::from(refusal)).unwrap();
             assert_eq!(problem["status"], status, "{problem}");
             assert_eq!(problem["refusal"]["refusal"], name);
         }

@@ -1,8 +1,10 @@
 //! The endpoints for requests: create, read, vote and cancel.
 
 use super::auth::{Bearer, admit, who};
-use super::problem::Problem;
-use super::wire::{AnswerBody, Answered, AskBody, CancelBody, Request, Requests, RequestsQuery, VoteBody};
+use super::problem::ApiProblem;
+use super::wire::{
+    AnswerBody, ApiRequest, AskBody, CancelBody, CommandResponse, Requests, RequestsQuery, VoteBody,
+};
 use crate::{
     access::guard::Guard,
     app::App,
@@ -16,7 +18,7 @@ use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use jiff::Timestamp;
-use ledger::{Actor, Decided, Person, Refusal, RequestFilter, RequestId, RequestState, RequestView};
+use ledger::{Actor, DecisionOutcome, Person, Refusal, RequestFilter, RequestId, RequestState, RequestView};
 
 /// Executes one command.
 ///
@@ -27,10 +29,10 @@ use ledger::{Actor, Decided, Person, Refusal, RequestFilter, RequestId, RequestS
     post, path = "/api/v1/ask", request_body = AskBody,
     params(("Idempotency-Key" = Option<String>, Header, description = "Up to 150 printable characters")),
     responses(
-        (status = 200, body = Answered),
-        (status = 400, body = Problem, description = "Invalid command line"),
-        (status = 422, body = Problem, description = "Petrel cannot plan the action, or the key belongs to a different command"),
-        (status = 503, body = Problem, description = "The database does not answer. Repeat the call with the same key"),
+        (status = 200, body = CommandResponse),
+        (status = 400, body = ApiProblem, description = "Invalid command line"),
+        (status = 422, body = ApiProblem, description = "Petrel cannot plan the action, or the key belongs to a different command"),
+        (status = 503, body = ApiProblem, description = "The database does not answer. Repeat the call with the same key"),
     )
 )]
 pub(super) async fn ask(
@@ -38,12 +40,14 @@ pub(super) async fn ask(
     Bearer(actor): Bearer,
     headers: HeaderMap,
     body: Result<Json<AskBody>, JsonRejection>,
-) -> Result<Json<Answered>, Problem> {
+) -> Result<Json<CommandResponse>, ApiProblem> {
     let Json(body) = body?;
     let key = match headers.get("Idempotency-Key").map(|value| value.to_str()) {
         None => RequestId::new().to_string(),
         Some(Ok(key)) if (1..=150).contains(&key.len()) => key.to_string(),
-        Some(_) => return Err(Problem::bad("Idempotency-Key must be 1 to 150 printable ASCII characters")),
+        Some(_) => {
+            return Err(ApiProblem::bad("Idempotency-Key must be 1 to 150 printable ASCII characters"));
+        }
     };
     let line = body.line()?;
     admit(&app, &actor, 0, &line)?;
@@ -56,7 +60,7 @@ pub(super) async fn ask(
         Reply::Request(new) if new.id == id => {
             let view = read(&app, &actor, id).await?;
             let card = request::with_earlier(&app, &view, Timestamp::now()).await;
-            Ok(Json(Answered { request: Some(Request::full(&view, &card)), card: None }))
+            Ok(Json(CommandResponse { request: Some(ApiRequest::full(&view, &card)), card: None }))
         }
         Reply::Request(request) => {
             // For a repeated idempotency key, check that the caller may still read the existing
@@ -67,32 +71,32 @@ pub(super) async fn ask(
                     reason: "A request with this Idempotency-Key exists, but you may not read it.".into(),
                 })?;
             }
-            Ok(Json(Answered { request: Some(view(&app, &actor, request.id).await?), card: None }))
+            Ok(Json(CommandResponse { request: Some(view(&app, &actor, request.id).await?), card: None }))
         }
         Reply::Public(card) | Reply::Private(card) => {
             let card = Card { guard: Guard::default(), ..*card };
-            Ok(Json(Answered { request: None, card: Some(draw::json(&card)) }))
+            Ok(Json(CommandResponse { request: None, card: Some(draw::json(&card)) }))
         }
-        Reply::PrivateError(card) => Err(Problem::card(StatusCode::BAD_REQUEST, &card)),
-        Reply::PublicError(card) => Err(Problem::card(StatusCode::UNPROCESSABLE_ENTITY, &card)),
+        Reply::PrivateError(card) => Err(ApiProblem::card(StatusCode::BAD_REQUEST, &card)),
+        Reply::PublicError(card) => Err(ApiProblem::card(StatusCode::UNPROCESSABLE_ENTITY, &card)),
         Reply::Refused(refusal) => Err(refusal.into()),
     }
 }
 
 /// Returns the requests that you may read, newest first.
-#[utoipa::path(get, path = "/api/v1/requests", params(RequestsQuery), responses((status = 200, body = Requests), (status = 400, body = Problem)))]
+#[utoipa::path(get, path = "/api/v1/requests", params(RequestsQuery), responses((status = 200, body = Requests), (status = 400, body = ApiProblem)))]
 pub(super) async fn requests(
     State(app): State<App>,
     Bearer(actor): Bearer,
     query: Result<Query<RequestsQuery>, QueryRejection>,
-) -> Result<Json<Requests>, Problem> {
+) -> Result<Json<Requests>, ApiProblem> {
     let who = who(&app, &actor).await?;
     let Query(query) = query?;
     let mut states = Vec::new();
     for name in query.state.iter().flat_map(|states| states.split(',')) {
         states.push(RequestState::named(name).ok_or_else(|| {
             let all = RequestState::ALL.map(RequestState::as_str).join(", ");
-            Problem::bad(&format!("there is no state '{name}'; use one of {all}"))
+            ApiProblem::bad(&format!("there is no state '{name}'; use one of {all}"))
         })?);
     }
     let filter = RequestFilter {
@@ -108,35 +112,35 @@ pub(super) async fn requests(
         limit: query.limit.unwrap_or(50).clamp(1, 200),
     };
     let found = app.requests_for(&who, filter, Timestamp::now()).await?.rows;
-    Ok(Json(Requests { requests: found.iter().map(Request::brief).collect() }))
+    Ok(Json(Requests { requests: found.iter().map(ApiRequest::brief).collect() }))
 }
 
 /// Returns a request with its votes, run and steps.
 #[utoipa::path(get, path = "/api/v1/requests/{id}", params(("id" = String, Path, description = "The whole id, or its last eight characters")),
-    responses((status = 200, body = Request), (status = 404, body = Problem)))]
+    responses((status = 200, body = ApiRequest), (status = 404, body = ApiProblem)))]
 pub(super) async fn request(
     State(app): State<App>,
     Bearer(actor): Bearer,
     Path(id): Path<String>,
-) -> Result<Json<Request>, Problem> {
+) -> Result<Json<ApiRequest>, ApiProblem> {
     let id = readable(&app, &actor, &id).await?;
     Ok(Json(view(&app, &actor, id).await?))
 }
 
 /// Votes on a request. Only eligible approvers can vote.
 #[utoipa::path(post, path = "/api/v1/requests/{id}/votes", params(("id" = String, Path)), request_body = VoteBody,
-    responses((status = 200, body = Request),
+    responses((status = 200, body = ApiRequest),
         (status = 204, description = "Vote accepted; you may not read the request"),
-        (status = 400, body = Problem, description = "A text is too long"),
-        (status = 404, body = Problem),
-        (status = 409, body = Problem,
+        (status = 400, body = ApiProblem, description = "A text is too long"),
+        (status = 404, body = ApiProblem),
+        (status = 409, body = ApiProblem,
             description = "Voting has ended, you have already voted, the plan has changed, a cap is reached, or another vote is forged")))]
 pub(super) async fn vote(
     State(app): State<App>,
     Bearer(actor): Bearer,
     Path(id): Path<String>,
     body: Result<Json<VoteBody>, JsonRejection>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ApiProblem> {
     let Json(body) = body?;
     let request = named(&app, &actor, &id).await?;
     let VoteBody { verdict, reason, typed, digest } = body;
@@ -151,17 +155,17 @@ pub(super) async fn vote(
 /// Everybody who can cancel the request can retry and undo. Only eligible approvers can skip a
 /// step.
 #[utoipa::path(post, path = "/api/v1/requests/{id}/answers", params(("id" = String, Path)), request_body = AnswerBody,
-    responses((status = 200, body = Request),
+    responses((status = 200, body = ApiRequest),
         (status = 204, description = "Answer accepted; you may not read the request"),
-        (status = 400, body = Problem, description = "The reason is missing or too long"),
-        (status = 404, body = Problem),
-        (status = 409, body = Problem, description = "The run no longer asks this question")))]
+        (status = 400, body = ApiProblem, description = "The reason is missing or too long"),
+        (status = 404, body = ApiProblem),
+        (status = 409, body = ApiProblem, description = "The run no longer asks this question")))]
 pub(super) async fn answer(
     State(app): State<App>,
     Bearer(actor): Bearer,
     Path(id): Path<String>,
     body: Result<Json<AnswerBody>, JsonRejection>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ApiProblem> {
     let Json(AnswerBody { choice, reason, digest }) = body?;
     let request = named(&app, &actor, &id).await?;
     let seen = digest.map(|text| text.parse().map_err(|_| Refusal::Answered)).transpose()?;
@@ -175,16 +179,16 @@ pub(super) async fn answer(
 ///
 /// A running request stops after the current step, and its card shows the completed steps.
 #[utoipa::path(post, path = "/api/v1/requests/{id}/cancel", params(("id" = String, Path)), request_body = CancelBody,
-    responses((status = 200, body = Request),
+    responses((status = 200, body = ApiRequest),
         (status = 204, description = "Request cancelled; you may not read it"),
-        (status = 400, body = Problem, description = "The reason is too long"),
-        (status = 404, body = Problem), (status = 409, body = Problem)))]
+        (status = 400, body = ApiProblem, description = "The reason is too long"),
+        (status = 404, body = ApiProblem), (status = 409, body = ApiProblem)))]
 pub(super) async fn cancel(
     State(app): State<App>,
     Bearer(actor): Bearer,
     Path(id): Path<String>,
     body: Result<Json<CancelBody>, JsonRejection>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ApiProblem> {
     let Json(CancelBody { reason }) = body?;
     let request = named(&app, &actor, &id).await?;
     let now = Timestamp::now();
@@ -198,10 +202,10 @@ async fn decided(
     app: &App,
     actor: &Actor,
     request: RequestId,
-    decided: Decided,
+    decided: DecisionOutcome,
     now: Timestamp,
-) -> Result<Response, Problem> {
-    if let Decided::Refused(refusal) = decided {
+) -> Result<Response, ApiProblem> {
+    if let DecisionOutcome::Refused(refusal) = decided {
         return Err(app.refusal_for(actor, request, refusal, now).await?.into());
     }
     let who = who(app, actor).await?;
@@ -213,7 +217,7 @@ async fn decided(
 
 /// Finds the request for a vote or a cancellation. Complete ids need no permission here, because
 /// the gate checks them and logs refusals.
-async fn named(app: &App, actor: &Actor, id: &str) -> Result<RequestId, Problem> {
+async fn named(app: &App, actor: &Actor, id: &str) -> Result<RequestId, ApiProblem> {
     match id.parse() {
         Ok(id) => Ok(id),
         Err(_) => readable(app, actor, id).await,
@@ -225,7 +229,7 @@ pub(in crate::interfaces) async fn readable(
     app: &App,
     actor: &Actor,
     id: &str,
-) -> Result<RequestId, Problem> {
+) -> Result<RequestId, ApiProblem> {
     let (who, now) = (who(app, actor).await?, Timestamp::now());
     let named = match id.parse::<RequestId>() {
         Ok(id) => vec![id],
@@ -242,7 +246,7 @@ pub(in crate::interfaces) async fn readable(
         [] => Err(Refusal::NoSuchRequest.into()),
         several => {
             let ids = several.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-            Err(Problem::new(
+            Err(ApiProblem::new(
                 StatusCode::CONFLICT,
                 "Several requests have this short id",
                 &format!("Use one of the full ids: {ids}."),
@@ -253,36 +257,38 @@ pub(in crate::interfaces) async fn readable(
 
 /// Reads a request without the events that the identity may not see. The caller must check that the
 /// identity may read the request itself.
-async fn read(app: &App, actor: &Actor, id: RequestId) -> Result<RequestView, Problem> {
+async fn read(app: &App, actor: &Actor, id: RequestId) -> Result<RequestView, ApiProblem> {
     let view = app.ledger.view(id).await?.ok_or(Refusal::NoSuchRequest)?;
     Ok(app.without_hidden_events(&who(app, actor).await?, view, Timestamp::now()))
 }
 
-async fn view(app: &App, actor: &Actor, id: RequestId) -> Result<Request, Problem> {
+async fn view(app: &App, actor: &Actor, id: RequestId) -> Result<ApiRequest, ApiProblem> {
     let view = read(app, actor, id).await?;
-    Ok(Request::full(&view, &request::request(app, &view, Timestamp::now())))
+    Ok(ApiRequest::full(&view, &request::request(app, &view, Timestamp::now())))
 }
 
-fn timestamp(what: &str, text: Option<&str>) -> Result<Option<Timestamp>, Problem> {
-    let wrong = |_| Problem::bad(&format!("{what} must be a time such as 2026-11-21T09:00:00Z"));
+fn timestamp(what: &str, text: Option<&str>) -> Result<Option<Timestamp>, ApiProblem> {
+    let wrong = |_| ApiProblem::bad(&format!("{what} must be a time such as 2026-11-21T09:00:00Z"));
     text.map(|text| text.parse().map_err(wrong)).transpose()
 }
 
 impl AskBody {
-    fn line(self) -> Result<String, Problem> {
+    fn line(self) -> Result<String, ApiProblem> {
         let line = match (self.line, self.words, self.action) {
             (Some(line), None, None) => line,
             (None, Some(words), None) => grammar::join(&words),
             (None, None, Some(action)) => action.line()?,
             _ => {
-                return Err(Problem::bad(
+                return Err(ApiProblem::bad(
                     "the body needs either line (\"scale deploy/checkout 6 ...\"), words ([\"scale\", ...]) or action \
                      ({\"name\": \"scale\", ...})",
                 ));
             }
         };
         let line = match self.file {
-            Some(_) if !grammar::takes_file(&line) => return Err(Problem::bad("this command takes no file")),
+            Some(_) if !grammar::takes_file(&line) => {
+                return Err(ApiProblem::bad("this command takes no file"));
+            }
             Some(file) => format!("{line}\n{file}"),
             None => line,
         };

@@ -32,10 +32,11 @@ pub struct AskBody {
 
 /// The result of a command: a request or a card.
 #[derive(Debug, Serialize, ToSchema)]
-pub struct Answered {
+#[schema(as = Answered)]
+pub struct CommandResponse {
     /// The new request, if the command is a change.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub request: Option<Request>,
+    pub request: Option<ApiRequest>,
     /// The answer, if the command is a query.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub card: Option<Value>,
@@ -150,18 +151,19 @@ pub struct EntriesQuery {
 /// A list of requests without votes and runs, newest first.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Requests {
-    pub requests: Vec<Request>,
+    pub requests: Vec<ApiRequest>,
 }
 
 /// A list of audit log entries, newest first.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Entries {
-    pub entries: Vec<Entry>,
+    pub entries: Vec<ApiEntry>,
 }
 
 /// The object that a request changes.
 #[derive(Debug, Serialize, ToSchema)]
-pub struct Target {
+#[schema(as = Target)]
+pub struct ApiTarget {
     pub cluster: String,
     /// The object's namespace. Null for cluster-scoped objects.
     pub namespace: Option<String>,
@@ -172,7 +174,8 @@ pub struct Target {
 
 /// A request to execute an action.
 #[derive(Debug, Serialize, ToSchema)]
-pub struct Request {
+#[schema(as = Request)]
+pub struct ApiRequest {
     pub id: String,
     /// The last eight characters of the id, which cards show.
     pub short: String,
@@ -189,7 +192,7 @@ pub struct Request {
     pub action: String,
     #[schema(value_type = Object)]
     pub parameters: Value,
-    pub target: Target,
+    pub target: ApiTarget,
     /// The identity that made the request, such as `slack:T1:U2`.
     pub actor: String,
     /// The person behind the identity.
@@ -222,16 +225,17 @@ pub struct Request {
     /// The request cannot run after this time (RFC 3339).
     pub expires_at: Option<String>,
     /// The votes on the current plan. Null in lists.
-    pub votes: Option<Vec<Vote>>,
+    pub votes: Option<Vec<ApiVote>>,
     /// The run of the current plan. Null in lists.
-    pub run: Option<Run>,
+    pub run: Option<ApiRun>,
     /// The card as chats show it. Null in lists.
     #[schema(value_type = Option<Object>)]
     pub card: Option<Value>,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
-pub struct Vote {
+#[schema(as = Vote)]
+pub struct ApiVote {
     pub person: String,
     /// The identity that voted.
     pub actor: String,
@@ -244,7 +248,8 @@ pub struct Vote {
 
 /// The execution of a request.
 #[derive(Debug, Serialize, ToSchema)]
-pub struct Run {
+#[schema(as = Run)]
+pub struct ApiRun {
     pub id: String,
     /// The phase of the run: `act`, `verify`, `undo` or `done`.
     #[schema(value_type = String)]
@@ -264,7 +269,7 @@ pub struct Run {
     pub started_at: Option<String>,
     /// The end of the run (RFC 3339).
     pub ended_at: Option<String>,
-    pub steps: Vec<Step>,
+    pub steps: Vec<ApiStep>,
 }
 
 /// A decision that a run waits for. The card and `progress` describe it.
@@ -278,7 +283,8 @@ pub struct Question {
 
 /// A step that the run has started.
 #[derive(Debug, Serialize, ToSchema)]
-pub struct Step {
+#[schema(as = Step)]
+pub struct ApiStep {
     /// The phase of the step: `act`, `stop` or `undo`.
     #[schema(value_type = String)]
     pub phase: ledger::Phase,
@@ -293,11 +299,11 @@ pub struct Step {
     pub outcome: Option<Value>,
 }
 
-impl Request {
+impl ApiRequest {
     /// Returns a request for lists, without votes, run and card.
-    pub fn brief(request: &ledger::Request) -> Request {
+    pub fn brief(request: &ledger::Request) -> ApiRequest {
         let (ask, plan) = (&request.ask, &request.plan);
-        Request {
+        ApiRequest {
             id: request.id.to_string(),
             short: request.id.short(),
             state: request.state.as_str().into(),
@@ -306,7 +312,7 @@ impl Request {
             line: ask.line.clone(),
             action: ask.action.clone(),
             parameters: plan.parameters.clone(),
-            target: Target {
+            target: ApiTarget {
                 cluster: plan.target.cluster.clone(),
                 namespace: plan.target.namespace.clone(),
                 kind: plan.target.kind.clone(),
@@ -333,8 +339,8 @@ impl Request {
         }
     }
 
-    pub fn full(view: &RequestView, card: &Card) -> Request {
-        let votes = view.votes.iter().map(|vote| Vote {
+    pub fn full(view: &RequestView, card: &Card) -> ApiRequest {
+        let votes = view.votes.iter().map(|vote| ApiVote {
             person: vote.person.to_string(),
             actor: vote.actor.to_string(),
             verdict: if vote.verdict == Verdict::Approve { "approve" } else { "deny" },
@@ -342,14 +348,14 @@ impl Request {
             at: vote.at.to_string(),
         });
         let steps = || {
-            view.steps.iter().map(|step| Step {
+            view.steps.iter().map(|step| ApiStep {
                 phase: step.phase,
                 index: step.index,
                 state: step.state,
                 outcome: step.outcome.clone(),
             })
         };
-        let run = view.run.as_ref().map(|run| Run {
+        let run = view.run.as_ref().map(|run| ApiRun {
             id: run.id.to_string(),
             phase: run.phase,
             attempt: run.attempt,
@@ -367,19 +373,20 @@ impl Request {
             ended_at: run.ended_at.map(|at| at.to_string()),
             steps: steps().collect(),
         });
-        Request {
+        ApiRequest {
             note: view.note(),
             votes: Some(votes.collect()),
             run,
             card: Some(draw::json(card)),
-            ..Request::brief(&view.request)
+            ..ApiRequest::brief(&view.request)
         }
     }
 }
 
 /// An entry of the audit log.
 #[derive(Debug, Serialize, ToSchema)]
-pub struct Entry {
+#[schema(as = Entry)]
+pub struct ApiEntry {
     pub id: i64,
     /// The position in the hash chain. Null until the entry is sealed.
     pub seq: Option<i64>,
@@ -394,10 +401,10 @@ pub struct Entry {
     pub body: Value,
 }
 
-impl From<ledger::Entry> for Entry {
-    fn from(entry: ledger::Entry) -> Entry {
+impl From<ledger::Entry> for ApiEntry {
+    fn from(entry: ledger::Entry) -> ApiEntry {
         let ledger::Entry { id, seq, at, kind, actor, request, body } = entry;
-        Entry { id, seq, at: at.to_string(), kind, actor, request: request.map(|id| id.to_string()), body }
+        ApiEntry { id, seq, at: at.to_string(), kind, actor, request: request.map(|id| id.to_string()), body }
     }
 }
 
@@ -410,7 +417,8 @@ pub struct RunbookDraft {
 
 /// A cluster with its health.
 #[derive(Debug, Serialize, ToSchema)]
-pub struct Cluster {
+#[schema(as = Cluster)]
+pub struct ApiCluster {
     pub name: String,
     /// The Kubernetes version, such as `v1.36.1`. Null if the cluster does not respond.
     pub version: Option<String>,
@@ -424,10 +432,10 @@ pub struct Cluster {
     pub labels: BTreeMap<String, String>,
 }
 
-impl From<Health> for Cluster {
-    fn from(health: Health) -> Cluster {
+impl From<Health> for ApiCluster {
+    fn from(health: Health) -> ApiCluster {
         let Health { name, version, latency_ms, nodes, trouble, labels } = health;
         let (nodes_ready, nodes) = nodes.unzip();
-        Cluster { name, version, latency_ms, nodes_ready, nodes, trouble, labels }
+        ApiCluster { name, version, latency_ms, nodes_ready, nodes, trouble, labels }
     }
 }

@@ -1,13 +1,13 @@
 //! The page `/audit`: entries of the audit log, newest first.
 
-use super::draw::layout::{Here, page};
+use super::draw::layout::{CurrentPage, page};
 use super::draw::request::{entries, incident_of_entry};
 use super::problem::ErrorPage;
 use super::requests::{choice, end_of_day};
 use super::viewer::Viewer;
 use super::{address, zone};
 use crate::{app::App, cards::visible, commands::people::identities};
-use actions::policy::Who;
+use actions::policy::Principal;
 use axum::extract::{Query, State};
 use axum::http::HeaderMap;
 use jiff::Timestamp;
@@ -79,7 +79,7 @@ pub(super) async fn list(
     let clusters = app.clusters_for(&who, now).0.into_iter().map(|name| (name.clone(), name)).collect();
     Ok(page(
         "Audit",
-        Here::Audit,
+        CurrentPage::Audit,
         &viewer,
         html! {
             h1 { "Audit log" }
@@ -117,7 +117,7 @@ fn older_page(asked: &AuditPageQuery, before: String) -> String {
     format!("/audit?{}", address::query(pairs.map(|(name, value)| (name, value.as_str()))))
 }
 
-async fn full_id(app: &App, who: &Who, id: &str, now: Timestamp) -> Result<RequestId, ErrorPage> {
+async fn full_id(app: &App, who: &Principal, id: &str, now: Timestamp) -> Result<RequestId, ErrorPage> {
     let named = match id.parse::<RequestId>() {
         Ok(id) => vec![id],
         Err(_) if id.len() == 8 && id.bytes().all(|b| b.is_ascii_hexdigit()) => {

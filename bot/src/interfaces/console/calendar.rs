@@ -1,7 +1,7 @@
 //! The page `/calendar`: planned changes, schedules, freezes and maintenance.
 
 use super::address;
-use super::draw::layout::{Here, page};
+use super::draw::layout::{CurrentPage, page};
 use super::draw::parts::time;
 use super::problem::ErrorPage;
 use super::viewer::Viewer;
@@ -20,7 +20,7 @@ pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Marku
 pub(super) fn draw(viewer: &Viewer, all: &[CalendarEntry]) -> Markup {
     page(
         "Calendar",
-        Here::Calendar,
+        CurrentPage::Calendar,
         viewer,
         html! {
             h1 { "Calendar" }

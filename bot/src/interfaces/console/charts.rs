@@ -12,7 +12,7 @@ use crate::{
 };
 use actions::cluster::Cluster;
 use actions::metric::{CLUSTER, MetricScope, Range};
-use actions::objects::{Named, parse_target};
+use actions::objects::{KindAndName, parse_target};
 use actions::policy::{Access, Scope};
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
@@ -107,7 +107,7 @@ async fn read(cluster: &Cluster, subject: &ChartQuery, now: Timestamp) -> Result
     };
     let (length, step) = (Duration::from_secs(hours * HOUR), Duration::from_secs(hours * HOUR / 120));
     let target = match subject.namespace.as_str() {
-        "" => Named { kind: CLUSTER.into(), name: String::new() },
+        "" => KindAndName { kind: CLUSTER.into(), name: String::new() },
         _ => parse_target(&subject.target)?,
     };
     // Check that the chart's target is in the namespace that the viewer may read. A configured

@@ -3,10 +3,10 @@
 
 use super::charts::Period;
 use super::draw;
-use super::draw::layout::{Here, page};
+use super::draw::layout::{CurrentPage, page};
 use super::draw::object::{MeasuredObject, buttons, charts, events as events_of};
 use super::draw::place::{namespaces, notes, others, workloads};
-use super::draw::timeline::Happened;
+use super::draw::timeline::RecentHistory;
 use super::home::runs_out;
 use super::links::links;
 use super::problem::ErrorPage;
@@ -17,7 +17,7 @@ use super::{address, clusters};
 use crate::{app::App, timeline::TimelineSubject};
 use actions::cluster::{Cluster, is_dns_label};
 use actions::objects::WORKLOADS;
-use actions::policy::Who;
+use actions::policy::Principal;
 use axum::extract::{Path, Query, State};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{IncidentFilter, InventoryFilter, KnownObject, LedgerError, Target};
@@ -67,7 +67,7 @@ pub(super) async fn one(
     let is_taken = |command: &str| rooms(&app, &viewer).any(|room| room.takes(command));
     Ok(page(
         &name,
-        Here::Clusters,
+        CurrentPage::Clusters,
         &viewer,
         html! {
             h1 { "Cluster " (name) }
@@ -117,7 +117,7 @@ pub(super) async fn namespace(
     let (usual, more) = links(&app, &viewer, &target);
     Ok(page(
         &namespace,
-        Here::Clusters,
+        CurrentPage::Clusters,
         &viewer,
         html! {
             nav.path aria-label="path" { a href=(address::cluster(&name)) { (draw::cluster_badge(&name, cluster.is_production())) } }
@@ -139,7 +139,7 @@ pub(super) async fn namespace(
 }
 
 /// Returns the cluster, unless its existence is hidden from `who`.
-pub(super) fn known(app: &App, who: &Who, name: &str, now: Timestamp) -> Option<Cluster> {
+pub(super) fn known(app: &App, who: &Principal, name: &str, now: Timestamp) -> Option<Cluster> {
     let (shown, _) = app.clusters_for(who, now);
     shown.iter().any(|one| one == name).then(|| app.clusters.get(name).ok()).flatten()
 }
@@ -148,7 +148,7 @@ pub(super) fn known(app: &App, who: &Who, name: &str, now: Timestamp) -> Option<
 /// missing data.
 async fn readable(
     app: &App,
-    who: &Who,
+    who: &Principal,
     cluster: &str,
     namespace: Option<&str>,
     now: Timestamp,
@@ -173,10 +173,10 @@ fn split(objects: Vec<KnownObject>) -> (Vec<KnownObject>, Vec<KnownObject>) {
 /// Returns recent changes and events of a place or an object that `who` may see.
 pub(super) async fn happened(
     app: &App,
-    who: &Who,
+    who: &Principal,
     subject: &TimelineSubject,
     now: Timestamp,
-) -> Result<Happened, LedgerError> {
+) -> Result<RecentHistory, LedgerError> {
     let open = IncidentFilter { open: true, ..subject.incident_filter(ROWS as u32) };
     let (incidents, awaiting, silences, lines) = futures::try_join!(
         app.incidents_for(who, open, now),
@@ -185,5 +185,5 @@ pub(super) async fn happened(
         app.timeline_for(who, subject, now - TIMELINE_PERIOD, now)
     )?;
     let is_production = app.clusters.get(&subject.cluster).is_ok_and(|cluster| cluster.is_production());
-    Ok(Happened { incidents, awaiting, silences, lines, is_production })
+    Ok(RecentHistory { incidents, awaiting, silences, lines, is_production })
 }

@@ -1,7 +1,7 @@
 //! The page `/clusters`: all clusters and their health.
 
 use super::address;
-use super::draw::layout::{Here, page};
+use super::draw::layout::{CurrentPage, page};
 use super::draw::{cluster_badge, health_pill, health_tone};
 use super::viewer::Viewer;
 use crate::{app::App, cards::visible};
@@ -36,7 +36,7 @@ pub(super) async fn health(app: &App, cluster: Cluster) -> Health {
 pub(super) fn draw(viewer: &Viewer, all: &[Health]) -> Markup {
     page(
         "Clusters",
-        Here::Clusters,
+        CurrentPage::Clusters,
         viewer,
         html! {
             h1 { "Clusters" }

@@ -10,7 +10,7 @@ use crate::commands::reply::{Caller, Reply};
 use crate::commands::{answer, completion, grammar, line, nearest};
 use crate::config::Room;
 use actions::objects::{WORKLOADS, parse_target};
-use actions::policy::Who;
+use actions::policy::Principal;
 use axum::extract::{Path, Query, State};
 use axum::response::{IntoResponse, Response};
 use jiff::Timestamp;
@@ -166,7 +166,7 @@ async fn draw(
 /// Returns the workload that the form names, if there is one.
 async fn workload(
     app: &App,
-    who: &Who,
+    who: &Principal,
     values: &FieldValues,
     now: Timestamp,
 ) -> Result<Vec<KnownObject>, LedgerError> {

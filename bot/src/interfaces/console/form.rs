@@ -1,7 +1,7 @@
 //! Protects forms against cross-site request forgery: only pages of the same session can send them.
 
 use super::problem::ErrorPage;
-use super::viewer::{Holder, Viewer};
+use super::viewer::{SessionUser, Viewer};
 use crate::{app::App, interfaces::server::KnownSender};
 use axum::body::Bytes;
 use axum::extract::{FromRequest, FromRequestParts, Request};
@@ -32,7 +32,7 @@ impl SignedIn for Viewer {
     }
 }
 
-impl SignedIn for Holder {
+impl SignedIn for SessionUser {
     fn csrf(&self) -> &str {
         &self.csrf
     }
@@ -62,7 +62,7 @@ impl<T: DeserializeOwned, By: SignedIn> FromRequest<App> for VerifiedForm<T, By>
         let body = Bytes::from_request(Request::from_parts(parts.clone(), body), app);
         let body = body.await.map_err(|error| ErrorPage::Bad(error.to_string()))?;
         // Check the session again, because it may have ended while the body arrived.
-        Holder::from_request_parts(&mut parts, app).await?;
+        SessionUser::from_request_parts(&mut parts, app).await?;
         let form =
             axum::Form::<FormWithToken<T>>::from_request(Request::from_parts(parts, body.into()), app).await;
         let axum::Form(form) = form.map_err(|error| ErrorPage::Bad(error.to_string()))?;

@@ -1,6 +1,6 @@
 //! The page `/help` lists all commands.
 
-use super::draw::layout::{Here, page};
+use super::draw::layout::{CurrentPage, page};
 use super::viewer::Viewer;
 use crate::{cards::visible, commands::grammar};
 use maud::{Markup, html};
@@ -8,7 +8,7 @@ use maud::{Markup, html};
 pub(super) async fn page_of(viewer: Viewer) -> Markup {
     page(
         "Help",
-        Here::Help,
+        CurrentPage::Help,
         &viewer,
         html! {
             h1 { "Commands" }

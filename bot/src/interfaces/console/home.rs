@@ -1,13 +1,13 @@
 //! The home page: open incidents, requests that wait for people, recent changes, and the clusters.
 
-use super::draw::home::{HomePage, RunsOutIn};
+use super::draw::home::{ClusterShortage, HomePage};
 use super::problem::ErrorPage;
 use super::viewer::Viewer;
 use crate::app::App;
 use crate::cards::ListedRequest;
 use actions::cluster::Cluster;
 use actions::identity;
-use actions::policy::{Access, Scope, Who};
+use actions::policy::{Access, Principal, Scope};
 use axum::extract::State;
 use futures::future::join_all;
 use jiff::Timestamp;
@@ -76,7 +76,12 @@ pub(super) async fn page(State(app): State<App>, viewer: Viewer) -> Result<Marku
 }
 
 /// Returns the resources of a cluster that will run out and that `who` may see.
-pub(super) async fn runs_out(app: &App, who: &Who, cluster: &Cluster, now: Timestamp) -> Vec<RunsOutIn> {
+pub(super) async fn runs_out(
+    app: &App,
+    who: &Principal,
+    cluster: &Cluster,
+    now: Timestamp,
+) -> Vec<ClusterShortage> {
     let Ok(cluster) = identity::cluster_for(&who.person, &app.policy.current(), cluster) else {
         return Vec::new();
     };
@@ -97,7 +102,7 @@ pub(super) async fn runs_out(app: &App, who: &Who, cluster: &Cluster, now: Times
             }
             _ => true,
         };
-        may_list.then(|| RunsOutIn { cluster: cluster.name().to_string(), what: one.clone() })
+        may_list.then(|| ClusterShortage { cluster: cluster.name().to_string(), what: one.clone() })
     });
     join_all(shown).await.into_iter().flatten().collect()
 }

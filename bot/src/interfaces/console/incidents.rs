@@ -1,7 +1,7 @@
 //! The list of incidents with statistics, and the page of an incident.
 
-use super::draw::card::{Clicks, card};
-use super::draw::layout::{Here, page};
+use super::draw::card::{ButtonFields, card};
+use super::draw::layout::{CurrentPage, page};
 use super::draw::{self, incident as drawn};
 use super::problem::ErrorPage;
 use super::requests::{choice, end_of_day};
@@ -19,7 +19,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use heal::event::Event;
 use heal::incident::{Alert, Handling, Incident};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{IncidentFilter, IncidentId, LedgerError, Place, RequestView};
+use ledger::{IncidentFilter, IncidentId, LedgerError, RequestView, RoomId};
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -81,7 +81,7 @@ pub(super) async fn list(
         |incident: &Incident| is_production(&app.labels(incident.group.cluster().unwrap_or_default()));
     Ok(page(
         "Incidents",
-        Here::Incidents,
+        CurrentPage::Incidents,
         &viewer,
         html! {
             h1 { "Incidents" }
@@ -168,7 +168,8 @@ pub(super) async fn one(
         h1 { "Incident " code { (id.short()) } ": " (visible::line(&subject)) }
         div data-events={ "/events?incident=" (id) } data-since=(since.as_microsecond()) { (live(&app, &viewer, &shown)) }
     };
-    Ok(page(&format!("{subject} · Incident {}", id.short()), Here::Incidents, &viewer, main).into_response())
+    Ok(page(&format!("{subject} · Incident {}", id.short()), CurrentPage::Incidents, &viewer, main)
+        .into_response())
 }
 
 /// The data of an incident's page.
@@ -183,7 +184,7 @@ pub(super) struct IncidentData {
     /// The fixes that rules and people have requested, oldest first.
     asked: Vec<RequestView>,
     /// The cards of manual fixes that have not ended, each with its room.
-    open: Vec<(Card, Option<Place>)>,
+    open: Vec<(Card, Option<RoomId>)>,
     /// The last answer of a language model that the reader may see.
     answer: Option<Card>,
 }
@@ -240,12 +241,12 @@ pub(super) fn live(app: &App, viewer: &Viewer, shown: &IncidentData) -> Markup {
     let showing = app.healer.rooms.of(incident.group.cluster());
     let preferred = rooms(app, viewer).map(|room| &room.place).find(|place| showing.contains(place));
     let (drawn, room) = card_with_room(app, viewer, drawn.clone(), preferred);
-    let clicks = Clicks { csrf: viewer.csrf.clone(), room, from: "incident" };
+    let clicks = ButtonFields { csrf: viewer.csrf.clone(), room, from: "incident" };
     html! {
         div id="live" data-live {
             @for (fix, place) in open {
                 @let (fix, room) = card_with_room(app, viewer, fix.clone(), place.as_ref());
-                (card(&fix, &Clicks { room, ..clicks.clone() }, None))
+                (card(&fix, &ButtonFields { room, ..clicks.clone() }, None))
             }
             (card(&drawn, &clicks, None))
             @if let Some(answer) = answer { (card(answer, &clicks, None)) }

@@ -2,7 +2,7 @@
 
 use super::cluster::known;
 use super::draw::findings::{self, FindingsReport};
-use super::draw::layout::{Here, page};
+use super::draw::layout::{CurrentPage, page};
 use super::problem::ErrorPage;
 use super::viewer::Viewer;
 use crate::app::App;
@@ -31,7 +31,7 @@ pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Markup {
     let (clusters, _) = app.clusters_for(&viewer.who(), Timestamp::now());
     page(
         "Inspections",
-        Here::Inspections,
+        CurrentPage::Inspections,
         &viewer,
         html! {
             h1 { "Inspections" }
@@ -64,7 +64,7 @@ pub(super) async fn one(
         }
         None => {
             let title = format!("Findings in {name}");
-            page(&title, Here::Inspections, &viewer, report.draw()).into_response()
+            page(&title, CurrentPage::Inspections, &viewer, report.draw()).into_response()
         }
     })
 }

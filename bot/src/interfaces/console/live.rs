@@ -3,7 +3,7 @@
 //! lost notifications, it reads everything that changed since its last event.
 
 use super::{
-    draw::{card::Clicks, layout, message, message::RoomReader},
+    draw::{card::ButtonFields, layout, message, message::RoomReader},
     incidents,
     menu::Menu,
     problem::ErrorPage,
@@ -22,7 +22,7 @@ use axum::{
     },
 };
 use jiff::{SignedDuration, Timestamp};
-use ledger::{IncidentId, LedgerError, Place, RequestId, RoomMessage, Wake};
+use ledger::{IncidentId, LedgerError, RequestId, RoomId, RoomMessage, Wake};
 use serde::Deserialize;
 use serde_json::json;
 use std::{
@@ -135,7 +135,7 @@ pub(super) async fn events(
     let wakes = app.ledger.wakes();
     let (out, events) = mpsc::channel(16);
     let seen = seen.unwrap_or_else(Timestamp::now);
-    let feed = PageStream { app, viewer, watched, seen, shown: None, wakes, out };
+    let feed = PageStream { app, viewer, watched, seen, last_sent: None, wakes, out };
     tokio::spawn(async move {
         feed.run().await;
         drop(seat);
@@ -148,7 +148,7 @@ pub(super) async fn events(
 }
 
 enum OpenPage {
-    Room(Place),
+    Room(RoomId),
     Request(RequestId),
     Incident(IncidentId),
     Menu,
@@ -160,7 +160,7 @@ struct PageStream {
     watched: OpenPage,
     seen: Timestamp,
     /// The current data of the incident's page.
-    shown: Option<incidents::IncidentData>,
+    last_sent: Option<incidents::IncidentData>,
     wakes: broadcast::Receiver<Wake>,
     out: mpsc::Sender<Result<Event, Infallible>>,
 }
@@ -299,7 +299,7 @@ impl PageStream {
 
     async fn message(&mut self, one: &RoomMessage) -> Browser {
         let clicks =
-            Clicks { csrf: self.viewer.csrf.clone(), room: one.place.room().to_string(), from: "room" };
+            ButtonFields { csrf: self.viewer.csrf.clone(), room: one.place.room().to_string(), from: "room" };
         let reader = RoomReader { actor: &self.viewer.actor, clicks, notice: None };
         let html = message::message(one, &reader).into_string();
         self.draw(changed_at(one), html).await
@@ -317,11 +317,11 @@ impl PageStream {
         let OpenPage::Incident(id) = self.watched else { return Ok(Browser::Connected) };
         let now = Timestamp::now();
         let shown = incidents::read(&self.app, &self.viewer, id, now).await?;
-        let Some(fresh) = shown.filter(|fresh| self.shown.as_ref() != Some(fresh)) else {
+        let Some(fresh) = shown.filter(|fresh| self.last_sent.as_ref() != Some(fresh)) else {
             return Ok(Browser::Connected);
         };
         let html = incidents::live(&self.app, &self.viewer, &fresh);
-        self.shown = Some(fresh);
+        self.last_sent = Some(fresh);
         Ok(self.draw(now, html.into_string()).await)
     }
 

@@ -3,10 +3,10 @@
 use super::{address, readable::message_for};
 use crate::{
     app::App,
-    cards::{Card, News, draw},
+    cards::{Card, UnreadSummary, draw},
     config::Room,
 };
-use actions::policy::Who;
+use actions::policy::Principal;
 use heal::incident::{Group, Incident};
 use jiff::Timestamp;
 use ledger::{Actor, LedgerError, Person, Request, RoomMessage};
@@ -18,16 +18,16 @@ const MAX_SEARCHED_MESSAGES: u32 = 20;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Menu {
     /// Entries that need the person's attention, most urgent first.
-    pub needs: Vec<Need>,
+    pub needs: Vec<AttentionLink>,
     /// Unread messages about the person's own requests, and break-glass requests by others.
-    pub news: Vec<Need>,
+    pub news: Vec<AttentionLink>,
     /// The rooms, each with whether it has new messages.
     pub rooms: Vec<(String, bool)>,
 }
 
 /// A menu entry for something that needs the person's attention.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Need {
+pub struct AttentionLink {
     /// The path of the page, which also identifies the entry in browser notifications.
     pub link: String,
     /// What to do, such as `Approve`, or what happened, such as `Denied by bob`.
@@ -39,7 +39,12 @@ pub struct Need {
 }
 
 impl Menu {
-    pub async fn read(app: &App, actor: &Actor, who: &Who, now: Timestamp) -> Result<Menu, LedgerError> {
+    pub async fn read(
+        app: &App,
+        actor: &Actor,
+        who: &Principal,
+        now: Timestamp,
+    ) -> Result<Menu, LedgerError> {
         let rooms: Vec<&Room> = app.config.console_rooms().filter(|room| room.has(&who.groups)).collect();
         let places: Vec<_> = rooms.iter().map(|room| room.place.clone()).collect();
         let (needs, new) = futures::try_join!(
@@ -48,13 +53,13 @@ impl Menu {
         )?;
         let new = new.into_iter().filter_map(|message| message_for(app, actor, who, message, now));
         let new: Vec<RoomMessage> = new.collect();
-        let news = new.iter().filter_map(|message| Need::news(message, who)).collect();
+        let news = new.iter().filter_map(|message| AttentionLink::news(message, who)).collect();
         let new: BTreeSet<&str> = new.iter().map(|message| message.place.0.as_str()).collect();
-        let approvals = needs.approvals.iter().map(|request| Need::request("Approve", request));
-        let questions = needs.questions.iter().map(|request| Need::request("Decide", request));
-        let incidents = needs.incidents.iter().map(|incident| Need::incident("Look at", incident));
-        let expiring = needs.expiring.iter().map(|request| Need::request("Expires soon", request));
-        let taken = needs.taken.iter().map(|incident| Need::incident("Yours", incident));
+        let approvals = needs.approvals.iter().map(|request| AttentionLink::request("Approve", request));
+        let questions = needs.questions.iter().map(|request| AttentionLink::request("Decide", request));
+        let incidents = needs.incidents.iter().map(|incident| AttentionLink::incident("Look at", incident));
+        let expiring = needs.expiring.iter().map(|request| AttentionLink::request("Expires soon", request));
+        let taken = needs.taken.iter().map(|incident| AttentionLink::incident("Yours", incident));
         Ok(Menu {
             needs: approvals.chain(questions).chain(incidents).chain(expiring).chain(taken).collect(),
             news,
@@ -66,42 +71,48 @@ impl Menu {
     }
 }
 
-impl Need {
-    fn request(verb: &str, request: &Request) -> Need {
+impl AttentionLink {
+    fn request(verb: &str, request: &Request) -> AttentionLink {
         let (what, cluster) = (draw::title(request), request.plan.target.cluster.clone());
-        Need { link: format!("/requests/{}", request.id), verb: verb.into(), what, cluster, why: None }
+        AttentionLink {
+            link: format!("/requests/{}", request.id),
+            verb: verb.into(),
+            what,
+            cluster,
+            why: None,
+        }
     }
 
     /// Returns a menu entry when the person's own request has ended or needs a new approval, or
     /// when somebody else has used break-glass. The entry links to the message in its room, and
     /// disappears once the person has read it.
-    fn news(message: &RoomMessage, who: &Who) -> Option<Need> {
+    fn news(message: &RoomMessage, who: &Principal) -> Option<AttentionLink> {
         let card: Card = serde_json::from_value(message.card.clone()?).ok()?;
         let link = format!("{}#m{}", address::room(message.place.room()), message.id);
-        Need::of_card(card, link, &who.person)
+        AttentionLink::of_card(card, link, &who.person)
     }
 
-    fn of_card(card: Card, link: String, reader: &Person) -> Option<Need> {
+    fn of_card(card: Card, link: String, reader: &Person) -> Option<AttentionLink> {
         let asker = card.guard.asker.as_ref()?;
         let cluster = card.cluster.as_ref().map(|cluster| cluster.name.clone()).unwrap_or_default();
         let (verb, what, why) = match card.news? {
-            News::Update { change, result, is_denial } if asker == reader => {
+            UnreadSummary::Update { change, result, is_denial } if asker == reader => {
                 (draw::upper(&result), change, card.text.filter(|_| is_denial))
             }
-            News::BreakGlass { change } if asker != reader => {
+            UnreadSummary::BreakGlass { change } if asker != reader => {
                 (format!("Break-glass by {asker}"), change, None)
             }
-            News::Update { .. } | News::BreakGlass { .. } => return None,
+            UnreadSummary::Update { .. } | UnreadSummary::BreakGlass { .. } => return None,
         };
-        Some(Need { link, verb, what, cluster, why })
+        Some(AttentionLink { link, verb, what, cluster, why })
     }
 
-    fn incident(verb: &str, incident: &Incident) -> Need {
+    fn incident(verb: &str, incident: &Incident) -> AttentionLink {
         let subject = match &incident.group {
             Group::Workload { workload, .. } => workload.name.clone(),
             group => group.place(),
         };
-        Need {
+        AttentionLink {
             link: format!("/incidents/{}", incident.id),
             verb: verb.into(),
             what: format!("{subject} ({})", incident.alert_names()),
@@ -123,12 +134,12 @@ mod tests {
         let request = testing::request("checkout", testing::allow());
         let update = draw::needs_approval(&request, &BTreeMap::new());
         let break_glass = Card {
-            news: Some(News::BreakGlass { change: "restart".into() }),
+            news: Some(UnreadSummary::BreakGlass { change: "restart".into() }),
             guard: update.guard.clone(),
             ..Card::titled(Tone::Urgent, "Restart")
         };
         let verb = |card: &Card, reader: &str| {
-            Need::of_card(card.clone(), String::new(), &Person(reader.into())).map(|need| need.verb)
+            AttentionLink::of_card(card.clone(), String::new(), &Person(reader.into())).map(|need| need.verb)
         };
         assert_eq!(verb(&update, "ann").as_deref(), Some("Needs approval"));
         assert_eq!(verb(&update, "bob"), None);

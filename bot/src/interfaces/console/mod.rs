@@ -43,8 +43,8 @@ mod rules;
 mod search;
 mod session;
 mod sign_in;
-mod stranger;
 mod terminal;
+mod unknown_identity;
 mod viewer;
 mod zone;
 
@@ -100,7 +100,7 @@ pub fn router() -> Router<App> {
         .route("/sign-in/oidc/done", get(oidc::done))
         .route("/sign-out", post(sign_in::leave))
         .route("/terminal", get(terminal::page).post(terminal::allow))
-        .route("/people/link", post(stranger::link))
+        .route("/people/link", post(unknown_identity::link))
         .route("/pictures/{file}", get(picture::file))
         .route("/static/{file}", get(assets::file))
         .fallback(|| async { ErrorPage::NotFound("This page does not exist.") })

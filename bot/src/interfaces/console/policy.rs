@@ -1,6 +1,6 @@
 //! The page `/policy`: people, the policy file, and explanations of the policy's decisions.
 
-use super::draw::layout::{Here, page};
+use super::draw::layout::{CurrentPage, page};
 use super::form::VerifiedForm;
 use super::problem::ErrorPage;
 use super::viewer::Viewer;
@@ -56,7 +56,7 @@ async fn draw(app: App, viewer: Viewer, asked: ExplainForm) -> Result<Markup, Er
     };
     Ok(page(
         "Policy",
-        Here::Policy,
+        CurrentPage::Policy,
         &viewer,
         html! {
             h1 { "Policy" }

@@ -1,8 +1,8 @@
 //! Error pages.
 
 use super::address;
-use super::draw::{icon, layout, stranger};
-use super::viewer::Holder;
+use super::draw::{icon, layout, unknown_identity};
+use super::viewer::SessionUser;
 use crate::cards::visible;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
@@ -19,7 +19,7 @@ pub enum ErrorPage {
     /// The person has to sign in first, and the request came from the page's JavaScript.
     SignedOut,
     /// The person is signed in but not in the policy file.
-    Stranger(Holder),
+    UnknownIdentity(SessionUser),
     /// The form does not come from a page of the same session.
     Forged,
     /// The form or the URL is invalid.
@@ -52,8 +52,8 @@ impl IntoResponse for ErrorPage {
             ErrorPage::SignedOut => {
                 (StatusCode::UNAUTHORIZED, "Signed out", "Your session has ended. Sign in again.".into())
             }
-            ErrorPage::Stranger(holder) => {
-                let page = stranger::page(&holder, None);
+            ErrorPage::UnknownIdentity(holder) => {
+                let page = unknown_identity::page(&holder, None);
                 return (StatusCode::FORBIDDEN, [(header::CACHE_CONTROL, "no-store")], page).into_response();
             }
             ErrorPage::Forged => (

@@ -4,7 +4,7 @@
 use crate::app::App;
 use crate::commands::grammar::{self, ParseContext, ParsedCommand};
 use crate::commands::line::access_of;
-use actions::policy::Who;
+use actions::policy::Principal;
 use actions::query::Answer;
 use jiff::Timestamp;
 use std::time::Duration;
@@ -14,7 +14,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Returns the answer to a command such as `describe deploy/checkout`, or the reason why `who` gets
 /// none.
-pub async fn ask(app: &App, who: &Who, words: &[&str], now: Timestamp) -> Result<Answer, String> {
+pub async fn ask(app: &App, who: &Principal, words: &[&str], now: Timestamp) -> Result<Answer, String> {
     let words: Vec<String> = words.iter().map(ToString::to_string).collect();
     let (clusters, hidden) = app.clusters_for(who, now);
     let context = ParseContext { clusters: &clusters, hidden: &hidden, ..ParseContext::default() };

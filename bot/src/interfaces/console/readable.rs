@@ -3,7 +3,7 @@
 use crate::access::guard::Guard;
 use crate::app::App;
 use crate::cards::{Card, draw};
-use actions::policy::Who;
+use actions::policy::Principal;
 use jiff::Timestamp;
 use ledger::{Actor, RoomMessage};
 
@@ -12,7 +12,7 @@ use ledger::{Actor, RoomMessage};
 pub fn message_for(
     app: &App,
     actor: &Actor,
-    who: &Who,
+    who: &Principal,
     mut message: RoomMessage,
     now: Timestamp,
 ) -> Option<RoomMessage> {

@@ -1,7 +1,7 @@
 //! The list of requests, and the page of a request.
 
-use super::draw::card::Clicks;
-use super::draw::layout::{Here, page};
+use super::draw::card::ButtonFields;
+use super::draw::layout::{CurrentPage, page};
 use super::draw::request as drawn;
 use super::problem::ErrorPage;
 use super::rooms::card_with_room;
@@ -120,7 +120,7 @@ pub(super) async fn list(
         app.clusters.all().iter().filter(|c| c.is_production()).map(|c| c.name().to_string()).collect();
     Ok(page(
         "Requests",
-        Here::Requests,
+        CurrentPage::Requests,
         &viewer,
         html! {
             h1 { "Requests" }
@@ -205,7 +205,7 @@ pub(super) async fn draw(
     let main = live(app, viewer, id, told).await?.ok_or(NO_SUCH)?;
     Ok(page(
         &format!("Request {}", id.short()),
-        Here::Requests,
+        CurrentPage::Requests,
         viewer,
         html! {
             h1 { "Request " code { (id.short()) } }
@@ -236,7 +236,7 @@ pub(super) async fn live(
         let link = Some(format!("/incidents/{}", incident.id));
         card.buttons.push(Button { link, ..Button::new("open", "Show incident", ButtonStyle::Plain) });
     }
-    let clicks = Clicks { csrf: viewer.csrf.clone(), room, from: "request" };
+    let clicks = ButtonFields { csrf: viewer.csrf.clone(), room, from: "request" };
     let telemetry = &app.config.telemetry;
     Ok(Some(drawn::request(&view, &card, &entries, &given_up, &clicks, told, telemetry)))
 }

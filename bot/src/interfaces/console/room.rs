@@ -1,6 +1,6 @@
 //! The page of a chat room, with its commands and buttons.
 
-use super::draw::card::{Clicks, commands, notice};
+use super::draw::card::{ButtonFields, commands, notice};
 use super::draw::message;
 use super::draw::message::RoomReader;
 use super::draw::room::RoomPage;
@@ -15,14 +15,14 @@ use crate::cards::ButtonAction;
 use crate::cards::{Card, draw::refusal};
 use crate::commands::{answer::answer_line, grammar, line, people, reply::Reply};
 use crate::interfaces::api::auth::admit;
-use crate::workers::inbox::{self, Handled};
+use crate::workers::inbox::{self, InboxOutcome};
 use actions::query::queries;
 use axum::Json;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use jiff::Timestamp;
-use ledger::{Arrival, ChatEvent, Inbound, Notice, Place, RequestId, RoomMessage, SubjectId};
+use ledger::{Arrival, ChatEvent, ClaimedEvent, Notice, RequestId, RoomId, RoomMessage, SubjectId};
 use maud::{Markup, html};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -45,7 +45,7 @@ pub(super) struct Older {
 async fn messages(
     app: &App,
     viewer: &Viewer,
-    place: &Place,
+    place: &RoomId,
     mut before: Option<i64>,
     now: Timestamp,
 ) -> Result<(Vec<RoomMessage>, Option<i64>), ErrorPage> {
@@ -71,12 +71,12 @@ pub(super) async fn page(
     Path(room): Path<String>,
     Query(older): Query<Older>,
 ) -> Result<Markup, ErrorPage> {
-    draw_room(&app, &viewer, &room, older.before, Told::default()).await
+    draw_room(&app, &viewer, &room, older.before, PrivateReplies::default()).await
 }
 
 /// Private answers for browsers without JavaScript.
 #[derive(Default)]
-struct Told {
+struct PrivateReplies {
     notice: Option<(SubjectId, Card)>,
     whisper: Option<Card>,
 }
@@ -86,7 +86,7 @@ async fn draw_room(
     viewer: &Viewer,
     room: &str,
     before: Option<i64>,
-    told: Told,
+    told: PrivateReplies,
 ) -> Result<Markup, ErrorPage> {
     let place = place(app, viewer, room)?;
     // Take the time before reading, so that live updates include changes during the read.
@@ -103,7 +103,7 @@ async fn draw_room(
         config.is_some_and(|room| room.takes("drill") && room.hears(Notice::Incidents, name))
             && app.clusters.get(name).is_ok_and(|cluster| !cluster.is_production())
     };
-    let clicks = Clicks { csrf: viewer.csrf.clone(), room: room.to_string(), from: "room" };
+    let clicks = ButtonFields { csrf: viewer.csrf.clone(), room: room.to_string(), from: "room" };
     Ok(RoomPage {
         viewer,
         room,
@@ -169,10 +169,10 @@ async fn receive(
     app: &App,
     viewer: &Viewer,
     key: &str,
-    place: &Place,
+    place: &RoomId,
     event: &ChatEvent,
     now: Timestamp,
-) -> Result<Option<Inbound>, ErrorPage> {
+) -> Result<Option<ClaimedEvent>, ErrorPage> {
     let text = if let ChatEvent::Line { text } = event { text.as_str() } else { "" };
     check_rate(app, viewer, text)?;
     let (key, actor, place, event) = (key.to_string(), viewer.actor.clone(), place.clone(), event.clone());
@@ -181,13 +181,13 @@ async fn receive(
 }
 
 /// Handles an event. Returns the private answer, if there is one.
-async fn handle(app: &App, inbound: Option<Inbound>) -> Result<Option<Card>, ErrorPage> {
+async fn handle(app: &App, inbound: Option<ClaimedEvent>) -> Result<Option<Card>, ErrorPage> {
     let Some(inbound) = inbound else { return Ok(None) };
     let app = app.clone();
     // Use a separate task, which continues if the browser closes the connection.
     match tokio::spawn(async move { inbox::handle(&app, &inbound).await }).await {
-        Ok(Handled::Shown) => Ok(None),
-        Ok(Handled::Private(card)) => Ok(Some(card)),
+        Ok(InboxOutcome::Shown) => Ok(None),
+        Ok(InboxOutcome::Private(card)) => Ok(Some(card)),
         Err(_) => Err(ErrorPage::Died),
     }
 }
@@ -217,7 +217,7 @@ pub(super) async fn say(
     if !wants_json(&headers) {
         return answered(&app, &viewer, &form.room, whisper).await;
     }
-    let clicks = Clicks { csrf: viewer.csrf.clone(), room: form.room.clone(), from: "room" };
+    let clicks = ButtonFields { csrf: viewer.csrf.clone(), room: form.room.clone(), from: "room" };
     let reader = RoomReader { actor: &viewer.actor, clicks, notice: None };
     let line = app.ledger.room_message(line, &viewer.actor).await?;
     let line = line.map(|line| message::message(&line, &reader).into_string());
@@ -230,11 +230,11 @@ pub(super) async fn say(
 async fn answer_in_place(
     app: &App,
     viewer: &Viewer,
-    place: &Place,
+    place: &RoomId,
     sent: &str,
     text: &str,
 ) -> Result<Value, ErrorPage> {
-    let clicks = Clicks { csrf: viewer.csrf.clone(), room: place.room().into(), from: "incident" };
+    let clicks = ButtonFields { csrf: viewer.csrf.clone(), room: place.room().into(), from: "incident" };
     // The answer can have buttons of its own, for example with a field for a missing reason.
     let shown = |card: &Card| json!({ "notice": html! { div.answer { (notice(card)) (commands(card, &clicks)) } }.into_string() });
     let opened = |id: RequestId| json!({ "location": format!("/requests/{id}") });
@@ -274,7 +274,7 @@ pub(super) struct Sent {
 pub(super) async fn send(
     app: &App,
     viewer: &Viewer,
-    place: &Place,
+    place: &RoomId,
     sent: &str,
     text: &str,
 ) -> Result<Sent, ErrorPage> {
@@ -301,7 +301,7 @@ pub(super) async fn answered(
     match whisper {
         None => Ok(Redirect::to(&address::room(room)).into_response()),
         whisper => {
-            let told = Told { whisper, notice: None };
+            let told = PrivateReplies { whisper, notice: None };
             Ok(draw_room(app, viewer, room, None, told).await?.into_response())
         }
     }
@@ -354,7 +354,7 @@ pub(super) async fn click(
                 .into_response())
         }
         (Some(card), _) => {
-            let told = Told { notice: Some((subject, card)), whisper: None };
+            let told = PrivateReplies { notice: Some((subject, card)), whisper: None };
             Ok(draw_room(&app, &viewer, &form.room, None, told).await?.into_response())
         }
     }

@@ -9,7 +9,7 @@ use crate::{
     config,
 };
 use jiff::Timestamp;
-use ledger::{Place, RequestView};
+use ledger::{RequestView, RoomId};
 
 pub fn rooms<'a>(app: &'a App, viewer: &'a Viewer) -> impl Iterator<Item = &'a config::Room> {
     app.config.console_rooms().filter(|room| room.has(&viewer.groups))
@@ -20,7 +20,7 @@ pub fn offers(app: &App, viewer: &Viewer, action: &str) -> bool {
     app.policy.current().enables_action(action) && rooms(app, viewer).any(|room| room.takes(action))
 }
 
-pub fn place(app: &App, viewer: &Viewer, room: &str) -> Result<Place, ErrorPage> {
+pub fn place(app: &App, viewer: &Viewer, room: &str) -> Result<RoomId, ErrorPage> {
     let found = rooms(app, viewer).find(|one| one.name() == room);
     found.map(|room| room.place.clone()).ok_or(ErrorPage::NotFound("This room does not exist."))
 }
@@ -28,7 +28,7 @@ pub fn place(app: &App, viewer: &Viewer, room: &str) -> Result<Place, ErrorPage>
 /// Chooses the room whose settings apply to a card on a page outside of rooms: the one that allows
 /// the most buttons, or `first` in a tie. Returns the card with the allowed buttons, and the room's
 /// name.
-pub fn card_with_room(app: &App, viewer: &Viewer, card: Card, first: Option<&Place>) -> (Card, String) {
+pub fn card_with_room(app: &App, viewer: &Viewer, card: Card, first: Option<&RoomId>) -> (Card, String) {
     let refused = |room: &&config::Room| {
         let buttons = card.buttons.iter().filter(|button| !access::allows_button(room, button));
         (buttons.count(), Some(&room.place) != first)

@@ -1,6 +1,6 @@
 //! The page `/rules` shows the active healing rules and runbooks.
 
-use super::draw::layout::{Here, page};
+use super::draw::layout::{CurrentPage, page};
 use super::viewer::Viewer;
 use crate::{app::App, cards::visible, commands::grammar};
 use axum::extract::State;
@@ -16,7 +16,7 @@ pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Markup {
     let may_read = app.may_read_everything(&viewer.who(), Timestamp::now());
     page(
         "Rules and runbooks",
-        Here::Rules,
+        CurrentPage::Rules,
         &viewer,
         html! {
             h1 { "Rules and runbooks" }

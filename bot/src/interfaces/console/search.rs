@@ -1,14 +1,14 @@
 //! The page `/search?q=checkout` finds pages, workloads, incidents, requests and commands.
 
 use super::address;
-use super::draw::layout::{Here, page, pages};
+use super::draw::layout::{CurrentPage, page, pages};
 use super::problem::ErrorPage;
 use super::rooms::rooms;
 use super::viewer::Viewer;
 use crate::app::App;
 use crate::cards::{draw, visible};
 use crate::commands::{find, grammar, nearest};
-use actions::policy::Who;
+use actions::policy::Principal;
 use axum::extract::{Query, State};
 use jiff::Timestamp;
 use ledger::{IncidentFilter, KnownObject, LedgerError, Request, RequestFilter};
@@ -76,7 +76,7 @@ pub(super) async fn page_of(
     groups.retain(|(_, found)| !found.is_empty());
     Ok(page(
         "Search",
-        Here::Search,
+        CurrentPage::Search,
         &viewer,
         html! {
             h1 { "Search" }
@@ -100,7 +100,12 @@ pub(super) async fn page_of(
 }
 
 /// Finds a request or an incident by its short id.
-async fn by_id(app: &App, who: &Who, typed: &str, now: Timestamp) -> Result<Vec<SearchResult>, LedgerError> {
+async fn by_id(
+    app: &App,
+    who: &Principal,
+    typed: &str,
+    now: Timestamp,
+) -> Result<Vec<SearchResult>, LedgerError> {
     let short = typed.trim();
     if short.len() != 8 || !short.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return Ok(Vec::new());
@@ -121,7 +126,7 @@ async fn by_id(app: &App, who: &Who, typed: &str, now: Timestamp) -> Result<Vec<
 
 async fn objects(
     app: &App,
-    who: &Who,
+    who: &Principal,
     text: &str,
     words: &SearchWords,
     now: Timestamp,
@@ -144,7 +149,7 @@ fn object(one: KnownObject) -> Option<SearchResult> {
 
 async fn incidents(
     app: &App,
-    who: &Who,
+    who: &Principal,
     words: &SearchWords,
     now: Timestamp,
 ) -> Result<Vec<SearchResult>, LedgerError> {
@@ -166,7 +171,7 @@ async fn incidents(
 
 async fn requests(
     app: &App,
-    who: &Who,
+    who: &Principal,
     text: &str,
     now: Timestamp,
 ) -> Result<Vec<SearchResult>, LedgerError> {

@@ -8,7 +8,7 @@
 
 use super::menu::Menu;
 use super::problem::ErrorPage;
-use super::viewer::{Holder, Viewer};
+use super::viewer::{SessionUser, Viewer};
 use crate::{app::App, commands::people::actors_of, interfaces::bearer};
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
@@ -173,7 +173,7 @@ pub async fn begin_provided(
 
 /// Ends all sessions of a person, in browsers and terminals. Returns a cookie that replaces the old
 /// one.
-pub async fn end(app: &App, holder: &Holder) -> Result<String, LedgerError> {
+pub async fn end(app: &App, holder: &SessionUser) -> Result<String, LedgerError> {
     let mut actors = vec![holder.actor.clone()];
     if let Some(who) = app.gate.who(&holder.actor).await? {
         actors.extend(actors_of(app, &who.person).await?);
@@ -204,17 +204,17 @@ pub(super) fn cookie_value<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a
     pairs.find_map(|pair| pair.trim().strip_prefix(name)?.strip_prefix('='))
 }
 
-impl FromRequestParts<App> for Holder {
+impl FromRequestParts<App> for SessionUser {
     type Rejection = ErrorPage;
 
-    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Holder, ErrorPage> {
+    async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<SessionUser, ErrorPage> {
         let now = Timestamp::now();
         let cookie = cookie_value(&parts.headers, cookie_name(app));
         if let Some(secret) = cookie
             && let Some(ledger::Session { actor, expires, .. }) = bearer::browser(app, secret, now).await?
         {
             let csrf = hex::encode(Sha256::digest(format!("form {secret}")));
-            return Ok(Holder { actor, csrf, session: bearer::browser_id(secret), expires });
+            return Ok(SessionUser { actor, csrf, session: bearer::browser_id(secret), expires });
         }
         let session = cookie.and_then(|cookie| {
             CookieContent::verify(cookie, Purpose::Session, now, |person| token_of(app, person))
@@ -228,7 +228,7 @@ impl FromRequestParts<App> for Holder {
         // browser session inherits that time, by which Petrel matches the two sessions at a
         // sign-out.
         let Some(ledger::Session { expires, .. }) = stored else { return Err(sign_in_first(parts)) };
-        Ok(Holder { actor, csrf: session.csrf(token), session: session.nonce, expires })
+        Ok(SessionUser { actor, csrf: session.csrf(token), session: session.nonce, expires })
     }
 }
 
@@ -236,10 +236,12 @@ impl FromRequestParts<App> for Viewer {
     type Rejection = ErrorPage;
 
     async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Viewer, ErrorPage> {
-        let holder = Holder::from_request_parts(parts, app).await?;
+        let holder = SessionUser::from_request_parts(parts, app).await?;
         // Check the policy for each request, so that removing a person takes effect immediately.
-        let Some(who) = app.gate.who(&holder.actor).await? else { return Err(ErrorPage::Stranger(holder)) };
-        let Holder { actor, csrf, session, expires } = holder;
+        let Some(who) = app.gate.who(&holder.actor).await? else {
+            return Err(ErrorPage::UnknownIdentity(holder));
+        };
+        let SessionUser { actor, csrf, session, expires } = holder;
         let menu = match wants_page(parts) {
             true => Menu::read(app, &actor, &who, Timestamp::now()).await?,
             false => Menu::default(),

@@ -7,7 +7,7 @@ use super::{
     form::{VerifiedForm, same_origin},
     problem::ErrorPage,
     session,
-    viewer::Holder,
+    viewer::SessionUser,
 };
 use crate::{
     app::App,
@@ -164,7 +164,7 @@ pub(super) fn blocked(app: &App, failures: &Failures, client: IpAddr, to: &str) 
 pub(super) async fn submit(
     State(app): State<App>,
     Extension(failures): Extension<Arc<Failures>>,
-    current: Result<Holder, ErrorPage>,
+    current: Result<SessionUser, ErrorPage>,
     ClientAddress(client): ClientAddress,
     headers: HeaderMap,
     Form(form): Form<SignIn>,
@@ -186,7 +186,9 @@ pub(super) async fn submit(
         let network = network(client);
         failures.add(network, Instant::now());
         let address = network.to_string();
-        app.ledger.refused_stranger("sign_in.refused", "console:unknown", &address, &from, now).await?;
+        app.ledger
+            .refused_unknown_identity("sign_in.refused", "console:unknown", &address, &from, now)
+            .await?;
         let why = match form.instead {
             Some(_) => "The confirmation has expired. Sign in again.",
             None => "This token is not valid. Check that you copied all of it.",
@@ -215,7 +217,7 @@ pub(super) struct NoFields {}
 /// Handles `POST /sign-out`.
 pub(super) async fn leave(
     State(app): State<App>,
-    VerifiedForm(holder, NoFields {}): VerifiedForm<NoFields, Holder>,
+    VerifiedForm(holder, NoFields {}): VerifiedForm<NoFields, SessionUser>,
 ) -> Result<Response, ErrorPage> {
     let cookie = session::end(&app, &holder).await?;
     Ok(([(header::SET_COOKIE, cookie)], Redirect::to("/sign-in")).into_response())

@@ -2,7 +2,7 @@
 
 use super::menu::Menu;
 use crate::{app::App, cards::draw::identity};
-use actions::policy::Who;
+use actions::policy::Principal;
 use jiff::Timestamp;
 use ledger::{Actor, LedgerError, Person};
 
@@ -27,7 +27,7 @@ pub struct Viewer {
 
 /// A person who is signed in, whether or not the policy file contains them.
 #[derive(Clone, Debug)]
-pub struct Holder {
+pub struct SessionUser {
     /// The person's identity, such as `console:ann`.
     pub actor: Actor,
     /// A token against cross-site request forgery.
@@ -39,8 +39,8 @@ pub struct Holder {
 }
 
 impl Viewer {
-    pub fn who(&self) -> Who {
-        Who { person: Person(self.name.clone()), groups: self.groups.clone() }
+    pub fn who(&self) -> Principal {
+        Principal { person: Person(self.name.clone()), groups: self.groups.clone() }
     }
 
     /// Updates the person's name and groups, for pages that stay open. Returns `None` if the person
@@ -54,7 +54,7 @@ impl Viewer {
     }
 }
 
-impl Holder {
+impl SessionUser {
     /// Returns the person's name for display.
     pub fn name(&self) -> &str {
         identity(&self.actor)

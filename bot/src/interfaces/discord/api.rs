@@ -31,15 +31,15 @@ impl Default for StartLimit {
 
 /// A client for one Discord application.
 #[derive(Debug)]
-pub struct Api {
+pub struct DiscordApi {
     application: String,
     rest: Rest,
 }
 
-impl Api {
+impl DiscordApi {
     /// `home` is the URL of Petrel's console, which Discord sees in the user agent.
-    pub fn new(config: &DiscordConfig, home: &str) -> Result<Api, reqwest::Error> {
-        Ok(Api { application: config.application_id.clone(), rest: Rest::new(config, home)? })
+    pub fn new(config: &DiscordConfig, home: &str) -> Result<DiscordApi, reqwest::Error> {
+        Ok(DiscordApi { application: config.application_id.clone(), rest: Rest::new(config, home)? })
     }
 
     pub fn application_id(&self) -> &str {

@@ -1,7 +1,7 @@
 //! Checks the Discord settings for `petrel check`: the token, the application, the guilds and the
 //! channels.
 
-use super::{api::Api, command, rest::Failed};
+use super::{api::DiscordApi, command, rest::Failed};
 use crate::config::Config;
 use crate::config::discord::{DIRECT, DiscordConfig};
 use crate::interfaces::check::CheckLine;
@@ -24,7 +24,7 @@ fn needed() -> Permissions {
 
 pub async fn check(config: &Config) -> Vec<CheckLine> {
     let Some(discord) = &config.discord else { return Vec::new() };
-    let api = match Api::new(discord, &config.address("")) {
+    let api = match DiscordApi::new(discord, &config.address("")) {
         Ok(api) => api,
         Err(error) => {
             return vec![CheckLine::bad("discord", error.to_string(), "check this machine's certificates")];
@@ -66,7 +66,7 @@ pub async fn check(config: &Config) -> Vec<CheckLine> {
 }
 
 /// Compares the settings with the application of the token. Returns the application's id.
-async fn application(api: &Api, config: &DiscordConfig, found: &mut Vec<CheckLine>) -> String {
+async fn application(api: &DiscordApi, config: &DiscordConfig, found: &mut Vec<CheckLine>) -> String {
     let application = match api.read("describe the application", "applications/@me".into()).await {
         Ok(application) => application,
         Err(error) => {
@@ -125,7 +125,7 @@ async fn application(api: &Api, config: &DiscordConfig, found: &mut Vec<CheckLin
     id
 }
 
-async fn gateway(api: &Api, found: &mut Vec<CheckLine>) {
+async fn gateway(api: &DiscordApi, found: &mut Vec<CheckLine>) {
     match api.gateway().await {
         Ok(gateway) if gateway.session_start_limit.remaining == 0 => {
             let text = "the bot has used up its gateway sessions for today".into();
@@ -143,7 +143,7 @@ async fn gateway(api: &Api, found: &mut Vec<CheckLine>) {
     }
 }
 
-async fn in_guild(api: &Api, guild: &str, invite: &str, found: &mut Vec<CheckLine>) {
+async fn in_guild(api: &DiscordApi, guild: &str, invite: &str, found: &mut Vec<CheckLine>) {
     let what = format!("discord guild {guild}");
     match api.read("describe a guild", format!("guilds/{guild}")).await {
         Ok(described) => found.push(CheckLine::good(
@@ -161,7 +161,7 @@ async fn in_guild(api: &Api, guild: &str, invite: &str, found: &mut Vec<CheckLin
     }
 }
 
-async fn commands(api: &Api, guilds: &[String], invite: &str, found: &mut Vec<CheckLine>) {
+async fn commands(api: &DiscordApi, guilds: &[String], invite: &str, found: &mut Vec<CheckLine>) {
     for scope in command::scopes(guilds) {
         let what = scope.map_or("discord commands".into(), |guild| format!("discord commands in {guild}"));
         match api.commands(scope).await {
@@ -182,7 +182,7 @@ async fn commands(api: &Api, guilds: &[String], invite: &str, found: &mut Vec<Ch
     }
 }
 
-async fn in_channel(api: &Api, bot: &Value, guild: &str, channel: &str, found: &mut Vec<CheckLine>) {
+async fn in_channel(api: &DiscordApi, bot: &Value, guild: &str, channel: &str, found: &mut Vec<CheckLine>) {
     let what = format!("room discord:{guild}:{channel}");
     let described = match api.read("describe a channel", format!("channels/{channel}")).await {
         Ok(described) => described,

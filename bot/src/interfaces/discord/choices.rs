@@ -6,13 +6,13 @@ use super::options::{CLUSTER, COMMAND, FilledOptions, NAMESPACE, TARGET};
 use crate::app::App;
 use crate::commands::{completion, line};
 use jiff::Timestamp;
-use ledger::{Actor, Place};
+use ledger::{Actor, RoomId};
 
 /// Returns completions, best matches first. People who are not in the policy file get none.
 pub async fn choices(
     app: &App,
     actor: &Actor,
-    place: &Place,
+    place: &RoomId,
     options: &FilledOptions,
     now: Timestamp,
 ) -> Vec<String> {

@@ -1,11 +1,11 @@
 //! The data that all tasks of the Discord bot share.
 
-use super::api::Api;
+use super::api::DiscordApi;
 use crate::app::App;
 
 pub struct Discord {
     pub app: App,
-    pub api: Api,
+    pub api: DiscordApi,
 }
 
 impl Discord {

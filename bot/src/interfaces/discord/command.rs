@@ -5,7 +5,7 @@
 //! what needs your attention. People who know Petrel's grammar can type a whole command into the
 //! option `command`.
 
-use super::api::Api;
+use super::api::DiscordApi;
 use super::defaults::{is_default, strip_defaults};
 use super::options::{ARGUMENTS, CLUSTER, COMMAND, FilledOptions, NAMESPACE, TARGET, WHY};
 use super::rest::Failed;
@@ -85,7 +85,7 @@ pub fn scopes(guilds: &[String]) -> Vec<Option<&str>> {
 
 /// Registers `/petrel` in one of the [`scopes`] if its definition differs there, and returns
 /// whether it did. Several replicas can do this at the same time.
-pub async fn register(api: &Api, guild: Option<&str>) -> Result<bool, Failed> {
+pub async fn register(api: &DiscordApi, guild: Option<&str>) -> Result<bool, Failed> {
     let wanted = definition(guild);
     match api.commands(guild).await {
         Ok(registered) if is_same(&registered, &wanted) => Ok(false),

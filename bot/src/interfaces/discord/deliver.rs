@@ -14,19 +14,19 @@ use super::{
     client::Discord,
     command, draw,
     failure::{NO_DIRECT_MESSAGES, UNKNOWN_MESSAGE, undelivered},
-    response::{self, Acknowledged, ReplyTarget},
+    response::{self, Acknowledged, DiscordReplyTarget},
     rest::{Failed, Post},
 };
 use crate::{
     access::Guard,
     cards::{ButtonToken, Card, Code},
     config::discord::DIRECT,
-    interfaces::platform::{ChatPlatform, Undelivered},
+    interfaces::platform::{ChatPlatform, DeliveryError},
 };
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use futures::future::BoxFuture;
 use jiff::{SignedDuration, Timestamp};
-use ledger::{CardSubject, Delivery, LedgerError, Place, SubjectId};
+use ledger::{CardSubject, Delivery, LedgerError, RoomId, SubjectId};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::borrow::Cow;
@@ -45,7 +45,7 @@ impl ChatPlatform for Discord {
         &'a self,
         delivery: &'a Delivery,
         card: &'a Card,
-    ) -> BoxFuture<'a, Result<String, Undelivered>> {
+    ) -> BoxFuture<'a, Result<String, DeliveryError>> {
         Box::pin(async move {
             let address = |path: &str| self.address(path);
             let correction = self.correction(delivery, card);
@@ -60,7 +60,7 @@ impl ChatPlatform for Discord {
                 }
                 sent => sent,
             };
-            sent.map_err(|failed| Undelivered {
+            sent.map_err(|failed| DeliveryError {
                 // Check only the last call. If an earlier call posted a message, the card is
                 // already marked `may_be_posted`.
                 posted_nothing: failed.left_nothing(),
@@ -80,7 +80,7 @@ struct Sending<'a> {
 }
 
 struct InteractionReply {
-    target: ReplyTarget,
+    target: DiscordReplyTarget,
     /// Whether Discord may still be processing the initial response. See [`RESPONSE_ARRIVES`].
     is_fresh: bool,
 }
@@ -95,7 +95,7 @@ impl Discord {
         let reply = delivery.reply.as_ref().filter(|reply| now.duration_since(reply.at) < TOKEN_LASTS);
         let reply = reply.and_then(|reply| {
             let is_fresh = now.duration_since(reply.at) < RESPONSE_ARRIVES;
-            Some(InteractionReply { target: ReplyTarget::decode(&reply.to)?, is_fresh })
+            Some(InteractionReply { target: DiscordReplyTarget::decode(&reply.to)?, is_fresh })
         });
         let sending = Sending { delivery, channel: channel.into(), message, reply };
         if delivery.is_progress() {
@@ -154,14 +154,14 @@ impl Discord {
             // The message that replaced the initial response was deleted, so post a new one.
             _ if sending.delivery.reposted => self.post(sending).await,
             Some(InteractionReply {
-                target: ReplyTarget { acknowledged: Acknowledged::Public, token },
+                target: DiscordReplyTarget { acknowledged: Acknowledged::Public, token },
                 is_fresh,
             }) => match self.api.edit_original(token, &sending.message).await {
                 Err(failed) if is_gone(&failed, *is_fresh) => self.post(sending).await,
                 outcome => outcome,
             },
             Some(InteractionReply {
-                target: ReplyTarget { acknowledged: Acknowledged::Private, token },
+                target: DiscordReplyTarget { acknowledged: Acknowledged::Private, token },
                 ..
             }) => {
                 let posted = self.post(sending).await?;
@@ -181,7 +181,7 @@ impl Discord {
         match (self.api.edit(&sending.channel, id, &sending.message).await, target) {
             (Ok(_), _) => Ok(id.to_string()),
             // The bot is not in the channel, but can still edit its response to the interaction.
-            (Err(failed), Some(ReplyTarget { acknowledged: Acknowledged::Public, token }))
+            (Err(failed), Some(DiscordReplyTarget { acknowledged: Acknowledged::Public, token }))
                 if failed.is_status(403) =>
             {
                 self.api.edit_original(token, &sending.message).await.map(|_| id.to_string())
@@ -277,7 +277,7 @@ impl Discord {
         Ok(Sending { delivery, channel: channel.into(), message, reply: None })
     }
 
-    async fn follow_up(&self, target: &ReplyTarget, sending: &Sending<'_>) -> Result<String, Failed> {
+    async fn follow_up(&self, target: &DiscordReplyTarget, sending: &Sending<'_>) -> Result<String, Failed> {
         let Post { body, png } = sending.message.clone();
         let message = Post { body: response::ephemeral(body), png };
         match target.acknowledged {
@@ -313,9 +313,9 @@ fn reader(delivery: &Delivery) -> &str {
     actor.and_then(|actor| actor.as_str().rsplit(':').next()).unwrap_or_default()
 }
 
-/// Whether the place stands for a person instead of a channel. See [`Place::direct`].
+/// Whether the place stands for a person instead of a channel. See [`RoomId::direct`].
 fn is_to_person(delivery: &Delivery) -> bool {
-    delivery.only_for.as_ref().is_some_and(|actor| delivery.place == Place::direct(actor))
+    delivery.only_for.as_ref().is_some_and(|actor| delivery.place == RoomId::direct(actor))
 }
 
 fn made_at(delivery: &Delivery) -> Option<Timestamp> {
@@ -373,7 +373,7 @@ mod tests {
     fn delivery(place: &str) -> Delivery {
         Delivery {
             card: CardId::new(),
-            place: Place(place.into()),
+            place: RoomId(place.into()),
             only_for: None,
             subject: CardSubject::Fixed(Value::Null),
             key: None,

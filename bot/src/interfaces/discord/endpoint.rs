@@ -2,7 +2,7 @@
 //! "Interactions Endpoint URL".
 //! <https://docs.discord.com/developers/interactions/overview#setting-up-an-endpoint>
 
-use super::interaction::{self, Incoming};
+use super::interaction::{self, DiscordPayload};
 use super::{receive, response, signature};
 use crate::{app::App, workers::inbox};
 use axum::body::Bytes;
@@ -36,8 +36,8 @@ async fn receive_interaction(State(app): State<App>, headers: HeaderMap, body: B
         return (StatusCode::UNAUTHORIZED, refused.to_string()).into_response();
     }
     let interaction = match interaction::read(&body) {
-        Ok(Incoming::Ping) => return Json(response::pong()).into_response(),
-        Ok(Incoming::Interaction(interaction)) => *interaction,
+        Ok(DiscordPayload::Ping) => return Json(response::pong()).into_response(),
+        Ok(DiscordPayload::Interaction(interaction)) => *interaction,
         Err(error) => {
             tracing::warn!(%error, "cannot read an interaction from Discord");
             return (StatusCode::BAD_REQUEST, error.to_string()).into_response();

@@ -1,7 +1,7 @@
 //! Decides whether and when the outbox tries again after an error of Discord.
 
 use super::rest::Failed;
-use crate::interfaces::platform::Undelivered;
+use crate::interfaces::platform::DeliveryError;
 use std::time::Duration;
 
 /// The delay after a missing permission. It doubles with each attempt.
@@ -15,33 +15,33 @@ const FOREIGN_MESSAGE: u64 = 50_005;
 /// Discord's error code `Cannot send messages to this user`.
 pub(super) const NO_DIRECT_MESSAGES: u64 = 50_007;
 
-pub(super) fn undelivered(failed: &Failed, attempts: u32) -> Undelivered {
+pub(super) fn undelivered(failed: &Failed, attempts: u32) -> DeliveryError {
     let delay = FIRST_DELAY.saturating_mul(1 << attempts.min(6)).min(LONGEST_DELAY);
     match failed {
-        Failed::Limited(wait) => Undelivered::paced(*wait),
+        Failed::Limited(wait) => DeliveryError::paced(*wait),
         // Keep retrying for a day, so that an operator has time to replace the bot's token.
-        Failed::Token(wait) => Undelivered { after: Some(*wait), ..Undelivered::later(failed) },
+        Failed::Token(wait) => DeliveryError { after: Some(*wait), ..DeliveryError::later(failed) },
         Failed::Refused { status: 401, webhook: false, .. } => {
-            Undelivered { after: Some(delay), ..Undelivered::later(failed) }
+            DeliveryError { after: Some(delay), ..DeliveryError::later(failed) }
         }
         Failed::Refused { status: 401, .. } => {
-            Undelivered { after: Some(delay), ..Undelivered::blocked(failed) }
+            DeliveryError { after: Some(delay), ..DeliveryError::blocked(failed) }
         }
-        Failed::Refused { code: NO_DIRECT_MESSAGES, .. } => Undelivered::closed(failed),
-        Failed::Refused { code: FOREIGN_MESSAGE, .. } => Undelivered::gone(failed),
+        Failed::Refused { code: NO_DIRECT_MESSAGES, .. } => DeliveryError::closed(failed),
+        Failed::Refused { code: FOREIGN_MESSAGE, .. } => DeliveryError::gone(failed),
         Failed::Refused { status: 403, .. } => {
             let advice =
                 "give the bot View Channel, Send Messages, Embed Links and Read Message History there";
-            Undelivered { after: Some(delay), ..Undelivered::blocked(format!("{failed}; {advice}")) }
+            DeliveryError { after: Some(delay), ..DeliveryError::blocked(format!("{failed}; {advice}")) }
         }
         // Discord is still processing the initial response, so retry soon.
         Failed::Refused { status: 404, webhook: true, .. } => {
-            Undelivered { after: Some(Duration::from_millis(300)), ..Undelivered::later(failed) }
+            DeliveryError { after: Some(Duration::from_millis(300)), ..DeliveryError::later(failed) }
         }
-        Failed::Refused { code: UNKNOWN_MESSAGE, .. } => Undelivered::gone(failed),
+        Failed::Refused { code: UNKNOWN_MESSAGE, .. } => DeliveryError::gone(failed),
         // Somebody has deleted the channel.
-        Failed::Refused { status: 404, .. } => Undelivered::blocked(failed),
-        Failed::Refused { .. } | Failed::Lost { .. } => Undelivered::later(failed),
+        Failed::Refused { status: 404, .. } => DeliveryError::blocked(failed),
+        Failed::Refused { .. } | Failed::Lost { .. } => DeliveryError::later(failed),
     }
 }
 

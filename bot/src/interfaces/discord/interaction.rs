@@ -6,7 +6,7 @@ use super::options::{FilledOptions, RawOption};
 use crate::cards::InvalidButtonToken;
 use crate::config::discord::{DIRECT, is_id};
 use crate::interfaces::button::ButtonPayload;
-use ledger::Place;
+use ledger::RoomId;
 use serde::{Deserialize, Deserializer};
 use serenity::all::InteractionType;
 
@@ -15,7 +15,7 @@ const LONGEST_TOKEN: usize = 1_024;
 
 /// A payload from Discord.
 #[derive(Debug, PartialEq)]
-pub enum Incoming {
+pub enum DiscordPayload {
     /// Discord tests whether the endpoint responds.
     Ping,
     Interaction(Box<Interaction>),
@@ -31,7 +31,7 @@ pub struct Interaction {
     /// The id of the parent: a thread's channel, or a channel's category. Empty if there is no
     /// parent.
     pub parent: String,
-    pub used: Used,
+    pub used: InteractionSource,
 }
 
 /// The person who caused the interaction, and the channel.
@@ -46,14 +46,14 @@ pub struct Sender {
 
 impl Sender {
     /// Returns the place of the channel, such as `discord:100:7` or `discord:dm:9`.
-    pub fn place(&self) -> Place {
-        Place(format!("discord:{}:{}", self.guild.as_deref().unwrap_or(DIRECT), self.channel))
+    pub fn place(&self) -> RoomId {
+        RoomId(format!("discord:{}:{}", self.guild.as_deref().unwrap_or(DIRECT), self.channel))
     }
 }
 
 /// The element that the person used.
 #[derive(Debug, PartialEq)]
-pub enum Used {
+pub enum InteractionSource {
     /// The command `/petrel` with its options.
     Command(FilledOptions),
     /// A partly typed `/petrel`, for which Discord requests completions.
@@ -161,19 +161,19 @@ fn is_token(text: &str) -> bool {
         && text.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-' | b'.' | b'=' | b'~'))
 }
 
-pub fn read(bytes: &[u8]) -> Result<Incoming, InvalidInteraction> {
+pub fn read(bytes: &[u8]) -> Result<DiscordPayload, InvalidInteraction> {
     check(actions::json::read(bytes)?)
 }
 
-pub fn read_value(value: serde_json::Value) -> Result<Incoming, InvalidInteraction> {
+pub fn read_value(value: serde_json::Value) -> Result<DiscordPayload, InvalidInteraction> {
     check(serde_json::from_value(value)?)
 }
 
-fn check(payload: Payload) -> Result<Incoming, InvalidInteraction> {
+fn check(payload: Payload) -> Result<DiscordPayload, InvalidInteraction> {
     use InvalidInteraction::Lacks;
     let kind = InteractionType::from(payload.kind);
     if kind == InteractionType::Ping {
-        return Ok(Incoming::Ping);
+        return Ok(DiscordPayload::Ping);
     }
     let user = payload.member.map(|member| member.user).or(payload.user);
     let user = user.map(|user| user.id).unwrap_or_default();
@@ -197,12 +197,12 @@ fn check(payload: Payload) -> Result<Incoming, InvalidInteraction> {
     }
     let data = payload.data.ok_or(Lacks("data"))?;
     let used = match kind {
-        InteractionType::Command => Used::Command(FilledOptions::new(data.options)),
-        InteractionType::Autocomplete => Used::Completion(FilledOptions::new(data.options)),
-        InteractionType::Component => Used::Button(ButtonPayload::decode(&data.custom_id)),
+        InteractionType::Command => InteractionSource::Command(FilledOptions::new(data.options)),
+        InteractionType::Autocomplete => InteractionSource::Completion(FilledOptions::new(data.options)),
+        InteractionType::Component => InteractionSource::Button(ButtonPayload::decode(&data.custom_id)),
         InteractionType::Modal => {
             let input = |name: &str| input(&data.components, name);
-            Used::Modal {
+            InteractionSource::Modal {
                 button: ButtonPayload::decode(&data.custom_id),
                 reason: input("reason"),
                 typed: input("typed"),
@@ -212,7 +212,7 @@ fn check(payload: Payload) -> Result<Incoming, InvalidInteraction> {
     };
     let from = Sender { guild, channel, user };
     let interaction = Interaction { id: payload.id, token: payload.token, from, parent, used };
-    Ok(Incoming::Interaction(Box::new(interaction)))
+    Ok(DiscordPayload::Interaction(Box::new(interaction)))
 }
 
 /// Returns the text of an input, or `None` if it is blank.
@@ -233,8 +233,8 @@ mod tests {
 
     fn interaction(value: Value) -> Interaction {
         match read(value.to_string().as_bytes()).unwrap() {
-            Incoming::Interaction(interaction) => *interaction,
-            Incoming::Ping => panic!("not a ping"),
+            DiscordPayload::Interaction(interaction) => *interaction,
+            DiscordPayload::Ping => panic!("not a ping"),
         }
     }
 
@@ -255,7 +255,7 @@ mod tests {
         ] }),
         ));
         assert_eq!(command.from, Sender { guild: Some("3".into()), channel: "4".into(), user: "5".into() });
-        let Used::Command(options) = command.used else { panic!("a command") };
+        let InteractionSource::Command(options) = command.used else { panic!("a command") };
         assert_eq!(
             (options.get("command"), options.get("arguments"), options.get("why")),
             (Some("scale"), Some("6"), None)
@@ -278,7 +278,7 @@ mod tests {
         let labels =
             json!([{ "type": 18, "component": { "type": 4, "custom_id": "reason", "value": "not now" } }]);
         for components in [rows, labels] {
-            let Used::Modal { reason, typed, button } =
+            let InteractionSource::Modal { reason, typed, button } =
                 interaction(with(5, json!({ "custom_id": "x", "components": components }))).used
             else {
                 panic!("a modal")
@@ -304,6 +304,6 @@ mod tests {
         assert_eq!(broken(|value| value["data"] = Value::Null), "the Discord interaction lacks data");
         assert_eq!(broken(|value| value["type"] = json!(99)), "unknown interaction type 99");
         assert!(read(b"{").is_err());
-        assert!(matches!(read(br#"{"type":1,"version":1}"#), Ok(Incoming::Ping)));
+        assert!(matches!(read(br#"{"type":1,"version":1}"#), Ok(DiscordPayload::Ping)));
     }
 }

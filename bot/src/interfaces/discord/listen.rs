@@ -2,17 +2,17 @@
 //! keeps the slash command registered.
 
 use super::client::Discord;
-use super::interaction::{self, Incoming, Sender};
+use super::interaction::{self, DiscordPayload, Sender};
 use super::message::{self, UserMessage};
 use super::pending::UnstoredEvents;
-use super::receive::{self, Received};
+use super::receive::{self, InteractionOutcome};
 use super::rest::Failed;
 use super::session::SessionState;
 use super::{command, gateway, thread};
 use crate::{cards::draw, commands::files, workers::inbox};
 use futures::future::join_all;
 use jiff::Timestamp;
-use ledger::{Arrival, ChatEvent, GatewaySession, Inbound, Lease};
+use ledger::{Arrival, ChatEvent, ClaimedEvent, GatewaySession, Lease};
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -221,8 +221,8 @@ impl gateway::Listener for GatewayListener {
 
 async fn on_interaction(discord: &Discord, data: Value) {
     let interaction = match interaction::read_value(data) {
-        Ok(Incoming::Interaction(interaction)) => *interaction,
-        Ok(Incoming::Ping) => return,
+        Ok(DiscordPayload::Interaction(interaction)) => *interaction,
+        Ok(DiscordPayload::Ping) => return,
         Err(error) => return tracing::warn!(%error, "cannot read an event from Discord"),
     };
     let (id, token) = (interaction.id.clone(), interaction.token.clone());
@@ -235,7 +235,7 @@ async fn on_interaction(discord: &Discord, data: Value) {
         }
         Err(_) => return tracing::warn!(interaction.id = id, "could not store an interaction in time"),
     };
-    let Received { response, then, answered, is_repeated } = received;
+    let InteractionOutcome { response, then, answered, is_repeated } = received;
     // Only the replica that received the event first responds.
     if !is_repeated && let Err(error) = respond(discord, &id, &token, &response).await {
         // Sending the response to Discord failed, but the event is stored and will still be
@@ -292,7 +292,7 @@ async fn store_message(
     id: &str,
     from: &Sender,
     event: &ChatEvent,
-) -> anyhow::Result<Option<Inbound>> {
+) -> anyhow::Result<Option<ClaimedEvent>> {
     let (app, key, place) = (&discord.app, format!("discord:{id}"), from.place());
     let actor = receive::actor(app, from).await?;
     // Check whether the thread takes commands only for known people, so that strangers cause no

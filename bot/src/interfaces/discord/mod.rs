@@ -33,7 +33,7 @@ pub mod signature;
 mod thread;
 
 use crate::{app::App, workers::outbox};
-use api::Api;
+use api::DiscordApi;
 pub use check::check;
 use client::Discord;
 pub use endpoint::router;
@@ -46,7 +46,7 @@ use tokio_util::task::TaskTracker;
 pub fn start(app: &App, tasks: &TaskTracker) {
     let Some(config) = &app.config.discord else { return };
     app.metrics.expect_chat_connection("discord");
-    let api = match Api::new(config, &app.config.address("")) {
+    let api = match DiscordApi::new(config, &app.config.address("")) {
         Ok(api) => api,
         Err(error) => {
             return tracing::error!(%error, "cannot use Discord: HTTPS connections do not work");

@@ -43,7 +43,7 @@ pub struct LimitHeaders {
 }
 
 #[derive(Debug, Default)]
-pub struct RateLimit {
+pub struct DiscordRateLimit {
     /// The bucket of each route.
     buckets: HashMap<&'static str, String>,
     /// The remaining calls for each bucket and top-level resource.
@@ -69,7 +69,7 @@ pub enum RateLimitWait {
     Token(Duration),
 }
 
-impl RateLimit {
+impl DiscordRateLimit {
     /// Counts a call if it is allowed now. Otherwise returns how long to wait.
     pub fn acquire(&mut self, route: &Route, now: Instant) -> Result<(), RateLimitWait> {
         if route.as_bot {
@@ -167,7 +167,7 @@ mod tests {
 
     #[test]
     fn an_exhausted_bucket_delays_no_other() {
-        let (mut limit, now) = (RateLimit::default(), Instant::now());
+        let (mut limit, now) = (DiscordRateLimit::default(), Instant::now());
         let (post, edit) = (route("POST", "1"), route("PATCH", "1"));
         limit.acquire(&post, now).unwrap();
         limit.update(&post, 200, &limits("b", 1, 500), now);
@@ -182,7 +182,7 @@ mod tests {
 
     #[test]
     fn a_429_stops_its_bucket_or_if_it_is_global_all_calls() {
-        let (mut limit, now) = (RateLimit::default(), Instant::now());
+        let (mut limit, now) = (DiscordRateLimit::default(), Instant::now());
         let post = route("POST", "1");
         let refused = LimitHeaders { retry_after: Some(Duration::from_secs(2)), ..LimitHeaders::default() };
         limit.update(&post, 429, &refused, now);
@@ -199,7 +199,7 @@ mod tests {
 
     #[test]
     fn no_second_has_more_calls_than_the_global_limit() {
-        let (mut limit, begin) = (RateLimit::default(), Instant::now());
+        let (mut limit, begin) = (DiscordRateLimit::default(), Instant::now());
         let mut sent = Vec::new();
         for ms in 0..3_000 {
             let now = begin + Duration::from_millis(ms);
@@ -217,7 +217,7 @@ mod tests {
 
     #[test]
     fn a_rejected_token_is_tried_less_and_less_often() {
-        let (mut limit, begin) = (RateLimit::default(), Instant::now());
+        let (mut limit, begin) = (DiscordRateLimit::default(), Instant::now());
         let post = route("POST", "1");
         let (mut now, mut tries) = (begin, 0);
         while now < begin + Duration::from_secs(24 * 3_600) {

@@ -6,16 +6,16 @@
 //! typing errors, votes, help) and answers it privately. It acknowledges other commands publicly
 //! and answers later.
 
-use super::interaction::{Interaction, Sender, Used};
-use super::response::{self, Acknowledged, ReplyTarget};
+use super::interaction::{Interaction, InteractionSource, Sender};
+use super::response::{self, Acknowledged, DiscordReplyTarget};
 use super::{choices, command, thread};
 use crate::app::App;
 use crate::cards::{Card, draw};
 use crate::commands::line::{self, ExpectedAudience};
 use crate::config::discord::DIRECT;
-use crate::workers::inbox::{self, Handled};
+use crate::workers::inbox::{self, InboxOutcome};
 use jiff::Timestamp;
-use ledger::{Actor, Arrival, ChatEvent, Inbound, LedgerError};
+use ledger::{Actor, Arrival, ChatEvent, ClaimedEvent, LedgerError};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -25,21 +25,21 @@ const HANDLE_WITHIN: Duration = Duration::from_millis(1_500);
 
 /// The response to an interaction, and the remaining work.
 #[derive(Debug)]
-pub struct Received {
+pub struct InteractionOutcome {
     /// The response to send first.
     pub response: Value,
     /// The event to handle afterwards with `inbox::spawn`.
-    pub then: Option<Inbound>,
+    pub then: Option<ClaimedEvent>,
     /// The event and its answer, if `response` already contains the answer. If sending the response
     /// fails, the caller must deliver the answer with [`answer_later`].
-    pub answered: Option<(Inbound, Card)>,
+    pub answered: Option<(ClaimedEvent, Card)>,
     /// Whether Petrel has received the interaction before.
     pub is_repeated: bool,
 }
 
-impl Received {
-    fn only(response: Value) -> Received {
-        Received { response, then: None, answered: None, is_repeated: false }
+impl InteractionOutcome {
+    fn only(response: Value) -> InteractionOutcome {
+        InteractionOutcome { response, then: None, answered: None, is_repeated: false }
     }
 }
 
@@ -64,29 +64,33 @@ pub async fn actor(app: &App, from: &Sender) -> Result<Actor, LedgerError> {
 
 /// Stores an interaction and returns the response. If this fails, the caller must not acknowledge
 /// the interaction.
-pub async fn receive(app: &App, interaction: Interaction, now: Timestamp) -> Result<Received, LedgerError> {
+pub async fn receive(
+    app: &App,
+    interaction: Interaction,
+    now: Timestamp,
+) -> Result<InteractionOutcome, LedgerError> {
     let Interaction { id, token, from, parent, used } = interaction;
     let address = |path: &str| app.config.address(path);
-    if !matches!(used, Used::Completion(_)) && thread::is_closed(&app.config, &from, &parent) {
-        return Ok(Received::only(response::private(&thread::refusal(), &address)));
+    if !matches!(used, InteractionSource::Completion(_)) && thread::is_closed(&app.config, &from, &parent) {
+        return Ok(InteractionOutcome::only(response::private(&thread::refusal(), &address)));
     }
     let (place, actor) = (from.place(), actor(app, &from).await?);
     let event = match used {
-        Used::Completion(options) => {
+        InteractionSource::Completion(options) => {
             let choices = choices::choices(app, &actor, &place, &options, now).await;
-            return Ok(Received::only(response::choices(choices)));
+            return Ok(InteractionOutcome::only(response::choices(choices)));
         }
-        Used::Command(options) => ChatEvent::Line { text: command::line(&options) },
-        Used::Button(Err(error)) | Used::Modal { button: Err(error), .. } => {
+        InteractionSource::Command(options) => ChatEvent::Line { text: command::line(&options) },
+        InteractionSource::Button(Err(error)) | InteractionSource::Modal { button: Err(error), .. } => {
             let card = response::hint("This button no longer works", &error.to_string());
-            return Ok(Received::only(response::private(&card, &address)));
+            return Ok(InteractionOutcome::only(response::private(&card, &address)));
         }
         // Store nothing when a modal opens. The click counts when the person submits the modal.
-        Used::Button(Ok(action)) => match response::modal(&action) {
-            Some(modal) => return Ok(Received::only(modal)),
+        InteractionSource::Button(Ok(action)) => match response::modal(&action) {
+            Some(modal) => return Ok(InteractionOutcome::only(modal)),
             None => action.event(None, None),
         },
-        Used::Modal { button: Ok(action), reason, typed } => action.event(reason, typed),
+        InteractionSource::Modal { button: Ok(action), reason, typed } => action.event(reason, typed),
     };
     let (acknowledged, at_once) = match &event {
         ChatEvent::Line { text } => match line::expected(app, &actor, &place, text, now).await? {
@@ -96,12 +100,17 @@ pub async fn receive(app: &App, interaction: Interaction, now: Timestamp) -> Res
         },
         _ => (Acknowledged::Silent, true),
     };
-    let reply_to = Some(ReplyTarget { acknowledged, token }.encode());
+    let reply_to = Some(DiscordReplyTarget { acknowledged, token }.encode());
     let arrival = Arrival { key: format!("discord:{id}"), actor, place, event, reply_to };
     Ok(match app.ledger.receive(&arrival, &app.worker, inbox::LEASE, now).await? {
-        None => Received { is_repeated: true, ..Received::only(repeated(acknowledged, &address)) },
+        None => InteractionOutcome {
+            is_repeated: true,
+            ..InteractionOutcome::only(repeated(acknowledged, &address))
+        },
         Some(inbound) if at_once => handle(app, inbound, acknowledged).await,
-        Some(inbound) => Received { then: Some(inbound), ..Received::only(acknowledged.response()) },
+        Some(inbound) => {
+            InteractionOutcome { then: Some(inbound), ..InteractionOutcome::only(acknowledged.response()) }
+        }
     })
 }
 
@@ -118,44 +127,44 @@ fn repeated(acknowledged: Acknowledged, address: &dyn Fn(&str) -> String) -> Val
 
 /// Handles the event, and puts the answer into Discord's initial response. If that takes too long,
 /// the response is only an acknowledgement, and the outbox delivers the answer later.
-async fn handle(app: &App, inbound: Inbound, acknowledged: Acknowledged) -> Received {
+async fn handle(app: &App, inbound: ClaimedEvent, acknowledged: Acknowledged) -> InteractionOutcome {
     let address = |path: &str| app.config.address(path);
     let mut task = tokio::spawn({
         let (app, inbound) = (app.clone(), inbound.clone());
         async move { inbox::handle(&app, &inbound).await }
     });
     match tokio::time::timeout(HANDLE_WITHIN, &mut task).await {
-        Ok(Ok(Handled::Private(card))) => {
+        Ok(Ok(InboxOutcome::Private(card))) => {
             let response = response::private(&card, &address);
-            Received { answered: Some((inbound, card)), ..Received::only(response) }
+            InteractionOutcome { answered: Some((inbound, card)), ..InteractionOutcome::only(response) }
         }
-        Ok(Ok(Handled::Shown)) if acknowledged == Acknowledged::Silent => {
-            Received::only(acknowledged.response())
+        Ok(Ok(InboxOutcome::Shown)) if acknowledged == Acknowledged::Silent => {
+            InteractionOutcome::only(acknowledged.response())
         }
-        Ok(Ok(Handled::Shown)) => {
+        Ok(Ok(InboxOutcome::Shown)) => {
             let card = response::hint("Done", "See the card in the channel.");
-            Received::only(response::private(&card, &address))
+            InteractionOutcome::only(response::private(&card, &address))
         }
         Ok(Err(error)) => {
             tracing::error!(inbox.id = %inbound.id, %error, "handling an event failed; the inbox will retry");
-            Received::only(acknowledged.response())
+            InteractionOutcome::only(acknowledged.response())
         }
         Err(_) => {
             let app = app.clone();
             tokio::spawn(async move {
-                if let Ok(Handled::Private(card)) = task.await
+                if let Ok(InboxOutcome::Private(card)) = task.await
                     && let Err(error) = answer_later(&app, &inbound, &card).await
                 {
                     tracing::warn!(inbox.id = %inbound.id, %error, "could not store a private answer");
                 }
             });
-            Received::only(acknowledged.response())
+            InteractionOutcome::only(acknowledged.response())
         }
     }
 }
 
 /// Sends a private answer through the outbox.
-pub async fn answer_later(app: &App, inbound: &Inbound, card: &Card) -> Result<(), LedgerError> {
+pub async fn answer_later(app: &App, inbound: &ClaimedEvent, card: &Card) -> Result<(), LedgerError> {
     let key = format!("inbox:{}", inbound.id);
     app.ledger.post(&key, &inbound.place, Some(&inbound.actor), &draw::json(card)).await.map(drop)
 }

@@ -27,13 +27,13 @@ pub enum Acknowledged {
 
 /// The address for the answer to an interaction, which the inbox stores as `Arrival::reply_to`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReplyTarget {
+pub struct DiscordReplyTarget {
     pub acknowledged: Acknowledged,
     /// The interaction's token, which authorizes the answer.
     pub token: String,
 }
 
-impl ReplyTarget {
+impl DiscordReplyTarget {
     pub fn encode(&self) -> String {
         let acknowledged = match self.acknowledged {
             Acknowledged::Public => "public",
@@ -43,7 +43,7 @@ impl ReplyTarget {
         format!("{acknowledged} {}", self.token)
     }
 
-    pub fn decode(text: &str) -> Option<ReplyTarget> {
+    pub fn decode(text: &str) -> Option<DiscordReplyTarget> {
         let (acknowledged, token) = text.split_once(' ')?;
         let acknowledged = match acknowledged {
             "public" => Acknowledged::Public,
@@ -51,7 +51,7 @@ impl ReplyTarget {
             "silent" => Acknowledged::Silent,
             _ => return None,
         };
-        Some(ReplyTarget { acknowledged, token: token.to_string() })
+        Some(DiscordReplyTarget { acknowledged, token: token.to_string() })
     }
 }
 
@@ -149,10 +149,10 @@ mod tests {
     #[test]
     fn a_reply_target_survives_storage() {
         for acknowledged in [Acknowledged::Public, Acknowledged::Private, Acknowledged::Silent] {
-            let target = ReplyTarget { acknowledged, token: "aW.x-_".into() };
-            assert_eq!(ReplyTarget::decode(&target.encode()), Some(target));
+            let target = DiscordReplyTarget { acknowledged, token: "aW.x-_".into() };
+            assert_eq!(DiscordReplyTarget::decode(&target.encode()), Some(target));
         }
-        assert_eq!(ReplyTarget::decode("https://hooks.slack.example/x"), None);
+        assert_eq!(DiscordReplyTarget::decode("https://hooks.slack.example/x"), None);
     }
 
     #[test]

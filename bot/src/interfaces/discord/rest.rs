@@ -4,7 +4,7 @@
 //! base URL, and without the rate limiter it hides the headers with the limits.
 
 use super::draw::PICTURE;
-use super::rate_limit::{LimitHeaders, RateLimit, RateLimitWait, Route};
+use super::rate_limit::{DiscordRateLimit, LimitHeaders, RateLimitWait, Route};
 use crate::config::discord::DiscordConfig;
 use actions::cluster::chain;
 use reqwest::header::{HeaderMap, HeaderValue};
@@ -126,7 +126,7 @@ pub struct Rest {
     pub token: SecretString,
     pub user_agent: HeaderValue,
     http: reqwest::Client,
-    rate_limit: Mutex<RateLimit>,
+    rate_limit: Mutex<DiscordRateLimit>,
 }
 
 impl Rest {
@@ -207,7 +207,7 @@ impl Rest {
         }
     }
 
-    fn rate_limit(&self) -> std::sync::MutexGuard<'_, RateLimit> {
+    fn rate_limit(&self) -> std::sync::MutexGuard<'_, DiscordRateLimit> {
         self.rate_limit.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -12,7 +12,7 @@ use crate::{
     },
     config::AgentLimits,
 };
-use actions::{gate::Submitted, policy::Access};
+use actions::{gate::SubmitOutcome, policy::Access};
 use futures::FutureExt;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
@@ -115,7 +115,7 @@ impl Agent {
             return Ok(error_reply("An agent cannot send files. Ask a person to send this one."));
         }
         let who = app.gate.admit(&self.actor, None, command, now).await?;
-        let who = who.ok_or_else(|| app.gate.stranger(&self.actor))?;
+        let who = who.ok_or_else(|| app.gate.unknown_identity(&self.actor))?;
         let clusters = app.clusters_for(&who, now);
         let line = match parse(command, &context(app, None, &clusters)) {
             Ok(ParsedCommand::Ask(line)) if !line.break_glass && !line.dry_run => line,
@@ -139,8 +139,9 @@ impl Agent {
         let key = format!("{}:{}", self.actor, RequestId::new());
         let caller = Caller { actor: self.actor.clone(), who, place: None, key, now };
         let ask = ask_from_person(&app.policy.current(), &caller, line, command)?;
-        let with_person = Some(format!("asked through {}", self.name));
-        let id = self.submit(Ask { dry_run: true, with_person, ..ask }, &RequestOrigin::Other, now).await?;
+        let approval_reason = Some(format!("asked through {}", self.name));
+        let id =
+            self.submit(Ask { dry_run: true, approval_reason, ..ask }, &RequestOrigin::Other, now).await?;
         let view = self.view(id).await?;
         let labels = app.labels(&view.request.plan.target.cluster);
         let next =
@@ -165,7 +166,8 @@ impl Agent {
         let request = match app.ledger.request_by_key(&key).await? {
             Some(request) => {
                 // The request exists from an earlier call. Check that the agent may still read it.
-                let who = app.gate.who(&self.actor).await?.ok_or_else(|| app.gate.stranger(&self.actor))?;
+                let who =
+                    app.gate.who(&self.actor).await?.ok_or_else(|| app.gate.unknown_identity(&self.actor))?;
                 app.view_for(&who, request.id, now).await?.ok_or(Refusal::NoSuchRequest)?.request.id
             }
             None => {
@@ -246,17 +248,17 @@ impl Agent {
     async fn submit(&self, ask: Ask, origin: &RequestOrigin, now: Timestamp) -> Result<RequestId, Stop> {
         let guard = Access::describe(&ask.target).into();
         match self.app.gate.submit(ask, origin, now).await? {
-            Submitted::Request { request, .. } => match request.decision {
+            SubmitOutcome::Request { request, .. } => match request.decision {
                 Decision::Refuse { reason, demands, .. } => {
                     Err(Refusal::from_decision(reason, demands).into())
                 }
                 Decision::Allow { .. } | Decision::Needs { .. } => Ok(request.id),
             },
-            Submitted::NotFound(why) | Submitted::NoPlan(why) | Submitted::NoChange(why) => {
+            SubmitOutcome::NotFound(why) | SubmitOutcome::NoPlan(why) | SubmitOutcome::NoChange(why) => {
                 let text = Some("Nothing was changed.".into());
                 Err(Stop::Reply(Reply::public_error(Card { guard, text, ..Card::titled(Tone::Bad, why) })))
             }
-            Submitted::Refused(refusal) => Err(refusal.into()),
+            SubmitOutcome::Refused(refusal) => Err(refusal.into()),
         }
     }
 

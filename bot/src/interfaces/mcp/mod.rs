@@ -9,7 +9,7 @@ pub mod agent;
 mod repeated;
 pub mod tools;
 
-use super::{api::Problem, bearer, server::KnownSender};
+use super::{api::ApiProblem, bearer, server::KnownSender};
 use crate::{app::App, cards::draw, config::AgentLimits};
 use agent::{Agent, ToolResult};
 use axum::body::Body;
@@ -40,7 +40,7 @@ pub fn router() -> Router<App> {
 }
 
 /// Handles a call without a session, so that any replica can answer it.
-async fn serve(State(app): State<App>, request: Request) -> Result<Response, Problem> {
+async fn serve(State(app): State<App>, request: Request) -> Result<Response, ApiProblem> {
     let agent = caller(&app, request.headers()).await?;
     KnownSender::confirm(request.extensions(), agent.actor.as_str());
     let mut config = StreamableHttpServerConfig::default()
@@ -56,7 +56,7 @@ async fn serve(State(app): State<App>, request: Request) -> Result<Response, Pro
 }
 
 /// Returns the agent that the token belongs to.
-async fn caller(app: &App, headers: &HeaderMap) -> Result<Agent, Problem> {
+async fn caller(app: &App, headers: &HeaderMap) -> Result<Agent, ApiProblem> {
     let token = bearer::sent(headers).ok_or_else(unknown)?;
     let (identity, name, budget) = match bearer::find(&app.config.agents, |known| &known.token, token) {
         Some(known) => (known.name.clone(), format!("agent {}", known.name), known.budget),
@@ -69,9 +69,9 @@ async fn caller(app: &App, headers: &HeaderMap) -> Result<Agent, Problem> {
     Ok(Agent { app: app.clone(), actor, name, budget, only_request: None })
 }
 
-fn unknown() -> Problem {
+fn unknown() -> ApiProblem {
     let detail = "Send the token of an [[agent]] in petrel.toml as `Authorization: Bearer`.";
-    Problem::new(StatusCode::UNAUTHORIZED, "No valid token", detail)
+    ApiProblem::new(StatusCode::UNAUTHORIZED, "No valid token", detail)
 }
 
 impl ServerHandler for Agent {

@@ -28,7 +28,7 @@ fn command(request: &Request) -> (&str, Value, String) {
 }
 
 fn steps(request: &Request) -> impl Iterator<Item = &Step> {
-    request.plan.steps.iter().map(|step| step.shown())
+    request.plan.steps.iter().map(|step| step.for_display())
 }
 
 /// Returns the uids of the objects in a plan. Equal uids show that two plans concern the same
@@ -109,7 +109,7 @@ mod tests {
 
     /// Returns a request with a new id.
     fn request(plan: Plan) -> Request {
-        let plan = testing::shown(&plan).plan;
+        let plan = testing::masked_plan(&plan).plan;
         Request { plan, ..testing::request("checkout", testing::allow()) }
     }
 

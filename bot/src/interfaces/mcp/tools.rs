@@ -1,6 +1,6 @@
 //! The tools for AI agents and their arguments, made from the definitions of the chat commands.
 
-use crate::commands::grammar::{self, Field, OwnCommand, Takes};
+use crate::commands::grammar::{self, Field, FieldType, OwnCommand};
 use actions::{catalogue::catalogue, query::queries};
 use rmcp::model::{Tool, ToolAnnotations};
 use serde_json::{Map, Value, json};
@@ -85,12 +85,12 @@ fn schema(fields: &[Field]) -> Map<String, Value> {
     let required = fields.iter().filter(|field| field.is_required).map(|field| field.name.clone()).collect();
     let property = |field: &Field| {
         let mut property = match &field.takes {
-            Takes::Text | Takes::File => json!({"type": "string"}),
-            Takes::Number(range) => {
+            FieldType::Text | FieldType::File => json!({"type": "string"}),
+            FieldType::Number(range) => {
                 json!({"type": "integer", "minimum": range.start(), "maximum": range.end()})
             }
-            Takes::Choice(choices) => json!({"type": "string", "enum": choices}),
-            Takes::Switch => json!({"type": "boolean"}),
+            FieldType::Choice(choices) => json!({"type": "string", "enum": choices}),
+            FieldType::Switch => json!({"type": "boolean"}),
         };
         property["description"] = field.help.clone().into();
         (field.name.clone(), property)

@@ -110,7 +110,7 @@ async fn created(app: &App, cluster: &str, request: &Value) -> Result<Value, Str
         "Petrel's database does not answer; try again"
     })?;
     if who.is_none() {
-        return Err(app.gate.stranger(&actor).to_string());
+        return Err(app.gate.unknown_identity(&actor).to_string());
     }
     let mut object = request["object"].clone();
     if !object["metadata"]["labels"][ENDED].is_null() {

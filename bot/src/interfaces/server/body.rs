@@ -32,26 +32,26 @@ const MIN_PART: usize = 64;
 
 /// Limits how many request bodies one server receives at the same time. Each request holds a
 /// semaphore permit, called a place, until it has a response.
-pub struct Places {
+pub struct BodyPermits {
     medium: Arc<Semaphore>,
-    strangers: Arc<Semaphore>,
+    unknown_senders: Arc<Semaphore>,
     known: Mutex<HashMap<String, Weak<Semaphore>>>,
 }
 
-impl Default for Places {
-    fn default() -> Places {
-        Places {
+impl Default for BodyPermits {
+    fn default() -> BodyPermits {
+        BodyPermits {
             medium: Arc::new(Semaphore::new(MEDIUM_PLACES)),
-            strangers: Arc::new(Semaphore::new(PLACES)),
+            unknown_senders: Arc::new(Semaphore::new(PLACES)),
             known: Mutex::default(),
         }
     }
 }
 
-impl Places {
+impl BodyPermits {
     /// Returns the semaphore of a known sender, or the one that all unknown senders share.
     fn of(&self, sender: Option<&String>) -> Arc<Semaphore> {
-        let Some(sender) = sender else { return self.strangers.clone() };
+        let Some(sender) = sender else { return self.unknown_senders.clone() };
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(places) = known.get(sender).and_then(Weak::upgrade) {
             return places;
@@ -100,7 +100,7 @@ pub struct LimitedBody {
     within: Duration,
     /// The number of bytes that have arrived, with at least [`MIN_PART`] for each part.
     received: u64,
-    places: Arc<Places>,
+    places: Arc<BodyPermits>,
     /// The pending wait for a semaphore permit. `None` while the body does not wait.
     queue: Option<PollSemaphore>,
     sender: KnownSender,
@@ -115,13 +115,18 @@ pub enum BodyError {
 }
 
 impl LimitedBody {
-    pub fn new(body: Incoming, within: Duration, places: &Arc<Places>, sender: &KnownSender) -> LimitedBody {
+    pub fn new(
+        body: Incoming,
+        within: Duration,
+        places: &Arc<BodyPermits>,
+        sender: &KnownSender,
+    ) -> LimitedBody {
         let over = Box::pin(tokio::time::sleep(within));
         let (places, sender) = (places.clone(), sender.clone());
         LimitedBody { body, over, within, received: 0, places, queue: None, sender }
     }
 
-    /// Whether the server may read more of the body now. Takes a permit from [`Places`] if the body
+    /// Whether the server may read more of the body now. Takes a permit from [`BodyPermits`] if the body
     /// needs one. If none is free, returns false and wakes the task later. A body of unknown length
     /// counts as medium until more than `MEDIUM` bytes have arrived.
     fn has_place(&mut self, context: &mut Context<'_>) -> bool {

@@ -79,7 +79,7 @@ pub struct ConnectionPermit {
 }
 
 /// Marks a response as being in progress until this value is dropped.
-pub struct Answering(Arc<ConnectionPermit>);
+pub struct ResponseGuard(Arc<ConnectionPermit>);
 
 impl Connections {
     pub fn new(limits: ConnectionLimits) -> Connections {
@@ -217,9 +217,9 @@ impl ConnectionPermit {
     }
 
     /// Marks a response as being in progress until the caller drops the result.
-    pub fn answering(self: &Arc<Self>) -> Answering {
+    pub fn answering(self: &Arc<Self>) -> ResponseGuard {
         self.update(|entry| entry.answering += 1);
-        Answering(self.clone())
+        ResponseGuard(self.clone())
     }
 
     fn update(&self, change: impl FnOnce(&mut OpenConnection)) {
@@ -233,7 +233,7 @@ impl Drop for ConnectionPermit {
     }
 }
 
-impl Drop for Answering {
+impl Drop for ResponseGuard {
     fn drop(&mut self) {
         self.0.update(|entry| entry.answering -= 1);
     }

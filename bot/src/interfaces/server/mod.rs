@@ -13,7 +13,7 @@ use crate::config::TrustedProxies;
 use axum::Router;
 use axum::body::{Body, HttpBody};
 use axum::extract::ConnectInfo;
-use body::{LimitedBody, Places};
+use body::{BodyPermits, LimitedBody};
 use connections::{ConnectionPermit, Connections};
 use http_body_util::BodyExt;
 use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
@@ -95,7 +95,7 @@ pub async fn serve_over<G, F, S, I>(
 {
     let ServerLimits { timeouts, limits, proxies } = rules;
     let (connections, graceful) = (Connections::new(limits), GracefulShutdown::new());
-    let places = Arc::new(Places::default());
+    let places = Arc::new(BodyPermits::default());
     while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
         let (stream, peer) = match accepted {
             Ok(accepted) => accepted,
@@ -137,7 +137,7 @@ async fn serve_http<S, I>(
     info: I,
     router: Router,
     timeouts: Timeouts,
-    places: &Arc<Places>,
+    places: &Arc<BodyPermits>,
     connection: &Arc<ConnectionPermit>,
     watcher: Watcher,
 ) where

@@ -28,7 +28,7 @@ const PAGE: &str = "100";
 const PAGES: usize = 3;
 
 /// A client for Slack's Web API with one token.
-pub struct Api {
+pub struct SlackApi {
     client: SlackHyperClient,
     /// The base address, without a slash at its end.
     base: String,
@@ -49,7 +49,7 @@ pub struct Identity {
 
 /// The channel and the id of a posted message.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-pub struct Posted {
+pub struct MessageRef {
     pub channel: String,
     /// The message's id in the channel.
     pub ts: String,
@@ -58,10 +58,10 @@ pub struct Posted {
 #[derive(Deserialize)]
 struct EmptyResponse {}
 
-impl Api {
+impl SlackApi {
     /// Creates a client. `base` is a URL such as `https://slack.com/api`. Only loopback addresses
     /// may use plain HTTP.
-    pub fn new(base: &str, token: &SecretString) -> Result<Api> {
+    pub fn new(base: &str, token: &SecretString) -> Result<SlackApi> {
         let builder = HttpsConnectorBuilder::new();
         let connector = match is_loopback(base) {
             true => {
@@ -84,7 +84,7 @@ impl Api {
         let base = base.trim_end_matches('/').to_string();
         let connector = SlackClientHyperConnector::with_connector(connector).with_slack_api_url(&base);
         let token = SlackApiToken::new(token.expose_secret().into());
-        Ok(Api { client: SlackClient::new(connector), base, token })
+        Ok(SlackApi { client: SlackClient::new(connector), base, token })
     }
 
     /// Returns the owner of the token (`auth.test`).
@@ -92,9 +92,14 @@ impl Api {
         self.call("auth.test", &serde_json::json!({}), CALL_WITHIN).await
     }
 
-    /// Posts a message (`chat.postMessage`). Its metadata names the card, so that [`Api::find`]
+    /// Posts a message (`chat.postMessage`). Its metadata names the card, so that [`SlackApi::find`]
     /// finds the message.
-    pub async fn post(&self, channel: &str, message: &Message, card: &str) -> Result<Posted, SlackFailure> {
+    pub async fn post(
+        &self,
+        channel: &str,
+        message: &Message,
+        card: &str,
+    ) -> Result<MessageRef, SlackFailure> {
         let metadata = SlackMessageMetadata::new(EVENT_TYPE.into())
             .with_event_payload(HashMap::from([("card".to_string(), card.to_string())]));
         let request =
@@ -107,7 +112,7 @@ impl Api {
     }
 
     /// Edits a message (`chat.update`). Slack keeps the metadata.
-    pub async fn update(&self, at: &Posted, message: &Message) -> Result<(), SlackFailure> {
+    pub async fn update(&self, at: &MessageRef, message: &Message) -> Result<(), SlackFailure> {
         let (channel, ts) = (at.channel.as_str(), at.ts.as_str());
         let request = SlackApiChatUpdateRequest::new(channel.into(), content(message), ts.into())
             .with_link_names(false)
@@ -212,7 +217,12 @@ impl Api {
 
     /// Searches a channel's newest messages for a card. Ignores messages older than `since`, in
     /// Unix seconds.
-    pub async fn find(&self, channel: &str, card: &str, since: u64) -> Result<Option<Posted>, SlackFailure> {
+    pub async fn find(
+        &self,
+        channel: &str,
+        card: &str,
+        since: u64,
+    ) -> Result<Option<MessageRef>, SlackFailure> {
         #[derive(Deserialize)]
         struct History {
             #[serde(default)]
@@ -256,7 +266,7 @@ impl Api {
                 })
             });
             if let Some(message) = ours {
-                return Ok(Some(Posted { channel: channel.to_string(), ts: message.ts }));
+                return Ok(Some(MessageRef { channel: channel.to_string(), ts: message.ts }));
             }
             cursor =
                 history.response_metadata.and_then(|next| next.next_cursor).filter(|next| !next.is_empty());

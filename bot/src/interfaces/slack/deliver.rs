@@ -5,16 +5,16 @@
 //! finds. A message can appear twice if the search cannot see it, for example an ephemeral message
 //! or one in a channel whose history the app may not read.
 
-use super::api::{Api, Posted};
+use super::api::{MessageRef, SlackApi};
 use super::draw::{self, Message};
 use super::failure::SlackFailure;
-use super::rate_limit::{ApiMethod, RateLimit};
-use super::reply::ReplyTarget;
+use super::rate_limit::{ApiMethod, SlackRateLimit};
+use super::reply::SlackReplyTarget;
 use crate::cards::Card;
-use crate::interfaces::platform::{ChatPlatform, Undelivered};
+use crate::interfaces::platform::{ChatPlatform, DeliveryError};
 use futures::future::BoxFuture;
 use jiff::Timestamp;
-use ledger::{Actor, Delivery, Ledger, PictureId, Place};
+use ledger::{Actor, Delivery, Ledger, PictureId, RoomId};
 use slack_morphism::SlackFileId;
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -39,7 +39,7 @@ const NOT_EDITABLE: &str = "unseen";
 #[derive(Clone, Copy)]
 enum Via<'a> {
     Post { channel: &'a str },
-    Update(&'a Posted),
+    Update(&'a MessageRef),
     Ephemeral { channel: &'a str, user: &'a str },
     ResponseUrl { url: &'a str, to_all: bool },
 }
@@ -48,29 +48,29 @@ enum Via<'a> {
 enum Stopped {
     /// Slack refused the call, and nothing happened. The caller may try another method.
     Refused(SlackFailure),
-    Undelivered(Undelivered),
+    Undelivered(DeliveryError),
 }
 
-impl From<Undelivered> for Stopped {
-    fn from(undelivered: Undelivered) -> Stopped {
+impl From<DeliveryError> for Stopped {
+    fn from(undelivered: DeliveryError) -> Stopped {
         Stopped::Undelivered(undelivered)
     }
 }
 
 pub struct Slack {
-    api: Arc<Api>,
+    api: Arc<SlackApi>,
     /// Contains the pictures of cards.
     ledger: Ledger,
     /// Turns a console path into an absolute URL.
     address: Box<dyn Fn(&str) -> String + Send + Sync>,
-    rate_limit: Mutex<RateLimit>,
+    rate_limit: Mutex<SlackRateLimit>,
     /// Slack's file ids of uploaded pictures.
     files: Mutex<HashMap<PictureId, SlackFileId>>,
 }
 
 impl Slack {
     pub fn new(
-        api: Arc<Api>,
+        api: Arc<SlackApi>,
         ledger: Ledger,
         address: impl Fn(&str) -> String + Send + Sync + 'static,
     ) -> Slack {
@@ -106,11 +106,11 @@ impl Slack {
         }
     }
 
-    async fn send(&self, delivery: &Delivery, card: &Card) -> Result<String, Undelivered> {
+    async fn send(&self, delivery: &Delivery, card: &Card) -> Result<String, DeliveryError> {
         let channel = channel(&delivery.place)?;
         let picture = self.picture(card).await;
         let message = draw::message(card, &self.address, picture.as_ref());
-        let reply = ReplyTarget::of(delivery, Timestamp::now());
+        let reply = SlackReplyTarget::of(delivery, Timestamp::now());
         match (delivery.message.as_deref(), &delivery.only_for) {
             (Some(NOT_EDITABLE), _) => Ok(NOT_EDITABLE.into()),
             (Some(id), _) => self.edit(delivery, id, &message).await,
@@ -119,11 +119,11 @@ impl Slack {
         }
     }
 
-    async fn edit(&self, delivery: &Delivery, id: &str, message: &Message) -> Result<String, Undelivered> {
+    async fn edit(&self, delivery: &Delivery, id: &str, message: &Message) -> Result<String, DeliveryError> {
         match self.update(delivery, &parse_id(id)?, message).await {
             Ok(()) => Ok(id.to_string()),
             Err(Stopped::Refused(failure)) if failure.is_beyond_edit() => {
-                Err(Undelivered::gone(failure.explain("cannot edit the card")))
+                Err(DeliveryError::gone(failure.explain("cannot edit the card")))
             }
             Err(stopped) => Err(self.give_up(stopped, "edit the card")),
         }
@@ -135,9 +135,9 @@ impl Slack {
         &self,
         delivery: &Delivery,
         channel: &str,
-        reply: Option<ReplyTarget>,
+        reply: Option<SlackReplyTarget>,
         message: &Message,
-    ) -> Result<String, Undelivered> {
+    ) -> Result<String, DeliveryError> {
         let stopped = match self.post(delivery, channel, message).await {
             Ok(posted) => return Ok(message_id(&posted)),
             Err(stopped) => stopped,
@@ -177,12 +177,12 @@ impl Slack {
         delivery: &Delivery,
         channel: &str,
         actor: &Actor,
-        reply: Option<ReplyTarget>,
+        reply: Option<SlackReplyTarget>,
         message: &Message,
-    ) -> Result<String, Undelivered> {
+    ) -> Result<String, DeliveryError> {
         let user = match actor.as_str().split(':').collect::<Vec<_>>()[..] {
             ["slack", _, user] => user,
-            _ => return Err(Undelivered::later(format!("{actor} is not a Slack user"))),
+            _ => return Err(DeliveryError::later(format!("{actor} is not a Slack user"))),
         };
         if let Some(url) = reply.and_then(|reply| reply.url) {
             match self.send_message(delivery, message, Via::ResponseUrl { url: &url, to_all: false }).await {
@@ -201,7 +201,7 @@ impl Slack {
                 Err(stopped) => return Err(self.give_up(stopped, "write to the person")),
             }
         } else if channel != user {
-            // A place made by `Place::direct` names the person instead of a channel.
+            // A place made by `RoomId::direct` names the person instead of a channel.
             self.acquire(ApiMethod::Ephemeral, channel)?;
             match self.send_message(delivery, message, Via::Ephemeral { channel, user }).await {
                 Ok(_) => return Ok(NOT_EDITABLE.into()),
@@ -219,7 +219,7 @@ impl Slack {
         delivery: &Delivery,
         user: &str,
         message: &Message,
-    ) -> Result<Posted, Undelivered> {
+    ) -> Result<MessageRef, DeliveryError> {
         self.acquire(ApiMethod::Open, "")?;
         let channel = self.api.direct(user).await.map_err(|failure| {
             self.failed(ApiMethod::Open, "", &failure, "open a conversation with the person")
@@ -229,7 +229,12 @@ impl Slack {
     }
 
     /// Posts the message. If an earlier attempt has posted it already, edits that message instead.
-    async fn post(&self, delivery: &Delivery, channel: &str, message: &Message) -> Result<Posted, Stopped> {
+    async fn post(
+        &self,
+        delivery: &Delivery,
+        channel: &str,
+        message: &Message,
+    ) -> Result<MessageRef, Stopped> {
         if delivery.may_be_posted
             && let Some(posted) = self.find(delivery, channel).await?
         {
@@ -250,7 +255,7 @@ impl Slack {
         };
         if let SlackFailure::Unclear(_) = failure {
             let undelivered = self.failed(ApiMethod::Post, channel, &failure, "post the card");
-            return Err(Undelivered { after: Some(UNCLEAR), ..undelivered }.into());
+            return Err(DeliveryError { after: Some(UNCLEAR), ..undelivered }.into());
         }
         Err(match failure {
             SlackFailure::Limited(_) => {
@@ -260,7 +265,7 @@ impl Slack {
         })
     }
 
-    async fn update(&self, delivery: &Delivery, at: &Posted, message: &Message) -> Result<(), Stopped> {
+    async fn update(&self, delivery: &Delivery, at: &MessageRef, message: &Message) -> Result<(), Stopped> {
         self.acquire(ApiMethod::Update, &at.channel)?;
         match self.send_message(delivery, message, Via::Update(at)).await {
             Ok(_) => Ok(()),
@@ -279,8 +284,8 @@ impl Slack {
         delivery: &Delivery,
         message: &Message,
         via: Via<'_>,
-    ) -> Result<Posted, SlackFailure> {
-        let not_editable = |()| Posted { channel: String::new(), ts: NOT_EDITABLE.into() };
+    ) -> Result<MessageRef, SlackFailure> {
+        let not_editable = |()| MessageRef { channel: String::new(), ts: NOT_EDITABLE.into() };
         let mut message = Cow::Borrowed(message);
         loop {
             let result = match via {
@@ -310,7 +315,7 @@ impl Slack {
     }
 
     /// Searches the channel for the message of an earlier attempt.
-    async fn find(&self, delivery: &Delivery, channel: &str) -> Result<Option<Posted>, Undelivered> {
+    async fn find(&self, delivery: &Delivery, channel: &str) -> Result<Option<MessageRef>, DeliveryError> {
         self.acquire(ApiMethod::History, "")?;
         // A card's id contains its creation time (UUIDv7). No message of the card is older.
         let made = delivery.card.0.get_timestamp().map_or(0, |at| at.to_unix().0);
@@ -326,13 +331,13 @@ impl Slack {
         }
     }
 
-    fn acquire(&self, method: ApiMethod, channel: &str) -> Result<(), Undelivered> {
+    fn acquire(&self, method: ApiMethod, channel: &str) -> Result<(), DeliveryError> {
         let mut limit = self.rate_limit.lock().unwrap_or_else(PoisonError::into_inner);
-        limit.acquire(method, channel, Instant::now()).map_err(Undelivered::paced)
+        limit.acquire(method, channel, Instant::now()).map_err(DeliveryError::paced)
     }
 
     /// Converts a failure like [`Slack::undelivered`], and applies Slack's `Retry-After`.
-    fn failed(&self, method: ApiMethod, channel: &str, failure: &SlackFailure, what: &str) -> Undelivered {
+    fn failed(&self, method: ApiMethod, channel: &str, failure: &SlackFailure, what: &str) -> DeliveryError {
         if let SlackFailure::Limited(wait) = failure {
             let mut limit = self.rate_limit.lock().unwrap_or_else(PoisonError::into_inner);
             limit.limited(method, channel, *wait, Instant::now());
@@ -340,30 +345,32 @@ impl Slack {
         self.undelivered(failure, what)
     }
 
-    fn give_up(&self, stopped: Stopped, what: &str) -> Undelivered {
+    fn give_up(&self, stopped: Stopped, what: &str) -> DeliveryError {
         match stopped {
             Stopped::Refused(failure) => self.undelivered(&failure, what),
             Stopped::Undelivered(undelivered) => undelivered,
         }
     }
 
-    fn undelivered(&self, failure: &SlackFailure, what: &str) -> Undelivered {
+    fn undelivered(&self, failure: &SlackFailure, what: &str) -> DeliveryError {
         let why = failure.explain(&format!("cannot {what}"));
         let undelivered = if failure.is_about_token() {
             let mut limit = self.rate_limit.lock().unwrap_or_else(PoisonError::into_inner);
             limit.close(TOKEN_REJECTED, Instant::now());
-            Undelivered { after: Some(TOKEN_REJECTED), ..Undelivered::later(why) }
+            DeliveryError { after: Some(TOKEN_REJECTED), ..DeliveryError::later(why) }
         } else {
             match failure {
-                SlackFailure::Limited(wait) => Undelivered { after: Some(*wait), ..Undelivered::later(why) },
-                SlackFailure::Unclear(_) => Undelivered::later(why),
+                SlackFailure::Limited(wait) => {
+                    DeliveryError { after: Some(*wait), ..DeliveryError::later(why) }
+                }
+                SlackFailure::Unclear(_) => DeliveryError::later(why),
                 // Slack has not processed the picture yet. See `send_message`.
-                SlackFailure::Refused { .. } if failure.is_about_blocks() => Undelivered::later(why),
-                SlackFailure::Refused { .. } if failure.is_closed() => Undelivered::closed(why),
-                SlackFailure::Refused { .. } => Undelivered::blocked(why),
+                SlackFailure::Refused { .. } if failure.is_about_blocks() => DeliveryError::later(why),
+                SlackFailure::Refused { .. } if failure.is_closed() => DeliveryError::closed(why),
+                SlackFailure::Refused { .. } => DeliveryError::blocked(why),
             }
         };
-        Undelivered { posted_nothing: !matches!(failure, SlackFailure::Unclear(_)), ..undelivered }
+        DeliveryError { posted_nothing: !matches!(failure, SlackFailure::Unclear(_)), ..undelivered }
     }
 }
 
@@ -376,28 +383,28 @@ impl ChatPlatform for Slack {
         &'a self,
         delivery: &'a Delivery,
         card: &'a Card,
-    ) -> BoxFuture<'a, Result<String, Undelivered>> {
+    ) -> BoxFuture<'a, Result<String, DeliveryError>> {
         Box::pin(self.send(delivery, card))
     }
 }
 
 /// Returns the channel of a place, such as `C1` for `slack:T1:C1`.
-fn channel(place: &Place) -> Result<&str, Undelivered> {
+fn channel(place: &RoomId) -> Result<&str, DeliveryError> {
     let channel = place.room().split_once(':').map(|(_, channel)| channel);
-    channel
-        .filter(|channel| !channel.is_empty())
-        .ok_or_else(|| Undelivered::later(format!("{place} is not a channel; write slack:workspace:channel")))
+    channel.filter(|channel| !channel.is_empty()).ok_or_else(|| {
+        DeliveryError::later(format!("{place} is not a channel; write slack:workspace:channel"))
+    })
 }
 
 /// Formats the message id that the ledger stores. The id includes the channel, because a card can
 /// end up in a direct message instead of its room.
-fn message_id(posted: &Posted) -> String {
+fn message_id(posted: &MessageRef) -> String {
     format!("{}:{}", posted.channel, posted.ts)
 }
 
-fn parse_id(id: &str) -> Result<Posted, Undelivered> {
+fn parse_id(id: &str) -> Result<MessageRef, DeliveryError> {
     let (channel, ts) = id
         .split_once(':')
-        .ok_or_else(|| Undelivered::later(format!("'{id}' is not the id of a Slack message")))?;
-    Ok(Posted { channel: channel.into(), ts: ts.into() })
+        .ok_or_else(|| DeliveryError::later(format!("'{id}' is not the id of a Slack message")))?;
+    Ok(MessageRef { channel: channel.into(), ts: ts.into() })
 }

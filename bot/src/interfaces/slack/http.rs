@@ -2,7 +2,7 @@
 //! responses: <https://docs.slack.dev/apis/events-api> and
 //! <https://docs.slack.dev/interactivity/handling-user-interaction>.
 
-use super::receive::{Acknowledgement, Incoming, Receiver};
+use super::receive::{Acknowledgement, Receiver, SlackPayload};
 use super::signature::{self, SIGNATURE, TIMESTAMP};
 use actions::json;
 use axum::body::Bytes;
@@ -75,23 +75,25 @@ async fn receive(State(context): State<SlackEndpoint>, headers: HeaderMap, body:
 
 /// Parses a request body. JSON is an event, a form with the field `payload` is an interaction, and
 /// any other form is a command. Returns `None` for a check of the TLS certificate.
-pub fn parse(content_type: &[u8], body: &[u8]) -> Result<Option<Incoming>, String> {
+pub fn parse(content_type: &[u8], body: &[u8]) -> Result<Option<SlackPayload>, String> {
     #[derive(Deserialize)]
     struct Fields {
         payload: Option<String>,
         ssl_check: Option<String>,
     }
     if content_type.starts_with(b"application/json") || body.trim_ascii_start().starts_with(b"{") {
-        return json::read(body).map(|body| Some(Incoming::Event(body))).map_err(|error| error.to_string());
+        return json::read(body)
+            .map(|body| Some(SlackPayload::Event(body)))
+            .map_err(|error| error.to_string());
     }
     let fields: Fields = serde_urlencoded::from_bytes(body).map_err(|error| error.to_string())?;
     if let Some(payload) = fields.payload {
         let payload: Value = json::read(payload.as_bytes()).map_err(|error| error.to_string())?;
-        return Ok(Some(Incoming::Interaction(payload)));
+        return Ok(Some(SlackPayload::Interaction(payload)));
     }
     if fields.ssl_check.is_some() {
         return Ok(None);
     }
     let command = serde_urlencoded::from_bytes(body).map_err(|error| error.to_string())?;
-    Ok(Some(Incoming::Command(Box::new(command))))
+    Ok(Some(SlackPayload::Command(Box::new(command))))
 }

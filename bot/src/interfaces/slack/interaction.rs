@@ -1,6 +1,6 @@
 //! Parses clicks on Petrel's buttons, and submitted forms with a reason or a cluster's name.
 
-use super::received::{ConfirmationForm, FormMetadata, InvalidPayload, Received, arrival, place};
+use super::received::{ConfirmationForm, FormMetadata, InvalidPayload, ParsedPayload, arrival, place};
 use super::text;
 use crate::interfaces::button::ButtonPayload;
 use serde::Deserialize;
@@ -26,11 +26,11 @@ struct User {
 }
 
 /// Parses the `payload` of an interaction, which is a click or a submitted form.
-pub fn interaction(payload: Value) -> Result<Received, InvalidPayload> {
+pub fn interaction(payload: Value) -> Result<ParsedPayload, InvalidPayload> {
     match payload.get("type").and_then(Value::as_str) {
         Some("block_actions") => click(serde_json::from_value(payload).map_err(InvalidPayload::new)?),
         Some("view_submission") => submission(serde_json::from_value(payload).map_err(InvalidPayload::new)?),
-        Some(_) => Ok(Received::Ignored("an interaction that Petrel does not offer")),
+        Some(_) => Ok(ParsedPayload::Ignored("an interaction that Petrel does not offer")),
         None => Err(InvalidPayload::new("an interaction without a type")),
     }
 }
@@ -60,14 +60,14 @@ struct Pressed {
     value: Option<String>,
 }
 
-fn click(click: Click) -> Result<Received, InvalidPayload> {
+fn click(click: Click) -> Result<ParsedPayload, InvalidPayload> {
     let Some(pressed) = click.actions.iter().find(|pressed| pressed.action_id.starts_with(ACTION)) else {
-        return Ok(Received::Ignored("a click on another app's button"));
+        return Ok(ParsedPayload::Ignored("a click on another app's button"));
     };
     let clicked = pressed.value.as_deref().unwrap_or_default();
     let action = match ButtonPayload::decode(clicked) {
         Ok(action) => action,
-        Err(why) => return Ok(Received::Rejected { url: click.response_url, why: why.to_string() }),
+        Err(why) => return Ok(ParsedPayload::Rejected { url: click.response_url, why: why.to_string() }),
     };
     let team = team(click.team, &click.user)?;
     let channel = click.container.and_then(|container| container.channel_id);
@@ -79,7 +79,7 @@ fn click(click: Click) -> Result<Received, InvalidPayload> {
             click.message.as_ref().and_then(|message| message["text"].as_str()).unwrap_or_default();
         let headline = text::unescaped(text_shown.lines().next().unwrap_or_default());
         let memo = FormMetadata { clicked: clicked.to_string(), place, url: click.response_url };
-        return Ok(Received::OpenForm(Box::new(ConfirmationForm {
+        return Ok(ParsedPayload::OpenForm(Box::new(ConfirmationForm {
             trigger: click.trigger_id,
             action,
             memo,
@@ -122,9 +122,9 @@ struct InputValue {
     value: Option<String>,
 }
 
-fn submission(sent: Submission) -> Result<Received, InvalidPayload> {
+fn submission(sent: Submission) -> Result<ParsedPayload, InvalidPayload> {
     if sent.view.callback_id != FORM {
-        return Ok(Received::Ignored("another app's form"));
+        return Ok(ParsedPayload::Ignored("another app's form"));
     }
     let memo: FormMetadata =
         serde_json::from_str(&sent.view.private_metadata).map_err(InvalidPayload::new)?;
@@ -155,9 +155,9 @@ mod tests {
     use ledger::{Arrival, ChatEvent, Digest, SubjectId};
     use serde_json::json;
 
-    fn arrival(received: Result<Received, InvalidPayload>) -> Arrival {
+    fn arrival(received: Result<ParsedPayload, InvalidPayload>) -> Arrival {
         match received {
-            Ok(Received::Event(arrival)) => *arrival,
+            Ok(ParsedPayload::Event(arrival)) => *arrival,
             other => panic!("no event: {other:?}"),
         }
     }
@@ -188,7 +188,7 @@ mod tests {
         assert!(received.reply_to.unwrap().contains("https://hooks.example/1"));
 
         let guarded = button(false, true);
-        let Ok(Received::OpenForm(form)) = interaction(click_on(&guarded)) else { panic!("no form") };
+        let Ok(ParsedPayload::OpenForm(form)) = interaction(click_on(&guarded)) else { panic!("no form") };
         assert_eq!((form.trigger.as_str(), form.headline.as_str()), ("1.2.a", "title & more"));
         let sent = json!({ "type": "view_submission", "team": { "id": "T1" }, "user": { "id": "U2", "team_id": "T2" },
             "view": { "id": "V1", "hash": "h1", "callback_id": FORM, "private_metadata": json!(form.memo).to_string(),
@@ -204,11 +204,11 @@ mod tests {
     fn a_damaged_button_is_rejected_with_a_reason_and_buttons_of_other_apps_are_ignored() {
         let mut click = click_on(&button(false, false));
         click["actions"][0]["value"] = json!("approve.damaged");
-        let Ok(Received::Rejected { url: Some(_), why }) = interaction(click.clone()) else {
+        let Ok(ParsedPayload::Rejected { url: Some(_), why }) = interaction(click.clone()) else {
             panic!("not rejected")
         };
         assert!(why.contains("this button is outdated or damaged"), "{why}");
         click["actions"][0]["action_id"] = json!("somebody.else");
-        assert!(matches!(interaction(click), Ok(Received::Ignored(_))));
+        assert!(matches!(interaction(click), Ok(ParsedPayload::Ignored(_))));
     }
 }

@@ -25,7 +25,7 @@ mod text;
 use crate::app::App;
 use crate::config::slack::{SlackConfig, SlackEvents};
 use crate::workers::outbox;
-use api::Api;
+use api::SlackApi;
 pub use check::check;
 use ledger::supervise;
 use receive::Receiver;
@@ -66,8 +66,8 @@ pub fn router(app: &App) -> axum::Router<App> {
     }
 }
 
-fn client(api_url: &str, token: &secrecy::SecretString) -> Option<Arc<Api>> {
-    let api = Api::new(api_url, token);
+fn client(api_url: &str, token: &secrecy::SecretString) -> Option<Arc<SlackApi>> {
+    let api = SlackApi::new(api_url, token);
     api.inspect_err(|error| tracing::error!(error = format!("{error:#}"), "cannot use Slack"))
         .ok()
         .map(Arc::new)
@@ -75,7 +75,7 @@ fn client(api_url: &str, token: &secrecy::SecretString) -> Option<Arc<Api>> {
 
 /// Logs whether Slack accepts the bot token. Startup does not wait for this check, because Slack
 /// may be down.
-async fn test_token(api: Arc<Api>) {
+async fn test_token(api: Arc<SlackApi>) {
     match api.identity().await {
         Ok(who) => tracing::info!(
             slack.user = who.user_id,

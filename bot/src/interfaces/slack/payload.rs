@@ -3,7 +3,7 @@
 //! The types here contain only the fields that Petrel needs. slack-morphism has types for whole
 //! payloads, but with them, a single field in an unexpected format would lose the event.
 
-use super::received::{InvalidPayload, Received, arrival, place};
+use super::received::{InvalidPayload, ParsedPayload, arrival, place};
 use super::text;
 use crate::commands::files;
 use ledger::ChatEvent;
@@ -55,25 +55,25 @@ struct SharedFile {
 }
 
 /// Parses an event. Mentions of the app and direct messages to it become command lines.
-pub fn event(payload: Value) -> Result<Received, InvalidPayload> {
+pub fn event(payload: Value) -> Result<ParsedPayload, InvalidPayload> {
     let outer: Outer = serde_json::from_value(payload).map_err(InvalidPayload::new)?;
     match outer.kind.as_str() {
         "url_verification" => {
-            return outer.challenge.map(Received::Challenge).ok_or(InvalidPayload::new("no challenge"));
+            return outer.challenge.map(ParsedPayload::Challenge).ok_or(InvalidPayload::new("no challenge"));
         }
         "event_callback" => {}
         // Ignore other callbacks, such as `app_rate_limited`.
-        _ => return Ok(Received::Ignored("not an event")),
+        _ => return Ok(ParsedPayload::Ignored("not an event")),
     }
     let event_id = outer.event_id.ok_or(InvalidPayload::new("no event_id"))?;
     let message: MessageEvent = serde_json::from_value(outer.event.ok_or(InvalidPayload::new("no event"))?)
         .map_err(InvalidPayload::new)?;
     let is_said = message.subtype.as_deref().is_none_or(|subtype| subtype == "file_share");
     if !is_said || message.edited.is_some() {
-        return Ok(Received::Ignored("an edit or a system message"));
+        return Ok(ParsedPayload::Ignored("an edit or a system message"));
     }
     if message.bot_id.is_some() {
-        return Ok(Received::Ignored("a message from an app"));
+        return Ok(ParsedPayload::Ignored("a message from an app"));
     }
     let channel = message.channel.as_ref().and_then(Value::as_str).unwrap_or_default();
     let is_direct = message.channel_type.as_deref().map_or(channel.starts_with('D'), |kind| kind == "im");
@@ -81,13 +81,13 @@ pub fn event(payload: Value) -> Result<Received, InvalidPayload> {
     if !(is_mention || message.kind == "message" && is_direct) {
         // Slack can send a mention twice, also as an event of type `message`. Ignore the second
         // one.
-        return Ok(Received::Ignored("neither a mention nor a direct message"));
+        return Ok(ParsedPayload::Ignored("neither a mention nor a direct message"));
     }
     let bot = outer.authorizations.iter().find(|authorization| authorization.is_bot);
     let app = bot.and_then(|bot| bot.user_id.as_deref());
     let user = message.user.ok_or(InvalidPayload::new("no user"))?;
     if app == Some(user.as_str()) {
-        return Ok(Received::Ignored("Petrel's own message"));
+        return Ok(ParsedPayload::Ignored("Petrel's own message"));
     }
     let home = outer.context_team_id.or(outer.team_id).ok_or(InvalidPayload::new("no team_id"))?;
     // In a channel that workspaces share, identify people by their own workspace.
@@ -121,7 +121,7 @@ pub struct SlashCommand {
 }
 
 /// Parses a slash command. `/petrel` without a text becomes an empty command line.
-pub fn command(command: SlashCommand) -> Result<Received, InvalidPayload> {
+pub fn command(command: SlashCommand) -> Result<ParsedPayload, InvalidPayload> {
     if !command.command.starts_with('/') {
         return Err(InvalidPayload::new("a command without a slash"));
     }
@@ -146,15 +146,15 @@ mod tests {
                 "authorizations": [{ "team_id": "T1", "user_id": "U0", "is_bot": true }], "event": event })
     }
 
-    fn arrival(received: Result<Received, InvalidPayload>) -> Arrival {
+    fn arrival(received: Result<ParsedPayload, InvalidPayload>) -> Arrival {
         match received {
-            Ok(Received::Event(arrival)) => *arrival,
+            Ok(ParsedPayload::Event(arrival)) => *arrival,
             other => panic!("no event: {other:?}"),
         }
     }
 
     fn is_ignored(event: Value) -> bool {
-        matches!(super::event(callback(event)), Ok(Received::Ignored(_)))
+        matches!(super::event(callback(event)), Ok(ParsedPayload::Ignored(_)))
     }
 
     #[test]

@@ -37,7 +37,7 @@ impl ApiMethod {
 }
 
 #[derive(Debug, Default)]
-pub struct RateLimit {
+pub struct SlackRateLimit {
     /// The time at which each bucket is full again, by method and channel.
     full_at: HashMap<(ApiMethod, String), Instant>,
     /// When each pause that Slack demanded ends. The key is the method (`None` for all) and the
@@ -45,7 +45,7 @@ pub struct RateLimit {
     closed: HashMap<(Option<ApiMethod>, String), Instant>,
 }
 
-impl RateLimit {
+impl SlackRateLimit {
     /// Allows a call now, or returns the time until the next call is allowed.
     pub fn acquire(&mut self, method: ApiMethod, channel: &str, now: Instant) -> Result<(), Duration> {
         self.forget_old(now);
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn each_channel_takes_one_message_per_second() {
-        let (mut limit, start) = (RateLimit::default(), Instant::now());
+        let (mut limit, start) = (SlackRateLimit::default(), Instant::now());
         let mut post = |channel: &str, at| limit.acquire(ApiMethod::Post, channel, start + ms(at));
         assert_eq!(post("C1", 0), Ok(()));
         assert_eq!(post("C1", 0), Err(ms(1000)));
@@ -111,7 +111,7 @@ mod tests {
     /// Simulates the outbox, which claims the oldest due card and pauses the room for each wait.
     #[test]
     fn a_backlog_of_200_cards_is_posted_in_200_seconds() {
-        let (mut limit, start) = (RateLimit::default(), Instant::now());
+        let (mut limit, start) = (SlackRateLimit::default(), Instant::now());
         let (mut now, mut waiting) = (start, 200);
         while waiting > 0 {
             assert!(now - start < Duration::from_secs(205), "{waiting} cards still wait");
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn edits_can_come_in_a_burst_and_then_at_the_rate_of_their_tier() {
-        let (mut limit, start) = (RateLimit::default(), Instant::now());
+        let (mut limit, start) = (SlackRateLimit::default(), Instant::now());
         let mut edit = |at| limit.acquire(ApiMethod::Update, "C1", start + ms(at));
         assert!((0..50).all(|_| edit(0) == Ok(())));
         assert_eq!(edit(0), Err(ms(1200)));
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn a_channel_that_must_wait_delays_no_other() {
-        let (mut limit, now) = (RateLimit::default(), Instant::now());
+        let (mut limit, now) = (SlackRateLimit::default(), Instant::now());
         limit.limited(ApiMethod::Post, "C1", ms(5000), now);
         assert_eq!(limit.acquire(ApiMethod::Post, "C1", now), Err(ms(5000)));
         assert_eq!(limit.acquire(ApiMethod::Post, "C2", now), Ok(()));
@@ -154,7 +154,7 @@ mod tests {
     proptest! {
         #[test]
         fn posts_are_never_less_than_a_second_apart(calls in proptest::collection::vec(0..400u64, 1..200)) {
-            let (mut limit, start) = (RateLimit::default(), Instant::now());
+            let (mut limit, start) = (SlackRateLimit::default(), Instant::now());
             let (mut at, mut last) = (0, None::<u64>);
             for later in calls {
                 at += later;

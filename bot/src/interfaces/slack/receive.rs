@@ -2,12 +2,12 @@
 //! it acknowledges it. The inbox recognises a repeated event by its `event_id` or `trigger_id`, so
 //! Petrel handles each event once.
 
-use super::api::Api;
+use super::api::SlackApi;
 use super::draw;
 use super::interaction::{INPUT, interaction};
 use super::payload::{self, SlashCommand};
-use super::received::{ConfirmationForm, Received};
-use super::reply::ReplyTarget;
+use super::received::{ConfirmationForm, ParsedPayload};
+use super::reply::SlackReplyTarget;
 use crate::{app::App, interfaces::button::ButtonPayload, workers::inbox};
 use jiff::Timestamp;
 use ledger::{Arrival, ChatEvent};
@@ -30,7 +30,7 @@ const UNSURE: &str = "Petrel's database is slow, and your command may or may not
 
 /// A payload from Slack.
 #[derive(Debug)]
-pub enum Incoming {
+pub enum SlackPayload {
     /// The body of an Events API request.
     Event(Value),
     Command(Box<SlashCommand>),
@@ -49,7 +49,7 @@ pub enum Acknowledgement {
 
 pub struct Receiver {
     pub(super) app: App,
-    api: Arc<Api>,
+    api: Arc<SlackApi>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,28 +60,28 @@ enum IsStored {
 }
 
 impl Receiver {
-    pub fn new(app: App, api: Arc<Api>) -> Receiver {
+    pub fn new(app: App, api: Arc<SlackApi>) -> Receiver {
         Receiver { app, api }
     }
 
     /// Handles a payload and returns the response. Returns `Ack` for an event only after storing
     /// it.
-    pub async fn receive(&self, incoming: Incoming) -> Acknowledgement {
+    pub async fn receive(&self, incoming: SlackPayload) -> Acknowledgement {
         let started = Instant::now();
         let kind = match &incoming {
-            Incoming::Event(_) => "event",
-            Incoming::Command(_) => "command",
-            Incoming::Interaction(_) => "interaction",
+            SlackPayload::Event(_) => "event",
+            SlackPayload::Command(_) => "command",
+            SlackPayload::Interaction(_) => "interaction",
         };
         let is_form =
-            matches!(&incoming, Incoming::Interaction(payload) if payload["type"] == "view_submission");
+            matches!(&incoming, SlackPayload::Interaction(payload) if payload["type"] == "view_submission");
         let received = match incoming {
-            Incoming::Event(payload) => payload::event(payload),
-            Incoming::Command(command) => payload::command(*command),
-            Incoming::Interaction(payload) => interaction(payload),
+            SlackPayload::Event(payload) => payload::event(payload),
+            SlackPayload::Command(command) => payload::command(*command),
+            SlackPayload::Interaction(payload) => interaction(payload),
         };
         match received {
-            Ok(Received::Event(arrival)) => {
+            Ok(ParsedPayload::Event(arrival)) => {
                 if is_form && let Some(why) = self.wrong_cluster(&arrival).await {
                     return keep_form_open(&why);
                 }
@@ -95,16 +95,18 @@ impl Receiver {
                     IsStored::Unsure => self.report_possible_loss(UNSURE, kind, is_form, &arrival),
                 }
             }
-            Ok(Received::OpenForm(form)) => {
+            Ok(ParsedPayload::OpenForm(form)) => {
                 self.open_form(*form).await;
                 Acknowledgement::Ack
             }
-            Ok(Received::Challenge(challenge)) => Acknowledgement::Body(json!({ "challenge": challenge })),
-            Ok(Received::Rejected { url, why }) => {
+            Ok(ParsedPayload::Challenge(challenge)) => {
+                Acknowledgement::Body(json!({ "challenge": challenge }))
+            }
+            Ok(ParsedPayload::Rejected { url, why }) => {
                 self.tell(url, why);
                 Acknowledgement::Ack
             }
-            Ok(Received::Ignored(why)) => {
+            Ok(ParsedPayload::Ignored(why)) => {
                 tracing::debug!(slack.kind = kind, why, "ignored an event from Slack");
                 Acknowledgement::Ack
             }
@@ -167,7 +169,7 @@ impl Receiver {
             _ if is_form => keep_form_open(why),
             _ => {
                 let reply = arrival.reply_to.as_deref().and_then(|text| serde_json::from_str(text).ok());
-                self.tell(reply.and_then(|reply: ReplyTarget| reply.url), why.to_string());
+                self.tell(reply.and_then(|reply: SlackReplyTarget| reply.url), why.to_string());
                 Acknowledgement::Ack
             }
         }
@@ -191,7 +193,7 @@ fn keep_form_open(why: &str) -> Acknowledgement {
     Acknowledgement::Body(json!({ "response_action": "errors", "errors": { INPUT.0: why } }))
 }
 
-async fn open_form(api: Arc<Api>, form: ConfirmationForm) {
+async fn open_form(api: Arc<SlackApi>, form: ConfirmationForm) {
     let Err(failure) = api.open_form(&form.trigger, &draw::form(&form)).await else { return };
     // Slack sent the click twice, and the form is already open.
     if failure.code() == "exchanged_trigger_id" {
@@ -213,7 +215,7 @@ async fn open_form(api: Arc<Api>, form: ConfirmationForm) {
 }
 
 /// Shows a text to the person who clicked.
-async fn tell(api: &Api, url: Option<String>, why: &str) {
+async fn tell(api: &SlackApi, url: Option<String>, why: &str) {
     let Some(url) = url else { return };
     if let Err(failure) = api.respond(&url, &draw::sentence(why), false).await {
         tracing::warn!("{}", failure.explain("could not send an error message to a person on Slack"));

@@ -1,12 +1,12 @@
 //! The result of parsing a payload from Slack, which tells the receiver what to do.
 
-use super::reply::ReplyTarget;
+use super::reply::SlackReplyTarget;
 use crate::interfaces::button::ButtonPayload;
-use ledger::{Actor, Arrival, ChatEvent, Place};
+use ledger::{Actor, Arrival, ChatEvent, RoomId};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Received {
+pub enum ParsedPayload {
     /// The receiver stores this event and handles it.
     Event(Box<Arrival>),
     /// The receiver opens this form. The click counts when the person submits the form.
@@ -48,30 +48,30 @@ pub struct FormMetadata {
     /// The encoded `ButtonPayload` of the clicked button.
     pub clicked: String,
     /// The channel that contains the clicked card.
-    pub place: Place,
+    pub place: RoomId,
     /// The `response_url` of the click.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
 }
 
-pub fn place(team: &str, channel: &str) -> Result<Place, InvalidPayload> {
-    Ok(Place(format!("slack:{}:{}", id(team)?, id(channel)?)))
+pub fn place(team: &str, channel: &str) -> Result<RoomId, InvalidPayload> {
+    Ok(RoomId(format!("slack:{}:{}", id(team)?, id(channel)?)))
 }
 
 /// Converts an event for the inbox. `key` must be the same if Slack repeats the event.
 pub fn arrival(
     key: String,
     (team, user): (&str, &str),
-    place: Place,
+    place: RoomId,
     event: ChatEvent,
     url: Option<String>,
-) -> Result<Received, InvalidPayload> {
+) -> Result<ParsedPayload, InvalidPayload> {
     let actor: Actor = format!("slack:{}:{}", id(team)?, id(user)?).parse().map_err(InvalidPayload::new)?;
-    let reply_to = Some(ReplyTarget { user: user.to_string(), url }.encode());
+    let reply_to = Some(SlackReplyTarget { user: user.to_string(), url }.encode());
     if key.len() > 300 || key.contains(|c: char| !c.is_ascii_graphic()) {
         return Err(InvalidPayload::new("the event's id is too long, or is not printable ASCII"));
     }
-    Ok(Received::Event(Box::new(Arrival { key, actor, place, event, reply_to })))
+    Ok(ParsedPayload::Event(Box::new(Arrival { key, actor, place, event, reply_to })))
 }
 
 /// Slack's ids consist of letters and digits.

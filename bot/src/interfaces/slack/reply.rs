@@ -8,7 +8,7 @@ use std::time::Duration;
 const URL_LASTS: Duration = Duration::from_secs(29 * 60);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReplyTarget {
+pub struct SlackReplyTarget {
     /// The person's user id. Petrel sends a direct message if the app is not in the channel.
     pub user: String,
     /// The `response_url` of a command or click. Slack accepts five messages there, even if the app
@@ -17,15 +17,15 @@ pub struct ReplyTarget {
     pub url: Option<String>,
 }
 
-impl ReplyTarget {
+impl SlackReplyTarget {
     pub fn encode(&self) -> String {
         serde_json::json!(self).to_string()
     }
 
     /// Returns the reply target of a delivery. Omits a `response_url` that has expired at `now`.
-    pub fn of(delivery: &ledger::Delivery, now: jiff::Timestamp) -> Option<ReplyTarget> {
+    pub fn of(delivery: &ledger::Delivery, now: jiff::Timestamp) -> Option<SlackReplyTarget> {
         let reply = delivery.reply.as_ref()?;
-        let mut target: ReplyTarget = serde_json::from_str(&reply.to).ok()?;
+        let mut target: SlackReplyTarget = serde_json::from_str(&reply.to).ok()?;
         let age = now.duration_since(reply.at);
         if age >= jiff::SignedDuration::try_from(URL_LASTS).unwrap_or_default() {
             target.url = None;

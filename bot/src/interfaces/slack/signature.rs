@@ -14,7 +14,7 @@ pub const WINDOW: u64 = 300;
 
 /// Why a request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NotSlack {
+pub enum SignatureError {
     #[error("the headers x-slack-signature and x-slack-request-timestamp are missing or malformed")]
     Malformed,
     /// The request was signed with another secret, or changed in transit.
@@ -32,20 +32,22 @@ pub fn verify(
     timestamp: Option<&[u8]>,
     body: &[u8],
     now: i64,
-) -> Result<(), NotSlack> {
-    let (Some(signature), Some(timestamp)) = (signature, timestamp) else { return Err(NotSlack::Malformed) };
-    let claimed = signature.strip_prefix(b"v0=").ok_or(NotSlack::Malformed)?;
-    let claimed = hex::decode(claimed).map_err(|_| NotSlack::Malformed)?;
+) -> Result<(), SignatureError> {
+    let (Some(signature), Some(timestamp)) = (signature, timestamp) else {
+        return Err(SignatureError::Malformed);
+    };
+    let claimed = signature.strip_prefix(b"v0=").ok_or(SignatureError::Malformed)?;
+    let claimed = hex::decode(claimed).map_err(|_| SignatureError::Malformed)?;
     let is_number =
         !timestamp.is_empty() && timestamp.len() <= 12 && timestamp.iter().all(u8::is_ascii_digit);
     let sent: i64 = str::from_utf8(timestamp)
         .ok()
         .filter(|_| is_number)
         .and_then(|text| text.parse().ok())
-        .ok_or(NotSlack::Malformed)?;
-    mac(secret, timestamp, body).verify_slice(&claimed).map_err(|_| NotSlack::Wrong)?;
+        .ok_or(SignatureError::Malformed)?;
+    mac(secret, timestamp, body).verify_slice(&claimed).map_err(|_| SignatureError::Wrong)?;
     if now.abs_diff(sent) > WINDOW {
-        return Err(NotSlack::OutOfTime);
+        return Err(SignatureError::OutOfTime);
     }
     Ok(())
 }
@@ -73,7 +75,7 @@ mod tests {
     const SIGNED: &[u8] = b"v0=a2114d57b48eac39b9ad189dd8316235a7b4a8d21a10bd27519666489c69b503";
     const SENT: i64 = 1_531_420_618;
 
-    fn at(now: i64) -> Result<(), NotSlack> {
+    fn at(now: i64) -> Result<(), SignatureError> {
         verify(SECRET, Some(SIGNED), Some(b"1531420618"), BODY, now)
     }
 
@@ -84,22 +86,22 @@ mod tests {
             assert_eq!(at(now), Ok(()));
         }
         for now in [SENT - 301, SENT + 301, i64::MIN, i64::MAX] {
-            assert_eq!(at(now), Err(NotSlack::OutOfTime));
+            assert_eq!(at(now), Err(SignatureError::OutOfTime));
         }
     }
 
     #[test]
     fn another_secret_body_or_time_is_refused() {
-        assert_eq!(verify(b"x", Some(SIGNED), Some(b"1531420618"), BODY, SENT), Err(NotSlack::Wrong));
-        assert_eq!(verify(SECRET, Some(SIGNED), Some(b"1531420619"), BODY, SENT), Err(NotSlack::Wrong));
-        assert_eq!(verify(SECRET, Some(SIGNED), Some(b"1531420618"), b"", SENT), Err(NotSlack::Wrong));
+        assert_eq!(verify(b"x", Some(SIGNED), Some(b"1531420618"), BODY, SENT), Err(SignatureError::Wrong));
+        assert_eq!(verify(SECRET, Some(SIGNED), Some(b"1531420619"), BODY, SENT), Err(SignatureError::Wrong));
+        assert_eq!(verify(SECRET, Some(SIGNED), Some(b"1531420618"), b"", SENT), Err(SignatureError::Wrong));
         assert_eq!(
             verify(SECRET, Some(&SIGNED[..40]), Some(b"1531420618"), BODY, SENT),
-            Err(NotSlack::Malformed)
+            Err(SignatureError::Malformed)
         );
         assert_eq!(
             verify(SECRET, Some(&SIGNED[..41]), Some(b"1531420618"), BODY, SENT),
-            Err(NotSlack::Wrong)
+            Err(SignatureError::Wrong)
         );
     }
 
@@ -107,7 +109,10 @@ mod tests {
     fn missing_and_malformed_headers_are_refused() {
         for signature in [None, Some(&b""[..]), Some(b"v0="), Some(b"v1=00"), Some(b"v0=zz"), Some(b"\xff")] {
             let refused = verify(SECRET, signature, Some(b"1531420618"), BODY, SENT);
-            assert!(matches!(refused, Err(NotSlack::Malformed | NotSlack::Wrong)), "{signature:?}");
+            assert!(
+                matches!(refused, Err(SignatureError::Malformed | SignatureError::Wrong)),
+                "{signature:?}"
+            );
         }
         for time in [
             None,
@@ -117,7 +122,11 @@ mod tests {
             Some(b"1e9"),
             Some(b"9999999999999999999"),
         ] {
-            assert_eq!(verify(SECRET, Some(SIGNED), time, BODY, SENT), Err(NotSlack::Malformed), "{time:?}");
+            assert_eq!(
+                verify(SECRET, Some(SIGNED), time, BODY, SENT),
+                Err(SignatureError::Malformed),
+                "{time:?}"
+            );
         }
     }
 }

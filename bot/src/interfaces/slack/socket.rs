@@ -6,9 +6,9 @@
 //! each envelope in its own task. When Slack announces that it will close a socket, Petrel first
 //! opens the next one.
 
-use super::api::Api;
+use super::api::SlackApi;
 use super::failure::SlackFailure;
-use super::receive::{Acknowledgement, Incoming, Receiver};
+use super::receive::{Acknowledgement, Receiver, SlackPayload};
 use crate::config::slack::is_loopback;
 use futures::{SinkExt, StreamExt};
 use serde::Deserialize;
@@ -42,13 +42,13 @@ const BRIEF: Duration = Duration::from_secs(5);
 const DELAYS: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(30));
 
 /// Receives events from Slack until `stop` is cancelled.
-pub async fn listen(api: Arc<Api>, receiver: Arc<Receiver>, stop: CancellationToken) {
+pub async fn listen(api: Arc<SlackApi>, receiver: Arc<Receiver>, stop: CancellationToken) {
     let sockets = (0..SOCKETS).map(|number| keep_open(number, api.clone(), receiver.clone(), stop.clone()));
     futures::future::join_all(sockets).await;
 }
 
 /// Keeps one socket open, and reads the sockets that it replaced until they are closed.
-async fn keep_open(number: usize, api: Arc<Api>, receiver: Arc<Receiver>, stop: CancellationToken) {
+async fn keep_open(number: usize, api: Arc<SlackApi>, receiver: Arc<Receiver>, stop: CancellationToken) {
     let mut readers = JoinSet::new();
     let mut attempts = 0;
     while !stop.is_cancelled() {
@@ -97,7 +97,7 @@ struct NotOpened {
 type Socket = tokio_tungstenite::WebSocketStream<tokio_tungstenite::MaybeTlsStream<tokio::net::TcpStream>>;
 
 /// Requests a URL from Slack, connects to it, and waits for Slack's `hello` message.
-async fn open(api: &Api) -> Result<Socket, NotOpened> {
+async fn open(api: &SlackApi) -> Result<Socket, NotOpened> {
     let url = api.socket().await.map_err(|failure| {
         let delay = match &failure {
             SlackFailure::Limited(wait) => Some(*wait),
@@ -271,13 +271,13 @@ async fn handle(receiver: &Receiver, envelope: Envelope) -> Option<String> {
 }
 
 /// Parses an envelope's payload. Returns `None` for kinds that Petrel does not use.
-fn parse(kind: &str, payload: Value) -> Result<Option<Incoming>, String> {
+fn parse(kind: &str, payload: Value) -> Result<Option<SlackPayload>, String> {
     Ok(match kind {
-        "events_api" => Some(Incoming::Event(payload)),
-        "interactive" => Some(Incoming::Interaction(payload)),
+        "events_api" => Some(SlackPayload::Event(payload)),
+        "interactive" => Some(SlackPayload::Interaction(payload)),
         "slash_commands" => {
             let command = serde_json::from_value(payload).map_err(|error| error.to_string())?;
-            Some(Incoming::Command(Box::new(command)))
+            Some(SlackPayload::Command(Box::new(command)))
         }
         _ => None,
     })

@@ -27,7 +27,7 @@ pub fn typed(text: &str, app: Option<&str>, mentioned: bool) -> String {
                 removed = true;
                 line.push(' ');
             }
-            false => line.push_str(&shown(reference)),
+            false => line.push_str(&reference_text(reference)),
         }
         rest = &rest[start + end + 1..];
     }
@@ -36,7 +36,7 @@ pub fn typed(text: &str, app: Option<&str>, mentioned: bool) -> String {
 }
 
 /// Formats a reference as Slack shows it to people: its label, or its id if it has no label.
-fn shown(reference: &str) -> String {
+fn reference_text(reference: &str) -> String {
     let (what, label) = match reference.split_once('|') {
         Some((what, label)) if !label.is_empty() => (what, Some(unescaped(label))),
         Some((what, _)) => (what, None),

@@ -4,7 +4,7 @@ use super::signature::is_valid;
 use crate::{
     app::App,
     config::{Intake, IntakeKind, Proof},
-    interfaces::{api::Problem, bearer, server::KnownSender},
+    interfaces::{api::ApiProblem, bearer, server::KnownSender},
 };
 use actions::secret::hide;
 use axum::{
@@ -28,12 +28,12 @@ const USUAL_BYTES: usize = 1024;
 pub(super) struct WebhookRefusal {
     /// The reason as a label of the metric `petrel_intake_refused`.
     pub reason: &'static str,
-    pub problem: Problem,
+    pub problem: ApiProblem,
 }
 
 impl WebhookRefusal {
     pub fn new(reason: &'static str, status: StatusCode, title: &str, detail: &str) -> Box<WebhookRefusal> {
-        Box::new(WebhookRefusal { reason, problem: Problem::new(status, title, detail) })
+        Box::new(WebhookRefusal { reason, problem: ApiProblem::new(status, title, detail) })
     }
 
     /// Returns the same response for a wrong token and for an unknown intake, so that nobody can
@@ -110,7 +110,7 @@ pub(super) fn unreadable(error: ReadError) -> Box<WebhookRefusal> {
 
 /// Returns an error that makes the sender retry.
 pub(super) fn unavailable(error: LedgerError) -> Box<WebhookRefusal> {
-    let problem = Problem { status: StatusCode::SERVICE_UNAVAILABLE.as_u16(), ..Problem::from(error) };
+    let problem = ApiProblem { status: StatusCode::SERVICE_UNAVAILABLE.as_u16(), ..ApiProblem::from(error) };
     Box::new(WebhookRefusal { reason: "database", problem })
 }
 

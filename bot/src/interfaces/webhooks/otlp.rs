@@ -18,7 +18,7 @@ use axum::{
 use flate2::read::MultiGzDecoder;
 use heal::intake::{
     AllowedClusters, IntakeContext,
-    otlp::{self, Encoding, OtlpMessage, Rejected, Signal},
+    otlp::{self, Encoding, OtlpMessage, RejectedRecords, Signal},
 };
 use jiff::Timestamp;
 use sha2::{Digest, Sha256};
@@ -68,7 +68,7 @@ async fn store(
     signal: Signal,
     encoding: Encoding,
     request: Request,
-) -> Result<Rejected, Box<WebhookRefusal>> {
+) -> Result<RejectedRecords, Box<WebhookRefusal>> {
     let (headers, body) = accept(app, intake, request).await?;
     let mut logs = app.healer.otlp.turn(&intake.name).await;
     let body = match header(&headers, CONTENT_ENCODING.as_str()) {
@@ -88,7 +88,7 @@ async fn store(
     let received = otlp::receive(&app.healer, &intake.name, &mut logs, message, id, context).await;
     let rejected = received.map_err(unavailable)?;
     if rejected.count > 0 {
-        let Rejected { count, why } = &rejected;
+        let RejectedRecords { count, why } = &rejected;
         tracing::warn!(intake = intake.name, count, why, "rejected some records of an OpenTelemetry message");
     }
     Ok(rejected)

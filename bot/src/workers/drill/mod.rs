@@ -9,7 +9,7 @@ use super::notice::tell_rooms;
 use crate::access::Guard;
 use crate::app::App;
 use crate::cards::{Card, Tone, draw};
-use actions::policy::{Access, Who};
+use actions::policy::{Access, Principal};
 use heal::incident::Incident;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{DrillRow, LedgerError, Request, RequestFilter, RequestId, RequestView, Ticker};
@@ -66,7 +66,7 @@ async fn of(app: &App, id: RequestId, now: Timestamp) -> Result<Option<DrillRepo
 /// Returns the report of a drill if this person may read it.
 pub async fn report_for(
     app: &App,
-    who: &Who,
+    who: &Principal,
     id: RequestId,
     now: Timestamp,
 ) -> Result<Option<DrillReport>, LedgerError> {
@@ -77,7 +77,7 @@ pub async fn report_for(
 }
 
 /// Whether a person may read a report.
-fn may_read(app: &App, who: &Who, drill: &Request, now: Timestamp) -> bool {
+fn may_read(app: &App, who: &Principal, drill: &Request, now: Timestamp) -> bool {
     app.may_query(who, &access(drill), now).is_ok()
 }
 
@@ -108,7 +108,7 @@ fn card(app: &App, drill: &Request, report: &DrillReport) -> Card {
 /// until Petrel has created its fault.
 pub async fn newest(
     app: &App,
-    who: &Who,
+    who: &Principal,
     limit: u32,
     now: Timestamp,
 ) -> Result<Vec<(Request, Option<DrillReport>)>, LedgerError> {

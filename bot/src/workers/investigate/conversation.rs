@@ -8,7 +8,7 @@ use crate::config::{AgentLimits, LanguageModel};
 use crate::interfaces::console::address;
 use crate::interfaces::mcp::agent::{Agent, ToolResult};
 use crate::interfaces::mcp::{as_data, tools};
-use actions::{cluster::by_word, policy::Who, secret::hide};
+use actions::{cluster::by_word, policy::Principal, secret::hide};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Actor, Investigation, LedgerError, ModelUsage, Request};
 use serde_json::{Map, Value, json};
@@ -61,7 +61,7 @@ struct Conversation<'a> {
     model: &'a LanguageModel,
     asked: &'a Investigation,
     agent: Agent,
-    who: Who,
+    who: Principal,
     tools: Vec<Value>,
     messages: Vec<Value>,
     called: BTreeSet<String>,

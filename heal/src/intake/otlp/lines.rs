@@ -2,7 +2,7 @@
 //! so that log rules can read them.
 
 use super::{
-    message::{OtlpMessage, Rejected, ResourceRecords, SEND_LESS, Signal},
+    message::{OtlpMessage, RejectedRecords, ResourceRecords, SEND_LESS, Signal},
     parts::decode,
     reader::{MAX_LOGS, NewLines},
     resource::{members, of_resource, source, subject, text, time, value},
@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 pub struct Records {
     /// Log lines by the key of their log.
     pub logs: BTreeMap<String, Vec<NewLines>>,
-    pub rejected: Rejected,
+    pub rejected: RejectedRecords,
 }
 
 impl Records {

@@ -2,7 +2,7 @@
 
 use super::{
     lines::Records,
-    message::Rejected,
+    message::RejectedRecords,
     reader::{LogReader, RuleResults},
     resource::{Services, find_workload},
 };
@@ -30,7 +30,7 @@ pub(super) async fn read(
     Records { logs, mut rejected }: Records,
     id: u64,
     now: Timestamp,
-) -> Result<Rejected, LedgerError> {
+) -> Result<RejectedRecords, LedgerError> {
     if logs.is_empty() {
         return Ok(rejected);
     }

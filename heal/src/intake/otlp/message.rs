@@ -48,13 +48,13 @@ pub(super) struct ResourceRecords {
 
 /// The records of a message that Petrel rejected.
 #[derive(Debug, Default)]
-pub struct Rejected {
+pub struct RejectedRecords {
     pub count: i64,
     /// Why the first rejected record was rejected.
     pub why: String,
 }
 
-impl Rejected {
+impl RejectedRecords {
     pub(super) fn add(&mut self, count: usize, why: String) {
         if self.count == 0 {
             self.why = why;
@@ -118,8 +118,8 @@ fn groups(body: Bytes) -> Result<Vec<ResourceRecords>, ReadError> {
 }
 
 /// Returns the answer to an accepted message.
-pub fn answer(signal: Signal, encoding: Encoding, rejected: Rejected) -> Vec<u8> {
-    let Rejected { count, why } = rejected;
+pub fn answer(signal: Signal, encoding: Encoding, rejected: RejectedRecords) -> Vec<u8> {
+    let RejectedRecords { count, why } = rejected;
     if encoding == Encoding::Json {
         let field = match signal {
             Signal::Logs => "rejectedLogRecords",

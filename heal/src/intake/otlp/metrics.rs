@@ -2,7 +2,7 @@
 //! if a rule refers to them: `on event "queue.size" where labels.value > 100`.
 
 use super::{
-    message::{MAX_RECORDS, OtlpMessage, Rejected, ResourceRecords, SEND_LESS},
+    message::{MAX_RECORDS, OtlpMessage, RejectedRecords, ResourceRecords, SEND_LESS},
     parts::{decode, parts},
     resource::{MAX_SERVICES, Services, find_workload, labels, of_resource, subject, time},
 };
@@ -48,7 +48,7 @@ struct NewEvents {
     /// The active problems of each cluster.
     active: BTreeMap<String, BTreeMap<Fingerprint, Event>>,
     events: BTreeMap<Fingerprint, Event>,
-    rejected: Rejected,
+    rejected: RejectedRecords,
 }
 
 impl NewEvents {
@@ -80,7 +80,7 @@ pub(super) async fn receive(
     intake: &str,
     message: OtlpMessage,
     context: IntakeContext<'_>,
-) -> Result<Rejected, LedgerError> {
+) -> Result<RejectedRecords, LedgerError> {
     let (rules, mut news, mut count) = (healer.rules.current(), NewEvents::default(), 0);
     let mut services = Services::new();
     for ResourceRecords { resource, records } in message.groups {

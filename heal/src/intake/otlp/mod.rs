@@ -12,7 +12,7 @@ mod reader;
 mod resource;
 
 pub use lines::Records;
-pub use message::{Encoding, OtlpMessage, Rejected, Signal, answer, refusal};
+pub use message::{Encoding, OtlpMessage, RejectedRecords, Signal, answer, refusal};
 pub use reader::{Intakes, LogReader, NewLines};
 
 use super::IntakeContext;
@@ -33,7 +33,7 @@ pub async fn receive(
     message: OtlpMessage,
     id: u64,
     context: IntakeContext<'_>,
-) -> Result<Rejected, LedgerError> {
+) -> Result<RejectedRecords, LedgerError> {
     if message.signal == Signal::Metrics {
         return metrics::receive(healer, intake, message, context).await;
     }

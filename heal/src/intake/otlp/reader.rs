@@ -52,7 +52,7 @@ impl Intakes {
 /// The counts of rules are in the database, because any replica can receive the next records.
 pub struct LogReader {
     version: String,
-    rules: Arc<engine::Rules>,
+    rules: Arc<engine::CompiledRules>,
     engine: Engine,
     known: HashMap<String, CachedLog>,
 }
@@ -106,7 +106,7 @@ impl LogReader {
             return;
         }
         self.version = rules.version().into();
-        match engine::Rules::compile(&rules.logs) {
+        match engine::CompiledRules::compile(&rules.logs) {
             Ok(compiled) => {
                 self.rules = Arc::new(compiled);
                 self.engine.load(self.rules.clone());

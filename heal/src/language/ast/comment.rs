@@ -1,10 +1,10 @@
 //! Syntax tree: texts, lists, and the comments around them.
 
-use crate::language::{At, Span};
+use crate::language::{Span, WithSpan};
 use serde::{Deserialize, Serialize};
 
 /// A text from a rule file, without its quotes and escape sequences.
-pub type Text = At<String>;
+pub type Text = WithSpan<String>;
 
 /// A comment or an empty line between two items.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -13,9 +13,9 @@ pub use comment::{Commented, List, Text, Trivia};
 pub use file::File;
 pub use inspection::{Inspection, InspectionCheck};
 pub use ledger::event::Origin;
-pub use log::{ComparedValue, Log, LogCondition, LogReport};
-pub use objective::{Goal, Objective};
+pub use log::{ComparedValue, LogCondition, LogReport, ParsedLogRule};
+pub use objective::{Goal, ParsedObjective};
 pub use rule::{
-    ANY, Argument, Attribute, Call, Check, Condition, Expression, Given, Limit, LimitScope, On, Operator,
-    Pod, Rule, Step, Subject, Value, Verify, Which,
+    ANY, Argument, ArgumentValue, Attribute, Call, EventFilter, Limit, LimitScope, Literal, Operator,
+    ParsedRule, Pod, PodSelection, RuleCondition, RuleStep, SubjectKind, Trigger, VerifyBlock, VerifyCheck,
 };

@@ -1,12 +1,12 @@
 //! Syntax tree: objectives.
 
 use super::comment::{Commented, Text, Trivia};
-use crate::language::{At, Span};
+use crate::language::{Span, WithSpan};
 use std::time::Duration;
 
 /// An objective, such as `objective "checkout answers" { … }`.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Objective {
+pub struct ParsedObjective {
     pub name: Text,
     /// The workload of the objective, such as `workload "deploy/checkout"`.
     pub workload: Commented<Text>,
@@ -30,7 +30,7 @@ pub struct Objective {
 /// The share of requests that must be good.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Goal {
-    pub percent: At<f64>,
+    pub percent: WithSpan<f64>,
     /// The period for which the share is computed. `None` means 30 days.
-    pub within: Option<At<Duration>>,
+    pub within: Option<WithSpan<Duration>>,
 }

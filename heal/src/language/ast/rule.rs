@@ -1,7 +1,7 @@
 //! Syntax tree: healing rules.
 
 use super::comment::{Commented, List, Text, Trivia};
-use crate::language::{At, Span};
+use crate::language::{Span, WithSpan};
 use ledger::event::Origin;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -11,28 +11,28 @@ pub const ANY: &str = "workload";
 
 /// A healing rule, written as `rule "name" { on … }` or in the short form `on … { … }`.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Rule {
+pub struct ParsedRule {
     /// The name of the rule. The short form has none.
     pub name: Option<Text>,
-    pub on: Commented<On>,
+    pub on: Commented<Trigger>,
     /// Conditions that must all be true, such as `when promql("…") > 0.05`.
-    pub when: Vec<Commented<Condition>>,
+    pub when: Vec<Commented<RuleCondition>>,
     /// Skips the rule if the target was healed recently, such as `unless healed within 30m`.
-    pub unless: Option<Commented<At<Duration>>>,
+    pub unless: Option<Commented<WithSpan<Duration>>>,
     /// Limits on the number of healings, such as `limit 3 per 1h per workload`.
     pub limits: Vec<Commented<Limit>>,
-    pub then: Commented<List<Step>>,
+    pub then: Commented<List<RuleStep>>,
     /// Conditions that show whether the steps helped.
-    pub verify: Option<Commented<Verify>>,
+    pub verify: Option<Commented<VerifyBlock>>,
     /// Steps to run if the first steps did not help.
-    pub otherwise: Option<Commented<List<Step>>>,
+    pub otherwise: Option<Commented<List<RuleStep>>>,
     /// Comments before the closing brace.
     pub end: Vec<Trivia>,
     /// The position of the first line of the rule.
     pub span: Span,
 }
 
-impl Rule {
+impl ParsedRule {
     /// Returns the name of the rule.
     /// For the short form, returns its event, such as `alert DiskFull`.
     pub fn title(&self) -> String {
@@ -45,30 +45,30 @@ impl Rule {
 
 /// The event that starts a rule, such as `on alert "KubePodCrashLooping" where …`.
 #[derive(Clone, Debug, PartialEq)]
-pub struct On {
-    pub origin: At<Origin>,
+pub struct Trigger {
+    pub origin: WithSpan<Origin>,
     /// The exact name of the event.
     pub name: Text,
-    pub filter: Option<Expression>,
+    pub filter: Option<EventFilter>,
 }
 
 /// A filter on the fields of an event. `And` and `Or` have at least two parts.
 /// An `And` is never directly inside another `And`, nor an `Or` inside an `Or`.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Expression {
-    Or(Vec<Expression>),
-    And(Vec<Expression>),
-    Not(Box<Expression>),
+pub enum EventFilter {
+    Or(Vec<EventFilter>),
+    And(Vec<EventFilter>),
+    Not(Box<EventFilter>),
     /// A comparison, such as `severity >= 3`.
     Compare {
         attribute: Attribute,
-        operator: At<Operator>,
-        value: At<Value>,
+        operator: WithSpan<Operator>,
+        value: WithSpan<Literal>,
     },
     /// A list of possible values, such as `labels.namespace in ["shop", "pay"]`.
     In {
         attribute: Attribute,
-        values: Vec<At<Value>>,
+        values: Vec<WithSpan<Literal>>,
     },
 }
 
@@ -102,7 +102,7 @@ pub enum Operator {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Value {
+pub enum Literal {
     /// A number. It is never NaN or infinite.
     Number(f64),
     Text(String),
@@ -111,15 +111,15 @@ pub enum Value {
 /// A condition about a cluster, its metrics or its logs.
 /// Petrel evaluates it after the filter on the event.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Condition {
+pub enum RuleCondition {
     /// Compares the result of a PromQL query: `promql("…") > 0.05 for 2m`.
     Promql {
         /// A PromQL query that returns one sample.
         query: Text,
-        operator: At<Operator>,
-        bound: At<f64>,
+        operator: WithSpan<Operator>,
+        bound: WithSpan<f64>,
         /// How long the condition must have been true without interruption.
-        lasting: Option<At<Duration>>,
+        lasting: Option<WithSpan<Duration>>,
     },
     /// Compares a value in the output
     /// of a command: `exec "df -h /data" -> parse("Use%: ([0-9]+)%") > 95`.
@@ -131,20 +131,20 @@ pub enum Condition {
         /// A regular expression that finds the value.
         /// The value is the first group, or the whole match if there is no group.
         pattern: Text,
-        operator: At<Operator>,
-        value: At<Value>,
+        operator: WithSpan<Operator>,
+        value: WithSpan<Literal>,
     },
     /// Compares the number of matching log lines of
     /// the workload's pods: `log("OutOfMemory", within: 5m) >= 3`.
-    Log { pattern: Text, within: At<Duration>, operator: At<Operator>, count: At<f64> },
+    Log { pattern: Text, within: WithSpan<Duration>, operator: WithSpan<Operator>, count: WithSpan<f64> },
     /// Compares a condition in the status of
     /// a Kubernetes object: `condition(node, "Ready") == "False"`.
     Status {
-        subject: At<Subject>,
+        subject: WithSpan<SubjectKind>,
         /// The type of the Kubernetes condition, such as `Ready`.
         name: Text,
         /// The comparison. Only `==` and `!=` are possible.
-        operator: At<Operator>,
+        operator: WithSpan<Operator>,
         /// The expected status: `True`, `False` or `Unknown`.
         value: Text,
     },
@@ -154,21 +154,21 @@ pub enum Condition {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pod {
     /// The pod to use: the pod of the event, any running pod of its workload, or a pod by name.
-    pub which: At<Which>,
+    pub which: WithSpan<PodSelection>,
     /// The name of the container. It is required if the pod has several containers.
     pub container: Option<Text>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Which {
+pub enum PodSelection {
     /// The pod or the workload that the event names.
-    Subject(Subject),
+    Subject(SubjectKind),
     Name(String),
 }
 
 /// An object that an event can name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Subject {
+pub enum SubjectKind {
     Workload,
     Pod,
     Node,
@@ -177,9 +177,9 @@ pub enum Subject {
 /// A limit on the number of healings, such as `limit 3 per 1h per workload`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limit {
-    pub count: At<u32>,
-    pub per: At<Duration>,
-    pub scope: At<LimitScope>,
+    pub count: WithSpan<u32>,
+    pub per: WithSpan<Duration>,
+    pub scope: WithSpan<LimitScope>,
 }
 
 /// The scope for which a limit counts healings.
@@ -193,9 +193,9 @@ pub enum LimitScope {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Step {
+pub enum RuleStep {
     /// A pause, such as `wait 2m`.
-    Wait(At<Duration>),
+    Wait(WithSpan<Duration>),
     /// An action, such as `scale(workload, replicas: +2, max: 12)`.
     Action(Call),
 }
@@ -212,13 +212,13 @@ pub struct Call {
 pub struct Argument {
     /// The name of the parameter. Positional arguments have none.
     pub name: Option<Text>,
-    pub value: At<Given>,
+    pub value: WithSpan<ArgumentValue>,
 }
 
 /// The value of an argument.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Given {
-    Subject(Subject),
+pub enum ArgumentValue {
+    Subject(SubjectKind),
     /// A text in quotes, such as `"#oncall"`.
     Text(String),
     Number(f64),
@@ -230,21 +230,21 @@ pub enum Given {
 
 /// Checks whether the steps of a rule helped, such as `verify within 5m { … }`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Verify {
+pub struct VerifyBlock {
     /// The time limit for all checks together.
-    pub within: At<Duration>,
+    pub within: WithSpan<Duration>,
     /// The checks. All of them must succeed.
-    pub checks: List<Check>,
+    pub checks: List<VerifyCheck>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Check {
+pub enum VerifyCheck {
     /// The alert has ended, written as `alert resolved`.
     AlertResolved(Span),
     /// The workload is completely rolled out and healthy, written as `rollout healthy`.
     RolloutHealthy(Span),
     /// A condition, with the same syntax as after `when`.
-    Holds(Box<Condition>),
+    Holds(Box<RuleCondition>),
 }
 
 /// Defines the keywords for the variants of an enum.
@@ -265,7 +265,7 @@ macro_rules! words {
     };
 }
 
-words!(Subject { Workload = "workload", Pod = "pod", Node = "node" });
+words!(SubjectKind { Workload = "workload", Pod = "pod", Node = "node" });
 words!(LimitScope { Workload = "workload", Namespace = "namespace", Cluster = "cluster", Rule = "rule" });
 words!(Operator {
     Equal = "==",

@@ -1,18 +1,18 @@
 //! Syntax tree: runbooks.
 
 use super::comment::{Commented, List, Text, Trivia};
-use crate::language::{At, Span};
-use actions::runbook::Accepts;
+use crate::language::{Span, WithSpan};
+use actions::runbook::ParameterType;
 use ledger::{FormulaOperation, Risk};
 use std::time::Duration;
 
 /// A runbook, such as `runbook "kafka-scale-out" { … }`.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Runbook {
+pub struct ParsedRunbook {
     pub name: Text,
     /// All clauses except `then`, in the order of the file.
     pub clauses: Vec<Commented<Clause>>,
-    pub then: Commented<List<Statement>>,
+    pub then: Commented<List<ParsedStatement>>,
     pub end: Vec<Trivia>,
     pub span: Span,
 }
@@ -32,7 +32,7 @@ pub enum Clause {
     /// such as `param add: count(1, 10) default 1 "Number of brokers"`.
     Parameter {
         name: Text,
-        accepts: At<Accepts>,
+        accepts: WithSpan<ParameterType>,
         default: Option<Term>,
         help: Text,
     },
@@ -41,14 +41,14 @@ pub enum Clause {
     /// A precondition with an error message,
     /// such as `when es.status.health == "green" else "Repair it first."`.
     When(Term, Option<Text>),
-    Risk(At<Risk>),
+    Risk(WithSpan<Risk>),
     UndoOnFailure(Span),
     /// How long the changes last, such as `revert after 1h`.
     RevertAfter(Term),
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Statement {
+pub enum ParsedStatement {
     /// A name for a value, such as `let group: object("MachineDeployment.cluster.x-k8s.io", name)`.
     Let(Text, Term),
     /// Changes fields of an object, such as `set(pool.spec.replicas: 5)`.
@@ -71,17 +71,17 @@ pub enum Statement {
     NoUndo(Span),
     /// Steps that run only if a condition is true,
     /// such as `if pod.status.qosClass == "Guaranteed" { … }`.
-    If(Term, List<Statement>),
+    If(Term, List<ParsedStatement>),
     /// Steps that run if the run ends early, such as `on stop if now(move) is "Rebalancing" { … }`.
-    OnStop(Option<Term>, List<Statement>),
+    OnStop(Option<Term>, List<ParsedStatement>),
     /// Steps that run for each item of a list,
     /// such as `for each node in nodes, 5 at once, 2 may fail { … }`.
     Each {
         name: Text,
         items: Term,
-        at_once: Option<At<u32>>,
-        may_fail: Option<At<u32>>,
-        steps: List<Statement>,
+        at_once: Option<WithSpan<u32>>,
+        may_fail: Option<WithSpan<u32>>,
+        steps: List<ParsedStatement>,
     },
     /// An action or function, such as `create("Job.batch", { … }) as job`.
     Call {
@@ -91,19 +91,19 @@ pub enum Statement {
     },
 }
 
-impl Statement {
+impl ParsedStatement {
     /// Returns the steps inside the braces of this step, if it has any.
-    pub fn block(&self) -> Option<&List<Statement>> {
+    pub fn block(&self) -> Option<&List<ParsedStatement>> {
         match self {
-            Statement::If(_, steps) | Statement::OnStop(_, steps) | Statement::Each { steps, .. } => {
-                Some(steps)
-            }
+            ParsedStatement::If(_, steps)
+            | ParsedStatement::OnStop(_, steps)
+            | ParsedStatement::Each { steps, .. } => Some(steps),
             _ => None,
         }
     }
 }
 
-pub type Term = At<Part>;
+pub type Term = WithSpan<Part>;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Part {

@@ -1,16 +1,16 @@
 //! Checks the conditions after `when` and inside `verify`.
 
 use super::value::{DAY, SECOND, between, regex};
-use crate::language::ast::{Condition, Operator, Value};
-use crate::language::problem::{Problem, Problems, shown};
-use crate::language::span::At;
+use crate::language::ast::{Literal, Operator, RuleCondition};
+use crate::language::problem::{Problem, Problems, safe_excerpt};
+use crate::language::span::WithSpan;
 use crate::language::{promql, suggest};
 use std::time::Duration;
 
 /// Checks a condition. If it is part of `verify`, `within` is the time limit.
-pub(super) fn check(problems: &mut Problems, condition: &Condition, within: Option<Duration>) {
+pub(super) fn check(problems: &mut Problems, condition: &RuleCondition, within: Option<Duration>) {
     match condition {
-        Condition::Promql { query, operator, lasting, .. } => {
+        RuleCondition::Promql { query, operator, lasting, .. } => {
             if let Some(flaw) = promql::flaw(&query.value) {
                 problems.push(Problem::error(query.span, flaw));
             }
@@ -25,7 +25,7 @@ pub(super) fn check(problems: &mut Problems, condition: &Condition, within: Opti
                 }
             }
         }
-        Condition::Exec { pod, command, pattern: parse, operator, value } => {
+        RuleCondition::Exec { pod, command, pattern: parse, operator, value } => {
             if command.value.trim().is_empty() {
                 problems.push(Problem::error(command.span, "the command is empty"));
             }
@@ -42,7 +42,7 @@ pub(super) fn check(problems: &mut Problems, condition: &Condition, within: Opti
             }
             comparison(problems, operator, value);
         }
-        Condition::Log { pattern: lines, within, operator, count } => {
+        RuleCondition::Log { pattern: lines, within, operator, count } => {
             regex(problems, lines.span, &lines.value);
             between(problems, within, SECOND, DAY, "the time after `within`");
             numeric(problems, operator);
@@ -55,7 +55,7 @@ pub(super) fn check(problems: &mut Problems, condition: &Condition, within: Opti
                 problems.push(Problem::error(count.span, format!("this is {always} true")));
             }
         }
-        Condition::Status { name, operator, value, .. } => {
+        RuleCondition::Status { name, operator, value, .. } => {
             not_empty(problems, name, "the condition's type");
             if !matches!(operator.value, Operator::Equal | Operator::NotEqual) {
                 problems.push(Problem::error(operator.span, "compare a condition with `==` or `!=`"));
@@ -69,8 +69,11 @@ pub(super) fn check(problems: &mut Problems, condition: &Condition, within: Opti
                     None => "write \"True\", \"False\" or \"Unknown\"".to_string(),
                 };
                 problems.push(
-                    Problem::error(value.span, format!("a condition is never \"{}\"", shown(&value.value)))
-                        .help(help),
+                    Problem::error(
+                        value.span,
+                        format!("a condition is never \"{}\"", safe_excerpt(&value.value)),
+                    )
+                    .help(help),
                 );
             }
         }
@@ -78,18 +81,18 @@ pub(super) fn check(problems: &mut Problems, condition: &Condition, within: Opti
 }
 
 /// Checks that the operator fits the type of the value.
-fn comparison(problems: &mut Problems, operator: &At<Operator>, value: &At<Value>) {
+fn comparison(problems: &mut Problems, operator: &WithSpan<Operator>, value: &WithSpan<Literal>) {
     match &value.value {
-        Value::Number(_) if operator.value.is_pattern() => problems.push(
+        Literal::Number(_) if operator.value.is_pattern() => problems.push(
             Problem::error(value.span, format!("`{}` takes a regular expression", operator.value.word()))
                 .help("put it into quotes"),
         ),
-        Value::Number(_) => {}
-        Value::Text(_) if operator.value.is_order() => problems.push(
+        Literal::Number(_) => {}
+        Literal::Text(_) if operator.value.is_order() => problems.push(
             Problem::error(operator.span, format!("`{}` compares numbers", operator.value.word()))
                 .help("write the number without quotes"),
         ),
-        Value::Text(text) => {
+        Literal::Text(text) => {
             if operator.value.is_pattern() {
                 regex(problems, value.span, text);
             }
@@ -97,7 +100,7 @@ fn comparison(problems: &mut Problems, operator: &At<Operator>, value: &At<Value
     }
 }
 
-fn numeric(problems: &mut Problems, operator: &At<Operator>) {
+fn numeric(problems: &mut Problems, operator: &WithSpan<Operator>) {
     if operator.value.is_pattern() {
         problems.push(
             Problem::error(
@@ -109,7 +112,7 @@ fn numeric(problems: &mut Problems, operator: &At<Operator>) {
     }
 }
 
-fn not_empty(problems: &mut Problems, text: &At<String>, what: &str) {
+fn not_empty(problems: &mut Problems, text: &WithSpan<String>, what: &str) {
     if text.value.trim().is_empty() {
         problems.push(Problem::error(text.span, format!("{what} is empty")));
     }

@@ -1,10 +1,10 @@
 //! Checks the filters after `where`.
 
 use super::value::regex;
-use crate::language::ast::{Attribute, Expression, Operator, Value};
+use crate::language::ast::{Attribute, EventFilter, Literal, Operator};
 use crate::language::format::attribute as attribute_text;
-use crate::language::problem::{Problem, Problems, shown};
-use crate::language::span::{At, Span};
+use crate::language::problem::{Problem, Problems, safe_excerpt};
+use crate::language::span::{Span, WithSpan};
 use crate::language::suggest;
 use std::collections::BTreeMap;
 
@@ -33,22 +33,22 @@ enum Type {
     Either,
 }
 
-pub(super) fn check(problems: &mut Problems, filter: &Expression, of: &Attributes) {
+pub(super) fn check(problems: &mut Problems, filter: &EventFilter, of: &Attributes) {
     match filter {
-        Expression::Or(parts) => parts.iter().for_each(|part| check(problems, part, of)),
-        Expression::And(parts) => {
+        EventFilter::Or(parts) => parts.iter().for_each(|part| check(problems, part, of)),
+        EventFilter::And(parts) => {
             parts.iter().for_each(|part| check(problems, part, of));
             contradiction(problems, parts);
         }
-        Expression::Not(inner) => check(problems, inner, of),
-        Expression::Compare { attribute, operator, value } => {
+        EventFilter::Not(inner) => check(problems, inner, of),
+        EventFilter::Compare { attribute, operator, value } => {
             let Some(kind) = kind_of(problems, attribute, of) else { return };
             compare(problems, attribute, kind, *operator, value, operator.span);
         }
-        Expression::In { attribute, values } => {
+        EventFilter::In { attribute, values } => {
             let Some(kind) = kind_of(problems, attribute, of) else { return };
             for value in values {
-                let equal = At::new(Operator::Equal, value.span);
+                let equal = WithSpan::new(Operator::Equal, value.span);
                 compare(problems, attribute, kind, equal, value, value.span);
             }
         }
@@ -63,18 +63,21 @@ fn kind_of(problems: &mut Problems, attribute: &Attribute, of: &Attributes) -> O
         let severity = of.has_severity.then_some("severity");
         let all = severity.into_iter().chain(of.texts.iter().copied()).chain(of.maps.iter().copied());
         let help = match suggest::nearest(name, all.clone()) {
-            Some(near) => format!("did you mean `{near}`? A label is written `labels.{}`", shown(name)),
+            Some(near) => {
+                format!("did you mean `{near}`? A label is written `labels.{}`", safe_excerpt(name))
+            }
             None => {
                 format!(
                     "a label is written `labels.{}`; {} has {}",
-                    shown(name),
+                    safe_excerpt(name),
                     of.owner,
                     suggest::listed(all)
                 )
             }
         };
         problems.push(
-            Problem::error(attribute.name.span, format!("{} has no `{}`", of.owner, shown(name))).help(help),
+            Problem::error(attribute.name.span, format!("{} has no `{}`", of.owner, safe_excerpt(name)))
+                .help(help),
         );
         return None;
     }
@@ -89,7 +92,7 @@ fn kind_of(problems: &mut Problems, attribute: &Attribute, of: &Attributes) -> O
         (Some(key), false) => {
             problems.push(
                 Problem::error(key.span, format!("`{name}` has no keys"))
-                    .help(format!("write `{name}`, or `labels.{}`", shown(&key.value))),
+                    .help(format!("write `{name}`, or `labels.{}`", safe_excerpt(&key.value))),
             );
             None
         }
@@ -103,14 +106,14 @@ fn compare(
     problems: &mut Problems,
     attribute: &Attribute,
     kind: Type,
-    operator: At<Operator>,
-    value: &At<Value>,
+    operator: WithSpan<Operator>,
+    value: &WithSpan<Literal>,
     at: Span,
 ) {
     let name = attribute_text(attribute);
     let sign = operator.value.word();
     match &value.value {
-        Value::Text(text) => {
+        Literal::Text(text) => {
             if kind == Type::Number {
                 problems.push(
                     Problem::error(value.span, format!("`{name}` is a number"))
@@ -125,7 +128,7 @@ fn compare(
                 regex(problems, value.span, text);
             }
         }
-        Value::Number(number) => {
+        Literal::Number(number) => {
             if kind == Type::Text {
                 problems.push(
                     Problem::error(value.span, format!("`{name}` is a text"))
@@ -155,13 +158,13 @@ fn severities(operator: Operator, bound: f64) -> Vec<u8> {
 }
 
 /// Reports conditions that can never be true together.
-fn contradiction(problems: &mut Problems, parts: &[Expression]) {
+fn contradiction(problems: &mut Problems, parts: &[EventFilter]) {
     let mut severity: Vec<u8> = (1..=5).collect();
     let mut equal: BTreeMap<String, (&str, Span)> = BTreeMap::new();
     for part in parts {
-        let Expression::Compare { attribute, operator, value } = part else { continue };
+        let EventFilter::Compare { attribute, operator, value } = part else { continue };
         match &value.value {
-            Value::Number(bound) if attribute.name.value == "severity" && !operator.value.is_pattern() => {
+            Literal::Number(bound) if attribute.name.value == "severity" && !operator.value.is_pattern() => {
                 let passing = severities(operator.value, *bound);
                 let before = severity.len();
                 severity.retain(|severity| passing.contains(severity));
@@ -176,7 +179,7 @@ fn contradiction(problems: &mut Problems, parts: &[Expression]) {
                     );
                 }
             }
-            Value::Text(text) if operator.value == Operator::Equal => {
+            Literal::Text(text) if operator.value == Operator::Equal => {
                 let name = attribute_text(attribute);
                 match equal.get(&name) {
                     Some((other, first)) if other != text => problems.push(

@@ -1,8 +1,8 @@
 //! Checks the inspections in a rule file.
 
 use super::condition;
-use crate::language::ast::{Condition, Inspection, InspectionCheck};
-use crate::language::problem::{Problem, Problems, shown};
+use crate::language::ast::{Inspection, InspectionCheck, RuleCondition};
+use crate::language::problem::{Problem, Problems, safe_excerpt};
 use crate::language::suggest;
 use actions::inspection::{self, CHECKS};
 use cron::Schedule;
@@ -30,15 +30,15 @@ pub(super) fn check(problems: &mut Problems, inspection: &Inspection) {
         match &one.value {
             InspectionCheck::BuiltIn(names) => {
                 for name in names.iter().filter(|name| inspection::check(&name.value).is_none()) {
-                    let message = format!("there is no check `{}`", shown(&name.value));
+                    let message = format!("there is no check `{}`", safe_excerpt(&name.value));
                     let help = suggest::did_you_mean(&name.value, CHECKS.iter().map(|check| check.name));
                     problems.push(Problem::error(name.span, message).help(help));
                 }
             }
             InspectionCheck::Holds { condition, nodes, .. } => {
                 condition::check(problems, condition, None);
-                let is_command = matches!(**condition, Condition::Exec { pod: None, .. });
-                if !is_command && !matches!(**condition, Condition::Promql { .. }) {
+                let is_command = matches!(**condition, RuleCondition::Exec { pod: None, .. });
+                if !is_command && !matches!(**condition, RuleCondition::Promql { .. }) {
                     let message = "an inspection can only check `promql(…)`, and `exec` without a pod";
                     problems.push(Problem::error(name.span, message));
                 }

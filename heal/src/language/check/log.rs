@@ -2,7 +2,7 @@
 
 use super::filter::{self, Attributes};
 use super::value::{DAY, SECOND, between, regex};
-use crate::language::ast::{ComparedValue, Log, LogCondition, LogReport};
+use crate::language::ast::{ComparedValue, LogCondition, LogReport, ParsedLogRule};
 use crate::language::problem::{Problem, Problems};
 use patrol::report::{NEW_ERROR, NEW_WARNING};
 
@@ -17,7 +17,7 @@ const OF_LOGS: Attributes = Attributes {
 /// The agents of log patrol remember the time of each line.
 const MAX_REQUIRED_LINES: u32 = 1000;
 
-pub(super) fn check(problems: &mut Problems, log: &Log) {
+pub(super) fn check(problems: &mut Problems, log: &ParsedLogRule) {
     if log.name.value.trim().is_empty() {
         problems.push(Problem::error(log.name.span, "a rule needs a name"));
     }

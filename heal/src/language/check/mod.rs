@@ -11,8 +11,8 @@ mod step;
 mod template;
 mod value;
 
-use super::ast::{Check, Commented, Expression, File, List, Origin, Rule, Step, Text};
-use super::problem::{Problems, shown};
+use super::ast::{Commented, EventFilter, File, List, Origin, ParsedRule, RuleStep, Text, VerifyCheck};
+use super::problem::{Problems, safe_excerpt};
 use super::{Catalogue, Problem, Span};
 use ledger::Risk;
 use std::collections::BTreeMap;
@@ -33,11 +33,11 @@ pub fn check(file: &File, catalogue: &Catalogue) -> Vec<Problem> {
                 Some(_) => "limits and history are stored by name; use another name".to_string(),
                 None => format!(
                     "unnamed rules use the name of their event, \"{}\"; add a name: `rule \"…\" {{ on … }}`",
-                    shown(&title)
+                    safe_excerpt(&title)
                 ),
             };
             problems.push(
-                Problem::error(rule.span, format!("there are two rules \"{}\"", shown(&title)))
+                Problem::error(rule.span, format!("there are two rules \"{}\"", safe_excerpt(&title)))
                     .related(*first, "the first one")
                     .help(help),
             );
@@ -65,13 +65,13 @@ fn once<'f>(problems: &mut Problems, what: &str, names: impl Iterator<Item = &'f
     let mut seen: BTreeMap<&str, Span> = BTreeMap::new();
     for name in names {
         if let Some(first) = seen.insert(&name.value, name.span) {
-            let message = format!("there are two {what} \"{}\"", shown(&name.value));
+            let message = format!("there are two {what} \"{}\"", safe_excerpt(&name.value));
             problems.push(Problem::error(name.span, message).related(first, "the first one"));
         }
     }
 }
 
-fn one(problems: &mut Problems, rule: &Rule, catalogue: &Catalogue) {
+fn one(problems: &mut Problems, rule: &ParsedRule, catalogue: &Catalogue) {
     let on = &rule.on.value;
     for (name, what) in rule.name.iter().map(|name| (name, "a rule")).chain([(&on.name, "an event")]) {
         if name.value.trim().is_empty() {
@@ -100,7 +100,7 @@ fn one(problems: &mut Problems, rule: &Rule, catalogue: &Catalogue) {
     verify(problems, rule, catalogue);
 }
 
-fn limits(problems: &mut Problems, rule: &Rule) {
+fn limits(problems: &mut Problems, rule: &ParsedRule) {
     let mut scopes = BTreeMap::new();
     for limit in rule.limits.iter().map(|limit| &limit.value) {
         if limit.count.value == 0 {
@@ -120,8 +120,8 @@ fn limits(problems: &mut Problems, rule: &Rule) {
     }
 }
 
-fn steps(problems: &mut Problems, keyword: &str, list: &List<Step>, catalogue: &Catalogue) {
-    if !list.items.iter().any(|item| matches!(item.value, Step::Action(_))) {
+fn steps(problems: &mut Problems, keyword: &str, list: &List<RuleStep>, catalogue: &Catalogue) {
+    if !list.items.iter().any(|item| matches!(item.value, RuleStep::Action(_))) {
         problems.push(
             Problem::error(list.span, format!("`{keyword}` does nothing"))
                 .help("give it a step, such as `notify(\"#ops\")`"),
@@ -129,13 +129,13 @@ fn steps(problems: &mut Problems, keyword: &str, list: &List<Step>, catalogue: &
     }
     for item in &list.items {
         match &item.value {
-            Step::Wait(wait) => between(problems, wait, SECOND, DAY, "a wait"),
-            Step::Action(call) => step::check(problems, call, catalogue),
+            RuleStep::Wait(wait) => between(problems, wait, SECOND, DAY, "a wait"),
+            RuleStep::Action(call) => step::check(problems, call, catalogue),
         }
     }
 }
 
-fn verify(problems: &mut Problems, rule: &Rule, catalogue: &Catalogue) {
+fn verify(problems: &mut Problems, rule: &ParsedRule, catalogue: &Catalogue) {
     let Some(verify) = &rule.verify else {
         let riskiest = rule
             .then
@@ -143,10 +143,10 @@ fn verify(problems: &mut Problems, rule: &Rule, catalogue: &Catalogue) {
             .items
             .iter()
             .filter_map(|item| match &item.value {
-                Step::Action(call) => {
+                RuleStep::Action(call) => {
                     Some((catalogue.shape(&call.action.value)?.risk, call.action.value.as_str(), call.span))
                 }
-                Step::Wait(_) => None,
+                RuleStep::Wait(_) => None,
             })
             .filter(|(risk, ..)| *risk > Risk::Low)
             // Of several steps with the highest risk, report the first.
@@ -171,15 +171,15 @@ fn verify(problems: &mut Problems, rule: &Rule, catalogue: &Catalogue) {
     }
     for item in &verify.checks.items {
         match &item.value {
-            Check::AlertResolved(_) | Check::RolloutHealthy(_) => {}
-            Check::Holds(condition) => condition::check(problems, condition, Some(verify.within.value)),
+            VerifyCheck::AlertResolved(_) | VerifyCheck::RolloutHealthy(_) => {}
+            VerifyCheck::Holds(condition) => condition::check(problems, condition, Some(verify.within.value)),
         }
     }
 }
 
 /// Reports rules that can never act, because an earlier rule always applies to the same events.
 fn unreachable(problems: &mut Problems, file: &File) {
-    let mut always: BTreeMap<(Origin, &str), Vec<&Rule>> = BTreeMap::new();
+    let mut always: BTreeMap<(Origin, &str), Vec<&ParsedRule>> = BTreeMap::new();
     for Commented { value: rule, .. } in &file.rules {
         let on = &rule.on.value;
         let earlier = always.entry((on.origin.value, &on.name.value)).or_default();
@@ -201,7 +201,7 @@ fn unreachable(problems: &mut Problems, file: &File) {
 
 /// Whether every event that matches `narrow` also matches `wide`. Compares only the text of the
 /// conditions, so false negatives are possible.
-fn covers(wide: &Option<Expression>, narrow: &Option<Expression>) -> bool {
+fn covers(wide: &Option<EventFilter>, narrow: &Option<EventFilter>) -> bool {
     match (wide, narrow) {
         (None, _) => true,
         (Some(_), None) => false,
@@ -212,9 +212,9 @@ fn covers(wide: &Option<Expression>, narrow: &Option<Expression>) -> bool {
     }
 }
 
-fn all_of(expression: &Expression) -> &[Expression] {
+fn all_of(expression: &EventFilter) -> &[EventFilter] {
     match expression {
-        Expression::And(parts) => parts,
+        EventFilter::And(parts) => parts,
         other => std::slice::from_ref(other),
     }
 }

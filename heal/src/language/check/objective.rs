@@ -1,14 +1,14 @@
 //! Checks the objectives in a rule file.
 
 use super::value::{DAY, between};
-use crate::language::ast::{Objective, Text};
-use crate::language::problem::{Problem, Problems, shown};
+use crate::language::ast::{ParsedObjective, Text};
+use crate::language::problem::{Problem, Problems, safe_excerpt};
 use crate::language::promql;
 use actions::cluster::is_dns_label;
 use actions::metric::check_template;
 use actions::objects::{WORKLOADS, accept, parse_target};
 
-pub(super) fn check(problems: &mut Problems, objective: &Objective) {
+pub(super) fn check(problems: &mut Problems, objective: &ParsedObjective) {
     if objective.name.value.trim().is_empty() {
         problems.push(Problem::error(objective.name.span, "an objective needs a name"));
     }
@@ -20,7 +20,7 @@ pub(super) fn check(problems: &mut Problems, objective: &Objective) {
     }
     let namespace = &objective.namespace.value;
     if !is_dns_label(&namespace.value) {
-        let message = format!("\"{}\" is not a valid namespace name", shown(&namespace.value));
+        let message = format!("\"{}\" is not a valid namespace name", safe_excerpt(&namespace.value));
         problems.push(Problem::error(namespace.span, message));
     }
     let goal = &objective.goal.value;

@@ -1,21 +1,21 @@
 //! Checks the steps of healing rules with the [`Catalogue`].
 
-use crate::language::ast::{ANY, Argument, Call, Given, Subject};
-use crate::language::problem::{Problem, Problems, shown};
-use crate::language::span::At;
-use crate::language::{ArgumentKind, Catalogue, Parameter, StepSyntax, suggest};
+use crate::language::ast::{ANY, Argument, ArgumentValue, Call, SubjectKind};
+use crate::language::problem::{Problem, Problems, safe_excerpt};
+use crate::language::span::WithSpan;
+use crate::language::{ArgumentKind, Catalogue, StepParameter, StepSyntax, suggest};
 
 pub(super) fn check(problems: &mut Problems, call: &Call, catalogue: &Catalogue) {
     let name = &call.action;
     let Some(shape) = catalogue.shape(&name.value) else {
         let known = catalogue.shapes().iter().map(|shape| shape.name.as_str());
         problems.push(
-            Problem::error(name.span, format!("there is no action `{}`", shown(&name.value)))
+            Problem::error(name.span, format!("there is no action `{}`", safe_excerpt(&name.value)))
                 .help(suggest::did_you_mean(&name.value, known)),
         );
         return;
     };
-    let mut given: Vec<(&Parameter, &At<Given>)> = Vec::new();
+    let mut given: Vec<(&StepParameter, &WithSpan<ArgumentValue>)> = Vec::new();
     // If an argument has an unknown name, do not also report missing parameters.
     let mut mistyped = false;
     let mut by_place = shape.parameters.iter().filter(|parameter| parameter.by_place);
@@ -50,8 +50,8 @@ fn parameter<'a>(
     problems: &mut Problems,
     shape: &'a StepSyntax,
     argument: &Argument,
-    by_place: &mut impl Iterator<Item = &'a Parameter>,
-) -> Option<&'a Parameter> {
+    by_place: &mut impl Iterator<Item = &'a StepParameter>,
+) -> Option<&'a StepParameter> {
     let Some(name) = &argument.name else {
         let next = by_place.next();
         if next.is_none() {
@@ -73,25 +73,34 @@ fn parameter<'a>(
             None => format!("write {}", shape.usage()),
         };
         problems.push(
-            Problem::error(name.span, format!("`{}` has no parameter `{}`", shape.name, shown(&name.value)))
-                .help(help),
+            Problem::error(
+                name.span,
+                format!("`{}` has no parameter `{}`", shape.name, safe_excerpt(&name.value)),
+            )
+            .help(help),
         );
     }
     found
 }
 
-fn value(problems: &mut Problems, parameter: &Parameter, given: &At<Given>) {
+fn value(problems: &mut Problems, parameter: &StepParameter, given: &WithSpan<ArgumentValue>) {
     let wanted = match (&parameter.kind, &given.value) {
-        (ArgumentKind::Target(subjects), Given::Subject(subject)) if subjects.contains(subject) => return,
-        (ArgumentKind::Target(_), Given::Text(text)) if is_target(text) => return,
-        (ArgumentKind::Text, Given::Text(text)) if !text.trim().is_empty() => return,
-        (ArgumentKind::Count | ArgumentKind::Change, Given::Number(number)) if is_count(*number) => return,
-        (ArgumentKind::Change, Given::Change(change)) if is_count(change.abs()) && *change != 0.0 => return,
-        (ArgumentKind::Duration, Given::Duration(length)) if !length.is_zero() => return,
-        (ArgumentKind::Choice(words), Given::Text(text)) if words.contains(&text.as_str()) => return,
-        (ArgumentKind::Switch, Given::Switch(_)) => return,
+        (ArgumentKind::Target(subjects), ArgumentValue::Subject(subject)) if subjects.contains(subject) => {
+            return;
+        }
+        (ArgumentKind::Target(_), ArgumentValue::Text(text)) if is_target(text) => return,
+        (ArgumentKind::Text, ArgumentValue::Text(text)) if !text.trim().is_empty() => return,
+        (ArgumentKind::Count | ArgumentKind::Change, ArgumentValue::Number(number)) if is_count(*number) => {
+            return;
+        }
+        (ArgumentKind::Change, ArgumentValue::Change(change)) if is_count(change.abs()) && *change != 0.0 => {
+            return;
+        }
+        (ArgumentKind::Duration, ArgumentValue::Duration(length)) if !length.is_zero() => return,
+        (ArgumentKind::Choice(words), ArgumentValue::Text(text)) if words.contains(&text.as_str()) => return,
+        (ArgumentKind::Switch, ArgumentValue::Switch(_)) => return,
         (ArgumentKind::Target(subjects), _) => {
-            let words = subjects.iter().map(|subject: &Subject| subject.word());
+            let words = subjects.iter().map(|subject: &SubjectKind| subject.word());
             let words = suggest::listed(words);
             let or = if words.is_empty() { "" } else { " or " };
             format!("{words}{or}a name in quotes, such as \"deploy/checkout\"")
@@ -125,11 +134,11 @@ fn is_target(text: &str) -> bool {
 
 /// Checks the limits `min` and `max` of a step that scales. Without them, repeated healings could
 /// add or remove replicas without end.
-fn bounds(problems: &mut Problems, given: &[(&Parameter, &At<Given>)]) {
+fn bounds(problems: &mut Problems, given: &[(&StepParameter, &WithSpan<ArgumentValue>)]) {
     let find =
         |name: &str| given.iter().find(|(parameter, _)| parameter.name == name).map(|(_, given)| *given);
-    let number = |given: Option<&At<Given>>| match given.map(|given| &given.value) {
-        Some(Given::Number(number)) => Some(*number),
+    let number = |given: Option<&WithSpan<ArgumentValue>>| match given.map(|given| &given.value) {
+        Some(ArgumentValue::Number(number)) => Some(*number),
         _ => None,
     };
     let (min, max) = (find("min"), find("max"));
@@ -140,15 +149,15 @@ fn bounds(problems: &mut Problems, given: &[(&Parameter, &At<Given>)]) {
     }
     for (parameter, change) in given.iter().filter(|(parameter, _)| parameter.kind == ArgumentKind::Change) {
         match change.value {
-            Given::Change(by) if by > 0.0 && max.is_none() => problems.push(
+            ArgumentValue::Change(by) if by > 0.0 && max.is_none() => problems.push(
                 Problem::warning(change.span, format!("`{}` grows with every healing", parameter.name))
                     .help("add a limit: `max: 12`"),
             ),
-            Given::Change(by) if by < 0.0 && min.is_none() => problems.push(
+            ArgumentValue::Change(by) if by < 0.0 && min.is_none() => problems.push(
                 Problem::warning(change.span, format!("`{}` shrinks with every healing", parameter.name))
                     .help("add a limit: `min: 2`"),
             ),
-            Given::Number(count)
+            ArgumentValue::Number(count)
                 if number(max).is_some_and(|max| count > max)
                     || number(min).is_some_and(|min| count < min) =>
             {

@@ -1,7 +1,7 @@
 //! Checks the texts in `promql("…")`, `get("…")` and `http(…)`, in which `$name` is a placeholder.
 
 use crate::language::ast::runbook::{Part, Term};
-use crate::language::problem::{Problem, Problems, shown};
+use crate::language::problem::{Problem, Problems, safe_excerpt};
 use crate::language::{promql, suggest};
 
 pub(super) fn query(problems: &mut Problems, text: &Term, known: &[&str]) {
@@ -39,7 +39,9 @@ pub(super) fn address(problems: &mut Problems, text: &Term, known: &[&str]) {
 fn unknown_names(problems: &mut Problems, text: &Term, template: &str, known: &[&str]) {
     for name in names(template).filter(|name| !known.contains(name)) {
         let help = suggest::did_you_mean(name, known.iter().copied());
-        problems.push(Problem::error(text.span, format!("there is no `${}` here", shown(name))).help(help));
+        problems.push(
+            Problem::error(text.span, format!("there is no `${}` here", safe_excerpt(name))).help(help),
+        );
     }
 }
 

@@ -1,7 +1,7 @@
 //! Checks durations and regular expressions.
 
 use crate::language::problem::{Problem, Problems};
-use crate::language::span::{At, Span};
+use crate::language::span::{Span, WithSpan};
 use crate::language::{duration, pattern};
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ pub(super) const MONTH: Duration = Duration::from_secs(30 * 24 * 3600);
 /// Reports a duration that is shorter than `least` or longer than `most`.
 pub(super) fn between(
     problems: &mut Problems,
-    at: &At<Duration>,
+    at: &WithSpan<Duration>,
     least: Duration,
     most: Duration,
     what: &str,

@@ -2,11 +2,11 @@
 
 use super::layout::{lines, text};
 use super::rule::{attribute, clause, filter, texts};
-use crate::language::ast::{ComparedValue, Log, LogCondition, LogReport};
+use crate::language::ast::{ComparedValue, LogCondition, LogReport, ParsedLogRule};
 use crate::language::{duration, size};
 
 /// Prints a log rule without its closing brace.
-pub(super) fn log(out: &mut String, log: &Log) {
+pub(super) fn log(out: &mut String, log: &ParsedLogRule) {
     out.push_str(&format!("log {} {{\n", text(&log.name.value)));
     if let Some(logs) = &log.logs {
         clause(out, logs, &format!("where {}", filter(&logs.value)));

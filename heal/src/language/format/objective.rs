@@ -2,11 +2,11 @@
 
 use super::layout::{lines, text};
 use super::rule::{clause, texts};
-use crate::language::ast::{Goal, Objective};
+use crate::language::ast::{Goal, ParsedObjective};
 use crate::language::duration;
 
 /// Prints an objective without its closing brace.
-pub(super) fn objective(out: &mut String, objective: &Objective) {
+pub(super) fn objective(out: &mut String, objective: &ParsedObjective) {
     out.push_str(&format!("objective {} {{\n", text(&objective.name.value)));
     texts(out, [("workload", Some(&objective.workload)), ("namespace", Some(&objective.namespace))]);
     texts(out, [("in", objective.clusters.as_ref())]);

@@ -2,13 +2,13 @@
 
 use super::layout::{INDENT, WIDTH, end, is_word, lines, text};
 use crate::language::ast::{
-    Attribute, Call, Check, Commented, Condition, Expression, Given, List, Operator, Rule, Step, Subject,
-    Text, Value, Verify, Which,
+    ArgumentValue, Attribute, Call, Commented, EventFilter, List, Literal, Operator, ParsedRule,
+    PodSelection, RuleCondition, RuleStep, SubjectKind, Text, VerifyBlock, VerifyCheck,
 };
-use crate::language::{At, duration};
+use crate::language::{WithSpan, duration};
 
 /// Prints a healing rule without its closing brace.
-pub(super) fn rule(out: &mut String, rule: &Rule) {
+pub(super) fn rule(out: &mut String, rule: &ParsedRule) {
     let on = &rule.on;
     let mut listens = format!("on {} {}", on.value.origin.value.word(), text(&on.value.name.value));
     if let Some(filter) = &on.value.filter {
@@ -61,7 +61,7 @@ pub(super) fn texts<const N: usize>(out: &mut String, clauses: [(&str, Option<&C
     }
 }
 
-fn steps(out: &mut String, keyword: &str, steps: &Commented<List<Step>>, broken: bool) {
+fn steps(out: &mut String, keyword: &str, steps: &Commented<List<RuleStep>>, broken: bool) {
     list(out, steps, &format!("{keyword} "), ("[", "]"), &steps.value, &step, broken);
 }
 
@@ -105,12 +105,12 @@ fn list<C, T>(
 
 /// Prints a filter, in parentheses if it binds less tightly than the surrounding operator. `around`
 /// is that operator: 0 for none, 1 for `or`, 2 for `and`, 3 for `not`.
-fn expression(out: &mut String, expression: &Expression, around: u8) {
+fn expression(out: &mut String, expression: &EventFilter, around: u8) {
     let (joint, operands, strength) = match expression {
-        Expression::Or(operands) => (" or ", operands, 1),
-        Expression::And(operands) => (" and ", operands, 2),
-        Expression::Not(inner) => {
-            if let Expression::In { attribute, values } = inner.as_ref() {
+        EventFilter::Or(operands) => (" or ", operands, 1),
+        EventFilter::And(operands) => (" and ", operands, 2),
+        EventFilter::Not(inner) => {
+            if let EventFilter::In { attribute, values } = inner.as_ref() {
                 out.push_str(&format!("{} not in {}", self::attribute(attribute), self::values(values)));
             } else {
                 out.push_str("not ");
@@ -118,7 +118,7 @@ fn expression(out: &mut String, expression: &Expression, around: u8) {
             }
             return;
         }
-        Expression::Compare { attribute, operator, value } => {
+        EventFilter::Compare { attribute, operator, value } => {
             out.push_str(&format!(
                 "{} {} {}",
                 self::attribute(attribute),
@@ -127,7 +127,7 @@ fn expression(out: &mut String, expression: &Expression, around: u8) {
             ));
             return;
         }
-        Expression::In { attribute, values } => {
+        EventFilter::In { attribute, values } => {
             out.push_str(&format!("{} in {}", self::attribute(attribute), self::values(values)));
             return;
         }
@@ -146,7 +146,7 @@ fn expression(out: &mut String, expression: &Expression, around: u8) {
     }
 }
 
-pub(crate) fn filter(filter: &Expression) -> String {
+pub(crate) fn filter(filter: &EventFilter) -> String {
     let mut out = String::new();
     expression(&mut out, filter, 0);
     out
@@ -160,22 +160,22 @@ pub(crate) fn attribute(attribute: &Attribute) -> String {
     }
 }
 
-fn values(values: &[At<Value>]) -> String {
+fn values(values: &[WithSpan<Literal>]) -> String {
     let values: Vec<String> = values.iter().map(|value| self::value(&value.value)).collect();
     format!("[{}]", values.join(", "))
 }
 
-fn value(value: &Value) -> String {
+fn value(value: &Literal) -> String {
     match value {
-        Value::Number(number) => number.to_string(),
-        Value::Text(text) => self::text(text),
+        Literal::Number(number) => number.to_string(),
+        Literal::Text(text) => self::text(text),
     }
 }
 
-pub(crate) fn condition(condition: &Condition) -> String {
+pub(crate) fn condition(condition: &RuleCondition) -> String {
     let compared = |operator: Operator, with: &dyn std::fmt::Display| format!("{} {with}", operator.word());
     match condition {
-        Condition::Promql { query, operator, bound, lasting } => {
+        RuleCondition::Promql { query, operator, bound, lasting } => {
             let lasting = lasting.as_ref().map(|lasting| format!(" for {}", duration::show(lasting.value)));
             format!(
                 "promql({}) {}{}",
@@ -184,11 +184,11 @@ pub(crate) fn condition(condition: &Condition) -> String {
                 lasting.unwrap_or_default()
             )
         }
-        Condition::Exec { pod, command, pattern, operator, value } => {
+        RuleCondition::Exec { pod, command, pattern, operator, value } => {
             let place = pod.as_ref().map(|pod| {
                 let which = match &pod.which.value {
-                    Which::Subject(subject) => subject.word().to_string(),
-                    Which::Name(name) => text(name),
+                    PodSelection::Subject(subject) => subject.word().to_string(),
+                    PodSelection::Name(name) => text(name),
                 };
                 match &pod.container {
                     None => format!("in pod({which}) "),
@@ -203,33 +203,33 @@ pub(crate) fn condition(condition: &Condition) -> String {
                 compared(operator.value, &self::value(&value.value))
             )
         }
-        Condition::Log { pattern, within, operator, count } => format!(
+        RuleCondition::Log { pattern, within, operator, count } => format!(
             "log({}, within: {}) {}",
             text(&pattern.value),
             duration::show(within.value),
             compared(operator.value, &count.value)
         ),
-        Condition::Status { subject, name, operator, value } => format!(
+        RuleCondition::Status { subject, name, operator, value } => format!(
             "condition({}, {}) {}",
-            Subject::word(subject.value),
+            SubjectKind::word(subject.value),
             text(&name.value),
             compared(operator.value, &text(&value.value))
         ),
     }
 }
 
-fn check(check: &Check) -> String {
+fn check(check: &VerifyCheck) -> String {
     match check {
-        Check::AlertResolved(_) => "alert resolved".into(),
-        Check::RolloutHealthy(_) => "rollout healthy".into(),
-        Check::Holds(condition) => self::condition(condition),
+        VerifyCheck::AlertResolved(_) => "alert resolved".into(),
+        VerifyCheck::RolloutHealthy(_) => "rollout healthy".into(),
+        VerifyCheck::Holds(condition) => self::condition(condition),
     }
 }
 
-pub(crate) fn step(step: &Step) -> String {
+pub(crate) fn step(step: &RuleStep) -> String {
     match step {
-        Step::Wait(wait) => format!("wait {}", duration::show(wait.value)),
-        Step::Action(call) => self::call(call),
+        RuleStep::Wait(wait) => format!("wait {}", duration::show(wait.value)),
+        RuleStep::Action(call) => self::call(call),
     }
 }
 
@@ -245,20 +245,20 @@ fn call(call: &Call) -> String {
     format!("{}({})", call.action.value, arguments.join(", "))
 }
 
-fn given(given: &Given) -> String {
+fn given(given: &ArgumentValue) -> String {
     match given {
-        Given::Subject(subject) => subject.word().into(),
-        Given::Text(text) => self::text(text),
-        Given::Number(number) => number.to_string(),
-        Given::Change(change) => format!("{change:+}"),
-        Given::Duration(length) => duration::show(*length),
-        Given::Switch(on) => on.to_string(),
+        ArgumentValue::Subject(subject) => subject.word().into(),
+        ArgumentValue::Text(text) => self::text(text),
+        ArgumentValue::Number(number) => number.to_string(),
+        ArgumentValue::Change(change) => format!("{change:+}"),
+        ArgumentValue::Duration(length) => duration::show(*length),
+        ArgumentValue::Switch(on) => on.to_string(),
     }
 }
 
-impl Verify {
+impl VerifyBlock {
     /// Returns the checks as text.
-    pub fn shown(&self) -> Vec<String> {
+    pub fn check_texts(&self) -> Vec<String> {
         self.checks.items.iter().map(|item| check(&item.value)).collect()
     }
 }

@@ -4,13 +4,13 @@ use super::formula::{brackets, fits, fitted, line};
 use super::layout::{INDENT, end, lines, text};
 use crate::language::ast::{
     List,
-    runbook::{Clause, Part, Runbook, Statement, Term},
+    runbook::{Clause, ParsedRunbook, ParsedStatement, Part, Term},
 };
-use crate::language::{At, duration};
-use actions::runbook::Accepts;
+use crate::language::{WithSpan, duration};
+use actions::runbook::ParameterType;
 
 /// Prints a runbook without its closing brace.
-pub(super) fn runbook(out: &mut String, runbook: &Runbook) {
+pub(super) fn runbook(out: &mut String, runbook: &ParsedRunbook) {
     out.push_str(&format!("runbook {} {{\n", text(&runbook.name.value)));
     for item in &runbook.clauses {
         lines(out, &item.before, 1);
@@ -40,7 +40,7 @@ fn clause(clause: &Clause) -> String {
         }
         Clause::Let(name, value) => fitted(&format!("let {}: ", name.value), value, "", 1),
         Clause::When(condition, why) => {
-            let why = why.as_ref().map(|why| At::new(Part::Text(why.value.clone()), why.span));
+            let why = why.as_ref().map(|why| WithSpan::new(Part::Text(why.value.clone()), why.span));
             sentence("", &[("when", Some(condition)), ("else", why.as_ref())], 1)
         }
         Clause::Risk(risk) => format!("risk {}", risk.value),
@@ -49,15 +49,15 @@ fn clause(clause: &Clause) -> String {
     }
 }
 
-pub(crate) fn accepts(accepts: &Accepts) -> String {
+pub(crate) fn accepts(accepts: &ParameterType) -> String {
     match accepts {
-        Accepts::Text => "text".into(),
-        Accepts::Switch => "switch".into(),
-        Accepts::Count(range) => format!("count({}, {})", range.start(), range.end()),
-        Accepts::Duration(range) => {
+        ParameterType::Text => "text".into(),
+        ParameterType::Switch => "switch".into(),
+        ParameterType::Count(range) => format!("count({}, {})", range.start(), range.end()),
+        ParameterType::Duration(range) => {
             format!("duration({}, {})", duration::show(*range.start()), duration::show(*range.end()))
         }
-        Accepts::Choice(words) => {
+        ParameterType::Choice(words) => {
             format!("choice({})", words.iter().map(|word| text(word)).collect::<Vec<_>>().join(", "))
         }
     }
@@ -65,7 +65,7 @@ pub(crate) fn accepts(accepts: &Accepts) -> String {
 
 /// Prints a list of steps and its closing bracket. The caller has already printed the opening
 /// bracket. `depth` is the indentation of the lines with brackets.
-fn block(out: &mut String, steps: &List<Statement>, close: &str, depth: usize) {
+fn block(out: &mut String, steps: &List<ParsedStatement>, close: &str, depth: usize) {
     out.push('\n');
     for (place, item) in steps.items.iter().enumerate() {
         lines(out, &item.before, depth + 1);
@@ -81,28 +81,28 @@ fn block(out: &mut String, steps: &List<Statement>, close: &str, depth: usize) {
     out.push_str(close);
 }
 
-fn statement(statement: &Statement, depth: usize) -> String {
+fn statement(statement: &ParsedStatement, depth: usize) -> String {
     match statement {
-        Statement::Let(name, value) => fitted(&format!("let {}: ", name.value), value, "", depth),
-        Statement::Set(fields) => {
+        ParsedStatement::Let(name, value) => fitted(&format!("let {}: ", name.value), value, "", depth),
+        ParsedStatement::Set(fields) => {
             let fields = fields.iter().map(|(path, value)| (format!("{}: ", line(path)), value.clone()));
             arguments("set(", &fields.collect::<Vec<_>>(), ")", depth)
         }
-        Statement::Wait { time, until, fails, show } => {
+        ParsedStatement::Wait { time, until, fails, show } => {
             let head = format!("wait {}", line(time));
             let parts = [("until", until.as_ref()), ("fail if", fails.as_ref()), ("show", show.as_ref())];
             sentence(&head, &parts, depth)
         }
-        Statement::Approve { from, within, show } => {
+        ParsedStatement::Approve { from, within, show } => {
             let from = from.as_ref().map(|from| format!("from {} ", text(&from.value)));
             let head = format!("approve {}within {}", from.unwrap_or_default(), line(within));
             sentence(&head, &[("show", show.as_ref())], depth)
         }
-        Statement::NoUndo(_) => "no_undo".into(),
-        Statement::If(condition, steps) => guarded("if ", Some(condition), steps, depth),
-        Statement::OnStop(None, steps) => guarded("on stop", None, steps, depth),
-        Statement::OnStop(condition, steps) => guarded("on stop if ", condition.as_ref(), steps, depth),
-        Statement::Each { name, items, at_once, may_fail, steps } => {
+        ParsedStatement::NoUndo(_) => "no_undo".into(),
+        ParsedStatement::If(condition, steps) => guarded("if ", Some(condition), steps, depth),
+        ParsedStatement::OnStop(None, steps) => guarded("on stop", None, steps, depth),
+        ParsedStatement::OnStop(condition, steps) => guarded("on stop if ", condition.as_ref(), steps, depth),
+        ParsedStatement::Each { name, items, at_once, may_fail, steps } => {
             let at_once = at_once.as_ref().map(|most| format!(", {} at once", most.value));
             let may_fail = may_fail.as_ref().map(|most| format!(", {} may fail", most.value));
             let after = format!("{}{} {{", at_once.unwrap_or_default(), may_fail.unwrap_or_default());
@@ -110,7 +110,7 @@ fn statement(statement: &Statement, depth: usize) -> String {
             block(&mut out, steps, "}", depth);
             out
         }
-        Statement::Call { name, arguments, binds } => {
+        ParsedStatement::Call { name, arguments, binds } => {
             let binds = binds.as_ref().map(|name| format!(" as {}", name.value)).unwrap_or_default();
             let named = |name: &Option<_>| name.as_ref().map(super::formula::key).unwrap_or_default();
             let items: Vec<_> = arguments.iter().map(|(name, value)| (named(name), value.clone())).collect();
@@ -120,7 +120,7 @@ fn statement(statement: &Statement, depth: usize) -> String {
 }
 
 /// Prints steps with a condition before them. A single short step stays on the same line.
-fn guarded(head: &str, condition: Option<&Term>, steps: &List<Statement>, depth: usize) -> String {
+fn guarded(head: &str, condition: Option<&Term>, steps: &List<ParsedStatement>, depth: usize) -> String {
     if let [step] = steps.items.as_slice()
         && step.before.is_empty()
         && step.after.is_none()

@@ -6,14 +6,16 @@ use super::expression::expression;
 use super::input::*;
 use super::list::list;
 use super::step::step;
-use crate::language::ast::{Commented, Condition, Limit, LimitScope, List, On, Origin, Rule, Step, Verify};
+use crate::language::ast::{
+    Commented, Limit, LimitScope, List, Origin, ParsedRule, RuleCondition, RuleStep, Trigger, VerifyBlock,
+};
 use crate::language::lex::TokenKind;
 use crate::language::problem::Problem;
-use crate::language::span::At;
+use crate::language::span::WithSpan;
 use std::time::Duration;
 use winnow::{Parser, combinator::preceded};
 
-pub(super) fn rule(input: &mut Input<'_>) -> Parsed<Block<Rule>> {
+pub(super) fn rule(input: &mut Input<'_>) -> Parsed<Block<ParsedRule>> {
     let reported = input.state.problems.0.len();
     let start = peek(input).span;
     let mut parts = RuleClauses::default();
@@ -57,7 +59,7 @@ pub(super) fn rule(input: &mut Input<'_>) -> Parsed<Block<Rule>> {
         }
         (Some(on), Some(then)) => (on, then),
     };
-    let rule = Rule {
+    let rule = ParsedRule {
         name,
         on,
         when: parts.when,
@@ -75,13 +77,13 @@ pub(super) fn rule(input: &mut Input<'_>) -> Parsed<Block<Rule>> {
 /// The clauses of the rule that have been parsed so far.
 #[derive(Default)]
 struct RuleClauses {
-    on: Option<Commented<On>>,
-    when: Vec<Commented<Condition>>,
-    unless: Option<Commented<At<Duration>>>,
+    on: Option<Commented<Trigger>>,
+    when: Vec<Commented<RuleCondition>>,
+    unless: Option<Commented<WithSpan<Duration>>>,
     limits: Vec<Commented<Limit>>,
-    then: Option<Commented<List<Step>>>,
-    verify: Option<Commented<Verify>>,
-    otherwise: Option<Commented<List<Step>>>,
+    then: Option<Commented<List<RuleStep>>>,
+    verify: Option<Commented<VerifyBlock>>,
+    otherwise: Option<Commented<List<RuleStep>>>,
 }
 
 fn clause(input: &mut Input<'_>, parts: &mut RuleClauses, short: bool) -> Parsed<()> {
@@ -155,7 +157,7 @@ fn clause(input: &mut Input<'_>, parts: &mut RuleClauses, short: bool) -> Parsed
             next(input);
             let within = duration(input)?;
             parts.verify = Some(block(input, start, "{", |input| {
-                Ok(Verify { within, checks: list(input, "{", "}", "check", condition::check)? })
+                Ok(VerifyBlock { within, checks: list(input, "{", "}", "check", condition::check)? })
             })?);
         }
         _ => return Err(expected_word(input, "a clause of the rule", &CLAUSES[usize::from(short)..])),
@@ -163,19 +165,19 @@ fn clause(input: &mut Input<'_>, parts: &mut RuleClauses, short: bool) -> Parsed
     Ok(())
 }
 
-fn steps(input: &mut Input<'_>) -> Parsed<Commented<List<Step>>> {
+fn steps(input: &mut Input<'_>) -> Parsed<Commented<List<RuleStep>>> {
     let start = index(input);
     next(input);
     block(input, start, "[", |input| list(input, "[", "]", "step", step))
 }
 
 /// Parses `on alert "KubePodCrashLooping" where severity >= 3`.
-fn on(input: &mut Input<'_>) -> Parsed<On> {
+fn on(input: &mut Input<'_>) -> Parsed<Trigger> {
     word("on").parse_next(input)?;
     let origin = closed(input, "the kind of event", Origin::ALL, Origin::word)?;
     let name = text("the event's name in quotes").parse_next(input)?;
     let filter = after(input, &["where"], expression)?;
-    Ok(On { origin, name, filter })
+    Ok(Trigger { origin, name, filter })
 }
 
 /// Parses `limit 3 per 1h per workload`.

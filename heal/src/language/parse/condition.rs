@@ -1,9 +1,9 @@
 //! Parses the conditions after `when` and inside `verify`.
 
 use super::{expression::value, input::*};
-use crate::language::ast::{Check, Condition, Pod, Subject, Which};
+use crate::language::ast::{Pod, PodSelection, RuleCondition, SubjectKind, VerifyCheck};
 use crate::language::lex::TokenKind;
-use crate::language::span::At;
+use crate::language::span::WithSpan;
 use winnow::Parser;
 
 const CONDITIONS: [&str; 4] = ["promql", "exec", "log", "condition"];
@@ -12,7 +12,7 @@ pub(super) fn begins(input: &Input<'_>) -> bool {
     matches!(peek(input).kind, TokenKind::Word(word) if CONDITIONS.contains(&word))
 }
 
-pub(super) fn condition(input: &mut Input<'_>) -> Parsed<Condition> {
+pub(super) fn condition(input: &mut Input<'_>) -> Parsed<RuleCondition> {
     match peek(input).kind {
         TokenKind::Word("promql") => promql(input),
         TokenKind::Word("exec") => exec(input),
@@ -23,18 +23,18 @@ pub(super) fn condition(input: &mut Input<'_>) -> Parsed<Condition> {
 }
 
 /// Parses `alert resolved`, `rollout healthy` or a condition.
-pub(super) fn check(input: &mut Input<'_>) -> Parsed<Check> {
+pub(super) fn check(input: &mut Input<'_>) -> Parsed<VerifyCheck> {
     let start = peek(input).span;
     match peek(input).kind {
         TokenKind::Word("alert") => {
             next(input);
-            Ok(Check::AlertResolved(start.to(word("resolved").parse_next(input)?)))
+            Ok(VerifyCheck::AlertResolved(start.to(word("resolved").parse_next(input)?)))
         }
         TokenKind::Word("rollout") => {
             next(input);
-            Ok(Check::RolloutHealthy(start.to(word("healthy").parse_next(input)?)))
+            Ok(VerifyCheck::RolloutHealthy(start.to(word("healthy").parse_next(input)?)))
         }
-        _ if begins(input) => Ok(Check::Holds(Box::new(condition(input)?))),
+        _ if begins(input) => Ok(VerifyCheck::Holds(Box::new(condition(input)?))),
         _ => Err(expected_word(
             input,
             "something to check",
@@ -44,7 +44,7 @@ pub(super) fn check(input: &mut Input<'_>) -> Parsed<Check> {
 }
 
 /// Parses `promql("…") > 0.05 for 2m`.
-fn promql(input: &mut Input<'_>) -> Parsed<Condition> {
+fn promql(input: &mut Input<'_>) -> Parsed<RuleCondition> {
     next(input);
     sign("(").parse_next(input)?;
     let query = text("a PromQL query in quotes").parse_next(input)?;
@@ -52,11 +52,11 @@ fn promql(input: &mut Input<'_>) -> Parsed<Condition> {
     let operator = operator(input)?;
     let bound = number(input)?;
     let lasting = after(input, &["for"], duration)?;
-    Ok(Condition::Promql { query, operator, bound, lasting })
+    Ok(RuleCondition::Promql { query, operator, bound, lasting })
 }
 
 /// Parses `exec in pod(workload) "df -h /data" -> parse("Use%: ([0-9]+)%") > 95`.
-fn exec(input: &mut Input<'_>) -> Parsed<Condition> {
+fn exec(input: &mut Input<'_>) -> Parsed<RuleCondition> {
     next(input);
     let pod = after(input, &["in"], pod)?;
     let command = text("the command in quotes").parse_next(input)?;
@@ -70,7 +70,7 @@ fn exec(input: &mut Input<'_>) -> Parsed<Condition> {
     let pattern = text("a regular expression in quotes").parse_next(input)?;
     sign(")").parse_next(input)?;
     let operator = operator(input)?;
-    Ok(Condition::Exec { pod, command, pattern, operator, value: value(input)? })
+    Ok(RuleCondition::Exec { pod, command, pattern, operator, value: value(input)? })
 }
 
 /// Parses `pod(workload)` or `pod("checkout-0", container: "app")`.
@@ -78,11 +78,11 @@ fn pod(input: &mut Input<'_>) -> Parsed<Pod> {
     word("pod").parse_next(input)?;
     sign("(").parse_next(input)?;
     let which = match &peek(input).kind {
-        TokenKind::Text(name) => At::new(Which::Name(name.clone()), next(input).span),
+        TokenKind::Text(name) => WithSpan::new(PodSelection::Name(name.clone()), next(input).span),
         _ => {
             let what = "`workload`, `pod` or a pod's name in quotes";
-            let subject = closed(input, what, &[Subject::Workload, Subject::Pod], Subject::word)?;
-            At::new(Which::Subject(subject.value), subject.span)
+            let subject = closed(input, what, &[SubjectKind::Workload, SubjectKind::Pod], SubjectKind::word)?;
+            WithSpan::new(PodSelection::Subject(subject.value), subject.span)
         }
     };
     let mut container = None;
@@ -96,7 +96,7 @@ fn pod(input: &mut Input<'_>) -> Parsed<Pod> {
 }
 
 /// Parses `log("OutOfMemory", within: 5m) >= 3`.
-fn log(input: &mut Input<'_>) -> Parsed<Condition> {
+fn log(input: &mut Input<'_>) -> Parsed<RuleCondition> {
     next(input);
     sign("(").parse_next(input)?;
     let pattern = text("a regular expression in quotes").parse_next(input)?;
@@ -110,18 +110,18 @@ fn log(input: &mut Input<'_>) -> Parsed<Condition> {
     let within = duration(input)?;
     sign(")").parse_next(input)?;
     let operator = operator(input)?;
-    Ok(Condition::Log { pattern, within, operator, count: number(input)? })
+    Ok(RuleCondition::Log { pattern, within, operator, count: number(input)? })
 }
 
 /// Parses `condition(node, "Ready") == "False"`.
-fn status(input: &mut Input<'_>) -> Parsed<Condition> {
+fn status(input: &mut Input<'_>) -> Parsed<RuleCondition> {
     next(input);
     sign("(").parse_next(input)?;
-    let subject = closed(input, "the object to check", Subject::ALL, Subject::word)?;
+    let subject = closed(input, "the object to check", SubjectKind::ALL, SubjectKind::word)?;
     sign(",").parse_next(input)?;
     let name = text("the condition's type in quotes").parse_next(input)?;
     sign(")").parse_next(input)?;
     let operator = operator(input)?;
     let value = text("\"True\", \"False\" or \"Unknown\"").parse_next(input)?;
-    Ok(Condition::Status { subject, name, operator, value })
+    Ok(RuleCondition::Status { subject, name, operator, value })
 }

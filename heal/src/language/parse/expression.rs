@@ -1,15 +1,15 @@
 //! Parses the filters after `where`.
 
 use super::{input::*, list::list};
-use crate::language::ast::{Attribute, Expression, Value};
+use crate::language::ast::{Attribute, EventFilter, Literal};
 use crate::language::lex::TokenKind;
-use crate::language::problem::{Problem, shown};
-use crate::language::span::At;
+use crate::language::problem::{Problem, safe_excerpt};
+use crate::language::span::WithSpan;
 use winnow::Parser;
 
 /// Parses a filter. `not` has the highest precedence, then `and`, then `or`.
-pub(super) fn expression(input: &mut Input<'_>) -> Parsed<Expression> {
-    joined(input, "or", |input| joined(input, "and", negation, Expression::And), Expression::Or)
+pub(super) fn expression(input: &mut Input<'_>) -> Parsed<EventFilter> {
+    joined(input, "or", |input| joined(input, "and", negation, EventFilter::And), EventFilter::Or)
 }
 
 /// Parses operands that are joined by `joint`, which is `and` or `or`.
@@ -17,9 +17,9 @@ pub(super) fn expression(input: &mut Input<'_>) -> Parsed<Expression> {
 fn joined<'t>(
     input: &mut Input<'t>,
     joint: &'static str,
-    operand: impl Fn(&mut Input<'t>) -> Parsed<Expression>,
-    join: fn(Vec<Expression>) -> Expression,
-) -> Parsed<Expression> {
+    operand: impl Fn(&mut Input<'t>) -> Parsed<EventFilter>,
+    join: fn(Vec<EventFilter>) -> EventFilter,
+) -> Parsed<EventFilter> {
     let mut operands = flat(operand(input)?, joint);
     while take_word(input, joint) {
         operands.extend(flat(operand(input)?, joint));
@@ -30,17 +30,17 @@ fn joined<'t>(
     })
 }
 
-fn flat(expression: Expression, joint: &str) -> Vec<Expression> {
+fn flat(expression: EventFilter, joint: &str) -> Vec<EventFilter> {
     match expression {
-        Expression::Or(inner) if joint == "or" => inner,
-        Expression::And(inner) if joint == "and" => inner,
+        EventFilter::Or(inner) if joint == "or" => inner,
+        EventFilter::And(inner) if joint == "and" => inner,
         other => vec![other],
     }
 }
 
-fn negation(input: &mut Input<'_>) -> Parsed<Expression> {
+fn negation(input: &mut Input<'_>) -> Parsed<EventFilter> {
     if take_word(input, "not") {
-        return Ok(Expression::Not(Box::new(deeper(input, negation)?)));
+        return Ok(EventFilter::Not(Box::new(deeper(input, negation)?)));
     }
     if at_sign(input, "(") {
         let opened = next(input).span;
@@ -54,25 +54,25 @@ fn negation(input: &mut Input<'_>) -> Parsed<Expression> {
     comparison(input)
 }
 
-fn comparison(input: &mut Input<'_>) -> Parsed<Expression> {
+fn comparison(input: &mut Input<'_>) -> Parsed<EventFilter> {
     let attribute = attribute(input)?;
     if take_word(input, "not") {
         word("in").parse_next(input)?;
-        return Ok(Expression::Not(Box::new(any_of(input, attribute)?)));
+        return Ok(EventFilter::Not(Box::new(any_of(input, attribute)?)));
     }
     if take_word(input, "in") {
         return any_of(input, attribute);
     }
     let operator = operator(input)?;
-    Ok(Expression::Compare { attribute, operator, value: value(input)? })
+    Ok(EventFilter::Compare { attribute, operator, value: value(input)? })
 }
 
-fn any_of(input: &mut Input<'_>, attribute: Attribute) -> Parsed<Expression> {
+fn any_of(input: &mut Input<'_>, attribute: Attribute) -> Parsed<EventFilter> {
     let values = list(input, "[", "]", "value", value)?;
     if values.items.is_empty() {
         return Err(Problem::error(values.span, "an empty list never matches").into());
     }
-    Ok(Expression::In { attribute, values: values.items.into_iter().map(|item| item.value).collect() })
+    Ok(EventFilter::In { attribute, values: values.items.into_iter().map(|item| item.value).collect() })
 }
 
 /// Parses a field name,
@@ -95,14 +95,14 @@ pub(super) fn attribute(input: &mut Input<'_>) -> Parsed<Attribute> {
     Ok(Attribute { name, key })
 }
 
-pub(super) fn value(input: &mut Input<'_>) -> Parsed<At<Value>> {
+pub(super) fn value(input: &mut Input<'_>) -> Parsed<WithSpan<Literal>> {
     match &peek(input).kind {
-        TokenKind::Text(text) => Ok(At::new(Value::Text(text.clone()), next(input).span)),
+        TokenKind::Text(text) => Ok(WithSpan::new(Literal::Text(text.clone()), next(input).span)),
         TokenKind::Number(_) | TokenKind::Sign("+" | "-") => {
-            number(input).map(|number| At::new(Value::Number(number.value), number.span))
+            number(input).map(|number| WithSpan::new(Literal::Number(number.value), number.span))
         }
         TokenKind::Word(word) => {
-            let help = format!("texts need quotes: \"{}\"", shown(word));
+            let help = format!("texts need quotes: \"{}\"", safe_excerpt(word));
             Err(helped(expected(input, "a number or a text"), help))
         }
         _ => Err(expected(input, "a number or a text")),

@@ -7,8 +7,8 @@ use crate::language::ast::{
 };
 use crate::language::lex::TokenKind;
 use crate::language::operation;
-use crate::language::problem::{Problem, shown};
-use crate::language::span::{At, Span};
+use crate::language::problem::{Problem, safe_excerpt};
+use crate::language::span::{Span, WithSpan};
 use ledger::FormulaOperation;
 use winnow::Parser;
 
@@ -49,7 +49,7 @@ fn operator_here(input: &Input<'_>) -> Option<FormulaOperation> {
 
 fn joined(left: Term, operator: FormulaOperation, right: Term) -> Term {
     let span = left.span.to(right.span);
-    At::new(Part::Operation(Box::new(left), operator, Box::new(right)), span)
+    WithSpan::new(Part::Operation(Box::new(left), operator, Box::new(right)), span)
 }
 
 fn negation(input: &mut Input<'_>) -> Parsed<Term> {
@@ -59,7 +59,7 @@ fn negation(input: &mut Input<'_>) -> Parsed<Term> {
     let start = next(input).span;
     let inner = deeper(input, negation)?;
     let span = start.to(inner.span);
-    Ok(At::new(Part::Not(Box::new(inner)), span))
+    Ok(WithSpan::new(Part::Not(Box::new(inner)), span))
 }
 
 fn comparison(input: &mut Input<'_>) -> Parsed<Term> {
@@ -68,7 +68,7 @@ fn comparison(input: &mut Input<'_>) -> Parsed<Term> {
         word("in").parse_next(input)?;
         let inner = joined(left, FormulaOperation::In, sum(input)?);
         let span = inner.span;
-        return Ok(At::new(Part::Not(Box::new(inner)), span));
+        return Ok(WithSpan::new(Part::Not(Box::new(inner)), span));
     }
     let compares = |input: &Input<'_>| operator_here(input).filter(|here| operation::compares(*here));
     let Some(operator) = compares(input) else {
@@ -99,7 +99,7 @@ pub(super) fn path(input: &mut Input<'_>) -> Parsed<Term> {
         if take_sign(input, ".") {
             let name = any_word("a field").parse_next(input)?;
             let span = inner.span.to(name.span);
-            inner = At::new(Part::Field(Box::new(inner), name), span);
+            inner = WithSpan::new(Part::Field(Box::new(inner), name), span);
         } else if at_sign(input, "[") {
             let opened = next(input).span;
             let which = deeper(input, term)?;
@@ -107,7 +107,7 @@ pub(super) fn path(input: &mut Input<'_>) -> Parsed<Term> {
                 return Err(unclosed(input, "[", "]", opened));
             }
             let span = inner.span.to(next(input).span);
-            inner = At::new(Part::Item(Box::new(inner), Box::new(which)), span);
+            inner = WithSpan::new(Part::Item(Box::new(inner), Box::new(which)), span);
         } else {
             return Ok(inner);
         }
@@ -131,7 +131,7 @@ fn value(input: &mut Input<'_>) -> Parsed<Term> {
         TokenKind::Number(number) => Part::Number(*number),
         TokenKind::Sign("-") => {
             let number = number(input)?;
-            return Ok(At::new(Part::Number(number.value), start.to(number.span)));
+            return Ok(WithSpan::new(Part::Number(number.value), start.to(number.span)));
         }
         TokenKind::Word("true") => Part::Switch(true),
         TokenKind::Word("false") => Part::Switch(false),
@@ -151,38 +151,38 @@ fn value(input: &mut Input<'_>) -> Parsed<Term> {
         TokenKind::Sign("[") => {
             let list = deeper(input, |input| list(input, "[", "]", "value", term))?;
             let items = list.items.into_iter().map(|item| item.value).collect();
-            return Ok(At::new(Part::List(items), list.span));
+            return Ok(WithSpan::new(Part::List(items), list.span));
         }
         TokenKind::Sign("{") => {
             let list = deeper(input, |input| list(input, "{", "}", "field", field))?;
             let fields = list.items.into_iter().map(|item| item.value).collect();
-            return Ok(At::new(Part::Object(fields), list.span));
+            return Ok(WithSpan::new(Part::Object(fields), list.span));
         }
         _ => return Err(expected(input, "a value")),
     };
-    Ok(At::new(part, next(input).span))
+    Ok(WithSpan::new(part, next(input).span))
 }
 
 /// Parses a name or a function call, such as `pool` or `now(pool)`.
 fn name(input: &mut Input<'_>) -> Parsed<Term> {
     let name = any_word("a name").parse_next(input)?;
     if !at_sign(input, "(") {
-        return Ok(At::new(Part::Name(name.value), name.span));
+        return Ok(WithSpan::new(Part::Name(name.value), name.span));
     }
     let list = deeper(input, |input| list(input, "(", ")", "argument", term))?;
     let span: Span = name.span.to(list.span);
-    Ok(At::new(Part::Call(name, list.items.into_iter().map(|item| item.value).collect()), span))
+    Ok(WithSpan::new(Part::Call(name, list.items.into_iter().map(|item| item.value).collect()), span))
 }
 
 /// Parses a field of an object, such as `replicas: 3` or `"app.kubernetes.io/name": "shop"`.
 fn field(input: &mut Input<'_>) -> Parsed<(Text, Term)> {
     let name = match &peek(input).kind {
-        TokenKind::Text(name) => At::new(name.clone(), next(input).span),
-        TokenKind::Word(name) => At::new(name.to_string(), next(input).span),
+        TokenKind::Text(name) => WithSpan::new(name.clone(), next(input).span),
+        TokenKind::Word(name) => WithSpan::new(name.to_string(), next(input).span),
         _ => return Err(expected(input, "the name of a field")),
     };
     if at_sign(input, "-") || at_sign(input, ".") {
-        let help = format!("put the name into quotes: \"{}-…\"", shown(&name.value));
+        let help = format!("put the name into quotes: \"{}-…\"", safe_excerpt(&name.value));
         return Err(helped(expected(input, "`:`"), help));
     }
     sign(":").parse_next(input)?;

@@ -2,8 +2,8 @@
 
 use crate::language::ast::{Operator, Text};
 use crate::language::lex::{Token, TokenKind};
-use crate::language::problem::{Problem, Problems, shown};
-use crate::language::span::{At, Span};
+use crate::language::problem::{Problem, Problems, safe_excerpt};
+use crate::language::span::{Span, WithSpan};
 use crate::language::{MAX_DEPTH, suggest};
 use std::time::Duration;
 use winnow::Parser;
@@ -179,7 +179,7 @@ pub(super) fn sign<'t>(wanted: &'static str) -> impl Parser<Input<'t>, Span, Syn
 /// Parses any word. `what` describes the word in error messages.
 pub(super) fn any_word<'t>(what: &'static str) -> impl Parser<Input<'t>, Text, SyntaxError> {
     move |input: &mut Input<'t>| match peek(input).kind {
-        TokenKind::Word(word) => Ok(At::new(word.to_string(), next(input).span)),
+        TokenKind::Word(word) => Ok(WithSpan::new(word.to_string(), next(input).span)),
         _ => Err(expected(input, what)),
     }
 }
@@ -187,17 +187,17 @@ pub(super) fn any_word<'t>(what: &'static str) -> impl Parser<Input<'t>, Text, S
 /// Parses a text in quotes. `what` describes the text in error messages.
 pub(super) fn text<'t>(what: &'static str) -> impl Parser<Input<'t>, Text, SyntaxError> {
     move |input: &mut Input<'t>| match &peek(input).kind {
-        TokenKind::Text(text) => Ok(At::new(text.clone(), next(input).span)),
+        TokenKind::Text(text) => Ok(WithSpan::new(text.clone(), next(input).span)),
         TokenKind::Word(word) => {
-            Err(helped(expected(input, what), format!("write \"{}\", in quotes", shown(word))))
+            Err(helped(expected(input, what), format!("write \"{}\", in quotes", safe_excerpt(word))))
         }
         _ => Err(expected(input, what)),
     }
 }
 
-pub(super) fn duration(input: &mut Input<'_>) -> Parsed<At<Duration>> {
+pub(super) fn duration(input: &mut Input<'_>) -> Parsed<WithSpan<Duration>> {
     match peek(input).kind {
-        TokenKind::Duration(duration) => Ok(At::new(duration, next(input).span)),
+        TokenKind::Duration(duration) => Ok(WithSpan::new(duration, next(input).span)),
         TokenKind::Number(number) => {
             let help = format!("it needs a unit: `{number}m`, or ms, s, h or d");
             Err(helped(expected(input, "a duration"), help))
@@ -207,17 +207,17 @@ pub(super) fn duration(input: &mut Input<'_>) -> Parsed<At<Duration>> {
 }
 
 /// Parses a whole number. `what` describes the number in error messages.
-pub(super) fn whole<'t>(what: &'static str) -> impl Parser<Input<'t>, At<u32>, SyntaxError> {
+pub(super) fn whole<'t>(what: &'static str) -> impl Parser<Input<'t>, WithSpan<u32>, SyntaxError> {
     move |input: &mut Input<'t>| match peek(input).kind {
         TokenKind::Number(number) if number.fract() == 0.0 && number <= f64::from(u32::MAX) => {
-            Ok(At::new(number as u32, next(input).span))
+            Ok(WithSpan::new(number as u32, next(input).span))
         }
         _ => Err(expected(input, what)),
     }
 }
 
 /// Parses a number, which may have a sign.
-pub(super) fn number(input: &mut Input<'_>) -> Parsed<At<f64>> {
+pub(super) fn number(input: &mut Input<'_>) -> Parsed<WithSpan<f64>> {
     let start = peek(input).span;
     let minus = at_sign(input, "-");
     if minus || at_sign(input, "+") {
@@ -225,18 +225,18 @@ pub(super) fn number(input: &mut Input<'_>) -> Parsed<At<f64>> {
     }
     match peek(input).kind {
         TokenKind::Number(number) => {
-            Ok(At::new(if minus { -number } else { number }, start.to(next(input).span)))
+            Ok(WithSpan::new(if minus { -number } else { number }, start.to(next(input).span)))
         }
         _ => Err(expected(input, "a number")),
     }
 }
 
 /// Parses a comparison operator, such as `==`.
-pub(super) fn operator(input: &mut Input<'_>) -> Parsed<At<Operator>> {
+pub(super) fn operator(input: &mut Input<'_>) -> Parsed<WithSpan<Operator>> {
     if let TokenKind::Sign(sign) = peek(input).kind
         && let Some(operator) = Operator::from_word(sign)
     {
-        return Ok(At::new(operator, next(input).span));
+        return Ok(WithSpan::new(operator, next(input).span));
     }
     let words: Vec<&str> = Operator::ALL.iter().map(|operator| operator.word()).collect();
     Err(helped(expected(input, "a comparison"), suggest::one_of(words)))
@@ -248,11 +248,11 @@ pub(super) fn closed<T: Copy>(
     what: &'static str,
     all: &[T],
     word: fn(T) -> &'static str,
-) -> Parsed<At<T>> {
+) -> Parsed<WithSpan<T>> {
     if let TokenKind::Word(here) = peek(input).kind
         && let Some(value) = all.iter().find(|value| word(**value) == here)
     {
-        return Ok(At::new(*value, next(input).span));
+        return Ok(WithSpan::new(*value, next(input).span));
     }
     let words: Vec<&str> = all.iter().map(|value| word(*value)).collect();
     Err(expected_word(input, what, &words))

@@ -4,22 +4,22 @@ use super::clauses::{clauses, once};
 use super::comment::commented;
 use super::expression::{attribute, expression};
 use super::input::*;
-use crate::language::ast::{ComparedValue, Log, LogCondition, LogReport};
+use crate::language::ast::{ComparedValue, LogCondition, LogReport, ParsedLogRule};
 use crate::language::lex::TokenKind;
-use crate::language::problem::{Problem, shown};
-use crate::language::span::At;
+use crate::language::problem::{Problem, safe_excerpt};
+use crate::language::span::WithSpan;
 use winnow::Parser;
 
 const CLAUSES: [&str; 6] = ["where", "match", "when", "at", "missing", "severity"];
 
-pub(super) fn log(input: &mut Input<'_>) -> Parsed<Block<Log>> {
+pub(super) fn log(input: &mut Input<'_>) -> Parsed<Block<ParsedLogRule>> {
     let reported = input.state.problems.0.len();
     let start = next(input).span;
     let name = text("the rule's name in quotes").parse_next(input)?;
     let span = start.to(name.span);
     let opened = sign("{").parse_next(input)?;
     let header = index(input);
-    let mut log = Log {
+    let mut log = ParsedLogRule {
         name,
         logs: None,
         pattern: None,
@@ -33,7 +33,7 @@ pub(super) fn log(input: &mut Input<'_>) -> Parsed<Block<Log>> {
     Ok((input.state.problems.0.len() == reported).then_some((log, header)))
 }
 
-fn clause(input: &mut Input<'_>, log: &mut Log) -> Parsed<()> {
+fn clause(input: &mut Input<'_>, log: &mut ParsedLogRule) -> Parsed<()> {
     let start = index(input);
     let TokenKind::Word(keyword) = peek(input).kind else {
         return Err(expected_word(input, "a clause of the log rule", &CLAUSES));
@@ -82,7 +82,7 @@ fn clause(input: &mut Input<'_>, log: &mut Log) -> Parsed<()> {
             once(&mut log.severity, severity, keyword, span)
         }
         other => {
-            let problem = Problem::error(span, format!("a log rule has no `{}`", shown(other)));
+            let problem = Problem::error(span, format!("a log rule has no `{}`", safe_excerpt(other)));
             Err(problem.help(crate::language::suggest::did_you_mean(other, CLAUSES)).into())
         }
     }
@@ -106,15 +106,15 @@ fn condition(input: &mut Input<'_>) -> Parsed<LogCondition> {
         TokenKind::Size(bytes) => ComparedValue::Size(*bytes),
         TokenKind::Number(_) | TokenKind::Sign("+" | "-") => {
             let number = number(input)?;
-            let value = At::new(ComparedValue::Number(number.value), number.span);
+            let value = WithSpan::new(ComparedValue::Number(number.value), number.span);
             return Ok(LogCondition::Field { field, operator, value });
         }
         TokenKind::Word(word) => {
-            let help = format!("texts need quotes: \"{}\"", shown(word));
+            let help = format!("texts need quotes: \"{}\"", safe_excerpt(word));
             return Err(helped(expected(input, "a number, a duration, a size or a text"), help));
         }
         _ => return Err(expected(input, "a number, a duration, a size or a text")),
     };
     next(input);
-    Ok(LogCondition::Field { field, operator, value: At::new(value, start) })
+    Ok(LogCondition::Field { field, operator, value: WithSpan::new(value, start) })
 }

@@ -3,10 +3,10 @@
 use super::clauses::{clauses, once};
 use super::comment::commented;
 use super::input::*;
-use crate::language::ast::{Commented, Goal, Objective, Text};
+use crate::language::ast::{Commented, Goal, ParsedObjective, Text};
 use crate::language::lex::TokenKind;
 use crate::language::problem::Problem;
-use crate::language::span::At;
+use crate::language::span::WithSpan;
 use winnow::Parser;
 
 const CLAUSES: [&str; 6] = ["workload", "namespace", "in", "target", "good", "total"];
@@ -22,7 +22,7 @@ struct ObjectiveClauses {
     total: Option<Commented<Text>>,
 }
 
-pub(super) fn objective(input: &mut Input<'_>) -> Parsed<Block<Objective>> {
+pub(super) fn objective(input: &mut Input<'_>) -> Parsed<Block<ParsedObjective>> {
     let reported = input.state.problems.0.len();
     let start = next(input).span;
     let name = text("the objective's name in quotes").parse_next(input)?;
@@ -43,7 +43,7 @@ pub(super) fn objective(input: &mut Input<'_>) -> Parsed<Block<Objective>> {
     let namespace = namespace.ok_or_else(|| missing("namespace", "write `namespace \"shop\"`"))?;
     let goal =
         goal.ok_or_else(|| missing("target", "say which share of requests must be good: `target 99.9%`"))?;
-    Ok(Some((Objective { name, workload, namespace, clusters, goal, good, total, end, span }, header)))
+    Ok(Some((ParsedObjective { name, workload, namespace, clusters, goal, good, total, end, span }, header)))
 }
 
 fn clause(input: &mut Input<'_>, parts: &mut ObjectiveClauses) -> Parsed<()> {
@@ -67,7 +67,7 @@ fn clause(input: &mut Input<'_>, parts: &mut ObjectiveClauses) -> Parsed<()> {
 /// Parses `99.9% within 30d`.
 fn goal(input: &mut Input<'_>) -> Parsed<Goal> {
     let percent = match peek(input).kind {
-        TokenKind::Percent(percent) => At::new(percent, next(input).span),
+        TokenKind::Percent(percent) => WithSpan::new(percent, next(input).span),
         TokenKind::Number(number) => {
             return Err(helped(expected(input, "a percentage"), format!("write `{number}%`")));
         }

@@ -6,19 +6,19 @@ use super::input::*;
 use super::list::{list, nested_list};
 use crate::language::ast::{
     Commented, List, Text,
-    runbook::{Clause, Runbook, Statement},
+    runbook::{Clause, ParsedRunbook, ParsedStatement},
 };
 use crate::language::lex::TokenKind;
 use crate::language::problem::Problem;
-use crate::language::span::At;
-use actions::runbook::Accepts;
+use crate::language::span::WithSpan;
+use actions::runbook::ParameterType;
 use ledger::Risk;
 use std::ops::RangeInclusive;
 use winnow::Parser;
 
 const CLAUSES: [&str; 9] = ["about", "target", "param", "let", "when", "risk", "undo", "revert", "then"];
 
-pub(super) fn runbook(input: &mut Input<'_>) -> Parsed<Block<Runbook>> {
+pub(super) fn runbook(input: &mut Input<'_>) -> Parsed<Block<ParsedRunbook>> {
     let reported = input.state.problems.0.len();
     let start = next(input).span;
     let name = text("the runbook's name in quotes").parse_next(input)?;
@@ -53,10 +53,10 @@ pub(super) fn runbook(input: &mut Input<'_>) -> Parsed<Block<Runbook>> {
         let problem = Problem::error(span, "this runbook has no `then`");
         return Err(problem.help("say what to do: `then [ set(pool.spec.replicas: 5) ]`").into());
     };
-    Ok(Some((Runbook { name, clauses, then, end, span }, header)))
+    Ok(Some((ParsedRunbook { name, clauses, then, end, span }, header)))
 }
 
-fn steps(input: &mut Input<'_>, then: &mut Option<Commented<List<Statement>>>) -> Parsed<()> {
+fn steps(input: &mut Input<'_>, then: &mut Option<Commented<List<ParsedStatement>>>) -> Parsed<()> {
     let start = index(input);
     let keyword = next(input).span;
     if then.is_some() {
@@ -116,26 +116,26 @@ fn name(input: &mut Input<'_>) -> Parsed<Text> {
 }
 
 /// Parses the type of a parameter, such as `count(1, 10)`.
-fn accepts(input: &mut Input<'_>) -> Parsed<At<Accepts>> {
+fn accepts(input: &mut Input<'_>) -> Parsed<WithSpan<ParameterType>> {
     const KINDS: [&str; 5] = ["text", "switch", "count", "duration", "choice"];
     let (kind, start) = keyword(input, "the type of the parameter", &KINDS)?;
     let accepts = match kind {
-        "text" => Accepts::Text,
-        "switch" => Accepts::Switch,
-        "count" => Accepts::Count(range(input, whole("a whole number"))?),
-        "duration" => Accepts::Duration(range(input, duration)?),
+        "text" => ParameterType::Text,
+        "switch" => ParameterType::Switch,
+        "count" => ParameterType::Count(range(input, whole("a whole number"))?),
+        "duration" => ParameterType::Duration(range(input, duration)?),
         _ => {
             let words = list(input, "(", ")", "text", |input| text("a text in quotes").parse_next(input))?;
-            Accepts::Choice(words.items.into_iter().map(|word| word.value.value).collect())
+            ParameterType::Choice(words.items.into_iter().map(|word| word.value.value).collect())
         }
     };
-    Ok(At::new(accepts, start.to(last_span(input))))
+    Ok(WithSpan::new(accepts, start.to(last_span(input))))
 }
 
 /// Parses a range, such as `(1, 10)`.
 fn range<'t, T>(
     input: &mut Input<'t>,
-    mut end: impl Parser<Input<'t>, At<T>, SyntaxError>,
+    mut end: impl Parser<Input<'t>, WithSpan<T>, SyntaxError>,
 ) -> Parsed<RangeInclusive<T>> {
     sign("(").parse_next(input)?;
     let least = end.parse_next(input)?.value;
@@ -145,11 +145,15 @@ fn range<'t, T>(
     Ok(least..=most)
 }
 
-fn statements(input: &mut Input<'_>, open: &'static str, close: &'static str) -> Parsed<List<Statement>> {
+fn statements(
+    input: &mut Input<'_>,
+    open: &'static str,
+    close: &'static str,
+) -> Parsed<List<ParsedStatement>> {
     nested_list(input, open, close, "step", statement, |step| step.block().map(|block| block.span))
 }
 
-fn statement(input: &mut Input<'_>) -> Parsed<Statement> {
+fn statement(input: &mut Input<'_>) -> Parsed<ParsedStatement> {
     let start = peek(input).span;
     let TokenKind::Word(keyword) = peek(input).kind else {
         return Err(expected(input, "a step such as `restart(workload)`"));
@@ -157,7 +161,7 @@ fn statement(input: &mut Input<'_>) -> Parsed<Statement> {
     match keyword {
         "let" => {
             next(input);
-            Ok(Statement::Let(name(input)?, formula(input)?))
+            Ok(ParsedStatement::Let(name(input)?, formula(input)?))
         }
         "set" => {
             next(input);
@@ -166,32 +170,32 @@ fn statement(input: &mut Input<'_>) -> Parsed<Statement> {
                 sign(":").parse_next(input)?;
                 Ok((field, formula(input)?))
             })?;
-            Ok(Statement::Set(fields.items.into_iter().map(|item| item.value).collect()))
+            Ok(ParsedStatement::Set(fields.items.into_iter().map(|item| item.value).collect()))
         }
         "wait" => {
             next(input);
             let time = formula(input)?;
             let until = after(input, &["until"], formula)?;
             let fails = after(input, &["fail", "if"], formula)?;
-            Ok(Statement::Wait { time, until, fails, show: after(input, &["show"], formula)? })
+            Ok(ParsedStatement::Wait { time, until, fails, show: after(input, &["show"], formula)? })
         }
         "approve" => {
             next(input);
             let from = after(input, &["from"], text("a group in quotes"))?;
             word("within").parse_next(input)?;
             let within = formula(input)?;
-            Ok(Statement::Approve { from, within, show: after(input, &["show"], formula)? })
+            Ok(ParsedStatement::Approve { from, within, show: after(input, &["show"], formula)? })
         }
-        "no_undo" => Ok(Statement::NoUndo(next(input).span)),
+        "no_undo" => Ok(ParsedStatement::NoUndo(next(input).span)),
         "if" => {
             next(input);
             let condition = formula(input)?;
-            Ok(Statement::If(condition, deeper(input, |input| statements(input, "{", "}"))?))
+            Ok(ParsedStatement::If(condition, deeper(input, |input| statements(input, "{", "}"))?))
         }
         "on" => {
             (word("on"), word("stop")).parse_next(input)?;
             let condition = after(input, &["if"], formula)?;
-            Ok(Statement::OnStop(condition, deeper(input, |input| statements(input, "{", "}"))?))
+            Ok(ParsedStatement::OnStop(condition, deeper(input, |input| statements(input, "{", "}"))?))
         }
         "for" => each(input),
         _ => {
@@ -206,13 +210,13 @@ fn statement(input: &mut Input<'_>) -> Parsed<Statement> {
             })?;
             let binds = after(input, &["as"], any_word("a name"))?;
             let arguments = arguments.items.into_iter().map(|item| item.value).collect();
-            Ok(Statement::Call { name: At::new(name.value, start), arguments, binds })
+            Ok(ParsedStatement::Call { name: WithSpan::new(name.value, start), arguments, binds })
         }
     }
 }
 
 /// Parses `for each pod in pods(workload), 20 at once, 3 may fail { … }`.
-fn each(input: &mut Input<'_>) -> Parsed<Statement> {
+fn each(input: &mut Input<'_>) -> Parsed<ParsedStatement> {
     (word("for"), word("each")).parse_next(input)?;
     let name = any_word("a name").parse_next(input)?;
     word("in").parse_next(input)?;
@@ -229,5 +233,5 @@ fn each(input: &mut Input<'_>) -> Parsed<Statement> {
         }
     }
     let steps = deeper(input, |input| statements(input, "{", "}"))?;
-    Ok(Statement::Each { name, items, at_once, may_fail, steps })
+    Ok(ParsedStatement::Each { name, items, at_once, may_fail, steps })
 }

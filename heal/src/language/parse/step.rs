@@ -1,31 +1,31 @@
 //! Parses the steps of healing rules, which are inside `then` and `else`.
 
 use super::{input::*, list::list};
-use crate::language::ast::{Argument, Call, Given, Step, Subject};
+use crate::language::ast::{Argument, ArgumentValue, Call, RuleStep, SubjectKind};
 use crate::language::lex::TokenKind;
-use crate::language::problem::shown;
-use crate::language::span::At;
+use crate::language::problem::safe_excerpt;
+use crate::language::span::WithSpan;
 use winnow::Parser;
 
-pub(super) fn step(input: &mut Input<'_>) -> Parsed<Step> {
+pub(super) fn step(input: &mut Input<'_>) -> Parsed<RuleStep> {
     if take_word(input, "wait") {
         if at_sign(input, "(") {
             return syntax_error(peek(input).span, "`wait` has no parentheses", "write `wait 2m`");
         }
-        return Ok(Step::Wait(duration(input)?));
+        return Ok(RuleStep::Wait(duration(input)?));
     }
     let action = any_word("a step such as `restart(workload)`").parse_next(input)?;
     if !at_sign(input, "(") {
         let help = match peek(input).kind {
             TokenKind::Sign("-") => "names use `_` between words: `set_image`".to_string(),
-            _ => format!("add the target: `{}(workload)`", shown(&action.value)),
+            _ => format!("add the target: `{}(workload)`", safe_excerpt(&action.value)),
         };
         return Err(helped(expected(input, "`(`"), help));
     }
     let list = list(input, "(", ")", "argument", argument)?;
     let span = action.span.to(list.span);
     let arguments = list.items.into_iter().map(|item| item.value).collect();
-    Ok(Step::Action(Call { action, arguments, span }))
+    Ok(RuleStep::Action(Call { action, arguments, span }))
 }
 
 fn argument(input: &mut Input<'_>) -> Parsed<Argument> {
@@ -39,21 +39,21 @@ fn argument(input: &mut Input<'_>) -> Parsed<Argument> {
     Ok(Argument { name, value: given(input)? })
 }
 
-fn given(input: &mut Input<'_>) -> Parsed<At<Given>> {
+fn given(input: &mut Input<'_>) -> Parsed<WithSpan<ArgumentValue>> {
     let start = peek(input).span;
     Ok(match &peek(input).kind {
-        TokenKind::Text(text) => At::new(Given::Text(text.clone()), next(input).span),
-        TokenKind::Duration(duration) => At::new(Given::Duration(*duration), next(input).span),
-        TokenKind::Number(number) => At::new(Given::Number(*number), next(input).span),
+        TokenKind::Text(text) => WithSpan::new(ArgumentValue::Text(text.clone()), next(input).span),
+        TokenKind::Duration(duration) => WithSpan::new(ArgumentValue::Duration(*duration), next(input).span),
+        TokenKind::Number(number) => WithSpan::new(ArgumentValue::Number(*number), next(input).span),
         TokenKind::Sign("+" | "-") => {
             let number = number(input)?;
-            At::new(Given::Change(number.value), start.to(number.span))
+            WithSpan::new(ArgumentValue::Change(number.value), start.to(number.span))
         }
         TokenKind::Word(word @ ("true" | "false")) => {
-            At::new(Given::Switch(*word == "true"), next(input).span)
+            WithSpan::new(ArgumentValue::Switch(*word == "true"), next(input).span)
         }
-        TokenKind::Word(word) => match Subject::from_word(word) {
-            Some(subject) => At::new(Given::Subject(subject), next(input).span),
+        TokenKind::Word(word) => match SubjectKind::from_word(word) {
+            Some(subject) => WithSpan::new(ArgumentValue::Subject(subject), next(input).span),
             None => {
                 let SyntaxError(problem) = expected_word(input, "a value", &["workload", "pod", "node"]);
                 return Err(SyntaxError(problem.map(|problem| {

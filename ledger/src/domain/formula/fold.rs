@@ -1,7 +1,7 @@
 //! Simplifies formulas: replaces names and reads by their values, and computes constant parts.
 
 use super::operate::{call, field, operate, truth};
-use super::{Formula, FormulaOperation, LiveValues, Meaning, Read};
+use super::{Formula, FormulaOperation, LiveValues, Read, ResolvedName};
 use crate::ObjectRef;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 /// The names and values that are known while a formula is simplified.
 #[derive(Clone, Copy)]
 struct Bindings<'a> {
-    names: &'a dyn Fn(&str) -> Option<Meaning>,
+    names: &'a dyn Fn(&str) -> Option<ResolvedName>,
     live: &'a LiveValues,
     /// Whether `live` must contain every external value ("read") that the formula needs. If true, a
     /// missing value is an error. If false, the formula keeps the read for later.
@@ -19,7 +19,7 @@ struct Bindings<'a> {
 impl Formula {
     /// Replaces names, and computes the parts that do not depend on the cluster. Errors are
     /// messages for users.
-    pub fn fold(&self, names: &dyn Fn(&str) -> Option<Meaning>) -> Result<Formula, String> {
+    pub fn fold(&self, names: &dyn Fn(&str) -> Option<ResolvedName>) -> Result<Formula, String> {
         self.reduce(Bindings { names, live: &LiveValues::new(), is_complete: false })
     }
 
@@ -59,7 +59,7 @@ impl Formula {
             Formula::Secret(value) if known.is_complete => Formula::Value(value.clone()),
             Formula::Value(_) | Formula::Secret(_) => self.clone(),
             Formula::Name(name) => match (known.names)(name) {
-                Some(Meaning { value: Value::Null, object: Some(_) }) => {
+                Some(ResolvedName { value: Value::Null, object: Some(_) }) => {
                     return Err(format!("{name} does not exist yet; write now({name})"));
                 }
                 Some(meaning) => Formula::Value(meaning.value),

@@ -87,7 +87,7 @@ pub type LiveValues = BTreeMap<Read, Value>;
 
 /// What a name means during planning.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Meaning {
+pub struct ResolvedName {
     /// The value that the name stands for. An object that the run has yet to create contains only
     /// its own name.
     pub value: Value,

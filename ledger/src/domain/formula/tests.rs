@@ -32,15 +32,15 @@ fn read(name: &str) -> Read {
 }
 
 /// Defines three names: `node` is an object, `new` does not exist yet, and `n` is a number.
-fn names(name: &str) -> Option<Meaning> {
+fn names(name: &str) -> Option<ResolvedName> {
     let node = json!({
         "spec": {"pods": 3, "ids": [4, 1, 3]},
         "status": {"conditions": [{"type": "Ready", "status": "True"}, {"type": "Disk", "status": "False"}]}
     });
     Some(match name {
-        "node" => Meaning { value: node, object: Some(reference("a")) },
-        "new" => Meaning { value: Value::Null, object: Some(reference("b")) },
-        "n" => Meaning { value: json!(2), object: None },
+        "node" => ResolvedName { value: node, object: Some(reference("a")) },
+        "new" => ResolvedName { value: Value::Null, object: Some(reference("b")) },
+        "n" => ResolvedName { value: json!(2), object: None },
         _ => return None,
     })
 }

@@ -26,12 +26,13 @@ pub struct RuleExecution {
     /// The alert that the rule matched.
     pub fingerprint: Fingerprint,
     /// Steps of `then`.
-    pub then: Vec<Proposed>,
+    pub then: Vec<ProposedStep>,
     pub verify: Option<VerifyClause>,
     /// Steps of `else`.
-    pub otherwise: Vec<Proposed>,
+    pub otherwise: Vec<ProposedStep>,
     /// Why a person must approve the requests even if the policy allows them.
-    pub with_person: Option<String>,
+    #[serde(rename = "with_person")]
+    pub approval_reason: Option<String>,
     /// Whether verification failed, so that the steps of `else` run.
     pub failed: bool,
     /// Index of the current step in `then` or `else`.
@@ -47,7 +48,7 @@ pub struct RuleExecution {
 
 /// A step of a rule with its actual target and numbers.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Proposed {
+pub enum ProposedStep {
     Wait(Duration),
     /// Submits a request, or notifies people.
     Action {
@@ -137,17 +138,17 @@ impl RuleExecution {
     /// Whether the rule submits requests. Only then does it count as a healing for limits and the
     /// circuit breaker.
     pub fn heals(&self) -> bool {
-        self.then.iter().any(|step| matches!(step, Proposed::Action { action, .. } if asks(action)))
+        self.then.iter().any(|step| matches!(step, ProposedStep::Action { action, .. } if asks(action)))
     }
 
     /// Whether all steps, also those of `else`, only wait or notify people.
     pub fn only_notifies(&self) -> bool {
         let mut steps = self.then.iter().chain(&self.otherwise);
-        !steps.any(|step| matches!(step, Proposed::Action { action, .. } if asks(action)))
+        !steps.any(|step| matches!(step, ProposedStep::Action { action, .. } if asks(action)))
     }
 
     /// The current step, or `None` during verification.
-    pub fn current(&self) -> Option<&Proposed> {
+    pub fn current(&self) -> Option<&ProposedStep> {
         let list = if self.failed { &self.otherwise } else { &self.then };
         list.get(self.step)
     }
@@ -190,7 +191,8 @@ impl RuleExecution {
     /// step starts. If all requests of `then` have already run, the rule still verifies whether
     /// they helped.
     pub fn taken_over(self, now: Timestamp) -> Next {
-        let is_request = |step: &Proposed| matches!(step, Proposed::Action { action, .. } if asks(action));
+        let is_request =
+            |step: &ProposedStep| matches!(step, ProposedStep::Action { action, .. } if asks(action));
         if self.acted && self.failed {
             return Next::Over(HealingResult::Ineffective);
         }
@@ -227,9 +229,9 @@ impl RuleExecution {
             now.saturating_add(length).unwrap_or(Timestamp::MAX)
         };
         self.task = match (self.current(), &self.verify) {
-            (Some(Proposed::Wait(length)), _) => Task::Wait { until: later(*length) },
-            (Some(Proposed::Action { action, .. }), _) if asks(action) => Task::Ask { request: fresh },
-            (Some(Proposed::Action { .. }), _) => Task::Tell,
+            (Some(ProposedStep::Wait(length)), _) => Task::Wait { until: later(*length) },
+            (Some(ProposedStep::Action { action, .. }), _) if asks(action) => Task::Ask { request: fresh },
+            (Some(ProposedStep::Action { .. }), _) => Task::Tell,
             (None, _) if self.failed => return Next::Over(HealingResult::Ineffective),
             (None, Some(verify)) => Task::Verify { until: later(verify.within) },
             // If no request changed anything, the rule has not healed the incident.
@@ -244,14 +246,14 @@ fn asks(action: &str) -> bool {
     !TO_PEOPLE.contains(&action)
 }
 
-impl fmt::Display for Proposed {
+impl fmt::Display for ProposedStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (action, target, parameters, note) = match self {
-            Proposed::Wait(length) => {
+            ProposedStep::Wait(length) => {
                 let length = SignedDuration::try_from(*length).unwrap_or(SignedDuration::MAX);
                 return write!(f, "wait {length:#}");
             }
-            Proposed::Action { action, target, parameters, note } => (action, target, parameters, note),
+            ProposedStep::Action { action, target, parameters, note } => (action, target, parameters, note),
         };
         f.write_str(action)?;
         if let Some(target) = target {
@@ -295,8 +297,8 @@ mod tests {
     /// Returns a rule with these steps, `verify` and `else`, after its first step has ended.
     fn after_first_step(then: &[&str], end: StepEnd) -> RuleExecution {
         let step = |action: &str| match action {
-            "wait" => Proposed::Wait(Duration::from_secs(1)),
-            _ => Proposed::Action {
+            "wait" => ProposedStep::Wait(Duration::from_secs(1)),
+            _ => ProposedStep::Action {
                 action: action.into(),
                 target: None,
                 parameters: Map::new(),
@@ -311,7 +313,7 @@ mod tests {
             then: then.iter().copied().map(step).collect(),
             verify: Some(VerifyClause { within: Duration::ZERO, checks: Value::Null }),
             otherwise: vec![step("rollback")],
-            with_person: None,
+            approval_reason: None,
             failed: false,
             step: 0,
             task: Task::Tell,

@@ -30,7 +30,7 @@ pub struct Handling {
     /// The event that opened the incident. `petrel heal test` uses it to test changed rules.
     pub event: Option<Event>,
     /// Evidence from the cluster. `None` if Petrel has not collected it yet.
-    pub seen: Option<Seen>,
+    pub seen: Option<IncidentEvidence>,
     /// The summary and links of the event, which the card shows.
     pub evidence: Vec<Evidence>,
     /// What people did with the incident and when, oldest first: `ann took over`.
@@ -40,7 +40,7 @@ pub struct Handling {
 
 /// Evidence from the cluster and its metrics, collected soon after the incident opened.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Seen {
+pub struct IncidentEvidence {
     pub at: Timestamp,
     /// The name of the pod whose log is in `log`.
     pub pod: Option<String>,
@@ -62,8 +62,8 @@ pub struct MetricEvidence {
     pub bound: Option<f64>,
 }
 
-impl Seen {
-    pub fn none(at: Timestamp) -> Seen {
-        Seen { at, pod: None, log: Vec::new(), reasons: Vec::new(), metric: None }
+impl IncidentEvidence {
+    pub fn none(at: Timestamp) -> IncidentEvidence {
+        IncidentEvidence { at, pod: None, log: Vec::new(), reasons: Vec::new(), metric: None }
     }
 }

@@ -37,7 +37,7 @@ pub enum Storm {
 
 /// Whether an alert storm begins or ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Turn {
+pub enum StormTransition {
     None,
     Begins,
     Ends,
@@ -50,20 +50,22 @@ impl Storm {
     }
 
     /// Updates the state of the storm. Call it before each decision, and about every ten seconds.
-    pub fn look(self, load: StormCounts, now: Timestamp) -> (Storm, Turn) {
+    pub fn look(self, load: StormCounts, now: Timestamp) -> (Storm, StormTransition) {
         let reaches =
             |part: usize| load.unhealthy * part >= STORM_INCIDENTS || load.arrivals * part >= STORM_ALERTS;
         match self {
-            Storm::Calm if reaches(1) => (Storm::Rages { since: now, quiet: None }, Turn::Begins),
-            Storm::Calm => (Storm::Calm, Turn::None),
-            Storm::Rages { since, .. } if reaches(2) => (Storm::Rages { since, quiet: None }, Turn::None),
+            Storm::Calm if reaches(1) => (Storm::Rages { since: now, quiet: None }, StormTransition::Begins),
+            Storm::Calm => (Storm::Calm, StormTransition::None),
+            Storm::Rages { since, .. } if reaches(2) => {
+                (Storm::Rages { since, quiet: None }, StormTransition::None)
+            }
             Storm::Rages { since, quiet } => {
                 // If the clock was set back, the calm period starts again.
                 let quiet = quiet.filter(|quiet| *quiet <= now).unwrap_or(now);
                 if now.duration_since(quiet) >= CALM {
-                    (Storm::Calm, Turn::Ends)
+                    (Storm::Calm, StormTransition::Ends)
                 } else {
-                    (Storm::Rages { since, quiet: Some(quiet) }, Turn::None)
+                    (Storm::Rages { since, quiet: Some(quiet) }, StormTransition::None)
                 }
             }
         }

@@ -4,7 +4,7 @@ use super::signed::{AlertColumns, AttemptColumns, BreakerColumns, IncidentColumn
 use super::write::write_change;
 use super::{HealingChange, StormState, document};
 use crate::event::Event;
-use crate::incident::{Alert, CircuitBreaker, Handling, HealingAttempt, Incident, Seen, Silence};
+use crate::incident::{Alert, CircuitBreaker, Handling, HealingAttempt, Incident, IncidentEvidence, Silence};
 use crate::store::rows::read;
 use crate::store::time::utc;
 use crate::{IncidentId, Ledger, Result, Wake, sql};
@@ -14,7 +14,7 @@ use std::collections::HashMap;
 
 /// Selects the data that [`Ledger::change_incident`] reads besides the incident.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Since {
+pub struct HistoryWindow {
     /// Reads healings that started after this time.
     pub attempts: Option<Timestamp>,
     /// For these rules, reads the healings of all clusters.
@@ -32,7 +32,7 @@ pub struct HealingState {
     pub alerts: Vec<(Alert, Event)>,
     /// The circuit breakers of the incident's target, one for each rule.
     pub breakers: Vec<CircuitBreaker>,
-    /// The healings that [`Since`] selects.
+    /// The healings that [`HistoryWindow`] selects.
     pub attempts: Vec<HealingAttempt>,
     /// Whether a circuit breaker or a healing lacks a valid signature. If so, somebody may have
     /// tampered with the limits of healing.
@@ -41,7 +41,7 @@ pub struct HealingState {
     pub silences: Vec<Silence>,
     /// The numbers that decide whether the cluster is in an alert storm.
     pub storm: StormState,
-    /// Active alerts of the cluster whose name is in [`Since::node_down`].
+    /// Active alerts of the cluster whose name is in [`HistoryWindow::node_down`].
     pub nodes_down: Vec<Alert>,
 }
 
@@ -59,7 +59,7 @@ impl Ledger {
     pub async fn change_incident<T>(
         &self,
         id: IncidentId,
-        since: &Since,
+        since: &HistoryWindow,
         now: Timestamp,
         decide: impl FnOnce(HealingState) -> (Option<HealingChange>, T),
     ) -> Result<Option<T>> {
@@ -104,7 +104,7 @@ impl Ledger {
         &self,
         tx: &mut PgConnection,
         incident: &IncidentColumns,
-        since: &Since,
+        since: &HistoryWindow,
         now: Timestamp,
     ) -> Result<(HealingState, HashMap<String, i64>)> {
         let query = sqlx::query!(
@@ -150,7 +150,7 @@ impl Ledger {
     }
 
     /// Stores the evidence for an open incident, unless the incident already has evidence.
-    pub async fn note_seen(&self, id: IncidentId, seen: Seen) -> Result<()> {
+    pub async fn note_seen(&self, id: IncidentId, seen: IncidentEvidence) -> Result<()> {
         let db_error = sql("store the evidence of an incident");
         let mut tx = self.begin().await.map_err(db_error)?;
         let incident = self.lock_incident(&mut tx, id).await?;

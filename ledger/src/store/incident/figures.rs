@@ -39,7 +39,7 @@ pub struct RuleFigures {
 
 /// How often an action has helped in earlier incidents.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Helped {
+pub struct ActionSuccessRate {
     pub action: String,
     pub helped: i64,
     pub tried: i64,
@@ -50,7 +50,7 @@ pub struct Helped {
 impl Ledger {
     /// Returns up to 3 actions that helped in similar incidents, the most useful first. Similar
     /// means the same target, or the same alert in the same namespace.
-    pub async fn helped_before(&self, incident: &Incident) -> Result<Vec<Helped>> {
+    pub async fn helped_before(&self, incident: &Incident) -> Result<Vec<ActionSuccessRate>> {
         let db_error = sql("find earlier fixes");
         let query = sqlx::query_scalar!(
             r#"/* incident.helped */ select row_to_json(i)::text as "incident!" from incident i
@@ -83,9 +83,9 @@ impl Ledger {
             }
         }
         let helped = actions.into_iter().filter_map(|(action, (tried, helped))| {
-            Some(Helped { action, helped: helped.len() as i64, tried, last: *helped.last()? })
+            Some(ActionSuccessRate { action, helped: helped.len() as i64, tried, last: *helped.last()? })
         });
-        let mut helped: Vec<Helped> = helped.collect();
+        let mut helped: Vec<ActionSuccessRate> = helped.collect();
         helped.sort_by_key(|one| (Reverse(one.helped), one.tried));
         helped.truncate(3);
         Ok(helped)

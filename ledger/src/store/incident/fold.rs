@@ -5,7 +5,7 @@ use super::{HealingEntry, document, record_all, signed};
 use crate::event::{Event, Fingerprint};
 use crate::incident::{Alert, Group, Handling, INHERITS_WITHIN, Incident};
 use crate::store::time::utc;
-use crate::{CardId, Keys, Ledger, Place, Result, Wake, sql};
+use crate::{CardId, Keys, Ledger, Result, RoomId, Wake, sql};
 use jiff::Timestamp;
 use sqlx::{PgConnection, PgExecutor};
 use std::collections::HashMap;
@@ -52,7 +52,7 @@ pub struct IncidentUpdate {
     /// Stored only for a new incident. An existing incident keeps its handling.
     pub handling: Handling,
     /// Chat rooms that show the card of a new incident.
-    pub shown: Vec<Place>,
+    pub rooms: Vec<RoomId>,
 }
 
 /// The changes that [`Ledger::fold_events`] stores.
@@ -271,11 +271,11 @@ async fn write_incidents(
 
 /// Creates the cards of new incidents, and queues their delivery to rooms.
 async fn show_incidents(tx: &mut PgConnection, updates: &[IncidentUpdate]) -> Result<()> {
-    let shown = updates.iter().flat_map(|update| {
+    let rooms = updates.iter().flat_map(|update| {
         let card = CardId::new();
-        update.shown.iter().map(move |place| (card.0, (update.incident.id.0, place.0.clone())))
+        update.rooms.iter().map(move |place| (card.0, (update.incident.id.0, place.0.clone())))
     });
-    let (cards, (ids, places)): (Vec<Uuid>, (Vec<Uuid>, Vec<String>)) = shown.unzip();
+    let (cards, (ids, places)): (Vec<Uuid>, (Vec<Uuid>, Vec<String>)) = rooms.unzip();
     let query = sqlx::query!(
         "with given as (select * from unnest($1::uuid[], $2::uuid[], $3::text[]) as g (card, incident, place)),
          made as (insert into card (id, incident) select distinct card, incident from given

@@ -19,9 +19,9 @@ mod signed;
 mod storm;
 mod write;
 
-pub use change::{HealingState, Since};
+pub use change::{HealingState, HistoryWindow};
 pub use claim::Wakeups;
-pub use figures::{Helped, RuleFigures};
+pub use figures::{ActionSuccessRate, RuleFigures};
 pub use fold::{AlertUpdate, BatchChanges, BatchKeys, BatchState, IncidentUpdate};
 pub use read::IncidentFilter;
 pub use storm::{StormChange, StormState};

@@ -6,7 +6,7 @@ use super::{HealingEntry, document, record_all, signed};
 use crate::incident::{CircuitBreaker, Handling, HealingAttempt, HealingResult, Incident, Silence};
 use crate::store::outbox::post_card;
 use crate::store::time::utc;
-use crate::{Keys, Ledger, Place, RequestId, RequestState, Result, Wake, sql};
+use crate::{Keys, Ledger, RequestId, RequestState, Result, RoomId, Wake, sql};
 use jiff::Timestamp;
 use serde_json::Value;
 use sqlx::PgConnection;
@@ -30,7 +30,7 @@ pub struct HealingChange {
     pub silences: Vec<Silence>,
     pub entries: Vec<HealingEntry>,
     /// Messages for chat rooms: idempotency key, room and content.
-    pub messages: Vec<(String, Place, Value)>,
+    pub messages: Vec<(String, RoomId, Value)>,
 }
 
 impl HealingChange {

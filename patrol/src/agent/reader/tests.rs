@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     agent::petrel::Address,
-    rule::{Rule, When},
+    rule::{LogRule, When},
 };
 use flate2::{Compression, write::GzEncoder};
 use proptest::prelude::*;
@@ -60,7 +60,7 @@ impl Node {
     fn reader(&mut self) -> &mut Reader {
         let folder = self.folder.path();
         self.reader.get_or_insert_with(|| {
-            let rule = Rule {
+            let rule = LogRule {
                 name: "x".into(),
                 logs: None,
                 pattern: Some("needle (?<n>\\d+)".into()),

@@ -215,7 +215,7 @@ async fn submit(env: &Environment, name: &str) -> Result<()> {
     };
     let target = Target { uid: None, ..target };
     let ask = Ask::new(format!("bench-{name}"), "console:ann".parse()?, "scale", target);
-    let shown = plan.shown(env.ledger.keys(), |_| {});
+    let shown = plan.masked(env.ledger.keys(), |_| {});
     let decision = Decision::Allow { rule: "bench".into() };
     let request = Request::new(RequestId::new(), ask, shown, decision, "bench".into(), Timestamp::now());
     env.ledger.submit(&request, &plan, &[], &RequestOrigin::Other).await?;

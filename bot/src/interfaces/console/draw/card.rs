@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 /// Values that the form of each button sends, besides the card's subject and digest.
 #[derive(Clone, Debug)]
-pub struct Clicks {
+pub struct ButtonFields {
     /// A token against cross-site request forgery.
     pub csrf: String,
     /// The room whose settings apply to the click.
@@ -27,7 +27,7 @@ pub struct Clicks {
 
 /// Draws a card. `told` is Petrel's answer to the reader's last click, which appears only on the
 /// card with that subject.
-pub fn card(card: &Card, clicks: &Clicks, told: Option<&(SubjectId, Card)>) -> Markup {
+pub fn card(card: &Card, clicks: &ButtonFields, told: Option<&(SubjectId, Card)>) -> Markup {
     let only_title = card.link.as_deref().filter(|link| card.is_line() && !card.finished && local(link));
     if let Some(link) = only_title {
         let title = html! { a href=(link) { (visible::line(&quoted(&card.title))) } };
@@ -96,7 +96,7 @@ fn cluster(card: &Card) -> Markup {
 const FACTS: usize = 4;
 
 /// Draws everything below the header. `is_short` folds the part below the buttons.
-fn rest(card: &Card, clicks: &Clicks, notice: Option<&Card>, is_short: bool) -> Markup {
+fn rest(card: &Card, clicks: &ButtonFields, notice: Option<&Card>, is_short: bool) -> Markup {
     let has_details = card.buttons.iter().any(|button| button.is(ButtonAction::Details));
     let is_own_page = matches!(clicks.from, "request" | "incident");
     let link = card.link.as_deref().filter(|link| local(link) && !has_details && !is_own_page);
@@ -156,7 +156,7 @@ fn rest(card: &Card, clicks: &Clicks, notice: Option<&Card>, is_short: bool) -> 
 }
 
 /// Draws the buttons of a private answer that send a command or open a page.
-pub fn commands(card: &Card, clicks: &Clicks) -> Markup {
+pub fn commands(card: &Card, clicks: &ButtonFields) -> Markup {
     html! {
         @for one in &card.buttons {
             @if let Some(line) = &one.line { (command(one, line, clicks, clicks.from != "room")) }
@@ -166,7 +166,7 @@ pub fn commands(card: &Card, clicks: &Clicks) -> Markup {
 }
 
 /// Draws a button that sends a command. With `in_place`, the script shows the answer on the card.
-fn command(button: &Button, line: &str, clicks: &Clicks, in_place: bool) -> Markup {
+fn command(button: &Button, line: &str, clicks: &ButtonFields, in_place: bool) -> Markup {
     html! {
         form.command method="post" action="/say" autocomplete="off" data-in-place[in_place] {
             @if in_place { input type="hidden" name="in_place" value="true"; }
@@ -308,7 +308,7 @@ fn style(button: &Button) -> &'static str {
 
 /// Draws a button. If it asks for a reason or a confirmation, it opens a form first. The form is
 /// already open if `notice` contains the same button.
-fn button(button: &Button, card: &Card, clicks: &Clicks, notice: Option<&Card>) -> Markup {
+fn button(button: &Button, card: &Card, clicks: &ButtonFields, notice: Option<&Card>) -> Markup {
     let style = style(button);
     if let Some(line) = &button.line {
         return command(button, line, clicks, clicks.from != "room" && card.subject.is_some());
@@ -382,7 +382,7 @@ mod tests {
             steps: vec![StepLine { state: StepLineState::Done, text: hostile() }],
             ..Card::titled(Tone::Neutral, hostile())
         };
-        let clicks = Clicks { csrf: String::new(), room: String::new(), from: "room" };
+        let clicks = ButtonFields { csrf: String::new(), room: String::new(), from: "room" };
         for drawn in [card(&answer, &clicks, None), notice(&answer)].map(Markup::into_string) {
             assert!(drawn.contains("<code>help</code>"), "{drawn}");
             assert_eq!(drawn.matches("<code").count(), 1, "{drawn}");
@@ -399,7 +399,7 @@ mod tests {
             ..Card::titled(Tone::Bad, "Sick")
         };
         for from in ["room", "incident"] {
-            let clicks = Clicks { csrf: String::new(), room: String::new(), from };
+            let clicks = ButtonFields { csrf: String::new(), room: String::new(), from };
             let drawn = card(&incident, &clicks, None).into_string();
             assert!(drawn.contains("<dt>Log of</dt><dd>x</dd></div></dl><pre"), "{drawn}");
             assert_eq!(drawn.matches("Log of").count(), 1, "{drawn}");
@@ -432,7 +432,7 @@ mod tests {
             buttons: vec![Button::command("send", "Send", "help".into())],
             ..Card::titled(Tone::Waiting, "Roll back")
         };
-        let clicks = Clicks { csrf: String::new(), room: String::new(), from: "room" };
+        let clicks = ButtonFields { csrf: String::new(), room: String::new(), from: "room" };
         let drawn = card(&fix, &clicks, None).into_string();
         let place = |text: &str| drawn.find(text).unwrap();
         assert!(place("<dt>Problem</dt><dd>Sick</dd>") < place("a new image"), "{drawn}");
@@ -447,7 +447,7 @@ mod tests {
             picture: Some(Picture { id: ledger::PictureId::new(), alt: String::new() }),
             ..Card::titled(Tone::Neutral, "cpu")
         };
-        let clicks = Clicks { csrf: String::new(), room: String::new(), from: "room" };
+        let clicks = ButtonFields { csrf: String::new(), room: String::new(), from: "room" };
         let drawn = card(&forecast, &clicks, None).into_string();
         let place = |text: &str| drawn.find(text).unwrap();
         assert!(place("limits") < place("<img") && place("<img") < place("<summary>More"), "{drawn}");

@@ -1,11 +1,11 @@
 //! Draws a command as a form.
 
-use super::card::{Clicks, card, notice};
-use super::layout::{Here, page};
+use super::card::{ButtonFields, card, notice};
+use super::layout::{CurrentPage, page};
 use super::parts::cluster_badge;
 use super::place::workloads;
 use crate::cards::{Card, Tone, draw::upper, visible};
-use crate::commands::grammar::{self, DRY_RUN, Field, Takes, WHY};
+use crate::commands::grammar::{self, DRY_RUN, Field, FieldType, WHY};
 use crate::interfaces::console::{assets, viewer::Viewer};
 use actions::schema::SchemaProblem;
 use ledger::KnownObject;
@@ -57,7 +57,7 @@ impl Form<'_> {
         let cluster = cluster.map(|(_, value, _)| value.trim());
         page(
             self.command,
-            Here::Help,
+            CurrentPage::Help,
             self.viewer,
             html! {
                 h1 { code { (self.command) } }
@@ -99,7 +99,7 @@ impl Form<'_> {
             plan.text = Some("Nothing was changed. Click “Send” to request this change.".into());
         }
         // The card has no buttons, so the CSRF token and the room can be empty.
-        card(&plan, &Clicks { csrf: String::new(), room: String::new(), from: "request" }, None)
+        card(&plan, &ButtonFields { csrf: String::new(), room: String::new(), from: "request" }, None)
     }
 }
 
@@ -119,27 +119,27 @@ fn control(field: &Field, value: &str, words: &[String], form: &Form<'_>) -> Mar
     let text = html! { strong { (upper(&name.replace(['_', '-'], " "))) @if is_marked { " (required)" } } span { (visible::line(&help)) } };
     html! {
         @match takes {
-            Takes::Switch => label.switch { input type="checkbox" name=(name) checked[!value.is_empty()]; (text) },
-            Takes::Choice(choices) => label {
+            FieldType::Switch => label.switch { input type="checkbox" name=(name) checked[!value.is_empty()]; (text) },
+            FieldType::Choice(choices) => label {
                 (text)
                 // Select nothing by default, so that the reader has to choose.
                 @let none = field.default.is_empty().then_some("");
                 (select(name, none.into_iter().chain(choices.iter().map(String::as_str)), value, *is_required))
             },
-            Takes::Number(range) => label {
+            FieldType::Number(range) => label {
                 (text)
                 input type="number" name=(name) value=(visible::line(value)) min=(range.start()) max=(range.end()) required[*is_required];
             },
             // Only `apply` has the parameter `manifests`, which gets an editor.
-            Takes::File if name == "manifests" => (editor(name, value, &text)),
-            Takes::File => div {
+            FieldType::File if name == "manifests" => (editor(name, value, &text)),
+            FieldType::File => div {
                 label for=(name) { (text) }
                 textarea id=(name) name=(name) rows="20" required[*is_required] autocapitalize="none" autocorrect="off" spellcheck="false" {
                     (value)
                 }
                 (upload())
             },
-            Takes::Text => {
+            FieldType::Text => {
                 label {
                     (text)
                     input name=(name) value=(visible::line(value)) required[*is_required] maxlength="1000" list=(list) data-before=(before)

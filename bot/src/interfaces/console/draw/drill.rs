@@ -1,7 +1,7 @@
 //! Draws the list of drills, and the report of a drill with its timeline.
 
 use super::{
-    layout::{Here, page},
+    layout::{CurrentPage, page},
     parts::{state_pill, time},
 };
 use crate::{
@@ -14,7 +14,7 @@ use maud::{Markup, PreEscaped, html};
 pub fn list(viewer: &Viewer, all: &[(ListedRequest, Option<DrillReport>)]) -> Markup {
     page(
         "Drills",
-        Here::Drills,
+        CurrentPage::Drills,
         viewer,
         html! {
             h1 { "Drills" }
@@ -89,7 +89,7 @@ pub fn one(viewer: &Viewer, report: &DrillReport) -> Markup {
     let seconds = &report.seconds;
     page(
         "Drill",
-        Here::Drills,
+        CurrentPage::Drills,
         viewer,
         html! {
             h1 { "Drill: " (visible::line(&report.fault)) " of " (visible::line(&report.target)) }

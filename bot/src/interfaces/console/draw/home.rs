@@ -1,12 +1,12 @@
 //! Draws the home page.
 
-use super::layout::{Here, page};
+use super::layout::{CurrentPage, page};
 use super::parts::{cluster_badge, health_pill};
 use super::{incident, request};
 use crate::cards::{ListedRequest, visible};
 use crate::interfaces::console::address;
 use crate::interfaces::console::viewer::Viewer;
-use crate::snapshots::RunsOut;
+use crate::snapshots::ExpectedShortage;
 use actions::cluster::Health;
 use heal::incident::{Handling, Incident, Silence};
 use ledger::RequestId;
@@ -25,21 +25,21 @@ pub struct HomePage<'a> {
     pub changes: &'a [ListedRequest],
     /// All clusters. `None` stands for a cluster that has not responded yet.
     pub clusters: &'a [(String, Option<Health>)],
-    pub capacity: &'a [RunsOutIn],
+    pub capacity: &'a [ClusterShortage],
     pub is_production: &'a dyn Fn(&str) -> bool,
 }
 
 #[derive(Clone)]
-pub struct RunsOutIn {
+pub struct ClusterShortage {
     pub cluster: String,
-    pub what: RunsOut,
+    pub what: ExpectedShortage,
 }
 
 impl HomePage<'_> {
     pub fn draw(&self) -> Markup {
         page(
             "Home",
-            Here::Home,
+            CurrentPage::Home,
             self.viewer,
             html! {
                 h1.hush { "Home" }
@@ -137,7 +137,7 @@ impl HomePage<'_> {
 }
 
 /// Lists resources that will soon run out.
-pub fn capacity(all: &[RunsOutIn]) -> Markup {
+pub fn capacity(all: &[ClusterShortage]) -> Markup {
     html! {
         section aria-labelledby="capacity" {
             h2 id="capacity" { "Disks and nodes that will soon be full" }

@@ -9,7 +9,7 @@ use maud::{DOCTYPE, Markup, html};
 
 /// The current page's entry in the menu.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Here<'a> {
+pub enum CurrentPage<'a> {
     Home,
     Room(&'a str),
     Incidents,
@@ -28,18 +28,18 @@ pub enum Here<'a> {
 }
 
 /// Menu entries below the rooms, with their path and name.
-const ENTRIES: [(Here<'static>, &str, &str); 11] = [
-    (Here::Incidents, "/incidents", "Incidents"),
-    (Here::Requests, "/requests", "Requests"),
-    (Here::Calendar, "/calendar", "Calendar"),
-    (Here::Clusters, "/clusters", "Clusters"),
-    (Here::Releases, "/releases", "Releases"),
-    (Here::Inspections, "/inspections", "Inspections"),
-    (Here::Drills, "/drills", "Drills"),
-    (Here::Rules, "/rules", "Rules and runbooks"),
-    (Here::Policy, "/policy", "Policy"),
-    (Here::Audit, "/audit", "Audit"),
-    (Here::Help, "/help", "Commands"),
+const ENTRIES: [(CurrentPage<'static>, &str, &str); 11] = [
+    (CurrentPage::Incidents, "/incidents", "Incidents"),
+    (CurrentPage::Requests, "/requests", "Requests"),
+    (CurrentPage::Calendar, "/calendar", "Calendar"),
+    (CurrentPage::Clusters, "/clusters", "Clusters"),
+    (CurrentPage::Releases, "/releases", "Releases"),
+    (CurrentPage::Inspections, "/inspections", "Inspections"),
+    (CurrentPage::Drills, "/drills", "Drills"),
+    (CurrentPage::Rules, "/rules", "Rules and runbooks"),
+    (CurrentPage::Policy, "/policy", "Policy"),
+    (CurrentPage::Audit, "/audit", "Audit"),
+    (CurrentPage::Help, "/help", "Commands"),
 ];
 
 /// Returns the path and name of each page in the menu, without the rooms.
@@ -51,10 +51,10 @@ pub fn pages() -> impl Iterator<Item = (&'static str, &'static str)> {
 const MAX_NEEDS: usize = 6;
 
 /// Draws a page for a person who is signed in.
-pub fn page(title: &str, here: Here<'_>, viewer: &Viewer, main: Markup) -> Markup {
+pub fn page(title: &str, here: CurrentPage<'_>, viewer: &Viewer, main: Markup) -> Markup {
     let class = match here {
-        Here::Room(_) => "page room-page",
-        Here::Home => "page home",
+        CurrentPage::Room(_) => "page room-page",
+        CurrentPage::Home => "page home",
         _ => "page",
     };
     let count = viewer.menu.needs.len();
@@ -66,7 +66,7 @@ pub fn page(title: &str, here: Here<'_>, viewer: &Viewer, main: Markup) -> Marku
             a.skip href="#main" { "Skip to content" }
             header.rail {
                 a.brand href="/" { (icon::petrel()) span { "Petrel" } }
-                a.search href="/search" data-search aria-current=[(here == Here::Search).then_some("page")] {
+                a.search href="/search" data-search aria-current=[(here == CurrentPage::Search).then_some("page")] {
                     "Search" kbd.scripted data-keys { "Ctrl K" }
                 }
                 (menu(&viewer.menu, Some(here)))
@@ -93,8 +93,8 @@ pub fn page(title: &str, here: Here<'_>, viewer: &Viewer, main: Markup) -> Marku
 
 /// Draws the menu, and marks `here` as the current page. If `here` is `None`, as in live updates,
 /// the browser's script marks the page.
-pub fn menu(menu: &Menu, here: Option<Here<'_>>) -> Markup {
-    let current = |entry: Here<'_>| (here == Some(entry)).then_some("page");
+pub fn menu(menu: &Menu, here: Option<CurrentPage<'_>>) -> Markup {
+    let current = |entry: CurrentPage<'_>| (here == Some(entry)).then_some("page");
     html! {
         div.menu id="menu" data-count=(menu.needs.len()) {
             @let is_empty = menu.needs.is_empty() && menu.news.is_empty();
@@ -111,10 +111,10 @@ pub fn menu(menu: &Menu, here: Option<Here<'_>>) -> Markup {
                 button.button.quiet type="button" data-notify hidden { "Notify me" }
             }
             nav aria-label="main" {
-                a href="/" aria-current=[current(Here::Home)] { "Home" }
+                a href="/" aria-current=[current(CurrentPage::Home)] { "Home" }
                 @for (room, is_new) in &menu.rooms {
-                    @let is_here = here == Some(Here::Room(room));
-                    a.room.new[*is_new && !is_here] href=(address::room(room)) aria-current=[current(Here::Room(room))] {
+                    @let is_here = here == Some(CurrentPage::Room(room));
+                    a.room.new[*is_new && !is_here] href=(address::room(room)) aria-current=[current(CurrentPage::Room(room))] {
                         "#" (room) @if *is_new && !is_here { span.hush { " (new messages)" } }
                     }
                 }

@@ -1,7 +1,7 @@
 //! Draws a message of a room.
 
 use super::{
-    card::{Clicks, card, commands, notice},
+    card::{ButtonFields, card, commands, notice},
     icon,
     parts::time,
 };
@@ -13,7 +13,7 @@ use maud::{Markup, html};
 #[derive(Clone, Debug)]
 pub struct RoomReader<'a> {
     pub actor: &'a Actor,
-    pub clicks: Clicks,
+    pub clicks: ButtonFields,
     /// The answer to the reader's last click, with the id of the clicked card's request.
     pub notice: Option<&'a (SubjectId, Card)>,
 }
@@ -54,7 +54,7 @@ pub fn removed(message: i64) -> Markup {
 }
 
 /// Draws a private answer. The room does not store it, so it disappears when the page is reloaded.
-pub fn whisper(card: &Card, clicks: &Clicks) -> Markup {
+pub fn whisper(card: &Card, clicks: &ButtonFields) -> Markup {
     html! {
         li.message.private data-whisper {
             (avatar(None))

@@ -17,8 +17,8 @@ mod prose;
 pub mod release;
 pub mod request;
 pub mod room;
-pub mod stranger;
 pub mod timeline;
+pub mod unknown_identity;
 
 pub use card::table;
 pub use parts::{cluster_badge, health_pill, health_tone};

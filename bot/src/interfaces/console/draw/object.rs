@@ -1,9 +1,9 @@
 //! Draws the page of a workload or another object.
 
 use super::card::{lines, table};
-use super::layout::{Here, page};
+use super::layout::{CurrentPage, page};
 use super::parts::{cluster_badge, code};
-use super::timeline::Happened;
+use super::timeline::RecentHistory;
 use crate::cards::{CodeLanguage, Table, visible};
 use crate::interfaces::console::address;
 use crate::interfaces::console::viewer::Viewer;
@@ -27,7 +27,7 @@ pub struct Object<'a> {
     pub is_measured: bool,
     /// The selected period of the charts.
     pub range: Option<&'a str>,
-    pub happened: &'a Happened,
+    pub happened: &'a RecentHistory,
 }
 
 /// A link to the filled form of a command.
@@ -46,7 +46,7 @@ impl Object<'_> {
         let Target { cluster, namespace, kind, name, .. } = self.target;
         page(
             name,
-            Here::Clusters,
+            CurrentPage::Clusters,
             self.viewer,
             html! {
                 nav.path aria-label="path" {

@@ -1,7 +1,7 @@
 //! Draws the list of Helm releases, and the page of a release.
 
 use super::card::table;
-use super::layout::{Here, page};
+use super::layout::{CurrentPage, page};
 use super::parts::{cluster_badge, code, time};
 use super::prose::{prose, without_code};
 use crate::cards::{CodeLanguage, visible};
@@ -42,7 +42,7 @@ pub fn list(
     }
     page(
         "Releases",
-        Here::Releases,
+        CurrentPage::Releases,
         viewer,
         html! {
             h1 { "Helm releases" }
@@ -93,7 +93,7 @@ pub fn one(viewer: &Viewer, namespace: &str, name: &str, all: &Releases, forms: 
     };
     page(
         name,
-        Here::Releases,
+        CurrentPage::Releases,
         viewer,
         html! {
             nav.path aria-label="path" { a href="/releases" { "Helm releases" } }

@@ -1,7 +1,7 @@
 //! Draws the page of a request, and its row in lists.
 
 use super::{
-    card::{Clicks, card},
+    card::{ButtonFields, card},
     entry::sentence,
     parts::{cluster_badge, code, state_pill, time, tone},
     prose::prose,
@@ -19,8 +19,8 @@ use actions::words;
 use heal::{incident::Incident, react::incident_of};
 use jiff::Timestamp;
 use ledger::{
-    Decision, Entry, IncidentId, MaskedPlan, MaskedStep, Place, Request, RequestId, RequestState,
-    RequestView, Risk, Step, StepState, SubjectId, Target, Verdict,
+    Decision, Entry, IncidentId, MaskedPlan, MaskedStep, Request, RequestId, RequestState, RequestView, Risk,
+    RoomId, Step, StepState, SubjectId, Target, Verdict,
 };
 use maud::{Markup, html};
 
@@ -48,8 +48,8 @@ pub fn request(
     view: &RequestView,
     drawn: &Card,
     entries: &[Entry],
-    given_up: &[(Place, String)],
-    clicks: &Clicks,
+    given_up: &[(RoomId, String)],
+    clicks: &ButtonFields,
     told: Option<&(SubjectId, Card)>,
     telemetry: &Telemetry,
 ) -> Markup {
@@ -268,8 +268,8 @@ fn steps(key: &str, steps: &[MaskedStep], target: &Target) -> Markup {
         ol.plan-steps {
             @for (index, step) in steps.iter().enumerate() {
                 li {
-                    @let line = words::whole_step(step.shown(), target);
-                    @match step_body(step.shown()) {
+                    @let line = words::whole_step(step.for_display(), target);
+                    @match step_body(step.for_display()) {
                         Some(body) => details data-keep={ (key) "-" (index) } {
                             summary { (visible::line(&line)) }
                             pre.code tabindex="0" { (visible::block(&body)) }

@@ -1,6 +1,6 @@
 //! Draws the page of a room.
 
-use super::layout::{Here, page};
+use super::layout::{CurrentPage, page};
 use super::message::{RoomReader, message, whisper};
 use crate::cards::{Card, visible};
 use crate::interfaces::console::address;
@@ -40,7 +40,7 @@ impl RoomPage<'_> {
     pub fn draw(&self) -> Markup {
         page(
             &format!("#{}", self.room),
-            Here::Room(self.room),
+            CurrentPage::Room(self.room),
             self.viewer,
             html! {
                 div.room-head {

@@ -8,7 +8,7 @@ use ledger::RequestId;
 use maud::{Markup, html};
 
 /// Open incidents, and the changes and events of the last days.
-pub struct Happened {
+pub struct RecentHistory {
     pub incidents: Vec<(Incident, Handling)>,
     /// Requests that need an approval.
     pub awaiting: Vec<RequestId>,
@@ -17,7 +17,7 @@ pub struct Happened {
     pub is_production: bool,
 }
 
-impl Happened {
+impl RecentHistory {
     pub fn draw(&self) -> Markup {
         html! { (self.open_incidents()) (self.timeline()) }
     }

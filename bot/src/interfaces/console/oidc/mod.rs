@@ -13,7 +13,7 @@ use super::{
     problem::ErrorPage,
     session::{self, cookie_value, is_https},
     sign_in::{self, Failures, Onward, blocked, onward},
-    viewer::Holder,
+    viewer::SessionUser,
 };
 use crate::{
     app::App,
@@ -157,7 +157,7 @@ pub(super) async fn done(
     State(app): State<App>,
     Extension(all): Extension<Discovery>,
     Extension(failures): Extension<Arc<Failures>>,
-    current: Result<Holder, ErrorPage>,
+    current: Result<SessionUser, ErrorPage>,
     ClientAddress(client): ClientAddress,
     headers: HeaderMap,
     Query(answer): Query<RedirectQuery>,

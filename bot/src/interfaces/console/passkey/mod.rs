@@ -4,7 +4,7 @@
 mod proof;
 
 use super::assets;
-use super::draw::layout::{Here, page};
+use super::draw::layout::{CurrentPage, page};
 use super::draw::parts::{cluster_badge, time};
 use super::draw::{icon, layout};
 use super::form::VerifiedForm;
@@ -114,7 +114,7 @@ pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Marku
     let add = html! { button.button.primary { "Add a passkey" } };
     Ok(page(
         "Passkeys",
-        Here::Search,
+        CurrentPage::Search,
         &viewer,
         html! {
             h1 { "Passkeys" }

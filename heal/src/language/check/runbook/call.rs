@@ -3,7 +3,7 @@
 use super::Checker;
 use crate::language::ast::Text;
 use crate::language::ast::runbook::{Part, Term};
-use crate::language::problem::shown;
+use crate::language::problem::safe_excerpt;
 use crate::language::suggest;
 use std::ops::RangeInclusive;
 
@@ -51,7 +51,11 @@ impl Checker<'_> {
             (None, None) => {
                 let known = STEPS.iter().map(|step| step.0).chain(actions.map(|shape| shape.name.as_str()));
                 let help = suggest::did_you_mean(&name.value, known);
-                return self.error(name.span, format!("there is no step `{}`", shown(&name.value)), help);
+                return self.error(
+                    name.span,
+                    format!("there is no step `{}`", safe_excerpt(&name.value)),
+                    help,
+                );
             }
         };
         if !fits {
@@ -60,7 +64,7 @@ impl Checker<'_> {
         }
         for given in arguments.iter().filter_map(|(name, _)| name.as_ref()) {
             if !known.contains(&given.value.as_str()) {
-                let message = format!("`{}` has no parameter `{}`", name.value, shown(&given.value));
+                let message = format!("`{}` has no parameter `{}`", name.value, safe_excerpt(&given.value));
                 let help = match known.as_slice() {
                     [] => "remove it".to_string(),
                     known => suggest::did_you_mean(&given.value, known.iter().copied()),

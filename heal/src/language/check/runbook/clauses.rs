@@ -2,11 +2,11 @@
 
 use super::Checker;
 use crate::language::ast::Text;
-use crate::language::ast::runbook::{Clause, Part, Runbook, Term};
+use crate::language::ast::runbook::{Clause, ParsedRunbook, Part, Term};
 use crate::language::check::value::MONTH;
-use crate::language::problem::{Problem, shown};
+use crate::language::problem::{Problem, safe_excerpt};
 use crate::language::{Span, duration, suggest};
-use actions::{catalogue::built_in, query::queries, runbook::Accepts};
+use actions::{catalogue::built_in, query::queries, runbook::ParameterType};
 use std::collections::BTreeMap;
 
 /// Options that all commands have. Parameters cannot use these names.
@@ -27,7 +27,7 @@ impl Checker<'_> {
         }
     }
 
-    pub fn clauses(&mut self, runbook: &Runbook) {
+    pub fn clauses(&mut self, runbook: &ParsedRunbook) {
         let clauses = || runbook.clauses.iter().map(|clause| &clause.value);
         let mut once: BTreeMap<&str, Span> = BTreeMap::new();
         for clause in clauses() {
@@ -85,40 +85,40 @@ impl Checker<'_> {
         let starts_high = kind.value.starts_with(|c: char| c.is_ascii_uppercase());
         if !starts_high || !kind.value.split('.').all(is_name) {
             let help = "write the kind and its group: \"Deployment\", \"KafkaNodePool.kafka.strimzi.io\"";
-            self.error(kind.span, format!("`{}` is not a kind of object", shown(&kind.value)), help);
+            self.error(kind.span, format!("`{}` is not a kind of object", safe_excerpt(&kind.value)), help);
         }
     }
 
-    fn parameter(&mut self, accepts: &Accepts, span: Span, default: Option<&Term>) {
+    fn parameter(&mut self, accepts: &ParameterType, span: Span, default: Option<&Term>) {
         let is_empty = match accepts {
-            Accepts::Count(range) => range.is_empty(),
-            Accepts::Duration(range) => range.is_empty(),
-            Accepts::Choice(words) => words.is_empty(),
-            Accepts::Text | Accepts::Switch => false,
+            ParameterType::Count(range) => range.is_empty(),
+            ParameterType::Duration(range) => range.is_empty(),
+            ParameterType::Choice(words) => words.is_empty(),
+            ParameterType::Text | ParameterType::Switch => false,
         };
         if is_empty {
             return self.error(span, "no value fits this parameter", "write the smaller value first");
         }
         let Some(default) = default else { return };
         let fits = match (accepts, &default.value) {
-            (Accepts::Text, Part::Text(_)) => true,
-            (Accepts::Choice(words), Part::Text(word)) => words.contains(word),
-            (Accepts::Count(range), Part::Number(number)) => {
+            (ParameterType::Text, Part::Text(_)) => true,
+            (ParameterType::Choice(words), Part::Text(word)) => words.contains(word),
+            (ParameterType::Count(range), Part::Number(number)) => {
                 number.fract() == 0.0
                     && (f64::from(*range.start())..=f64::from(*range.end())).contains(number)
             }
-            (Accepts::Duration(range), Part::Duration(length)) => range.contains(length),
+            (ParameterType::Duration(range), Part::Duration(length)) => range.contains(length),
             _ => false,
         };
         let wanted = match accepts {
             _ if fits => return,
-            Accepts::Switch => "a switch is off unless somebody sets it: remove the default".into(),
-            Accepts::Text => "write a text in quotes".into(),
-            Accepts::Choice(words) => suggest::one_of(words.iter().map(String::as_str)),
-            Accepts::Count(range) => {
+            ParameterType::Switch => "a switch is off unless somebody sets it: remove the default".into(),
+            ParameterType::Text => "write a text in quotes".into(),
+            ParameterType::Choice(words) => suggest::one_of(words.iter().map(String::as_str)),
+            ParameterType::Count(range) => {
                 format!("write a whole number from {} to {}", range.start(), range.end())
             }
-            Accepts::Duration(range) => {
+            ParameterType::Duration(range) => {
                 let [least, most] = [range.start(), range.end()].map(|length| duration::show(*length));
                 format!("write a duration from {least} to {most}")
             }

@@ -2,7 +2,7 @@
 
 use super::Checker;
 use crate::language::{
-    At, Span,
+    Span, WithSpan,
     ast::{
         Text,
         runbook::{Part, Term},
@@ -11,7 +11,7 @@ use crate::language::{
         template,
         value::{SECOND, between},
     },
-    problem::shown,
+    problem::safe_excerpt,
     suggest,
 };
 use std::{ops::RangeInclusive, time::Duration};
@@ -60,7 +60,7 @@ impl Checker<'_> {
         match &term.value {
             Part::Name(name) if !self.names.contains_key(name) => {
                 let help = suggest::did_you_mean(name, self.names.keys().map(String::as_str));
-                self.error(term.span, format!("there is no `{}` here", shown(name)), help);
+                self.error(term.span, format!("there is no `{}` here", safe_excerpt(name)), help);
             }
             Part::Call(name, arguments) => self.function(term.span, name, arguments),
             Part::List(words) => self.shell(words),
@@ -81,7 +81,11 @@ impl Checker<'_> {
     fn function(&mut self, span: Span, name: &Text, arguments: &[Term]) {
         let Some((_, counts)) = FUNCTIONS.iter().find(|function| function.0 == name.value) else {
             let help = suggest::did_you_mean(&name.value, FUNCTIONS.iter().map(|function| function.0));
-            return self.error(name.span, format!("there is no function `{}`", shown(&name.value)), help);
+            return self.error(
+                name.span,
+                format!("there is no function `{}`", safe_excerpt(&name.value)),
+                help,
+            );
         };
         if !counts.contains(&arguments.len()) {
             let help = match counts.end() {
@@ -120,7 +124,7 @@ impl Checker<'_> {
     pub fn time(&mut self, time: &Term, what: &str, most: Duration) {
         match &time.value {
             Part::Duration(length) => {
-                between(self.problems, &At::new(*length, time.span), SECOND, most, what);
+                between(self.problems, &WithSpan::new(*length, time.span), SECOND, most, what);
             }
             Part::Number(number) => {
                 self.error(time.span, "this time has no unit", format!("write `{number}m`, or s, h or d"));
@@ -135,7 +139,7 @@ impl Checker<'_> {
     /// Reports a value that is only known during the run, but is needed for planning.
     pub fn known_before_the_run(&mut self, term: &Term) {
         if let Some((name, span)) = self.answer_in(term) {
-            let message = format!("`{}` is only known during the run", shown(&name));
+            let message = format!("`{}` is only known during the run", safe_excerpt(&name));
             self.error(span, message, "use it in `wait`, `http`, `set`, `create`, `approve` or `notify`");
         }
     }

@@ -6,12 +6,12 @@ mod clauses;
 mod formula;
 mod steps;
 
-use crate::language::ast::{Text, runbook::Runbook};
-use crate::language::problem::{Problem, Problems, shown};
+use crate::language::ast::{Text, runbook::ParsedRunbook};
+use crate::language::problem::{Problem, Problems, safe_excerpt};
 use crate::language::{Catalogue, Span};
 use std::collections::BTreeMap;
 
-pub(super) fn check(problems: &mut Problems, runbook: &Runbook, catalogue: &Catalogue) {
+pub(super) fn check(problems: &mut Problems, runbook: &ParsedRunbook, catalogue: &Catalogue) {
     let (names, answers) = (BTreeMap::new(), BTreeMap::new());
     let mut checker = Checker { problems, catalogue, names, answers, is_temporary: false };
     checker.name(&runbook.name);
@@ -40,7 +40,7 @@ impl Checker<'_> {
     fn define(&mut self, name: &Text) {
         self.answers.remove(&name.value);
         if let Some(first) = self.names.insert(name.value.clone(), name.span) {
-            let problem = Problem::error(name.span, format!("there are two `{}`", shown(&name.value)));
+            let problem = Problem::error(name.span, format!("there are two `{}`", safe_excerpt(&name.value)));
             self.problems.push(problem.related(first, "the first one").help("use another name"));
         }
     }

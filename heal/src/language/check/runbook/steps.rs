@@ -4,9 +4,9 @@ use super::Checker;
 use super::formula::is_live;
 use crate::language::Span;
 use crate::language::ast::List;
-use crate::language::ast::runbook::{Part, Statement, Term};
+use crate::language::ast::runbook::{ParsedStatement, Part, Term};
 use crate::language::check::value::MONTH;
-use crate::language::problem::{Problem, shown};
+use crate::language::problem::{Problem, safe_excerpt};
 use std::time::Duration;
 
 /// The function calls that are allowed inside `on stop`.
@@ -16,7 +16,7 @@ const HALF_YEAR: Duration = Duration::from_secs(183 * 24 * 3600);
 
 impl Checker<'_> {
     /// Checks a list of steps. Names that these steps define are not visible after the list.
-    pub fn steps(&mut self, steps: &List<Statement>, is_repeated: bool) {
+    pub fn steps(&mut self, steps: &List<ParsedStatement>, is_repeated: bool) {
         if steps.items.is_empty() {
             self.error(steps.span, "this block has no steps", "add a step, or remove the block");
         }
@@ -27,9 +27,9 @@ impl Checker<'_> {
         self.names = outside;
     }
 
-    fn step(&mut self, step: &Statement, is_repeated: bool) {
+    fn step(&mut self, step: &ParsedStatement, is_repeated: bool) {
         match step {
-            Statement::Let(name, value) => {
+            ParsedStatement::Let(name, value) => {
                 self.formula(value);
                 let is_later = self.answer_in(value).is_some();
                 self.define(name);
@@ -37,8 +37,8 @@ impl Checker<'_> {
                     self.answers.insert(name.value.clone(), false);
                 }
             }
-            Statement::Set(fields) => self.set(fields),
-            Statement::Wait { time, until, fails, show } => {
+            ParsedStatement::Set(fields) => self.set(fields),
+            ParsedStatement::Wait { time, until, fails, show } => {
                 self.time(time, "a wait", HALF_YEAR);
                 for formula in until.iter().chain(fails).chain(show) {
                     self.formula(formula);
@@ -48,7 +48,7 @@ impl Checker<'_> {
                     }
                 }
             }
-            Statement::Approve { from: _, within, show } => {
+            ParsedStatement::Approve { from: _, within, show } => {
                 self.time(within, "the time after `within`", MONTH);
                 show.iter().for_each(|show| self.formula(show));
                 if is_repeated {
@@ -56,17 +56,17 @@ impl Checker<'_> {
                     self.error(within.span, "people would have to approve each item", help);
                 }
             }
-            Statement::NoUndo(span) if self.is_temporary => {
+            ParsedStatement::NoUndo(span) if self.is_temporary => {
                 let message = "`revert after` undoes all steps, and `no_undo` forbids that";
                 self.error(*span, message, "remove one of them");
             }
-            Statement::NoUndo(_) => {}
-            Statement::If(condition, steps) => {
+            ParsedStatement::NoUndo(_) => {}
+            ParsedStatement::If(condition, steps) => {
                 self.formula(condition);
                 self.known_before_the_run(condition);
                 self.steps(steps, is_repeated);
             }
-            Statement::OnStop(condition, steps) => {
+            ParsedStatement::OnStop(condition, steps) => {
                 condition.iter().for_each(|condition| self.formula(condition));
                 self.steps(steps, is_repeated);
                 for span in steps.items.iter().filter_map(|item| not_for_stops(&item.value)) {
@@ -74,7 +74,7 @@ impl Checker<'_> {
                     self.error(span, "this step is not allowed inside `on stop`", help);
                 }
             }
-            Statement::Each { name, items, at_once, may_fail: _, steps } => {
+            ParsedStatement::Each { name, items, at_once, may_fail: _, steps } => {
                 self.formula(items);
                 self.known_before_the_run(items);
                 if let Some(zero) = at_once.as_ref().filter(|most| most.value == 0) {
@@ -85,12 +85,12 @@ impl Checker<'_> {
                 self.steps(steps, true);
                 self.names = outside;
             }
-            Statement::Call { name, arguments, binds } => {
+            ParsedStatement::Call { name, arguments, binds } => {
                 self.call(name, arguments);
                 let Some(binds) = binds else { return };
                 if !matches!(name.value.as_str(), "create" | "http" | "script") {
                     let help = "only `create(…)`, `http(…)` and `script(…)` have a result";
-                    self.error(binds.span, format!("`{}` has no result", shown(&name.value)), help);
+                    self.error(binds.span, format!("`{}` has no result", safe_excerpt(&name.value)), help);
                 }
                 self.define(binds);
                 if name.value != "create" {
@@ -125,15 +125,15 @@ impl Checker<'_> {
 
 /// Returns the position of a step that is not allowed inside `on stop`.
 /// A run that ends early must not ask people or start anything new.
-fn not_for_stops(step: &Statement) -> Option<Span> {
+fn not_for_stops(step: &ParsedStatement) -> Option<Span> {
     match step {
-        Statement::Let(..) | Statement::Set(_) | Statement::Wait { .. } => None,
-        Statement::If(_, steps) => steps.items.iter().find_map(|item| not_for_stops(&item.value)),
-        Statement::Call { name, binds: None, .. } if STOPS.contains(&name.value.as_str()) => None,
-        Statement::Call { name, .. } | Statement::Each { name, .. } => Some(name.span),
-        Statement::Approve { within, .. } => Some(within.span),
-        Statement::NoUndo(span) => Some(*span),
-        Statement::OnStop(_, steps) => Some(steps.span),
+        ParsedStatement::Let(..) | ParsedStatement::Set(_) | ParsedStatement::Wait { .. } => None,
+        ParsedStatement::If(_, steps) => steps.items.iter().find_map(|item| not_for_stops(&item.value)),
+        ParsedStatement::Call { name, binds: None, .. } if STOPS.contains(&name.value.as_str()) => None,
+        ParsedStatement::Call { name, .. } | ParsedStatement::Each { name, .. } => Some(name.span),
+        ParsedStatement::Approve { within, .. } => Some(within.span),
+        ParsedStatement::NoUndo(span) => Some(*span),
+        ParsedStatement::OnStop(_, steps) => Some(steps.span),
     }
 }
 

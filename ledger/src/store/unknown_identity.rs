@@ -14,7 +14,7 @@ impl Ledger {
     /// Counts a refused message of an unknown identity. `address` is empty if the platform has
     /// authenticated the identity. After 1,000 identities within an hour, all further identities
     /// share one counter.
-    pub async fn refused_stranger(
+    pub async fn refused_unknown_identity(
         &self,
         kind: &str,
         actor: &str,
@@ -22,7 +22,7 @@ impl Ledger {
         said: &Value,
         now: Timestamp,
     ) -> Result<()> {
-        self.strangers.admit(actor, 1, PER_MINUTE, Instant::now());
+        self.unknown_identities.admit(actor, 1, PER_MINUTE, Instant::now());
         let query = sqlx::query!(
             "/* stranger.refused */ with known as (
                  select count(*) as count from stranger where hour = date_trunc('hour', $4::timestamptz, 'UTC'))
@@ -41,12 +41,12 @@ impl Ledger {
 
     /// Whether this identity has sent so many messages within a minute that Petrel ignores it.
     pub(super) fn is_ignored(&self, actor: &Actor) -> bool {
-        !self.strangers.admit(actor.as_str(), 0, PER_MINUTE, Instant::now())
+        !self.unknown_identities.admit(actor.as_str(), 0, PER_MINUTE, Instant::now())
     }
 
     /// Writes a log entry for each unknown identity of each past hour. Returns the number of
     /// entries.
-    pub async fn record_strangers(&self, now: Timestamp) -> Result<u64> {
+    pub async fn record_unknown_identities(&self, now: Timestamp) -> Result<u64> {
         let query = sqlx::query!(
             "/* stranger.recorded */ with over as (
                  delete from stranger where hour < date_trunc('hour', $1, 'UTC') returning *)

@@ -1,11 +1,11 @@
 //! The page for a person who is signed in but not in the policy file.
 
 use super::{icon, layout};
-use crate::{cards::visible, interfaces::console::viewer::Holder};
+use crate::{cards::visible, interfaces::console::viewer::SessionUser};
 use maud::{Markup, html};
 
 /// Draws the page. `error` is the reason why a code was refused.
-pub fn page(holder: &Holder, error: Option<&str>) -> Markup {
+pub fn page(holder: &SessionUser, error: Option<&str>) -> Markup {
     layout::bare(
         "No access yet",
         html! {

@@ -1,7 +1,7 @@
 //! The endpoint `/people/link` links an identity outside of the policy file to a person in it. It
 //! is the only form that such an identity can send.
 
-use super::{draw::stranger, form::VerifiedForm, problem::ErrorPage, viewer::Holder};
+use super::{draw::unknown_identity, form::VerifiedForm, problem::ErrorPage, viewer::SessionUser};
 use crate::app::App;
 use crate::commands::people;
 use crate::commands::reply::Reply;
@@ -17,7 +17,7 @@ pub(super) struct LinkCodeForm {
 
 pub(super) async fn link(
     State(app): State<App>,
-    VerifiedForm(holder, typed): VerifiedForm<LinkCodeForm, Holder>,
+    VerifiedForm(holder, typed): VerifiedForm<LinkCodeForm, SessionUser>,
 ) -> Result<Response, ErrorPage> {
     if app.gate.who(&holder.actor).await?.is_some() {
         return Ok(Redirect::to("/").into_response());
@@ -27,6 +27,6 @@ pub(super) async fn link(
         Reply::PrivateError(card) => card.text.unwrap_or(card.title),
         _ => "This code is not valid. Type `people link` in your chat to get a new one.".into(),
     };
-    let page = stranger::page(&holder, Some(&why));
+    let page = unknown_identity::page(&holder, Some(&why));
     Ok((StatusCode::FORBIDDEN, [(header::CACHE_CONTROL, "no-store")], page).into_response())
 }
