@@ -72,7 +72,7 @@ pub(crate) async fn warnings(cluster: &Cluster, about: &ObjectRef, since: Timest
 }
 
 fn left_out(error: ClusterError) {
-    tracing::debug!(%error, "could not read a part of the evidence for an incident");
+    tracing::debug!(%error, "cannot read a part of the evidence for an incident");
 }
 
 async fn log(

@@ -30,7 +30,7 @@ pub(crate) async fn read(cluster: &Cluster, reads: BTreeSet<Read>) -> LiveValues
 
 /// Reads one value. The error is shown to people and says which value could not be read.
 pub(crate) async fn read_one(cluster: &Cluster, read: &Read) -> Result<Value, String> {
-    let failed = |why: String| format!("could not read {read}: {why}");
+    let failed = |why: String| format!("cannot read {read}: {why}");
     match read {
         Read::Object(object) => {
             let found = cluster.find(object).await.map_err(|error| failed(error.to_string()))?;

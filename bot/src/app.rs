@@ -89,10 +89,10 @@ impl App {
 
 /// Returns the chat rooms for messages about incidents.
 fn rooms(config: &Config) -> Rooms {
-    let places = config.rooms.iter().map(|room| (room.place.to_string(), room.place.clone()));
-    let names = places.chain(config.heal.rooms.clone()).collect();
+    let by_id = config.rooms.iter().map(|room| (room.id.to_string(), room.id.clone()));
+    let names = by_id.chain(config.heal.rooms.clone()).collect();
     let shows = config.rooms.iter().filter(|room| room.notices.contains(&Notice::Incidents));
-    Rooms { names, incidents: shows.map(|room| (room.place.clone(), room.notice_clusters.clone())).collect() }
+    Rooms { names, incidents: shows.map(|room| (room.id.clone(), room.notice_clusters.clone())).collect() }
 }
 
 /// Returns the host name and the process id, such as `host-17`.

@@ -76,7 +76,7 @@ impl Traces {
         // runtime.
         let stopped = tokio::task::spawn_blocking(move || self.0.shutdown_with_timeout(STOP_WITHIN)).await;
         if let Ok(Err(error)) = stopped {
-            tracing::warn!(%error, "could not export the last traces");
+            tracing::warn!(%error, "cannot export the last traces");
         }
     }
 }

@@ -13,8 +13,8 @@ use axum::{
     http::{Request as HttpRequest, StatusCode, header},
 };
 use bot::{access::guard::Guard, cards::Card, serve, workers::outbox};
-use heal::incident::Handling;
 use jiff::Timestamp;
+use ledger::incident::Handling;
 use ledger::{testing::eventually, *};
 use serde_json::json;
 use std::{collections::BTreeSet, sync::Arc};
@@ -183,7 +183,7 @@ async fn no_address_reveals_production_to_a_person_who_may_not_read_it() {
     let production = Production::new("access_walk").await;
     let Production { env, request, drill, incident, .. } = &production;
     // Eve made this request while policy let her read production. It expires soon.
-    let ask = Ask { person: Person("eve".into()), place: None, ..testing::ask(MARKER) };
+    let ask = Ask { person: Person("eve".into()), room: None, ..testing::ask(MARKER) };
     let plan = testing::plan(MARKER);
     let (shown, needs) = (testing::masked_plan(&plan), testing::needs(1));
     let own = Request::new(RequestId::new(), ask, shown, needs, "test".into(), Timestamp::now());
@@ -446,6 +446,9 @@ async fn a_chat_room_shows_only_what_all_its_members_may_read() {
 
     // Petrel does not know who is in this direct conversation, so its reader may be eve.
     env.app.ledger.show(request.id, &RoomId("slack:T1:DEVE".into())).await.unwrap();
-    let direct = platform.until("slack:T1:DEVE", "a card", |cards| !cards.is_empty()).await;
-    assert_eq!((direct[0].title.as_str(), direct[0].fields.len()), ("Details are hidden", 0));
+    let message = json!(RunMessage { told_by: request.id, text: "scaled".into() });
+    env.app.ledger.post("told:1", &RoomId("slack:T1:DEVE".into()), None, &message).await.unwrap();
+    for card in platform.until("slack:T1:DEVE", "two cards", |cards| cards.len() == 2).await {
+        assert_eq!((card.title.as_str(), card.fields.len()), ("Details are hidden", 0));
+    }
 }

@@ -1,6 +1,9 @@
 //! Tests the HTTP API. The only cluster is unreachable; the end-to-end tests cover calls that need
 //! a cluster.
 
+mod description;
+mod requests;
+
 use crate::browser::Browser;
 use crate::environment::{self, ledger, served, token};
 use bot::{app::App, interfaces::server, serve};
@@ -88,7 +91,7 @@ impl Environment {
     }
 
     async fn request(&self, decision: Decision) -> Request {
-        let ask = Ask { actor: "api:ann".parse().unwrap(), place: None, ..testing::ask("checkout") };
+        let ask = Ask { actor: "api:ann".parse().unwrap(), room: None, ..testing::ask("checkout") };
         let plan = testing::plan("checkout");
         let shown = testing::masked_plan(&plan);
         let request = Request::new(RequestId::new(), ask, shown, decision, "test".into(), Timestamp::now());
@@ -213,7 +216,7 @@ async fn a_stolen_token_cannot_create_a_second_identity() {
     let offer = LinkOffer {
         person: Person("ann".into()),
         actor: "console:ann".parse().unwrap(),
-        place: None,
+        room: None,
         key: "k".into(),
     };
     let code: CodeHash = Sha256::digest("K7QFM2XD9TRA").into();
@@ -286,131 +289,6 @@ async fn an_unreachable_cluster_is_named() {
 }
 
 #[tokio::test]
-async fn a_request_can_be_found_read_and_voted_on() {
-    let env = Environment::new("api_votes").await;
-    let request = env.request(testing::needs(1)).await;
-    let path = format!("/api/v1/requests/{}", request.id.short());
-    let (status, shown) = env.get(&path).await;
-    assert_eq!(
-        (status, shown["state"].as_str(), shown["done"].as_bool()),
-        (StatusCode::OK, Some("awaiting"), Some(false))
-    );
-    assert_eq!(shown["card"]["status"], "Needs 1 approval");
-
-    let votes = format!("{path}/votes");
-    let vote = async |who: &str, body: Value| env.call(who, Method::POST, &votes, Some(body)).await;
-    let (status, problem) = vote("ann", json!({"verdict": "approve"})).await;
-    assert_eq!(
-        (status, problem["refusal"]["refusal"].as_str()),
-        (StatusCode::FORBIDDEN, Some("own-request")),
-        "{problem}"
-    );
-    let (status, problem) = vote("bob", json!({"verdict": "approve", "digest": "00"})).await;
-    assert_eq!(
-        (status, problem["refusal"]["refusal"].as_str()),
-        (StatusCode::CONFLICT, Some("plan-changed")),
-        "{problem}"
-    );
-    let (status, problem) = vote("bob", json!({"verdict": "deny", "reason": "x".repeat(5_000)})).await;
-    assert_eq!(status, StatusCode::BAD_REQUEST, "Petrel keeps reasons for ever: {problem}");
-    assert!(problem.to_string().contains("at most 4000 characters"), "{problem}");
-    let (status, problem) = vote("bob", json!({"verdict": "perhaps"})).await;
-    assert!(status.is_client_error() && problem["detail"].as_str().unwrap().contains("approve"), "{problem}");
-    let (status, approved) =
-        vote("bob", json!({"verdict": "approve", "digest": shown["digest"], "reason": "go"})).await;
-    assert_eq!((status, approved["state"].as_str()), (StatusCode::OK, Some("approved")), "{approved}");
-    assert_eq!(approved["votes"][0]["reason"], "go");
-    let (status, problem) = vote("bob", json!({"verdict": "deny"})).await;
-    assert_eq!(status, StatusCode::CONFLICT, "too late: {problem}");
-
-    let (status, cancelled) =
-        env.call("ann", Method::POST, &format!("{path}/cancel"), Some(json!({"reason": "no"}))).await;
-    assert_eq!((status, cancelled["state"].as_str()), (StatusCode::OK, Some("cancelled")), "{cancelled}");
-
-    let (_, list) = env.get("/api/v1/requests?state=cancelled&person=ann&text=sale").await;
-    assert_eq!(list["requests"][0]["id"], request.id.to_string());
-    let (status, problem) = env.get("/api/v1/requests?state=gone").await;
-    assert!(
-        status == StatusCode::BAD_REQUEST && problem["detail"].as_str().unwrap().contains("awaiting"),
-        "{problem}"
-    );
-    let (_, entries) = env.get(&format!("/api/v1/entries?request={}&kind=vote.approved", request.id)).await;
-    assert_eq!(entries["entries"].as_array().unwrap().len(), 1, "one entry for the vote: {entries}");
-    let (status, _) = env.get(&format!("/api/v1/requests/{}", RequestId::new())).await;
-    assert_eq!(status, StatusCode::NOT_FOUND);
-}
-
-#[tokio::test]
-async fn a_script_can_answer_a_run_whose_step_has_failed() {
-    let env = Environment::new("api_answers").await;
-    let (request, question) = env.asking(QuestionKind::Failure { why: "no answer".into() }).await;
-    let path = format!("/api/v1/requests/{}", request.id);
-    let (_, shown) = env.get(&path).await;
-    let asked = json!({"choices": ["retry", "skip"], "digest": question.digest().to_string()});
-    assert_eq!(shown["run"]["question"], asked, "{shown}");
-    let answer =
-        async |body: Value| env.call("ann", Method::POST, &format!("{path}/answers"), Some(body)).await;
-    assert_eq!(answer(json!({"choice": "retry", "digest": "00"})).await.0, StatusCode::CONFLICT);
-    assert_eq!(answer(json!({"choice": "skip"})).await.0, StatusCode::BAD_REQUEST, "a reason is missing");
-    let (status, answered) = answer(json!({"choice": "retry", "digest": asked["digest"]})).await;
-    assert_eq!((status, &answered["run"]["question"]), (StatusCode::OK, &Value::Null), "{answered}");
-    let claims = env.app.ledger.claim_runs("w", LEASE, 1, Timestamp::now()).await.unwrap();
-    assert_eq!(claims.len(), 1, "the run continues");
-}
-
-#[tokio::test]
-async fn a_vote_reveals_nothing_to_an_approver_who_may_not_read_the_request() {
-    let env = Environment::new("api_blind_vote").await;
-    let quorum = Quorum { groups: vec!["guests".into()], ..testing::quorum(1) };
-    let (request, _) = env.asking(QuestionKind::Approval { quorum, show: Value::Null }).await;
-    let votes = format!("{}/api/v1/requests/{}/votes", env.base, request.id);
-    let vote = env.http.post(votes).bearer_auth(token("eve")).json(&json!({"verdict": "approve"}));
-    let voted = vote.send().await.unwrap();
-    assert_eq!((voted.status(), voted.text().await.unwrap()), (StatusCode::NO_CONTENT, String::new()));
-}
-
-#[tokio::test]
-async fn a_request_that_a_person_may_not_read_does_not_exist_for_them() {
-    let env = Environment::new("api_cancel").await;
-    let request = env.request(testing::allow()).await;
-    let path = format!("{}/api/v1/requests/{}", env.base, request.id);
-    let details = env.http.get(&path).bearer_auth(token("eve")).send().await.unwrap();
-    assert_eq!(details.status(), StatusCode::NOT_FOUND);
-    let cancel = env.http.post(format!("{path}/cancel")).bearer_auth(token("eve")).json(&json!({}));
-    assert_eq!(cancel.send().await.unwrap().status(), StatusCode::NOT_FOUND);
-    let view = env.app.ledger.view(request.id).await.unwrap().unwrap();
-    assert_eq!(view.request.state, RequestState::Approved);
-}
-
-#[tokio::test]
-async fn a_repeated_call_does_not_show_a_request_that_the_caller_may_not_read() {
-    let env = Environment::new("api_repeat").await;
-    let (actor, person, key) = ("api:eve".parse().unwrap(), Person("eve".into()), "api:eve:k".to_string());
-    let ask = Ask {
-        actor,
-        person,
-        key,
-        action: "restart".into(),
-        parameters: json!({}),
-        ..testing::ask("checkout")
-    };
-    let plan = testing::plan("checkout");
-    let request = Request::new(
-        RequestId::new(),
-        ask,
-        testing::masked_plan(&plan),
-        testing::allow(),
-        "test".into(),
-        Timestamp::now(),
-    );
-    env.app.ledger.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
-    let call = env.http.post(format!("{}/api/v1/ask", env.base)).bearer_auth(token("eve"));
-    let line = json!({"line": "restart deploy/checkout -n shop -c prod-eu"});
-    let answer = call.header("Idempotency-Key", "k").json(&line).send().await.unwrap();
-    assert!(answer.status().is_client_error(), "{}", answer.text().await.unwrap());
-}
-
-#[tokio::test]
 async fn without_an_answer_the_command_line_tells_its_key() {
     let mut ask = tokio::process::Command::new(env!("CARGO_BIN_EXE_petrel"));
     ask.args(["ask", "--url", "http://127.0.0.1:9", "whoami"]).env("PETREL_TOKEN", token("ann"));
@@ -435,71 +313,4 @@ async fn an_action_can_be_requested_with_typed_parameters() {
     let (_, description) = env.get("/api/openapi.json").await;
     let scale = &description["components"]["schemas"]["scale-parameters"];
     assert_eq!(scale["required"], json!(["replicas"]), "{description}");
-}
-
-#[tokio::test]
-async fn the_api_description_says_whose_tokens_each_call_accepts() {
-    let env = Environment::new("api_described").await;
-    let (_, description) = env.get("/api/openapi.json").await;
-    let token = &description["components"]["securitySchemes"]["token"]["description"];
-    let token = token.as_str().unwrap();
-    for place in ["[[api.token]]", "petrel login", "[[console.person]]", "[[agent]]"] {
-        assert!(token.contains(place), "{token}");
-    }
-    for (path, calls) in description["paths"].as_object().unwrap() {
-        for (method, call) in calls.as_object().unwrap() {
-            let responses = call["responses"].as_object().unwrap();
-            assert!(responses.contains_key("401") && responses.contains_key("403"), "{method} {path}");
-            let method: Method = method.to_uppercase().parse().unwrap();
-            for owner in ["CONSOLE", "AGENT"] {
-                let (status, _) = env.call(owner, method.clone(), path, None).await;
-                assert_eq!(status, StatusCode::UNAUTHORIZED, "{method} {path} with the token of {owner}");
-            }
-            // Mallory is not in the policy file and must be refused. Test only GET, because other
-            // methods check the body before the caller.
-            if method == Method::GET {
-                let (status, _) = env.call("mallory", method, path, None).await;
-                assert_eq!(status, StatusCode::FORBIDDEN, "{path}");
-            }
-        }
-    }
-}
-
-#[tokio::test]
-async fn the_api_description_lists_every_call_and_probes_and_metrics_work() {
-    let env = Environment::new("api_probes").await;
-    env.request(testing::needs(1)).await;
-    let (_, description) = env.get("/api/openapi.json").await;
-    let paths = description["paths"].as_object().unwrap();
-    for path in [
-        "ask",
-        "requests",
-        "requests/{id}",
-        "requests/{id}/votes",
-        "requests/{id}/answers",
-        "requests/{id}/cancel",
-        "clusters",
-        "entries",
-        "charts",
-    ] {
-        assert!(paths.contains_key(&format!("/api/v1/{path}")), "{path}: {:?}", paths.keys());
-    }
-    let text = async |path: &str| {
-        let answer = env.http.get(format!("{}{path}", env.base)).send().await.unwrap();
-        (answer.status(), answer.text().await.unwrap())
-    };
-    assert_eq!(text("/healthz").await.0, StatusCode::OK);
-    assert_eq!(text("/readyz").await.0, StatusCode::OK);
-    let (_, metrics) = text("/metrics").await;
-    assert!(metrics.contains("petrel_requests{state=\"awaiting\"} 1"), "{metrics}");
-    env.app.ledger.clone().close().await;
-    let told =
-        (StatusCode::SERVICE_UNAVAILABLE, "the database does not answer, or has no tables yet\n".to_string());
-    assert_eq!(text("/readyz").await, told, "strangers learn nothing about the database");
-    let (status, without) = text("/metrics").await;
-    assert!(metrics.contains("\npetrel_database_up 1\n"), "{metrics}");
-    assert!(status == StatusCode::OK && without.contains("\npetrel_database_up 0\n"), "{without}");
-    assert!(without.contains("petrel_panics_total") && !without.contains("petrel_requests"), "{without}");
-    env.app.stop.cancel();
-    assert_eq!(text("/readyz").await.1, "stopping\n");
 }

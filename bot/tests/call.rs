@@ -207,24 +207,24 @@ const SLACK: &str = "[slack]\nbot_token_env = \"SLACK_BOT\"\nsigning_secret_env 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn people_read_how_their_request_ended_wherever_they_asked() {
     let app = app(ledger("call_result").await, SLACK, POLICY);
-    for (name, place) in [("api", None), ("form", Some("console:ops")), ("chat", Some("slack:T1:C1"))] {
-        let (place, plan) = (place.map(|place| RoomId(place.into())), testing::plan(name));
+    for (name, room) in [("api", None), ("form", Some("console:ops")), ("chat", Some("slack:T1:C1"))] {
+        let (room, plan) = (room.map(|room| RoomId(room.into())), testing::plan(name));
         let (actor, person) = (testing::actor("bob"), Person("bob".into()));
-        let ask = Ask { actor, person, place, ..testing::ask(name) };
+        let ask = Ask { actor, person, room, ..testing::ask(name) };
         let (shown, now) = (testing::masked_plan(&plan), testing::NOW);
         let request = Request::new(RequestId::new(), ask, shown, testing::needs(1), "1".into(), now);
         app.ledger.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
     }
     app.ledger.expire(testing::at(601), 9).await.unwrap();
     tokio::spawn(notice::work(app.clone()));
-    let line = |name: &str, place: &str| {
+    let line = |name: &str, room: &str| {
         let says = format!("Scale Deployment {name} from 3 to 6 replicas: nobody approved it in time");
-        (says, place.to_string())
+        (says, room.to_string())
     };
     let direct = "slack:T1:UBOB";
     let expected = BTreeSet::from([line("api", direct), line("form", direct), line("chat", "slack:T1:C1")]);
     let said = |delivery: Delivery| match delivery.subject {
-        CardSubject::Fixed(card) => Some((card["title"].as_str()?.to_string(), delivery.place.0)),
+        CardSubject::Fixed(card) => Some((card["title"].as_str()?.to_string(), delivery.room.0)),
         CardSubject::Request(_) | CardSubject::Incident(_) => None,
     };
     eventually("a line for each request", async || {

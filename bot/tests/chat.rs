@@ -293,7 +293,7 @@ async fn events_of_a_dead_process_are_handled_once_by_another() {
     let (ledger, ann) = (&env.app.ledger, actor("ann"));
     for (key, line) in [("a", "restart deploy/checkout"), ("b", "whoami")] {
         let (actor, event) = (ann.clone(), ChatEvent::Line { text: line.into() });
-        let arrival = Arrival { key: key.into(), actor, place: ops(), event, reply_to: None };
+        let arrival = Arrival { key: key.into(), actor, room: ops(), event, reply_to: None };
         let receive = async |lease| ledger.receive(&arrival, "a-dead-one", lease, Timestamp::now()).await;
         assert!(receive(Duration::from_millis(1)).await.unwrap().is_some());
         let again = receive(inbox::LEASE).await.unwrap();
@@ -325,7 +325,7 @@ async fn a_slow_command_of_a_dead_process_delays_no_other() {
     env.faults().latency(Duration::from_secs(6));
     for line in ["get deploy", "whoami"] {
         let event = ChatEvent::Line { text: line.into() };
-        let arrival = Arrival { key: line.into(), actor: actor("ann"), place: ops(), event, reply_to: None };
+        let arrival = Arrival { key: line.into(), actor: actor("ann"), room: ops(), event, reply_to: None };
         let ledger = &env.app.ledger;
         ledger.receive(&arrival, "a-dead-one", Duration::ZERO, Timestamp::now()).await.unwrap().unwrap();
     }
@@ -338,7 +338,7 @@ async fn a_slow_command_of_a_dead_process_delays_no_other() {
 async fn petrel_stops_trying_a_command_that_always_fails_and_tells_its_author() {
     let ledger = environment::ledger("chat_given_up").await;
     let event = ChatEvent::Line { text: "restart deploy/checkout".into() };
-    let arrival = Arrival { key: "a".into(), actor: actor("ann"), place: ops(), event, reply_to: None };
+    let arrival = Arrival { key: "a".into(), actor: actor("ann"), room: ops(), event, reply_to: None };
     ledger.receive(&arrival, "dead", Duration::ZERO, Timestamp::now()).await.unwrap().unwrap();
     for _ in 0..10 {
         assert_eq!(ledger.claim_inbox("dead", Duration::ZERO, 9).await.unwrap().len(), 1);
@@ -366,22 +366,22 @@ async fn petrel_stops_trying_a_command_that_always_fails_and_tells_its_author() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn expired_rows_are_deleted_in_batches() {
     let env = Environment::new("chat_prune").await;
-    let (ledger, place) = (&env.app.ledger, ops());
+    let (ledger, room) = (&env.app.ledger, ops());
     let week = jiff::SignedDuration::from_hours(8 * 24);
     for n in 0..600 {
         let event = ChatEvent::Line { text: "help".into() };
         let arrival =
-            Arrival { key: n.to_string(), actor: actor("ann"), place: place.clone(), event, reply_to: None };
+            Arrival { key: n.to_string(), actor: actor("ann"), room: room.clone(), event, reply_to: None };
         let a_week_ago = Timestamp::now() - week;
         let inbound = ledger.receive(&arrival, "w", inbox::LEASE, a_week_ago).await.unwrap().unwrap();
         ledger.handled(&inbound).await.unwrap();
     }
-    ledger.room_line("line", &place, &actor("ann"), "help", &json!({}), Timestamp::now()).await.unwrap();
+    ledger.room_line("line", &room, &actor("ann"), "help", &json!({}), Timestamp::now()).await.unwrap();
     let in_a_week = Timestamp::now() + week;
     assert_eq!(prune::prune(&env.app, Timestamp::now()).await.unwrap(), 0, "nothing is old");
     assert_eq!(prune::prune(&env.app, in_a_week).await.unwrap(), 600, "more than one batch");
     assert_eq!(
-        ledger.room(&place, &actor("ann"), None, 9).await.unwrap().len(),
+        ledger.room(&room, &actor("ann"), None, 9).await.unwrap().len(),
         1,
         "rooms are kept for longer"
     );

@@ -4,13 +4,13 @@
 use crate::environment::{self, ledger, served};
 use axum::{Router, extract::RawQuery, routing::get};
 use bot::app::App;
-use heal::event::Event;
 use heal::intake::{AllowedClusters, IntakeContext, alertmanager};
 use heal::language::ast::RuleCondition;
 use heal::language::parse;
-use heal::react::{condition, fold::EventFold, reconciler};
+use heal::react::{assign_events::EventAssigner, condition, reconciler};
 use heal::rules::{ConditionResult, Truth};
 use jiff::{SignedDuration, Timestamp};
+use ledger::event::Event;
 use ledger::{testing::eventually, *};
 use practice::{Executed, Practice, PracticeConfig};
 use serde_json::json;
@@ -209,7 +209,7 @@ async fn a_rule_notifies_people_and_waits_before_it_requests_the_action() {
     let (ledger, begin) = (&env.app.ledger, Timestamp::now());
     let stored = NewEvent { key: "k".into(), event: env.event.clone() };
     ledger.receive_events("test", &[stored], begin).await.unwrap();
-    EventFold::default().next_batch(&env.app.healer, || begin).await.unwrap();
+    EventAssigner::default().next_batch(&env.app.healer, || begin).await.unwrap();
     let reconcile = async |now: Timestamp| {
         for stored in ledger.claim_incidents(10, &[], None, SignedDuration::from_secs(1), now).await.unwrap()
         {
@@ -221,7 +221,7 @@ async fn a_rule_notifies_people_and_waits_before_it_requests_the_action() {
     let take = DeliveryLimits { limit: 10, per_room: 10, except: vec![] };
     let due = ledger.claim_deliveries("console", "test", Duration::from_secs(60), &take).await.unwrap();
     let notified = due.iter().any(|one| match &one.subject {
-        CardSubject::Fixed(card) => card.to_string().contains("wait and see") && one.place.0 == "console:ops",
+        CardSubject::Fixed(card) => card.to_string().contains("wait and see") && one.room.0 == "console:ops",
         _ => false,
     });
     assert!(notified, "{due:?}");

@@ -1,11 +1,11 @@
 //! Tests the card of a request in each state.
 
+mod incident;
+mod outcome;
+mod title;
+
 use actions::policy::Scope;
-use bot::cards::{Card, UnreadSummary, draw};
-use heal::{
-    event::Fingerprint,
-    incident::{End, Handling, Incident, RuleExecution, Task},
-};
+use bot::cards::{Card, draw};
 use jiff::{SignedDuration, Timestamp};
 use ledger::*;
 use serde_json::{Value, json};
@@ -303,22 +303,6 @@ states! {
     break_glass: view(request(Ask { break_glass: true, ..ask() }, Decision::Allow { rule: "break-glass".into() }));
 }
 
-#[test]
-fn the_card_of_a_failed_verification_begins_with_the_outcome_and_the_next_step() {
-    let cause = "verification failed: 2 pods crash-loop";
-    let report = format!("{cause}. Undone, but there is a problem: {cause}. Check with `describe`");
-    let ended = verifying()
-        .end(RunOutcome::FailedWith(RunFailure::UnverifiedUnhealthy, report.clone()), at(100))
-        .unwrap();
-    let card = draw::details(&with_run(ended, Phase::Done, None, &[]), &labels(), at(120));
-    let lines = [
-        "The change failed its check and was undone, but a problem remains: check the target now.",
-        "Verification failed: 2 pods crash-loop.",
-    ];
-    assert_eq!(card.text, Some(lines.join("\n")));
-    assert!(card.fields.contains(&("Full report".into(), report)), "{card:?}");
-}
-
 /// Returns a request in verification whose run has found a warning event in the namespace `ops`.
 pub(crate) fn with_warning() -> RequestView {
     let mut view = with_run(verifying(), Phase::Verify, None, &[]);
@@ -343,164 +327,6 @@ fn a_request_card_shows_all_details() {
     insta::assert_snapshot!(draw::text(&draw::details(&view, &labels(), at(120)), str::to_string));
 }
 
-/// Returns an incident of the Deployment `checkout` with one active alert.
-fn open_incident(alert: &str) -> Incident {
-    let incident = json!({
-        "id": "0190a5a4-0000-7000-8000-00000000beef", "severity": 4, "troubles": 1, "going_on": 1, "names": [alert],
-        "group": {"workload": {"cluster": "prod-eu", "namespace": "shop", "workload": {"kind": "Deployment", "name": "checkout"}}},
-        "healings": [], "times": {"began": now(), "detected": now()},
-    });
-    serde_json::from_value(incident).unwrap()
-}
-
-/// Returns the card of an incident whose rule has requested `request`. `stop_reason` says why no
-/// further fix follows.
-fn incident_with_fix(request: Request, stop_reason: Option<&str>) -> Card {
-    let id = request.id;
-    let healing = json!({
-        "rule": "crash loop", "request": id, "asked": now(),
-        "result": (request.state == RequestState::Denied).then_some("notdone"),
-    });
-    let mut incident = open_incident("KubePodCrashLooping");
-    incident.healings.push(serde_json::from_value(healing).unwrap());
-    incident.times.proposed = Some(now());
-    let execution = RuleExecution {
-        id,
-        rule: "crash loop".into(),
-        version: String::new(),
-        fingerprint: Fingerprint::try_from("0".repeat(32)).unwrap(),
-        then: Vec::new(),
-        verify: None,
-        otherwise: Vec::new(),
-        approval_reason: None,
-        failed: false,
-        step: 0,
-        task: match request.state {
-            RequestState::Succeeded => Task::Verify { until: at(600) },
-            _ => Task::Ask { request: id },
-        },
-        acted: false,
-        rolled_back: false,
-    };
-    let execution = Some(execution).filter(|_| stop_reason.is_none());
-    let stop_reason = stop_reason.map(String::from);
-    let handling = Handling { execution, stop_reason, request: Some(id), ..Handling::default() };
-    draw::incident(&incident, &handling, &[], Some(&view(request)), &labels())
-}
-
-#[test]
-fn a_fix_in_another_namespace_needs_more_rights_and_is_not_named_after_its_target() {
-    let object = ObjectRef::new("apps/v1", "Deployment", Some("payroll"), "salaries");
-    let steps = vec![Step::Patch { object, kind: PatchKind::Merge, body: json!({}) }];
-    let diff = "-  image: secret/merger:1\n+  image: secret/merger:2\n".into();
-    let plan = testing::masked_plan(&Plan { steps, diff, ..plan() }).plan;
-    let request = Request { plan, ..request(ask(), needs(1, false)) };
-    assert!(!draw::title(&request).contains("Update checkout"));
-    assert_eq!(incident_with_fix(request, None).guard.fix.unwrap().scope, Scope::AllNamespaces);
-}
-
-#[test]
-fn an_incident_says_that_its_fix_needs_an_approval() {
-    let card = incident_with_fix(request(ask(), needs(1, false)), None);
-    assert_eq!(card.status.as_deref(), Some("Needs approval"));
-    assert_eq!(
-        card.text.as_deref(),
-        Some("Rule \"crash loop\" proposes a fix. It starts after an approval.")
-    );
-    assert!(card.steps[0].text.ends_with("needs approval"), "{:?}", card.steps);
-    let card = incident_with_fix(started(), None);
-    assert_eq!(card.status.as_deref(), Some("Healing"));
-    assert!(card.steps[0].text.ends_with("in progress"), "{:?}", card.steps);
-    let card = incident_with_fix(verifying().end(RunOutcome::Succeeded, at(100)).unwrap(), None);
-    assert!(card.steps[0].text.ends_with("waiting for the alerts to end"), "{:?}", card.steps);
-}
-
-#[test]
-fn the_result_of_a_fix_is_separate_from_the_incident_because_fewer_people_may_read_it() {
-    let card = incident_with_fix(started(), Some("restore the previous state: shop/web:1"));
-    assert_eq!(card.text.as_deref(), Some("No more automatic fixes."));
-    let reason = ("Why fixes stopped".to_string(), "Restore the previous state: shop/web:1".to_string());
-    assert!(card.fields.contains(&reason), "{:?}", card.fields);
-    assert_eq!(card.fields[..card.key_field_count()], [reason], "rooms do not fold the reason");
-}
-
-#[test]
-fn the_reason_why_a_step_has_no_plan_needs_the_right_to_describe_its_target() {
-    let incident = open_incident("Sick");
-    let target = Target::new("prod-eu", Some("ops"), "Deployment", "vault");
-    for (unplanned, scope) in
-        [(Some(("restart".to_string(), target)), Scope::of(Some("ops"))), (None, Scope::AllNamespaces)]
-    {
-        let (note, request) = (Some("Deployment vault is paused".to_string()), Some(RequestId::new()));
-        let handling = Handling { note, request, unplanned, ..Handling::default() };
-        let card = draw::incident(&incident, &handling, &[], None, &labels());
-        assert_eq!(card.guard.fix.as_ref().map(|access| &access.scope), Some(&scope));
-        assert!(draw::text(&card, str::to_string).contains("vault"));
-        let card = card.without(bot::access::GuardedPart::Fix);
-        assert!(!draw::text(&card, str::to_string).contains("vault"));
-    }
-}
-
-#[test]
-fn an_incident_says_that_its_fix_was_denied() {
-    let denial = vote("bob", Verdict::Deny, Some("not during the sale"));
-    let denied = request(ask(), needs(1, false)).vote(&[], &denial).unwrap();
-    let card = incident_with_fix(denied, Some("denied by bob: not during the sale"));
-    assert!(card.steps[0].text.ends_with(": denied, nothing was changed"), "{:?}", card.steps);
-    assert_eq!(card.steps[0].state, bot::cards::StepLineState::NotRun);
-}
-
-#[test]
-fn the_title_of_a_result_has_no_reason_because_everybody_in_a_room_reads_it() {
-    let denial = vote("bob", Verdict::Deny, Some("not during the sale"));
-    let denied = request(ask(), needs(1, false)).vote(&[], &denial).unwrap();
-    let line = draw::result(&view(denied), &labels());
-    assert!(line.is_line() && line.title.ends_with(": denied by bob"), "{}", line.title);
-    assert_eq!(line.text.as_deref(), Some("not during the sale"));
-}
-
-#[test]
-fn the_news_of_a_result_has_neither_approvers_nor_the_reason() {
-    let waiting = || request(ask(), needs(1, false));
-    let denied = waiting().vote(&[], &vote("bob", Verdict::Deny, Some("no: not now"))).unwrap();
-    let mut done = view(Request { state: RequestState::Succeeded, ..waiting() });
-    done.votes.push(vote("bob", Verdict::Approve, None));
-    let change = draw::title(&waiting());
-    for (ended, result, is_denial) in [(view(denied), "denied by bob", true), (done, "done", false)] {
-        let news = UnreadSummary::Update { change: change.clone(), result: result.into(), is_denial };
-        assert_eq!(draw::result(&ended, &labels()).news, Some(news));
-    }
-}
-
-#[test]
-fn only_the_own_card_of_a_break_glass_request_with_a_run_is_news() {
-    let mut running = with_run(started(), Phase::Act, None, &[]);
-    assert_eq!(card(&running).news, None);
-    running.request.ask.break_glass = true;
-    assert!(matches!(card(&running).news, Some(UnreadSummary::BreakGlass { .. })));
-    assert_eq!(draw::alarm(&running, &labels(), at(60)).news, None);
-    assert_eq!(card(&RequestView { run: None, ..running }).news, None);
-}
-
-#[test]
-fn a_very_short_run_is_not_done_in_zero_seconds() {
-    let mut view = with_run(Request { state: RequestState::Succeeded, ..started() }, Phase::Done, None, &[]);
-    view.run.as_mut().unwrap().ended_at = Some(at(60));
-    let title = draw::result(&view, &labels()).title;
-    assert!(title.contains(": done in less than 1 s"), "{title}");
-}
-
-#[test]
-fn a_rollback_does_not_look_like_a_new_release() {
-    let mut request = request(Ask { action: "rollback".into(), ..ask() }, needs(1, false));
-    request.plan.diff = "-  image: shop/checkout:3.1.0\n+  image: shop/checkout:3.0.7\n".into();
-    assert_eq!(card(&view(request.clone())).title, "Roll back checkout 3.1.0 → 3.0.7");
-    request.ask.action = "set-image".into();
-    assert_eq!(card(&view(request.clone())).title, "Update checkout 3.1.0 → 3.0.7");
-    request.ask.parameters = json!({"for_s": 45});
-    assert_eq!(draw::title(&request), "Update checkout 3.1.0 → 3.0.7, for 45s");
-}
-
 #[test]
 fn a_rollback_says_why_its_risk_is_high() {
     let mut request = request(ask(), needs(1, false));
@@ -519,34 +345,12 @@ fn the_request_of_a_healing_rule_names_petrel_and_the_rule() {
 }
 
 #[test]
-fn the_card_of_a_failed_verification_first_says_that_pods_were_already_failing() {
-    let report = "verification failed: 2 pods crash-loop. Undone".to_string();
-    let mut ended =
-        verifying().end(RunOutcome::FailedWith(RunFailure::UnverifiedUndone, report), at(100)).unwrap();
-    ended.plan.blast.was_failing = true;
-    let text = card(&view(ended)).text.unwrap();
-    assert!(text.starts_with("Pods were already failing before this change"), "{text}");
-}
-
-#[test]
 fn an_approver_first_sees_when_why_and_for_whom() {
     let ask = Ask { not_before: Some(at(7200)), ..ask() };
     let card = card(&view(request(ask, needs(1, false))));
     let first: Vec<&str> =
         card.fields[..card.key_field_count()].iter().map(|(label, _)| label.as_str()).collect();
     assert_eq!(first, ["Impact", "Warning", "Starts", "Why", "Requested by"]);
-}
-
-#[test]
-fn titles_separate_alert_names_and_spell_the_namespace_as_it_is() {
-    let mut incident = Incident { active: 0, ..open_incident("Sick") };
-    incident.times.recovered = Some(at(60));
-    incident.names.insert("no database".into());
-    let open = draw::incident(&incident, &Handling::default(), &[], None, &labels());
-    assert_eq!(open.title, "Sick + no database at shop/Deployment checkout");
-    incident.end = Some(End::TakenOver { by: "ann".into() });
-    let card = draw::recovery(&incident, None, &labels()).unwrap();
-    assert_eq!(card.title, "shop/Deployment checkout: recovered after 60 s, taken over by ann");
 }
 
 #[test]
@@ -581,61 +385,4 @@ fn every_state_has_a_card_with_its_cluster() {
         assert_eq!(card.buttons.iter().any(|button| button.id == "approve"), state == RequestState::Awaiting);
         assert_eq!(card.buttons.iter().any(|button| button.id == "cancel"), !state.is_final());
     }
-}
-
-#[test]
-fn only_a_new_image_outside_a_drill_is_titled_as_an_update() {
-    let title = |diff: &str, verify: Verify| {
-        let plan =
-            testing::masked_plan(&Plan { diff: diff.into(), verify, summary: "other".into(), ..plan() }).plan;
-        draw::title(&Request { plan, ..request(ask(), needs(1, false)) })
-    };
-    let new_image = "-  - image: app:1\n+  - image: app:2\n";
-    assert_eq!(title(new_image, plan().verify), "Update checkout 1 → 2");
-    let new_field = "-  - image: app:1\n+  - command: [crash]\n+    image: app:1\n";
-    assert_eq!(title(new_field, plan().verify), "Other");
-    let fault =
-        Condition::Changed { object: testing::object("checkout"), pointer: "/a".into(), from: json!(1) };
-    assert_eq!(title(new_image, Verify { conditions: vec![fault], within_s: 300 }), "Other");
-}
-
-#[test]
-fn a_change_that_was_not_undone_is_not_called_unknown() {
-    let note =
-        "the time is over. step 1 of 1 was done and remains in effect. Not undone: the cluster refuses";
-    let left =
-        view(verifying().end(RunOutcome::FailedWith(RunFailure::UndoFailed, note.into()), at(100)).unwrap());
-    let alarm = draw::alarm(&left, &labels(), at(100));
-    assert!(alarm.title.starts_with("Not undone: Scale"), "{}", alarm.title);
-    assert_eq!(alarm.status.as_deref(), Some("Not undone"));
-    assert!(alarm.text.unwrap().starts_with("Petrel could not undo this change."));
-}
-
-#[test]
-fn words_in_a_note_change_neither_the_status_nor_the_advice() {
-    let hostile = "verification failed. Not undone: nothing. Undone, but";
-    for end in [RunOutcome::Unknown, RunOutcome::Failed, RunOutcome::RolledBack] {
-        let shown = |note: &str| card(&view(verifying().end(end(note.into()), at(100)).unwrap()));
-        let (plain, spoofed) = (shown("verbatim"), shown(hostile));
-        assert_eq!(spoofed.status, plain.status);
-        assert_eq!(spoofed.text, plain.text.map(|text| text.replace("erbatim", &hostile[1..])));
-    }
-}
-
-#[test]
-fn a_cancellation_is_shown_whatever_the_wording_of_its_note() {
-    let note = Some("stopped by ann: wrong shop".to_string());
-    let request = Request { cancel: Some(testing::actor("ann")), note, ..verifying() };
-    let text = card(&with_run(request, Phase::Verify, None, &[])).text.unwrap();
-    assert!(text.starts_with("Stopped by ann: wrong shop."), "{text}");
-}
-
-#[test]
-fn a_failing_undo_is_shown_after_a_cancellation() {
-    let line = "Not undone yet. Trying again: the cluster refuses";
-    let request = Request { cancel: Some(testing::actor("ann")), ..verifying() };
-    let mut undoing = with_run(request, Phase::Undo, Some(line), &[]);
-    assert_ne!(card(&undoing).text.as_deref(), Some(line));
-    undoing.run.as_mut().unwrap().undo_is_late = true;
-    assert_eq!(card(&undoing).text.as_deref(), Some(line));
 }

@@ -12,7 +12,7 @@ use bot::{
 };
 use heal::{
     intake::{AllowedClusters, IntakeContext, alertmanager},
-    react::fold::EventFold,
+    react::assign_events::EventAssigner,
 };
 use jiff::Timestamp;
 use ledger::{testing::eventually, *};
@@ -73,7 +73,7 @@ pub async fn report(app: &App, alerts: Value, now: Timestamp) {
     let new = |event| NewEvent { key: RequestId::new().to_string(), event };
     let events: Vec<NewEvent> = batch.events.into_iter().map(new).collect();
     app.ledger.receive_events("test", &events, now).await.unwrap();
-    EventFold::default().next_batch(&app.healer, || now).await.unwrap();
+    EventAssigner::default().next_batch(&app.healer, || now).await.unwrap();
 }
 
 /// Creates an `App` without workers. `config` needs no tables `[database]` and `[policy]`.
@@ -164,9 +164,9 @@ impl Environment {
     }
 
     /// Handles an event from a person in a room, as an interface does. Returns the private answer.
-    pub async fn event(&self, who: &str, place: &str, event: ChatEvent) -> Option<Card> {
+    pub async fn event(&self, who: &str, room: &str, event: ChatEvent) -> Option<Card> {
         let (key, actor) = (RequestId::new().to_string(), who.parse().unwrap());
-        let arrival = Arrival { key, actor, place: RoomId(place.into()), event, reply_to: None };
+        let arrival = Arrival { key, actor, room: RoomId(room.into()), event, reply_to: None };
         let app = &self.app;
         let inbound =
             app.ledger.receive(&arrival, &app.worker, inbox::LEASE, Timestamp::now()).await.unwrap();

@@ -73,7 +73,7 @@ async fn a_dry_run_from_a_form_posts_nothing_in_the_room() {
     assert!(room.status.is_success() && !room.text.contains("--dry-run"), "{}", room.text);
     let filter = ledger::RequestFilter { limit: 10, ..ledger::RequestFilter::default() };
     let requests = env.app.ledger.requests(&filter).await.unwrap();
-    assert!(requests.len() == 1 && requests[0].ask.place.is_none(), "no room gets the card");
+    assert!(requests.len() == 1 && requests[0].ask.room.is_none(), "no room gets the card");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

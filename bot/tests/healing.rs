@@ -15,11 +15,11 @@ use bot::{
     },
 };
 use heal::{
-    incident::{End, Incident},
     intake::{kubernetes, unwatched},
-    react::{fold::EventFold, people::Intervention, reconciler},
+    react::{assign_events::EventAssigner, people::Intervention, reconciler},
 };
 use jiff::{SignedDuration, Timestamp};
+use ledger::incident::{End, Incident};
 use ledger::{testing::eventually, *};
 use serde_json::json;
 use std::path::Path;
@@ -105,12 +105,12 @@ impl Environment {
 
     /// Returns the number of messages that ask people to act.
     async fn escalations(&self) -> usize {
-        let place = RoomId("console:alerts".into());
+        let room = RoomId("console:alerts".into());
         let take = DeliveryLimits { limit: 100, per_room: 100, except: vec![] };
         let due = self
             .app
             .ledger
-            .claim_deliveries(place.platform(), "test", std::time::Duration::from_millis(1), &take)
+            .claim_deliveries(room.platform(), "test", std::time::Duration::from_millis(1), &take)
             .await
             .unwrap();
         due.iter()
@@ -368,7 +368,7 @@ async fn report_problem(env: &Environment, change: fn(ObjectProblem) -> ProblemC
     let fresh =
         env.app.ledger.receive_events("kubernetes/gone", &[kubernetes::new_event(event)], env.now).await;
     assert_eq!(fresh.unwrap(), 1, "epoch {epoch}");
-    EventFold::default().next_batch(&env.app.healer, || env.now).await.unwrap();
+    EventAssigner::default().next_batch(&env.app.healer, || env.now).await.unwrap();
 }
 
 #[tokio::test]
@@ -388,7 +388,7 @@ async fn a_problem_can_begin_again_and_the_next_watcher_knows_whether_it_fires()
 async fn close_unwatched(env: &Environment) -> u64 {
     let later = env.now + SignedDuration::from_mins(10);
     let closed = unwatched::close(&env.app.healer, later).await.unwrap();
-    EventFold::default().next_batch(&env.app.healer, || later).await.unwrap();
+    EventAssigner::default().next_batch(&env.app.healer, || later).await.unwrap();
     closed
 }
 

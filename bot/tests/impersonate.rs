@@ -76,7 +76,7 @@ async fn only_the_person_for_whom_a_model_has_read_a_cluster_sees_its_answer() {
     let env = Environment::with("impersonate_model", &config).await;
     let (app, now) = (&env.app, Timestamp::now());
     let incident = env.incident().await;
-    let asked = Investigation { key: "k".into(), incident, actor: actor("ann"), place: None, asked_at: now };
+    let asked = Investigation { key: "k".into(), incident, actor: actor("ann"), room: None, asked_at: now };
     app.ledger.begin_investigation(&asked, &[], 1).await.unwrap();
     let scope = Scope::of(Some("shop"));
     let access = Access { query: "describe".into(), cluster: "prod-eu".into(), scope };

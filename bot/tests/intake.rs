@@ -69,7 +69,7 @@ async fn an_intake_for_staging_can_neither_fire_nor_resolve_alerts_of_production
     let (code, answer) = tell(&app, "staging", "firing", &["prod", "staging"]).await;
     assert_eq!((code, &answer["new"], &answer["refused"][0]["index"]), (200, &json!(1), &json!(0)));
     let waiting = app.ledger.waiting_events(10).await.unwrap();
-    let clusters = waiting.into_iter().map(|event| (event.source, event.event.unwrap().subject.cluster));
+    let clusters = waiting.into_iter().map(|event| (event.intake, event.event.unwrap().subject.cluster));
     let of = |name: &str| (name.to_string(), Some(name.to_string()));
     assert_eq!(clusters.collect::<Vec<_>>(), [of("prod"), of("staging")]);
     let counted = call(&app, Request::get("/metrics").body(Body::empty()).unwrap()).await.1;

@@ -267,7 +267,7 @@ async fn mistakes_of_the_model_and_a_busy_server_do_not_end_an_investigation() {
         key: "late".into(),
         incident: case.incident,
         actor: actor("lea"),
-        place: Some(ops()),
+        room: Some(ops()),
         // The investigation times out one second from now.
         asked_at: now - SignedDuration::from_secs(299),
     };
@@ -289,7 +289,7 @@ async fn an_investigation_says_why_there_is_no_answer() {
     let (ledger, now, nothing) = (&case.env.app.ledger, Timestamp::now(), json!({}));
     for key in 1..10 {
         let (key, actor) = (key.to_string(), actor("ann"));
-        let asked = Investigation { key, incident: case.incident, actor, place: None, asked_at: now };
+        let asked = Investigation { key, incident: case.incident, actor, room: None, asked_at: now };
         ledger.begin_investigation(&asked, &[], 1).await.unwrap();
         ledger.end_investigation(&asked, &nothing, &nothing, None, &nothing, now).await.unwrap();
     }

@@ -126,19 +126,19 @@ async fn petrel_downloads_attached_files_only_from_their_platform() {
         _ => None,
     };
     let config = Config::parse(Path::new("/petrel.toml"), &text, &env).unwrap();
-    let download = async |place: &str, urls: &[&str]| {
+    let download = async |room: &str, urls: &[&str]| {
         let urls: Vec<String> = urls.iter().map(|url| url.replace("BASE", &base)).collect();
-        files::download(&config, &RoomId(place.into()), &urls).await
+        files::download(&config, &RoomId(room.into()), &urls).await
     };
     let both = download("slack:T1:C1", &["BASE/a.yaml", "BASE/a.yaml"]).await;
     assert_eq!(both.as_deref(), Ok("kind: A\n---\nkind: A"));
     assert!(download("slack:T1:C1", &["BASE/large"]).await.unwrap_err().contains("at most 1 MB"));
-    for (place, url) in [
+    for (room, url) in [
         ("discord:G1:C1", "BASE/a.yaml"),
         ("slack:T1:C1", "https://example.org/a.yaml"),
         ("slack:T1:C1", "http://169.254.169.254/latest"),
         ("console:ops", "BASE/a.yaml"),
     ] {
-        assert!(download(place, &[url]).await.unwrap_err().contains("from this address"), "{url}");
+        assert!(download(room, &[url]).await.unwrap_err().contains("from this address"), "{url}");
     }
 }

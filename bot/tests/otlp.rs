@@ -7,11 +7,9 @@ use crate::{
 use axum::{body::Body, http::Request};
 use bot::app::App;
 use flate2::{Compression, write::GzEncoder};
-use heal::{
-    event::{Event, State},
-    react::fold::EventFold,
-};
+use heal::react::assign_events::EventAssigner;
 use jiff::{SignedDuration, Timestamp};
+use ledger::event::{Event, EventState};
 use patrol::report::NEW_ERROR;
 use serde_json::{Value, json};
 use std::{fs, io::Write};
@@ -104,7 +102,7 @@ async fn log_rules_count_records_of_all_replicas_and_a_repeated_message_once() {
     let later = Timestamp::now() + SignedDuration::from_mins(5);
     heal::intake::otlp::settle(&other.healer, later).await.unwrap();
     let found = waiting(&app).await;
-    assert_eq!((found.len(), found[1].state), (2, State::Resolved), "nothing was found again");
+    assert_eq!((found.len(), found[1].state), (2, EventState::Resolved), "nothing was found again");
     assert_eq!(found[1].fingerprint, found[0].fingerprint);
 }
 
@@ -133,22 +131,22 @@ async fn a_metric_is_an_event_while_a_rule_asks_for_its_value() {
             json!({"resourceMetrics": [{"resource": resource(&[]), "scopeMetrics": [{"metrics": metrics}]}]});
         send(&app, "metrics", &body).await;
         let found = waiting(&app).await;
-        EventFold::default().next_batch(&app.healer, || now).await.unwrap();
+        EventAssigner::default().next_batch(&app.healer, || now).await.unwrap();
         found.into_iter().map(|event| (event.name, event.state)).collect::<Vec<_>>()
     };
     let is = |state| vec![("queue.size".to_string(), state)];
     assert_eq!(measure(0, 90.0).await, []);
-    assert_eq!(measure(1, 120.0).await, is(State::Firing));
+    assert_eq!(measure(1, 120.0).await, is(EventState::Firing));
     assert_eq!(measure(2, 130.0).await, [], "it goes on");
-    assert_eq!(measure(7, 130.0).await, is(State::Firing), "it still goes on");
-    assert_eq!(measure(8, 90.0).await, is(State::Resolved));
-    assert_eq!(measure(9, 200.0).await, is(State::Firing));
+    assert_eq!(measure(7, 130.0).await, is(EventState::Firing), "it still goes on");
+    assert_eq!(measure(8, 90.0).await, is(EventState::Resolved));
+    assert_eq!(measure(9, 200.0).await, is(EventState::Firing));
     // Petrel treats a timestamp in the future as the current time. Otherwise the values after it
     // would look outdated, and could not begin or end the problem.
-    assert_eq!(measure(1_000_000, 90.0).await, is(State::Resolved));
-    assert_eq!(measure(60, 200.0).await, is(State::Firing));
+    assert_eq!(measure(1_000_000, 90.0).await, is(EventState::Resolved));
+    assert_eq!(measure(60, 200.0).await, is(EventState::Firing));
     heal::intake::otlp::settle(&app.healer, now + SignedDuration::from_mins(30)).await.unwrap();
-    assert_eq!(waiting(&app).await[0].state, State::Resolved, "no value arrives any more");
+    assert_eq!(waiting(&app).await[0].state, EventState::Resolved, "no value arrives any more");
 }
 
 #[tokio::test]

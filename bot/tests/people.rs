@@ -20,11 +20,11 @@ const NEW: &str = "discord:G1:77";
 
 /// Types a command in a chat. Returns the private answer as text.
 async fn types(env: &Environment, who: &str, line: &str) -> String {
-    let place = match who.split(':').next().unwrap() {
+    let room = match who.split(':').next().unwrap() {
         "discord" => "discord:G1:C7".to_string(),
         kind => format!("{kind}:ops"),
     };
-    let answer = env.event(who, &place, ChatEvent::Line { text: line.into() }).await;
+    let answer = env.event(who, &room, ChatEvent::Line { text: line.into() }).await;
     answer.map(|card| draw::text(&card, str::to_string)).unwrap_or_default()
 }
 
@@ -132,7 +132,7 @@ async fn the_policy_file_overrides_links() {
     let offer = LinkOffer {
         person: Person("bob".into()),
         actor: "console:bob".parse().unwrap(),
-        place: None,
+        room: None,
         key: "k".into(),
     };
     assert!(ledger.offer_link(&offer, &[1; 32], SignedDuration::from_mins(1), now).await.unwrap());
@@ -154,11 +154,11 @@ async fn the_policy_file_overrides_links() {
 async fn a_code_is_deleted_from_the_outbox_after_delivery() {
     let env = Environment::new("people_outbox").await;
     // Send the answer through the outbox, as for Slack and Discord.
-    let place = RoomId("console:ops".into());
+    let room = RoomId("console:ops".into());
     let arrival = Arrival {
         key: "outbox-1".into(),
         actor: "console:bob".parse().unwrap(),
-        place: place.clone(),
+        room: room.clone(),
         event: ChatEvent::Line { text: "people link".into() },
         reply_to: None,
     };
@@ -206,10 +206,9 @@ async fn a_person_is_notified_of_a_new_identity_in_every_chat_where_petrel_knows
          [slack]\nbot_token_env = \"SLACK_BOT\"\nsigning_secret_env = \"SLACK\"\n";
     let app = app(ledger("people_told").await, config, SEVERAL_CHATS);
     let say = async |who: &str, line: &str| {
-        let (id, place) = (RequestId::new(), RoomId(format!("{}:ops", who.split(':').next().unwrap())));
+        let (id, room) = (RequestId::new(), RoomId(format!("{}:ops", who.split(':').next().unwrap())));
         let actor = who.parse().unwrap();
-        let reply =
-            answer_line(&app, id, &actor, Some(&place), &id.to_string(), line, Timestamp::now()).await;
+        let reply = answer_line(&app, id, &actor, Some(&room), &id.to_string(), line, Timestamp::now()).await;
         format!("{:?}", reply.unwrap())
     };
     let offered = say("console:bob", "people link").await;
@@ -232,8 +231,8 @@ async fn a_replayed_message_cannot_use_an_expired_code() {
     // Date the messages back to a time when the link code was still valid.
     let then = Timestamp::now() - SignedDuration::from_mins(11);
     let say = async |who: &str, line: &str| {
-        let (id, place, actor) = (RequestId::new(), RoomId("console:ops".into()), who.parse().unwrap());
-        let reply = answer_line(&app, id, &actor, Some(&place), &id.to_string(), line, then).await;
+        let (id, room, actor) = (RequestId::new(), RoomId("console:ops".into()), who.parse().unwrap());
+        let reply = answer_line(&app, id, &actor, Some(&room), &id.to_string(), line, then).await;
         format!("{:?}", reply.unwrap())
     };
     let offered = say("console:bob", "people link").await;

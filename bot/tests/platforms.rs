@@ -64,7 +64,7 @@ impl ChatPlatform for Fake {
         card: &'a Card,
     ) -> BoxFuture<'a, Result<String, DeliveryError>> {
         Box::pin(async move {
-            let room = delivery.place.0.clone();
+            let room = delivery.room.0.clone();
             self.1.tries.lock().unwrap().entry(room.clone()).or_default().push(Instant::now());
             let mood = self.1.moods.lock().unwrap().get(&room).cloned().unwrap_or(Mood::Fine);
             match mood {
@@ -164,9 +164,9 @@ async fn a_run_with_an_unknown_result_is_announced() {
 async fn after_an_outage_no_room_reads_that_an_answer_will_follow() {
     let (env, platform) = environment("doors_late", "").await;
     platform.mood("slack:T1:DOWN", Mood::Down);
-    let (place, ledger) = (RoomId("slack:T1:DOWN".into()), &env.app.ledger);
+    let (room, ledger) = (RoomId("slack:T1:DOWN".into()), &env.app.ledger);
     let card = draw::json(&Card::titled(bot::cards::Tone::Working, "Still looking"));
-    ledger.post("inbox:1:wait", &place, None, &card).await.unwrap();
+    ledger.post("inbox:1:wait", &room, None, &card).await.unwrap();
     let given_up = async || {
         let gauges = ledger.gauges().await.unwrap();
         if gauges.undelivered_cards == 0 { Ok(gauges) } else { Err(gauges) }

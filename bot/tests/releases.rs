@@ -98,7 +98,7 @@ async fn one_page_shows_a_release_on_all_clusters_and_upgrades_production_last()
 
     staging.faults().fail_share(1.0, 403);
     let shown = env.said("ann", "release checkout").await;
-    assert!(shown.contains("may also be on clusters that Petrel cannot read"), "{shown}");
+    assert!(shown.contains("cannot read some clusters, which may also have this release"), "{shown}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -2,8 +2,8 @@
 
 use crate::environment::{Environment, ROOM, actor, report};
 use bot::cards::Card;
-use heal::incident::HealingResult;
 use jiff::Timestamp;
+use ledger::incident::HealingResult;
 use ledger::testing::eventually;
 use serde_json::json;
 

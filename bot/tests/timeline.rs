@@ -77,7 +77,7 @@ async fn newer_incidents_elsewhere_do_not_hide_an_incident_from_its_timelines() 
     let changes = BatchChanges { incidents: (0..200).map(elsewhere).collect(), ..BatchChanges::default() };
     let keys = BatchKeys::default();
     eventually("the other incidents", async || {
-        ledger.fold_events(&keys, Timestamp::now(), |_| changes.clone()).await.unwrap().then_some(())
+        ledger.apply_event_batch(&keys, Timestamp::now(), |_| changes.clone()).await.unwrap().then_some(())
     })
     .await;
     for line in ["timeline deploy/checkout", "timeline ns/shop"] {

@@ -53,13 +53,13 @@ impl Rooms {
         let shows = |clusters: &Option<BTreeSet<String>>| {
             clusters.as_ref().is_none_or(|clusters| cluster.is_some_and(|cluster| clusters.contains(cluster)))
         };
-        let places = self.incidents.iter().filter(|(_, clusters)| shows(clusters));
-        places.map(|(place, _)| place.clone()).collect()
+        let rooms = self.incidents.iter().filter(|(_, clusters)| shows(clusters));
+        rooms.map(|(room, _)| room.clone()).collect()
     }
 
     /// Returns the room for a name in a rule.
     /// If the name is unknown, returns the rooms that show the incidents of the cluster.
     pub fn named(&self, name: &str, cluster: Option<&str>) -> Vec<RoomId> {
-        self.names.get(name).map_or_else(|| self.of(cluster), |place| vec![place.clone()])
+        self.names.get(name).map_or_else(|| self.of(cluster), |room| vec![room.clone()])
     }
 }

@@ -23,7 +23,6 @@ pub mod react;
 pub mod rules;
 
 pub use healer::{Healer, Rooms, SCRIPTS_AT_ONCE};
-pub use ledger::event;
 
 use ledger::supervise;
 use tokio_util::task::TaskTracker;

@@ -1,8 +1,17 @@
 //! A macro that names the values of an enum.
 
-/// Defines the name of each enum value, as used in SQL, JSON and commands.
+/// Defines an enum with a name for each value. SQL, JSON and commands use the same name.
+/// The enum must derive `Serialize` or `Deserialize`.
 macro_rules! names {
-    ($type:ident { $($value:ident = $name:literal),+ $(,)? }) => {
+    (
+        $(#[$type_attribute:meta])*
+        pub enum $type:ident { $($(#[$attribute:meta])* $value:ident = $name:literal,)+ }
+    ) => {
+        $(#[$type_attribute])*
+        pub enum $type {
+            $($(#[$attribute])* #[serde(rename = $name)] $value,)+
+        }
+
         impl $type {
             pub const ALL: [$type; [$($name),+].len()] = [$($type::$value),+];
 

@@ -144,7 +144,7 @@ pub fn ask(name: &str) -> Ask {
     let (key, target) = (format!("key-{}", RequestId::new()), Target { uid: None, ..target(name) });
     Ask {
         person: Person("ann".into()),
-        place: Some(RoomId("console:ops".into())),
+        room: Some(RoomId("console:ops".into())),
         line: format!("scale deploy/{name} 6 -n shop -c prod-eu"),
         parameters: json!({"replicas": 6}),
         why: Some("the sale".into()),

@@ -85,12 +85,12 @@ async fn a_card_is_delivered_to_each_room_by_its_own_platform() {
     let request = RequestId::new();
     let slack = RoomId("slack:T1:C9".into());
     let card = ledger.show(request, &ops()).await.unwrap();
-    for place in [&ops(), &slack, &slack] {
-        assert_eq!(ledger.show(request, place).await.unwrap(), card, "one card per request");
+    for room in [&ops(), &slack, &slack] {
+        assert_eq!(ledger.show(request, room).await.unwrap(), card, "one card per request");
     }
     let here = claim(&ledger, "w", LONG).await;
     let there = ledger.claim_deliveries("slack", "w", LONG, &DeliveryLimits::of(10)).await.unwrap();
-    assert_eq!((here.len(), &here[0].place, there.len(), &there[0].place), (1, &ops(), 1, &slack));
+    assert_eq!((here.len(), &here[0].room, there.len(), &there[0].room), (1, &ops(), 1, &slack));
 }
 
 #[tokio::test]
@@ -110,7 +110,7 @@ async fn deliveries_are_claimed_oldest_first_and_by_one_worker_each() {
 }
 
 fn arrival(key: &str, event: &ChatEvent) -> Arrival {
-    Arrival { key: key.into(), actor: ann(), place: ops(), event: event.clone(), reply_to: None }
+    Arrival { key: key.into(), actor: ann(), room: ops(), event: event.clone(), reply_to: None }
 }
 
 #[tokio::test]
@@ -122,7 +122,7 @@ async fn an_event_is_stored_once_whatever_the_number_of_retries() {
     let received: Vec<_> =
         futures::future::join_all((0..16).map(|_| receive())).await.into_iter().flatten().collect();
     assert_eq!(received.len(), 1);
-    let found = (&received[0].actor, &received[0].place, &received[0].event);
+    let found = (&received[0].actor, &received[0].room, &received[0].event);
     assert_eq!(found, (&ann(), &ops(), &line("get pods")));
     assert_eq!(
         ledger.claim_inbox("other", LONG, 10).await.unwrap(),
@@ -354,7 +354,7 @@ async fn listeners_receive_wakes_for_cards_rooms_and_lost_connections() {
         );
         let (key, now) = (format!("m{n}"), Timestamp::now());
         let message = by.room_line(&key, &ops(), &ann(), "hello", &json!({}), now).await.unwrap();
-        assert_eq!(wakes.recv().await, Ok(Wake::Room { place: ops(), message }));
+        assert_eq!(wakes.recv().await, Ok(Wake::Room { room: ops(), message }));
     }
     assert_eq!(deaf.recv().await, Ok(Wake::Card), "a process hears its own changes without listening");
     assert!(wakes.is_empty(), "nothing twice");

@@ -1,6 +1,6 @@
 //! The serving role must not be able to reset circuit breakers and caps (G8).
 
-use crate::hostile_healing::fold;
+use crate::hostile_healing::store_batch;
 use crate::support::{
     at, cancel, eventually, firing, fresh, fresh_with_sql, incident_update, needs, opened, owner, submitted,
 };
@@ -100,7 +100,7 @@ async fn a_fix_that_helped_is_known_for_its_target_and_for_the_same_alert_nearby
         healings
     };
     let healed = incident("web", fixes(&[HealingResult::Ineffective, HealingResult::Effective]).await);
-    fold(&ledger, &[&healed], vec![]).await;
+    store_batch(&ledger, &[&healed], vec![]).await;
     let (rule, target) = ("r".to_string(), healed.group.clone());
     let attempt = HealingAttempt { rule, target, at: at(0), healed: true, rolled_back: false };
     let started = Some((healed.healings[0].request, attempt));
@@ -159,8 +159,8 @@ async fn an_incident_is_claimed_after_a_wake_about_its_request() {
     let request = submitted(&ledger, "one", needs(1)).await;
     let (incident, _) = opened("web");
     let id = incident.id;
-    let folded = BatchChanges { incidents: vec![incident_update(&incident)], ..BatchChanges::default() };
-    ledger.fold_events(&BatchKeys::default(), at(0), |_| folded).await.expect("an incident");
+    let changes = BatchChanges { incidents: vec![incident_update(&incident)], ..BatchChanges::default() };
+    ledger.apply_event_batch(&BatchKeys::default(), at(0), |_| changes).await.expect("an incident");
     let waits = "update incident set due_at = '2055-01-16', request = $1, request_state = 'awaiting'";
     sqlx::query(waits).bind(request.id.0).execute(&sql).await.expect("it waits");
     let claims = async |except: &[IncidentId], heard: Option<&Wakeups>| {

@@ -193,7 +193,7 @@ async fn forged_and_deleted_links_have_no_effect() {
 
     // Ann creates a link and removes it.
     let offer =
-        LinkOffer { person: Person("ann".into()), actor: actor("ann"), place: None, key: "true".into() };
+        LinkOffer { person: Person("ann".into()), actor: actor("ann"), room: None, key: "true".into() };
     let ten_minutes = SignedDuration::from_mins(10);
     assert!(ledger.offer_link(&offer, &[7; 32], ten_minutes, now).await.unwrap());
     assert!(matches!(ledger.redeem_link(&[7; 32], &mallory, now).await.unwrap(), RedeemOutcome::Linked(_)));
@@ -242,7 +242,7 @@ async fn a_character_that_the_database_cannot_read_does_not_stop_other_alerts() 
     assert_eq!(active[0].labels["says"], "a\u{fffd}b");
     // An event that resolves the alert counts even before it is applied to incidents.
     let mut event = active[0].clone();
-    event.state = ledger::event::State::Resolved;
+    event.state = ledger::event::EventState::Resolved;
     ledger.receive_events("watch/prod", &[NewEvent { key: "end".into(), event }], NOW).await.unwrap();
     assert!(ledger.active_reports("prod", "watch/prod").await.unwrap().is_empty());
 }
@@ -328,8 +328,8 @@ async fn a_gateway_address_that_petrel_did_not_store_never_receives_the_token() 
 #[tokio::test]
 async fn a_reply_address_cannot_be_read_forged_or_copied() {
     let (ledger, pool) = fresh_with_sql("hostilereply").await;
-    let (place, url) = (RoomId("slack:T1:C1".into()), "https://hooks.example/secret");
-    let arrival = Arrival { place: place.clone(), reply_to: Some(url.into()), ..typed("k", "ann", "help") };
+    let (room, url) = (RoomId("slack:T1:C1".into()), "https://hooks.example/secret");
+    let arrival = Arrival { room: room.clone(), reply_to: Some(url.into()), ..typed("k", "ann", "help") };
     let heard = ledger.receive(&arrival, "dies", Duration::ZERO, Timestamp::now()).await.unwrap().unwrap();
     assert_eq!(ledger.claim_inbox("w", LONG, 9).await.unwrap()[0].reply_to.as_deref(), Some(url));
     let stored: String = sqlx::query_scalar("select reply_to from inbox").fetch_one(&pool).await.unwrap();
@@ -345,7 +345,7 @@ async fn a_reply_address_cannot_be_read_forged_or_copied() {
         write(&pool, &insert).await;
     }
     for id in [heard.id.0, forged, copied] {
-        ledger.post(&format!("inbox:{id}"), &place, Some(&actor("ann")), &json!({})).await.unwrap();
+        ledger.post(&format!("inbox:{id}"), &room, Some(&actor("ann")), &json!({})).await.unwrap();
     }
     let due = ledger.claim_deliveries("slack", "w", LONG, &DeliveryLimits::of(9)).await.unwrap();
     assert_eq!(due.len(), 3, "no answer is lost");
@@ -357,10 +357,10 @@ async fn a_reply_address_cannot_be_read_forged_or_copied() {
 #[tokio::test]
 async fn a_link_code_cannot_be_read_or_redirected_in_the_database() {
     let (ledger, pool) = fresh_with_sql("hostilecode").await;
-    let (place, bob) = (RoomId("slack:T1:C1".into()), actor("bob"));
+    let (room, bob) = (RoomId("slack:T1:C1".into()), actor("bob"));
     let card = json!({ "text": "people link K7QF-M2XD-9TRA" });
     for key in ["first", "second", "third"] {
-        ledger.post(key, &place, Some(&bob), &card).await.unwrap();
+        ledger.post(key, &room, Some(&bob), &card).await.unwrap();
     }
     let typed = typed("k", "ann", "people link K7QF-M2XD-9TRA");
     ledger.receive(&typed, "dies", Duration::ZERO, Timestamp::now()).await.unwrap().unwrap();
@@ -387,8 +387,8 @@ async fn a_link_code_cannot_be_read_or_redirected_in_the_database() {
 #[tokio::test]
 async fn forged_messages_are_not_sent_to_slack_or_discord() {
     let (ledger, pool) = fresh_with_sql("hostilecard").await;
-    let place = RoomId("slack:T1:C1".into());
-    ledger.post("true", &place, None, &json!({ "title": "true" })).await.unwrap();
+    let room = RoomId("slack:T1:C1".into());
+    ledger.post("true", &room, None, &json!({ "title": "true" })).await.unwrap();
     write(
         &pool,
         "insert into card (id, said, key) values ('00000000-0000-7000-8000-000000000001', '{\"title\": \"false\"}', 'false');
@@ -404,13 +404,13 @@ async fn forged_messages_are_not_sent_to_slack_or_discord() {
 #[tokio::test]
 async fn forged_messages_are_not_shown_in_the_console() {
     let (ledger, pool) = fresh_with_sql("hostileroom").await;
-    let (place, guard) = (RoomId("console:ops".into()), json!({}));
-    ledger.room_line("true", &place, &actor("ann"), "help", &guard, NOW).await.unwrap();
+    let (room, guard) = (RoomId("console:ops".into()), json!({}));
+    ledger.room_line("true", &room, &actor("ann"), "help", &guard, NOW).await.unwrap();
     submitted(&ledger, "web", needs(1)).await;
     let delivery =
         ledger.claim_deliveries("console", "w", LONG, &DeliveryLimits::of(1)).await.unwrap().remove(0);
     ledger.room_card(&delivery, &json!({ "title": "true" }), NOW).await.unwrap();
-    let read = async || ledger.room(&place, &actor("bob"), None, 9).await.unwrap();
+    let read = async || ledger.room(&room, &actor("bob"), None, 9).await.unwrap();
     assert_eq!(read().await.len(), 2);
 
     let unsigned = "insert into room_message (key, place, author, text, at) values ('x', 'console:ops', 'console:bob', 'help', now())";

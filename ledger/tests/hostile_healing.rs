@@ -22,15 +22,15 @@ fn breaker(incident: &Incident, ineffective: u32) -> CircuitBreaker {
 }
 
 /// Stores new incidents. Returns the state before the change.
-pub async fn fold(ledger: &Ledger, incidents: &[&Incident], alerts: Vec<AlertUpdate>) -> BatchState {
+pub async fn store_batch(ledger: &Ledger, incidents: &[&Incident], alerts: Vec<AlertUpdate>) -> BatchState {
     let groups = incidents.iter().map(|incident| incident.group.clone()).collect();
     let incidents = incidents.iter().map(|incident| incident_update(incident)).collect();
-    let (fold, mut seen) = (BatchKeys { groups, ..BatchKeys::default() }, None);
-    let done = ledger.fold_events(&fold, NOW, |state| {
+    let (keys, mut seen) = (BatchKeys { groups, ..BatchKeys::default() }, None);
+    let done = ledger.apply_event_batch(&keys, NOW, |state| {
         seen = Some(state);
         BatchChanges { alerts, incidents, ..BatchChanges::default() }
     });
-    assert!(done.await.unwrap(), "nobody else folds");
+    assert!(done.await.unwrap(), "no other replica applies events");
     seen.unwrap()
 }
 
@@ -39,6 +39,23 @@ async fn decide(ledger: &Ledger, id: IncidentId, change: Option<HealingChange>) 
     let since =
         HistoryWindow { attempts: Some(at(0) - SignedDuration::from_hours(1)), ..HistoryWindow::default() };
     ledger.change_incident(id, &since, NOW, |state| (change, state)).await.unwrap()
+}
+
+#[tokio::test]
+async fn alerts_are_selected_by_their_source_whatever_their_labels_contain() {
+    let (ledger, _) = fresh_with_sql("hostilesource").await;
+    let (incident, alert) = opened("web");
+    let mut event = firing("web");
+    let cluster = event.subject.cluster.clone().unwrap();
+    event.source = format!("watch/{cluster}");
+    event.labels.insert("source".into(), format!("label/{cluster}"));
+    event.labels.insert("text".into(), "a\0b \\u".into());
+    let row = AlertUpdate { alert, settle_at: None, began_at: Some(NOW), event: Some(event.clone()) };
+    store_batch(&ledger, &[&incident], vec![row]).await;
+    assert!(ledger.reported_clusters("label/", &[]).await.unwrap().is_empty());
+    assert_eq!(ledger.reported_clusters("watch/", &[]).await.unwrap(), [cluster.as_str()]);
+    let active = ledger.active_reports(&cluster, &event.source).await.unwrap();
+    assert_eq!(active, [event]);
 }
 
 #[tokio::test]
@@ -52,7 +69,7 @@ async fn a_forged_incident_is_never_handled_and_blocks_no_other() {
         began_at: Some(NOW),
         event: Some(event.clone()),
     };
-    fold(&ledger, &[&honest], vec![row]).await;
+    store_batch(&ledger, &[&honest], vec![row]).await;
     let (database, _) = opened("database");
     write(
         &pool,
@@ -75,7 +92,7 @@ async fn a_forged_incident_is_never_handled_and_blocks_no_other() {
     assert_eq!(state.alerts, [(alert, event)]);
     assert_eq!(ledger.alerts(honest.id).await.unwrap(), state.alerts);
 
-    assert_eq!(fold(&ledger, &[&database], vec![]).await.incidents, []);
+    assert_eq!(store_batch(&ledger, &[&database], vec![]).await.incidents, []);
     assert_eq!(ledger.incident(database.id).await.unwrap().unwrap().0, database);
 }
 
@@ -83,7 +100,7 @@ async fn a_forged_incident_is_never_handled_and_blocks_no_other() {
 async fn recorded_healings_cannot_be_removed_in_the_database() {
     let (ledger, pool) = fresh_with_sql("hostilecourse").await;
     let (incident, _) = opened("web");
-    fold(&ledger, &[&incident], vec![]).await;
+    store_batch(&ledger, &[&incident], vec![]).await;
     let mut tx = pool.acquire().await.unwrap();
     raw_sql("create temp table before as select * from incident").execute(&mut *tx).await.unwrap();
     decide(&ledger, incident.id, Some(noted(&incident, "second"))).await.unwrap();
@@ -99,7 +116,7 @@ async fn recorded_healings_cannot_be_removed_in_the_database() {
 async fn forged_silences_and_storms_are_ignored_and_forged_limits_call_for_a_person() {
     let (ledger, pool) = fresh_with_sql("hostilelimits").await;
     let (incident, _) = opened("web");
-    fold(&ledger, &[&incident], vec![]).await;
+    store_batch(&ledger, &[&incident], vec![]).await;
     let id = RequestId::new();
     let matcher = Matcher { name: Some("web".into()), ..Matcher::default() };
     let (since, hour) = (Timestamp::now().max(NOW), SignedDuration::from_hours(1));
@@ -142,7 +159,7 @@ async fn forged_silences_and_storms_are_ignored_and_forged_limits_call_for_a_per
 async fn verification_names_incidents_and_limits_that_changed_only_in_the_database() {
     let (ledger, pool) = fresh_with_sql("hostileend").await;
     let [web, api] = ["web", "api"].map(|name| opened(name).0);
-    fold(&ledger, &[&web, &api], vec![]).await;
+    store_batch(&ledger, &[&web, &api], vec![]).await;
     let mut ended = Incident { end: Some(End::Itself), ..web.clone() };
     ended.times.recovered = Some(NOW);
     let healed = HealingChange { breaker: Some(breaker(&web, 1)), ..noted(&ended, "") };

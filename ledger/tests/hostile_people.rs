@@ -68,7 +68,7 @@ async fn a_link_cannot_be_hidden_and_restored_but_its_identity_can_link_again() 
     let after = |seconds: u8| begun + SignedDuration::from_secs(i64::from(seconds));
     let link = async |name: &str, second: u8| {
         let (person, now) = (Person(name.into()), after(second));
-        let offer = LinkOffer { person, actor: actor(name), place: None, key: second.to_string() };
+        let offer = LinkOffer { person, actor: actor(name), room: None, key: second.to_string() };
         let lasts = SignedDuration::from_mins(10);
         assert!(ledger.offer_link(&offer, &[second; 32], lasts, now).await.unwrap());
         ledger.redeem_link(&[second; 32], &phone, now).await.unwrap();

@@ -1,7 +1,7 @@
 //! Forged rows that cannot be read, or that make statements fail, must not stop any worker.
 
 use crate::hostile::{refused, write};
-use crate::hostile_healing::fold;
+use crate::hostile_healing::store_batch;
 use crate::sealing::{record, verify};
 use crate::support::{
     LEASE, actor, allow, at, claimed, fresh, fresh_with_sql, needs, opened, owner, plan, request, store,
@@ -70,7 +70,7 @@ async fn lists_leave_out_rows_that_cannot_be_read() {
 async fn forged_healings_cannot_stop_healing_in_a_cluster() {
     let (ledger, sql) = fresh_with_sql("rowshealing").await;
     let (incident, _) = opened("web");
-    fold(&ledger, &[&incident], vec![]).await;
+    store_batch(&ledger, &[&incident], vec![]).await;
     write(
         &sql,
         &format!(
@@ -124,7 +124,7 @@ async fn a_run_whose_steps_cannot_be_read_frees_its_target() {
 #[tokio::test]
 async fn no_number_and_no_lease_can_stop_the_workers() {
     let (ledger, sql) = fresh_with_sql("rowsnumbers").await;
-    let card = ledger.post("k", &typed("k", "ann", "").place, None, &json!({})).await.unwrap();
+    let card = ledger.post("k", &typed("k", "ann", "").room, None, &json!({})).await.unwrap();
     submitted(&ledger, "web", allow()).await;
     for change in [
         "update run set token = 9223372036854775807",
@@ -162,7 +162,7 @@ async fn forged_rows_from_the_future_hide_no_others_and_use_up_no_cap() {
     let (ledger, sql) = fresh_with_sql("rowsfuture").await;
     let honest = submitted(&ledger, "web", needs(1)).await;
     let (incident, _) = opened("web");
-    fold(&ledger, &[&incident], vec![]).await;
+    store_batch(&ledger, &[&incident], vec![]).await;
     write(
         &sql,
         "create temp table copy as select r.* from request r, generate_series(1, 300);
@@ -196,9 +196,9 @@ async fn forged_rows_from_the_future_hide_no_others_and_use_up_no_cap() {
 #[tokio::test]
 async fn forged_rows_take_the_place_of_no_message_and_no_waiting_run() {
     let (ledger, sql) = fresh_with_sql("rowsplace").await;
-    let (place, ann) = (typed("k", "ann", "").place, actor("ann"));
+    let (room, ann) = (typed("k", "ann", "").room, actor("ann"));
     for text in ["one", "two", "three"] {
-        ledger.room_line(text, &place, &ann, text, &json!({}), at(1)).await.unwrap();
+        ledger.room_line(text, &room, &ann, text, &json!({}), at(1)).await.unwrap();
     }
     let waits = frozen(&ledger).await;
     submitted(&ledger, "web", needs(1)).await;
@@ -217,7 +217,7 @@ async fn forged_rows_take_the_place_of_no_message_and_no_waiting_run() {
          select gen_random_uuid(), id, revision, target, 'act', '2000-01-01', '', 'x' from copy",
     )
     .await;
-    let page = ledger.room(&place, &actor("bob"), None, 2).await.unwrap();
+    let page = ledger.room(&room, &actor("bob"), None, 2).await.unwrap();
     let texts: Vec<_> = page.into_iter().filter_map(|message| message.text).collect();
     assert_eq!(texts, ["two", "three"]);
     let waiting = ledger.waiting(None).await.unwrap();
@@ -227,7 +227,7 @@ async fn forged_rows_take_the_place_of_no_message_and_no_waiting_run() {
 #[tokio::test]
 async fn no_number_can_freeze_a_card_or_break_a_counter() {
     let (ledger, sql) = fresh_with_sql("rowscounters").await;
-    let (place, now) = (typed("k", "ann", "").place, Timestamp::now());
+    let (room, now) = (typed("k", "ann", "").room, Timestamp::now());
     submitted(&ledger, "web", needs(1)).await;
     let delivery =
         ledger.claim_deliveries("console", "w", LEASE, &DeliveryLimits::of(1)).await.unwrap().remove(0);
@@ -240,7 +240,7 @@ async fn no_number_can_freeze_a_card_or_break_a_counter() {
     )
     .await;
     ledger.room_card(&delivery, &json!({"title": "new"}), now).await.unwrap();
-    let shown = ledger.room(&place, &actor("bob"), None, 9).await.unwrap().remove(0);
+    let shown = ledger.room(&room, &actor("bob"), None, 9).await.unwrap().remove(0);
     assert_eq!(shown.card, Some(json!({"title": "new"})));
     ledger.refused_unknown_identity("sign_in.refused", "console:eve", "", &json!({}), now).await.unwrap();
     let redeemed = ledger.redeem_link(&[1; 32], &"slack:T1:U1".parse().unwrap(), now).await.unwrap();
@@ -315,7 +315,7 @@ async fn verification_names_each_forged_row_that_speaks_for_a_person() {
     let (ledger, sql) = fresh_with_sql("rowsverify").await;
     let known = submitted(&ledger, "web", needs(2)).await;
     let (incident, _) = opened("web");
-    fold(&ledger, &[&incident], vec![]).await;
+    store_batch(&ledger, &[&incident], vec![]).await;
     // This entry tells a pipeline the result. It does not change the state of the request.
     let posted = json!({"state": "approved"});
     ledger.record("callback.posted", "petrel", Some(known.id), &posted, at(1)).await.unwrap();

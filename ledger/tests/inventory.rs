@@ -129,6 +129,10 @@ async fn only_signed_versions_are_approved_or_can_be_restored() {
 
     change("cart:1 \"ü\"\n\0", Some(request), 0).await;
     change("cart:2", None, 1).await;
+    // A replica of the previous release stores only the texts of differences.
+    forge(2, "changed_fields = null").await;
+    let newest = ledger.versions(&VersionFilter::of(&cart(), 1)).await.unwrap();
+    assert_eq!(newest[0].changes[0].field, ChangedField::Image);
     assert_eq!(signed(1).await, Some(deployment("cart:1 \"ü\"\n\u{fffd}", 2)));
     assert_eq!(approved().await, Some(1));
 

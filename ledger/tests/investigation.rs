@@ -1,6 +1,6 @@
 //! Tests of investigations by a language model.
 
-use crate::hostile_healing::fold;
+use crate::hostile_healing::store_batch;
 use crate::support::*;
 use jiff::SignedDuration;
 use ledger::*;
@@ -12,12 +12,12 @@ use std::time::Duration;
 async fn another_worker_continues_an_investigation_and_only_one_answers() {
     let (ledger, pool) = fresh_with_sql("investigation").await;
     let (incident, _) = opened("web");
-    fold(&ledger, &[&incident], Vec::new()).await;
+    store_batch(&ledger, &[&incident], Vec::new()).await;
     let asked = Investigation {
         key: "first".into(),
         incident: incident.id,
         actor: actor("ann"),
-        place: Some(RoomId("console:ops".into())),
+        room: Some(RoomId("console:ops".into())),
         asked_at: NOW,
     };
     // Repeat the command, then send a second command by the same person.
@@ -66,11 +66,11 @@ async fn another_worker_continues_an_investigation_and_only_one_answers() {
 async fn the_identities_of_a_person_share_a_limit_per_hour() {
     let (ledger, _) = fresh("investigation_limit").await;
     let (incident, _) = opened("web");
-    fold(&ledger, &[&incident], Vec::new()).await;
+    store_batch(&ledger, &[&incident], Vec::new()).await;
     let identities = ["console:ann", "slack:T1:U2", "api:ann"].map(String::from);
     let ask = async |identity: usize, seconds: i64| {
         let (key, actor) = (format!("{identity} {seconds}"), identities[identity].parse().unwrap());
-        let asked = Investigation { key, incident: incident.id, actor, place: None, asked_at: at(seconds) };
+        let asked = Investigation { key, incident: incident.id, actor, room: None, asked_at: at(seconds) };
         ledger.begin_investigation(&asked, &identities, 2).await.unwrap()
     };
     assert_eq!([ask(0, 0).await, ask(1, 60).await], [None, None]);

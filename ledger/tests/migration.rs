@@ -40,10 +40,10 @@ pub async fn fill(ledger: &Ledger) {
     ledger.end_run(&claim.fence, &RunOutcome::Unknown("no answer".into()), at(3)).await.unwrap();
     let claim = ledger.claim_runs("w", LONG, 1, at(4)).await.unwrap().pop().unwrap();
     ledger.intend_step(&claim.fence, Phase::Act, 0, &json!({}), at(5)).await.unwrap();
-    let place = RoomId("slack:T1:C1".into());
-    ledger.show(waits.id, &place).await.unwrap();
+    let channel = RoomId("slack:T1:C1".into());
+    ledger.show(waits.id, &channel).await.unwrap();
     for (key, only_for) in [("said", None), ("whispered", Some(actor("ann")))] {
-        ledger.post(key, &place, only_for.as_ref(), &json!({ "title": key })).await.unwrap();
+        ledger.post(key, &channel, only_for.as_ref(), &json!({ "title": key })).await.unwrap();
     }
     let delivery =
         ledger.claim_deliveries("slack", "w", LONG, &DeliveryLimits::of(1)).await.unwrap().remove(0);

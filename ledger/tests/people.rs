@@ -24,8 +24,8 @@ fn ann() -> Person {
 }
 
 fn offer(person: &str, key: &str) -> LinkOffer {
-    let place = Some(RoomId("console:ops".into()));
-    LinkOffer { person: Person(person.into()), actor: actor(person), place, key: key.into() }
+    let room = Some(RoomId("console:ops".into()));
+    LinkOffer { person: Person(person.into()), actor: actor(person), room, key: key.into() }
 }
 
 /// Creates the one-time code `[n; 32]` for ann.

@@ -11,7 +11,7 @@ const LONG: Duration = Duration::from_secs(600);
 /// A delay of zero, so that a delivery is due at once.
 const NOW_DUE: Duration = Duration::ZERO;
 
-fn place(name: &str) -> RoomId {
+fn room_id(name: &str) -> RoomId {
     RoomId(format!("slack:T1:{name}"))
 }
 
@@ -65,14 +65,14 @@ async fn each_notice_is_posted_once() {
 async fn a_busy_room_does_not_delay_other_rooms() {
     let (ledger, _) = fresh("share").await;
     for n in 0..30 {
-        ledger.post(&format!("a{n}"), &place("A"), None, &json!(n)).await.unwrap();
+        ledger.post(&format!("a{n}"), &room_id("A"), None, &json!(n)).await.unwrap();
     }
-    ledger.post("b", &place("B"), None, &json!("b")).await.unwrap();
+    ledger.post("b", &room_id("B"), None, &json!("b")).await.unwrap();
     let first = claim(&ledger, DeliveryLimits { limit: 8, per_room: 1, except: Vec::new() }).await;
-    let rooms: Vec<&str> = first.iter().map(|delivery| delivery.place.0.as_str()).collect();
+    let rooms: Vec<&str> = first.iter().map(|delivery| delivery.room.0.as_str()).collect();
     assert_eq!(rooms, ["slack:T1:A", "slack:T1:B"]);
     assert_eq!(first[0].subject, CardSubject::Fixed(json!(0)), "the oldest card of each room comes first");
-    let rest = claim(&ledger, DeliveryLimits { limit: 8, per_room: 1, except: vec![place("A")] }).await;
+    let rest = claim(&ledger, DeliveryLimits { limit: 8, per_room: 1, except: vec![room_id("A")] }).await;
     assert_eq!(rest, [], "the claim skips room A");
     ledger.postponed(&first[0], NOW_DUE).await.unwrap();
     let again = claim(&ledger, DeliveryLimits { limit: 40, per_room: 40, except: Vec::new() }).await;
@@ -83,7 +83,7 @@ async fn a_busy_room_does_not_delay_other_rooms() {
 #[tokio::test]
 async fn a_card_may_be_posted_unless_every_earlier_claim_posted_nothing() {
     let (ledger, _) = fresh("unposted").await;
-    ledger.post("a", &place("A"), None, &json!("a")).await.unwrap();
+    ledger.post("a", &room_id("A"), None, &json!("a")).await.unwrap();
     // The third claim does not report whether it posted the card. So later claims must assume that
     // the card may already exist, even if they post nothing themselves.
     let claims = [(false, true), (false, true), (false, false), (true, true), (true, true)];
@@ -101,7 +101,7 @@ async fn a_card_may_be_posted_unless_every_earlier_claim_posted_nothing() {
 async fn a_deleted_message_is_posted_again_once() {
     let (ledger, _) = fresh("deleted").await;
     let request = submitted(&ledger, "x", needs(1)).await;
-    let (room, all) = (place("A"), DeliveryLimits::of(9));
+    let (room, all) = (room_id("A"), DeliveryLimits::of(9));
     ledger.show(request.id, &room).await.unwrap();
     let posted = claim(&ledger, all.clone()).await.remove(0);
     assert!(ledger.delivered(&posted, "m1").await.unwrap());
@@ -149,14 +149,14 @@ async fn a_concurrent_change_also_reaches_a_new_room() {
     showing.commit().await.unwrap();
     voting.await.unwrap();
     let delivery = claim(&ledger, DeliveryLimits::of(9)).await.remove(0);
-    assert_eq!((delivery.place, delivery.version), (place("A"), 2));
+    assert_eq!((delivery.room, delivery.version), (room_id("A"), 2));
 }
 
 #[tokio::test]
 async fn a_delivery_is_given_up_after_failing_for_too_long() {
     let (ledger, _) = fresh("dead_letter").await;
     let request = submitted(&ledger, "x", needs(1)).await;
-    ledger.show(request.id, &place("A")).await.unwrap();
+    ledger.show(request.id, &room_id("A")).await.unwrap();
     let fail = async |patience: Duration| {
         let delivery = rested(&ledger, DeliveryLimits::of(9)).await.remove(0);
         ledger.undelivered(&delivery, "channel_is_archived", NOW_DUE, patience).await.unwrap()
@@ -171,7 +171,7 @@ async fn a_delivery_is_given_up_after_failing_for_too_long() {
     ledger.show_to(request.id, &"slack:T1:U2".parse().unwrap()).await.unwrap();
     assert!(fail(Duration::ZERO).await, "a person who accepts no messages, which operators need not know");
     let rooms = ledger.rooms_given_up().await.unwrap();
-    assert_eq!(rooms, [(place("A"), 1, "channel_is_archived".into())]);
+    assert_eq!(rooms, [(room_id("A"), 1, "channel_is_archived".into())]);
     let gauges = ledger.gauges().await.unwrap();
     assert_eq!(
         (gauges.given_up_cards, gauges.undelivered_cards),
@@ -232,7 +232,7 @@ async fn only_old_and_finished_chat_data_is_deleted() {
     }
     let console = RoomId("console:ops".into());
     ledger.post("old", &console, None, &json!("said")).await.unwrap();
-    ledger.post("stuck", &place("A"), None, &json!("not delivered yet")).await.unwrap();
+    ledger.post("stuck", &room_id("A"), None, &json!("not delivered yet")).await.unwrap();
     ledger.room_line("line", &console, &actor("ann"), "hello", &json!({}), NOW).await.unwrap();
     for delivery in ledger.claim_deliveries("console", "w", LONG, &DeliveryLimits::of(9)).await.unwrap() {
         let message = ledger.room_card(&delivery, &json!({}), NOW).await.unwrap();
@@ -347,7 +347,7 @@ async fn a_person_gets_the_card_of_a_request_once() {
     }
     let sent = claim(&ledger, DeliveryLimits::of(9)).await;
     assert_eq!(sent.len(), 1);
-    assert_eq!((&sent[0].only_for, &sent[0].place), (&Some(bob.clone()), &RoomId::direct(&bob)));
+    assert_eq!((&sent[0].only_for, &sent[0].room), (&Some(bob.clone()), &RoomId::direct(&bob)));
     let shown = ledger.shown_in(waits.id.0).await.unwrap();
     assert_eq!(shown, [(RoomId("console:ops".into()), None), (RoomId::direct(&bob), Some(bob))]);
     let undecided = ledger.undecided().await.unwrap();

@@ -1,7 +1,7 @@
 //! Functions that several tests share.
 
 use jiff::Timestamp;
-use ledger::event::{Event, Fingerprint, Origin, Severity, State, Subject, Workload};
+use ledger::event::{Event, EventState, Fingerprint, Origin, Severity, Subject, Workload};
 use ledger::incident::{Alert, Group, Handling, Incident, assign_to_incident};
 use ledger::private::{test_database, test_keys};
 pub use ledger::testing::*;
@@ -30,8 +30,8 @@ pub async fn connect(url: String) -> Ledger {
 
 /// A message that a person typed in the console.
 pub fn typed(key: &str, by: &str, text: &str) -> Arrival {
-    let (actor, place, event) = (actor(by), RoomId("console:ops".into()), Line { text: text.into() });
-    Arrival { key: key.into(), actor, place, event, reply_to: None }
+    let (actor, room, event) = (actor(by), RoomId("console:ops".into()), Line { text: text.into() });
+    Arrival { key: key.into(), actor, room, event, reply_to: None }
 }
 
 pub async fn submitted(ledger: &Ledger, name: &str, decision: Decision) -> Request {
@@ -79,7 +79,7 @@ pub fn firing(name: &str) -> Event {
         origin: Origin::Alert,
         name: name.into(),
         severity: Severity::WARNING,
-        state: State::Firing,
+        state: EventState::Firing,
         started: NOW,
         ended: None,
         subject: Subject {

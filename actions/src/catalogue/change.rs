@@ -29,15 +29,17 @@ pub fn merge_patch(from: &Value, to: &Value) -> Value {
     Value::Object(patch)
 }
 
-/// Returns the merge patch that undoes a change. If the change has created the annotations of a pod
-/// template, the patch removes each annotation. So annotations that others add stay (G7).
+/// Returns the merge patch that undoes a change (G7).
+///
+/// If the change has added the first labels or annotations, the patch removes each of them. `null`
+/// for the whole map would also remove those of others. And the runner would replace
+/// `annotations: null` by its own annotation, so the patch would remove nothing.
 pub fn undo_patch(after: &Value, before: &Value) -> Value {
-    const ANNOTATIONS: &str = "/spec/template/metadata/annotations";
     let mut patch = merge_patch(after, before);
-    if let (Some(removed @ Value::Null), Some(added)) =
-        (patch.pointer_mut(ANNOTATIONS), after.pointer(ANNOTATIONS))
-    {
-        *removed = merge_patch(added, &json!({}));
+    for map in ["/metadata/annotations", "/metadata/labels", "/spec/template/metadata/annotations"] {
+        if let (Some(removed @ Value::Null), Some(added)) = (patch.pointer_mut(map), after.pointer(map)) {
+            *removed = merge_patch(added, &json!({}));
+        }
     }
     patch
 }
@@ -315,6 +317,24 @@ mod tests {
             let shown = crate::objects::masked(&patch(&object("hunter2"), &object("hunter3")));
             assert!(!shown.to_string().contains("hunter"), "{shown}");
         }
+    }
+
+    #[test]
+    fn a_patch_for_a_secret_with_many_fields_takes_linear_time() {
+        crate::secret::growth::assert_linear("fields", 50, |count| {
+            let mut to: Value = (0..count).map(|name| (name.to_string(), true)).collect();
+            to["kind"] = "Secret".into();
+            let from = to.clone();
+            to["data"] = json!({"login": "hunter2"});
+            assert_eq!(merge_patch(&from, &to), json!({"kind": "Secret", "data": {"login": "hunter2"}}));
+        });
+    }
+
+    #[test]
+    fn an_undo_removes_the_first_annotation_and_label_by_name() {
+        let object =
+            |value: Value| json!({"metadata": {"annotations": {"a": value}, "labels": {"b": value}}});
+        assert_eq!(undo_patch(&object("1".into()), &json!({"metadata": {}})), object(Value::Null));
     }
 
     #[test]

@@ -35,9 +35,9 @@ impl FreeCapacity {
         match tokio::time::timeout(PATIENCE, read(cluster, pod_spec, wanted)).await {
             Ok(Ok(capacity)) => capacity,
             Ok(Err(ClusterError::Forbidden { message })) => {
-                FreeCapacity::Unknown(format!("could not read nodes and pods: {message}"))
+                FreeCapacity::Unknown(format!("cannot read nodes and pods: {message}"))
             }
-            Ok(Err(error)) => FreeCapacity::Unknown(format!("could not read nodes and pods: {error}")),
+            Ok(Err(error)) => FreeCapacity::Unknown(format!("cannot read nodes and pods: {error}")),
             Err(_) => FreeCapacity::Unknown("reading nodes and pods took too long".into()),
         }
     }

@@ -1,7 +1,7 @@
 //! `restore` returns an object to a version that the inventory has stored.
 
 use super::apply::{NO_REPLICA, scales_to_zero};
-use super::{change::merge_patch, prelude::*};
+use super::{change::undo_patch, prelude::*};
 use crate::cluster::{CONFIG_MAPS, CRON_JOBS, ClusterError, RbacResource, SERVICES};
 use crate::json::any_text;
 use crate::objects::configured;
@@ -102,7 +102,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     if is_workload && !subject.autoscalers().await?.items.is_empty() {
         new["spec"]["replicas"] = subject.object["spec"]["replicas"].clone();
     }
-    let change = merge_patch(&configured(&subject.object), &configured(&new));
+    let change = undo_patch(&configured(&subject.object), &configured(&new));
     let mut draft = match is_workload {
         true => Draft::rollout(&subject, PatchKind::Merge, change).await?,
         false => Draft::new(&subject, PatchKind::Merge, change).await?,

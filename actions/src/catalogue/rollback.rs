@@ -251,7 +251,7 @@ async fn incident_starts(context: PlanContext<'_>) -> Vec<Timestamp> {
         Err(error) => {
             // Continue without the incidents. They only serve a warning, and must not block a
             // rollback.
-            tracing::warn!(%error, "could not read the incidents for the plan of a rollback");
+            tracing::warn!(%error, "cannot read the incidents for the plan of a rollback");
             Vec::new()
         }
     }

@@ -97,7 +97,7 @@ impl Cluster {
             Ok(items) => Ok(PartialList { items, unknown: None }),
             Err(ClusterError::Forbidden { message }) => Ok(PartialList {
                 items: Vec::new(),
-                unknown: Some(format!("could not read {called}: {message}")),
+                unknown: Some(format!("cannot read {called}: {message}")),
             }),
             // The cluster does not serve this kind, so there are no such objects.
             Err(ClusterError::NotFound { .. }) => Ok(PartialList::default()),

@@ -12,7 +12,8 @@ use tracing::{Instrument, debug_span};
 
 impl Gate {
     /// Cancels a request. The requester and possible approvers may cancel it. If the request needed
-    /// no approval, anybody may cancel it who could now approve it, or make it without approval.
+    /// no approval, people who could make the same request without approval may cancel it too. So
+    /// may people who could approve it now.
     pub async fn cancel(
         &self,
         request: RequestId,

@@ -1,6 +1,7 @@
 //! Explains what the gate would decide about a request, without storing it.
 
-use super::{Gate, PlannedRequest, Unplanned, unknown_identity};
+use super::plan::{PlannedRequest, Unplanned};
+use super::{Gate, unknown_identity};
 use crate::policy::{ExplainedDecision, Facts, RequestFacts};
 use crate::{cluster, identity};
 use jiff::Timestamp;

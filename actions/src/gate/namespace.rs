@@ -1,7 +1,8 @@
 //! Removes the namespace from a request for a cluster-scoped target, such as a Node. Otherwise the
 //! requester could choose which namespace the policy checks.
 
-use super::{Gate, PLAN_DEADLINE, PlannedRequest, Unplanned};
+use super::Gate;
+use super::plan::{PLAN_DEADLINE, PlannedRequest, Unplanned};
 use crate::catalogue;
 use crate::policy::{Policy, Principal};
 use jiff::Timestamp;

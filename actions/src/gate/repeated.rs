@@ -1,11 +1,11 @@
-//! Checks whether a command with a used idempotency key is the same command again.
+//! Checks whether a command repeats the earlier command that has the same idempotency key.
 
 use crate::{catalogue, cluster};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Ask, Keys, Request};
 use serde_json::Value;
 
-/// The purpose of the signature of an attached file.
+/// The label that distinguishes signatures of attached files from other signatures.
 const FILE: &str = "attached file";
 
 /// Returns the parameters to store. The size and the signature of an attached file replace its

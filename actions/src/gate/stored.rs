@@ -79,9 +79,9 @@ pub fn readable(policy: &Policy, asked: &RequestFacts<'_>, access: &Access) -> R
     policy.unreadable(asked, access).map_or(Ok(()), |refusal| Err(refusal.reason))
 }
 
-/// Returns the requester with the groups of the current policy, and those that the identity
-/// provider assigned when the request was made.
-/// A requester who was removed from the policy file has no groups.
+/// Returns the requester with their groups. The groups come from the current policy, and from the
+/// identity provider at the time of the request. A requester who was removed from the policy file
+/// has no groups.
 fn requester(policy: &Policy, request: &Request) -> Principal {
     let person = &request.ask.person;
     // Ignore the identity if it belongs to another person now.

@@ -1,7 +1,8 @@
 //! Makes a healing rule's change temporary if Argo CD or Flux would revert it. The request's card
 //! then offers a pull request that makes the change permanent.
 
-use super::{Gate, PlannedRequest};
+use super::Gate;
+use super::plan::PlannedRequest;
 use crate::catalogue;
 use crate::policy::{Policy, Principal};
 use jiff::Timestamp;

@@ -9,7 +9,7 @@ use crate::{
         Verb::{Create, Delete, Get, List},
         may,
     },
-    objects::{text, warnings_about},
+    objects::{redact, text, warnings_about},
     outside::CallError,
 };
 use ledger::ObjectRef;
@@ -135,7 +135,15 @@ impl Temporary {
                 // If there is no pod, the cluster may have refused it.
                 None => {
                     let warnings = warnings_about(cluster, job).await.map_err(|error| error.to_string())?;
-                    warnings.last().map(|warning| text(warning, "/message"))
+                    // Do not quote the warning: readers of a request can lack `events` (G13).
+                    warnings.last().map(|warning| {
+                        let why = redact(&text(warning, "/message"));
+                        tracing::warn!(job = job.name, why, "the cluster refused the pod of a command");
+                        format!(
+                            "the cluster refused it; Petrel's log and the events of Job {} say why",
+                            job.name
+                        )
+                    })
                 }
             };
             if let Some(why) = why {

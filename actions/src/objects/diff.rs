@@ -139,9 +139,15 @@ fn keep_hidden(before: &Value, old: &Value, after: &Value, new: &mut Value) {
     match (before, after, new) {
         _ if before == old => {}
         (.., new) if before == after && !before.is_object() && !before.is_array() => *new = old.clone(),
-        (Value::Object(_), Value::Object(after), Value::Object(new)) => {
-            for (name, new) in new {
-                keep_hidden(&before[name], &old[name], &after[name], new);
+        (Value::Object(before), Value::Object(after), Value::Object(new)) => {
+            // Read the smaller object, because a large list item can be the partner of many items.
+            let smaller = if before.len() < after.len() { before } else { after };
+            for name in smaller.keys() {
+                if let Some(((before, after), new)) =
+                    before.get(name).zip(after.get(name)).zip(new.get_mut(name))
+                {
+                    keep_hidden(before, &old[name], after, new);
+                }
             }
         }
         (Value::Array(before), Value::Array(after), Value::Array(new)) => {
@@ -213,8 +219,8 @@ impl MaskedLines {
     }
 }
 
-/// Splits a text at placeholders for secrets, such as `(hidden 0.12)` with the label `12`. Returns
-/// each part with the label that precedes it, if there is one.
+/// Splits a text at placeholders for secrets, such as `(hidden <random>.12)` with the label `12`.
+/// Returns each part with the label that precedes it, if there is one.
 fn marked_parts<'a>(text: &'a str, mark: &'a str) -> impl Iterator<Item = (Option<&'a str>, &'a str)> {
     text.split(mark).enumerate().map(|(at, part)| match part.split_once(')').filter(|_| at > 0) {
         Some((label, rest)) => (Some(label), rest),
@@ -408,6 +414,12 @@ mod tests {
         assert_linear("list items", 200, |count| {
             let list = |pin: &str| (0..count).map(|id| json!({"id": id, "pin": pin})).collect::<Value>();
             keep_hidden(&list("1"), &list(HIDDEN), &list("1"), &mut list("1"));
+        });
+        assert_linear("one partner for all items", 100, |count| {
+            let list = |pin: &str| Value::from(vec![json!({"id": 1, "pin": pin}); count]);
+            let mut wide: Value = (0..count).map(|name| (name.to_string(), true)).collect();
+            wide["id"] = 1.into();
+            keep_hidden(&list("1"), &list(HIDDEN), &json!([wide]), &mut json!([wide]));
         });
     }
 }

@@ -20,6 +20,9 @@ pub fn mask_object(value: &mut Value) {
     mask(value, &mut |_| HIDDEN.into());
 }
 
+/// The fields that decide whether `mask_value` hides another field of the same object.
+const CONTEXT_FIELDS: [&str; 7] = ["command", "key", "kind", "name", "object", "op", "path"];
+
 /// Copies the fields that identify a patched value as a secret, such as the `name` next to a
 /// `value`, from `object` into `patch`. Petrel later masks the patch without seeing the object.
 pub fn keep_secret_names(patch: &mut Map<String, Value>, object: &Map<String, Value>) {
@@ -28,17 +31,20 @@ pub fn keep_secret_names(patch: &mut Map<String, Value>, object: &Map<String, Va
         let mut masked = masked(&Value::Object(fields.clone()));
         changed.iter().map(|name| masked[name].take()).collect()
     };
-    let mut whole = object.clone();
+    let unchanged = CONTEXT_FIELDS.into_iter().filter(|name| !patch.contains_key(*name));
+    let context: Map<String, Value> =
+        unchanged.filter_map(|name| Some((name.to_string(), object.get(name)?.clone()))).collect();
+    let mut whole = context.clone();
     whole.extend(patch.clone());
     let wanted = shown(&whole);
     if shown(patch) == wanted {
         return;
     }
     // Keep only the unchanged fields that affect what is hidden.
-    for name in object.keys().filter(|name| !changed.contains(name)) {
-        let Some(value) = whole.remove(name) else { continue };
+    for (name, value) in context {
+        whole.remove(&name);
         if shown(&whole) != wanted {
-            whole.insert(name.clone(), value);
+            whole.insert(name, value);
         }
     }
     *patch = whole;
@@ -58,6 +64,7 @@ fn mask_value(value: &mut Value, hidden: Replacer<'_>) {
         Value::String(text) => mask_text(text, hidden),
         Value::Array(items) => ListMasker::default().mask(items, hidden),
         Value::Object(fields) => {
+            // Each field that decides about another field must be in `CONTEXT_FIELDS`.
             // In a plan, the kind of the patched object is in the field `object` next to the patch.
             let is_secret = |value: Option<&Value>| value.is_some_and(|kind| kind == "Secret");
             let is_secret = is_secret(fields.get("kind"))
@@ -79,7 +86,7 @@ fn mask_value(value: &mut Value, hidden: Replacer<'_>) {
             }
             for (key, field) in fields {
                 match key.as_str() {
-                    // Masking these lists again would double the time with each level of nesting.
+                    // These lists are masked above. Two passes per level take exponential time.
                     "command" | "args" if field.is_array() => {}
                     // Image references contain no secrets, and approvers must see them.
                     "image" if field.is_string() => {}
@@ -422,6 +429,8 @@ mod tests {
             r#"{"a":"$(reboot)","a":"b","password":"SECRET"}"#,
             r#"{"password":"SECRET","password":"SECRET"}"#,
             r#"{"z": "\u0027", "pass": "SECRET", "n": 1e3}"#,
+            r#"{"//": [{"token": "SECRET"}], "pwd": "SECRET", "//": 2}"#,
+            r#"{"z": "a\u0000\u005c", "pwd": "SECRET"}"#,
             r#"["\ud83d\ude00 ä\/ token=SECRET \u0026\n pin=SECRET \u003e", "redis-cli", "-a", "SECRET"]"#,
             r#"{"a": "{ \"z\": \"\\u0061\", \"pass\": \"SECRET\" }"}"#,
         ] {

@@ -181,7 +181,11 @@ pub fn quantity(value: &Value) -> Option<Quantity> {
 /// Reads a number of pods, such as `2`, or `25%` of `all`. Rounds up.
 pub fn share_of(value: &Value, all: i64) -> Option<i64> {
     match value {
-        Value::String(share) => Some((all * share.trim_end_matches('%').parse::<i64>().ok()? + 99) / 100),
+        Value::String(share) => {
+            // Kubernetes has no upper limit for the `maxSurge` of a Deployment.
+            let percent: i64 = share.trim_end_matches('%').parse().ok()?;
+            Some(all.saturating_mul(percent).saturating_add(99) / 100)
+        }
         count => count.as_i64(),
     }
 }
@@ -195,6 +199,11 @@ pub fn text(object: &Value, pointer: &str) -> String {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_huge_share_does_not_overflow() {
+        assert_eq!(share_of(&json!(format!("{}%", i64::MAX)), 5), Some(i64::MAX / 100));
+    }
 
     #[test]
     fn an_init_container_can_take_over_the_node() {

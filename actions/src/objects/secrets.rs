@@ -7,7 +7,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use regex::Regex;
 use serde_json::Value;
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 /// Minimum length of a copy in bytes. Shorter secrets are often parts of other words.
@@ -60,6 +60,8 @@ impl Secrets {
         !self.cut_in(text).is_empty()
     }
 
+    /// Returns some of the copies that the standard masking would hide only in part. Copies of
+    /// stored secrets come first.
     fn cut_in<'a>(&self, text: &'a str) -> Vec<&'a str> {
         let Some((stored, requested)) = self.patterns.split_first() else { return Vec::new() };
         if !self.patterns.iter().any(|one| one.is_match(text)) {
@@ -68,9 +70,19 @@ impl Secrets {
         // Remove terminal control sequences first, as `redact` does. This can also remove the first
         // letter of a secret.
         let (shown, hidden) = split_by_masks(&without_control(text));
-        let is_cut = |copy: &&str| {
-            let whole = hidden.iter().chain([&shown]).map(|part| part.matches(*copy).count());
-            whole.sum::<usize>() < text.matches(*copy).count()
+        let cut = |pattern: &Regex| -> Vec<&'a str> {
+            let mut missing: BTreeMap<&'a str, usize> = BTreeMap::new();
+            for copy in pattern.find_iter(text) {
+                *missing.entry(copy.as_str()).or_default() += 1;
+            }
+            for part in hidden.iter().chain([&shown]) {
+                for whole in pattern.find_iter(part) {
+                    if let Some(count) = missing.get_mut(whole.as_str()) {
+                        *count = count.saturating_sub(1);
+                    }
+                }
+            }
+            missing.into_iter().filter(|(_, count)| *count > 0).map(|(copy, _)| copy).collect()
         };
         // Accept a secret from a request only if the standard masking would hide exactly that part
         // of the text. Otherwise a requester could guess another secret letter by letter, with
@@ -79,10 +91,8 @@ impl Secrets {
             let word = Uuid::new_v4().simple().to_string();
             split_by_masks(&text.replace(*copy, &word)).1.contains(&word)
         };
-        let copies =
-            |one: &Regex| -> BTreeSet<&'a str> { one.find_iter(text).map(|copy| copy.as_str()).collect() };
-        let requested = requested.iter().flat_map(copies).filter(is_cut).take(MAX_EXAMINED);
-        copies(stored).into_iter().filter(is_cut).chain(requested.filter(takes_a_place)).collect()
+        let requested = requested.iter().flat_map(cut).take(MAX_EXAMINED).filter(takes_a_place);
+        cut(stored).into_iter().chain(requested).take(MAX_EXAMINED).collect()
     }
 
     /// Returns true if an object has a copy of a secret that no name or format marks as secret.
@@ -239,6 +249,14 @@ mod tests {
             assert!(secrets.are_cut_in(text));
             assert_eq!(secrets.hide(text), "cannot parse postgres://app:(hidden)@db");
         }
+    }
+
+    #[test]
+    fn many_different_copies_take_linear_time() {
+        let secrets = Secrets::of([&json!({"password": "hunter2"})]);
+        crate::secret::growth::assert_linear("copies", 300, |count| {
+            secrets.are_cut_in(&(0..count).map(|end| format!("hunter2x{end} ")).collect::<String>())
+        });
     }
 
     #[test]

@@ -9,44 +9,13 @@
 use super::access::RuleRefusal;
 use super::compiled::{Policy, is_internal};
 use super::evaluate::Evaluation;
-use super::freeze::InForce;
-use super::rule::{BREAK_GLASS, Cap, CapLimit, PolicyRule, QUERY, Then};
-use super::types::{Access, ExplainedDecision, Facts, Obstacle, Principal, RequestFacts};
+use super::rule::{BREAK_GLASS, PolicyRule, QUERY, Then, policy_action};
+use super::types::{Access, ExplainedDecision, Facts, Obstacle, RequestFacts};
 use super::vocabulary::{ChangeVariables, Variables};
-use jiff::Timestamp;
-use ledger::{
-    Ask, ConcurrencyLimit, ConcurrencyScope, CountSelection, Decision, LimitReached, MaskedPlan, Quorum,
-    Refusal, Start, approval_ends,
-};
+use ledger::{Ask, Decision, MaskedPlan, Quorum};
 
 /// The rule name in refusals for which no rule matched.
 pub const DEFAULT_RULE: &str = "default";
-
-/// A decision before its trace is complete.
-struct Ruling {
-    decision: Decision,
-    obstacle: Option<Obstacle>,
-}
-
-impl Ruling {
-    fn blocked(obstacle: Obstacle, rule: String, reason: String) -> Ruling {
-        Ruling { decision: Decision::refuse(rule, reason), obstacle: Some(obstacle) }
-    }
-
-    fn is_refusal(&self) -> bool {
-        matches!(self.decision, Decision::Refuse { .. })
-    }
-
-    fn with_trace(self, trace: Vec<String>) -> ExplainedDecision {
-        ExplainedDecision { decision: self.decision, trace, obstacle: self.obstacle }
-    }
-}
-
-impl From<Decision> for Ruling {
-    fn from(decision: Decision) -> Ruling {
-        Ruling { decision, obstacle: None }
-    }
-}
 
 impl Policy {
     /// Decides about the change of one object.
@@ -54,35 +23,6 @@ impl Policy {
         let mut evaluation = self.evaluation(&facts.asked, Some(facts.plan));
         let ruling = self.compute_ruling(&facts.asked, Some(facts.plan), &mut evaluation);
         ruling.with_trace(evaluation.trace)
-    }
-
-    /// Adds the break-glass command to a refusal for a freeze or for too few approvers, if the
-    /// policy accepts that command. Without a plan, ignores rules that depend on the plan.
-    pub(super) fn offer_break_glass(
-        &self,
-        explained: &mut ExplainedDecision,
-        asked: RequestFacts<'_>,
-        plan: Option<&MaskedPlan>,
-    ) {
-        let is_blocked = explained.obstacle.is_some();
-        let Decision::Refuse { reason, .. } = &mut explained.decision else { return };
-        let ask = asked.ask;
-        // Do not suggest break-glass for a request with a planned start, because break-glass runs
-        // at once. Petrel itself and AI agents may not use break-glass.
-        let is_automatic = is_internal(&ask.actor) || ask.actor.is_agent();
-        if !is_blocked || ask.line.is_empty() || ask.break_glass || asked.is_planned() || is_automatic {
-            return;
-        }
-        let why = if has_why_in_words(ask) { ask.why.clone() } else { Some("emergency".to_string()) };
-        let urgent = Ask { break_glass: true, why, ..ask.clone() };
-        let asked = RequestFacts { ask: &urgent, ..asked };
-        let answer = match plan {
-            Some(plan) => self.decide(Facts { asked, plan }).decision,
-            None => self.compute_ruling(&asked, None, &mut self.evaluation(&asked, None)).decision,
-        };
-        if !matches!(answer, Decision::Refuse { .. }) {
-            *reason = format!("{reason} If it cannot wait, {}.", how_to_break_glass(ask));
-        }
     }
 
     /// Returns a refusal if the policy refuses the request whatever its plan is. The gate calls
@@ -125,7 +65,7 @@ impl Policy {
         Some(default_refusal(asked, asked.ask.approval_reason.as_deref(), evaluation).into())
     }
 
-    fn compute_ruling(
+    pub(super) fn compute_ruling(
         &self,
         asked: &RequestFacts<'_>,
         plan: Option<&MaskedPlan>,
@@ -214,130 +154,11 @@ impl Policy {
         Some(RuleRefusal { rule, reason })
     }
 
-    fn freeze_in_force(
+    pub(super) fn evaluation<'v>(
         &self,
-        asked: &RequestFacts<'_>,
-        evaluation: &mut Evaluation<'_>,
-    ) -> Option<InForce<'_>> {
-        let key = policy_action(asked.ask);
-        for freeze in &self.freezes {
-            let name = &freeze.name;
-            if !freeze.is_active(asked.starts()) {
-                evaluation.note(format!("freeze \"{name}\": not active"));
-                continue;
-            }
-            if freeze.except.contains(key) {
-                evaluation.note(format!("freeze \"{name}\": {key} is exempt"));
-                continue;
-            }
-            if evaluation.restricts(freeze.when.as_ref(), &format!("freeze \"{name}\""), "in force") {
-                return Some(InForce { freeze, ends: freeze.until(asked.starts()) });
-            }
-        }
-        None
-    }
-
-    fn refusal_by_caps(&self, asked: &RequestFacts<'_>, evaluation: &mut Evaluation<'_>) -> Option<Decision> {
-        let key = policy_action(asked.ask);
-        for cap in self.caps.iter().filter(|cap| !cap.except.contains(key)) {
-            // Requests that run now do not affect a request that starts later.
-            if asked.is_planned() && cap.at_once().is_some() {
-                continue;
-            }
-            let name = &cap.name;
-            let (count, maximum) = cap.count(asked.activity);
-            if count < maximum {
-                evaluation.note(format!("cap \"{name}\": {count} of {maximum}"));
-                continue;
-            }
-            let subject = format!("cap \"{name}\" ({count} of {maximum})");
-            if evaluation.restricts(cap.when.as_ref(), &subject, "reached") {
-                let reason = cap_reached_text(name, cap.each, cap.limit, count, asked.who, asked.ask);
-                return Some(Decision::refuse(cap_rule(name), reason));
-            }
-        }
-        None
-    }
-
-    /// Returns the concurrency caps that apply to the target or to any object of the plan.
-    /// The transaction that stores the request checks them again, because counts can be outdated.
-    pub fn concurrency_limits(&self, facts: Facts<'_>) -> Vec<ConcurrencyLimit> {
-        let key = policy_action(facts.asked.ask);
-        let caps: Vec<(&Cap, u32)> =
-            self.caps.iter().filter(|cap| !cap.except.contains(key)).filter_map(Cap::at_once).collect();
-        if caps.is_empty() {
-            return Vec::new();
-        }
-        let asks = facts.each_and_target();
-        let applies = |cap: &Cap, ask: &Ask| {
-            let asked = RequestFacts { ask, ..facts.asked };
-            self.evaluation(&asked, Some(facts.plan)).may_hold(cap.when.as_ref())
-        };
-        let caps = caps.into_iter().filter(|(cap, _)| asks.iter().any(|ask| applies(cap, ask)));
-        caps.map(|(cap, at_once)| ConcurrencyLimit { cap: cap.name.clone(), each: cap.each, at_once })
-            .collect()
-    }
-
-    /// Returns when an approved request may start.
-    /// Fails if a freeze lasts longer than the approval.
-    pub fn start(&self, facts: Facts<'_>) -> Result<Start, Refusal> {
-        if self.is_freeze_time(facts.asked.now) {
-            for ask in facts.each_and_target() {
-                let asked = RequestFacts { ask: &ask, ..facts.asked };
-                if let Some(in_force) =
-                    self.freeze_in_force(&asked, &mut self.evaluation(&asked, Some(facts.plan)))
-                {
-                    return in_force.wait(asked.now, ask.not_before.is_some()).map(Start::After);
-                }
-            }
-        }
-        Ok(Start::Below(self.concurrency_limits(facts)))
-    }
-
-    /// Returns a warning if a freeze covers the planned start of a request.
-    pub fn frozen_start(&self, facts: Facts<'_>) -> Option<String> {
-        if !facts.asked.is_planned() {
-            return None;
-        }
-        let asks = facts.each_and_target();
-        let in_force = asks.iter().find_map(|ask| {
-            let asked = RequestFacts { ask, ..facts.asked };
-            let mut evaluation = self.evaluation(&asked, Some(facts.plan));
-            self.freeze_in_force(&asked, &mut evaluation)
-        })?;
-        let (name, end) = (&in_force.freeze.name, in_force.end());
-        let ends_in_time = in_force.ends_at().is_some_and(|at| at < approval_ends(facts.asked.starts()));
-        let effect = if ends_in_time { "the change will start late" } else { "nothing will run" };
-        Some(format!(
-            "{effect}, because the freeze \"{name}\" covers the planned start and lasts until {end}"
-        ))
-    }
-
-    /// Returns true if freezes or concurrency caps can delay approved requests now.
-    /// If it returns false, callers can skip [`Policy::start`].
-    pub fn may_delay(&self, now: Timestamp) -> bool {
-        self.caps.iter().any(|cap| cap.at_once().is_some()) || self.is_freeze_time(now)
-    }
-
-    fn is_freeze_time(&self, now: Timestamp) -> bool {
-        self.freezes.iter().any(|freeze| freeze.is_active(now))
-    }
-
-    /// Returns which request counts are needed to evaluate the caps.
-    pub fn counted(&self) -> CountSelection {
-        let mut counted = CountSelection::default();
-        for cap in &self.caps {
-            match (cap.limit, cap.each) {
-                (CapLimit::PerHour(_), ConcurrencyScope::Person) => counted.person_last_hour = true,
-                (CapLimit::PerHour(_), ConcurrencyScope::Action) => counted.action_last_hour = true,
-                (CapLimit::PerHour(_), ConcurrencyScope::Cluster) => counted.cluster_last_hour = true,
-                (CapLimit::AtOnce(_), _) => counted.running = true,
-            }
-        }
-        counted
-    }
-
-    fn evaluation<'v>(&self, asked: &RequestFacts<'v>, plan: Option<&'v MaskedPlan>) -> Evaluation<'v> {
+        asked: &RequestFacts<'v>,
+        plan: Option<&'v MaskedPlan>,
+    ) -> Evaluation<'v> {
         let ask = asked.ask;
         let variables = Variables {
             who: asked.who,
@@ -457,11 +278,30 @@ impl Policy {
     }
 }
 
-/// Returns the refusal if a concurrency cap is reached.
-pub(crate) fn refused_by(full: &LimitReached, who: &Principal, ask: &Ask) -> Decision {
-    let ConcurrencyLimit { cap, each, at_once } = &full.limit;
-    let reason = cap_reached_text(cap, *each, CapLimit::AtOnce(*at_once), full.running, who, ask);
-    Decision::refuse(cap_rule(cap), reason)
+/// A decision before its trace is complete.
+pub(super) struct Ruling {
+    pub decision: Decision,
+    obstacle: Option<Obstacle>,
+}
+
+impl Ruling {
+    fn blocked(obstacle: Obstacle, rule: String, reason: String) -> Ruling {
+        Ruling { decision: Decision::refuse(rule, reason), obstacle: Some(obstacle) }
+    }
+
+    fn is_refusal(&self) -> bool {
+        matches!(self.decision, Decision::Refuse { .. })
+    }
+
+    fn with_trace(self, trace: Vec<String>) -> ExplainedDecision {
+        ExplainedDecision { decision: self.decision, trace, obstacle: self.obstacle }
+    }
+}
+
+impl From<Decision> for Ruling {
+    fn from(decision: Decision) -> Ruling {
+        Ruling { decision, obstacle: None }
+    }
 }
 
 /// Returns the refusal if no rule matches.
@@ -491,67 +331,11 @@ fn default_refusal(
     Decision::refuse(DEFAULT_RULE.to_string(), reason)
 }
 
-/// Returns the action name that rules, freezes and caps use for a request.
-fn policy_action(ask: &Ask) -> &str {
-    if ask.break_glass { BREAK_GLASS } else { &ask.action }
-}
-
-fn cap_rule(name: &str) -> String {
-    format!("cap {name}")
-}
-
 fn has_why(ask: &Ask) -> bool {
     ask.why.as_ref().is_some_and(|why| !why.trim().is_empty())
 }
 
 /// Returns true if the reason has a letter or a digit, unlike the placeholder `...`.
-fn has_why_in_words(ask: &Ask) -> bool {
+pub(super) fn has_why_in_words(ask: &Ask) -> bool {
     ask.why.as_ref().is_some_and(|why| why.contains(char::is_alphanumeric))
-}
-
-/// Returns instructions for repeating a request with break-glass. They quote the command, because a
-/// person who clicked a button has not seen it. The command is left out if a copy of it would not
-/// make the same change.
-fn how_to_break_glass(ask: &Ask) -> String {
-    let line = &ask.line;
-    let takes_file =
-        crate::catalogue::action(&ask.action).is_some_and(|one| one.definition().file().is_some());
-    let has_option = line.contains("--why");
-    // After `--`, an added `--why` would be an argument of the change.
-    let ends_options = line.split_whitespace().any(|word| word.trim_matches(['"', '\'']) == "--");
-    let is_simple = !takes_file
-        && !ends_options
-        && !line.contains(['`', '\n'])
-        && !line.contains(crate::secret::HIDDEN)
-        && (!has_option || has_why_in_words(ask));
-    if is_simple {
-        let add_why = if has_option { "" } else { " --why \"...\"" };
-        return format!("type `{BREAK_GLASS} {line}{add_why}`");
-    }
-    let file = if takes_file { ", with the same file if it had one" } else { "" };
-    format!("put `{BREAK_GLASS}` before your command{file}, and give a reason with `--why`")
-}
-
-fn cap_reached_text(
-    name: &str,
-    each: ConcurrencyScope,
-    limit: CapLimit,
-    count: u32,
-    who: &Principal,
-    ask: &Ask,
-) -> String {
-    let (cluster, action) = (&ask.target.cluster, &ask.action);
-    let of = match each {
-        ConcurrencyScope::Person => format!("by {}", who.person),
-        ConcurrencyScope::Action => format!("to {action} on {cluster}"),
-        ConcurrencyScope::Cluster => format!("on {cluster}"),
-    };
-    match limit {
-        CapLimit::PerHour(maximum) => format!(
-            "The cap \"{name}\" allows {maximum} requests {of} per hour, and there were {count}. Try again later."
-        ),
-        CapLimit::AtOnce(maximum) => format!(
-            "The cap \"{name}\" allows {maximum} running requests {of}, and {count} are running. Wait until one ends."
-        ),
-    }
 }

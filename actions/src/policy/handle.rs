@@ -175,7 +175,7 @@ impl PolicyHandle {
                     tracing::error!(%error, policy.version = version, "the changed policy file has errors; the old one stays in force");
                 }
                 Err(error) => {
-                    tracing::error!(%error, "could not reload the policy file; the current policy stays in force")
+                    tracing::error!(%error, "cannot reload the policy file; the current policy stays in force")
                 }
             }
         }

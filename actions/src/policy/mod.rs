@@ -6,6 +6,7 @@
 //! `docs/POLICY.md` is the reference.
 
 mod access;
+mod break_glass;
 mod calendar;
 mod check;
 mod compiled;
@@ -17,6 +18,7 @@ mod evaluate;
 mod file;
 mod freeze;
 mod handle;
+mod limits;
 mod members;
 mod planned;
 mod read;
@@ -31,8 +33,8 @@ pub(crate) use check::suggestion;
 pub use compiled::Policy;
 pub use compliance::Compliance;
 pub use decide::DEFAULT_RULE;
-pub(crate) use decide::refused_by;
 pub use handle::PolicyHandle;
+pub(crate) use limits::refused_by;
 pub use planned::PlannedStart;
 pub(crate) use types::Obstacle;
 pub use types::{

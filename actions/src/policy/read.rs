@@ -33,7 +33,7 @@ impl Policy {
         let actions: Vec<&str> = catalogue().iter().map(|action| action.name()).collect();
         let queries: Vec<&str> = queries().iter().map(|query| query.name()).chain([CLUSTERS]).collect();
         with_big_stack(|| read(&source, &actions, &queries)).unwrap_or_else(|| {
-            Err(source.error(0, "the policy file could not be read to its end; please report this as a bug"))
+            Err(source.error(0, "the policy file cannot be read to its end; please report this as a bug"))
         })
     }
 }

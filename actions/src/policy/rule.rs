@@ -1,7 +1,7 @@
 //! Compiled rules and caps.
 
 use super::condition::CelCondition;
-use ledger::{Activity, ConcurrencyScope, Quorum};
+use ledger::{Activity, Ask, ConcurrencyScope, Quorum};
 use std::collections::BTreeSet;
 
 /// The word for all queries in `action = ...`.
@@ -61,4 +61,9 @@ impl Cap {
             (CapLimit::AtOnce(most), ConcurrencyScope::Cluster) => (activity.cluster_running, most),
         }
     }
+}
+
+/// Returns the action name that rules, freezes and caps use for a request.
+pub(super) fn policy_action(ask: &Ask) -> &str {
+    if ask.break_glass { BREAK_GLASS } else { &ask.action }
 }

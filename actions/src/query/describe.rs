@@ -64,7 +64,7 @@ async fn describe(cluster: &Cluster, target: &ObjectRef) -> Result<Answer> {
     let events = match events {
         Ok(events) if events.is_empty() => None,
         Ok(events) => Some(format!("events:\n  {}\n", events::lines(&events, target, now).join("\n  "))),
-        Err(error) => Some(format!("events: could not be read: {error}\n")),
+        Err(error) => Some(format!("events: cannot be read: {error}\n")),
     };
     let count = pods.rows.len();
     pods.rows.truncate(PODS);
@@ -107,7 +107,7 @@ async fn newest_revisions(
             });
             lines.collect::<Vec<_>>().join("\n")
         }
-        Err(error) => format!("could not be read: {error}"),
+        Err(error) => format!("cannot be read: {error}"),
     };
     Some(("Revisions".into(), text))
 }

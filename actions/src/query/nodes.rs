@@ -135,7 +135,7 @@ async fn look(cluster: &Cluster, days: u32, now: Timestamp) -> Result<Answer> {
     let (nodes, pods) = nodes_and_pods(cluster).await?;
     let pools = pools(&nodes, &pods);
     if pools.is_empty() {
-        return Err(QueryError::Invalid("no node accepts pods".into()));
+        return Err(QueryError::Invalid("the cluster has no schedulable nodes".into()));
     }
     let (deployments, unknown) = deployments(cluster).await?;
     let (past, note) = past(cluster, &pools, now).await;

@@ -1,10 +1,11 @@
 //! Plans the runbook steps that have the form of calls.
 //! The calls are `create`, `delete`, `exec`, `http`, `script`, `notify`, and all catalogue actions.
 
-use super::plan::{ExpectedObject, Planner, require_value};
+use super::plan::{ExpectedObject, Planner};
 use super::planned::{PlannedStep, Undo};
 use super::scope::Binding;
 use super::secret::MaskedValue;
+use super::value::require_value;
 use crate::catalogue::{Definition, Kind, PlanContext, PlanError, Result, loss};
 use crate::cluster::ClusterError;
 use crate::objects::{controller, diff_new, text, to_approve};

@@ -80,8 +80,12 @@ impl FieldChange {
         }
     }
 
-    fn is_in_list(&self) -> bool {
-        self.way.iter().any(|part| matches!(part, PathSegment::Item(..)))
+    /// Returns the index of the outermost list item that contains the field.
+    fn list_index(&self) -> Option<usize> {
+        self.way.iter().find_map(|part| match part {
+            PathSegment::Item(index, _) => Some(*index),
+            PathSegment::Field(_) => None,
+        })
     }
 
     pub fn numbers(&self) -> Option<(i64, i64)> {
@@ -205,12 +209,12 @@ pub fn undo_steps(object: &ObjectRef, changes: &[FieldChange]) -> Result<Vec<Ste
 fn patch_steps(object: &ObjectRef, changes: &[&FieldChange], back: bool) -> Result<Vec<Step>, String> {
     let mut steps = Vec::new();
     for place in [PatchEndpoint::Object, PatchEndpoint::Status, PatchEndpoint::Resize] {
-        let here: Vec<&FieldChange> =
+        let mut here: Vec<&FieldChange> =
             changes.iter().copied().filter(|change| change.place(object) == place).collect();
         if here.is_empty() {
             continue;
         }
-        let (object, is_in_list) = (object.clone(), here.iter().any(|change| change.is_in_list()));
+        let (object, is_in_list) = (object.clone(), here.iter().any(|change| change.list_index().is_some()));
         // Use a JSON patch for lists, because a merge patch would replace the whole list.
         if place == PatchEndpoint::Object && is_in_list {
             let mut operations = Vec::new();
@@ -218,6 +222,8 @@ fn patch_steps(object: &ObjectRef, changes: &[&FieldChange], back: bool) -> Resu
             steps.push(Step::Patch { object, kind: PatchKind::Json, body: operations.into() });
             continue;
         }
+        // The API server sorts containers like the patch, and refuses a new order in a running pod.
+        here.sort_by_key(|change| change.list_index());
         let mut body = Value::Object(Map::new());
         here.iter().for_each(|change| change.merge(back, &mut body));
         steps.push(match place {
@@ -280,4 +286,24 @@ fn replacing(from: Option<&Value>, to: &Value) -> Value {
     let removed = from.keys().filter(|key| !fields.contains_key(*key)).map(|key| (key.clone(), Value::Null));
     let kept = fields.iter().map(|(key, value)| (key.clone(), replacing(from.get(key), value)));
     removed.chain(kept).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_resize_and_its_undo_keep_the_order_of_containers() {
+        let container = |name: &str| json!({"name": name, "resources": {"limits": {"cpu": "1"}}});
+        let mut pod = json!({"spec": {"containers": [container("web"), container("proxy")]}});
+        let changes = ["proxy", "web"].map(|name| {
+            let keys = ["spec", "containers", name, "resources", "limits", "cpu"].map(Value::from);
+            FieldChange::apply(&mut pod, &keys, "2".into()).unwrap()
+        });
+        let object = ObjectRef::new("v1", "Pod", Some("shop"), "checkout");
+        for planned in [steps(&object, &changes).unwrap(), undo_steps(&object, &changes).unwrap()] {
+            let [Step::Subresource { body, .. }] = planned.as_slice() else { panic!("not one resize") };
+            assert_eq!(body["spec"]["containers"][0]["name"], "web");
+        }
+    }
 }

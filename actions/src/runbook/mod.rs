@@ -17,6 +17,7 @@
 mod affected;
 mod call;
 mod change;
+mod each;
 mod impact;
 mod load;
 mod plan;
@@ -24,7 +25,9 @@ mod planned;
 mod rights;
 mod scope;
 mod secret;
+mod set;
 pub mod template;
+mod value;
 
 pub use rights::plural;
 

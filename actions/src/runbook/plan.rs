@@ -3,19 +3,17 @@
 
 use super::change::FieldChange;
 use super::impact::Impact;
-use super::planned::{PlannedStep, Undo, assemble};
+use super::planned::{PlannedStep, assemble};
 use super::scope::{Binding, VariableScope, reference_of};
 use super::secret::MaskedValue;
-use super::{Precondition, Runbook, Statement, change};
+use super::value::require_value;
+use super::{Precondition, Runbook, Statement};
 use crate::catalogue::{Definition, Kind, PlanContext, PlanError, Result, chosen, counted, loss};
 use crate::cluster::{ClusterError, Verb};
 use crate::objects::text;
 use crate::shorten::cut;
 use futures::future::BoxFuture;
-use ledger::{
-    BlastRadius, Condition, Flow, Formula, ObjectRef, Plan, Risk, Step, Target, UndoWhen, Verify,
-    has_placeholder, no_value, placeholder,
-};
+use ledger::{BlastRadius, Condition, Flow, Formula, ObjectRef, Plan, Risk, Step, Target, UndoWhen, Verify};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,58 +22,6 @@ const MAX_STEP_S: f64 = 183.0 * 86_400.0;
 const MAX_STEPS: usize = 2_000;
 /// How many seconds the runner waits for a cluster that does not respond.
 const UNREACHABLE_TIMEOUT_S: u32 = 300;
-
-/// The expected state of an object after the steps that are already planned.
-#[derive(Clone)]
-pub struct ExpectedObject {
-    /// The expected object. Values that are not known yet are placeholders.
-    pub value: Value,
-    /// True if the run itself creates the object.
-    pub is_new: bool,
-    pub changes: Vec<FieldChange>,
-}
-
-impl ExpectedObject {
-    /// Sets the fields of the expected object, and returns the changes.
-    fn apply(&mut self, assignments: Vec<Assignment<'_>>) -> Result<Vec<FieldChange>> {
-        let mut changes = Vec::new();
-        for Assignment { path, keys, new } in assignments {
-            let change = FieldChange::apply(&mut self.value, &keys, new);
-            let mut change = change.map_err(|why| PlanError::Invalid(format!("{path}: {why}")))?;
-            change.is_ours = self.is_new || self.changes.iter().any(|known| known.is_same_field(&change));
-            if !change.is_ours && change.old.as_ref().is_some_and(has_placeholder) {
-                return Err(PlanError::Invalid(format!("{path}: {RESERVED_KEY_ERROR}")));
-            }
-            self.changes.push(change.clone());
-            changes.push(change);
-        }
-        Ok(changes)
-    }
-}
-
-/// One field of a `set` step, and its new value.
-struct Assignment<'a> {
-    /// The path as the runbook writes it, for error messages.
-    path: &'a Formula,
-    keys: Vec<Value>,
-    new: Value,
-}
-
-pub struct Planner<'a> {
-    pub runbook: &'a Runbook,
-    pub scope: VariableScope<'a>,
-    /// The expected state of objects after the steps planned so far, by references without uid.
-    pub expected: BTreeMap<ObjectRef, ExpectedObject>,
-    /// True if the API server can test the next change with a dry run.
-    /// After a wait, the state of the cluster is unknown.
-    /// In a `for each`, only the changes of the first item are tested.
-    pub can_dry_run: bool,
-    pub blast: BlastRadius,
-    pub impact: Impact,
-    /// Names of the step results that later steps can use.
-    pub answers: BTreeSet<String>,
-    may_fail: u32,
-}
 
 pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanContext<'_>) -> Result<Plan> {
     let mut planner = Planner {
@@ -147,6 +93,32 @@ fn summary(about: &str, target: &str, choices: &str) -> String {
     cut(&format!("{}: {target}{choices}", cut(about, 72)), 100)
 }
 
+pub struct Planner<'a> {
+    pub runbook: &'a Runbook,
+    pub scope: VariableScope<'a>,
+    /// The expected state of objects after the steps planned so far, by references without uid.
+    pub expected: BTreeMap<ObjectRef, ExpectedObject>,
+    /// True if the API server can test the next change with a dry run.
+    /// After a wait, the state of the cluster is unknown.
+    /// In a `for each`, only the changes of the first item are tested.
+    pub can_dry_run: bool,
+    pub blast: BlastRadius,
+    pub impact: Impact,
+    /// Names of the step results that later steps can use.
+    pub answers: BTreeSet<String>,
+    may_fail: u32,
+}
+
+/// The expected state of an object after the steps that are already planned.
+#[derive(Clone)]
+pub struct ExpectedObject {
+    /// The expected object. Values that are not known yet are placeholders.
+    pub value: Value,
+    /// True if the run itself creates the object.
+    pub is_new: bool,
+    pub changes: Vec<FieldChange>,
+}
+
 impl Planner<'_> {
     fn bind_parameters(&mut self, definition: &Definition) {
         for (declared, parameter) in self.runbook.parameters.iter().zip(definition.parameters) {
@@ -210,10 +182,11 @@ impl Planner<'_> {
 
     async fn is_true(&mut self, formula: &Formula) -> Result<bool> {
         let value = self.scope.value(formula).await?;
-        value.as_bool().ok_or_else(|| PlanError::Invalid(format!("{formula} is neither true nor false")))
+        let invalid = || PlanError::Invalid(format!("the condition {formula} must return a boolean"));
+        value.as_bool().ok_or_else(invalid)
     }
 
-    fn plan_statements<'s>(
+    pub fn plan_statements<'s>(
         &'s mut self,
         statements: &'s [Statement],
     ) -> BoxFuture<'s, Result<Vec<PlannedStep>>> {
@@ -331,107 +304,6 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Plans a `for each` in groups of `at_once` items.
-    /// In each group, the first step of all items comes first, then their second step.
-    /// The items of a group therefore wait at the same time.
-    async fn plan_for_each(
-        &mut self,
-        name: &str,
-        items: &Formula,
-        at_once: u32,
-        steps: &[Statement],
-    ) -> Result<Vec<PlannedStep>> {
-        let items = labelled_items(self.scope.bound(items).await?)
-            .ok_or_else(|| PlanError::Invalid(format!("{items} is not a list")))?;
-        let mut planned = Vec::new();
-        for group in items.chunks(at_once.max(1) as usize) {
-            let mut lists = Vec::new();
-            for (label, item) in group {
-                self.scope.bind(name, item.clone());
-                let mut steps = self.plan_statements(steps).await?;
-                for one in &mut steps {
-                    one.items = vec![label.clone()];
-                    if let Step::OnHost { at_once: limit, .. } = &mut one.step {
-                        *limit = at_once;
-                    }
-                }
-                lists.push(steps);
-                self.can_dry_run = false;
-            }
-            planned.extend(interleave(lists));
-        }
-        Ok(planned)
-    }
-
-    /// Plans a `set` step: `set(pool.spec.replicas: 5, pool.spec.roles: ["broker"])`.
-    async fn plan_set(&mut self, fields: &[(Formula, Formula)]) -> Result<Vec<PlannedStep>> {
-        let Some((first, _)) = fields.first() else { return Ok(Vec::new()) };
-        let (value, object) = self.scope.object(split_path(first).0).await?;
-        let assignments = self.assignments(fields).await?;
-        let key = ObjectRef { uid: None, ..object.clone() };
-        // Accept a missing object after a wait, because it may exist by then.
-        if value.is_null() && self.can_dry_run && !self.expected.contains_key(&key) {
-            return Err(PlanError::NotFound(format!("{} {} does not exist", object.kind, object.name)));
-        }
-        let expected = self.expected.entry(key).or_insert_with(|| ExpectedObject {
-            value,
-            is_new: false,
-            changes: Vec::new(),
-        });
-        let can_dry_run = self.can_dry_run && expected.changes.is_empty() && !expected.is_new;
-        // Check for lost data or pods only in StatefulSets and Nodes. Skip volumes, because a
-        // runbook that changes their reclaim policy intends to delete them.
-        let before = matches!(object.kind.as_str(), "StatefulSet" | "Node").then(|| expected.value.clone());
-        let changes = expected.apply(assignments)?;
-        let (is_new, after) = (expected.is_new, expected.value.clone());
-        let steps = change::steps(&object, &changes).map_err(PlanError::Invalid)?;
-        if !is_new {
-            self.count_changed(&object, &after, &changes).await?;
-            if let Some(before) = &before {
-                loss::warn(&object, before, &after, &mut self.blast);
-            }
-        }
-        if can_dry_run {
-            self.dry_run_patches(&steps).await?;
-        }
-        let mut planned: Vec<PlannedStep> = steps.into_iter().map(PlannedStep::new).collect();
-        // Show the diff only at the first step. The other steps change the object's subresources.
-        planned[0].diff = changes.iter().flat_map(FieldChange::diff).collect();
-        planned.iter_mut().for_each(|one| one.acts = changes.iter().any(FieldChange::changes_something));
-        if !is_new {
-            planned[0].undo = Undo::Fields(object, changes);
-        }
-        Ok(planned)
-    }
-
-    /// Evaluates the paths and the values of a `set` step.
-    async fn assignments<'f>(&mut self, fields: &'f [(Formula, Formula)]) -> Result<Vec<Assignment<'f>>> {
-        let mut assignments = Vec::new();
-        for (path, new) in fields {
-            let mut keys = Vec::new();
-            for key in split_path(path).1 {
-                keys.push(self.scope.value(key).await?);
-            }
-            if keys.is_empty() {
-                return Err(PlanError::Invalid(format!("{path} is not a field")));
-            }
-            assignments.push(Assignment { path, keys, new: self.step_value(new).await? });
-        }
-        Ok(assignments)
-    }
-
-    /// Lets the API server test the patches whose values are all known.
-    async fn dry_run_patches(&self, steps: &[Step]) -> Result<()> {
-        for step in steps {
-            if let Step::Patch { object, kind, body } = step
-                && !has_placeholder(body)
-            {
-                self.scope.context.cluster.try_patch(object, *kind, body).await?;
-            }
-        }
-        Ok(())
-    }
-
     async fn fold_optional(&mut self, formula: Option<&Formula>) -> Result<Option<Formula>> {
         match formula {
             Some(formula) => self.scope.fold(formula).await.map(Some),
@@ -452,92 +324,8 @@ impl Planner<'_> {
     }
 }
 
-/// Returns each item of a list with the label that people see, or `None` if `list` is not a list.
-fn labelled_items(list: Binding) -> Option<Vec<(String, Binding)>> {
-    match list {
-        Binding::Objects(all) => {
-            let item =
-                |(value, object): (Value, ObjectRef)| (object.name.clone(), Binding::Object(value, object));
-            Some(all.into_iter().map(item).collect())
-        }
-        Binding::Value(MaskedValue { value: Value::Array(all), redacted }) => {
-            let item = |(index, value): (usize, Value)| {
-                let redacted = redacted.get(index).cloned().unwrap_or_default();
-                let name = redacted.as_str().or(redacted["name"].as_str());
-                let label = name.map_or_else(|| redacted.to_string(), str::to_string);
-                (label, Binding::Value(MaskedValue { value, redacted }))
-            };
-            Some(all.into_iter().enumerate().map(item).collect())
-        }
-        _ => None,
-    }
-}
-
-/// Returns the first step of each list, then the second step of each list, and so on.
-/// Joins steps at the same position if [`PlannedStep::join`] allows it.
-fn interleave(lists: Vec<Vec<PlannedStep>>) -> Vec<PlannedStep> {
-    let mut lists: Vec<_> = lists.into_iter().map(Vec::into_iter).collect();
-    let mut planned = Vec::new();
-    loop {
-        let mut row: Vec<PlannedStep> = Vec::new();
-        for step in lists.iter_mut().filter_map(Iterator::next) {
-            let unjoined = match row.last_mut() {
-                Some(last) => last.join(step),
-                None => Some(step),
-            };
-            row.extend(unjoined);
-        }
-        if row.is_empty() {
-            return planned;
-        }
-        planned.extend(row);
-    }
-}
-
 fn wait_step(condition: Condition, within_s: u32) -> Step {
     Step::Wait { conditions: vec![condition], within_s }
-}
-
-/// Splits a path such as `pool.spec.replicas` into the variable `pool` and its keys.
-fn split_path(path: &Formula) -> (&Formula, Vec<&Formula>) {
-    let (mut at, mut keys) = (path, Vec::new());
-    while let Formula::Field(from, key) = at {
-        keys.push(&**key);
-        at = from;
-    }
-    keys.reverse();
-    (at, keys)
-}
-
-const RESERVED_KEY_ERROR: &str = "a value contains the key '$', which runbooks cannot write";
-
-/// Converts an evaluated formula to a value for a step. Fails if the value is missing.
-/// Only a literal `null` may become null, because null in a patch deletes the field.
-pub fn require_value(folded: Formula, formula: &Formula) -> Result<Value> {
-    if folded == Formula::Value(Value::Null) && folded != *formula {
-        return Err(PlanError::Invalid(no_value(formula)));
-    }
-    with_placeholders(folded).map_err(PlanError::Invalid)
-}
-
-/// Converts a formula to the JSON body of a step, with placeholders for live values. Refuses data
-/// with the placeholder key `$`, so that no object in the cluster can inject a formula.
-fn with_placeholders(formula: Formula) -> Result<Value, String> {
-    match formula {
-        Formula::Value(value) | Formula::Secret(value) if has_placeholder(&value) => {
-            Err(RESERVED_KEY_ERROR.into())
-        }
-        Formula::Value(value) => Ok(value),
-        Formula::List(items) => items.into_iter().map(with_placeholders).collect(),
-        Formula::Object(fields) => {
-            let field = |(key, item): (String, Formula)| match key.as_str() {
-                "$" => Err(RESERVED_KEY_ERROR.into()),
-                _ => Ok((key, with_placeholders(item)?)),
-            };
-            fields.into_iter().map(field).collect()
-        }
-        live => Ok(placeholder(&live)),
-    }
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! Executes the steps of a plan from top to bottom.
 //! The stored record of each step decides what happens, so another worker can continue.
 
-use super::attempt::recorded_why;
 use super::effect::ChangeEvidence;
 use super::question::PEOPLE_DECIDE_WITHIN;
+use super::records::recorded_why;
 use crate::objects::redact;
 use crate::runner::attempt::{Attempt, ObjectState, StepResult, UndoReason, backoff};
 use crate::runner::effect::{Intent, StepOutcome};
@@ -244,7 +244,8 @@ fn unusable(step: &Step, seen: Option<&Value>) -> Option<String> {
     }
 }
 
-/// Returns true if a step must not run, because an earlier step has failed for each of its items.
+/// Returns true if a step must be skipped, because all `for each` items that it belongs to have
+/// ended early.
 pub(super) fn item_failed(steps: &[Step], flow: &Flow, records: &[StepRecord], index: u32) -> bool {
     let mut items = flow.items.iter().filter(|item| item.steps.contains(&index)).peekable();
     items.peek().is_some() && items.all(|item| has_ended(steps, flow, records, item, index))

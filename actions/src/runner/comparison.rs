@@ -71,8 +71,9 @@ impl Attempt<'_> {
         })
     }
 
-    /// Compares only the values that Petrel wrote. A temporary change can last for hours, so others
-    /// may have changed other fields. Returns `None` if these values do not decide the check.
+    /// Checks whether a temporary change may be undone. Compares only the values that Petrel wrote,
+    /// because others may have changed other fields since. Returns `None` if this comparison is
+    /// inconclusive.
     fn check_temporary_change(&self, undo: &Step, object: &ObjectRef, seen: &Value) -> Option<RestoreCheck> {
         let name = object_name(undo);
         let change = self.changes_of(object).next()?;
@@ -90,7 +91,8 @@ impl Attempt<'_> {
             // If the object was deleted, a new one of the same name does not have the change.
             return Some(if is_same_object { RestoreCheck::NotChangedByRun } else { RestoreCheck::Missing });
         }
-        // An unchanged object can always be restored. A generation does not cover the metadata.
+        // An unchanged object can always be restored. Compare the metadata separately, because
+        // changing it does not raise the generation.
         if self.compare_with_run(undo, object, seen) == ObjectComparison::AsLeftByRun
             && !ours.as_ref().is_some_and(WrittenValues::differ_in_metadata)
         {
@@ -134,7 +136,8 @@ impl Attempt<'_> {
         } else {
             let applied = |record: &StepRecord| self.applied_change(record, seen);
             let newest = self.changes_of(object).find_map(applied);
-            // Changes of subresources leave no key, so take the key of the newest other change.
+            // A change of a subresource writes no step key to the object. So expect the key of the
+            // newest change that was not made through a subresource.
             let newest_with_key = self
                 .changes_of(object)
                 .filter(|record| !is_subresource(self.step_of(record)))

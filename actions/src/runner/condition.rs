@@ -58,7 +58,7 @@ impl ConditionState {
     }
 }
 
-/// Facts about this run's last changes, to tell whether a status may predate those changes.
+/// Facts about this run's last changes. They show whether an object's status may be outdated.
 #[derive(Debug)]
 pub(super) struct LastWrites {
     /// Seconds since the last change.

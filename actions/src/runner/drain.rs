@@ -75,7 +75,7 @@ impl Attempt<'_> {
         let began = drains.map(|record| record.intended_at.as_second()).min()?;
         let listed =
             self.cluster.list("v1", "Pod", None, None, Some("status.phase=Pending"), MAX_PENDING).await;
-        let Ok(pods) = listed else { return Some("the new pods, which Petrel could not read".into()) };
+        let Ok(pods) = listed else { return Some("the new pods, which Petrel cannot read".into()) };
         let pending = pods.iter().filter(|pod| {
             let created = text(pod, "/metadata/creationTimestamp").parse::<Timestamp>();
             created.is_ok_and(|at| at.as_second() >= began)

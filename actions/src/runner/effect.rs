@@ -122,8 +122,8 @@ impl StepOutcome {
         StepOutcome::deserialize(record.outcome.as_ref()?).ok()
     }
 
-    /// Returns the outcome of a completed step. Records a generation at most one above the previous
-    /// one, because `seen` may already contain later changes by others.
+    /// Returns the outcome of a completed step. The object `seen` may already contain later changes
+    /// by others. So the recorded generation is at most the generation before the step plus one.
     pub fn done(intent: &Intent, seen: Option<&Value>, at: Timestamp) -> StepOutcome {
         let Some(seen) = seen else {
             return StepOutcome { uid: intent.uid.clone(), at: Some(at), ..StepOutcome::default() };
@@ -233,8 +233,8 @@ pub(super) fn classify(
                 ChangeEvidence::Overtaken
             }
         }
-        // Only a deleted object leads here, because steps without a single object are never read
-        // back.
+        // The object was deleted. Steps without a single object never reach this case, because the
+        // runner does not read them back.
         _ => ChangeEvidence::Overtaken,
     }
 }

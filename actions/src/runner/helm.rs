@@ -46,7 +46,8 @@ struct HelmFacts {
 }
 
 impl Attempt<'_> {
-    /// Executes a Helm step after its start was stored, or continues the step of an earlier worker.
+    /// Executes a Helm step, or continues the step of an earlier worker. The caller must store the
+    /// intent first.
     pub async fn helm(&self, phase: Phase, index: u32, step: &Step) -> Result<StepResult> {
         let Step::Helm { release, revision, command, chart, objects, deletes, .. } = step else {
             return Ok(StepResult::Failed("Petrel expected a Helm step; please report this as a bug".into()));

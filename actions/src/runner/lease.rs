@@ -46,8 +46,8 @@ pub(super) struct RunLease {
 }
 
 impl RunLease {
-    /// Measures the lease from `asked`, just before the claim, so the worker never overestimates
-    /// the remaining time.
+    /// The lease counts from `asked`, the time before the claim was sent. So the worker never
+    /// overestimates the remaining time.
     pub fn new(
         ledger: Ledger,
         claim: &Claim,

@@ -28,7 +28,7 @@ impl Attempt<'_> {
     /// A run never fails because of a message.
     pub async fn notify(&self, phase: Phase, index: u32, room: &str, text: &Value) -> Result<StepResult> {
         let (ledger, request) = (&self.runner.ledger, self.request());
-        let Some(place) = self.runner.rooms.get(room).or(request.ask.place.as_ref()) else {
+        let Some(room_id) = self.runner.rooms.get(room).or(request.ask.room.as_ref()) else {
             tracing::warn!(room, "a runbook writes to a chat room that is not configured");
             return Ok(StepResult::Done);
         };
@@ -38,7 +38,7 @@ impl Attempt<'_> {
         };
         let key = format!("told:{}:{}:{index}", self.claim.run.id, phase.as_str());
         let message = json!(RunMessage { told_by: request.id, text });
-        self.lease.write(|| ledger.post(&key, place, None, &message)).await?;
+        self.lease.write(|| ledger.post(&key, room_id, None, &message)).await?;
         Ok(StepResult::Done)
     }
 }

@@ -16,8 +16,8 @@ const MAX_LISTED_CHANGES: usize = 10;
 /// Maximum number of characters of the previous state in a message.
 const MAX_PRIOR_CHARS: usize = 300;
 
-/// Returns the sentences of the report of a failed verification that a card shows: the cause, and
-/// why the change remains. Only for display: the text can be foreign.
+/// Shortens the report of a failed verification for a card. Keeps two sentences: the cause, and why
+/// the change remains. Use the result only for display, because it can contain untrusted text.
 pub fn main_reasons(report: &str) -> impl Iterator<Item = &str> {
     let sentences = move || report.split(". ");
     let details = sentences().find(|sentence| sentence.starts_with(NOT_UNDONE));

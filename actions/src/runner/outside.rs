@@ -32,14 +32,15 @@ const LONGEST_OUTPUT: usize = 2_000;
 /// Maximum size in bytes of an answer that is stored for later steps.
 const LARGEST_ANSWER: usize = 64 << 10;
 
-/// Why a step without a result is not repeated after a crash.
+/// The note for a step whose worker crashed before it had a result. Such a step is not repeated.
 const LEFT_OVER: &str = "Petrel stopped before it had an answer";
 
 /// The index of a step, its node, and the command that runs there.
 type NodeCommand<'a> = (u32, &'a ObjectRef, &'a [String]);
 
 impl<'a> Attempt<'a> {
-    /// Fills the answers of earlier calls into a step. The error says which value is missing.
+    /// Replaces the placeholders in a step by the responses of earlier service calls. The error
+    /// says which value is missing.
     pub fn with_answers<'s>(&self, step: &'s Step) -> Result<Cow<'s, Step>, String> {
         let known = self.answers(step.reads());
         if known.is_empty() { Ok(Cow::Borrowed(step)) } else { step.with_known(&known).map(Cow::Owned) }
@@ -71,7 +72,8 @@ impl<'a> Attempt<'a> {
         }
     }
 
-    /// Executes a step whose start is stored, and stores its outcome.
+    /// Executes a step for an outside system, such as a host, a service or Helm, and stores the
+    /// outcome. The caller must store the intent first.
     pub async fn outside(&mut self, phase: Phase, index: u32, step: &Step) -> Result<StepResult> {
         match step {
             Step::OnHost { at_once, .. } => Box::pin(self.on_hosts(index, *at_once)).await,

@@ -71,10 +71,11 @@ fn pulling_for(pod: &Value, status: &Value, now: Timestamp) -> Duration {
     began.and_then(|at| Duration::try_from(now.duration_since(at)).ok()).unwrap_or_default()
 }
 
-/// Waits until new containers have run for `stable_for`. Call this after the rollout is complete.
+/// Checks whether new containers have run for `stable_for`. Call this after the rollout is
+/// complete.
 ///
 /// A container without a readiness probe is ready as soon as it starts, even if it crashes a moment
-/// later. A container with a probe must only wait after a restart.
+/// later. For a container with a probe, `stable_for` applies only after a restart.
 pub(super) fn stable(
     pods: &[&Value],
     sightings: &mut Sightings,

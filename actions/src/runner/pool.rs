@@ -1,7 +1,7 @@
 //! Claims approved runs, and executes each of them in a task.
 
-use super::attempt::execute;
 use super::lease::RunLease;
+use super::phases::execute;
 use super::worker::{Runner, RunnerConfig};
 use super::{keys, poll, waiting};
 use crate::runner::lease::{Exit, Result};
@@ -149,7 +149,7 @@ fn report(ended: Result<(), tokio::task::JoinError>) {
     }
 }
 
-/// Waits until another run can become active. Returns a permit for each run that can.
+/// Waits for a free concurrency permit, then returns all free permits. Each active run needs one.
 async fn free_places(places: &Arc<Semaphore>) -> Vec<OwnedSemaphorePermit> {
     let first = places.clone().acquire_owned().await.ok();
     let others = std::iter::from_fn(|| places.clone().try_acquire_owned().ok());

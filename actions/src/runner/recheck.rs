@@ -247,8 +247,8 @@ impl Attempt<'_> {
                 ReplanOutcome::Cancelled(by) => {
                     return Ok(self.cancelled_before(&by).await);
                 }
-                // Other requests have reached the limit since the counts were read.
-                // Store a refusal, because no limit applies to refused plans.
+                // Other requests have reached the concurrency limit since the counts were read.
+                // Store the new plan as refused. That write cannot hit the limit again.
                 ReplanOutcome::LimitReached(limit) => {
                     let Some(who) = &who else { unreachable!("a refused plan has no limits") };
                     decision = refused_by(&limit, who, ask);

@@ -86,9 +86,10 @@ impl Attempt<'_> {
         ConditionState::Waiting(format!("replacing {}, which blocked the rollout", names.join(", ")))
     }
 
-    /// Checks the pods of a rollout whose status is complete, where that status can be wrong.
-    /// After a rollback, a StatefulSet counts the pods below its partition as updated.
-    /// A DaemonSet counts the pod of a node that goes down only as misscheduled.
+    /// Checks the pods of a rollout whose status says that it is complete. The status can be wrong
+    /// in two cases. After a rollback, a StatefulSet counts the pods below its partition as
+    /// updated. When a node goes down, a DaemonSet counts its pod as misscheduled, not as
+    /// unavailable.
     pub async fn check_complete(
         &self,
         object: &ObjectRef,
@@ -200,7 +201,8 @@ fn in_order<'a>(set: &Value, pods: &'a [Value]) -> Vec<Option<&'a Value>> {
     let by_ordinal: BTreeMap<i64, &'a Value> =
         pods.iter().filter_map(|pod| Some((ordinal(pod)?, pod))).collect();
     let (start, replicas) = (number(set, "/spec/ordinals/start"), set["spec"]["replicas"].as_i64());
-    // One missing pod is enough for the callers, and `replicas` can be huge.
+    // Limit the length of the list, because `replicas` can be huge. Callers need only the first
+    // missing pod.
     let count = replicas.unwrap_or(1).min(pods.len() as i64 + 1);
     (start..start + count).map(|ordinal| by_ordinal.get(&ordinal).copied()).collect()
 }
@@ -252,7 +254,8 @@ struct Daemons<'a> {
     unavailable: i64,
     /// Maximum number of unavailable pods during a rollout.
     most: i64,
-    /// True if the nodes that are down use up `most`, so the controller replaces no other pods.
+    /// True if the nodes that are down already reach the limit of unavailable pods. The controller
+    /// then replaces no other pods.
     is_blocked: bool,
 }
 

@@ -2,8 +2,8 @@
 //! Others may have changed them since, so the runner first compares them.
 //! If the runner cannot tell who has changed a setting, it asks people (G7).
 
-use super::attempt::recorded_why;
 use super::question::PEOPLE_DECIDE_WITHIN;
+use super::records::recorded_why;
 use super::undo::UndoStepResult;
 use super::written::contains;
 use crate::objects::redact;
@@ -183,7 +183,7 @@ fn is_same_setting(one: &Step, other: &Step) -> bool {
     address(one).is_some_and(|own| address(other) == Some(own))
 }
 
-/// Merges two values. Where they differ, the second one counts.
+/// Merges two JSON values. Where they differ, the second value takes precedence.
 fn overlaid(under: Value, over: &Value) -> Value {
     match (under, over) {
         (Value::Object(mut fields), Value::Object(over)) => {

@@ -47,7 +47,7 @@ struct StepContext<'a> {
 
 /// What a step does after one call of the cluster.
 enum AfterCall {
-    /// The step has this result. The value is its object, if the call returned it.
+    /// The step has ended. Contains its result, and its object if the call returned it.
     End(StepResult, Option<Value>),
     /// The object does not contain the change yet.
     Send,
@@ -169,8 +169,8 @@ impl Attempt<'_> {
         let written = seen.as_ref().filter(|seen| effect::generation(seen) == done.generation);
         let unscaled = written.and_then(effect::unscaled);
         done.unscaled = unscaled.map(|spec| self.runner.ledger.keys().sign(UNSCALED, &spec));
-        // In a late read, only the generation proves that different values are not those of others.
-        // It does not cover the metadata.
+        // If the object was read late, others may have written the values that differ from the
+        // patch. Only the generation rules that out, and only for the spec, not for the metadata.
         let has_own_spec = written.is_some() && done.generation.is_some();
         let is_own_write =
             |values: &WrittenValues| !context.must_read || (has_own_spec && !values.differ_in_metadata());

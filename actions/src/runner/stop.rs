@@ -1,8 +1,8 @@
 //! Executes the cleanup steps (`on stop`) of a run that ends before its last step.
 
-use super::attempt::recorded_why;
 use super::condition::ConditionState;
 use super::live;
+use super::records::recorded_why;
 use crate::runner::attempt::{Attempt, ObjectState, StepResult, backoff};
 use crate::runner::effect::StepOutcome;
 use crate::runner::lease::Result;
@@ -41,9 +41,8 @@ impl Attempt<'_> {
         })
     }
 
-    /// Executes the steps of `on stop`.
-    /// Ends at the first failure and returns the reason, because people must then look at the rest.
-    /// After a crash, another worker continues.
+    /// Executes the steps of `on stop`. Stops at the first failure and returns the reason. People
+    /// must then check the remaining cleanup. After a crash, another worker continues.
     pub async fn clean_up(&mut self) -> Result<Option<String>> {
         let has_tried_a_change = self.has_tried_a_change(None);
         for (when, mut steps) in self.plan().on_stop(&self.records) {
@@ -91,7 +90,10 @@ impl Attempt<'_> {
             let why = match when.value(&state::read(&self.cluster, reads).await) {
                 Ok(Value::Bool(true)) => return Ok(IsCleanupNeeded::Yes),
                 Ok(Value::Bool(false)) => return Ok(IsCleanupNeeded::No),
-                Ok(_) => return Ok(IsCleanupNeeded::Unclear(format!("{when} is neither true nor false"))),
+                Ok(_) => {
+                    let why = format!("the condition {when} must return a boolean");
+                    return Ok(IsCleanupNeeded::Unclear(why));
+                }
                 Err(why) => why,
             };
             if Instant::now() >= give_up {

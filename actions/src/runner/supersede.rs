@@ -10,7 +10,7 @@ use ledger::{LedgerError, MaskedPlan, Request, RequestFilter, RequestState, Undo
 
 const SAME_CHANGE: &str = "has made the same change";
 
-/// Cancels the waiting requests that the run of `done` has just made unnecessary.
+/// Cancels waiting requests that the finished request `done` has made unnecessary.
 pub(super) async fn cancel_same(runner: &Runner, done: &Request) -> Result<(), LedgerError> {
     if !has_no_second_effect(&done.plan) {
         return Ok(());

@@ -18,8 +18,8 @@ impl Attempt<'_> {
         let (resumes, request) = (phase == Phase::Undo, self.request().id);
         let what = format!("{} {}", owner.kind, owner.name);
         if !resumes && Timestamp::now() >= self.claim.start_by + RESCUE_WITHIN {
-            // An earlier worker may have paused the tool.
-            // The result `Unknown` makes the run resume the tool.
+            // An earlier worker may have paused the GitOps tool. Return `Unknown`, so that the undo
+            // resumes the tool.
             return Ok(StepResult::Unknown(messages::EXPIRED.into()));
         }
         let give_up = Instant::now() + self.cluster_timeout();

@@ -1,9 +1,9 @@
 //! Restores the previous state of objects, if nobody else has changed them since (G7).
 
-use super::attempt::recorded_why;
 use super::comparison::{RestoreCheck, object_name};
 use super::condition::{VerifyOutcome, updates_on_delete};
 use super::messages::NOT_UNDONE;
+use super::records::recorded_why;
 use crate::gitops;
 use crate::objects::{WORKLOADS, pods_of, text};
 use crate::runner::attempt::{Attempt, ObjectState, StepResult, UndoReason, backoff};
@@ -95,7 +95,8 @@ impl Attempt<'_> {
         }))
     }
 
-    /// Executes the undo steps of all changes that this run has made, and adds to `results`.
+    /// Executes the undo steps of all changes that this run has made. Collects their results in
+    /// `results`.
     async fn undo_all(&mut self, reason: &UndoReason, results: &mut UndoResults) -> Result<()> {
         let plan = self.plan();
         let (ledger, request) = (&self.runner.ledger, self.request().id);

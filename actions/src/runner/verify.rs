@@ -30,7 +30,7 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 /// day.
 const TRACED: Duration = Duration::from_secs(60);
 
-/// The object, `None` if it does not exist, or why Petrel could not read it.
+/// The result of reading an object: `None` if it does not exist, or the reason why the read failed.
 type ReadResult = Result<Option<Value>, String>;
 
 impl Attempt<'_> {
@@ -59,7 +59,8 @@ impl Attempt<'_> {
         let mut watched = VerifyState::default();
         let (mut shown, mut shown_at) = ((String::new(), until), began);
         let (mut warnings, mut ask_at) = (String::new(), PODS_EVERY);
-        // Temporary changes and drills do not wait, because their undo must begin on time (G6).
+        // Temporary changes and drills do not wait for the end of a cluster outage, because their
+        // undo must begin on time (G6).
         let may_wait = !self.is_undoing && !self.is_temporary() && !self.plan().is_drill();
         let mut give_up: Option<Instant> = None;
         loop {
@@ -105,7 +106,8 @@ impl Attempt<'_> {
                 }
                 (ConditionState::Waiting(line) | ConditionState::Inconclusive(line), true) => (line, false),
             };
-            // An undo keeps the warnings that explain the failed change, unless the undo fails too.
+            // During an undo, keep the stored Kubernetes warnings, because they explain why the
+            // change failed. Replace them only if the undo fails too.
             if failed || !self.is_undoing && began.elapsed() >= ask_at {
                 self.update_warnings(conditions, &mut warnings).await?;
                 ask_at = began.elapsed() + WARNINGS_EVERY;
@@ -245,7 +247,8 @@ impl Attempt<'_> {
         }
     }
 
-    /// Returns why conditions that hold say nothing about this run's change of an object.
+    /// Returns a reason if somebody else has overwritten this run's change, or has scaled the
+    /// workload to 0. The conditions can then hold without proving that the change helped.
     fn interference(&self, conditions: &[Condition], object: &ObjectRef, seen: &Value) -> Option<String> {
         let ObjectRef { kind, name, .. } = object;
         let is_rollout = conditions.contains(&Condition::RolloutComplete { object: object.clone() });

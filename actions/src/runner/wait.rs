@@ -19,7 +19,8 @@ use tokio::time::Instant;
 const GRACE: SignedDuration = SignedDuration::from_secs(30);
 
 impl Attempt<'_> {
-    /// Executes a step whose start is stored, and stores its outcome.
+    /// Executes or continues a long step, such as a wait, an approval or a drain, and stores the
+    /// outcome. The caller must store the intent first.
     pub async fn resume(&mut self, index: u32, step: &Step) -> Result<StepResult> {
         if step.is_outside() {
             return Box::pin(self.outside(Phase::Act, index, step)).await;

@@ -58,8 +58,8 @@ impl Attempt<'_> {
         let start_by = self.claim.start_by;
         let (until, start_by, look_after) = match wait.at {
             Some(at) if self.request().ask.not_before.is_none() => (at, approval_ends(at), ASK_AGAIN),
-            // Keep the deadline, and check again soon. A concurrency cap can have room at any time,
-            // and a planned start never gets a later deadline.
+            // Keep the approval's expiry, and check again soon. Other runs can free a concurrency
+            // cap at any time. The expiry of a request with a planned start is never extended.
             _ => (start_by, start_by, LOOK_AGAIN),
         };
         RunWait {
@@ -108,7 +108,8 @@ async fn reconsider(
     run: &Run,
     now: Timestamp,
 ) -> Result<(), LedgerError> {
-    // If the policy refuses the run now, release it. A worker then ends it and says why.
+    // If the policy now refuses the run, queue the run anyway. A worker then ends it with the
+    // reason.
     let start = start(&runner.clusters, policy, request, now);
     let mut start = start.unwrap_or_else(|_| Start::Below(Vec::new()));
     if let Start::Below(_) = start {

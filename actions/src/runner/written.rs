@@ -52,7 +52,8 @@ impl WrittenValues {
         self.different().map(|field| keys.sign(MUTATED, &(step_key, &field.path, &field.found))).collect()
     }
 
-    /// Counts values as the patch's own if [`WrittenValues::sign_mutated`] has signed them.
+    /// Treats values that the API server has mutated as equal to the patch. Recognises them by
+    /// their signatures from [`WrittenValues::sign_mutated`].
     pub fn with_mutated(mut self, keys: &Keys, step_key: &str, signatures: &[String]) -> WrittenValues {
         for field in self.0.iter_mut().filter(|field| !field.is_same) {
             let signed = (step_key, &field.path, &field.found);
@@ -130,7 +131,8 @@ fn item_key(kind: PatchKind, path: &str, list: &[Value]) -> Option<&'static str>
     key.filter(|key| are_unique(list, key))
 }
 
-/// Compares a list with a `$setElementOrder` directive. Ignores items that only one of them has.
+/// Compares the order of a list with a `$setElementOrder` directive. Ignores items that are not in
+/// both.
 fn order(path: String, wanted: &Value, list: &Value) -> WrittenField {
     let found: Vec<&Value> =
         items(list).filter_map(|item| items(wanted).find(|key| contains(item, key))).collect();

@@ -5,8 +5,10 @@
 
 use super::code::regex;
 use super::placeholder_prefix;
+use super::text::find;
 use regex::{Match, Matches, Regex};
 use serde_json::Value;
+use std::collections::{HashMap, HashSet};
 use std::{ops::Range, sync::LazyLock};
 
 /// A function that returns the text to show instead of a secret. Its second argument is the number
@@ -21,26 +23,41 @@ static TOKEN: LazyLock<Regex> = LazyLock::new(|| regex(r#""(?:[^"\\]|\\.)*"|[\[\
 static DEEP_ESCAPE: LazyLock<Regex> = LazyLock::new(|| regex(r"\\{16}|\\u005[cC]"));
 
 /// Replaces the secrets that `mask` finds in a JSON object or array, and keeps every other byte.
-/// Returns `None` if the text is no such JSON, has duplicate keys, or is nested too deeply.
+/// Returns `None` if the text is no such JSON, or is nested too deeply.
 pub fn replace_in_json(
     text: &str,
     mask: fn(&mut Value, Replacer<'_>),
     hidden: Replacer<'_>,
 ) -> Option<String> {
-    if !text.starts_with(['{', '[']) || DEEP_ESCAPE.is_match(text) {
+    if !text.starts_with(['{', '[']) {
         return None;
     }
-    let mut masked: Value = serde_json::from_str(text).ok()?;
+    // Masking replaces NUL characters, which `Locator` would take for a difference. Both escape
+    // sequences have the same length, so the positions stay valid.
+    let json = text.replace(r"\u0000", r"\ufffd");
+    let mut masked: Value = serde_json::from_str(&json).ok()?;
+    if nests_deeply(&json) {
+        return None;
+    }
     let (prefix, mut secrets) = (placeholder_prefix(), Vec::new());
     mask(&mut masked, &mut |secret, length| {
         secrets.push((secret.to_string(), length));
         format!("{prefix}{})", secrets.len() - 1)
     });
-    let tokens = TOKEN.find_iter(text);
-    let mut locator = Locator { text, tokens, prefix: &prefix, secrets: &secrets, found: Vec::new() };
+    let overridden = overridden_keys(&json)?;
+    let mut locator = Locator {
+        text: &json,
+        tokens: TOKEN.find_iter(&json),
+        prefix: &prefix,
+        secrets: &secrets,
+        text_secrets: if overridden.is_empty() { Vec::new() } else { find(&json) },
+        overridden,
+        placeholders: 0,
+        found: Vec::new(),
+    };
     locator.value(&masked)?;
     // A placeholder is missing if it became a part of another secret.
-    if locator.found.len() != secrets.len() {
+    if locator.placeholders != secrets.len() {
         return None;
     }
     let (mut shown, mut done) = (String::with_capacity(text.len()), 0);
@@ -53,6 +70,36 @@ pub fn replace_in_json(
     Some(shown)
 }
 
+/// Returns true if a string in valid JSON may contain many more levels of JSON.
+fn nests_deeply(json: &str) -> bool {
+    let may_be_json = |token: &&str| ["\"{", "\"[", "\"\\u"].iter().any(|start| token.starts_with(*start));
+    TOKEN
+        .find_iter(json)
+        .map(|token| token.as_str())
+        .filter(may_be_json)
+        .any(|text| DEEP_ESCAPE.is_match(text))
+}
+
+/// Returns the positions of the keys in valid JSON that occur again later in the same object.
+fn overridden_keys(json: &str) -> Option<HashSet<usize>> {
+    let mut open_objects: Vec<HashMap<String, usize>> = Vec::new();
+    let mut overridden = HashSet::new();
+    for token in TOKEN.find_iter(json) {
+        match token.as_str() {
+            "{" => open_objects.push(HashMap::new()),
+            "}" => {
+                open_objects.pop();
+            }
+            key if json[token.end()..].trim_start().starts_with(':') => {
+                let name: String = serde_json::from_str(key).ok()?;
+                overridden.extend(open_objects.last_mut()?.insert(name, token.start()));
+            }
+            _ => {}
+        }
+    }
+    Some(overridden)
+}
+
 /// Compares a JSON text with its masked value, to find the span that each placeholder stands for.
 /// Its methods return `None` if the two differ in anything else.
 struct Locator<'a> {
@@ -62,6 +109,12 @@ struct Locator<'a> {
     prefix: &'a str,
     /// Each secret, and the number of bytes that its placeholder replaces in the decoded string.
     secrets: &'a [(String, usize)],
+    /// The secrets that the rules for plain text find. Only overridden fields use them.
+    text_secrets: Vec<Range<usize>>,
+    /// The positions of fields that the parser has dropped because of a duplicate key.
+    overridden: HashSet<usize>,
+    /// The number of placeholders read so far.
+    placeholders: usize,
     /// The span in `text` of each secret, in the order of the text.
     found: Vec<(Range<usize>, &'a str)>,
 }
@@ -70,22 +123,43 @@ impl<'a> Locator<'a> {
     /// Reads the next value of the text. `masked` is the same value with placeholders.
     fn value(&mut self, masked: &Value) -> Option<()> {
         let token = self.tokens.next()?;
-        let closing = match (token.as_str(), masked) {
+        match (token.as_str(), masked) {
             ("{", Value::Object(fields)) => {
-                // An object with duplicate keys has more fields in the text, so no `}` follows.
-                for _ in 0..fields.len() {
-                    let name: String = serde_json::from_str(self.tokens.next()?.as_str()).ok()?;
-                    self.value(fields.get(&name)?)?;
+                while let Some(key) = self.tokens.next().filter(|token| token.as_str() != "}") {
+                    if self.overridden.contains(&key.start()) {
+                        self.overridden_value(key.start())?;
+                    } else {
+                        let name: String = serde_json::from_str(key.as_str()).ok()?;
+                        self.value(fields.get(&name)?)?;
+                    }
                 }
-                "}"
+                Some(())
             }
             ("[", Value::Array(items)) => {
                 items.iter().try_for_each(|item| self.value(item))?;
-                "]"
+                (self.tokens.next()?.as_str() == "]").then_some(())
             }
-            _ => return self.literal(token, masked),
-        };
-        (self.tokens.next()?.as_str() == closing).then_some(())
+            _ => self.literal(token, masked),
+        }
+    }
+
+    /// Reads the value of the overridden field that begins at `start`, as plain text.
+    fn overridden_value(&mut self, start: usize) -> Option<()> {
+        let mut depth = 0;
+        let last = self.tokens.find(|token| {
+            match token.as_str() {
+                "{" | "[" => depth += 1,
+                "}" | "]" => depth -= 1,
+                _ => {}
+            }
+            depth == 0
+        })?;
+        let (text, first) = (self.text, self.text_secrets.partition_point(|secret| secret.start < start));
+        for secret in self.text_secrets[first..].iter().take_while(|secret| secret.start < last.end()) {
+            let span = secret.start..secret.end.min(last.end());
+            self.found.push((span.clone(), &text[span]));
+        }
+        Some(())
     }
 
     fn literal(&mut self, token: Match<'_>, masked: &Value) -> Option<()> {
@@ -94,7 +168,8 @@ impl<'a> Locator<'a> {
                 self.string(token.start() + 1, &original, masked)
             }
             (Value::Number(_), Value::String(masked)) => {
-                let (secret, _) = self.secret(masked.strip_prefix(self.prefix)?.strip_suffix(')')?)?;
+                let index = masked.strip_prefix(self.prefix)?.strip_suffix(')')?;
+                let (secret, _) = self.secret(index)?;
                 self.found.push((token.range(), secret));
                 Some(())
             }
@@ -119,7 +194,9 @@ impl<'a> Locator<'a> {
         rest.is_empty().then_some(())
     }
 
-    fn secret(&self, index: &str) -> Option<(&'a str, usize)> {
+    /// Counts a placeholder, and returns its entry in `secrets`.
+    fn secret(&mut self, index: &str) -> Option<(&'a str, usize)> {
+        self.placeholders += 1;
         let (secret, length) = self.secrets.get(index.parse::<usize>().ok()?)?;
         Some((secret.as_str(), *length))
     }

@@ -370,7 +370,7 @@ pub async fn find_workload(cluster: &Cluster, problem: &mut ObjectProblem, give_
             problem.home.workload = owner.map(|(kind, name)| (kind.to_string(), name.to_string()));
         }
         Err(error) => {
-            tracing::info!(%error, cluster = cluster.name(), "could not read a pod's controller to find its workload");
+            tracing::info!(%error, cluster = cluster.name(), "cannot read a pod's controller to find its workload");
         }
     }
 }

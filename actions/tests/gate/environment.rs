@@ -153,7 +153,7 @@ pub fn ask(actor: &str, action: &str, deployment: &str, parameters: Value) -> As
     Ask {
         actor: actor.parse().unwrap(),
         person: Person("as the interface reports".to_string()),
-        place: None,
+        room: None,
         line: format!("{action} deploy/{deployment} -n shop -c lab"),
         action: action.to_string(),
         parameters,

@@ -49,8 +49,8 @@ from = ["sre"]
     let env = Environment::new("same_change", &format!("{one}{RULES}")).await;
     let first = env.awaiting().await;
     for (actor, can_approve) in [("console:ann", true), ("console:eve", false)] {
-        let place = Some(ledger::RoomId("console:ops".into()));
-        let typed = Ask { place, ..ask(actor, "scale", "checkout", json!({ "replicas": 5 })) };
+        let room = Some(ledger::RoomId("console:ops".into()));
+        let typed = Ask { room, ..ask(actor, "scale", "checkout", json!({ "replicas": 5 })) };
         let submitted =
             env.gate.submit(typed, &RequestOrigin::Command(RequestId::new()), env.now).await.unwrap();
         let SubmitOutcome::Request { request, .. } = submitted else { panic!("{submitted:?}") };

@@ -31,7 +31,7 @@ impl Case {
         let ask = Ask {
             actor: actor.clone(),
             person: Person("nobody".to_string()),
-            place: None,
+            room: None,
             line: format!("{action} deploy/checkout"),
             action: action.to_string(),
             parameters: json!({}),

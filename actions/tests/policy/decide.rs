@@ -1,12 +1,8 @@
 //! Tests the policy's decisions about changes.
 
 use super::case::{Case, example, policy};
-use actions::policy::PolicyHandle;
-use jiff::SignedDuration;
-use ledger::incident::{Matcher, Silence};
 use ledger::{Activity, Decision, RequestId, Risk};
 use serde_json::json;
-use uuid::Uuid;
 
 #[test]
 fn the_example_policy_decides_as_its_rule_names_say() {
@@ -81,78 +77,6 @@ fn the_example_policy_decides_as_its_rule_names_say() {
         let explained = case.explained(&policy);
         assert_eq!(case.short(&policy), expected, "{} {:#?}", case.ask.line, explained);
     }
-}
-
-#[test]
-fn freezes_and_conditions_on_the_time_apply_to_the_planned_start() {
-    let policy = policy(
-        r#"
-        [[freeze]]
-        name = "noon"
-        from = "0 0 12 * * *"
-        lasts = "1h"
-
-        [[cap]]
-        name = "one at a time"
-        each = "cluster"
-        at_once = 1
-
-        [[rule]]
-        name = "at night"
-        action = "*"
-        when = 'time.hour < 6'
-        decide = "allow"
-
-        [[rule]]
-        name = "by day"
-        action = "*"
-        decide = "approve"
-        from = ["leads"]
-        "#,
-    );
-    let (noon, night) = ("2026-11-18T12:10:00Z", "2026-11-19T02:00:00Z");
-    let case = Case::new("console:ann", "restart").at(noon);
-    assert_eq!(case.short(&policy), "refuse by freeze noon");
-    let busy = Activity { cluster_running: 1, ..Activity::default() };
-    let later = case.clone().starts(night).activity(busy);
-    assert_eq!((later.short(&policy).as_str(), later.frozen_start(&policy)), ("allow by at night", None));
-
-    let frozen = case.at(night).starts("2026-11-19T12:30:00Z");
-    assert_eq!(frozen.short(&policy), "1 of leads by by day");
-    let warning = frozen.frozen_start(&policy).unwrap();
-    assert!(warning.contains("the freeze \"noon\" covers the planned start"), "{warning}");
-    let late = frozen.starts("2026-11-19T12:50:00Z").frozen_start(&policy).unwrap();
-    assert!(warning.starts_with("nothing will run") && late.contains("will start late"), "{late}");
-}
-
-#[test]
-fn risky_changes_can_wait_for_maintenance() {
-    let text = r#"
-        [[freeze]]
-        name = "announce it"
-        when = 'plan.risk == "high" && !maintenance'
-
-        [[rule]]
-        name = "all"
-        action = "*"
-        decide = "allow"
-        "#;
-    let policy = PolicyHandle::fixed(policy(text));
-    let risky = Case::new("console:ann", "restart").risk(Risk::High);
-    assert_eq!(risky.short(&policy.current()), "refuse by freeze announce it", "nothing is known yet");
-    let (from, hour) = ("2026-11-18T20:00:00Z".parse().unwrap(), SignedDuration::from_hours(1));
-    let matcher = Matcher { cluster: Some("lab".into()), ..Matcher::default() };
-    let maintenance = Silence::new(Uuid::from_u128(1), matcher, from, hour, "ann", "upgrade").unwrap();
-    policy.set_maintenance(&[maintenance]);
-    let policy = policy.current();
-    assert_eq!(Case::new("console:ann", "restart").short(&policy), "allow by all");
-    let Decision::Refuse { reason, .. } = risky.explained(&policy).decision else { panic!("not refused") };
-    assert!(reason.contains("until maintenance begins there"), "{reason}");
-    let planned = risky.clone().starts("2026-11-18T20:30:00Z");
-    assert_eq!((planned.short(&policy).as_str(), planned.frozen_start(&policy)), ("allow by all", None));
-    let late = risky.clone().starts("2026-11-18T21:00:00Z").frozen_start(&policy).unwrap();
-    assert!(late.starts_with("nothing will run"), "{late}");
-    assert_eq!(risky.at("2026-11-18T20:10:00Z").short(&policy), "allow by all");
 }
 
 #[test]
@@ -268,57 +192,6 @@ fn without_a_matching_rule_a_request_is_refused_with_a_hint() {
 }
 
 #[test]
-fn break_glass_requests_and_other_requests_have_separate_rules() {
-    let rules = r#"
-        [[rule]]
-        name = "all"
-        action = "*"
-        decide = "allow"
-    "#;
-    let found = Case::new("console:ann", "restart").break_glass().why("x").short(&policy(rules));
-    assert_eq!(found, "refuse by default");
-    let rules = rules.replace('*', "break-glass");
-    assert_eq!(Case::new("console:ann", "restart").short(&policy(&rules)), "refuse by default");
-    let found = Case::new("console:ann", "restart").break_glass().why("x").short(&policy(&rules));
-    assert_eq!(found, "allow by all");
-}
-
-#[test]
-fn caps_count_by_person_action_and_cluster_in_an_hour_and_at_once() {
-    let activity_with_two = |field: &str| {
-        let mut activity = Activity::default();
-        let count = match field {
-            "person hour" => &mut activity.person_last_hour,
-            "action hour" => &mut activity.action_last_hour,
-            "cluster hour" => &mut activity.cluster_last_hour,
-            "person once" => &mut activity.person_running,
-            "action once" => &mut activity.action_running,
-            _ => &mut activity.cluster_running,
-        };
-        *count = 2;
-        activity
-    };
-    for each in ["person", "action", "cluster"] {
-        for (key, span) in [("per_hour", "hour"), ("at_once", "once")] {
-            let policy = policy(&format!(
-                "[[cap]]\nname = \"c\"\neach = \"{each}\"\n{key} = 2\n[[rule]]\nname = \"all\"\naction = \"*\"\ndecide = \"allow\""
-            ));
-            for field in
-                ["person hour", "action hour", "cluster hour", "person once", "action once", "cluster once"]
-            {
-                let expected =
-                    if field == format!("{each} {span}") { "refuse by cap c" } else { "allow by all" };
-                assert_eq!(
-                    Case::new("console:ann", "restart").activity(activity_with_two(field)).short(&policy),
-                    expected,
-                    "{each} {key} {field}"
-                );
-            }
-        }
-    }
-}
-
-#[test]
 fn a_request_that_nobody_could_approve_is_refused() {
     let rule = |votes: u32| {
         format!(
@@ -328,66 +201,6 @@ fn a_request_that_nobody_could_approve_is_refused() {
     assert_eq!(Case::new("console:eve", "restart").short(&policy(&rule(2))), "2 of sre by r");
     assert_eq!(Case::new("console:ann", "restart").short(&policy(&rule(2))), "refuse by r");
     assert_eq!(Case::new("console:ann", "restart").short(&policy(&rule(1))), "1 of sre by r");
-}
-
-#[test]
-fn a_refusal_names_break_glass_only_if_the_policy_accepts_it() {
-    let policy = policy(
-        r#"
-        [[freeze]]
-        name = "noon"
-        from = "0 0 12 * * *"
-        lasts = "1h"
-        except = ["break-glass"]
-
-        [[freeze]]
-        name = "evening"
-        from = "0 0 20 * * *"
-        lasts = "1h"
-
-        [[rule]]
-        name = "two"
-        action = "*"
-        decide = "approve"
-        votes = 2
-        from = ["sre"]
-
-        [[rule]]
-        name = "on call"
-        action = "break-glass"
-        when = '"oncall" in actor.groups && action != "scale"'
-        decide = "allow"
-        "#,
-    );
-    let (noon, evening) = ("2026-11-18T12:10:00Z", "2026-11-18T20:10:00Z");
-    let (ann, bob) = (Case::new("console:ann", "restart"), Case::new("console:bob", "restart"));
-    for (case, is_named) in [
-        (ann.clone(), true),
-        (ann.clone().at(noon), true),
-        (ann.clone().at(evening), false),
-        (ann.starts("2026-11-19T02:00:00Z"), false),
-        (Case::new("console:ann", "scale"), false),
-        (bob.clone(), false),
-        (bob.at(noon), false),
-    ] {
-        for explained in [case.refused_with_every_plan(&policy).unwrap(), case.explained(&policy)] {
-            let Decision::Refuse { reason, .. } = explained.decision else { panic!("{explained:?}") };
-            assert_eq!(reason.contains("break-glass"), is_named, "{reason}");
-            let command = "type `break-glass restart deploy/checkout --why \"...\"`.";
-            assert_eq!(reason.ends_with(command), is_named, "{reason}");
-        }
-    }
-    // The refusal suggests no `break-glass` command if that command would make a different change
-    // or lack a reason.
-    for (action, rest) in
-        [("apply", ""), ("restart", "-- x"), ("restart", "--ticket `a`"), ("restart", "--why .")]
-    {
-        let mut case = Case::new("console:ann", action);
-        case.ask.line = format!("{action} deploy/checkout {rest}");
-        let Decision::Refuse { reason, .. } = case.explained(&policy).decision else { panic!("{rest}") };
-        assert!(reason.contains("put `break-glass` before") && !reason.contains("deploy/"), "{reason}");
-        assert_eq!(reason.contains("the same file"), action == "apply", "{reason}");
-    }
 }
 
 #[test]
@@ -407,34 +220,6 @@ fn a_plan_that_needs_a_person_is_not_allowed_without_approval() {
     // The change needs a person's approval, so the refusal suggests a rule with `approve` and not
     // `allow`.
     assert!(reason.ends_with("and decide = \"approve\" to the policy file."), "{reason}");
-}
-
-#[test]
-fn caps_and_freezes_apply_to_the_target_and_to_each_object_of_a_plan() {
-    let cap = |name: &str| {
-        format!(
-            "[[cap]]\nname = \"{name}\"\neach = \"cluster\"\nat_once = 1\nwhen = 'target.namespace == \"{name}\"'\n"
-        )
-    };
-    let rule = "[[rule]]\nname = \"all\"\naction = \"*\"\ndecide = \"allow\"\n";
-    let policy = policy(&format!("{}{rule}", ["shop", "payroll", "data"].map(cap).concat()));
-    let mut case = Case::new("console:ann", "apply");
-    let object =
-        json!({"api_version": "v1", "kind": "Service", "namespace": "payroll", "name": "a", "uid": null});
-    case.plan.steps =
-        vec![serde_json::from_value(json!({"do": "create", "object": object, "body": {}})).unwrap()];
-    case.plan.flow.each = true;
-    assert_eq!(case.concurrency_caps(&policy), ["shop", "payroll"]);
-
-    // A freeze applies if it matches the request's target or any object in the plan.
-    for namespace in ["shop", "payroll"] {
-        let freeze = format!(
-            "[[freeze]]\nname = \"f\"\nfrom = \"0 0 0 19 11 * 2026\"\nlasts = \"24h\"\n\
-             when = 'target.namespace == \"{namespace}\"'\n{rule}"
-        );
-        let (frozen, case) = (super::case::policy(&freeze), case.clone().starts("2026-11-19T12:00:00Z"));
-        assert!(case.frozen_start(&frozen).is_some(), "{namespace}");
-    }
 }
 
 #[test]
@@ -492,15 +277,4 @@ fn a_custom_resource_named_namespace_does_not_escape_the_rules_of_its_namespace(
         case.ask.target = ledger::Target::new("lab", namespace, "Namespace", "bus");
         assert_eq!(case.short(&policy).starts_with("refuse"), is_refused, "{}", case.short(&policy));
     }
-}
-
-#[test]
-fn a_rule_that_is_named_like_a_freeze_does_not_offer_break_glass() {
-    let policy = policy(
-        "[[rule]]\nname = \"freeze dryer\"\naction = \"restart\"\ndecide = \"refuse\"\n\
-         [[rule]]\nname = \"emergency\"\naction = \"break-glass\"\ndecide = \"allow\"",
-    );
-    let decision = Case::new("console:ann", "restart").explained(&policy).decision;
-    let reason = "The rule \"freeze dryer\" refuses this.".into();
-    assert_eq!(decision, Decision::refuse("freeze dryer".into(), reason));
 }

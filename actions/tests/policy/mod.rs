@@ -1,8 +1,10 @@
 mod access;
+mod break_glass;
 pub mod case;
 mod conditions;
 mod decide;
 mod file;
+mod limits;
 mod on_call;
 mod properties;
 mod reload;

@@ -1,5 +1,5 @@
 //! Checks that each command works with the Kubernetes permissions that it declares.
-//! Also checks that plans mention data that Petrel could not read.
+//! Also checks that plans mention data that Petrel cannot read.
 //! The tests in `runner` run every action with exactly the permissions of the generated roles.
 
 use crate::{
@@ -128,7 +128,9 @@ async fn every_command_works_with_the_rights_that_it_declares_and_no_others() {
                 Err(error) => panic!("{line}: {error}"),
             }
         };
-        assert!(!said.contains("could not") && !said.contains("not allow"), "{line}: {said}");
+        for failure in ["cannot read", "cannot be read", "not allow"] {
+            assert!(!said.contains(failure), "{line}: {said}");
+        }
     }
     // Skip the `helm` actions, because their permissions depend on the chart.
     let actions =
@@ -201,20 +203,20 @@ async fn data_without_read_permission_is_shown_as_unknown() {
     };
     let few = kubeconfig(&[]);
     let scaled = notes(&few, "scale deploy/web 3").await;
-    assert!(scaled.contains("could not read HPAs: "), "{scaled}");
+    assert!(scaled.contains("cannot read HPAs: "), "{scaled}");
     assert!(
-        scaled.contains("it is unknown whether the nodes have room: could not read nodes and pods: "),
+        scaled.contains("it is unknown whether the nodes have room: cannot read nodes and pods: "),
         "{scaled}"
     );
     let more = kubeconfig(&[("horizontalpodautoscalers", &["list"]), ("nodes", &["list"])]);
     let scaled = notes(&more, "scale deploy/web 3").await;
     assert!(
-        scaled.contains("an HPA (web, 2-10) will overrule this") && !scaled.contains("could not"),
+        scaled.contains("an HPA (web, 2-10) will overrule this") && !scaled.contains("cannot read"),
         "{scaled}"
     );
     let pod = format!("delete-pod pod/{}", environment.pods("web").await[0]);
     let deleted = notes(&few, &pod).await;
-    assert!(deleted.contains("could not read disruption budgets: "), "{deleted}");
+    assert!(deleted.contains("cannot read disruption budgets: "), "{deleted}");
     assert!(deleted.contains("the number of pods of its workload is unknown: "), "{deleted}");
     assert!(!deleted.contains("the only pod"), "{deleted}");
     let forbidden = environment.plan_on(&few, "scale sts/db 3").await.unwrap_err();
@@ -245,7 +247,7 @@ async fn a_proposed_autoscaler_says_if_nobody_can_verify_that_it_scales() {
         environment.plan_on(&cluster, "hpa propose deploy/checkout").await.unwrap().blast.notes.join("; ")
     };
     let said = notes("list nodes.metrics.k8s.io").await;
-    assert!(said.contains("Petrel cannot verify that the HPA scales: could not read"), "{said}");
+    assert!(said.contains("Petrel cannot verify that the HPA scales: cannot read"), "{said}");
     assert!(!notes("").await.contains("cannot verify"));
 }
 

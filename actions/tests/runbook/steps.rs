@@ -232,7 +232,7 @@ async fn a_runbook_is_refused_with_a_reason() {
             "a precondition of the runbook is not met: it.spec.replicas == 4",
         ),
         (with(when(op(query, Equal, value(1)), None), scale()), "$it must be a text or a number"),
-        (with(when(unread, None), scale()), "could not read promql(\"sum(up)\"): "),
+        (with(when(unread, None), scale()), "cannot read promql(\"sum(up)\"): "),
         (with(when(value(true), None), vec![set("it.spec.replicas", value(3))]), "nothing to do: "),
         (
             with(when(value(true), None), vec![set("it.spec.replicas", at("it.spec.size"))]),

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 async fn apply(env: &Environment, objects: &[Value]) -> SubmitOutcome {
     let file = objects.iter().map(Value::to_string).collect::<Vec<_>>().join("\n---\n");
     let ask = Ask {
-        place: None,
+        room: None,
         line: "apply shop -c prod".into(),
         action: "apply".into(),
         parameters: json!({ "manifests": file }),

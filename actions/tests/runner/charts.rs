@@ -1,7 +1,8 @@
 //! Tests that a Helm chart cannot harm other releases or people, or reveal secret values.
 
+use super::chart_sources::source;
 use super::environment::{CLUSTER, Environment, NAMESPACE, broken_webhook};
-use super::release::{Helm, LEVEL, WORKLOAD, source};
+use super::release::{Helm, LEVEL, WORKLOAD};
 use actions::gate::SubmitOutcome;
 use actions::helm::{Settings, configure};
 use futures::{StreamExt, stream::FuturesUnordered};
@@ -57,7 +58,7 @@ async fn upgrade(env: &Environment, chart: &str, values: &str) -> SubmitOutcome 
 async fn submit(env: &Environment, action: &str, who: &str, parameters: Value) -> SubmitOutcome {
     let ask = Ask {
         actor: format!("console:{who}").parse().expect("an actor"),
-        place: None,
+        room: None,
         line: format!("{action} web"),
         action: action.into(),
         parameters,

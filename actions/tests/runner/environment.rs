@@ -303,7 +303,7 @@ impl Environment {
         let plan = action.plan(context).await;
         let ask = Ask {
             key: id.to_string(),
-            place: None,
+            room: None,
             line: line.into(),
             action: words[0].into(),
             parameters,

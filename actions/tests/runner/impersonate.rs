@@ -88,7 +88,7 @@ async fn a_wait_reads_only_what_the_requester_may_read() {
     let progress = eventually("the run to wait", || async {
         env.view(id).await.run.filter(|run| run.waits_for.is_some()).and_then(|run| run.progress)
     });
-    assert_eq!(progress.await, "could not read now(ConfigMap prices)");
+    assert_eq!(progress.await, "cannot read now(ConfigMap prices)");
 }
 
 #[tokio::test]

@@ -1,13 +1,11 @@
 //! Tests changes of Helm releases by the real `helm`, in a practice cluster.
 
-use super::environment::{Environment, NAMESPACE, broken_webhook, eventually};
-use crate::metric::standin::{Reply, StandIn};
-use actions::helm::{self, Revision, Settings, Source};
+use super::environment::{Environment, NAMESPACE};
+use actions::helm::{self, Revision, Settings};
 use jiff::Timestamp;
 use ledger::{Person, Plan, RequestState, Step};
-use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
-use std::{path::PathBuf, time::Duration};
+use serde_json::Value;
+use std::path::PathBuf;
 use tokio::process::Command;
 
 pub const WORKLOAD: &str = r#"
@@ -27,7 +25,7 @@ metadata: {name: {{ .Release.Name }}}
 stringData: {token: {{ randAlphaNum 20 | quote }}}
 "#;
 /// A hook. Helm waits for its Job before it changes anything else.
-const HOOK: &str = r#"
+pub const HOOK: &str = r#"
 ---
 apiVersion: batch/v1
 kind: Job
@@ -52,12 +50,6 @@ spec:
   scope: Namespaced
   names: {plural: shops, singular: shop, kind: Shop, listKind: ShopList}
   versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]
-"#;
-const LOOKUP: &str = r#"
-apiVersion: v1
-kind: ConfigMap
-metadata: {name: copy}
-data: {found: {{ len (lookup "v1" "Secret" "shop" "db") | quote }}}
 "#;
 
 pub const LEVEL: &str = r#"
@@ -84,7 +76,7 @@ metadata: {name: ignored}
 
 pub struct Helm {
     pub program: PathBuf,
-    folder: tempfile::TempDir,
+    pub folder: tempfile::TempDir,
     pub env: Environment,
 }
 
@@ -272,96 +264,6 @@ async fn a_plan_compares_with_the_cluster_and_shows_the_hooks_that_run() {
 }
 
 #[tokio::test]
-async fn an_upgrade_whose_pods_do_not_start_is_rolled_back() {
-    let Some(helm) = Helm::new("release_fails").await else { return };
-    let _runner = helm.env.runner("w1").await;
-    let chart = helm.upload("1.0.0", WORKLOAD).await;
-    helm.succeeds(&format!("helm-install web {chart}")).await;
-    let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=crash")).await;
-    helm.env.ends(id, RequestState::RolledBack).await;
-    assert_eq!(helm.env.image("web"), "shop/app:1");
-}
-
-#[tokio::test]
-async fn a_change_that_a_crash_interrupts_is_taken_back() {
-    let Some(helm) = Helm::new("release_crash").await else { return };
-    let first = helm.env.runner("w1").await;
-    let chart = helm.upload("1.0.0", WORKLOAD).await;
-    helm.succeeds(&format!("helm-install web {chart}")).await;
-    let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=shop/app:2")).await;
-    helm.env.practice.faults().latency(Duration::from_millis(30));
-    eventually("a change in progress", || async {
-        helm.history().await.first().is_some_and(Revision::is_pending)
-    })
-    .await;
-    drop(first);
-    helm.env.practice.faults().latency(Duration::ZERO);
-    let _second = helm.env.runner("w2").await;
-    let note = helm.env.ends(id, RequestState::RolledBack).await;
-    assert!(note.contains("helm was interrupted"), "{note}");
-    assert_eq!(helm.env.image("web"), "shop/app:1");
-    assert_eq!(helm.history().await[0].status, "deployed");
-}
-
-#[tokio::test]
-async fn a_change_that_loses_its_cluster_is_unknown() {
-    let Some(helm) = Helm::new("release_lost").await else { return };
-    let _runner = helm.env.runner("w1").await;
-    let chart = helm.upload("1.0.0", WORKLOAD).await;
-    helm.succeeds(&format!("helm-install web {chart}")).await;
-    let line = format!("helm-upgrade web {chart} --set image=shop/app:2");
-    let id = helm.env.ask_with(&line, |plan| plan.verify.within_s = 1).await;
-    helm.env.practice.faults().latency(Duration::from_millis(100));
-    eventually("the new revision", || async {
-        helm.env.practice.get("v1", "Secret", Some(NAMESPACE), "sh.helm.release.v1.web.v2").is_some()
-    })
-    .await;
-    helm.env.practice.faults().refuse(true);
-    let note = helm.env.ends(id, RequestState::Unknown).await;
-    assert!(note.contains("the undo failed too") && !note.contains("Not undone"), "{note}");
-}
-
-#[tokio::test]
-async fn an_uninstall_that_fails_halfway_says_so() {
-    let Some(helm) = Helm::new("release_halfway").await else { return };
-    let _runner = helm.env.runner("w1").await;
-    let hook = HOOK
-        .replace("pre-upgrade", "post-delete")
-        .replace("spec: {template:", "spec: {backoffLimit: 0, template:")
-        .replace("{name: app,", r#"{name: app, command: [sh, "-c", "exit 1"],"#);
-    helm.env.practice.apply(broken_webhook("DELETE", "configmaps"));
-    for (version, template, is_gone) in
-        [("1.0.0", format!("{WORKLOAD}{hook}"), true), ("1.0.1", LEVEL.to_string(), false)]
-    {
-        helm.succeeds(&format!("helm-install web {}", helm.upload(version, &template).await)).await;
-        let id = helm.env.ask("helm-uninstall web").await;
-        let note = helm.env.ends(id, RequestState::Unknown).await;
-        assert!(note.contains("partly uninstalled: "), "{note}");
-        assert_eq!(helm.history().await.is_empty(), is_gone, "{note}");
-    }
-}
-
-/// The Helm change takes longer than Petrel's timeout for an unresponsive cluster.
-#[tokio::test]
-async fn an_error_after_a_long_change_does_not_hide_its_result() {
-    let Some(helm) = Helm::new("release_long").await else { return };
-    let chart = helm.upload("1.0.0", LEVEL).await;
-    let short = |plan: &mut Plan| plan.verify.within_s = 1;
-    let id = helm.env.ask_with(&format!("helm-install web {chart}"), short).await;
-    helm.env.practice.faults().latency(Duration::from_millis(300));
-    let _runner = helm.env.runner("w1").await;
-    eventually("the end of the change", || async {
-        let name = "sh.helm.release.v1.web.v1";
-        let revision = helm.env.practice.get("v1", "Secret", Some(NAMESPACE), name);
-        revision.is_some_and(|revision| revision["metadata"]["labels"]["status"] == "deployed")
-    })
-    .await;
-    helm.env.practice.faults().fail_next(1, 503);
-    helm.env.practice.faults().latency(Duration::ZERO);
-    helm.env.ends(id, RequestState::Succeeded).await;
-}
-
-#[tokio::test]
 async fn if_somebody_else_has_changed_the_release_petrel_plans_again() {
     let Some(helm) = Helm::new("release_changed").await else { return };
     let runner = helm.env.runner("w1").await;
@@ -415,88 +317,4 @@ async fn people_are_asked_again_if_a_forged_history_makes_an_upgrade_delete_more
     let request = helm.env.view(id).await.request;
     assert_eq!(request.revision, 2, "people see the new plan");
     assert!(request.plan.diff.contains("@@ ConfigMap level @@"), "{}", request.plan.diff);
-}
-
-#[tokio::test]
-async fn a_schema_checks_the_values_of_its_chart_but_calls_no_address() {
-    let Some(helm) = Helm::new("release_schema").await else { return };
-    let folder = helm.folder.path().join("web");
-    std::fs::create_dir_all(&folder).expect("a folder");
-    let upload = async |version: &str, replicas: Value| {
-        let schema = json!({"properties": {"replicas": replicas}}).to_string();
-        std::fs::write(folder.join("values.schema.json"), schema).expect("a file");
-        helm.upload(version, WORKLOAD).await
-    };
-    let chart = upload("1.0.0", json!({"type": "integer"})).await;
-    let refused = helm.env.refused(&format!("helm-install web {chart} --set replicas=many")).await;
-    assert!(refused.contains("/replicas"), "{refused}");
-    let inside = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-    inside.set_nonblocking(true).expect("a socket");
-    let address = format!("http://{}/", inside.local_addr().expect("an address"));
-    let chart = upload("1.0.1", json!({ "$ref": address })).await;
-    helm.env.planned(&format!("helm-install web {chart}"), |_| {}).await;
-    assert!(inside.accept().is_err(), "helm has called {address}");
-}
-
-/// Starts a server that acts as a chart repository, and as a registry that demands a token.
-pub async fn source(chart: Vec<u8>) -> u16 {
-    let layer = json!({
-        "mediaType": "application/vnd.cncf.helm.chart.content.v1.tar+gzip",
-        "digest": format!("sha256:{}", hex::encode(Sha256::digest(&chart))),
-    });
-    let manifest = json!({"layers": [layer]}).to_string();
-    let server = StandIn::with_replies(move |head| {
-        let head = head.to_ascii_lowercase();
-        match head.split(' ').nth(1).unwrap_or_default() {
-            "/repo/index.yaml" => Reply::new(200, "entries: {web: [{version: 1.0.0, urls: [web.tgz]}]}"),
-            "/repo/web.tgz" => Reply::new(200, chart.clone()),
-            "/token?service=s&scope=repository%3aacme%2fweb%3apull" => Reply::new(200, r#"{"token": "t1"}"#),
-            _ if !head.contains("authorization: bearer t1") => {
-                let host = head.lines().find_map(|line| line.strip_prefix("host: ")).expect("a host");
-                let challenge = format!(
-                    r#"Bearer realm="http://{host}/token",service="s",scope="repository:acme/web:pull""#
-                );
-                Reply::new(401, "").with_header("www-authenticate", &challenge)
-            }
-            "/v2/acme/web/manifests/1.0.0" => Reply::new(200, manifest.clone()),
-            path if path.starts_with("/v2/acme/web/blobs/sha256:") => Reply::new(200, chart.clone()),
-            _ => Reply::new(404, ""),
-        }
-    });
-    server.await.port
-}
-
-#[tokio::test]
-async fn charts_come_only_from_approved_sources_and_read_nothing_in_the_cluster() {
-    let Some(helm) = Helm::new("release_sources").await else { return };
-    let port = source(helm.package("1.0.0", WORKLOAD).await).await;
-    let source = |name: &str, url: String| {
-        let source: Source = toml::from_str(&format!("name = '{name}'\nurl = '{url}'")).expect("a source");
-        source.check().expect("no mistake");
-        source
-    };
-    let sources = vec![
-        source("repo", format!("http://127.0.0.1:{port}/repo")),
-        source("registry", format!("oci://127.0.0.1:{port}/acme")),
-    ];
-    helm::configure(Settings { program: helm.program.clone(), sources });
-    for chart in ["repo/web", "registry/web"] {
-        let planned = helm.env.planned(&format!("helm-install web {chart} --version 1.0.0"), |_| {}).await;
-        assert_eq!(planned.plan.summary, "install web-1.0.0 as release web");
-        for part in ["image: shop/app:1", "@@ CustomResourceDefinition shops.example.org @@"] {
-            assert!(planned.plan.diff.contains(part), "{part}: {}", planned.plan.diff);
-        }
-    }
-    let lookup = helm.upload("2.0.0", LOOKUP).await;
-    for (chart, why) in [
-        ("repo/web", "choose a version with --version: 1.0.0"),
-        ("repo/other", "the repository has no such chart"),
-        ("evil/web", "there are: repo, registry"),
-        ("upload/0123", "there is no such upload"),
-        (&lookup, "the chart reads objects of the cluster with `lookup`"),
-    ] {
-        let refused = helm.env.refused(&format!("helm-install web {chart}")).await;
-        assert!(refused.contains(why), "{refused}");
-    }
-    assert!(helm.env.effects().is_empty(), "planning changes nothing");
 }

@@ -1,17 +1,16 @@
-//! Tests runs with several steps, which wait, ask people, and undo their changes.
+//! Tests runs with several steps, which fail, ask people, and undo their changes.
 
 use super::environment::{Environment, NAMESPACE, deployment, eventually};
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use ledger::{
-    APPROVAL_LASTS_S, Condition, CountSelection, DecisionOutcome, EntryFilter, Flow, Formula,
-    FormulaOperation, Item, MaskedPlanWithDigest, ObjectRef, PatchKind, Phase, Plan, PolledConditions,
-    QuestionKind, Read, Refusal, Request, RequestId, RequestState, RequestView, Run, RunChoice, RunQuestion,
-    RunWait, Step, StepState, UndoWhen, placeholder,
+    Condition, DecisionOutcome, EntryFilter, Flow, Formula, FormulaOperation, Item, ObjectRef, PatchKind,
+    Phase, Plan, QuestionKind, Read, Refusal, RequestId, RequestState, RequestView, Run, RunChoice,
+    RunQuestion, Step, StepState, UndoWhen, placeholder,
 };
 use serde_json::{Value, json};
 use std::time::Duration;
 
-const SCALE: &str = "scale deploy/checkout 4";
+pub const SCALE: &str = "scale deploy/checkout 4";
 
 fn object(name: &str) -> ObjectRef {
     ObjectRef::new("apps/v1", "Deployment", Some(NAMESPACE), name)
@@ -29,7 +28,7 @@ pub fn replicas(name: &str) -> Formula {
     field(field(Formula::Read(Read::Object(object(name))), "spec"), "replicas")
 }
 
-fn wait(until: Option<Formula>, within_s: u32) -> Step {
+pub fn wait(until: Option<Formula>, within_s: u32) -> Step {
     Step::Wait { conditions: vec![Condition::Live { until, fails: None, show: None }], within_s }
 }
 
@@ -38,7 +37,7 @@ pub fn approve(groups: &[&str], show: impl Into<Value>) -> Step {
     Step::Approve { groups, show: show.into(), within_s: 3600 }
 }
 
-fn has_replicas(name: &str, wanted: i64) -> Option<Formula> {
+pub fn has_replicas(name: &str, wanted: i64) -> Option<Formula> {
     let wanted = Box::new(Formula::Value(wanted.into()));
     Some(Formula::Operation(Box::new(replicas(name)), FormulaOperation::Equal, wanted))
 }
@@ -91,109 +90,6 @@ pub async fn answer(
 
 pub fn all_replicas(env: &Environment) -> [i64; 3] {
     ["checkout", "cart", "stock"].map(|name| env.replicas(name))
-}
-
-#[tokio::test]
-async fn a_wait_for_zero_says_how_much_is_done_since_it_began() {
-    let env = environment("steps_falling").await;
-    let id = ask(&env, vec![wait(has_replicas("cart", 0), 3600)], Flow::default()).await;
-    let _runner = env.runner("w1").await;
-    paused(&env, id).await;
-    env.practice.apply(deployment("cart", 1, "shop/app:1"));
-    eventually("the progress", || async {
-        let progress = env.view(id).await.run?.progress?;
-        progress.ends_with("is 1, not 0; 1 of 2 done").then_some(())
-    })
-    .await;
-}
-
-#[tokio::test]
-async fn a_waiting_run_has_no_worker_and_no_place_below_a_cap_but_keeps_its_target() {
-    let env = environment("steps_wait").await;
-    let id = ask(&env, vec![wait(has_replicas("cart", 3), 3600), scale("stock", 3)], Flow::default()).await;
-    let runner = env.runner("w1").await;
-    let view = paused(&env, id).await;
-    let progress = view.run.unwrap().progress.unwrap();
-    assert!(progress.ends_with("is 2 of 3"), "{progress}");
-    runner.stop().await;
-
-    assert_eq!(env.ledger.queue_depth().await.unwrap(), (0, 0));
-    let (ask, all) = (&view.request.ask, CountSelection { running: true, ..CountSelection::default() });
-    let activity =
-        env.ledger.activity(&ask.person, "scale", &ask.target, all, Timestamp::now()).await.unwrap();
-    assert_eq!((activity.cluster_running, activity.target_busy), (0, Some(id)));
-    let next = env.ask("restart deploy/checkout").await;
-    let claims = env.ledger.claim_runs("w", Duration::from_secs(1), 9, Timestamp::now()).await.unwrap();
-    assert!(claims.is_empty(), "the target is taken");
-
-    let _runner = env.runner("w2").await;
-    env.practice.apply(deployment("cart", 3, "shop/app:1"));
-    env.ends(id, RequestState::Succeeded).await;
-    assert_eq!(all_replicas(&env), [4, 3, 3]);
-    env.ends(next, RequestState::Succeeded).await;
-}
-
-/// Writes the record of a step that is done, as a worker does.
-pub async fn record(env: &Environment, index: u32, at: Timestamp) {
-    let ledger = &env.ledger;
-    let claims = ledger.claim_runs("w0", Duration::from_secs(9), 9, at).await.unwrap();
-    let fence = &claims[0].fence;
-    ledger.intend_step(fence, Phase::Act, index, &json!({}), at).await.unwrap();
-    ledger.finish_step(fence, Phase::Act, index, StepState::Done, &json!({}), at).await.unwrap();
-    ledger.release_run(fence).await.unwrap();
-}
-
-/// Creates a run whose first step, a wait, is done. The run has not changed anything yet.
-async fn after_a_wait(env: &Environment) -> RequestId {
-    let plan = |plan: &mut Plan| {
-        plan.steps.insert(0, wait(None, 1));
-        plan.verify.conditions.clear();
-    };
-    let id = env.ask_with(SCALE, plan).await;
-    record(env, 0, Timestamp::now()).await;
-    id
-}
-
-#[tokio::test]
-async fn a_run_that_begins_with_a_wait_makes_no_first_change_in_a_freeze() {
-    let freeze = "[[freeze]]\nname = \"stocktaking\"\nfrom = \"0 0 0 * * *\"\nlasts = \"24h\"\n";
-    let env = environment("steps_freeze").await.ruled(freeze);
-    let id = after_a_wait(&env).await;
-    let _runner = env.runner("w1").await;
-    let run = paused(&env, id).await.run.unwrap();
-    let waits_for = run.waits_for.unwrap();
-    assert!(waits_for.starts_with("the freeze \"stocktaking\" ends, "), "{waits_for}");
-    assert_eq!(all_replicas(&env), [2, 2, 2]);
-
-    env.rule("");
-    env.ledger.wake_run(run.id).await.unwrap();
-    let (state, note) = env.end(id).await;
-    assert_eq!((state, all_replicas(&env)), (RequestState::Succeeded, [4, 2, 2]), "{note}");
-}
-
-#[tokio::test]
-async fn a_run_that_begins_with_a_wait_checks_its_plan_again_before_the_first_change() {
-    let env = environment("steps_replan").await;
-    let id = after_a_wait(&env).await;
-    env.practice.apply(deployment("checkout", 3, "shop/app:1"));
-    let _runner = env.runner("w1").await;
-    let (state, note) = env.end(id).await;
-    assert_eq!((state, env.view(id).await.request.revision), (RequestState::Succeeded, 2), "{note}");
-    assert_eq!(env.keys(), [format!("{id}/2/act/0")], "only the new plan was allowed");
-}
-
-#[tokio::test]
-async fn a_run_that_begins_with_a_wait_makes_no_first_change_after_its_approval_has_expired() {
-    let env = environment("steps_expired").await;
-    let Request { id, ask, plan, digest, decision, policy, .. } =
-        env.planned(SCALE, |plan| plan.steps.insert(0, wait(None, 1))).await;
-    let asked = Timestamp::now() - SignedDuration::from_secs(APPROVAL_LASTS_S + 60);
-    env.submit(&Request::new(id, ask, MaskedPlanWithDigest { plan, digest }, decision, policy, asked)).await;
-    record(&env, 0, asked + SignedDuration::from_secs(1)).await;
-    let _runner = env.runner("w1").await;
-    let (state, note) = env.end(id).await;
-    assert_eq!((state, all_replicas(&env)), (RequestState::Failed, [2, 2, 2]), "{note}");
-    assert!(note.contains("its approval expired"), "{note}");
 }
 
 #[tokio::test]
@@ -276,126 +172,6 @@ async fn nothing_before_a_point_of_no_return_is_undone() {
 }
 
 #[tokio::test]
-async fn a_waiting_run_can_be_cancelled() {
-    let env = environment("steps_cancel").await;
-    let id = ask(&env, vec![wait(has_replicas("cart", 3), 3600)], Flow::default()).await;
-    let _runner = env.runner("w1").await;
-    paused(&env, id).await;
-    env.cancel(id).await;
-    let note = env.ends(id, RequestState::Cancelled).await;
-    assert!(
-        note.contains("step 1 of 2 (change Deployment checkout) was done and remains in effect"),
-        "{note}"
-    );
-}
-
-#[tokio::test]
-async fn runs_that_wait_for_a_silent_cluster_do_not_delay_others() {
-    let env = environment("steps_silent").await;
-    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let config = json!({
-        "name": "silent", "server": format!("http://{}", silent.local_addr().unwrap()), "timeout_s": 1000,
-    });
-    let stuck = ask(&env, vec![wait(has_replicas("cart", 3), 3600)], Flow::default()).await;
-    let now = Timestamp::now();
-    let claim = env.ledger.claim_runs("w0", Duration::from_secs(9), 9, now).await.unwrap().remove(0);
-    let conditions = vec![Condition::Live { until: has_replicas("cart", 3), fails: None, show: None }];
-    let watch = PolledConditions { cluster: "silent".into(), person: claim.request.ask.person, conditions };
-    let until = RunWait::new("the cart has grown", now, now + SignedDuration::from_hours(1));
-    let until = RunWait { watch: Some(watch), due_at: now, ..until };
-    env.ledger.pause_run(&claim.fence, &until, now).await.unwrap();
-
-    let mut parts = env.parts();
-    parts.configs.push(serde_json::from_value(config).unwrap());
-    let _runner = parts.runner("w1", Duration::from_secs(1)).await;
-    let other = env
-        .ask_with("scale deploy/stock 3", |plan| plan.steps.push(wait(has_replicas("cart", 3), 3600)))
-        .await;
-    paused(&env, other).await;
-    env.practice.apply(deployment("cart", 3, "shop/app:1"));
-    env.ends(other, RequestState::Succeeded).await;
-    assert!(!env.view(stuck).await.request.state.is_final());
-}
-
-#[tokio::test]
-async fn a_temporary_change_is_taken_back_at_its_end_after_a_failure_and_when_it_is_cancelled() {
-    let env = environment("steps_temporary").await;
-    let flow = Flow { undo: UndoWhen::Always, ..Flow::default() };
-    let _runner = env.runner("w1").await;
-    let id = ask(&env, vec![scale("cart", 3), wait(None, 1)], flow.clone()).await;
-    let (state, note) = env.end(id).await;
-    assert_eq!((state, all_replicas(&env)), (RequestState::Succeeded, [2, 2, 2]), "{note}");
-
-    let id = ask(&env, vec![scale("cart", 3), scale("stock", -1), wait(None, 3600)], flow.clone()).await;
-    let (state, note) = env.end(id).await;
-    assert_eq!((state, all_replicas(&env)), (RequestState::RolledBack, [2, 2, 2]), "{note}");
-    assert!(note.starts_with("step 3 failed"), "{note}");
-
-    let id = ask(&env, vec![scale("cart", 3), wait(None, 3600)], flow).await;
-    paused(&env, id).await;
-    assert_eq!(all_replicas(&env), [4, 3, 2]);
-    env.cancel(id).await;
-    let (state, note) = env.end(id).await;
-    assert_eq!((state, all_replicas(&env)), (RequestState::Succeeded, [2, 2, 2]), "{note}");
-}
-
-#[tokio::test]
-async fn a_temporary_change_of_a_deleted_deployment_does_not_stay() {
-    let env = environment("steps_temporary_deleted").await;
-    let _runner = env.runner("w1").await;
-    let flow = Flow { undo: UndoWhen::Always, ..Flow::default() };
-    let id = ask(&env, vec![wait(has_replicas("cart", 3), 3600), wait(None, 3600)], flow).await;
-    paused(&env, id).await;
-    assert!(env.practice.delete("apps/v1", "Deployment", Some(NAMESPACE), "checkout"));
-    env.cancel(id).await;
-    let note = env.ends(id, RequestState::Failed).await;
-    assert!(note.starts_with("Deployment checkout no longer exists, so there is nothing to undo"), "{note}");
-}
-
-#[tokio::test]
-async fn a_temporary_change_outlasts_a_brief_refusal_and_calls_people_after_a_long_one() {
-    let env = environment("steps_temporary_refused").await;
-    let _runner = env.runner("w1").await;
-    for (refusals, end, replicas) in [(3, RequestState::Succeeded, 2), (u32::MAX, RequestState::Unknown, 3)] {
-        let id = env.ask("scale deploy/checkout 3 --for 1h").await;
-        let is_in_effect = async || {
-            let view = env.view(id).await;
-            view.request.plan.temporary_until(&view.steps).and(view.run?.waits_for)
-        };
-        eventually("the change", is_in_effect).await;
-        env.practice.faults().fail_next(refusals, 403);
-        env.cancel(id).await;
-        if end == RequestState::Unknown {
-            let says_so = async || {
-                let is_counted = env.ledger.gauges().await.unwrap().overdue_undos == 1;
-                let progress = env.view(id).await.run?.progress;
-                progress.filter(|line| is_counted && line.starts_with("Not undone yet"))
-            };
-            eventually("the progress line and the gauge", says_so).await;
-        }
-        let (state, note) = env.end(id).await;
-        assert_eq!((state, env.replicas("checkout")), (end, replicas), "{note}");
-        let failure = (end == RequestState::Unknown).then_some(ledger::RunFailure::UndoFailed);
-        assert_eq!(env.view(id).await.request.failure, failure, "{note}");
-    }
-}
-
-#[tokio::test]
-async fn a_second_temporary_change_of_the_same_field_is_refused() {
-    let env = environment("steps_temporary_twice").await;
-    let _runner = env.runner("w1").await;
-    let id = env.ask("scale deploy/checkout 4 --for 1h").await;
-    paused(&env, id).await;
-    for line in
-        ["scale deploy/checkout 6 --for 2h", "drill bad-image deploy/checkout", "scale deploy/checkout 4"]
-    {
-        let why = env.refused(line).await;
-        assert!(why.contains(&format!("request {}", id.short())), "{line}: {why}");
-    }
-    env.planned("set-image deploy/checkout app=shop/app:2 --for 2h", |_| {}).await;
-}
-
-#[tokio::test]
 async fn other_items_continue_after_one_has_failed() {
     let env = environment("steps_items").await;
     let item = |name: &str, steps: &[u32]| Item { name: name.into(), steps: steps.to_vec() };
@@ -435,25 +211,6 @@ async fn a_step_of_a_failed_item_does_not_run_after_its_worker_died_while_skippi
     let (state, note) = env.end(id).await;
     assert_eq!((state, all_replicas(&env)), (RequestState::Succeeded, [2, 2, 3]), "{note}");
     assert_eq!(env.view(id).await.steps[2].state, StepState::Skipped);
-}
-
-#[tokio::test]
-async fn a_waiting_run_leaves_its_target_to_a_break_glass_request_until_a_person_continues_it() {
-    let env = environment("steps_aside").await;
-    let id = ask(&env, vec![wait(has_replicas("cart", 3), 3600), scale("stock", 3)], Flow::default()).await;
-    let _runner = env.runner("w1").await;
-    paused(&env, id).await;
-    let mut urgent = env.planned("restart deploy/checkout", |_| {}).await;
-    urgent.ask.break_glass = true;
-    env.submit(&urgent).await;
-    assert_eq!(env.end(urgent.id).await.0, RequestState::Succeeded);
-
-    env.practice.apply(deployment("cart", 3, "shop/app:1"));
-    assert_eq!(asked(&env, id).await.asks, QuestionKind::Paused { by: urgent.id });
-    assert_eq!(env.ledger.due_runs().await.unwrap(), [], "only a person wakes it");
-    answer(&env, id, "ann", RunChoice::Retry, None).await;
-    env.ends(id, RequestState::Succeeded).await;
-    assert_eq!(all_replicas(&env), [4, 3, 3]);
 }
 
 #[tokio::test]

@@ -3,12 +3,14 @@
 
 use actions::catalogue;
 use actions::policy::{Access, CLUSTERS, Scope};
-use heal::incident::Group;
+use ledger::incident::Group;
 use ledger::{Decision, ObjectRef, Person, QuestionKind, Request, RequestView, Target};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// The permissions that a reader needs. The default guard admits everybody in the policy file.
+/// A guard with an unknown field cannot be parsed. So during an upgrade, an older replica never
+/// shows a card whose new permission it cannot check.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Guard {

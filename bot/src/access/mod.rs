@@ -20,8 +20,8 @@ use actions::{
     policy::{Access, IncidentAction, Policy, Principal, Scope},
 };
 use futures::future::join_all;
-use heal::incident::{Handling, Incident};
 use jiff::Timestamp;
+use ledger::incident::{Handling, Incident};
 use ledger::{
     Actor, Entry, EntryFilter, IncidentFilter, IncidentId, LedgerError, Refusal, Request, RequestFilter,
     RequestId, RequestState, RequestView, RoomId,
@@ -64,11 +64,11 @@ impl App {
     /// Whether everybody in a chat room may read a guarded text. The readers are the members of the
     /// room's groups, or by default everybody in the policy file. Always true for direct messages
     /// and the console.
-    pub fn room_may_read(&self, place: &RoomId, guard: &Guard, now: Timestamp) -> bool {
-        if guard.is_open() || place.platform() == "console" || is_direct(place) {
+    pub fn room_may_read(&self, room: &RoomId, guard: &Guard, now: Timestamp) -> bool {
+        if guard.is_open() || room.platform() == "console" || is_direct(room) {
             return true;
         }
-        self.all_may_read(self.config.room(place).and_then(|room| room.groups.as_ref()), guard, now)
+        self.all_may_read(self.config.room(room).and_then(|settings| settings.groups.as_ref()), guard, now)
     }
 
     /// Whether all members of these groups may read a guarded text. `None` stands for everybody in
@@ -132,27 +132,27 @@ impl App {
 
     /// Returns the card as a chat room may see it. If somebody in the room may not read the card,
     /// falls back to its attached incident, or else to just its title, cluster and link.
-    pub fn card_in(&self, place: &RoomId, card: Card, now: Timestamp) -> Card {
-        let card = match self.config.room(place) {
-            Some(room) => with_allowed_buttons(room, card),
+    pub fn card_in(&self, room: &RoomId, card: Card, now: Timestamp) -> Card {
+        let card = match self.config.room(room) {
+            Some(settings) => with_allowed_buttons(settings, card),
             None => card,
         };
-        readable_card(card.clone(), &|guard| self.room_may_read(place, guard, now))
+        readable_card(card.clone(), &|guard| self.room_may_read(room, guard, now))
             .unwrap_or_else(|| title_and_link(card))
     }
 
     /// Returns the parts of a card that every possible reader of a direct conversation may read.
     /// Use it if Petrel does not know who is in the conversation.
-    pub fn card_for_anybody_in(&self, place: &RoomId, card: Card, now: Timestamp) -> Option<Card> {
-        let groups = self.config.room(place).and_then(|room| room.groups.as_ref());
+    pub fn card_for_anybody_in(&self, room: &RoomId, card: Card, now: Timestamp) -> Option<Card> {
+        let groups = self.config.room(room).and_then(|settings| settings.groups.as_ref());
         readable_card(card, &|guard| self.all_may_read(groups, guard, now))
     }
 
     /// Whether everybody in a room may read a whole answer. If not, Petrel sends the answer only to
     /// the person who asked.
-    pub fn is_for_room(&self, place: &RoomId, guard: &Guard, now: Timestamp) -> bool {
-        guard.parts().all(|(_, access)| self.room_may_read(place, &access.clone().into(), now))
-            && self.room_may_read(place, guard, now)
+    pub fn is_for_room(&self, room: &RoomId, guard: &Guard, now: Timestamp) -> bool {
+        guard.parts().all(|(_, access)| self.room_may_read(room, &access.clone().into(), now))
+            && self.room_may_read(room, guard, now)
     }
 
     /// Returns the clusters that `who` may know about, in two groups: those shown in lists and
@@ -364,8 +364,8 @@ impl<T> Page<T> {
     }
 }
 
-pub fn is_direct(place: &RoomId) -> bool {
-    match (place.platform(), place.room().split_once(':')) {
+pub fn is_direct(room: &RoomId) -> bool {
+    match (room.platform(), room.local_id().split_once(':')) {
         ("slack", Some((_, channel))) => channel.starts_with('D'),
         ("discord", Some((guild, _))) => guild == crate::config::discord::DIRECT,
         _ => false,
@@ -486,7 +486,7 @@ mod tests {
 
     #[test]
     fn only_direct_messages_are_direct() {
-        let direct = |place: &str| is_direct(&RoomId(place.into()));
+        let direct = |room: &str| is_direct(&RoomId(room.into()));
         assert!(direct("slack:T1:D9") && direct("discord:dm:9"));
         assert!(!direct("slack:T1:C9") && !direct("discord:100:9") && !direct("console:dm"));
     }

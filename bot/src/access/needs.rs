@@ -4,8 +4,8 @@
 use super::guard::{self, Guard};
 use crate::app::App;
 use actions::policy::{IncidentAction, Principal};
-use heal::incident::{Handling, Incident, Silence};
 use jiff::{SignedDuration, Timestamp};
+use ledger::incident::{Handling, Incident, Silence};
 use ledger::{
     Decision, IncidentFilter, LedgerError, QuestionKind, Quorum, Request, RequestState, RequestView,
 };

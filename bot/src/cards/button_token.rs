@@ -4,7 +4,7 @@
 //! A token is neither secret nor signed. Forging a token gains nothing, because the gate checks the
 //! permissions for every click.
 
-use crate::cards::card::{Button, Card};
+use crate::cards::{button::Button, card::Card};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use ledger::{Digest, SubjectId};
 use sha2::{Digest as _, Sha256};

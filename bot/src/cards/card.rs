@@ -1,284 +1,17 @@
 //! A platform-neutral chat message. Parts of every text come from people and clusters, so each
 //! interface must escape all of it. The only markup is backticks around commands and names (see
-//! [`pieces`]). Interfaces format them as code only in [`Card::text`], [`Card::footer`] and the
-//! labels of buttons. Text from people or clusters must have no backticks in these places, or its
-//! author could make it look like a command that Petrel suggests (G12).
+//! [`super::pieces`]). Interfaces format them as code only in [`Card::text`], [`Card::footer`] and
+//! the labels of buttons. Text from people or clusters must have no backticks in these places, or
+//! its author could make it look like a command that Petrel suggests (G12).
 
-use super::visible;
+use super::{
+    button::Button,
+    field::{GuardedField, KEY_FIELDS},
+    table::Table,
+};
 use crate::access::guard::{Guard, GuardedPart};
 use actions::policy::Access;
 use serde::{Deserialize, Serialize};
-use std::iter;
-
-/// The colour of a card, which shows how urgent it is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Tone {
-    /// An answer, or a request or incident that ended without a result.
-    Neutral,
-    /// A person should act.
-    Waiting,
-    Working,
-    Good,
-    Bad,
-    /// A person must act now.
-    Urgent,
-}
-
-/// The cluster that a card is about. Interfaces must always show this badge.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClusterBadge {
-    pub name: String,
-    pub production: bool,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StepLine {
-    pub state: StepLineState,
-    /// A description such as `change Deployment checkout`.
-    pub text: String,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum StepLineState {
-    Waiting,
-    Working,
-    Done,
-    Failed,
-    /// The step was skipped, or its request ended before it.
-    #[serde(rename = "not_run")]
-    NotRun,
-    /// Also stands for the states of newer versions of Petrel.
-    #[serde(other)]
-    Unknown,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Table {
-    pub header: Vec<String>,
-    pub rows: Vec<Vec<String>>,
-    /// A path in the console for each row, which the first cell of the row links to. Empty if the
-    /// rows have no links.
-    #[serde(default)]
-    pub links: Vec<String>,
-}
-
-impl Table {
-    /// Creates a table, or returns `None` if there are no rows. `links` can be empty.
-    pub fn new(
-        header: &[&str],
-        rows: impl IntoIterator<Item = Vec<String>>,
-        links: impl IntoIterator<Item = String>,
-    ) -> Option<Table> {
-        let rows: Vec<_> = rows.into_iter().collect();
-        let header = header.iter().map(ToString::to_string).collect();
-        (!rows.is_empty()).then(|| Table { header, rows, links: links.into_iter().collect() })
-    }
-
-    /// Returns the header and the rows as text with aligned columns.
-    pub fn columns(&self) -> String {
-        let cells = |row: &Vec<String>| row.iter().map(|cell| visible::line(cell).into_owned()).collect();
-        let rows: Vec<Vec<String>> = iter::once(&self.header).chain(&self.rows).map(cells).collect();
-        let mut widths = vec![0; rows.iter().map(Vec::len).max().unwrap_or(0)];
-        for row in &rows {
-            for (width, cell) in widths.iter_mut().zip(row) {
-                *width = cell.chars().count().max(*width);
-            }
-        }
-        let line = |row: &Vec<String>| {
-            let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}"));
-            cells.collect::<Vec<_>>().join("  ").trim_end().to_string()
-        };
-        rows.iter().map(line).collect::<Vec<_>>().join("\n")
-    }
-
-    /// Returns the first cell and the path of each row that has a link. Interfaces whose tables
-    /// cannot contain links list these below the table. Skips rows with characters that a platform
-    /// could read as markup.
-    pub fn row_links(&self) -> impl Iterator<Item = (&str, &str)> {
-        let plain = |text: &str, also: &str| {
-            (1..=200).contains(&text.len())
-                && text.chars().all(|c| c.is_ascii_alphanumeric() || also.contains(c))
-        };
-        let rows = self.rows.iter().zip(&self.links);
-        let pairs = rows.filter_map(|(row, path)| Some((row.first()?.as_str(), path.as_str())));
-        pairs.filter(move |(says, path)| plain(says, "-") && path.starts_with('/') && plain(path, "/-"))
-    }
-}
-
-/// A picture that the ledger stores as SVG and PNG.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Picture {
-    pub id: ledger::PictureId,
-    pub alt: String,
-}
-
-/// A monospaced block of text.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Code {
-    pub language: CodeLanguage,
-    pub text: String,
-}
-
-impl Code {
-    pub fn plain(text: String) -> Code {
-        Code { language: CodeLanguage::Text, text }
-    }
-
-    pub fn diff(text: String) -> Code {
-        Code { language: CodeLanguage::Diff, text }
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum CodeLanguage {
-    Diff,
-    /// Also stands for the languages of newer versions of Petrel.
-    #[serde(other)]
-    Text,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum ButtonStyle {
-    Primary,
-    Danger,
-    /// Also stands for the styles of newer versions of Petrel.
-    #[serde(other)]
-    Plain,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Button {
-    /// The button's id, unique on its card. For a decision, the id names the decision, such as
-    /// `approve`.
-    pub id: String,
-    pub label: String,
-    pub style: ButtonStyle,
-    pub wants_reason: bool,
-    /// The form asks the person to type this text, which is the name of a protected cluster.
-    pub wants_typed: Option<String>,
-    /// The command that a click sends, as if the person had typed it. If there is no command, a
-    /// click is a decision on [`Card::subject`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub line: Option<String>,
-    /// The console page that a click opens.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub link: Option<String>,
-    /// Readers see the button only if they may read this part of the card.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub part: Option<GuardedPart>,
-}
-
-/// The action that a click triggers if the button has neither a command nor a link.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ButtonAction {
-    Approve,
-    Deny,
-    Cancel,
-    Retry,
-    Skip,
-    Undo,
-    PullRequest,
-    Details,
-    TakeOver,
-    HandBack,
-    Silence,
-    AcceptDrift,
-    Restore,
-}
-
-impl ButtonAction {
-    const ALL: [ButtonAction; 13] = [
-        ButtonAction::Approve,
-        ButtonAction::Deny,
-        ButtonAction::Cancel,
-        ButtonAction::Retry,
-        ButtonAction::Skip,
-        ButtonAction::Undo,
-        ButtonAction::PullRequest,
-        ButtonAction::Details,
-        ButtonAction::TakeOver,
-        ButtonAction::HandBack,
-        ButtonAction::Silence,
-        ButtonAction::AcceptDrift,
-        ButtonAction::Restore,
-    ];
-
-    /// Returns the id of the action's button. Ids never change, because posted cards contain them.
-    pub fn id(self) -> &'static str {
-        match self {
-            ButtonAction::Approve => "approve",
-            ButtonAction::Deny => "deny",
-            ButtonAction::Cancel => "cancel",
-            ButtonAction::Retry => "retry",
-            ButtonAction::Skip => "skip",
-            ButtonAction::Undo => "undo",
-            ButtonAction::PullRequest => "pull-request",
-            ButtonAction::Details => "details",
-            ButtonAction::TakeOver => "take",
-            ButtonAction::HandBack => "give-back",
-            ButtonAction::Silence => "silence",
-            ButtonAction::AcceptDrift => "drift-accept",
-            ButtonAction::Restore => "restore",
-        }
-    }
-
-    /// Returns the action of the button with this id.
-    pub fn of(id: &str) -> Option<ButtonAction> {
-        ButtonAction::ALL.into_iter().find(|action| action.id() == id)
-    }
-
-    pub fn is_about_incident(self) -> bool {
-        matches!(self, ButtonAction::TakeOver | ButtonAction::HandBack | ButtonAction::Silence)
-    }
-}
-
-impl Button {
-    pub fn new(id: &str, label: &str, style: ButtonStyle) -> Button {
-        Button {
-            id: id.into(),
-            label: label.into(),
-            style,
-            wants_reason: false,
-            wants_typed: None,
-            line: None,
-            link: None,
-            part: None,
-        }
-    }
-
-    pub fn command(id: &str, label: &str, line: String) -> Button {
-        Button { line: Some(line), ..Button::new(id, label, ButtonStyle::Plain) }
-    }
-
-    pub fn action(action: ButtonAction, label: &str, style: ButtonStyle) -> Button {
-        Button::new(action.id(), label, style)
-    }
-
-    pub fn is(&self, action: ButtonAction) -> bool {
-        self.id == action.id()
-    }
-}
-
-/// What the console's menu says about an unread card. It contains only parts of the card's title,
-/// so it needs no permission of its own (G13).
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "kind", rename_all = "kebab-case")]
-pub enum UnreadSummary {
-    /// Tells the requester what has happened to their request.
-    Update {
-        change: String,
-        /// A few words without the approvers, such as `done in 5 s`.
-        result: String,
-        /// The request was denied, and [`Card::text`] is the reason.
-        is_denial: bool,
-    },
-    /// Tells everybody but the requester that a break-glass request has a run.
-    BreakGlass { change: String },
-}
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Card {
@@ -429,139 +162,104 @@ impl Card {
     }
 }
 
-pub const IMPACT: &str = "Impact";
-pub const WARNING: &str = "Warning";
-pub const TAKEN_OVER: &str = "Taken over";
-pub const STARTS: &str = "Starts";
-pub const WHY: &str = "Why";
-pub const REQUESTED_BY: &str = "Requested by";
-pub const ERROR_BUDGET: &str = "Error budget";
-pub const ON_CALL_NOW: &str = "On call now";
-pub const CAN_APPROVE: &str = "Can approve";
-/// Labels of the fields that approvers need for their decision.
-const KEY_FIELDS: [&str; 8] =
-    [IMPACT, WARNING, STARTS, WHY, REQUESTED_BY, ERROR_BUDGET, ON_CALL_NOW, CAN_APPROVE];
-
-/// A field that needs an extra permission. A stored card identifies the field only by its label,
-/// because earlier versions of Petrel read a field as a pair of texts and hide it by its label.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum GuardedField {
-    /// The pod of the shown log lines.
-    LogOf,
-    Fix,
-    WhyFixesStopped,
-    ChangedBefore,
-    ChangedSince,
-    HelpedBefore,
-    /// Another request for the same target that waits for approval.
-    EarlierRequest,
-    /// The person who has taken over the incident of a fix that waits for approval.
-    TakenOver,
-    /// The Kubernetes warning events of a workload that a request verifies.
-    Warnings,
+/// The colour of a card, which shows how urgent it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Tone {
+    /// An answer, or a request or incident that ended without a result.
+    Neutral,
+    /// A person should act.
+    Waiting,
+    Working,
+    Good,
+    Bad,
+    /// A person must act now.
+    Urgent,
 }
 
-impl GuardedField {
-    /// Do not change a label: during an upgrade, the previous version would show the field to
-    /// everybody.
-    fn label(self) -> &'static str {
-        match self {
-            GuardedField::LogOf => "Log of",
-            GuardedField::Fix => "Fix",
-            GuardedField::WhyFixesStopped => "Why fixes stopped",
-            GuardedField::ChangedBefore => "Changed shortly before",
-            GuardedField::ChangedSince => "Changed since",
-            GuardedField::HelpedBefore => "Helped before",
-            GuardedField::EarlierRequest => "Earlier request",
-            GuardedField::Warnings => "Kubernetes warnings",
-            GuardedField::TakenOver => TAKEN_OVER,
-        }
+/// The cluster that a card is about. Interfaces must always show this badge.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterBadge {
+    pub name: String,
+    pub production: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StepLine {
+    pub state: StepLineState,
+    /// A description such as `change Deployment checkout`.
+    pub text: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum StepLineState {
+    Waiting,
+    Working,
+    Done,
+    Failed,
+    /// The step was skipped, or its request ended before it.
+    #[serde(rename = "not_run")]
+    NotRun,
+    /// Also stands for the states of newer versions of Petrel.
+    #[serde(other)]
+    Unknown,
+}
+
+/// A picture that the ledger stores as SVG and PNG.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Picture {
+    pub id: ledger::PictureId,
+    pub alt: String,
+}
+
+/// A monospaced block of text.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Code {
+    pub language: CodeLanguage,
+    pub text: String,
+}
+
+impl Code {
+    pub fn plain(text: String) -> Code {
+        Code { language: CodeLanguage::Text, text }
     }
 
-    /// Returns the field with this label, or `None` if the field needs no extra permission.
-    fn of(label: &str) -> Option<GuardedField> {
-        use GuardedField::*;
-        // Cards of earlier versions have this label.
-        if label == "Reason" {
-            return Some(WhyFixesStopped);
-        }
-        let all = [
-            LogOf,
-            Fix,
-            WhyFixesStopped,
-            ChangedBefore,
-            ChangedSince,
-            HelpedBefore,
-            EarlierRequest,
-            TakenOver,
-            Warnings,
-        ];
-        all.into_iter().find(|field| field.label() == label)
-    }
-
-    fn part(self) -> GuardedPart {
-        match self {
-            GuardedField::LogOf => GuardedPart::Log,
-            GuardedField::Warnings => GuardedPart::Events,
-            GuardedField::Fix | GuardedField::WhyFixesStopped => GuardedPart::Fix,
-            GuardedField::ChangedBefore
-            | GuardedField::ChangedSince
-            | GuardedField::HelpedBefore
-            | GuardedField::EarlierRequest
-            | GuardedField::TakenOver => GuardedPart::Past,
-        }
-    }
-
-    /// Whether a reader needs the field to decide what to do.
-    fn is_key_field(self) -> bool {
-        !matches!(self, GuardedField::LogOf | GuardedField::Fix)
+    pub fn diff(text: String) -> Code {
+        Code { language: CodeLanguage::Diff, text }
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Piece<'a> {
-    Words(&'a str),
-    /// A command or a name, without its backticks. Interfaces format it as code.
-    Code(&'a str),
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum CodeLanguage {
+    Diff,
+    /// Also stands for the languages of newer versions of Petrel.
+    #[serde(other)]
+    Text,
 }
 
-/// Splits a text into plain text and code between backticks. An unmatched backtick on a line and a
-/// run of several backticks remain plain text.
-pub fn pieces(text: &str) -> Vec<Piece<'_>> {
-    let mut found = Vec::new();
-    let (mut start, mut from) = (0, 0);
-    while let Some(open) = text[from..].find('`').map(|at| from + at) {
-        let inside = &text[open + 1..];
-        let close = inside.find(['`', '\n']).filter(|close| inside[*close..].starts_with('`'));
-        match close {
-            Some(close) if !inside[..close].trim().is_empty() && !inside[close + 1..].starts_with('`') => {
-                found.push(Piece::Words(&text[start..open]));
-                found.push(Piece::Code(&inside[..close]));
-                (start, from) = (open + close + 2, open + close + 2);
-            }
-            _ => from = open + 1 + inside.find(|c| c != '`').unwrap_or(inside.len()),
-        }
-    }
-    found.push(Piece::Words(&text[start..]));
-    found.retain(|piece| *piece != Piece::Words(""));
-    found
-}
-
-/// Replaces backticks with quotation marks, for places that show no code.
-pub fn quoted(text: &str) -> String {
-    let drawn = pieces(text).into_iter().map(|piece| match piece {
-        Piece::Words(words) => words.to_string(),
-        Piece::Code(code) => format!("“{code}”"),
-    });
-    drawn.collect()
+/// What the console's menu says about an unread card. It contains only parts of the card's title,
+/// so it needs no permission of its own (G13).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "kebab-case")]
+pub enum UnreadSummary {
+    /// Tells the requester what has happened to their request.
+    Update {
+        change: String,
+        /// A few words without the approvers, such as `done in 5 s`.
+        result: String,
+        /// The request was denied, and [`Card::text`] is the reason.
+        is_denial: bool,
+    },
+    /// Tells everybody but the requester that a break-glass request has a run.
+    BreakGlass { change: String },
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use Piece::{Code, Words};
     use actions::policy::Scope;
-    use proptest::prelude::*;
 
     #[test]
     fn a_guarded_field_has_a_stable_label_and_adds_its_permission_to_the_guard() {
@@ -599,37 +297,5 @@ mod tests {
         let again = |json| serde_json::json!(serde_json::from_value::<Card>(json).unwrap());
         assert_eq!(again(stored("diff", "done", "danger")), stored("diff", "done", "danger"));
         assert_eq!(again(stored("new", "new", "new")), stored("text", "unknown", "plain"));
-    }
-
-    #[test]
-    fn text_between_two_backticks_is_code() {
-        assert_eq!(
-            pieces("`requests` lists all; `request 1` one."),
-            [Code("requests"), Words(" lists all; "), Code("request 1"), Words(" one.")]
-        );
-        for prose in ["a ` alone", "`over\nlines`", "```fence```", "``", "` `", ""] {
-            assert!(pieces(prose).iter().all(|piece| matches!(piece, Words(_))), "{prose}");
-        }
-        assert_eq!(quoted("type `help`."), "type “help”.");
-    }
-
-    proptest! {
-        #[test]
-        fn splitting_a_text_loses_nothing(text in "[a-z `\n]{0,30}") {
-            let back = pieces(&text).into_iter().map(|piece| match piece {
-                Words(words) => words.to_string(),
-                Code(code) => format!("`{code}`"),
-            });
-            prop_assert_eq!(back.collect::<String>(), text);
-        }
-    }
-
-    #[test]
-    fn rows_with_possible_markup_have_no_link() {
-        let rows =
-            ["019a-b", "<b>", "[x](y)", "019c", "", "019d"].map(|cell| vec![cell.to_string()]).to_vec();
-        let links = ["/requests/1", "/requests/2", "/requests/3", "//evil.example)", "/requests/5"];
-        let table = Table { header: Vec::new(), rows, links: links.map(String::from).to_vec() };
-        assert_eq!(table.row_links().collect::<Vec<_>>(), [("019a-b", "/requests/1")]);
     }
 }

@@ -4,8 +4,11 @@ use crate::{
     access::{Guard, GuardedPart, guard},
     app::App,
     cards::{
-        card::{Button, ButtonAction, ButtonStyle, Card, GuardedField},
-        draw, objective, picture, request,
+        button::{Button, ButtonAction, ButtonStyle},
+        card::Card,
+        draw,
+        field::GuardedField,
+        objective, picture, request,
     },
     timeline::{self, TimelineLine, TimelineObject, TimelineSubject},
 };

@@ -1,21 +1,28 @@
 //! Platform-neutral messages, their buttons and their pictures.
 
+mod button;
 mod button_token;
 mod card;
 pub mod chart;
 pub mod draw;
+mod field;
 pub mod incident;
 pub mod inspection;
 mod listed;
+mod markup;
 mod objective;
 pub(crate) mod picture;
 pub mod request;
 pub(crate) mod sketch;
+mod table;
 pub mod visible;
 
+pub use button::{Button, ButtonAction, ButtonStyle};
 pub use button_token::{ButtonToken, InvalidButtonToken};
 pub use card::{
-    Button, ButtonAction, ButtonStyle, Card, ClusterBadge, Code, CodeLanguage, GuardedField, Picture, Piece,
-    STARTS, StepLine, StepLineState, TAKEN_OVER, Table, Tone, UnreadSummary, WARNING, pieces, quoted,
+    Card, ClusterBadge, Code, CodeLanguage, Picture, StepLine, StepLineState, Tone, UnreadSummary,
 };
+pub use field::{GuardedField, STARTS, TAKEN_OVER, WARNING};
 pub use listed::ListedRequest;
+pub use markup::{Piece, pieces, quoted};
+pub use table::Table;

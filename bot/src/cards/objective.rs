@@ -1,7 +1,7 @@
 //! Error budgets on the cards of incidents and requests.
 
 use crate::app::App;
-use crate::cards::card::ERROR_BUDGET;
+use crate::cards::field::ERROR_BUDGET;
 use heal::objective::ObjectiveState;
 use ledger::{Target, incident::Group};
 use std::collections::BTreeSet;

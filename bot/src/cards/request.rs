@@ -4,11 +4,16 @@
 use crate::access::needs::wanted_votes;
 use crate::access::{Guard, GuardedPart, guard};
 use crate::app::App;
-use crate::cards::card::{Button, ButtonAction, ButtonStyle, CAN_APPROVE, Card, GuardedField, ON_CALL_NOW};
+use crate::cards::{
+    button::{Button, ButtonAction, ButtonStyle},
+    card::Card,
+    field::{CAN_APPROVE, GuardedField, ON_CALL_NOW},
+};
 use crate::cards::{draw, objective, picture, visible::without_markup};
 use actions::policy::Principal;
-use heal::{incident::Incident, react::incident_of};
+use heal::react::incident_of;
 use jiff::Timestamp;
+use ledger::incident::Incident;
 use ledger::{LedgerError, Request, RequestFilter, RequestState, RequestView, Target};
 
 /// Maximum number of possible approvers that a card names. If there are more, it names their
@@ -31,13 +36,13 @@ pub async fn with_earlier(app: &App, view: &RequestView, now: Timestamp) -> Card
         && !card.finished
         && let Err(error) = name_earlier(app, &view.request, &mut card, now).await
     {
-        tracing::warn!(%error, "could not read the earlier requests for a card");
+        tracing::warn!(%error, "cannot read the earlier requests for a card");
     }
     if let Some(id) = incident_of(&view.request).filter(|_| offers_approval(&card)) {
         match app.ledger.incident(id).await {
             Ok(Some((incident, _))) => warn_of_takeover(&mut card, &view.request, &incident),
             Ok(None) => {}
-            Err(error) => tracing::warn!(%error, "could not read the incident for a card"),
+            Err(error) => tracing::warn!(%error, "cannot read the incident for a card"),
         }
     }
     card
@@ -62,7 +67,7 @@ pub fn warn_of_takeover(card: &mut Card, fix: &Request, incident: &Incident) {
 
 async fn name_earlier(app: &App, own: &Request, card: &mut Card, now: Timestamp) -> Result<(), LedgerError> {
     let filter = RequestFilter { before: Some(own.created_at), ..awaiting(&own.plan.target) };
-    // The requester's direct messages and the API hide no part of the card, so name only what the
+    // The API's answer to the requester hides no earlier request, so name only what the
     // requester may read.
     let is_readable =
         |other: &Request| Guard::request(other).needs.iter().all(|access| card.guard.needs.contains(access));

@@ -3,11 +3,11 @@
 use super::{heal_test, output::print, rules};
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand};
-use heal::event::Event;
 use heal::intake::{self, AllowedClusters, IntakeContext};
 use heal::language::{format, parse};
 use heal::rules::{ConditionResult, RuleFacts, RuleFile, RuleHistory, Rules, Truth};
 use jiff::Timestamp;
+use ledger::event::Event;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 

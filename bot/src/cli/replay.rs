@@ -6,14 +6,15 @@ use crate::database;
 use actions::{cluster::Clusters, shorten};
 use anyhow::{Context as _, Result};
 use clap::Args;
-use heal::event::Event;
-use heal::incident::{End, Handling, HealingAttempt, Incident, past};
+use heal::incident::past;
 use heal::language::ast::RuleCondition;
 use heal::language::parse_duration;
 use heal::react::condition;
-use heal::rules::{ConditionResult, ProposedStep, RuleFacts, RuleVerdict, Rules, Truth};
+use heal::rules::{ConditionResult, RuleFacts, RuleVerdict, Rules, Truth};
 use jiff::{SignedDuration, Timestamp};
 use ledger::Ledger;
+use ledger::event::Event;
+use ledger::incident::{End, Handling, HealingAttempt, Incident, ProposedStep};
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 /// Number of incidents per query.

@@ -45,14 +45,14 @@ pub fn answer_line<'a>(
     app: &'a App,
     id: RequestId,
     actor: &'a Actor,
-    place: Option<&'a RoomId>,
+    room: Option<&'a RoomId>,
     key: &'a str,
     text: &'a str,
     now: Timestamp,
 ) -> BoxFuture<'a, Result<Reply, LedgerError>> {
     let span = trace::part_of(id, debug_span!("answer"));
     Box::pin(async move {
-        let reply = answer(app, id, actor, place, key, text, now).instrument(span).await?;
+        let reply = answer(app, id, actor, room, key, text, now).instrument(span).await?;
         let name = match &reply {
             Reply::Request(request) if request.id == id => &request.plan.action,
             _ => "command",
@@ -77,7 +77,7 @@ pub fn preview<'a>(
             return Ok(Reply::Refused(app.gate.unknown_identity(actor)));
         };
         let (id, action) = (RequestId::new(), command.action);
-        let caller = Caller { actor: actor.clone(), who, place: None, key: format!("{actor}:{id}"), now };
+        let caller = Caller { actor: actor.clone(), who, room: None, key: format!("{actor}:{id}"), now };
         let reply = submit_change(app, id, &caller, command, typed, file.is_some()).await?;
         trace::begin(id, action, actor.kind(), now);
         Ok(reply)
@@ -90,12 +90,12 @@ async fn answer(
     app: &App,
     id: RequestId,
     actor: &Actor,
-    place: Option<&RoomId>,
+    room: Option<&RoomId>,
     key: &str,
     text: &str,
     now: Timestamp,
 ) -> Result<Reply, LedgerError> {
-    let text = command_in(text, place);
+    let text = command_in(text, room);
     people::invalidate_codes(app, actor, attached(text).0, now).await?;
     let code = people::typed_code(text);
     if let Some(code) = code
@@ -109,12 +109,12 @@ async fn answer(
     let text = corrected.as_deref().unwrap_or(text);
     // Log and store the command without its attached file, which only the parser needs.
     let (typed, file) = attached(text);
-    let Some(who) = app.gate.admit(actor, place, typed, now).await? else {
+    let Some(who) = app.gate.admit(actor, room, typed, now).await? else {
         return Ok(Reply::Refused(app.gate.unknown_identity(actor)));
     };
-    let caller = Caller { actor: actor.clone(), who, place: place.cloned(), key: key.to_string(), now };
+    let caller = Caller { actor: actor.clone(), who, room: room.cloned(), key: key.to_string(), now };
     let clusters = app.clusters_for(&caller.who, now);
-    let context = context(app, place, &clusters);
+    let context = context(app, room, &clusters);
     let command = match debug_span!("parse").in_scope(|| parse(text, &context)) {
         Ok(command) => command,
         // Do not offer the corrected command as a button, because a button cannot send the file.
@@ -127,8 +127,8 @@ async fn answer(
             return Ok(Reply::private_error(with_reasons(app, &caller, card)));
         }
     };
-    if let Some(room) = place.and_then(|place| app.config.room(place))
-        && let Some(refused) = not_here(room, &command)
+    if let Some(settings) = room.and_then(|room| app.config.room(room))
+        && let Some(refused) = not_here(settings, &command)
     {
         return Ok(Reply::private(refused));
     }
@@ -251,7 +251,7 @@ async fn submit_change(
             Ok(reply_without_plan(app, caller, card, needs, has_file, suggest_for).await)
         }
         // In a chat, offer a button that asks for the missing reason.
-        SubmitOutcome::Refused(Refusal::NeedsWhy) if caller.place.is_some() && !has_file => {
+        SubmitOutcome::Refused(Refusal::NeedsWhy) if caller.room.is_some() && !has_file => {
             ask_for_reason(app, caller, &ask, &canonical, typed).await
         }
         SubmitOutcome::Refused(refusal) => Ok(Reply::Refused(refusal)),
@@ -270,7 +270,7 @@ async fn reply_without_plan(
 ) -> Reply {
     // Reply privately in a room if the caller may not read the error under the card's guard. API
     // calls always get a public error, which has the HTTP status 422 instead of 400.
-    let is_hidden = caller.place.is_some() && app.may_query(&caller.who, &needs, caller.now).is_err();
+    let is_hidden = caller.room.is_some() && app.may_query(&caller.who, &needs, caller.now).is_err();
     let reply: fn(Card) -> Reply = if is_hidden {
         Reply::private_error
     } else {
@@ -449,7 +449,7 @@ async fn record(
 ) -> Result<(), LedgerError> {
     let took = started.elapsed();
     app.metrics.query(took);
-    let body = json!({ "line": canonical, "place": caller.place, "duration_ms": u64::try_from(took.as_millis()).unwrap_or(u64::MAX) });
+    let body = json!({ "line": canonical, "place": caller.room, "duration_ms": u64::try_from(took.as_millis()).unwrap_or(u64::MAX) });
     app.ledger.record(kind, caller.actor.as_str(), None, &body, caller.now).await?;
     Ok(())
 }

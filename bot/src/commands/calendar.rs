@@ -7,9 +7,9 @@ use crate::app::App;
 use crate::calendar::{CalendarEntry, maintenance_access};
 use crate::cards::{Card, Table, Tone, draw, visible::without_markup};
 use actions::policy::{Access, IncidentAction, PlannedStart, Scope};
-use heal::incident::{Matcher, Silence};
 use jiff::SignedDuration;
 use ledger::HealingEntry;
+use ledger::incident::{Matcher, Silence};
 use serde_json::json;
 use uuid::Uuid;
 

@@ -48,7 +48,7 @@ pub async fn explain(
     };
     let groups = if who.groups.is_empty() { "no groups".to_string() } else { who.groups.join(", ") };
     let mut lines = vec![format!("{actor} is {} ({groups})", who.person)];
-    let caller = Caller { actor: actor.clone(), who, place: None, key: RequestId::new().to_string(), now };
+    let caller = Caller { actor: actor.clone(), who, room: None, key: RequestId::new().to_string(), now };
     let ask = match ask_from_person(&app.policy.current(), &caller, parsed, command) {
         Ok(ask) => ask,
         Err(refusal) => {

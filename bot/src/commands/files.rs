@@ -22,7 +22,7 @@ pub fn event(text: String, urls: Vec<String>) -> ChatEvent {
 }
 
 /// Downloads the files and joins them like YAML documents. The error is a sentence for people.
-pub async fn download(config: &Config, place: &RoomId, urls: &[String]) -> Result<String, String> {
+pub async fn download(config: &Config, room: &RoomId, urls: &[String]) -> Result<String, String> {
     if urls.len() > MAX_FILES {
         return Err(format!("A command can have at most {MAX_FILES} files"));
     }
@@ -30,7 +30,7 @@ pub async fn download(config: &Config, place: &RoomId, urls: &[String]) -> Resul
     let client = client.map_err(|error| format!("Petrel cannot download files: {error}"))?;
     let mut texts = Vec::new();
     for url in urls {
-        let source = source(config, place, url).ok_or("Petrel does not download files from this address")?;
+        let source = source(config, room, url).ok_or("Petrel does not download files from this address")?;
         texts.push(one(&client, url, source).await?);
     }
     Ok(texts.join("\n---\n"))
@@ -45,7 +45,7 @@ enum FilePlatform<'a> {
 
 async fn one(client: &Client, url: &str, source: FilePlatform<'_>) -> Result<String, String> {
     let lost = |error: reqwest::Error| {
-        tracing::warn!(error = %error.without_url(), "could not download an attached file");
+        tracing::warn!(error = %error.without_url(), "cannot download an attached file");
         "The attached file cannot be downloaded. Send it again, or paste it below the command".to_string()
     };
     let mut call = client.get(url);
@@ -60,13 +60,13 @@ async fn one(client: &Client, url: &str, source: FilePlatform<'_>) -> Result<Str
 
 /// Returns the chat platform that hosts a file, or `None` if the URL does not belong to the room's
 /// platform. This check stops a forged message from sending Petrel's token to another server.
-fn source<'a>(config: &'a Config, place: &RoomId, url: &str) -> Option<FilePlatform<'a>> {
+fn source<'a>(config: &'a Config, room: &RoomId, url: &str) -> Option<FilePlatform<'a>> {
     let url = Url::parse(url).ok()?;
     let is_at = |base: &str, host: &str| {
         let test = is_loopback(base) && Url::parse(base).is_ok_and(|base| base.origin() == url.origin());
         test || url.scheme() == "https" && url.host_str() == Some(host) && url.port().is_none()
     };
-    match place.platform() {
+    match room.platform() {
         "slack" => {
             let slack = config.slack.as_ref()?;
             let api = Url::parse(&slack.api_url).ok()?;

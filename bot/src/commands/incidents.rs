@@ -7,9 +7,9 @@ use super::reply::{Caller, CommandResult, Reply, Stop};
 use crate::access::guard::{self, Guard};
 use crate::app::App;
 use crate::cards::{self, Card, Table, Tone, draw};
-use heal::incident::{CircuitBreaker, Handling, Incident, Silence};
 use heal::react::people::{Intervention, silence_of};
 use jiff::SignedDuration;
+use ledger::incident::{CircuitBreaker, Handling, Incident, Silence};
 use ledger::{IncidentFilter, IncidentId, RequestId};
 
 const MAX_INCIDENTS: u32 = 50;

@@ -24,7 +24,7 @@ fn error_reply(title: impl Into<String>, text: impl Into<String>) -> Stop {
 
 pub async fn inspect(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     let clusters = app.clusters_for(&caller.who, caller.now);
-    let name = command.text(CLUSTER).or(context(app, caller.place.as_ref(), &clusters).cluster);
+    let name = command.text(CLUSTER).or(context(app, caller.room.as_ref(), &clusters).cluster);
     let known = clusters.0.iter().find(|known| Some(known.as_str()) == name);
     let cluster = known.and_then(|name| app.clusters.get(name).ok());
     let cluster = cluster.ok_or_else(|| {
@@ -51,7 +51,7 @@ pub async fn inspect(app: &App, caller: &Caller, command: &OwnLine) -> CommandRe
     };
     let results = match tokio::time::timeout(DEADLINE, run(app, &cluster, &selection, caller.now)).await {
         Ok(Ok(results)) => results,
-        Ok(Err(error)) => return Ok(failed(format!("Could not inspect {}: {error}", cluster.name()))),
+        Ok(Err(error)) => return Ok(failed(format!("Cannot inspect {}: {error}", cluster.name()))),
         Err(_) => {
             let why = format!(
                 "The inspection takes longer than {} s. Choose fewer checks with `--only`.",

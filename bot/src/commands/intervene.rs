@@ -5,9 +5,9 @@ use crate::app::App;
 use crate::cards::{Card, Tone};
 use crate::commands::reply::Reply;
 use actions::policy::{IncidentAction, Principal};
-use heal::incident::Group;
 use heal::react::people::{self, Intervention, InterventionOutcome};
 use jiff::Timestamp;
+use ledger::incident::Group;
 use ledger::{Actor, IncidentId, LedgerError};
 
 /// Takes an incident over, hands it back, silences it, or ends its silence.

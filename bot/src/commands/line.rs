@@ -17,9 +17,9 @@ use std::fmt::Display;
 
 /// Removes quotation marks or backticks around a copied command. In a chat, an empty command stands
 /// for `waiting`.
-pub fn command_in<'a>(text: &'a str, place: Option<&RoomId>) -> &'a str {
+pub fn command_in<'a>(text: &'a str, room: Option<&RoomId>) -> &'a str {
     let text = grammar::bare(text);
-    if place.is_some() && text.is_empty() { "waiting" } else { text }
+    if room.is_some() && text.is_empty() { "waiting" } else { text }
 }
 
 /// Returns the target of a command that has one.
@@ -54,11 +54,11 @@ pub fn only_one<Id: Display>(
 /// Returns the default values in a room, for clusters from [`App::clusters_for`].
 pub fn context<'a>(
     app: &'a App,
-    place: Option<&RoomId>,
+    room: Option<&RoomId>,
     (clusters, hidden): &'a (Vec<String>, Vec<String>),
 ) -> ParseContext<'a> {
-    let room = place.and_then(|place| app.config.room(place));
-    let cluster = match room.and_then(|room| room.cluster.as_ref()) {
+    let settings = room.and_then(|room| app.config.room(room));
+    let cluster = match settings.and_then(|settings| settings.cluster.as_ref()) {
         Some(name) => clusters.iter().chain(hidden).find(|known| *known == name),
         // If there is only one cluster, people need not name it.
         None => clusters.first().filter(|_| clusters.len() + hidden.len() == 1),
@@ -67,7 +67,7 @@ pub fn context<'a>(
         clusters,
         hidden,
         cluster: cluster.map(String::as_str),
-        namespace: room.and_then(|room| room.namespace.as_deref()),
+        namespace: settings.and_then(|settings| settings.namespace.as_deref()),
     }
 }
 
@@ -105,16 +105,16 @@ pub enum ExpectedAudience {
 pub async fn expected(
     app: &App,
     actor: &Actor,
-    place: &RoomId,
+    room: &RoomId,
     text: &str,
     now: Timestamp,
 ) -> Result<ExpectedAudience, LedgerError> {
     let Some(who) = app.gate.who(actor).await? else { return Ok(ExpectedAudience::PrivateNow) };
     let clusters = app.clusters_for(&who, now);
-    let Ok(command) = parse(command_in(text, Some(place)), &context(app, Some(place), &clusters)) else {
+    let Ok(command) = parse(command_in(text, Some(room)), &context(app, Some(room), &clusters)) else {
         return Ok(ExpectedAudience::PrivateNow);
     };
-    if app.config.room(place).is_some_and(|room| not_here(room, &command).is_some()) {
+    if app.config.room(room).is_some_and(|settings| not_here(settings, &command).is_some()) {
         return Ok(ExpectedAudience::PrivateNow);
     }
     Ok(match command {
@@ -122,7 +122,7 @@ pub async fn expected(
         ParsedCommand::Query(command) if app.may_query(&who, &access_of(&command), now).is_err() => {
             ExpectedAudience::PrivateNow
         }
-        ParsedCommand::Query(command) if !app.is_for_room(place, &access_of(&command).into(), now) => {
+        ParsedCommand::Query(command) if !app.is_for_room(room, &access_of(&command).into(), now) => {
             ExpectedAudience::PrivateLater
         }
         ParsedCommand::Ask(_) | ParsedCommand::Own(_) | ParsedCommand::Query(_) => ExpectedAudience::ForRoom,
@@ -136,9 +136,9 @@ pub fn access_of(command: &QueryLine) -> Access {
 
 /// Returns the permissions to read a typed command and its planning errors. A command without a
 /// target can mention any object, so its readers need access to everything.
-pub fn guard(app: &App, place: &RoomId, text: &str) -> Guard {
+pub fn guard(app: &App, room: &RoomId, text: &str) -> Guard {
     let clusters = (app.clusters.names(), Vec::new());
-    match parse(grammar::bare(text), &context(app, Some(place), &clusters)) {
+    match parse(grammar::bare(text), &context(app, Some(room), &clusters)) {
         Ok(ParsedCommand::Query(command)) => access_of(&command).into(),
         Ok(ParsedCommand::Ask(command)) => no_plan(command.action, &command.target).into(),
         Ok(ParsedCommand::Own(_)) | Err(_) => Guard::everything(),
@@ -155,7 +155,7 @@ pub fn ask_from_person(
 ) -> Result<Ask, Refusal> {
     Ok(Ask {
         person: caller.who.person.clone(),
-        place: caller.place.clone(),
+        room: caller.room.clone(),
         line: typed.to_string(),
         not_before: command.at.map(|at| policy.planned_start(at, caller.now)).transpose()?,
         ..ask_without_room(&caller.actor, caller.key.clone(), command)

@@ -21,7 +21,7 @@ pub async fn show(app: &App, now: Timestamp) -> Reply {
     // Use a separate task, so that the answer is cached even if the caller disconnects.
     let answer = tokio::spawn(async move { last(&app, now).await }).await;
     Reply::public(
-        answer.unwrap_or_else(|_| Card::titled(Tone::Bad, "Could not read who is on call. Try again.")),
+        answer.unwrap_or_else(|_| Card::titled(Tone::Bad, "Cannot read who is on call. Try again.")),
     )
 }
 

@@ -43,7 +43,7 @@ pub fn whoami(app: &App, caller: &Caller) -> Reply {
 pub async fn people(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     Ok(match (command.text("do"), command.text("what")) {
         // Refuse the API and terminals, because their tokens could be stolen.
-        (Some(_), _) if !is_in_chat(&caller.actor) || caller.place.is_none() => Reply::private_error(Card {
+        (Some(_), _) if !is_in_chat(&caller.actor) || caller.room.is_none() => Reply::private_error(Card {
             text: Some("Type this command in Slack, Discord or the console.".into()),
             ..Card::titled(Tone::Bad, format!("{} cannot link or remove identities", caller.actor))
         }),
@@ -148,7 +148,7 @@ pub async fn redeem(app: &App, actor: &Actor, code: &str) -> Result<Reply, Ledge
 
 /// Notifies a person about a new identity in all their chats. `key` makes each message idempotent.
 async fn notify(app: &App, offer: &LinkOffer, new: &Actor, key: &str) -> Result<(), LedgerError> {
-    let LinkOffer { person, actor: by, place, .. } = offer;
+    let LinkOffer { person, actor: by, room, .. } = offer;
     let card = draw::json(&Card {
         text: Some(format!(
             "Votes and requests of this identity now count as yours. If you did not do this, type \
@@ -157,11 +157,11 @@ async fn notify(app: &App, offer: &LinkOffer, new: &Actor, key: &str) -> Result<
         ..Card::titled(Tone::Urgent, format!("{new} was linked to you"))
     });
     // The identity that requested the code gets the message in the room where it asked.
-    let place = |actor: &Actor| match actor == new {
+    let room_of = |actor: &Actor| match actor == new {
         true => None,
-        false => place.clone().filter(|_| actor == by).or_else(|| direct(app, actor)),
+        false => room.clone().filter(|_| actor == by).or_else(|| direct(app, actor)),
     };
-    tell(app, person, &card, &format!("people:{key}"), place).await
+    tell(app, person, &card, &format!("people:{key}"), room_of).await
 }
 
 /// Notifies a person about a new passkey in all their chats, because a thief could have added it.
@@ -182,11 +182,11 @@ pub async fn tell(
     person: &Person,
     card: &Value,
     key: &str,
-    place: impl Fn(&Actor) -> Option<RoomId>,
+    room_of: impl Fn(&Actor) -> Option<RoomId>,
 ) -> Result<(), LedgerError> {
     for actor in &actors_of(app, person).await? {
-        if let Some(place) = place(actor) {
-            app.ledger.post(&format!("{key}:{actor}"), &place, Some(actor), card).await?;
+        if let Some(room) = room_of(actor) {
+            app.ledger.post(&format!("{key}:{actor}"), &room, Some(actor), card).await?;
         }
     }
     Ok(())
@@ -205,7 +205,7 @@ pub fn direct(app: &App, actor: &Actor) -> Option<RoomId> {
             // Choose a console room that the person can read.
             let groups = app.policy.current().who(actor).map(|who| who.groups).unwrap_or_default();
             let own = app.config.console_rooms().find(|room| room.has(&groups));
-            own.or(app.config.console_rooms().next()).map(|room| room.place.clone())
+            own.or(app.config.console_rooms().next()).map(|room| room.id.clone())
         }
         "slack" if app.config.slack.is_some() => Some(RoomId::direct(actor)),
         "discord" if app.config.discord.is_some() => Some(RoomId::direct(actor)),
@@ -215,7 +215,7 @@ pub fn direct(app: &App, actor: &Actor) -> Option<RoomId> {
 
 async fn offer(app: &App, caller: &Caller) -> Result<Reply, LedgerError> {
     if app.policy.current().is_machine(&caller.who.person) {
-        return Ok(Reply::private_error(Card::titled(Tone::Bad, "Machines cannot link identities")));
+        return Ok(Reply::private_error(Card::titled(Tone::Bad, "Only people can link identities")));
     }
     if app.policy.current().who(&caller.actor).is_none() {
         return Ok(Reply::private_error(Card {
@@ -227,7 +227,7 @@ async fn offer(app: &App, caller: &Caller) -> Result<Reply, LedgerError> {
     let offer = LinkOffer {
         person: caller.who.person.clone(),
         actor: caller.actor.clone(),
-        place: caller.place.clone(),
+        room: caller.room.clone(),
         key: caller.key.clone(),
     };
     if !app.ledger.offer_link(&offer, &hash(&code), LASTS, caller.now).await? {

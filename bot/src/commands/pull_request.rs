@@ -55,7 +55,7 @@ pub async fn open(app: &App, actor: &Actor, id: RequestId, now: Timestamp) -> Re
                 pull.url,
             ),
         },
-        Err(why) => (Tone::Bad, "Could not open the pull request", why),
+        Err(why) => (Tone::Bad, "Cannot open the pull request", why),
     };
     Ok(Reply::private(Card { text: Some(text), ..Card::titled(tone, title) }))
 }

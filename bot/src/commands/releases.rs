@@ -21,7 +21,9 @@ pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     Ok(Reply::public(match releases.found.as_slice() {
         [one] if one.content.is_some() => {
             let text = (!releases.troubles.is_empty()).then(|| {
-                "The release may also be on clusters that Petrel cannot read. `releases` names them.".into()
+                "Petrel cannot read some clusters, which may also have this release. \
+                 Type `releases` to list these clusters."
+                    .into()
             });
             Card { text, guard: releases.guard, ..details(one) }
         }

@@ -13,7 +13,7 @@ pub struct Caller {
     /// The person behind the identity, with their groups.
     pub who: Principal,
     /// The room of the command. `None` for calls through the API.
-    pub place: Option<RoomId>,
+    pub room: Option<RoomId>,
     /// The idempotency key. Petrel creates only one request per key.
     pub key: String,
     pub now: Timestamp,
@@ -50,7 +50,7 @@ impl Reply {
     pub fn visible_to(app: &App, caller: &Caller, card: Card) -> Reply {
         // Without a room, the caller gets the card directly. Keep the guard in that case, because
         // schedules and investigations pass the card on to other readers.
-        match caller.place.is_none() || app.may_read(&caller.who, &card.guard, caller.now) {
+        match caller.room.is_none() || app.may_read(&caller.who, &card.guard, caller.now) {
             true => Reply::public(card),
             false => Reply::private(Card { guard: Guard::default(), ..card }),
         }

@@ -5,7 +5,7 @@ use super::reply::{Caller, CommandResult, Reply};
 use crate::access::needs::AttentionItems;
 use crate::app::App;
 use crate::cards::{Card, ListedRequest, Table, Tone, draw, visible::without_markup};
-use heal::incident::Incident;
+use ledger::incident::Incident;
 use ledger::{IncidentFilter, LedgerError, Request, RequestFilter, RequestState};
 
 const MAX_REQUESTS: u32 = 50;

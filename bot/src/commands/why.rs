@@ -21,10 +21,10 @@ pub async fn investigate(app: &App, caller: &Caller, command: &OwnLine) -> Comma
         let card = Card::titled(Tone::Bad, "No language model is configured");
         return Ok(Reply::private_error(Card { text: Some(text.into()), link, ..card }));
     };
-    let Caller { key, actor, place, now, .. } = caller.clone();
-    let answers_on = if place.is_some() { "here" } else { "on the page of the incident" };
+    let Caller { key, actor, room, now, .. } = caller.clone();
+    let answers_on = if room.is_some() { "here" } else { "on the page of the incident" };
     let identities = identities(app, &caller.who.person.0).await?;
-    let asked = Investigation { key, incident, actor, place, asked_at: now };
+    let asked = Investigation { key, incident, actor, room, asked_at: now };
     if let Some(next) = app.ledger.begin_investigation(&asked, &identities, PER_HOUR).await? {
         let next = draw::time(next);
         let reason = format!("You have asked the model {PER_HOUR} times in an hour. Ask again after {next}.");

@@ -412,14 +412,14 @@ fn resolve_charts(mut sources: Vec<helm::Source>, base: &Path) -> Result<Vec<hel
 
 /// Validates the rooms. Adds a console room if there is none.
 fn resolve_rooms(mut rooms: Vec<Room>, clusters: &BTreeSet<&str>) -> Result<Vec<Room>, String> {
-    let mut places = BTreeSet::new();
+    let mut ids = BTreeSet::new();
     for room in &rooms {
         room.check(clusters)?;
-        if !places.insert(&room.place) {
-            return Err(format!("there are two [[room]] with place = \"{}\"; remove one", room.place));
+        if !ids.insert(&room.id) {
+            return Err(format!("there are two [[room]] with place = \"{}\"; remove one", room.id));
         }
     }
-    if !rooms.iter().any(|room| room.place.platform() == "console") {
+    if !rooms.iter().any(|room| room.id.platform() == "console") {
         rooms.insert(0, Room::console("ops"));
     }
     Ok(rooms)

@@ -13,7 +13,8 @@ use std::collections::BTreeSet;
 #[serde(deny_unknown_fields)]
 pub struct Room {
     /// The platform and id of the room: `console:ops`, `slack:T1:C9` or `discord:G1:C7`.
-    pub place: RoomId,
+    #[serde(rename = "place")]
+    pub id: RoomId,
     /// The policy groups whose members are in this room, or everybody if not set. Petrel posts only
     /// what all of them may read.
     pub groups: Option<BTreeSet<String>>,
@@ -37,9 +38,9 @@ fn default_notices() -> BTreeSet<Notice> {
 
 impl Room {
     pub(super) fn console(name: &str) -> Room {
-        let place = RoomId(format!("console:{name}"));
+        let id = RoomId(format!("console:{name}"));
         Room {
-            place,
+            id,
             groups: None,
             cluster: None,
             namespace: None,
@@ -51,7 +52,7 @@ impl Room {
 
     /// Returns the room's name or id on its platform, such as `ops`.
     pub fn name(&self) -> &str {
-        self.place.room()
+        self.id.local_id()
     }
 
     pub fn has(&self, groups: &[String]) -> bool {
@@ -74,14 +75,14 @@ impl Room {
     }
 
     pub(super) fn check(&self, clusters: &BTreeSet<&str>) -> Result<(), String> {
-        let place = &self.place;
-        let wrong = |why: String| Err(format!("room {place}: {why}"));
-        let id =
+        let id = &self.id;
+        let wrong = |why: String| Err(format!("room {id}: {why}"));
+        let is_id =
             |part: &str| (1..=64).contains(&part.len()) && part.bytes().all(|b| b.is_ascii_alphanumeric());
-        let fits = match place.platform() {
-            "console" => is_name(place.room()),
+        let fits = match id.platform() {
+            "console" => is_name(id.local_id()),
             "slack" | "discord" => {
-                place.room().split_once(':').is_some_and(|(server, room)| id(server) && id(room))
+                id.local_id().split_once(':').is_some_and(|(server, room)| is_id(server) && is_id(room))
             }
             _ => false,
         };

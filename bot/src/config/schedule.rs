@@ -19,7 +19,7 @@ pub struct ScheduledCommand {
     /// Maximum random delay, so that not all schedules start at the same time.
     pub jitter: Duration,
     /// The room for the requests and answers of the command.
-    pub place: RoomId,
+    pub room: RoomId,
     /// The command with `-c` and `-n`, because the room's defaults do not apply.
     pub line: String,
 }
@@ -31,13 +31,14 @@ pub(super) struct RawSchedule {
     at: String,
     zone: Option<String>,
     jitter: Option<SignedDuration>,
-    place: RoomId,
+    #[serde(rename = "place")]
+    room: RoomId,
     line: String,
 }
 
 impl RawSchedule {
     pub(super) fn resolve(self, clusters: &[String]) -> Result<ScheduledCommand, String> {
-        let RawSchedule { name, at, zone, jitter, place, line } = self;
+        let RawSchedule { name, at, zone, jitter, room, line } = self;
         let wrong = |why: String| format!("[[schedule]] {name}: {why}");
         let actor = format!("schedule:{name}");
         let actor = actor.parse::<Actor>().map_err(|_| wrong("the name must be one word".into()))?;
@@ -65,7 +66,7 @@ impl RawSchedule {
             Ok(ParsedCommand::Ask(_) | ParsedCommand::Query(_) | ParsedCommand::Own(_)) => {}
             Err(card) => return Err(wrong(card.title)),
         }
-        Ok(ScheduledCommand { actor, at: cron, zone, jitter, place, line, name })
+        Ok(ScheduledCommand { actor, at: cron, zone, jitter, room, line, name })
     }
 }
 

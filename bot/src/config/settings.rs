@@ -169,17 +169,17 @@ impl RunnerSettings {
 }
 
 impl Config {
-    pub fn room(&self, place: &RoomId) -> Option<&Room> {
-        self.rooms.iter().find(|room| room.place == *place)
+    pub fn room(&self, id: &RoomId) -> Option<&Room> {
+        self.rooms.iter().find(|room| room.id == *id)
     }
 
     pub fn console_rooms(&self) -> impl Iterator<Item = &Room> {
-        self.rooms.iter().filter(|room| room.place.platform() == "console")
+        self.rooms.iter().filter(|room| room.id.platform() == "console")
     }
 
     /// Returns the rooms that get notices of this kind about a cluster.
     pub fn hearing<'a>(&'a self, notice: Notice, cluster: &'a str) -> impl Iterator<Item = &'a RoomId> {
-        self.rooms.iter().filter(move |room| room.hears(notice, cluster)).map(|room| &room.place)
+        self.rooms.iter().filter(move |room| room.hears(notice, cluster)).map(|room| &room.id)
     }
 
     /// Returns the absolute URL of a console path.

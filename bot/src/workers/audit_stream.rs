@@ -62,7 +62,7 @@ async fn send_all(app: &App, stream: &AuditStream) {
                 }
                 ticker.wait((BATCH_INTERVAL * 2u32.pow(failures)).min(LONGEST_PAUSE));
                 failures = (failures + 1).min(6);
-                tracing::warn!(why, position, "could not send the audit log; trying again");
+                tracing::warn!(why, position, "cannot send the audit log; trying again");
             }
         }
     }

@@ -35,7 +35,7 @@ async fn post_regularly(app: &App) {
     let mut posted = HashSet::new();
     while ticker.next().await {
         if let Err(error) = post_all(app, &http, &mut posted, Timestamp::now()).await {
-            tracing::warn!(%error, "could not read the pending approval callbacks; trying again");
+            tracing::warn!(%error, "cannot read the pending approval callbacks; trying again");
         }
     }
 }
@@ -54,7 +54,7 @@ async fn post_all(
             Ok(()) => drop(posted.insert(request.id)),
             Err(error) => {
                 let error = format!("{error:#}");
-                tracing::warn!(request.id = %request.id, error, "could not send an approval callback; trying again");
+                tracing::warn!(request.id = %request.id, error, "cannot send an approval callback; trying again");
             }
         }
     }
@@ -75,7 +75,9 @@ async fn post(app: &App, http: &reqwest::Client, request: &Request) -> Result<()
     }
     let view = app.ledger.view(request.id).await?.context("the request is gone")?;
     let approval = Approval::of(app, &view).map_err(|problem| anyhow!(problem.detail))?;
-    let audit = app.config.audit.as_ref().context("petrel.toml has no [audit]")?;
+    let audit = app.config.audit.as_ref().context(
+        "cannot sign the callback: add [audit] with checkpoint_dir and signing_key_file to petrel.toml",
+    )?;
     let (key, body) = (checkpoint::signing_key(&audit.signing_key_file)?, serde_json::to_vec(&approval)?);
     let signature = hex::encode(key.sign(&body).to_bytes());
     let call = http.post(address).header("Content-Type", "application/json");

@@ -162,7 +162,7 @@ async fn write_regularly(ledger: &Ledger, audit: &Audit, failures: &Counter, sto
                 failures.inc();
                 tracing::warn!(
                     error = format!("{error:#}"),
-                    "could not write a checkpoint of the audit log; trying again"
+                    "cannot write a checkpoint of the audit log; trying again"
                 );
                 audit.every.min(AFTER_ERROR)
             }

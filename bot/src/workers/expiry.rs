@@ -15,7 +15,7 @@ pub async fn work(app: App) {
         match app.ledger.expire(Timestamp::now(), BATCH).await {
             Ok(0) => {}
             Ok(expired) => tracing::info!(expired, "requests expired"),
-            Err(error) => tracing::warn!(%error, "could not expire requests; trying again"),
+            Err(error) => tracing::warn!(%error, "cannot expire requests; trying again"),
         }
     }
 }

@@ -83,10 +83,10 @@ pub fn spawn(app: &App, inbound: ClaimedEvent) {
 /// Releases an event for another attempt. The delay doubles with each attempt. If the release
 /// fails, the event becomes free when its claim expires.
 async fn put_back(app: &App, inbound: &ClaimedEvent, error: &LedgerError) {
-    tracing::warn!(inbox.id = %inbound.id, attempts = inbound.attempts(), %error, "could not handle a command or click; trying again later");
+    tracing::warn!(inbox.id = %inbound.id, attempts = inbound.attempts(), %error, "cannot handle a command or click; trying again later");
     let wait = Duration::from_secs(1 << inbound.attempts().clamp(1, 6));
     if let Err(error) = app.ledger.put_back(inbound, wait).await {
-        tracing::debug!(inbox.id = %inbound.id, %error, "could not release an event; its claim will expire");
+        tracing::debug!(inbox.id = %inbound.id, %error, "cannot release an event; its claim will expire");
     }
 }
 
@@ -95,7 +95,7 @@ pub async fn work(app: App) {
     let mut ticker = Ticker::new(RESCUE_EVERY, &app.stop);
     while ticker.next().await {
         let claimed = app.ledger.claim_inbox(&app.worker, LEASE, 16).await.unwrap_or_else(|error| {
-            tracing::warn!(%error, "could not fetch unhandled commands and clicks; trying again");
+            tracing::warn!(%error, "cannot fetch unhandled commands and clicks; trying again");
             Vec::new()
         });
         for inbound in claimed {
@@ -115,11 +115,11 @@ pub async fn work(app: App) {
 async fn rescue(app: &App, inbound: &ClaimedEvent) -> Result<(), LedgerError> {
     // Show the command in the console room, because the dead process may not have shown it.
     if let ChatEvent::Line { text } = &inbound.event
-        && inbound.place.platform() == "console"
+        && inbound.room.platform() == "console"
     {
-        let guard = json!(line::guard(app, &inbound.place, text));
+        let guard = json!(line::guard(app, &inbound.room, text));
         let shown = people::without_code(text);
-        app.ledger.room_line(&inbound.key, &inbound.place, &inbound.actor, shown, &guard, inbound.at).await?;
+        app.ledger.room_line(&inbound.key, &inbound.room, &inbound.actor, shown, &guard, inbound.at).await?;
     }
     if inbound.attempts() > MAX_ATTEMPTS {
         return give_up(app, inbound).await;
@@ -130,7 +130,7 @@ async fn rescue(app: &App, inbound: &ClaimedEvent) -> Result<(), LedgerError> {
 /// Stops handling an event after too many attempts. Tells the person and writes a log entry.
 async fn give_up(app: &App, inbound: &ClaimedEvent) -> Result<(), LedgerError> {
     let why = format!("it could not be handled in {MAX_ATTEMPTS} attempts");
-    tracing::error!(inbox.id = %inbound.id, actor = %inbound.actor, place = %inbound.place, why, "gave up on a command or click after too many attempts");
+    tracing::error!(inbox.id = %inbound.id, actor = %inbound.actor, room = %inbound.room, why, "gave up on a command or click after too many attempts");
     let card = Card {
         text: Some(format!(
             "Petrel tried {MAX_ATTEMPTS} times and gave up. Its log says why. Check `requests --by me` before you try again."
@@ -138,13 +138,13 @@ async fn give_up(app: &App, inbound: &ClaimedEvent) -> Result<(), LedgerError> {
         ..Card::titled(Tone::Bad, "Your last command could not be handled")
     };
     let key = format!("{}:given-up", key(inbound));
-    app.ledger.post(&key, &inbound.place, Some(&inbound.actor), &draw::json(&card)).await?;
+    app.ledger.post(&key, &inbound.room, Some(&inbound.actor), &draw::json(&card)).await?;
     app.ledger.give_up_event(inbound, &why, Timestamp::now()).await
 }
 
 async fn through_outbox(app: &App, inbound: &ClaimedEvent) -> Result<(), LedgerError> {
     if let InboxOutcome::Private(card) = attempt(app, inbound).await? {
-        app.ledger.post(&key(inbound), &inbound.place, Some(&inbound.actor), &draw::json(&card)).await?;
+        app.ledger.post(&key(inbound), &inbound.room, Some(&inbound.actor), &draw::json(&card)).await?;
     }
     Ok(())
 }
@@ -161,7 +161,7 @@ async fn attempt(app: &App, inbound: &ClaimedEvent) -> Result<InboxOutcome, Ledg
         Err(_) => {
             let card = Card::titled(Tone::Working, "Still looking; the answer follows.");
             let key = key(inbound) + ledger::Delivery::PROGRESS;
-            app.ledger.post(&key, &inbound.place, Some(&inbound.actor), &draw::json(&card)).await?;
+            app.ledger.post(&key, &inbound.room, Some(&inbound.actor), &draw::json(&card)).await?;
             reply.await?
         }
     };
@@ -173,23 +173,23 @@ async fn attempt(app: &App, inbound: &ClaimedEvent) -> Result<InboxOutcome, Ledg
     };
     // Remove mistyped and refused commands from the console's room, because only their author needs
     // them.
-    if is_for_author && inbound.place.platform() == "console" {
-        app.ledger.remove_line(&inbound.key, &inbound.place).await?;
+    if is_for_author && inbound.room.platform() == "console" {
+        app.ledger.remove_line(&inbound.key, &inbound.room).await?;
     }
     let handled = match reply {
         Reply::Public(card) | Reply::PublicError(card)
-            if !app.is_for_room(&inbound.place, &card.guard, inbound.at) =>
+            if !app.is_for_room(&inbound.room, &card.guard, inbound.at) =>
         {
             InboxOutcome::Private(access::only_for_you(*card))
         }
         Reply::Public(card) | Reply::PublicError(card) => {
-            app.ledger.post(&key(inbound), &inbound.place, None, &draw::json(&card)).await?;
+            app.ledger.post(&key(inbound), &inbound.room, None, &draw::json(&card)).await?;
             InboxOutcome::Shown
         }
         Reply::Request(request) if is_refused(&request) => {
             if let Some(view) = app.ledger.view(request.id).await? {
                 let card = draw::json(&cards::request::request(app, &view, inbound.at));
-                app.ledger.post(&key(inbound), &inbound.place, Some(&inbound.actor), &card).await?;
+                app.ledger.post(&key(inbound), &inbound.room, Some(&inbound.actor), &card).await?;
             }
             InboxOutcome::Shown
         }
@@ -198,12 +198,12 @@ async fn attempt(app: &App, inbound: &ClaimedEvent) -> Result<InboxOutcome, Ledg
         Reply::Request(request) => {
             // Show the card in this room too, because the person may have typed a decision about a
             // request from another room.
-            if request.ask.place.as_ref() != Some(&inbound.place) {
-                if access::is_direct(&inbound.place) {
+            if request.ask.room.as_ref() != Some(&inbound.room) {
+                if access::is_direct(&inbound.room) {
                     // Name the recipient, so that each edit shows only what that person may read.
                     app.ledger.show_to(request.id, &inbound.actor).await?;
                 } else {
-                    app.ledger.show(request.id, &inbound.place).await?;
+                    app.ledger.show(request.id, &inbound.room).await?;
                 }
             }
             match request.ask.key == key(inbound) {
@@ -255,24 +255,24 @@ async fn reply(app: &App, inbound: &ClaimedEvent) -> Result<Reply, LedgerError> 
     let (button, subject, digest, reason, typed) = match &inbound.event {
         ChatEvent::Line { text } => {
             let id = RequestId(inbound.id.0);
-            return answer_line(app, id, actor, Some(&inbound.place), &key(inbound), text, now).await;
+            return answer_line(app, id, actor, Some(&inbound.room), &key(inbound), text, now).await;
         }
         ChatEvent::Files { text, urls } => {
             let text = match app.gate.who(actor).await? {
                 None => text.clone(),
-                Some(_) => match files::download(&app.config, &inbound.place, urls).await {
+                Some(_) => match files::download(&app.config, &inbound.room, urls).await {
                     Ok(file) => format!("{text}\n{file}"),
                     Err(why) => return Ok(Reply::private_error(Card::titled(Tone::Bad, why))),
                 },
             };
             let id = RequestId(inbound.id.0);
-            return answer_line(app, id, actor, Some(&inbound.place), &key(inbound), &text, now).await;
+            return answer_line(app, id, actor, Some(&inbound.room), &key(inbound), &text, now).await;
         }
         ChatEvent::Click { button, subject, digest, reason, typed } => {
             (button, *subject, digest, reason, typed)
         }
     };
-    if let Some(room) = app.config.room(&inbound.place).filter(|room| !room.takes_button(button)) {
+    if let Some(room) = app.config.room(&inbound.room).filter(|room| !room.takes_button(button)) {
         return Ok(Reply::private(not_for_room(room, button)));
     }
     let Some(action) = ButtonAction::of(button) else {
@@ -327,12 +327,12 @@ async fn click_on_drift(
     let Some(who) = app.gate.who(actor).await? else {
         return Ok(Reply::Refused(app.gate.unknown_identity(actor)));
     };
-    let (key, place) = (key(inbound), Some(inbound.place.clone()));
-    let caller = Caller { actor: actor.clone(), who, place, key, now };
+    let (key, room) = (key(inbound), Some(inbound.room.clone()));
+    let caller = Caller { actor: actor.clone(), who, room, key, now };
     match drift::click(app, &caller, action, subject.as_object(), digest).await {
         Ok(DriftClickOutcome::Command(typed)) => {
-            let (id, place) = (RequestId(inbound.id.0), caller.place.as_ref());
-            answer_line(app, id, actor, place, &caller.key, &typed, now).await
+            let (id, room) = (RequestId(inbound.id.0), caller.room.as_ref());
+            answer_line(app, id, actor, room, &caller.key, &typed, now).await
         }
         Ok(DriftClickOutcome::Answered(reply)) | Err(Stop::Reply(reply)) => Ok(reply),
         Err(Stop::Ledger(error)) => Err(error),

@@ -34,7 +34,7 @@ pub async fn work(app: App) {
 
 async fn run_when_due(app: &App) {
     if let Err(error) = end_removed(&app.healer, Timestamp::now()).await {
-        tracing::warn!(%error, "could not close the inspection findings of clusters that are no longer configured");
+        tracing::warn!(%error, "cannot close the inspection findings of clusters that are no longer configured");
     }
     let mut done = LastRuns::new();
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
@@ -42,14 +42,14 @@ async fn run_when_due(app: &App) {
         let due = match due(app, &mut done, Utc::now()).await {
             Ok(due) => due,
             Err(error) => {
-                tracing::warn!(%error, "could not check which inspections are due; trying again");
+                tracing::warn!(%error, "cannot check which inspections are due; trying again");
                 continue;
             }
         };
         let running = futures::stream::iter(due).for_each_concurrent(AT_ONCE, |(cluster, selection)| async move {
             if let Err(error) = run_and_tell(app, &cluster, &selection, Timestamp::now()).await {
                 let cluster = cluster.name();
-                tracing::warn!(%error, cluster, "could not inspect a cluster; trying again at the next scheduled time");
+                tracing::warn!(%error, cluster, "cannot inspect a cluster; trying again at the next scheduled time");
             }
         });
         tokio::select! {
@@ -113,9 +113,9 @@ async fn run_and_tell(
         (card.fields, card.buttons) = (Vec::new(), Vec::new());
         card.text = Some("The findings have changed. The console shows them.".into());
     }
-    for place in app.config.hearing(Notice::Inspections, name) {
-        let key = format!("{NEWS}inspection:{name}:{now}:{place}");
-        app.ledger.post(&key, place, None, &draw::json(&card)).await?;
+    for room in app.config.hearing(Notice::Inspections, name) {
+        let key = format!("{NEWS}inspection:{name}:{now}:{room}");
+        app.ledger.post(&key, room, None, &draw::json(&card)).await?;
     }
     Ok(())
 }

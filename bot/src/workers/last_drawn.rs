@@ -18,7 +18,7 @@ impl LastDrawn {
     /// Returns the id of the chat message if it already shows exactly this card. Returns `None` if
     /// another replica may have edited the message since this worker's last delivery.
     pub fn message<'a>(&self, delivery: &'a Delivery, card: &Card) -> Option<&'a str> {
-        let known = self.lock().get(&(delivery.card, delivery.place.clone())).copied();
+        let known = self.lock().get(&(delivery.card, delivery.room.clone())).copied();
         delivery.message.as_deref().filter(|_| known == Some((delivery.token - 1, digest(card))))
     }
 
@@ -27,7 +27,7 @@ impl LastDrawn {
         if known.len() >= Self::MAX_CARDS {
             known.clear();
         }
-        known.insert((delivery.card, delivery.place.clone()), (delivery.token, digest(card)));
+        known.insert((delivery.card, delivery.room.clone()), (delivery.token, digest(card)));
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<(CardId, RoomId), (i64, u64)>> {
@@ -51,7 +51,7 @@ mod tests {
     fn a_card_that_looks_the_same_is_not_sent_again() {
         let delivery = |token, message: Option<&str>| Delivery {
             card: CardId(Default::default()),
-            place: RoomId("slack:T1:A".into()),
+            room: RoomId("slack:T1:A".into()),
             only_for: None,
             subject: CardSubject::Request(RequestId::new()),
             key: None,

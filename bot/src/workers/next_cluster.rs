@@ -26,7 +26,7 @@ async fn ask_regularly(app: &App) {
     let mut done = HashSet::new();
     while ticker.next().await {
         if let Err(error) = ask_all(app, &mut done, Timestamp::now()).await {
-            tracing::warn!(%error, "could not ask for a change on the next cluster; trying again");
+            tracing::warn!(%error, "cannot ask for a change on the next cluster; trying again");
         }
     }
 }
@@ -46,7 +46,7 @@ pub async fn ask_all(app: &App, done: &mut HashSet<RequestId>, now: Timestamp) -
 /// Repeated calls create only one request.
 async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<(), LedgerError> {
     let Some(ask) = next(&request.ask, &format!("then {}", request.id)) else { return Ok(()) };
-    let (place, cluster) = (ask.place.clone(), ask.target.cluster.clone());
+    let (room, cluster) = (ask.room.clone(), ask.target.cluster.clone());
     // If the next request fails, its error can name objects of the next cluster. So readers of the
     // error need access to both clusters.
     let here = Guard::request(request);
@@ -73,7 +73,7 @@ async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<(), Le
         "Request the change there if it is still needed.".to_string()
     };
     tracing::info!(request.id = %request.id, cluster, why, "the change does not continue on the next cluster");
-    if let Some(place) = place {
+    if let Some(room) = room {
         let title = format!("{} does not continue on {cluster}", draw::title(request));
         let card = Card {
             text: Some(why),
@@ -81,7 +81,7 @@ async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<(), Le
             guard,
             ..Card::titled(Tone::Bad, title)
         };
-        app.ledger.post(&format!("then:{}", request.id), &place, None, &draw::json(&card)).await?;
+        app.ledger.post(&format!("then:{}", request.id), &room, None, &draw::json(&card)).await?;
     }
     Ok(())
 }

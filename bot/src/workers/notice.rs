@@ -7,8 +7,9 @@ use crate::app::App;
 use crate::cards::{Card, Tone, draw};
 use crate::commands::people;
 use crate::config::Notice;
-use heal::{incident::Incident, react::incident_of};
+use heal::react::incident_of;
 use jiff::{SignedDuration, Timestamp};
+use ledger::incident::Incident;
 use ledger::{Actor, DueNotice, LedgerError, Request, RequestState, RequestView, RoomId, Run, Ticker, Wake};
 use serde_json::Value;
 use std::{collections::BTreeSet, time::Duration};
@@ -29,12 +30,12 @@ pub async fn work(app: App) {
     let mut ticker = Ticker::new(POLL, &app.stop).woken_by(app.ledger.wakes(), wakes, GATHER);
     while ticker.next().await {
         let due = app.ledger.claim_notices(LEASE, BATCH).await.unwrap_or_else(|error| {
-            tracing::warn!(%error, "could not claim notices; trying again");
+            tracing::warn!(%error, "cannot claim notices; trying again");
             Vec::new()
         });
         for notice in &due {
             if let Err(error) = post(&app, notice).await {
-                tracing::warn!(request.id = %notice.request, %error, "could not post a notice; trying again");
+                tracing::warn!(request.id = %notice.request, %error, "cannot post a notice; trying again");
             }
         }
         if !due.is_empty() {
@@ -52,7 +53,7 @@ async fn post(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
     };
     let request = &view.request;
     let cluster = &request.plan.target.cluster;
-    let mut places: BTreeSet<&RoomId> = app.config.hearing(due.notice, cluster).collect();
+    let mut rooms: BTreeSet<&RoomId> = app.config.hearing(due.notice, cluster).collect();
     match due.notice {
         // Skip the notice, because the request no longer waits for approval.
         Notice::Approvals if request.state != RequestState::Awaiting => {}
@@ -64,8 +65,8 @@ async fn post(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
                 tell_rooms(app, request.id.0, &key, &draw::json(&line)).await?;
                 tell_approvers(app, &view, &key, &line).await?;
             }
-            for place in places {
-                app.ledger.show(due.request, place).await?;
+            for room in rooms {
+                app.ledger.show(due.request, room).await?;
             }
         }
         // Skip the notice, because the run no longer waits for an answer.
@@ -94,9 +95,9 @@ async fn post(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
         Notice::Unknown => {
             let alarm = draw::alarm(&view, &app.labels(cluster), Timestamp::now());
             let (key, card) = (format!("unknown:{}:{}", due.request, due.revision), draw::json(&alarm));
-            places.extend(&request.ask.place);
-            for place in places {
-                app.ledger.post(&format!("{key}:{place}"), place, None, &card).await?;
+            rooms.extend(&request.ask.room);
+            for room in rooms {
+                app.ledger.post(&format!("{key}:{room}"), room, None, &card).await?;
             }
             tell_requester(app, request, &key, alarm).await?;
         }
@@ -112,16 +113,16 @@ async fn post_question(app: &App, due: &DueNotice, view: &RequestView) -> Result
     let question = draw::question(view, &app.labels(cluster), Timestamp::now());
     let card = draw::json(&question);
     let key = format!("question:{}:{}", due.request, asked.as_deref().unwrap_or_default());
-    let places: BTreeSet<&RoomId> =
-        app.config.hearing(Notice::Approvals, cluster).chain(&request.ask.place).collect();
+    let rooms: BTreeSet<&RoomId> =
+        app.config.hearing(Notice::Approvals, cluster).chain(&request.ask.room).collect();
     let shown = app.ledger.shown_in(request.id.0).await?;
-    for place in places {
+    for room in rooms {
         // Post only a short line if the room already has the request's card, which has the
         // buttons.
-        if shown.contains(&(place.clone(), None)) {
-            app.ledger.post(&format!("{key}:{place}"), place, None, &card).await?;
+        if shown.contains(&(room.clone(), None)) {
+            app.ledger.post(&format!("{key}:{room}"), room, None, &card).await?;
         } else {
-            app.ledger.show(request.id, place).await?;
+            app.ledger.show(request.id, room).await?;
         }
     }
     tell_approvers(app, view, &key, &question).await?;
@@ -140,10 +141,10 @@ async fn post_unreadable(app: &App, due: &DueNotice) -> Result<(), LedgerError> 
         ..Card::titled(Tone::Urgent, format!("Petrel cannot finish request {}", id.short()))
     });
     let clusters = app.clusters.names();
-    let places: BTreeSet<&RoomId> =
+    let rooms: BTreeSet<&RoomId> =
         clusters.iter().flat_map(|cluster| app.config.hearing(Notice::Unknown, cluster)).collect();
-    for place in places {
-        app.ledger.post(&format!("unknown:{id}:{}:{place}", due.revision), place, None, &card).await?;
+    for room in rooms {
+        app.ledger.post(&format!("unknown:{id}:{}:{room}", due.revision), room, None, &card).await?;
     }
     Ok(())
 }
@@ -186,8 +187,8 @@ async fn is_awaited(app: &App, view: &RequestView) -> Result<bool, LedgerError> 
 /// would notify nobody.
 pub async fn tell_rooms(app: &App, about: Uuid, key: &str, line: &Value) -> Result<(), LedgerError> {
     let shown = app.ledger.shown_in(about).await?;
-    for (place, _) in shown.iter().filter(|(_, only_for)| only_for.is_none()) {
-        app.ledger.post(&format!("{NEWS}{key}:{place}"), place, None, line).await?;
+    for (room, _) in shown.iter().filter(|(_, only_for)| only_for.is_none()) {
+        app.ledger.post(&format!("{NEWS}{key}:{room}"), room, None, line).await?;
     }
     Ok(())
 }
@@ -195,7 +196,7 @@ pub async fn tell_rooms(app: &App, about: Uuid, key: &str, line: &Value) -> Resu
 /// Sends a direct message to possible approvers who already have the request's card.
 async fn tell_approvers(app: &App, view: &RequestView, key: &str, card: &Card) -> Result<(), LedgerError> {
     let now = Timestamp::now();
-    for (place, only_for) in app.ledger.shown_in(view.request.id.0).await? {
+    for (room, only_for) in app.ledger.shown_in(view.request.id.0).await? {
         let Some(actor) = only_for else { continue };
         let Some(who) = app.gate.who(&actor).await? else { continue };
         let policy = app.policy.current();
@@ -203,8 +204,8 @@ async fn tell_approvers(app: &App, view: &RequestView, key: &str, card: &Card) -
         let may_vote =
             wanted_votes(view, now).is_none_or(|quorum| policy.may_vote(&who, requester, quorum).is_ok());
         if may_vote && let Some(card) = app.card_for(&who, card.clone(), now) {
-            let key = format!("{NEWS}{key}:{place}");
-            app.ledger.post(&key, &place, Some(&actor), &draw::json(&card)).await?;
+            let key = format!("{NEWS}{key}:{room}");
+            app.ledger.post(&key, &room, Some(&actor), &draw::json(&card)).await?;
         }
     }
     Ok(())
@@ -213,19 +214,19 @@ async fn tell_approvers(app: &App, view: &RequestView, key: &str, card: &Card) -
 /// Sends a direct message to the requester. Skips requests from Slack or Discord, where the
 /// requester sees the answer in the room.
 async fn tell_requester(app: &App, request: &Request, key: &str, card: Card) -> Result<(), LedgerError> {
-    if request.ask.place.as_ref().is_some_and(|place| place.platform() != "console") {
+    if request.ask.room.as_ref().is_some_and(|room| room.platform() != "console") {
         return Ok(());
     }
     let Some(who) = app.gate.who(&request.ask.actor).await? else { return Ok(()) };
     let Some(card) = app.card_for(&who, card, Timestamp::now()) else { return Ok(()) };
     let shown = app.ledger.shown_in(request.id.0).await?;
-    let mut rooms = shown.iter().filter_map(|(place, _)| app.config.room(place));
-    let is_in_console = rooms.any(|room| room.place.platform() == "console" && room.has(&who.groups));
-    let place = |actor: &Actor| {
-        let place = people::direct(app, actor)?;
+    let mut rooms = shown.iter().filter_map(|(room, _)| app.config.room(room));
+    let is_in_console = rooms.any(|room| room.id.platform() == "console" && room.has(&who.groups));
+    let room_of = |actor: &Actor| {
+        let room = people::direct(app, actor)?;
         let is_wanted =
-            if place.platform() == "console" { !is_in_console } else { app.config.call.direct_messages };
-        is_wanted.then_some(place)
+            if room.platform() == "console" { !is_in_console } else { app.config.call.direct_messages };
+        is_wanted.then_some(room)
     };
-    people::tell(app, &who.person, &draw::json(&card), &format!("{NEWS}{key}:requester"), place).await
+    people::tell(app, &who.person, &draw::json(&card), &format!("{NEWS}{key}:requester"), room_of).await
 }

@@ -49,12 +49,7 @@ pub async fn look(app: &App, cluster: &str) -> Result<(), ClusterError> {
     for object in cluster.list(API, KIND, None, Some(&selector), None, MAX_OPERATIONS).await? {
         if let Err(error) = handle(app, &cluster, &object).await {
             let (name, error) = (object["metadata"]["name"].as_str(), format!("{error:#}"));
-            tracing::warn!(
-                cluster = cluster.name(),
-                name,
-                error,
-                "could not handle an Operation; trying again"
-            );
+            tracing::warn!(cluster = cluster.name(), name, error, "cannot handle an Operation; trying again");
         }
     }
     Ok(())

@@ -67,14 +67,14 @@ pub async fn work(app: App, chat: Arc<dyn ChatPlatform>) {
         let limit = PARALLEL - tasks.len();
         let claimed = if limit == 0 { Vec::new() } else { claim(&app, &*chat, &rooms, limit).await };
         for delivery in claimed {
-            rooms.begin(&delivery.place);
+            rooms.begin(&delivery.room);
             let (app, chat, last_drawn) = (app.clone(), chat.clone(), last_drawn.clone());
             tasks.spawn(async move {
-                let place = delivery.place.clone();
+                let room = delivery.room.clone();
                 // A panic while drawing a card must not end the worker. The card's claim expires.
                 let deliver = deliver(&app, &*chat, &last_drawn, &delivery).instrument(span(&delivery));
                 let pause = AssertUnwindSafe(deliver).catch_unwind().await;
-                FinishedDelivery { place, pause: pause.unwrap_or_default() }
+                FinishedDelivery { room, pause: pause.unwrap_or_default() }
             });
         }
         ticker.wait(rooms.next_look(Instant::now()).map_or(POLL, |wait| wait.min(POLL)));
@@ -91,13 +91,13 @@ async fn claim(app: &App, chat: &dyn ChatPlatform, rooms: &BusyRooms, limit: usi
         except: rooms.closed(at_once, Instant::now()),
     };
     app.ledger.claim_deliveries(chat.platform(), &app.worker, LEASE, &take).await.unwrap_or_else(|error| {
-        tracing::warn!(%error, platform = chat.platform(), "could not claim cards to deliver");
+        tracing::warn!(%error, platform = chat.platform(), "cannot claim cards to deliver");
         Vec::new()
     })
 }
 
 struct FinishedDelivery {
-    place: RoomId,
+    room: RoomId,
     /// The pause that the platform demands for this room.
     pause: Option<Duration>,
 }
@@ -113,28 +113,28 @@ struct BusyRooms {
 }
 
 impl BusyRooms {
-    fn begin(&mut self, place: &RoomId) {
-        *self.busy.entry(place.clone()).or_default() += 1;
+    fn begin(&mut self, room: &RoomId) {
+        *self.busy.entry(room.clone()).or_default() += 1;
     }
 
-    fn end(&mut self, FinishedDelivery { place, pause }: FinishedDelivery, now: Instant) {
+    fn end(&mut self, FinishedDelivery { room, pause }: FinishedDelivery, now: Instant) {
         self.rested = Some(now + CARD_EDIT_DELAY);
-        if let Some(count) = self.busy.get_mut(&place) {
+        if let Some(count) = self.busy.get_mut(&room) {
             *count -= 1;
             if *count == 0 {
-                self.busy.remove(&place);
+                self.busy.remove(&room);
             }
         }
         self.paused.retain(|_, until| *until > now);
         if let Some(pause) = pause {
-            self.paused.insert(place, now + pause.min(LONGEST_PAUSE));
+            self.paused.insert(room, now + pause.min(LONGEST_PAUSE));
         }
     }
 
     /// Returns the rooms for which the worker claims no cards now.
     fn closed(&self, at_once: u32, now: Instant) -> Vec<RoomId> {
-        let full = self.busy.iter().filter(|(_, count)| **count >= at_once).map(|(place, _)| place);
-        let paused = self.paused.iter().filter(|(_, until)| **until > now).map(|(place, _)| place);
+        let full = self.busy.iter().filter(|(_, count)| **count >= at_once).map(|(room, _)| room);
+        let paused = self.paused.iter().filter(|(_, until)| **until > now).map(|(room, _)| room);
         full.chain(paused).cloned().collect()
     }
 
@@ -152,7 +152,7 @@ fn span(delivery: &Delivery) -> Span {
         (_, Some(reply)) => RequestId(reply.event.0),
         _ => return Span::none(),
     };
-    let platform = delivery.place.platform();
+    let platform = delivery.room.platform();
     let span = debug_span!(
         "send card",
         otel.kind = "producer",
@@ -200,7 +200,7 @@ async fn deliver(
     if let Err(error) = noted {
         // Only log the error. The claim will expire, and the next delivery then finds the message
         // and edits it.
-        tracing::warn!(card.id = %delivery.card, %error, "could not store the outcome of a delivery; delivering again");
+        tracing::warn!(card.id = %delivery.card, %error, "cannot store the outcome of a delivery; delivering again");
     }
     pause
 }
@@ -223,9 +223,9 @@ async fn failed(app: &App, delivery: &Delivery, undelivered: DeliveryError) -> R
     if posted_nothing && !delivery.may_be_posted {
         app.ledger.posted_nothing(delivery).await?;
     }
-    let (card, place, attempts) = (delivery.card, &delivery.place, delivery.attempts);
+    let (card, room, attempts) = (delivery.card, &delivery.room, delivery.attempts);
     if kind == FailureKind::Paced {
-        tracing::debug!(card.id = %card, %place, ?after, "a card waits for the rate limit");
+        tracing::debug!(card.id = %card, %room, ?after, "a card waits for the rate limit");
         return app.ledger.postponed(delivery, after.unwrap_or(POLL)).await;
     }
     let key = delivery.key.as_deref().unwrap_or_default();
@@ -235,12 +235,12 @@ async fn failed(app: &App, delivery: &Delivery, undelivered: DeliveryError) -> R
         || kind == FailureKind::Blocked && key.starts_with(NEWS)
         || delivery.is_progress()
     {
-        tracing::info!(card.id = %card, %place, why, "cannot deliver a message to this room");
+        tracing::info!(card.id = %card, %room, why, "cannot deliver a message to this room");
         tell_requester(app, delivery).await?;
         return app.ledger.undelivered(delivery, &why, Duration::ZERO, Duration::ZERO).await.map(drop);
     }
-    app.metrics.undelivered(place.platform());
-    tracing::warn!(card.id = %card, %place, attempts, why, "could not deliver a card; trying again");
+    app.metrics.undelivered(room.platform());
+    tracing::warn!(card.id = %card, %room, attempts, why, "cannot deliver a card; trying again");
     let given_up = match kind {
         FailureKind::Gone => app.ledger.deleted(delivery, &why).await?,
         FailureKind::Blocked => {
@@ -254,7 +254,7 @@ async fn failed(app: &App, delivery: &Delivery, undelivered: DeliveryError) -> R
         }
     };
     if given_up {
-        tracing::error!(card.id = %card, %place, why, "stopped delivering a card; the request's page and `petrel check` show why");
+        tracing::error!(card.id = %card, %room, why, "stopped delivering a card; the request's page and `petrel check` show why");
     }
     Ok(())
 }
@@ -281,6 +281,11 @@ fn about(delivery: &Delivery) -> Option<RequestId> {
     if let CardSubject::Request(id) = &delivery.subject {
         return Some(*id);
     }
+    if let CardSubject::Fixed(content) = &delivery.subject
+        && let Ok(RunMessage { told_by, .. }) = serde_json::from_value(content.clone())
+    {
+        return Some(told_by);
+    }
     let key = delivery.key.as_deref()?;
     let id = |prefix: &str| key.strip_prefix(prefix)?.split(':').next()?.parse::<RequestId>().ok();
     [NEWS, "question:", "unknown:"].into_iter().find_map(id)
@@ -290,7 +295,7 @@ fn about(delivery: &Delivery) -> Option<RequestId> {
 async fn requester(app: &App, delivery: &Delivery) -> Result<Option<Actor>, LedgerError> {
     let Some(id) = about(delivery) else { return Ok(None) };
     let ask = app.ledger.view(id).await?.map(|view| view.request.ask);
-    Ok(ask.filter(|ask| ask.place.as_ref() == Some(&delivery.place)).map(|ask| ask.actor))
+    Ok(ask.filter(|ask| ask.room.as_ref() == Some(&delivery.room)).map(|ask| ask.actor))
 }
 
 async fn draw_card(app: &App, delivery: &Delivery) -> Result<Card, String> {
@@ -312,20 +317,20 @@ async fn draw_card(app: &App, delivery: &Delivery) -> Result<Card, String> {
 
 /// Returns a card without the parts that the readers of a delivery may not see (G13).
 async fn for_readers(app: &App, delivery: &Delivery, card: Card) -> Result<Card, LedgerError> {
-    let (place, now) = (&delivery.place, Timestamp::now());
+    let (room, now) = (&delivery.room, Timestamp::now());
     let card = match (&delivery.only_for, &delivery.subject) {
         // A stored card was drawn for its recipient, so it needs no filtering.
         (Some(_), CardSubject::Fixed(_)) => return Ok(card),
         (Some(actor), _) => return personal(app, actor, card).await,
-        (None, _) if !is_direct(place) => card,
+        (None, _) if !is_direct(room) => card,
         // The answer to a command in a direct conversation was drawn for the person who asked.
         (None, CardSubject::Fixed(_)) if about(delivery).is_none() => card,
         (None, _) => match requester(app, delivery).await? {
             Some(actor) => personal(app, &actor, card).await?,
-            None => app.card_for_anybody_in(place, card, now).unwrap_or_else(hidden),
+            None => app.card_for_anybody_in(room, card, now).unwrap_or_else(hidden),
         },
     };
-    Ok(app.card_in(place, card, now))
+    Ok(app.card_in(room, card, now))
 }
 
 /// Draws a message from the ledger: a notice of healing, the message of a run, or a stored card.
@@ -381,14 +386,14 @@ mod tests {
     #[test]
     fn nothing_is_claimed_for_a_room_that_is_full_or_paused() {
         let (now, second) = (Instant::now(), Duration::from_secs(1));
-        let [a, b] = ["slack:T1:A", "slack:T1:B"].map(|place| RoomId(place.into()));
+        let [a, b] = ["slack:T1:A", "slack:T1:B"].map(|room| RoomId(room.into()));
         let mut rooms = BusyRooms::default();
         rooms.begin(&a);
         assert_eq!(rooms.closed(1, now), std::slice::from_ref(&a));
         assert!(rooms.closed(2, now).is_empty());
         rooms.begin(&b);
-        rooms.end(FinishedDelivery { place: a.clone(), pause: Some(second) }, now);
-        rooms.end(FinishedDelivery { place: b, pause: None }, now);
+        rooms.end(FinishedDelivery { room: a.clone(), pause: Some(second) }, now);
+        rooms.end(FinishedDelivery { room: b, pause: None }, now);
         assert_eq!(rooms.closed(1, now), [a]);
         assert!(rooms.closed(1, now + second).is_empty());
     }
@@ -398,7 +403,7 @@ mod tests {
         let (now, second) = (Instant::now(), Duration::from_secs(1));
         let mut rooms = BusyRooms::default();
         assert_eq!(rooms.next_look(now), None);
-        rooms.end(FinishedDelivery { place: RoomId("slack:T1:A".into()), pause: Some(second) }, now);
+        rooms.end(FinishedDelivery { room: RoomId("slack:T1:A".into()), pause: Some(second) }, now);
         assert_eq!(rooms.next_look(now), Some(CARD_EDIT_DELAY));
         assert_eq!(rooms.next_look(now + CARD_EDIT_DELAY), Some(second - CARD_EDIT_DELAY));
         assert_eq!(rooms.next_look(now + second), None);

@@ -97,7 +97,7 @@ async fn check_regularly(app: &App) {
     ticker.wait(every);
     while ticker.next().await {
         if let Err(error) = check_all(app, &mut monitors, Timestamp::now()).await {
-            tracing::warn!(%error, "could not monitor applied autoscaler proposals; trying again");
+            tracing::warn!(%error, "cannot monitor applied autoscaler proposals; trying again");
         }
     }
 }
@@ -369,7 +369,7 @@ impl ProposalCheck<'_> {
                 tracing::warn!(%refusal, line, "the policy refused a forecast-based autoscaler change; see docs/FORECAST.md");
             }
             SubmitOutcome::NotFound(why) | SubmitOutcome::NoPlan(why) => {
-                tracing::warn!(why, line, "could not plan a forecast-based autoscaler change; trying again");
+                tracing::warn!(why, line, "cannot plan a forecast-based autoscaler change; trying again");
             }
             SubmitOutcome::NoChange(why) => {
                 tracing::info!(why, line, "a forecast-based autoscaler change is not needed")
@@ -394,20 +394,20 @@ impl ProposalCheck<'_> {
     }
 
     /// Returns the room where a person made the request, or the room of the schedule that made it.
-    fn place(&self) -> Option<&RoomId> {
+    fn room_id(&self) -> Option<&RoomId> {
         let ask = &self.request.ask;
         let scheduled = self.app.config.schedules.iter().find(|scheduled| scheduled.actor == ask.actor);
-        ask.place.as_ref().or(scheduled.map(|scheduled| &scheduled.place))
+        ask.room.as_ref().or(scheduled.map(|scheduled| &scheduled.room))
     }
 
     async fn post(&self, key: &str, card: Card) -> Result<(), LedgerError> {
-        let Some(place) = self.place() else { return Ok(()) };
-        self.app.ledger.post(key, place, None, &draw::json(&card)).await.map(drop)
+        let Some(room) = self.room_id() else { return Ok(()) };
+        self.app.ledger.post(key, room, None, &draw::json(&card)).await.map(drop)
     }
 
     async fn show_request(&self, request: RequestId) -> Result<(), LedgerError> {
-        let Some(place) = self.place() else { return Ok(()) };
-        self.app.ledger.show(request, place).await.map(drop)
+        let Some(room) = self.room_id() else { return Ok(()) };
+        self.app.ledger.show(request, room).await.map(drop)
     }
 
     async fn record(&self, kind: &str, body: Value) -> Result<(), LedgerError> {

@@ -26,13 +26,13 @@ async fn prune_regularly(app: &App) {
     while ticker.next().await {
         rotate_events(app).await;
         if let Err(error) = app.ledger.record_unknown_identities(Timestamp::now()).await {
-            tracing::warn!(%error, "could not write refused attempts by unknown users to the audit log; trying again in an hour");
+            tracing::warn!(%error, "cannot write refused attempts by unknown users to the audit log; trying again in an hour");
         }
         match prune(app, Timestamp::now()).await {
             Ok(0) => {}
             Ok(deleted) => tracing::info!(deleted, "deleted expired database rows"),
             Err(error) => {
-                tracing::warn!(%error, "could not delete expired database rows; trying again in an hour")
+                tracing::warn!(%error, "cannot delete expired database rows; trying again in an hour")
             }
         }
     }
@@ -40,7 +40,7 @@ async fn prune_regularly(app: &App) {
 
 async fn rotate_events(app: &App) {
     if let Err(error) = app.ledger.rotate_cluster_events(app.config.database.event_days).await {
-        tracing::warn!(%error, "could not delete old Kubernetes events; trying again in an hour");
+        tracing::warn!(%error, "cannot delete old Kubernetes events; trying again in an hour");
     }
 }
 

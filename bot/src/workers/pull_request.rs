@@ -15,7 +15,7 @@ pub async fn work(app: App) {
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
     while ticker.next().await {
         if let Err(error) = look(&app, &merge, Timestamp::now()).await {
-            tracing::warn!(%error, "could not check open pull requests; trying again");
+            tracing::warn!(%error, "cannot check open pull requests; trying again");
         }
     }
 }

@@ -21,7 +21,7 @@ pub async fn work(app: App) {
         let refused: Vec<_> = files.into_iter().filter_map(|(what, why)| Some((what, why?))).collect();
         for (what, why) in refused.iter().filter(|file| before.contains(file)) {
             if let Err(error) = tell(&app, what, why).await {
-                tracing::warn!(%error, what, "could not notify people about errors in the policy or rules; trying again");
+                tracing::warn!(%error, what, "cannot notify people about errors in the policy or rules; trying again");
             }
         }
         before = refused;
@@ -38,8 +38,8 @@ pub async fn tell(app: &App, what: &str, why: &str) -> Result<(), LedgerError> {
     };
     let errors = hex::encode(&Sha256::digest(why)[..8]);
     for room in app.config.rooms.iter().filter(|room| room.notices.contains(&Notice::Unknown)) {
-        let key = format!("{NEWS}refused:{errors}:{}", room.place);
-        app.ledger.post(&key, &room.place, None, &draw::json(&card)).await?;
+        let key = format!("{NEWS}refused:{errors}:{}", room.id);
+        app.ledger.post(&key, &room.id, None, &draw::json(&card)).await?;
     }
     Ok(())
 }

@@ -47,7 +47,7 @@ async fn run_when_due(app: &App) {
             match run(app, scheduled, tick, Timestamp::now()).await {
                 Ok(()) => drop(done.insert(scheduled.name.clone(), tick)),
                 Err(error) => {
-                    tracing::warn!(%error, schedule = scheduled.name, "could not run a scheduled command; trying again");
+                    tracing::warn!(%error, schedule = scheduled.name, "cannot run a scheduled command; trying again");
                 }
             }
         }
@@ -189,16 +189,16 @@ async fn not_run(
     why: &str,
     now: Timestamp,
 ) -> Result<(), LedgerError> {
-    let ScheduledCommand { name, place, line, .. } = scheduled;
+    let ScheduledCommand { name, room, line, .. } = scheduled;
     tracing::warn!(why, schedule = name, "a scheduled command did not run");
     let card = Card {
         text: Some(why.into()),
         footer: Some(format!("`{}`", hide_typed(line))),
-        guard: guard(app, place, line),
+        guard: guard(app, room, line),
         ..Card::titled(Tone::Bad, format!("The schedule {name} could not run"))
     };
     let key = format!("schedule/{name}/not-run/{}", now.strftime("%F"));
-    app.ledger.post(&key, place, None, &draw::json(&card)).await.map(drop)
+    app.ledger.post(&key, room, None, &draw::json(&card)).await.map(drop)
 }
 
 /// Runs a command that changes nothing, and posts its answer once for each key.
@@ -208,10 +208,10 @@ async fn answer(
     key: &str,
     now: Timestamp,
 ) -> Result<(), LedgerError> {
-    let ScheduledCommand { actor, place, line, .. } = scheduled;
+    let ScheduledCommand { actor, room, line, .. } = scheduled;
     let why = match answer_line(app, RequestId::new(), actor, None, key, line, now).await? {
         Reply::Public(card) | Reply::PublicError(card) => {
-            return app.ledger.post(key, place, None, &draw::json(&card)).await.map(drop);
+            return app.ledger.post(key, room, None, &draw::json(&card)).await.map(drop);
         }
         Reply::Private(card) | Reply::PrivateError(card) => card.title,
         Reply::Refused(refusal) => refusal.to_string(),
@@ -241,11 +241,11 @@ async fn show(
         {
             // Cancelling failed because somebody has just approved or denied the old request, so
             // show that request too.
-            tracing::info!(%refusal, request.id = %old.id, "could not cancel an older request of a schedule");
-            app.ledger.show(old.id, &scheduled.place).await?;
+            tracing::info!(%refusal, request.id = %old.id, "cannot cancel an older request of a schedule");
+            app.ledger.show(old.id, &scheduled.room).await?;
         }
     }
-    app.ledger.show(request.id, &scheduled.place).await?;
+    app.ledger.show(request.id, &scheduled.room).await?;
     Ok(())
 }
 
@@ -261,7 +261,7 @@ mod tests {
             at: "0 0 3 * * * *".parse().unwrap(),
             zone: chrono_tz::Europe::Berlin,
             jitter: Duration::from_secs(jitter),
-            place: RoomId("console:ops".into()),
+            room: RoomId("console:ops".into()),
             line: "hpa propose deploy/checkout -n shop -c prod".into(),
         }
     }

@@ -66,7 +66,7 @@ impl Console {
         Console { router: console::router().with_state(app.clone()), app, _silent: silent }
     }
 
-    pub fn stranger(&self) -> Browser {
+    pub fn signed_out(&self) -> Browser {
         Browser::new(self.router.clone())
     }
 

@@ -65,7 +65,7 @@ async fn pictures_need_a_session() {
     ] {
         assert_eq!(ann.get(&wrong).await.status, StatusCode::NOT_FOUND, "{wrong}");
     }
-    assert_eq!(console.unknown_identity().get(&path).await.status, StatusCode::SEE_OTHER);
+    assert_eq!(console.signed_out().get(&path).await.status, StatusCode::SEE_OTHER);
 }
 
 #[tokio::test]

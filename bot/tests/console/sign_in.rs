@@ -12,7 +12,7 @@ use ledger::*;
 #[tokio::test]
 async fn every_page_needs_a_session_and_returns_after_signing_in() {
     let console = Console::new("console_sign_in").await;
-    let stranger = console.unknown_identity();
+    let stranger = console.signed_out();
     for path in ["/", "/rooms/ops", "/requests", "/requests/00000000", "/clusters", "/audit", "/help"] {
         let page = stranger.get(path).await;
         assert_eq!(page.status, StatusCode::SEE_OTHER, "{path}");
@@ -36,7 +36,7 @@ async fn every_page_needs_a_session_and_returns_after_signing_in() {
 #[tokio::test]
 async fn wrong_tokens_are_refused_logged_and_limited() {
     let console = Console::new("console_wrong_token").await;
-    let stranger = console.unknown_identity();
+    let stranger = console.signed_out();
     for _ in 0..10 {
         let page = stranger.post("/sign-in", &[("token", "secret-guess")], "text/html").await;
         assert_eq!(page.status, StatusCode::FORBIDDEN);
@@ -77,7 +77,7 @@ async fn a_code_from_a_chat_links_an_identity_to_a_person() {
     let offer = LinkOffer {
         person: Person("bob".into()),
         actor: "slack:T1:UBOB".parse().unwrap(),
-        place: Some(RoomId("slack:T1:C1".into())),
+        room: Some(RoomId("slack:T1:C1".into())),
         key: "k".into(),
     };
     let hash: CodeHash =
@@ -97,10 +97,8 @@ async fn a_code_from_a_chat_links_an_identity_to_a_person() {
 #[tokio::test]
 async fn scripts_and_other_sites_cannot_use_the_session_cookie() {
     let console = Console::new("console_cookie").await;
-    let page = console
-        .unknown_identity()
-        .post("/sign-in", &[("token", "token-of-ann-0123456789")], "text/html")
-        .await;
+    let page =
+        console.signed_out().post("/sign-in", &[("token", "token-of-ann-0123456789")], "text/html").await;
     for part in ["HttpOnly", "SameSite=Strict", "Path=/", "Max-Age="] {
         assert!(page.cookie.contains(part), "{}", page.cookie);
     }
@@ -148,7 +146,7 @@ async fn a_cookie_needs_the_row_of_a_browser_session_of_its_person() {
         let signed = format!("petrel console 1\0session\0ann\0{until}\0{id}");
         let signature = hex::encode(hmac::sign(&key, signed.as_bytes()));
         let browser =
-            Browser { cookie: format!("petrel=ann.{until}.{id}.{signature}"), ..console.unknown_identity() };
+            Browser { cookie: format!("petrel=ann.{until}.{id}.{signature}"), ..console.signed_out() };
         assert_eq!(browser.get("/passkeys").await.location.is_empty(), is_accepted, "{id}");
     }
 }

@@ -30,7 +30,7 @@ fn a_configuration_is_valid_or_refused_with_a_position() {
         Ok(config) => {
             assert!(config.console_rooms().next().is_some(), "the console has a room");
             for room in &config.rooms {
-                assert_eq!(config.room(&room.place), Some(room), "two rooms in one place");
+                assert_eq!(config.room(&room.id), Some(room), "two rooms in one place");
             }
             let mut names: Vec<&str> = config.clusters.iter().map(|cluster| cluster.name.as_str()).collect();
             names.sort_unstable();

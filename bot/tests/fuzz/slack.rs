@@ -34,7 +34,7 @@ fn assert_valid(received: Result<ParsedPayload, InvalidPayload>) {
     let Ok(ParsedPayload::Event(arrival)) = received else { return };
     let ids = |text: &str| text.split(':').all(|part| !part.is_empty()) && text.split(':').count() == 3;
     assert!(arrival.actor.kind() == "slack" && ids(arrival.actor.as_str()), "{arrival:?}");
-    assert!(arrival.place.platform() == "slack" && ids(&arrival.place.0), "{arrival:?}");
+    assert!(arrival.room.platform() == "slack" && ids(&arrival.room.0), "{arrival:?}");
     assert!(arrival.key.starts_with("slack:") && arrival.key.len() <= 300);
     if let ChatEvent::Line { text } = &arrival.event {
         assert!(!text.contains('\0'), "Postgres cannot keep {text:?}");

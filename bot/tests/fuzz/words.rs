@@ -32,8 +32,8 @@ fn identifiers_parse_to_what_was_printed() {
             assert_eq!(id.to_string().parse::<RequestId>().ok(), Some(id));
             assert_eq!(id.short().len(), 8);
         }
-        let place: RoomId = serde_json::from_str(&json).expect("any text is a place");
-        let parts = format!("{}:{}", place.platform(), place.room());
+        let room: RoomId = serde_json::from_str(&json).expect("any text is a room");
+        let parts = format!("{}:{}", room.platform(), room.local_id());
         assert_eq!(parts.strip_suffix(if text.contains(':') { "" } else { ":" }), Some(text));
     });
 }

@@ -55,21 +55,21 @@ enum Method {
     },
 }
 
-/// Fits the forecasting methods to the first `learned` values. If `cleaned` is set, fits only the
-/// methods that spikes would distort.
+/// Fits the forecasting methods to the first `training_len` values. For a history whose spikes were
+/// removed (`cleaned`), fits only the methods that are sensitive to spikes.
 ///
-/// `periods` must be ascending. `design` must match `learned` and the shortest period.
+/// `periods` must be ascending. `design` must match `training_len` and the shortest period.
 pub(crate) fn learn(
     history: &History,
     cleaned: bool,
-    learned: usize,
+    training_len: usize,
     periods: &[usize],
     design: &Design,
     damping: f64,
 ) -> Vec<FittedMember> {
-    let plain = history.plain.slice(s![..learned]);
+    let plain = history.plain.slice(s![..training_len]);
     let log = history.has_log();
-    let values = history.values(log).slice(s![..learned]);
+    let values = history.values(log).slice(s![..training_len]);
     let mut members = Vec::new();
     let mut add = |kind, method| members.push(FittedMember { kind, cleaned, method });
 
@@ -99,7 +99,7 @@ pub(crate) fn learn(
     if !cleaned {
         add(MemberKind::SeasonalNaive, Method::Seasonal { period: shortest, seasons: 1 });
         for &period in periods {
-            let seasons = (learned / period).min(if period == shortest { DAYS } else { WEEKS });
+            let seasons = (training_len / period).min(if period == shortest { DAYS } else { WEEKS });
             if seasons >= 2 {
                 add(MemberKind::SeasonalMedian { period }, Method::Seasonal { period, seasons });
             }

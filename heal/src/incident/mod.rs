@@ -16,5 +16,4 @@ mod react;
 
 pub use caps::{Caps, ExceededCap, past};
 pub use inhibit::{NODE_DOWN, hides};
-pub use ledger::incident::*;
 pub use react::{Reaction, Reason, Situation, react};

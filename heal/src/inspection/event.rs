@@ -2,10 +2,10 @@
 //! so that Petrel opens incidents and applies rules.
 
 use super::{CheckResult, StoredFinding};
-use crate::event::{Event, Evidence, Fingerprint, Origin, Severity, State, Subject, Workload};
 use crate::intake::kubernetes::new_event;
 use actions::inspection::Advice;
 use jiff::Timestamp;
+use ledger::event::{Event, EventState, Evidence, Fingerprint, Origin, Severity, Subject, Workload};
 use ledger::{Ledger, NewEvent, Result};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,7 +37,7 @@ pub fn event(cluster: &str, check: &str, advice: &Advice, found: &StoredFinding,
         origin: Origin::Finding,
         name: advice.name.to_string(),
         severity: Severity::new(advice.severity).unwrap_or(Severity::WARNING),
-        state: State::Firing,
+        state: EventState::Firing,
         started: now,
         ended: None,
         subject: Subject {
@@ -95,7 +95,7 @@ pub async fn end(
     let active = ledger.active_reports(cluster, &source(cluster)).await?;
     let ended = active.into_iter().filter(is_gone).map(|event| {
         let id = format!("{}/{now}/ended", event.fingerprint);
-        new_event(Event { id, state: State::Resolved, ended: Some(now), ..event })
+        new_event(Event { id, state: EventState::Resolved, ended: Some(now), ..event })
     });
     ledger.receive_events(&source(cluster), &ended.collect::<Vec<NewEvent>>(), now).await?;
     Ok(())

@@ -6,9 +6,9 @@ use super::{
     fields::{LONGEST_NAME, LONGEST_VALUE, MAX_ALERTS, bounded, cut, evidence, link, trace},
     labels::subject,
 };
-use crate::event::{Event, Evidence, Fingerprint, Origin, Severity, State};
 use actions::json;
 use jiff::Timestamp;
+use ledger::event::{Event, EventState, Evidence, Fingerprint, Origin, Severity};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -78,11 +78,11 @@ pub fn read(body: &[u8], context: IntakeContext<'_>) -> Result<Batch, ReadError>
     Ok(batch)
 }
 
-fn parse(alert: Value) -> Result<(AlertmanagerAlert, State), String> {
+fn parse(alert: Value) -> Result<(AlertmanagerAlert, EventState), String> {
     let alert: AlertmanagerAlert = serde_json::from_value(alert).map_err(|error| error.to_string())?;
     let state = match alert.status.as_str() {
-        "firing" => State::Firing,
-        "resolved" => State::Resolved,
+        "firing" => EventState::Firing,
+        "resolved" => EventState::Resolved,
         other => {
             return Err(format!(
                 "status `{}` is neither `firing` nor `resolved`",
@@ -139,9 +139,9 @@ fn to_event(
     let started = alert.starts_at;
     // Ignore `endsAt` of a firing alert.
     // It is either in the year 1, or the time when the alert would expire.
-    let ended = (state == State::Resolved)
+    let ended = (state == EventState::Resolved)
         .then(|| alert.ends_at.filter(|end| *end >= started).unwrap_or(context.received));
-    let word = if state == State::Firing { "firing" } else { "resolved" };
+    let word = if state == EventState::Firing { "firing" } else { "resolved" };
     Ok(Event {
         id: format!("{fingerprint}/{word}/{}", ended.unwrap_or(started)),
         source: if grafana { "grafana".into() } else { "alertmanager".into() },

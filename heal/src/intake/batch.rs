@@ -1,8 +1,8 @@
 //! The result of reading a message from a sender of events.
 
 use super::scope::AllowedClusters;
-use crate::event::Event;
 use jiff::Timestamp;
+use ledger::event::Event;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Batch {

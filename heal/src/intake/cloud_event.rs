@@ -12,10 +12,10 @@ use super::{
     fields::{LONGEST_NAME, bounded, cut, evidence, trace},
     labels,
 };
-use crate::event::{Event, Fingerprint, Origin, Severity, State};
 use actions::json;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use jiff::Timestamp;
+use ledger::event::{Event, EventState, Fingerprint, Origin, Severity};
 use percent_encoding::percent_decode_str;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
@@ -130,7 +130,7 @@ fn event(
         origin: Origin::Event,
         name,
         severity,
-        state: if resolved { State::Resolved } else { State::Firing },
+        state: if resolved { EventState::Resolved } else { EventState::Firing },
         started,
         ended: resolved.then_some(started),
         subject,

@@ -1,6 +1,6 @@
 //! Sanitises the texts in received events, and limits their size.
 
-use crate::event::Evidence;
+use ledger::event::Evidence;
 use std::collections::BTreeMap;
 
 pub const MAX_ALERTS: usize = 10_000;

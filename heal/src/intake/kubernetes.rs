@@ -1,9 +1,9 @@
 //! Converts the problems that a cluster watcher finds to events, and events back to problems.
 
-use crate::event::{Event, Evidence, Fingerprint, Origin, Severity, State, Subject, Workload};
 use actions::owner::PodPlacement;
 use actions::watcher::{CONTROLLERS, ObjectProblem, ProblemChange, ProblemKey, ProblemKind};
 use ledger::NewEvent;
+use ledger::event::{Event, EventState, Evidence, Fingerprint, Origin, Severity, Subject, Workload};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use uuid::Uuid;
@@ -50,8 +50,8 @@ fn part_label(key: &ProblemKey) -> (String, &str) {
 /// its events are not dropped as duplicates of an earlier watcher's.
 pub fn event(cluster: &str, change: &ProblemChange, epoch: i64) -> Event {
     let (problem, state) = match change {
-        ProblemChange::Began(problem) => (problem, State::Firing),
-        ProblemChange::Ended(problem) => (problem, State::Resolved),
+        ProblemChange::Began(problem) => (problem, EventState::Firing),
+        ProblemChange::Ended(problem) => (problem, EventState::Resolved),
     };
     let ObjectProblem { key, since, message, home } = problem;
     let is_of_node = key.kind.is_of_node();
@@ -75,7 +75,7 @@ pub fn event(cluster: &str, change: &ProblemChange, epoch: i64) -> Event {
     let identifying = identifying.map(|(label, value)| (label.as_str(), value.as_str()));
     let fingerprint = Fingerprint::new(Origin::Event, name, cluster, identifying);
     let workload = home.workload.as_ref();
-    let word = if state == State::Firing { "began" } else { "ended" };
+    let word = if state == EventState::Firing { "began" } else { "ended" };
     // A problem in an object's status can begin twice with the same start time, so each report gets
     // a random id. Warnings get a stable id, because the same time means the same warning.
     let report = if key.kind.is_only_in_warnings() { epoch.to_string() } else { Uuid::new_v4().to_string() };
@@ -138,8 +138,8 @@ pub fn new_event(event: Event) -> NewEvent {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::incident::{Alert, Change};
     use jiff::Timestamp;
+    use ledger::incident::{Alert, AlertChange};
     use std::collections::BTreeSet;
 
     fn problems() -> Vec<ObjectProblem> {
@@ -179,9 +179,9 @@ mod tests {
         let reported = |change: ProblemChange| event("prod", &change, 1);
         let (alert, _) = Alert::first(&reported(ProblemChange::Began(first.clone())), now);
         let (alert, change) = alert.apply_event(&reported(ProblemChange::Ended(first)), now);
-        assert_eq!(change, Change::Over);
+        assert_eq!(change, AlertChange::Over);
         let (_, change) = alert.apply_event(&reported(ProblemChange::Began(second)), now);
-        assert_eq!(change, Change::Began);
+        assert_eq!(change, AlertChange::Began);
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use super::fields::LONGEST_NAME;
 use super::scope::{AllowedClusters, ForeignCluster};
-use crate::event::{Subject, Workload};
+use ledger::event::{Subject, Workload};
 use std::collections::BTreeMap;
 
 /// Labels of kube-state-metrics that contain the name of a workload,

@@ -32,7 +32,7 @@ use actions::json;
 use serde_json::Value;
 
 /// Reads events from a file. It can contain a message of Alertmanager or Grafana,
-/// a structured CloudEvent, or a stored [`Event`](crate::event::Event).
+/// a structured CloudEvent, or a stored [`Event`](ledger::event::Event).
 pub fn read(body: &[u8], context: IntakeContext<'_>) -> Result<Batch, ReadError> {
     let what = "event";
     let value: Value = json::read(body).map_err(|source| ReadError::Json { what, source })?;

@@ -6,11 +6,8 @@ use super::{
     labels,
     messages::{self, Messages},
 };
-use crate::{
-    event::{Event, Evidence, Fingerprint, Severity, State},
-    language::ast::Origin,
-};
 use actions::json;
+use ledger::event::{Event, EventState, Evidence, Fingerprint, Origin, Severity};
 use ledger::{Ledger, LedgerError};
 use patrol::{
     report::{Finding, Patterns, Report},
@@ -106,7 +103,7 @@ fn event(finding: Finding, context: IntakeContext<'_>) -> Result<Event, String> 
         origin: Origin::Log,
         name: rule,
         severity,
-        state: if ended.is_some() { State::Resolved } else { State::Firing },
+        state: if ended.is_some() { EventState::Resolved } else { EventState::Firing },
         started,
         ended,
         subject,

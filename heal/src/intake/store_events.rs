@@ -2,9 +2,10 @@
 
 use super::batch::{Batch, RefusalKind, RefusedEvent};
 use super::counter::EventLabels;
-use crate::{event::Event, healer::Healer};
+use crate::healer::Healer;
 use actions::secret::{HIDDEN, hide, is_secret_name};
 use jiff::Timestamp;
+use ledger::event::Event;
 use ledger::{LedgerError, NewEvent};
 use patrol::escaped::without_colours;
 use serde_json::json;

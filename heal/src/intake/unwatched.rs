@@ -5,9 +5,9 @@
 //! an older configuration still watches the cluster.
 
 use super::kubernetes::{self, lease_name};
-use crate::event::{Event, State};
 use crate::healer::Healer;
 use jiff::Timestamp;
+use ledger::event::{Event, EventState};
 use ledger::{LedgerError, NewEvent, Ticker};
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ pub async fn work(healer: Healer) {
     let mut ticker = Ticker::new(CHECK_INTERVAL, &healer.stop);
     while ticker.next().await {
         if let Err(error) = close(&healer, Timestamp::now()).await {
-            tracing::warn!(%error, "could not check for clusters that are no longer watched; trying again");
+            tracing::warn!(%error, "cannot check for clusters that are no longer watched; trying again");
         }
     }
 }
@@ -58,7 +58,7 @@ pub async fn close(healer: &Healer, now: Timestamp) -> Result<u64, LedgerError> 
 fn resolved(event: Event, epoch: i64) -> Event {
     Event {
         id: format!("{}/{}/unwatched/{epoch}", event.fingerprint, event.started.as_second()),
-        state: State::Resolved,
+        state: EventState::Resolved,
         ended: Some(event.started),
         ..event
     }

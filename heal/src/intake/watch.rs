@@ -151,7 +151,7 @@ async fn watch(healer: &Healer, cluster: &Cluster, epoch: i64, restarted: &LastR
         }
         // While the database is unavailable, do not read more changes. The cluster keeps them.
         while let Err(error) = ledger.store_inventory(name, &mut inventory, Timestamp::now()).await {
-            tracing::warn!(%error, cluster = name, "could not store the inventory of a cluster");
+            tracing::warn!(%error, cluster = name, "cannot store the inventory of a cluster");
             if !error.is_transient() {
                 has_lost_objects = true;
                 break;
@@ -174,7 +174,7 @@ async fn watch(healer: &Healer, cluster: &Cluster, epoch: i64, restarted: &LastR
             if cluster.answers().await
                 && let Err(error) = ledger.inventory_is_current(name, &missing, Timestamp::now()).await
             {
-                tracing::warn!(%error, cluster = name, "could not mark the inventory of a cluster as up to date");
+                tracing::warn!(%error, cluster = name, "cannot mark the inventory of a cluster as up to date");
             }
         }
     }
@@ -184,7 +184,7 @@ async fn watch(healer: &Healer, cluster: &Cluster, epoch: i64, restarted: &LastR
 /// Gives up only if the database rejects the events.
 async fn store_events(healer: &Healer, events: &[ClusterEvent]) {
     while let Err(error) = healer.ledger.store_cluster_events(events, Timestamp::now()).await {
-        tracing::warn!(%error, "could not store the events of a cluster");
+        tracing::warn!(%error, "cannot store the events of a cluster");
         if !error.is_transient() {
             return;
         }
@@ -209,7 +209,7 @@ async fn report(
     let event = |change| kubernetes::new_event(kubernetes::event(cluster.name(), change, epoch));
     let events: Vec<NewEvent> = problems.iter().map(event).collect();
     while let Err(error) = healer.ledger.receive_events(source, &events, now).await {
-        tracing::warn!(%error, cluster = cluster.name(), "could not store the problems of a cluster; trying again");
+        tracing::warn!(%error, cluster = cluster.name(), "cannot store the problems of a cluster; trying again");
         tokio::time::sleep(RETRY).await;
     }
     // Do not use the event's `source` as the metric's label. It names the cluster, and people can

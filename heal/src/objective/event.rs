@@ -2,10 +2,10 @@
 
 use super::budget::Budget;
 use super::definition::Objective;
-use crate::event::{Event, Evidence, Fingerprint, Origin, Severity, State, Subject, Workload};
 use crate::intake::kubernetes::new_event;
 use actions::metric::{UsualRange, digits};
 use jiff::Timestamp;
+use ledger::event::{Event, EventState, Evidence, Fingerprint, Origin, Severity, Subject, Workload};
 use ledger::{Ledger, NewEvent, Result};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,7 +72,7 @@ fn event(
         origin: Origin::Event,
         name: name.into(),
         severity: Severity::new(severity).unwrap_or(Severity::WARNING),
-        state: State::Firing,
+        state: EventState::Firing,
         started,
         ended: None,
         subject: Subject {
@@ -115,7 +115,7 @@ pub(super) async fn report(
     };
     let end = |event: &Event| {
         let id = format!("{}/{now}/ended", event.fingerprint);
-        Event { id, state: State::Resolved, ended: Some(now), ..event.clone() }
+        Event { id, state: EventState::Resolved, ended: Some(now), ..event.clone() }
     };
     let mut events: Vec<Event> = active.iter().filter(is_gone).map(end).collect();
     for event in found {

@@ -7,12 +7,12 @@ use super::event::{BURN, LOAD};
 use super::known::ObjectiveState;
 use super::load::WorkloadLoad;
 use super::measure::measure;
-use crate::event::Event;
 use crate::healer::Healer;
 use actions::metric::Prometheus;
 use actions::policy::ErrorBudgets;
 use futures::future::{join_all, pending};
 use jiff::Timestamp;
+use ledger::event::Event;
 use ledger::{MeasuredObjective, Result, Ticker, supervise};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -49,7 +49,7 @@ pub async fn read(healer: &Healer) {
     if !objectives.is_empty() {
         match healer.ledger.measured_objectives(None).await {
             Ok(rows) => records.extend(rows.into_iter().map(|row| ((row.cluster, row.name), row.doc))),
-            Err(error) => tracing::warn!(%error, "could not read the error budgets; they are unknown now"),
+            Err(error) => tracing::warn!(%error, "cannot read the error budgets; they are unknown now"),
         }
     }
     let now = Timestamp::now();
@@ -79,7 +79,7 @@ fn record(doc: Option<serde_json::Value>) -> ObjectiveRecord {
 async fn measure_clusters(healer: &Healer) {
     let clusters = healer.clusters.names();
     if let Err(error) = event::end_removed(&healer.ledger, &clusters, Timestamp::now()).await {
-        tracing::warn!(%error, "could not end the alerts of clusters that are no longer configured");
+        tracing::warn!(%error, "cannot end the alerts of clusters that are no longer configured");
     }
     let measured = async {
         join_all(clusters.iter().map(|cluster| measure_regularly(healer, cluster))).await;
@@ -107,7 +107,7 @@ async fn measure_regularly(healer: &Healer, cluster: &str) {
         }
         let began = Instant::now();
         let is_measured = measure_cluster(healer, cluster, &mut loads).await.unwrap_or_else(|error| {
-            tracing::warn!(%error, cluster, "could not store the objectives of a cluster; trying again");
+            tracing::warn!(%error, cluster, "cannot store the objectives of a cluster; trying again");
             false
         });
         next = Some((began + if is_measured { MEASURE_INTERVAL } else { AGAIN }, rules));

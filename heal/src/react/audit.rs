@@ -1,7 +1,8 @@
 //! Names and texts for entries about healing in the audit log.
 
-use crate::{event::Event, incident::Incident};
 use ledger::Actor;
+use ledger::event::Event;
+use ledger::incident::Incident;
 
 /// Returns the actor that submits requests for an event, such as `alert:DiskFull`. Event names are
 /// untrusted input, so `_` replaces each character that is invalid in an actor.

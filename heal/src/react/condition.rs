@@ -1,7 +1,6 @@
 //! Evaluates the conditions of rules with data from clusters, logs, metrics and commands. If data
 //! is missing, the condition is unknown, and a person must approve the requests of the rule.
 
-use crate::event::Event;
 use crate::healer::Healer;
 use crate::language::ast::{Pod, PodSelection, RuleCondition, SubjectKind};
 use crate::language::pattern;
@@ -13,6 +12,7 @@ use actions::runner::{TargetHealth, health};
 use actions::{lines, owner, script};
 use jiff::Timestamp;
 use ledger::Result;
+use ledger::event::Event;
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -5,14 +5,14 @@
 
 use super::audit::actor_of;
 use super::update::{escalate, submits_next};
-use crate::event::{Event, Fingerprint};
 use crate::healer::Rooms;
-use crate::incident::{
-    Alert, BreakerRefusal, Caps, CircuitBreaker, Handling, HealingAttempt, Next, Reaction, Reason,
-    RuleExecution, Situation, Task, VerifyClause, hides, past, react,
-};
+use crate::incident::{Caps, Reaction, Reason, Situation, hides, past, react};
 use crate::rules::{ConditionResult, Judgement, ProposedSteps, Rule, RuleFacts, RuleVerdict, Rules, Truth};
 use jiff::{SignedDuration, Timestamp};
+use ledger::event::{Event, Fingerprint};
+use ledger::incident::{
+    Alert, BreakerRefusal, CircuitBreaker, Handling, HealingAttempt, Next, RuleExecution, Task, VerifyClause,
+};
 use ledger::{HealingChange, HealingEntry, HealingState, RequestId};
 use serde_json::json;
 use std::collections::HashMap;

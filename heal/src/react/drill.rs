@@ -1,8 +1,8 @@
 //! Recognises incidents that a drill has caused and ended, so that they do not count as healed by a
 //! rule.
 
-use crate::incident::Incident;
 use jiff::SignedDuration;
+use ledger::incident::Incident;
 use ledger::{Ledger, Phase, RequestFilter, Result, StepRecord};
 
 /// Number of recent drills to check as the possible cause of an incident.

@@ -1,9 +1,7 @@
 //! Collects evidence for the card of an incident: the last log lines, Kubernetes warnings,
 //! and one hour of a metric. This happens once per incident, and never delays the healing.
 
-use crate::event::Event;
 use crate::healer::Healer;
-use crate::incident::{Handling, Incident, IncidentEvidence, MetricEvidence};
 use crate::intake::messages::{LogMessage, Messages, place_of};
 use crate::intake::patrol::LINES;
 use crate::language::ast::RuleCondition;
@@ -12,6 +10,8 @@ use actions::evidence::{gather, reasons};
 use actions::metric::{MetricScope, Range};
 use jiff::Timestamp;
 use ledger::IncidentId;
+use ledger::event::Event;
+use ledger::incident::{Handling, Incident, IncidentEvidence, MetricEvidence};
 use std::sync::LazyLock;
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -58,7 +58,7 @@ pub fn collect(healer: &Healer, incident: &Incident, handling: &Handling, now: T
         let seen = tokio::time::timeout(TIMEOUT, look(&healer, &event, now)).await;
         let seen = seen.unwrap_or(IncidentEvidence::none(now));
         if let Err(error) = healer.ledger.note_seen(id, seen).await {
-            tracing::warn!(incident.id = %id, %error, "could not store the evidence of an incident");
+            tracing::warn!(incident.id = %id, %error, "cannot store the evidence of an incident");
         }
         tokio::time::sleep(PAUSE).await;
     });

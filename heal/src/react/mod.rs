@@ -2,7 +2,7 @@
 //!
 //! | worker | |
 //! |---|---|
-//! | [`fold`] | updates alerts and incidents from new events |
+//! | [`assign_events`] | updates alerts and incidents from new events |
 //! | `storm` | detects alert storms |
 //! | [`reconciler`] | applies rules: evaluates their conditions and runs their steps |
 //!
@@ -10,12 +10,12 @@
 //!
 //! Petrel stores every step before it starts, so that another replica can continue after a crash.
 
+pub mod assign_events;
 mod audit;
 pub mod condition;
 mod decide;
 mod drill;
 mod evidence;
-pub mod fold;
 mod notice;
 mod outcome;
 mod owners;
@@ -35,7 +35,7 @@ use ledger::supervise;
 use tokio_util::task::TaskTracker;
 
 pub fn start(healer: &Healer, tasks: &TaskTracker) {
-    tasks.spawn(supervise(healer.clone(), fold::work));
+    tasks.spawn(supervise(healer.clone(), assign_events::work));
     tasks.spawn(supervise(healer.clone(), storm::work));
     tasks.spawn(supervise(healer.clone(), reconciler::work));
 }

@@ -7,11 +7,10 @@ use super::notice::HealingNotice;
 use super::since::since;
 use super::update::{escalate, submits_next};
 use crate::healer::{Healer, Rooms};
-use crate::incident::{
-    Handling, HealingAttempt, HealingResult, Incident, Next, RuleExecution, StepEnd, Task,
-};
-use crate::rules::ProposedStep;
 use jiff::{SignedDuration, Timestamp};
+use ledger::incident::{
+    Handling, HealingAttempt, HealingResult, Incident, Next, ProposedStep, RuleExecution, StepEnd, Task,
+};
 use ledger::{
     Decision, HealingChange, HealingEntry, HealingState, IncidentId, RequestId, RequestState, RequestView,
     Result, Target, Verdict,
@@ -215,8 +214,8 @@ fn with_notification(
     }
     let (incident, rule) = (change.incident.clone(), execution.rule.clone());
     let notice = json!(HealingNotice::Message { incident, rule, text: text.map(String::from) });
-    let places = rooms.named(room, cluster);
-    let messages = places.into_iter().map(|place| (format!("told:{key}:{place}"), place, notice.clone()));
+    let room_ids = rooms.named(room, cluster);
+    let messages = room_ids.into_iter().map(|room| (format!("told:{key}:{room}"), room, notice.clone()));
     HealingChange { messages: change.messages.into_iter().chain(messages).collect(), ..change }
 }
 

@@ -1,9 +1,9 @@
 //! Finds the workload and the node of a pod. It caches the pods of each namespace,
 //! so that thousands of alerts about one namespace need only one request to the cluster.
 
-use crate::event::{Event, Workload};
 use crate::healer::Healer;
 use actions::owner::{self, PodPlacement};
+use ledger::event::{Event, Workload};
 use std::collections::{BTreeMap, HashMap};
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -79,10 +79,14 @@ impl Owners {
         let pods = match listed {
             Ok(Ok(pods)) => Arc::new(pods),
             Ok(Err(error)) => {
-                tracing::warn!(%error, cluster = cluster.name(), namespace, "could not find the workloads of pods with alerts");
+                tracing::warn!(%error, cluster = cluster.name(), namespace, "cannot find the workloads of pods with alerts");
                 Arc::default()
             }
-            Err(_) => Arc::default(),
+            Err(_) => {
+                let cluster = cluster.name();
+                tracing::warn!(cluster, namespace, "listing pods timed out; alerts are grouped by name");
+                Arc::default()
+            }
         };
         let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
         cache.retain(|_, (read, _)| read.elapsed() < FRESH);

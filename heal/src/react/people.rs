@@ -2,8 +2,8 @@
 
 use super::since::since;
 use crate::healer::Healer;
-use crate::incident::{Group, HealingResult, IncidentRefusal, Matcher, Silence};
 use jiff::{SignedDuration, Timestamp};
+use ledger::incident::{Group, HealingResult, IncidentRefusal, Matcher, Silence};
 use ledger::{Actor, HealingChange, HealingEntry, HealingState, IncidentId, Person, Result};
 use serde_json::json;
 use uuid::Uuid;

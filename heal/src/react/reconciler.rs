@@ -6,11 +6,11 @@ use super::outcome::NextMove;
 use super::since::since;
 use super::update::LEASE;
 use super::{condition, evidence, step};
-use crate::event::Event;
 use crate::healer::Healer;
-use crate::incident::{Alert, Handling, Incident};
 use crate::rules::Rules;
 use jiff::Timestamp;
+use ledger::event::Event;
+use ledger::incident::{Alert, Handling, Incident};
 use ledger::{IncidentId, RequestId, Result, Ticker, Wake, Wakeups};
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -63,7 +63,7 @@ pub async fn work(healer: Healer) {
         let claimed =
             healer.ledger.claim_incidents(limit as u32, &except, only, LEASE, Timestamp::now()).await;
         let claimed = claimed.unwrap_or_else(|error| {
-            tracing::warn!(%error, "could not claim incidents; trying again");
+            tracing::warn!(%error, "cannot claim incidents; trying again");
             Vec::new()
         });
         // Keep the notifications for the next round if the limit of claims was reached, because
@@ -81,7 +81,7 @@ pub async fn work(healer: Healer) {
                 // Collect evidence first, because a healing may remove it.
                 evidence::collect(&healer, &incident, &handling, now);
                 if let Err(error) = reconcile(&healer, (incident, handling), now).await {
-                    tracing::warn!(incident.id = %id, %error, "could not handle an incident; trying again soon");
+                    tracing::warn!(incident.id = %id, %error, "cannot handle an incident; trying again soon");
                 }
             });
             busy.insert(task.id(), id);

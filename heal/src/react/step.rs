@@ -6,11 +6,12 @@ use super::condition;
 use super::outcome::{NextMove, REQUEST_POLL, StepEvent, pause, record};
 use super::request::asked;
 use crate::healer::Healer;
-use crate::incident::{Alert, Incident, Reason, RuleExecution, StepEnd, Storm, Task};
+use crate::incident::Reason;
 use crate::language::ast::{List, VerifyCheck};
-use crate::rules::{ProposedStep, Truth};
+use crate::rules::Truth;
 use actions::gate::SubmitOutcome;
 use jiff::{SignedDuration, Timestamp};
+use ledger::incident::{Alert, Incident, ProposedStep, RuleExecution, StepEnd, Storm, Task};
 use ledger::{
     Ask, Decision, DecisionOutcome, IncidentId, LedgerError, QuestionKind, Request, RequestId, RequestOrigin,
     RequestState, RequestView, Result, Run, Target, WaitingIncident,
@@ -155,7 +156,7 @@ async fn follow(
             if let DecisionOutcome::Refused(refusal) =
                 healer.gate.cancel(request.id, &request.ask.actor, why, now).await?
             {
-                tracing::info!(request.id = %request.id, %refusal, "could not cancel a request that is no longer needed");
+                tracing::info!(request.id = %request.id, %refusal, "cannot cancel a request that is no longer needed");
             }
             return Ok(NextMove::Continue);
         }

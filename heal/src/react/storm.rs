@@ -3,8 +3,8 @@
 
 use super::notice::HealingNotice;
 use crate::healer::Healer;
-use crate::incident::StormTransition;
 use jiff::Timestamp;
+use ledger::incident::StormTransition;
 use ledger::{HealingEntry, Result, StormChange, StormState, Ticker, Wake};
 use serde_json::json;
 use std::time::Duration;
@@ -21,12 +21,12 @@ pub async fn work(healer: Healer) {
         Ticker::new(CHECK_INTERVAL, &healer.stop).woken_by(wakes, |wake| *wake == Wake::Incident, GATHER);
     while ticker.next().await {
         let clusters = healer.ledger.unhealthy_clusters().await.unwrap_or_else(|error| {
-            tracing::warn!(%error, "could not check for alert storms; trying again");
+            tracing::warn!(%error, "cannot check for alert storms; trying again");
             Vec::new()
         });
         for cluster in clusters {
             if let Err(error) = check(&healer, &cluster, Timestamp::now()).await {
-                tracing::warn!(%error, cluster, "could not check for an alert storm; trying again");
+                tracing::warn!(%error, cluster, "cannot check for an alert storm; trying again");
             }
         }
     }

@@ -2,8 +2,8 @@
 
 use super::notice::HealingNotice;
 use crate::healer::Rooms;
-use crate::incident::{Healing, HealingResult, Incident, Task};
 use jiff::{SignedDuration, Timestamp};
+use ledger::incident::{Healing, HealingResult, Incident, Task};
 use ledger::{HealingChange, HealingEntry, RequestState};
 use serde_json::json;
 
@@ -39,13 +39,13 @@ pub fn escalate(
     room: Option<&str>,
 ) -> HealingChange {
     let cluster = change.incident.group.cluster();
-    let places = match room {
+    let room_ids = match room {
         Some(name) => rooms.named(name, cluster),
         None => rooms.of(cluster),
     };
-    let to = match (room, places.first()) {
+    let to = match (room, room_ids.first()) {
         (Some(name), _) => name.to_string(),
-        (None, Some(place)) => place.to_string(),
+        (None, Some(room)) => room.to_string(),
         (None, None) => "nobody: no room shows incidents".into(),
     };
     change.incident = change.incident.clone().escalate(&to).unwrap_or(change.incident);
@@ -60,7 +60,7 @@ pub fn escalate(
         json!(HealingNotice::Escalation { incident: change.incident.clone(), why: why.into(), history });
     change
         .messages
-        .extend(places.into_iter().map(|place| (format!("call:{id}:{key}:{place}"), place, notice.clone())));
+        .extend(room_ids.into_iter().map(|room| (format!("call:{id}:{key}:{room}"), room, notice.clone())));
     change
 }
 

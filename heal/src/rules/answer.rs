@@ -70,7 +70,7 @@ fn at_least(operator: Operator, lines: u64, bound: f64) -> ConditionResult {
         Operator::Less | Operator::LessOrEqual if !operator.compare(found, bound) => Truth::No,
         Operator::Equal if found > bound => Truth::No,
         Operator::NotEqual if found > bound => Truth::Yes,
-        _ => return unknown(format!("{why}; the rest could not be read")),
+        _ => return unknown(format!("{why}; the rest cannot be read")),
     };
     ConditionResult { outcome, why }
 }

@@ -1,11 +1,11 @@
 //! Writes a draft of a runbook from the actions that people took during an incident.
 
-use crate::incident::{Group, Incident};
 use crate::language::{accepts_text, format, parse, parse_duration, quoted, show_duration};
 use actions::catalogue::{Action, Kind, ParameterPosition, built_in};
 use actions::cluster::by_word;
 use actions::runbook::ParameterType;
 use ledger::Target;
+use ledger::incident::{Group, Incident};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -269,10 +269,10 @@ fn plain(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::event::{Severity, Workload};
-    use crate::incident::Times;
     use crate::language::{Catalogue, ProblemLevel, check};
     use jiff::Timestamp;
+    use ledger::event::{Severity, Workload};
+    use ledger::incident::Times;
     use serde_json::json;
 
     fn incident() -> Incident {

@@ -4,9 +4,9 @@ use super::outcome::{ConditionResult, EvaluatedPart, Truth};
 use super::predicate;
 use super::proposal::{ProposedSteps, UnresolvedStep};
 use super::rule::Rule;
-use crate::event::{Event, State};
 use crate::language::{ast::LimitScope, condition_text, safe_excerpt, show_duration};
 use jiff::Timestamp;
+use ledger::event::{Event, EventState};
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 /// Earlier healings by the same rule, as far as its clauses need them.
@@ -79,7 +79,7 @@ impl Rule {
         let listens = format!("on {} \"{}\"", on.origin.value.word(), safe_excerpt(&on.name.value));
         let is = format!("the event is {} \"{}\"", event.origin.word(), safe_excerpt(&event.name));
         let mut looks = vec![EvaluatedPart::new(listens, same.into(), if same { String::new() } else { is })];
-        if event.state == State::Resolved {
+        if event.state == EventState::Resolved {
             looks.push(EvaluatedPart::new("the event is active".into(), Truth::No, "it is resolved"));
         }
         looks.extend(on.filter.iter().flat_map(|filter| predicate::explain(filter, event)));

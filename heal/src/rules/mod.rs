@@ -22,7 +22,6 @@ pub use answer::Observation;
 pub use draft::{ManualRequest, draft};
 pub use folder::{RulesError, RulesHandle, read};
 pub use judge::{Judgement, RuleFacts, RuleHistory, RuleVerdict};
-pub use ledger::incident::ProposedStep;
 pub use outcome::{ConditionResult, EvaluatedPart, Truth};
 pub use proposal::{ProposedSteps, UnresolvedStep};
 pub use rule::Rule;

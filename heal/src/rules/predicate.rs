@@ -1,12 +1,12 @@
 //! Compiled filters, which rules write after `where`.
 
 use super::outcome::EvaluatedPart;
-use crate::event::Event;
 use crate::language::{
     WithSpan,
     ast::{Attribute, EventFilter, Literal, Operator},
     filter_text, pattern,
 };
+use ledger::event::Event;
 use regex::Regex;
 use std::collections::HashSet;
 

@@ -1,8 +1,8 @@
 //! The steps that a rule proposes for an event, with their targets and numbers.
 
-use crate::event::Event;
 use crate::language::ast::{ANY, ArgumentValue, List, RuleStep, SubjectKind, VerifyBlock};
 use crate::language::{ArgumentKind, Catalogue, NAMESPACE, show_duration, step_text};
+use ledger::event::Event;
 use ledger::incident::ProposedStep;
 use ledger::{Result, Target};
 use serde_json::{Map, Value, json};

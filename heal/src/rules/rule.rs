@@ -2,8 +2,8 @@
 
 use super::predicate::Predicate;
 use super::proposal::{Prepared, ProposedSteps, UnresolvedStep, resolve};
-use crate::event::Event;
 use crate::language::ast;
+use ledger::event::Event;
 
 #[derive(Debug)]
 pub struct Rule {

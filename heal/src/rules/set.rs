@@ -5,13 +5,13 @@ use super::proposal::Prepared;
 use super::rule::Rule;
 use super::runbook::compile;
 use super::{built_in, log};
-use crate::event::Event;
 use crate::language::{
     Catalogue, Problem, ProblemLevel,
     ast::{Inspection, Origin, ParsedObjective},
     check, parse,
 };
 use actions::runbook::Runbook;
+use ledger::event::Event;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, HashMap};
 

@@ -2,11 +2,11 @@
 //! late or out of order, and how alerts flap.
 
 use super::*;
-use heal::incident::Change;
+use ledger::incident::AlertChange;
 use proptest::{collection::vec, prelude::*};
 
 /// Applies events to an alert. Each event comes with the second of its arrival.
-fn heard(messages: &[(i64, Event)]) -> (Alert, Vec<Change>) {
+fn heard(messages: &[(i64, Event)]) -> (Alert, Vec<AlertChange>) {
     let ((now, first), rest) = messages.split_first().unwrap();
     let (mut alert, change) = Alert::first(first, at(*now));
     let mut changes = vec![change];
@@ -20,7 +20,7 @@ fn heard(messages: &[(i64, Event)]) -> (Alert, Vec<Change>) {
 
 #[test]
 fn repeated_events_belong_to_the_same_alert() {
-    use Change::{Again, Began, Over, Stale, Worse};
+    use AlertChange::{Again, Began, Over, Stale, Worse};
     let (alert, changes) = heard(&[
         (10, firing("A", "x", 0)),
         (70, firing("A", "x", 0)),
@@ -37,7 +37,7 @@ fn repeated_events_belong_to_the_same_alert() {
 
 #[test]
 fn a_late_copy_of_an_old_event_does_not_reopen_the_alert() {
-    use Change::{Began, Over, Stale};
+    use AlertChange::{Began, Over, Stale};
     let (alert, changes) = heard(&[
         (10, firing("A", "x", 0)),
         (100, resolved("A", "x", 0, 90)),
@@ -52,7 +52,7 @@ fn a_late_copy_of_an_old_event_does_not_reopen_the_alert() {
 #[test]
 fn an_alert_whose_first_event_is_its_end_never_becomes_active() {
     let (alert, changes) = heard(&[(100, resolved("A", "x", 0, 90))]);
-    assert_eq!(changes, [Change::Stale]);
+    assert_eq!(changes, [AlertChange::Stale]);
     assert!(!alert.is_active());
 }
 
@@ -66,7 +66,7 @@ fn a_flapping_alert_stays_active_until_its_state_is_stable() {
         messages.push((since + 60, resolved("A", "x", since, since + 50)));
     }
     let (alert, changes) = heard(&messages);
-    use Change::{Again, Began, Flaps, Over};
+    use AlertChange::{Again, Began, Flaps, Over};
     assert_eq!(changes, [Began, Over, Began, Over, Began, Flaps, Again, Again]);
     assert!(!alert.firing && alert.is_active(), "it stays active while it flaps");
     let last = minutes(12) + 60;
@@ -89,7 +89,7 @@ fn slow_changes_are_not_flapping() {
             ]
         })
         .collect();
-    assert!(!heard(&messages).1.contains(&Change::Flaps));
+    assert!(!heard(&messages).1.contains(&AlertChange::Flaps));
 }
 
 proptest! {
@@ -107,17 +107,17 @@ proptest! {
                 None => Alert::first(&event, at(now)),
                 Some(alert) => {
                     let (alert, settled) = alert.settle(at(now));
-                    if settled == Some(Change::Over) {
+                    if settled == Some(AlertChange::Over) {
                         is_active = false;
                     }
                     alert.apply_event(&event, at(now))
                 }
             };
             match change {
-                Change::Began => prop_assert!(!std::mem::replace(&mut is_active, true)),
-                Change::Over => prop_assert!(std::mem::replace(&mut is_active, false)),
-                Change::Worse | Change::Again | Change::Flaps => prop_assert!(is_active),
-                Change::Stale => {}
+                AlertChange::Began => prop_assert!(!std::mem::replace(&mut is_active, true)),
+                AlertChange::Over => prop_assert!(std::mem::replace(&mut is_active, false)),
+                AlertChange::Worse | AlertChange::Again | AlertChange::Flaps => prop_assert!(is_active),
+                AlertChange::Stale => {}
             }
             prop_assert_eq!(alert.is_active(), is_active);
             prop_assert!(alert.turns.len() <= 64);

@@ -1,8 +1,9 @@
 //! Tests the limits and the circuit breakers of rules (G8).
 
 use super::*;
-use heal::incident::{BreakerRefusal, Caps, CircuitBreaker, HealingAttempt, IncidentRefusal, past};
+use heal::incident::{Caps, past};
 use heal::language::ast::LimitScope;
+use ledger::incident::{BreakerRefusal, CircuitBreaker, HealingAttempt, IncidentRefusal};
 use proptest::{collection::vec, prelude::*};
 
 fn breaker() -> CircuitBreaker {

@@ -1,14 +1,14 @@
 //! Tests the life cycle of incidents.
 
 use super::*;
-use heal::incident::{Change, End, HealingResult, IncidentRefusal};
+use ledger::incident::{AlertChange, End, HealingResult, IncidentRefusal};
 use proptest::{collection::vec, prelude::*};
 
 /// Returns the incident after one of its alerts has ended.
 fn over(incident: Incident, alert: &Alert, ended: i64) -> Incident {
     let event = resolved(&alert.name, "checkout", 0, ended);
     let (alert, change) = alert.clone().apply_event(&event, at(ended));
-    assert_eq!(change, Change::Over);
+    assert_eq!(change, AlertChange::Over);
     let (_, incident) =
         assign_to_incident(alert, change, Some(incident), Group::of(&event), incident_id(99), at(ended));
     incident.unwrap()
@@ -63,7 +63,9 @@ fn an_alert_changes_only_its_own_open_incident() {
     let (incident, first) = open(&firing("A", "checkout", 0), 10);
     let (_, stranger) = joined(open(&firing("C", "checkout", 0), 0).0, &firing("B", "checkout", 0), 0);
     let stranger = Alert { incident: Some(incident_id(5)), ..stranger };
-    for change in [Change::Again, Change::Worse, Change::Over, Change::Flaps, Change::Stale] {
+    for change in
+        [AlertChange::Again, AlertChange::Worse, AlertChange::Over, AlertChange::Flaps, AlertChange::Stale]
+    {
         let (_, changed) = assign_to_incident(
             stranger.clone(),
             change,
@@ -76,7 +78,7 @@ fn an_alert_changes_only_its_own_open_incident() {
     }
     let ended = over(incident, &first, 50);
     let (_, changed) =
-        assign_to_incident(first, Change::Over, Some(ended), group("checkout"), incident_id(9), at(60));
+        assign_to_incident(first, AlertChange::Over, Some(ended), group("checkout"), incident_id(9), at(60));
     assert_eq!(changed, None);
 }
 

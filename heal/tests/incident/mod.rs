@@ -7,9 +7,9 @@ mod quiet;
 mod react;
 mod storm;
 
-use heal::event::{Event, Severity, State, Workload};
-use heal::incident::{Alert, Group, Incident, assign_to_incident};
 use jiff::{SignedDuration, Timestamp};
+use ledger::event::{Event, EventState, Severity, Workload};
+use ledger::incident::{Alert, Group, Incident, assign_to_incident};
 use ledger::{IncidentId, RequestId};
 use uuid::Uuid;
 
@@ -27,7 +27,7 @@ fn firing(name: &str, workload: &str, since: i64) -> Event {
 
 /// Creates an event that ends the alert of [`firing`].
 fn resolved(name: &str, workload: &str, since: i64, ended: i64) -> Event {
-    Event { state: State::Resolved, ended: Some(at(ended)), ..firing(name, workload, since) }
+    Event { state: EventState::Resolved, ended: Some(at(ended)), ..firing(name, workload, since) }
 }
 
 fn severe(event: Event, severity: u8) -> Event {

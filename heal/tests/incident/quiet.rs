@@ -1,7 +1,8 @@
 //! Tests silences, and the inhibition of alerts while their node is down.
 
 use super::*;
-use heal::incident::{Group, LONGEST_SILENCE, Matcher, Silence, hides};
+use heal::incident::hides;
+use ledger::incident::{Group, LONGEST_SILENCE, Matcher, Silence};
 
 fn silence(matcher: Matcher, lasts: SignedDuration) -> Result<Silence, String> {
     Silence::new(Uuid::from_u128(1), matcher, at(0), lasts, "ann", "release")
@@ -75,7 +76,7 @@ fn a_node_that_is_down_hides_its_pods_and_nothing_else() {
     elsewhere.subject.cluster = Some("prod-us".into());
     assert!(!hides(&down, &elsewhere));
     let mut up = crate::rules::alert("KubeNodeNotReady", &[("node", "worker-7")]);
-    (up.state, up.ended) = (State::Resolved, Some(at(60)));
+    (up.state, up.ended) = (EventState::Resolved, Some(at(60)));
     let (up, _) = down.apply_event(&up, at(60));
     assert!(!hides(&up, &pod), "the node is up again");
 }

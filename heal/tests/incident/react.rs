@@ -1,10 +1,9 @@
 //! Tests how Petrel decides about incidents.
 
 use super::*;
-use heal::incident::{
-    BreakerRefusal, Caps, Matcher, Reaction, Reason, Silence, Situation, Storm, StormCounts, react,
-};
+use heal::incident::{Caps, Reaction, Reason, Situation, react};
 use heal::rules::{RuleFacts, RuleHistory, RuleVerdict, Rules};
+use ledger::incident::{BreakerRefusal, Matcher, Silence, Storm, StormCounts};
 
 const RULE: &str =
     "rule \"r\" {\n on alert \"A\"\n then [ restart(workload) ]\n verify within 5m { alert resolved }\n}\n";

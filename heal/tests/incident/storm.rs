@@ -1,7 +1,7 @@
 //! Tests alert storms (G9).
 
 use super::*;
-use heal::incident::{Storm, StormCounts, StormTransition};
+use ledger::incident::{Storm, StormCounts, StormTransition};
 use proptest::{collection::vec, prelude::*};
 
 fn unhealthy(unhealthy: usize) -> StormCounts {

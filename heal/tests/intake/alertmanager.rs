@@ -1,8 +1,8 @@
 //! Tests how webhook messages of Alertmanager and Grafana become events.
 
 use super::{context, only};
-use heal::event::{Event, State};
 use heal::intake::{LONGEST_VALUE, alertmanager::read};
+use ledger::event::{Event, EventState};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -102,7 +102,7 @@ fn the_fingerprint_stays_the_same_until_the_alert_has_resolved() {
     over["status"] = json!("resolved");
     over["annotations"] = json!({"summary": "other words"});
     let over = only(read(&message(json!([over])), context()).unwrap().events);
-    assert_eq!((over.fingerprint, over.state), (first.fingerprint, State::Resolved));
+    assert_eq!((over.fingerprint, over.state), (first.fingerprint, EventState::Resolved));
     assert_eq!(over.ended, Some(context().received), "no end was given");
     assert_ne!(over.id, first.id);
     for other in [

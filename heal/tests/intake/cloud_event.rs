@@ -1,8 +1,8 @@
 //! Tests how CloudEvents 1.0 become events.
 
 use super::{context, only};
-use heal::event::{Event, State};
 use heal::intake::cloud_event::{binary, structured};
+use ledger::event::{Event, EventState};
 use serde_json::json;
 
 const TRACE: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
@@ -55,7 +55,7 @@ fn the_fingerprint_depends_on_the_object_and_not_on_measured_values() {
     );
     assert_ne!(event(json!({"node": "b", "used": 96})).fingerprint, first.fingerprint);
     let over = event(json!({"node": "a", "status": "resolved"}));
-    assert_eq!((over.fingerprint, over.state), (first.fingerprint, State::Resolved));
+    assert_eq!((over.fingerprint, over.state), (first.fingerprint, EventState::Resolved));
 }
 
 #[test]

@@ -5,8 +5,8 @@ mod cloud_event;
 mod otlp;
 mod scope;
 
-use heal::event::Event;
 use heal::intake::{AllowedClusters, IntakeContext, read};
+use ledger::event::Event;
 
 fn context() -> IntakeContext<'static> {
     IntakeContext {

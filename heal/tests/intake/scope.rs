@@ -1,8 +1,8 @@
 //! Tests that an intake accepts events only for its own clusters.
 
 use super::{context, only};
-use heal::event::Event;
 use heal::intake::{AllowedClusters, Batch, IntakeContext, RefusalKind, alertmanager, cloud_event};
+use ledger::event::Event;
 use serde_json::{Value, json};
 
 fn intake<'a>(name: &'a str, clusters: &'a [String]) -> IntakeContext<'a> {

@@ -1,12 +1,11 @@
 //! Tests whether a rule applies, how it explains this, and what it requests.
 
 use super::{alert, load};
-use heal::event::{Event, Workload};
 use heal::language::ast::LimitScope;
-use heal::rules::{
-    ConditionResult, Judgement, ProposedStep, RuleFacts, RuleHistory, RuleVerdict, Rules, Truth,
-};
+use heal::rules::{ConditionResult, Judgement, RuleFacts, RuleHistory, RuleVerdict, Rules, Truth};
 use jiff::{SignedDuration, Timestamp};
+use ledger::event::{Event, Workload};
+use ledger::incident::ProposedStep;
 
 const ISSUE: &str = include_str!("../../examples/issue.heal");
 
@@ -90,7 +89,7 @@ fn limit_and_unless_end_after_exactly_their_duration() {
 #[test]
 fn a_resolved_event_starts_nothing() {
     let mut event = crash_loop();
-    event.state = heal::event::State::Resolved;
+    event.state = ledger::event::EventState::Resolved;
     assert_eq!(judge(&load(ISSUE), &event, &[yes()], &RuleHistory::default()).verdict, RuleVerdict::Not);
 }
 

@@ -4,10 +4,10 @@ mod judging;
 mod matching;
 mod runbooks;
 
-use heal::event::Event;
 use heal::intake::{AllowedClusters, IntakeContext, read};
 use heal::language::Catalogue;
 use heal::rules::{RuleFile, Rules};
+use ledger::event::Event;
 use serde_json::json;
 
 pub fn load(source: &str) -> Rules {

@@ -104,7 +104,7 @@ impl Environment {
         let (cluster, namespace) = ("prod".into(), Some("default".into()));
         let ask = Ask {
             key: RequestId::new().to_string(),
-            place: None,
+            room: None,
             line: line.into(),
             action: action.name().into(),
             parameters,

@@ -19,7 +19,7 @@ pub struct Ask {
     /// Petrel stored the request.
     pub healing_rule: Option<String>,
     /// The chat room that shows the card first. `None` for the API.
-    pub place: Option<RoomId>,
+    pub room: Option<RoomId>,
     /// The command as the person typed it.
     pub line: String,
     pub action: String,
@@ -63,7 +63,7 @@ impl Ask {
             oidc_groups: Vec::new(),
             healing_rule: None,
             actor,
-            place: None,
+            room: None,
             line: String::new(),
             action: action.to_string(),
             parameters: serde_json::json!({}),

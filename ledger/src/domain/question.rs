@@ -37,20 +37,19 @@ pub enum QuestionKind {
     Paused { by: RequestId },
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum RunChoice {
-    Approve,
-    Deny,
-    /// Executes the failed step again, or continues a paused run.
-    Retry,
-    /// Continues without the failed step.
-    Skip,
-    /// Undoes the changes of the run.
-    Undo,
+names! {
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    pub enum RunChoice {
+        Approve = "approve",
+        Deny = "deny",
+        /// Executes the failed step again, or continues a paused run.
+        Retry = "retry",
+        /// Continues without the failed step.
+        Skip = "skip",
+        /// Undoes the changes of the run.
+        Undo = "undo",
+    }
 }
-
-names!(RunChoice { Approve = "approve", Deny = "deny", Retry = "retry", Skip = "skip", Undo = "undo" });
 
 /// One person's answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,49 +7,34 @@ use crate::{
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum RequestState {
-    /// The final state of a dry run.
-    Planned,
-    /// The request waits for votes until `expires_at`.
-    Awaiting,
-    /// The run waits for a worker.
-    Approved,
-    /// A worker is changing the cluster.
-    Running,
-    /// All steps are done, and Petrel checks their effect.
-    Verifying,
-    /// The change is done and verified.
-    Succeeded,
-    Refused,
-    Denied,
-    /// Nobody approved the request in time, or no worker started it in time.
-    Expired,
-    Cancelled,
-    /// The run failed, and its changes were not completely undone.
-    Failed,
-    /// A step or the verification failed, and the previous state is restored.
-    RolledBack,
-    /// Petrel cannot find out whether a step took effect. A person must look.
-    Unknown,
+names! {
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+    pub enum RequestState {
+        /// The final state of a dry run.
+        Planned = "planned",
+        /// The request waits for votes until `expires_at`.
+        Awaiting = "awaiting",
+        /// The run waits for a worker.
+        Approved = "approved",
+        /// A worker is changing the cluster.
+        Running = "running",
+        /// All steps are done, and Petrel checks their effect.
+        Verifying = "verifying",
+        /// The change is done and verified.
+        Succeeded = "succeeded",
+        Refused = "refused",
+        Denied = "denied",
+        /// Nobody approved the request in time, or no worker started it in time.
+        Expired = "expired",
+        Cancelled = "cancelled",
+        /// The run failed, and its changes were not completely undone.
+        Failed = "failed",
+        /// A step or the verification failed, and the previous state is restored.
+        RolledBack = "rolled_back",
+        /// Petrel cannot find out whether a step took effect. A person must look.
+        Unknown = "unknown",
+    }
 }
-
-names!(RequestState {
-    Planned = "planned",
-    Awaiting = "awaiting",
-    Approved = "approved",
-    Running = "running",
-    Verifying = "verifying",
-    Succeeded = "succeeded",
-    Refused = "refused",
-    Denied = "denied",
-    Expired = "expired",
-    Cancelled = "cancelled",
-    Failed = "failed",
-    RolledBack = "rolled_back",
-    Unknown = "unknown",
-});
 
 impl RequestState {
     /// The states of requests that have not ended.
@@ -129,26 +114,21 @@ pub enum RunOutcome {
     FailedWith(RunFailure, String),
 }
 
-/// A failure that needs other advice than the state of its request suggests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum RunFailure {
-    /// Verification failed, and the change may still be in effect.
-    Unverified,
-    /// Verification failed, and the change was undone.
-    UnverifiedUndone,
-    /// Verification failed, and the change was undone, but the target still has a problem.
-    UnverifiedUnhealthy,
-    /// Petrel gave up an undo. The request gets the state `Unknown`, so that Petrel alerts people.
-    UndoFailed,
+names! {
+    /// A failure that needs other advice than the state of its request suggests.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    pub enum RunFailure {
+        /// Verification failed, and the change may still be in effect.
+        Unverified = "unverified",
+        /// Verification failed, and the change was undone.
+        UnverifiedUndone = "unverified_undone",
+        /// Verification failed, and the change was undone, but the target still has a problem.
+        UnverifiedUnhealthy = "unverified_unhealthy",
+        /// Petrel gave up an undo. The request gets the state `Unknown`, so that Petrel alerts
+        /// people.
+        UndoFailed = "undo_failed",
+    }
 }
-
-names!(RunFailure {
-    Unverified = "unverified",
-    UnverifiedUndone = "unverified_undone",
-    UnverifiedUnhealthy = "unverified_unhealthy",
-    UndoFailed = "undo_failed",
-});
 
 impl RunFailure {
     /// Returns the state in which the request ends.
@@ -207,9 +187,7 @@ impl Request {
         }
         // A typed vote does not say which plan it is for. It may have waited in the inbox while the
         // plan changed, so refuse a vote that is older than the current plan.
-        let is_older = self.revision > 1
-            && self.expires_at.is_some_and(|end| add_seconds(vote.at, quorum.within_s.into()) < end);
-        if vote.digest != self.digest || is_older {
+        if vote.digest != self.digest || self.vote_predates_plan(vote, quorum.within_s.into()) {
             return Err(Refusal::PlanChanged);
         }
         if !vote.is_entitled(quorum) {
@@ -237,6 +215,15 @@ impl Request {
                 self.into_approved(format!("approved by {}", names.join(" and ")), vote.at)
             }
         })
+    }
+
+    /// Whether the vote was cast before the current plan replaced an earlier plan. `voting_s` is
+    /// the length of the voting period, in seconds.
+    fn vote_predates_plan(&self, vote: &Vote, voting_s: i64) -> bool {
+        // The voting period starts when the plan is made. A planned start can shorten the period,
+        // and then `planned_at` is earlier than the true time.
+        let planned_at = self.expires_at.map(|end| add_seconds(end, -voting_s));
+        self.revision > 1 && planned_at.is_some_and(|planned_at| vote.at < planned_at)
     }
 
     /// Cancels the request. If it is already running, the runner stops at the next safe point.
@@ -275,8 +262,9 @@ impl Request {
     }
 
     /// Expires a request that has waited too long for approval or for a worker. `wait` is the
-    /// reason why its run could not start, if there is one.
-    pub fn expire(self, wait: Option<&Wait>, now: Timestamp) -> Result<Request, Refusal> {
+    /// reason why its run could not start, if there is one. Returns `None` if the request is not
+    /// waiting, or still has time.
+    pub fn expire(self, wait: Option<&Wait>, now: Timestamp) -> Option<Request> {
         let note = match (self.state, self.check_not_expired(now)) {
             (RequestState::Awaiting, Err(_)) => "nobody approved it in time".to_string(),
             (RequestState::Approved, Err(_)) => match wait.filter(|wait| wait.at.is_none_or(|end| end > now))
@@ -284,13 +272,9 @@ impl Request {
                 Some(wait) => format!("it expired before {}", wait.until),
                 None => "no worker started it in time".to_string(),
             },
-            (_, Err(refusal)) => return Err(refusal),
-            (RequestState::Awaiting | RequestState::Approved, Ok(())) => {
-                return Err(Refusal::Policy { reason: "The request has not expired yet.".into() });
-            }
-            (_, Ok(())) => return Err(self.too_late_refusal(now)),
+            _ => return None,
         };
-        Ok(self.with_state(RequestState::Expired, Some(note), now))
+        Some(self.with_state(RequestState::Expired, Some(note), now))
     }
 
     /// Makes an approved request wait. This also works after a worker has claimed it, until the

@@ -131,7 +131,7 @@ fn a_refusal_says_what_was_decided_by_whom_and_when() {
 fn a_vote_at_the_expiry_time_is_too_late() {
     assert!(approved().start(at(APPROVAL_LASTS_S - 1)).is_ok());
     assert!(approved().start(at(APPROVAL_LASTS_S)).is_err());
-    assert!(awaiting().expire(None, at(599)).is_err());
+    assert!(awaiting().expire(None, at(599)).is_none());
     assert_eq!(awaiting().expire(None, at(600)).unwrap().state, RequestState::Expired);
     assert!(awaiting().vote(&[], &Vote { at: at(600), ..vote("bob") }).is_err());
 }
@@ -250,7 +250,7 @@ proptest! {
                     result
                 }
                 Try::Cancel => request.cancel(&bob(), None, None, now),
-                Try::Expire => request.expire(None, now),
+                Try::Expire => Ok(request.expire(None, now).unwrap_or(before.clone())),
                 Try::Start => request.start(now),
                 Try::Wait => request.wait(&Wait { until: "later".into(), at: Some(now) }, now),
                 Try::Resume => request.resume(now),

@@ -50,25 +50,19 @@ impl Run {
     }
 }
 
-/// Why a run undoes its changes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum UndoCause {
-    VerificationFailed,
-    /// A temporary change has reached its end.
-    TimeIsOver,
-    Cancelled,
-    /// Any other cause, such as a failed step, or a cause that only a newer version knows.
-    #[serde(other)]
-    Other,
+names! {
+    /// Why a run undoes its changes.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    pub enum UndoCause {
+        VerificationFailed = "verification_failed",
+        /// A temporary change has reached its end.
+        TimeIsOver = "time_is_over",
+        Cancelled = "cancelled",
+        /// Any other cause, such as a failed step, or a cause that only a newer version knows.
+        #[serde(other)]
+        Other = "other",
+    }
 }
-
-names!(UndoCause {
-    VerificationFailed = "verification_failed",
-    TimeIsOver = "time_is_over",
-    Cancelled = "cancelled",
-    Other = "other",
-});
 
 /// A message that a run posts in a chat room. The crate `bot` draws it as a card.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -4,46 +4,38 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Phase {
-    /// Executes the plan's steps.
-    Act,
-    /// Checks the plan's conditions.
-    Verify,
-    /// Executes the undo steps.
-    Undo,
-    /// Executes the steps of [`crate::Step::OnStop`]. Only checkpoints can have this phase.
-    Stop,
-    Done,
+names! {
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    pub enum Phase {
+        /// Executes the plan's steps.
+        Act = "act",
+        /// Checks the plan's conditions.
+        Verify = "verify",
+        /// Executes the undo steps.
+        Undo = "undo",
+        /// Executes the steps of [`crate::Step::OnStop`]. Only checkpoints can have this phase.
+        Stop = "stop",
+        Done = "done",
+    }
 }
 
-names!(Phase { Act = "act", Verify = "verify", Undo = "undo", Stop = "stop", Done = "done" });
-
-/// The state of a step. Steps that have not started have no checkpoint.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum StepState {
-    /// Petrel is about to try the change. This state is stored first, so that a crash cannot hide
-    /// the attempt.
-    Intended,
-    /// Petrel has read the change back from the cluster.
-    Done,
-    /// The change did not happen, and Petrel will not try again.
-    Failed,
-    /// Petrel cannot find out whether the change happened.
-    Unknown,
-    /// The run continued without this step.
-    Skipped,
+names! {
+    /// The state of a step. Steps that have not started have no checkpoint.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    pub enum StepState {
+        /// Petrel is about to try the change. This state is stored first, so that a crash cannot
+        /// hide the attempt.
+        Intended = "intended",
+        /// Petrel has read the change back from the cluster.
+        Done = "done",
+        /// The change did not happen, and Petrel will not try again.
+        Failed = "failed",
+        /// Petrel cannot find out whether the change happened.
+        Unknown = "unknown",
+        /// The run continued without this step.
+        Skipped = "skipped",
+    }
 }
-
-names!(StepState {
-    Intended = "intended",
-    Done = "done",
-    Failed = "failed",
-    Unknown = "unknown",
-    Skipped = "skipped",
-});
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StepRecord {

@@ -5,15 +5,14 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Verdict {
-    Approve,
-    /// A denial. A single denial ends the request.
-    Deny,
+names! {
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    pub enum Verdict {
+        Approve = "approve",
+        /// A denial. A single denial ends the request.
+        Deny = "deny",
+    }
 }
-
-names!(Verdict { Approve = "approve", Deny = "deny" });
 
 /// One person's vote on one plan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,5 +1,5 @@
-//! Incidents about which Petrel may have to call people, or tell them that the incident has ended.
-//! A trigger marks an incident as due with each change. One worker at a time handles due incidents.
+//! Tracks incidents for which Petrel may have to page people or resolve a page. A trigger marks an
+//! incident as due with each change. One worker at a time handles due incidents.
 
 use crate::store::time::utc;
 use crate::{IncidentId, Ledger, Result, sql};

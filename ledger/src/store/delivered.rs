@@ -44,7 +44,7 @@ impl Ledger {
                  where card.id = done.card and said is not null and $6::text is not null)
              select card from done",
             delivery.card.0,
-            delivery.place.0,
+            delivery.room.0,
             delivery.token,
             delivery.version,
             message,
@@ -62,7 +62,7 @@ impl Ledger {
             "/* outbox.posted_nothing */ update delivery set unposted_token = token
              where card = $1 and place = $2 and token = $3 and unposted_token = token - 1",
             delivery.card.0,
-            delivery.place.0,
+            delivery.room.0,
             delivery.token
         );
         query.execute(&self.pool).await.map(drop).map_err(sql("mark a card as not posted"))
@@ -76,15 +76,15 @@ impl Ledger {
                     due_at = clock_timestamp() + make_interval(secs => $4)
              where card = $1 and place = $2 and token = $3",
             delivery.card.0,
-            delivery.place.0,
+            delivery.room.0,
             delivery.token,
             wait.as_secs_f64()
         );
         query.execute(&self.pool).await.map(drop).map_err(sql("postpone a delivery"))
     }
 
-    /// Records a failed delivery, and retries after `wait`. Gives up and returns `true` once
-    /// attempts have failed for the time `patience`. Does nothing if the claim was lost.
+    /// Records a failed delivery, and retries after `wait`. If attempts have failed for as long as
+    /// `patience`, gives up and returns `true`. Does nothing if the claim was lost.
     ///
     /// With zero `patience`, gives up at once and does not tell operators. Use this for direct
     /// messages, which people can block.
@@ -96,7 +96,7 @@ impl Ledger {
         patience: Duration,
     ) -> Result<bool> {
         let claim =
-            DeliveryClaim { card: delivery.card.0, place: delivery.place.0.clone(), token: delivery.token };
+            DeliveryClaim { card: delivery.card.0, room: delivery.room.0.clone(), token: delivery.token };
         self.note_undelivered(&claim, why, wait, patience).await
     }
 
@@ -116,7 +116,7 @@ impl Ledger {
              where card = $1 and place = $2 and token = $3
              returning given_up_at is not null as "given_up!""#,
             claim.card,
-            claim.place,
+            claim.room,
             claim.token,
             why,
             wait.as_secs_f64(),
@@ -136,7 +136,7 @@ impl Ledger {
              where card = $1 and place = $2 and token = $3
              returning given_up_at is not null as "given_up!""#,
             delivery.card.0,
-            delivery.place.0,
+            delivery.room.0,
             delivery.token,
             why
         );
@@ -149,7 +149,7 @@ impl Ledger {
     pub async fn belongs_to_other_card(&self, delivery: &Delivery, message: &str) -> Result<bool> {
         let query = sqlx::query_scalar!(
             r#"select exists (select from delivery where place = $1 and message = $2 and card <> $3) as "exists!""#,
-            delivery.place.0,
+            delivery.room.0,
             message,
             delivery.card.0
         );

@@ -68,7 +68,7 @@ async fn a_changed_card_still_waits_until_its_retry() {
 async fn a_new_request_without_a_card_wakes_workers() {
     let shown = Shown::new().await;
     let mut wakes = shown.ledger.wakes();
-    let ask = Ask { place: None, ..testing::ask("cart") };
+    let ask = Ask { room: None, ..testing::ask("cart") };
     let plan = testing::plan("cart");
     let request =
         Request::new(RequestId::new(), ask, testing::masked_plan(&plan), testing::allow(), "p".into(), NOW);

@@ -43,7 +43,7 @@ pub struct ReplyTo {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Delivery {
     pub card: CardId,
-    pub place: RoomId,
+    pub room: RoomId,
     /// If set, only this person may see the card.
     pub only_for: Option<Actor>,
     pub subject: CardSubject,
@@ -94,7 +94,7 @@ impl DeliveryLimits {
 
 pub(super) struct DeliveryClaim {
     pub card: Uuid,
-    pub place: String,
+    pub room: String,
     pub token: i64,
 }
 
@@ -139,7 +139,7 @@ impl DeliveryRow {
         });
         Ok(Delivery {
             card: CardId(self.card),
-            place: RoomId(self.place),
+            room: RoomId(self.place),
             only_for: self
                 .only_for
                 .as_deref()
@@ -208,17 +208,17 @@ impl Ledger {
             worker,
             lease.as_secs_f64(),
             i64::from(take.limit),
-            &take.except.iter().map(|place| place.0.clone()).collect::<Vec<_>>(),
+            &take.except.iter().map(|room| room.0.clone()).collect::<Vec<_>>(),
             i64::from(take.per_room)
         );
         let rows = query.fetch_all(&self.pool).await.map_err(sql("claim deliveries"))?;
         let mut deliveries = Vec::with_capacity(rows.len());
         for row in rows {
-            let claim = DeliveryClaim { card: row.card, place: row.place.clone(), token: row.token };
+            let claim = DeliveryClaim { card: row.card, room: row.place.clone(), token: row.token };
             match row.delivery(&self.keys) {
                 Ok(delivery) => deliveries.push(delivery),
                 Err(why) => {
-                    tracing::error!(card = %claim.card, place = claim.place, why, "cannot read a card, so it is not delivered");
+                    tracing::error!(card = %claim.card, room = claim.room, why, "cannot read a card, so it is not delivered");
                     self.note_undelivered(&claim, &why, UNREADABLE_RETRY, UNREADABLE_PATIENCE).await?;
                 }
             }

@@ -1,7 +1,13 @@
 //! Events from alert intakes. Petrel stores all events of a message in one statement before it
 //! acknowledges the message. Duplicates are ignored.
+//!
+//! The column `event_waiting.source` contains the name of the intake, not [`Event::source`].
+//! The table `trouble` contains alerts, and its column `going_on` means that an alert is active.
+//!
+//! Statements replace `\u` in an event before they read its field `source`. Otherwise one forged
+//! event with `\u0000` would make the JSON operators of PostgreSQL fail for all alerts.
 
-use crate::event::{Event, State};
+use crate::event::{Event, EventState};
 use crate::store::rows::without_nul;
 use crate::store::time::{micros, utc};
 use crate::{Ledger, Result, Wake, sql};
@@ -24,7 +30,7 @@ pub struct WaitingEvent {
     /// Increases in the order of arrival.
     pub id: i64,
     /// The name of the intake that received the event.
-    pub source: String,
+    pub intake: String,
     /// The event, or `None` if this version of Petrel cannot read it.
     pub event: Option<Event>,
 }
@@ -32,7 +38,7 @@ pub struct WaitingEvent {
 struct EventRow {
     id: i64,
     key: String,
-    source: String,
+    intake: String,
     /// The JSON text as it is stored.
     body: String,
     at: DateTime<Utc>,
@@ -41,35 +47,35 @@ struct EventRow {
 
 impl EventRow {
     fn is_signed(&self, ledger: &Ledger) -> bool {
-        let fields = signed(&self.key, &self.source, &self.body, self.at.timestamp_micros());
+        let fields = signed(&self.key, &self.intake, &self.body, self.at.timestamp_micros());
         ledger.is_signed("event", &self.key, &fields, &self.signature)
     }
 }
 
-fn signed<'a>(key: &'a str, source: &'a str, body: &'a str, at: i64) -> impl Serialize + use<'a> {
-    (key, source, body, at)
+fn signed<'a>(key: &'a str, intake: &'a str, body: &'a str, at: i64) -> impl Serialize + use<'a> {
+    (key, intake, body, at)
 }
 
 impl Ledger {
     /// Stores events in one statement, and ignores keys that are already stored. Returns the number
     /// of new events.
-    pub async fn receive_events(&self, source: &str, events: &[NewEvent], now: Timestamp) -> Result<u64> {
+    pub async fn receive_events(&self, intake: &str, events: &[NewEvent], now: Timestamp) -> Result<u64> {
         let mut once = HashSet::new();
         let events = events.iter().filter(|event| once.insert(event.key.as_str()));
         let (mut keys, mut bodies, mut signatures) = (Vec::new(), Vec::new(), Vec::new());
         for NewEvent { key, event } in events {
             let body = without_nul(&json!(event).to_string());
-            signatures.push(self.keys.sign("event", &signed(key, source, &body, micros(now))));
+            signatures.push(self.keys.sign("event", &signed(key, intake, &body, micros(now))));
             keys.push(key.as_str());
             bodies.push(body);
         }
         let query = sqlx::query!(
-            "/* event.receive */ with told as (
-                 select * from unnest($3::text[], $4::text[], $5::text[]) with ordinality as told (key, body, signature, nth)),
-             new as (insert into event (key, at) select key, $2 from told on conflict (key) do nothing returning key)
+            "/* event.receive */ with received as (
+                 select * from unnest($3::text[], $4::text[], $5::text[]) with ordinality as given (key, body, signature, nth)),
+             new as (insert into event (key, at) select key, $2 from received on conflict (key) do nothing returning key)
              insert into event_waiting (source, body, at, key, signature)
-             select $1, body::json, $2, key, signature from told join new using (key) order by nth",
-            source,
+             select $1, body::json, $2, key, signature from received join new using (key) order by nth",
+            intake,
             utc(now),
             &keys as _,
             &bodies,
@@ -87,7 +93,7 @@ impl Ledger {
     pub async fn waiting_events(&self, limit: u32) -> Result<Vec<WaitingEvent>> {
         let query = sqlx::query_as!(
             EventRow,
-            r#"select id, key, source, body::text as "body!", at, signature from event_waiting
+            r#"select id, key, source as intake, body::text as "body!", at, signature from event_waiting
                -- Events signed with a newer key stay for replicas that know the key.
                where split_part(signature, ':', 1) = any ($2) or position(':' in signature) = 0 order by id limit $1"#,
             i64::from(limit),
@@ -105,7 +111,7 @@ impl Ledger {
         let waiting = |row: EventRow| WaitingEvent {
             id: row.id,
             event: self.readable("event", &row.body),
-            source: row.source,
+            intake: row.intake,
         };
         Ok(rows.into_iter().map(waiting).collect())
     }
@@ -114,8 +120,9 @@ impl Ledger {
     /// clusters in `except`.
     pub async fn reported_clusters(&self, prefix: &str, except: &[&str]) -> Result<Vec<String>> {
         let query = sqlx::query_scalar!(
-            r#"select distinct cluster as "cluster!" from trouble
-               where going_on and cluster <> all ($2) and position(format('"source":%s', to_json($1 || cluster)) in event::text) > 0
+            r#"select distinct cluster as "cluster!" from trouble as alert
+               where alert.going_on and cluster <> all ($2)
+                 and replace(alert.event::text, '\u', '\n')::json ->> 'source' = $1 || cluster
                order by 1"#,
             prefix,
             except as _
@@ -124,23 +131,24 @@ impl Ledger {
     }
 
     /// Returns the last event of each active alert from this cluster and source. Also considers
-    /// stored events that are not yet applied to incidents.
+    /// stored events that are not yet applied to incidents. Use this function only for Petrel's own
+    /// intakes, whose name is also the [`Event::source`] of their events.
     pub async fn active_reports(&self, cluster: &str, source: &str) -> Result<Vec<Event>> {
         let db_error = sql("read the active alerts of a cluster");
         // Read the unapplied events before the alerts. In the other order, an event that is applied
         // between the two queries would be missed.
         let query = sqlx::query_as!(
             EventRow,
-            r#"select id, key, source, body::text as "body!", at, signature from event_waiting where source = $1"#,
+            r#"select id, key, source as intake, body::text as "body!", at, signature from event_waiting
+               where source = $1"#,
             source
         );
         let mut waiting = query.fetch_all(&self.pool).await.map_err(db_error)?;
         waiting.sort_by_key(|row| row.id);
-        // Search the JSON as text, because JSON functions of PostgreSQL fail if a text contains
-        // `\u0000`.
         let query = sqlx::query_scalar!(
-            r#"select row_to_json(t)::text as "alert!" from trouble t
-               where going_on and cluster = $1 and position(format('"source":%s', to_json($2::text)) in event::text) > 0"#,
+            r#"select row_to_json(alert)::text as "alert!" from trouble as alert
+               where alert.going_on and cluster = $1
+                 and replace(alert.event::text, '\u', '\n')::json ->> 'source' = $2"#,
             cluster,
             source
         );
@@ -148,11 +156,10 @@ impl Ledger {
         let waiting = waiting.iter().filter(|row| row.is_signed(self));
         let waiting = waiting.filter_map(|row| self.readable("event", &row.body));
         let alerts = alerts.iter().filter_map(|alert| self.last_event(alert));
-        let alerts = alerts.filter(|event| event.source == source);
         let mut last = BTreeMap::new();
         for event in alerts.chain(waiting) {
             last.insert(event.fingerprint, event);
         }
-        Ok(last.into_values().filter(|event| event.state == State::Firing).collect())
+        Ok(last.into_values().filter(|event| event.state == EventState::Firing).collect())
     }
 }

@@ -28,8 +28,8 @@ pub(super) async fn is_reusable(
     age: Duration,
     idle_for: Duration,
 ) -> sqlx::Result<bool> {
-    // A test is due if the connection's age has passed a multiple of the interval since its last
-    // use. So the pool also tests connections that are never idle for long.
+    // Test a connection once in each interval of its age. A rule based on idle time would never
+    // test busy connections.
     let age_at_last_use = age.saturating_sub(idle_for);
     if age.as_secs() / TEST_EVERY_S == age_at_last_use.as_secs() / TEST_EVERY_S {
         return Ok(true);

@@ -50,7 +50,7 @@ pub struct Arrival {
     /// the same event.
     pub key: String,
     pub actor: Actor,
-    pub place: RoomId,
+    pub room: RoomId,
     pub event: ChatEvent,
     /// The platform's address for a quick answer: the `response_url` of Slack, or the interaction
     /// token of Discord. It expires soon.
@@ -64,7 +64,7 @@ pub struct ClaimedEvent {
     /// The idempotency key of the event.
     pub key: String,
     pub actor: Actor,
-    pub place: RoomId,
+    pub room: RoomId,
     pub event: ChatEvent,
     /// The platform's address for a quick answer.
     pub reply_to: Option<String>,
@@ -109,15 +109,15 @@ struct SignedMessage<'a> {
 }
 
 /// Identifies the event to which an encrypted reply address belongs.
-fn reply_of(event: Uuid, place: &str) -> impl Serialize {
-    ("reply", event, place)
+fn reply_of(event: Uuid, room: &str) -> impl Serialize {
+    ("reply", event, room)
 }
 
 /// Decrypts the reply address of an event. Returns `None` if the address is forged, or if an older
 /// version stored it as clear text. Without the address, Petrel may be unable to answer, for
 /// example in a Slack channel that its app has not joined.
-pub(super) fn reply_address(keys: &Keys, event: Uuid, place: &str, column: Option<&str>) -> Option<String> {
-    decrypt::<String>(keys, &reply_of(event, place), column?)
+pub(super) fn reply_address(keys: &Keys, event: Uuid, room: &str, column: Option<&str>) -> Option<String> {
+    decrypt::<String>(keys, &reply_of(event, room), column?)
         .inspect_err(|_| tracing::warn!(%event, "cannot decrypt the reply address of a chat event; the reply may not arrive"))
         .ok()
 }
@@ -141,7 +141,7 @@ impl InboxRow {
             id: InboxId(self.id),
             key: self.key,
             actor: self.actor.parse().map_err(|error: NotAnActor| error.to_string())?,
-            place: RoomId(self.place),
+            room: RoomId(self.place),
             event: decrypt(keys, &("message", self.id), &self.event)?,
             reply_to,
             at: timestamp(self.at),
@@ -168,12 +168,12 @@ impl Ledger {
         let id = InboxId::new().0;
         let event = encrypt(&self.keys, &("message", id), &arrival.event);
         let reply_to =
-            arrival.reply_to.as_ref().map(|to| encrypt(&self.keys, &reply_of(id, &arrival.place.0), to));
+            arrival.reply_to.as_ref().map(|to| encrypt(&self.keys, &reply_of(id, &arrival.room.0), to));
         let signed = SignedMessage {
             id,
             key: &arrival.key,
             actor: arrival.actor.as_str(),
-            place: &arrival.place.0,
+            place: &arrival.room.0,
             event: &event,
             reply_to: reply_to.as_deref(),
             at: micros(now),
@@ -188,7 +188,7 @@ impl Ledger {
             id,
             arrival.key,
             arrival.actor.as_str(),
-            arrival.place.0,
+            arrival.room.0,
             event,
             reply_to,
             utc(now),
@@ -269,7 +269,7 @@ impl Ledger {
     /// Gives up an event that failed too often, and writes a log entry. Does nothing if another
     /// worker has claimed the event.
     pub async fn give_up_event(&self, event: &ClaimedEvent, why: &str, now: Timestamp) -> Result<()> {
-        let body = serde_json::json!({ "event": event.id, "place": event.place, "because": why });
+        let body = serde_json::json!({ "event": event.id, "place": event.room, "because": why });
         let query = sqlx::query!(
             "/* inbox.given_up */ with over as (
                  update inbox set handled_at = clock_timestamp(), error = $3 where id = $1 and token = $2 returning actor)

@@ -273,10 +273,15 @@ impl Ledger {
 
     /// Lists versions, newest first.
     pub async fn versions(&self, filter: &VersionFilter) -> Result<Vec<ObjectVersion>> {
+        // Versions from before migration 0173 have only texts, such as `replicas: 1 → 2`.
         let mut query = QueryBuilder::<Postgres>::new(
             "select row_to_json(v)::text from
                  (select cluster, kind, namespace, name, number, at, manager, request, array(
-                      select json_build_object('text', description, 'field', coalesce(field, 'other'))
+                      select json_build_object('text', description, 'field', coalesce(field, case
+                          when description ~ '^([^:]* of )?annotations: ' then 'annotation'
+                          when description ~ '^image( of [^:]*)?: ' then 'image'
+                          when description like 'replicas: %' then 'replicas'
+                          else 'other' end))
                       from unnest(changes, changed_fields) with ordinality as d (description, field, nth)
                       order by nth) as changes
                   from object_version) v
@@ -420,9 +425,9 @@ async fn store_versions(
     for ((object, _, configurations), newest) in seen.iter_mut().zip(newest) {
         let NewestVersion { mut number, at: stored_at, doc: mut before, mut is_signed } = newest;
         for configuration in configurations.iter_mut() {
-            // `changes` can copy the number of replicas from the previous version into the new one.
-            // If the previous version is unsigned, that number may be forged, so compare a clone
-            // instead.
+            // The method `changes` can copy the number of replicas from the previous version into
+            // the new version. In an unsigned version, that number may be forged. So call the
+            // method on a clone, which is not stored.
             let changes = match (number, is_signed) {
                 (0, _) => Vec::new(),
                 (_, true) => configuration.changes(&before),

@@ -21,7 +21,7 @@ pub struct Investigation {
     /// Who asked. The model can read only what this identity is allowed to read.
     pub actor: Actor,
     /// The chat room for the answer. `None` if somebody asked through the API.
-    pub place: Option<RoomId>,
+    pub room: Option<RoomId>,
     pub asked_at: Timestamp,
 }
 
@@ -62,7 +62,7 @@ impl Ledger {
         let (db_error, hour) = (sql("begin an investigation"), SignedDuration::from_hours(1));
         let mut tx = self.begin().await.map_err(db_error)?;
         lock(&mut tx, "investigations").await?;
-        let entry = json!({ "incident": asked.incident, "place": asked.place });
+        let entry = json!({ "incident": asked.incident, "place": asked.room });
         let query = sqlx::query!(
             "/* investigation.begin */ with begun as (
                  insert into investigation (key, incident, actor, place, asked_at, due_at, signature)
@@ -71,7 +71,7 @@ impl Ledger {
             asked.key,
             asked.incident.0,
             asked.actor.as_str(),
-            asked.place.as_ref().map(|place| place.0.as_str()),
+            asked.room.as_ref().map(|room| room.0.as_str()),
             utc(asked.asked_at),
             self.keys.sign("investigation", &asked.signed()),
             entry.to_string()
@@ -126,7 +126,7 @@ impl Ledger {
             key: row.key,
             incident: IncidentId(row.incident),
             actor: row.actor.parse().ok()?,
-            place: row.place.map(RoomId),
+            room: row.place.map(RoomId),
             asked_at: timestamp(row.asked_at),
         };
         let is_signed = self.is_signed("investigation", &asked.key, &asked.signed(), &row.signature);
@@ -148,8 +148,8 @@ impl Ledger {
         query.execute(&self.pool).await.map(drop).map_err(sql("continue an investigation"))
     }
 
-    /// Returns the cost of the investigations that began in the two days after `since`. Later start
-    /// times must be forged.
+    /// Returns the total cost of the investigations that began after `since`. Ignores start times
+    /// more than two days after `since`, because they can only be forged.
     pub async fn investigation_cost(&self, since: Timestamp) -> Result<f64> {
         let query = sqlx::query_scalar!(
             r#"select coalesce(sum(cost), 0) as "cost!" from investigation
@@ -159,9 +159,9 @@ impl Ledger {
         query.fetch_one(&self.pool).await.map_err(sql("add up the cost of investigations"))
     }
 
-    /// Ends an investigation, unless another worker already has. Stores `card` as its answer, adds
-    /// `about` to the audit log, and posts `said` in its chat room. If `only_for` is set, only that
-    /// person sees the post.
+    /// Ends an investigation, unless another worker has already ended it. `card` is the answer to
+    /// store, `about` the body of the audit log entry, and `said` the message for the chat room. If
+    /// `only_for` is set, only that person sees the message.
     pub async fn end_investigation(
         &self,
         asked: &Investigation,
@@ -185,10 +185,10 @@ impl Ledger {
         );
         let ended = query.execute(&mut *tx).await.map_err(db_error)?;
         if ended.rows_affected() > 0
-            && let Some(place) = &asked.place
+            && let Some(room) = &asked.room
         {
             let key = format!("investigation:{}", asked.key);
-            post_card(&mut *tx, &self.keys, &key, place, only_for, said).await?;
+            post_card(&mut *tx, &self.keys, &key, room, only_for, said).await?;
         }
         tx.commit().await.map_err(db_error)?;
         self.wake(Wake::Card);

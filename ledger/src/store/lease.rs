@@ -53,11 +53,11 @@ impl Ledger {
                         }
                     }
                     if let Err(error) = self.give_lease(&lease).await {
-                        tracing::debug!(%error, lease = name, "could not return a lease; it expires by itself");
+                        tracing::debug!(%error, lease = name, "cannot return a lease; it expires by itself");
                     }
                 }
                 Ok(None) => {}
-                Err(error) => tracing::warn!(%error, lease = name, "could not take a lease; trying again"),
+                Err(error) => tracing::warn!(%error, lease = name, "cannot take a lease; trying again"),
             }
             // Add jitter, so that replicas that started together do not poll together.
             let pause = PROBE.mul_f64(0.75 + rand::random::<f64>() / 2.0);
@@ -77,7 +77,7 @@ impl Ledger {
                 Ok(Some(held)) if held.epoch == lease.epoch => {}
                 Ok(_) => return,
                 Err(error) => {
-                    tracing::warn!(%error, lease = lease.name, "could not renew a lease; trying again")
+                    tracing::warn!(%error, lease = lease.name, "cannot renew a lease; trying again")
                 }
             }
         }

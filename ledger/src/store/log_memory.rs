@@ -18,7 +18,7 @@ const MAX_LOGS_PER_INTAKE: i64 = 10_000;
 pub struct LogMemory {
     tx: Transaction<'static, Postgres>,
     intake: String,
-    /// The state by name of the log. Logs without state are missing.
+    /// The state of each log, by its name. Logs without state have no entry.
     pub docs: HashMap<String, Value>,
     /// How many more logs of this intake can have state.
     pub room: usize,

@@ -5,42 +5,32 @@ use crate::{Ledger, RequestId, Result, sql};
 use serde::Deserialize;
 use std::time::Duration;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Notice {
-    /// A request waits for approval.
-    Approvals,
-    /// Somebody bypassed the normal approval with `break-glass`.
-    BreakGlass,
-    /// The result of a request is unknown, and a person must check.
-    Unknown,
-    /// A running request has a question. The notice goes to the rooms that get notices about
-    /// approvals.
-    #[serde(skip)]
-    Question,
-    /// An incident opened. The notice is a card that shows its current state.
-    Incidents,
-    /// A scheduled inspection has new findings, or a finding is solved.
-    Inspections,
-    /// A request that people were waiting for has ended. The notice goes to the rooms with its
-    /// card.
-    #[serde(skip)]
-    Result,
-    /// A temporary change ends soon. The notice goes to the rooms with its card.
-    #[serde(skip)]
-    Ending,
+names! {
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+    pub enum Notice {
+        /// A request waits for approval.
+        Approvals = "approvals",
+        /// Somebody bypassed the normal approval with `break-glass`.
+        BreakGlass = "break-glass",
+        /// The result of a request is unknown, and a person must check.
+        Unknown = "unknown",
+        /// A running request has a question. The notice goes to the rooms that get notices about
+        /// approvals.
+        #[serde(skip)]
+        Question = "question",
+        /// An incident opened. The notice is a card that shows its current state.
+        Incidents = "incidents",
+        /// A scheduled inspection has new findings, or a finding is solved.
+        Inspections = "inspections",
+        /// A request that people were waiting for has ended. The notice goes to the rooms with its
+        /// card.
+        #[serde(skip)]
+        Result = "result",
+        /// A temporary change ends soon. The notice goes to the rooms with its card.
+        #[serde(skip)]
+        Ending = "ending",
+    }
 }
-
-names!(Notice {
-    Approvals = "approvals",
-    BreakGlass = "break-glass",
-    Unknown = "unknown",
-    Question = "question",
-    Incidents = "incidents",
-    Inspections = "inspections",
-    Result = "result",
-    Ending = "ending",
-});
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DueNotice {

@@ -24,7 +24,7 @@ pub enum Wake {
     Card,
     /// A message in a chat room is new or has changed.
     Room {
-        place: RoomId,
+        room: RoomId,
         message: i64,
     },
     Asked(RequestId),
@@ -44,7 +44,7 @@ impl Wake {
         match self {
             Wake::Run => "run".into(),
             Wake::Card => "card".into(),
-            Wake::Room { place, message } => format!("room {message} {place}"),
+            Wake::Room { room, message } => format!("room {message} {room}"),
             Wake::Asked(id) => format!("asked {id}"),
             Wake::Request(id) => format!("request {id}"),
             Wake::Cancelled(id) => format!("cancelled {id}"),
@@ -58,8 +58,8 @@ impl Wake {
     pub(super) fn parse(payload: &str) -> Option<Wake> {
         let (word, rest) = payload.split_once(' ').unwrap_or((payload, ""));
         let room = || {
-            let (message, place) = rest.split_once(' ')?;
-            Some(Wake::Room { place: RoomId(place.into()), message: message.parse().ok()? })
+            let (message, room) = rest.split_once(' ')?;
+            Some(Wake::Room { room: RoomId(room.into()), message: message.parse().ok()? })
         };
         match word {
             "run" => Some(Wake::Run),
@@ -99,9 +99,9 @@ impl Waker {
                      from unnest($1::text[]) payload, set_config('synchronous_commit', 'off', true)",
                     &batch
                 );
-                let told = query.execute(&pool).await;
-                if let Err(error) = told {
-                    tracing::debug!(%error, wakes = batch.len(), "could not notify workers; they poll instead");
+                let sent = query.execute(&pool).await;
+                if let Err(error) = sent {
+                    tracing::debug!(%error, wakes = batch.len(), "cannot notify workers; they poll instead");
                 }
                 batch.clear();
                 tokio::time::sleep(GATHER).await;
@@ -128,7 +128,7 @@ mod tests {
     #[test]
     fn payloads_are_read_and_unknown_ones_ignored() {
         let id = RequestId::new();
-        let room = Wake::Room { place: RoomId("console:the ops room".into()), message: 7 };
+        let room = Wake::Room { room: RoomId("console:the ops room".into()), message: 7 };
         for wake in [
             Wake::Run,
             Wake::Card,

@@ -12,11 +12,11 @@ impl Ledger {
     pub async fn post(
         &self,
         key: &str,
-        place: &RoomId,
+        room: &RoomId,
         only_for: Option<&Actor>,
         card: &Value,
     ) -> Result<CardId> {
-        if let Some(id) = post_card(&self.pool, &self.keys, key, place, only_for, card).await? {
+        if let Some(id) = post_card(&self.pool, &self.keys, key, room, only_for, card).await? {
             self.wake(Wake::Card);
             return Ok(id);
         }
@@ -26,7 +26,7 @@ impl Ledger {
     }
 
     /// Shows a request's card in another room. Tries again if Petrel had stopped trying there.
-    pub async fn show(&self, request: RequestId, place: &RoomId) -> Result<CardId> {
+    pub async fn show(&self, request: RequestId, room: &RoomId) -> Result<CardId> {
         let query = sqlx::query_scalar!(
             "/* outbox.show */ with card as (
                  insert into card (id, request) values ($1, $2) on conflict (request) do update set request = excluded.request
@@ -40,7 +40,7 @@ impl Ledger {
              select id from card",
             CardId::new().0,
             request.0,
-            place.0
+            room.0
         );
         let id = query.fetch_one(&self.pool).await.map_err(sql("show a card"))?;
         self.wake(Wake::Card);
@@ -100,7 +100,7 @@ pub(super) async fn post_card(
     executor: impl PgExecutor<'_>,
     keys: &Keys,
     key: &str,
-    place: &RoomId,
+    room: &RoomId,
     only_for: Option<&Actor>,
     card: &Value,
 ) -> Result<Option<CardId>> {
@@ -111,9 +111,9 @@ pub(super) async fn post_card(
          )
          insert into delivery (card, place, only_for, wanted) select id, $4, $5, 1 from posted returning card",
         CardId::new().0,
-        encrypt(keys, &encryption_context(key, &place.0, only_for), card),
+        encrypt(keys, &encryption_context(key, &room.0, only_for), card),
         key,
-        place.0,
+        room.0,
         only_for
     );
     let posted = query.fetch_optional(executor).await.map_err(sql("post a card"))?;
@@ -124,8 +124,8 @@ pub(super) async fn post_card(
 /// file, nobody can then redirect the card to another person or room.
 pub(super) fn encryption_context<'a>(
     key: &'a str,
-    place: &'a str,
+    room: &'a str,
     only_for: Option<&'a str>,
 ) -> impl Serialize + use<'a> {
-    ("card", key, place, only_for)
+    ("card", key, room, only_for)
 }

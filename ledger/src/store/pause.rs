@@ -24,9 +24,9 @@ pub struct RunWait {
     /// The last line of progress, for the card.
     pub progress: Option<String>,
     pub since: Timestamp,
-    /// The latest end of the wait.
+    /// The wait ends at this time at the latest.
     pub until: Timestamp,
-    /// When the approval expires if the run has not changed anything by then (G2).
+    /// The run must make its first change by this time. Otherwise its approval expires (G2).
     pub start_by: Timestamp,
     /// Conditions that the poller checks. `None` if only a worker can check them, or if there are
     /// none.

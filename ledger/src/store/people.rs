@@ -33,7 +33,7 @@ pub struct LinkOffer {
     /// The identity that sees the code.
     pub actor: Actor,
     /// The chat room that shows the code. `None` outside of chats.
-    pub place: Option<RoomId>,
+    pub room: Option<RoomId>,
     /// The idempotency key of the command that asked for the code.
     pub key: String,
 }
@@ -70,7 +70,7 @@ impl OfferRow {
 
     fn offer(self) -> Result<LinkOffer> {
         let OfferRow { person, actor, place, key, .. } = self;
-        Ok(LinkOffer { person: Person(person), actor: read(&actor)?, place: place.map(RoomId), key })
+        Ok(LinkOffer { person: Person(person), actor: read(&actor)?, room: place.map(RoomId), key })
     }
 }
 
@@ -154,7 +154,7 @@ impl Ledger {
         let row = OfferRow {
             person: offer.person.0.clone(),
             actor: offer.actor.to_string(),
-            place: offer.place.as_ref().map(|place| place.0.clone()),
+            place: offer.room.as_ref().map(|room| room.0.clone()),
             key: offer.key.clone(),
             code: code.to_vec(),
             expires_at: utc(now + lasts),
@@ -180,7 +180,7 @@ impl Ledger {
             row.code,
             row.expires_at,
             utc(now),
-            json!({ "person": offer.person, "place": offer.place }).to_string(),
+            json!({ "person": offer.person, "place": offer.room }).to_string(),
             signature
         );
         let kept = query.fetch_optional(&self.pool).await.map_err(sql("offer a link"))?;
@@ -231,7 +231,7 @@ impl Ledger {
             (None, None) => ("people.refused", json!({ "because": "no such code" }), RedeemOutcome::Wrong),
             (None, Some(row)) => {
                 let offer = row.offer()?;
-                let body = json!({ "person": offer.person, "by": offer.actor, "place": offer.place });
+                let body = json!({ "person": offer.person, "by": offer.actor, "place": offer.room });
                 ("people.linked", body, RedeemOutcome::Linked(offer))
             }
         };

@@ -14,8 +14,8 @@ pub struct Retention {
     /// How long to keep dry runs, messages in rooms, cards, pictures, investigations, and the known
     /// log messages of workloads.
     pub rooms: SignedDuration,
-    /// How long to keep events and their keys, notices, wrong link codes and expired sessions. Days
-    /// are enough, because platforms repeat an event only for hours.
+    /// Retention of events, idempotency keys, notices, failed link attempts and expired sessions.
+    /// It must exceed the time for which platforms resend an event, which is some hours.
     pub events: SignedDuration,
 }
 

@@ -21,16 +21,15 @@ pub struct PullRequest {
     pub base: Option<String>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum PullState {
-    Open,
-    Merged,
-    /// The pull request was closed without a merge into its `base`.
-    Closed,
+names! {
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    pub enum PullState {
+        Open = "open",
+        Merged = "merged",
+        /// The pull request was closed without a merge into its `base`.
+        Closed = "closed",
+    }
 }
-
-names!(PullState { Open = "open", Merged = "merged", Closed = "closed" });
 
 /// The signed fields of a pull request's row. The row is signed so that an attacker cannot put a
 /// link on a card.

@@ -1,8 +1,8 @@
 //! The queue of runs. Workers claim runs with `SKIP LOCKED`, and hold them with leases and fencing
 //! tokens. Another worker takes over after a crash.
 //!
-//! Leases use the clock of the database, because the clocks of replicas differ. Decisions use
-//! `now`.
+//! Leases use the clock of the database, because the clocks of replicas differ. All other decisions
+//! use the time `now` that the caller passes.
 
 use super::change::{FORGED, end_forged};
 use super::encrypted_plan;
@@ -118,9 +118,9 @@ impl Ledger {
         Ok(claims)
     }
 
-    /// Checks the signatures of a claimed run's request, plan and approval. Ends the run if one is
-    /// invalid. A run that may need a newer key or version is first left to other replicas for some
-    /// attempts.
+    /// Checks the signatures of a claimed run's request, plan and approval. Ends the run if a
+    /// signature is invalid. If the run may need a newer key or version of Petrel, other replicas
+    /// first get several attempts to claim it.
     async fn approved_claim(&self, row: ClaimedRow, now: Timestamp) -> Result<Option<Claim>> {
         let request: RequestRow = read(&row.request)?;
         let id = RequestId(request.id);
@@ -168,7 +168,7 @@ impl Ledger {
                 return self.end_forged(id, NO_PLAN, now).await;
             }
         };
-        // Read the checkpoints, so that the run repeats no step. Do so even on the first attempt,
+        // Read the step records, so that the run repeats no step. Do so even on the first attempt,
         // because the attempt number could be forged.
         let Some(steps) = self.steps(run.id).await? else {
             return self.end_forged(id, UNSIGNED_STEP, now).await;
@@ -195,7 +195,7 @@ impl Ledger {
         Ok(None)
     }
 
-    /// Returns the checkpoints of a run, or `None` if one of them is unreadable or not signed.
+    /// Returns the step records of a run, or `None` if one of them is unreadable or not signed.
     async fn steps(&self, run: RunId) -> Result<Option<Vec<StepRecord>>> {
         let query = sqlx::query_scalar!(
             r#"select row_to_json(s)::text as "step!" from step s where run = $1 order by phase, index"#,

@@ -157,7 +157,8 @@ impl Ledger {
         Ok(DecisionOutcome::Accepted(request))
     }
 
-    /// Cancels a request while holding a lock on it. `Request::cancel` decides.
+    /// Cancels a request while holding a lock on it. `Request::cancel` decides whether that is
+    /// possible.
     pub async fn cancel(
         &self,
         id: RequestId,
@@ -237,7 +238,7 @@ impl Ledger {
             let wait = run.and_then(|run| Some(Wait { until: run.waits_for?, at: run.waits_until }));
             let expired_request = self
                 .parse_signed_request(&row.request)
-                .and_then(|request| request.expire(wait.as_ref(), now).ok());
+                .and_then(|request| request.expire(wait.as_ref(), now));
             let Some(request) = expired_request else {
                 if !self.is_newer(&row.request) {
                     end_forged(&mut tx, RequestId(row.id), FORGED, now).await?;
@@ -313,8 +314,8 @@ pub enum RequestOrigin {
     Rule(WaitingIncident),
     /// An AI agent asks for a change. The request counts towards the agent's budget.
     Agent { requests_per_hour: u32 },
-    /// A schedule makes the request to replace this older one, and takes over its card. The older
-    /// request stays open until it is cancelled.
+    /// A schedule replaces this older request. The new request takes over the older request's card.
+    /// The older request stays open until it is cancelled.
     Renewal(RequestId),
     /// Any other origin, such as a schedule, a forecast, or the dry run of an AI agent.
     Other,
@@ -335,13 +336,13 @@ pub struct WaitingIncident {
 /// Creates a request's card, and shows it in the request's room. Every request has a card, even
 /// without a room. A refused request is not shown in its room.
 async fn create_card(tx: &mut PgConnection, request: &Request) -> Result<()> {
-    let place = request.ask.place.as_ref().filter(|_| request.state != RequestState::Refused);
+    let room = request.ask.room.as_ref().filter(|_| request.state != RequestState::Refused);
     let query = sqlx::query!(
         "with card as (insert into card (id, request) values ($1, $2) returning id, version)
          insert into delivery (card, place, wanted) select id, $3, version from card where $3::text is not null",
         CardId::new().0,
         request.id.0,
-        place.map(|place| place.0.as_str())
+        room.map(|room| room.0.as_str())
     );
     query.execute(tx).await.map(drop).map_err(sql("create a card"))
 }
@@ -383,7 +384,7 @@ async fn wait_for_request(
         CardId::new().0,
         incident.incident.0,
         request.id.0,
-        &incident.rooms.iter().map(|place| place.0.clone()).collect::<Vec<_>>()
+        &incident.rooms.iter().map(|room| room.0.clone()).collect::<Vec<_>>()
     );
     query.execute(tx).await.map(drop).map_err(db_error)
 }

@@ -16,7 +16,7 @@ use uuid::Uuid;
 #[derive(Clone, Debug, PartialEq)]
 pub struct RoomMessage {
     pub id: i64,
-    pub place: RoomId,
+    pub room: RoomId,
     /// Who typed the message. `None` for messages by Petrel.
     pub author: Option<Actor>,
     /// If set, only this person may see the message.
@@ -119,7 +119,7 @@ impl MessageRow {
         };
         Ok(RoomMessage {
             id: self.id,
-            place: RoomId(self.place),
+            room: RoomId(self.place),
             author: actor(self.author)?,
             only_for: actor(self.only_for)?,
             text: self.text,
@@ -137,7 +137,7 @@ impl Ledger {
     pub async fn room_line(
         &self,
         key: &str,
-        place: &RoomId,
+        room: &RoomId,
         author: &Actor,
         text: &str,
         guard: &Value,
@@ -148,7 +148,7 @@ impl Ledger {
         let (text, guard) = (text.replace('\0', "\u{fffd}"), guard.to_string());
         let fields = SignedLine {
             key,
-            place: &place.0,
+            place: &room.0,
             author: author.as_str(),
             text: &text,
             guard: &guard,
@@ -162,7 +162,7 @@ impl Ledger {
              )
              select id from line",
             key,
-            place.0,
+            room.0,
             author.as_str(),
             text,
             utc(now),
@@ -172,7 +172,7 @@ impl Ledger {
         let new = query.fetch_optional(&self.pool).await.map_err(&failed)?;
         match new {
             Some(id) => {
-                self.wake(Wake::Room { place: place.clone(), message: id });
+                self.wake(Wake::Room { room: room.clone(), message: id });
                 Ok(id)
             }
             None => sqlx::query_scalar!("select id from room_message where key = $1", key)
@@ -183,11 +183,11 @@ impl Ledger {
     }
 
     /// Deletes a typed message, also on open pages.
-    pub async fn remove_line(&self, key: &str, place: &RoomId) -> Result<()> {
+    pub async fn remove_line(&self, key: &str, room: &RoomId) -> Result<()> {
         let query = sqlx::query_scalar!("delete from room_message where key = $1 returning id", key);
         let removed = query.fetch_optional(&self.pool).await.map_err(sql("remove a line from a room"))?;
         if let Some(message) = removed {
-            self.wake(Wake::Room { place: place.clone(), message });
+            self.wake(Wake::Room { room: room.clone(), message });
         }
         Ok(())
     }
@@ -199,7 +199,7 @@ impl Ledger {
         let card = card.to_string();
         let fields = SignedCard {
             card_id: delivery.card.0,
-            place: &delivery.place.0,
+            place: &delivery.room.0,
             only_for: delivery.only_for.as_ref().map(Actor::as_str),
             request: match delivery.subject {
                 CardSubject::Request(id) => Some(id.0),
@@ -236,13 +236,13 @@ impl Ledger {
         let drawn = query.fetch_optional(&self.pool).await.map_err(&failed)?;
         match drawn {
             Some(id) => {
-                self.wake(Wake::Room { place: delivery.place.clone(), message: id });
+                self.wake(Wake::Room { room: delivery.room.clone(), message: id });
                 Ok(id)
             }
             None => sqlx::query_scalar!(
                 "select id from room_message where card_id = $1 and place = $2",
                 delivery.card.0,
-                delivery.place.0
+                delivery.room.0
             )
             .fetch_one(&self.pool)
             .await
@@ -254,7 +254,7 @@ impl Ledger {
     /// first.
     pub async fn room(
         &self,
-        place: &RoomId,
+        room: &RoomId,
         viewer: &Actor,
         before: Option<i64>,
         limit: u32,
@@ -268,7 +268,7 @@ impl Ledger {
                  from room_message
                  where place = $1 and (only_for is null or only_for = $2) and id < $3 order by id desc limit {limit}",
             )))
-            .bind(&place.0)
+            .bind(&room.0)
             .bind(viewer.as_str())
             .bind(before);
             let rows: Vec<MessageRow> = query.fetch_all(&self.pool).await.map_err(sql("read a room"))?;
@@ -307,13 +307,13 @@ impl Ledger {
     }
 
     /// Marks a room as read up to a message.
-    pub async fn read_up_to(&self, place: &RoomId, reader: &Actor, message: i64) -> Result<()> {
+    pub async fn read_up_to(&self, room: &RoomId, reader: &Actor, message: i64) -> Result<()> {
         let query = sqlx::query!(
             "/* room.read */ insert into room_read (reader, place, message) values ($1, $2, $3)
              on conflict (reader, place) do update set message = excluded.message
                  where room_read.message < excluded.message",
             reader.as_str(),
-            place.0,
+            room.0,
             message
         );
         query.execute(&self.pool).await.map(drop).map_err(sql("mark a room as read"))
@@ -321,8 +321,8 @@ impl Ledger {
 
     /// Returns the newest messages that `reader` has not read, at most `limit` per room. Leaves out
     /// messages by `reader`, and messages that `reader` may not see.
-    pub async fn unread(&self, places: &[RoomId], reader: &Actor, limit: u32) -> Result<Vec<RoomMessage>> {
-        let places: Vec<&str> = places.iter().map(|place| place.0.as_str()).collect();
+    pub async fn unread(&self, rooms: &[RoomId], reader: &Actor, limit: u32) -> Result<Vec<RoomMessage>> {
+        let rooms: Vec<&str> = rooms.iter().map(|room| room.0.as_str()).collect();
         let query = sqlx::query_as(AssertSqlSafe(format!(
             "/* room.unread */ select m.* from unnest($1::text[]) p (place)
              left join room_read r on r.reader = $2 and r.place = p.place
@@ -333,7 +333,7 @@ impl Ledger {
                    and (only_for is null or only_for = $2) and author is distinct from $2
                  order by id desc limit {limit}) m",
         )))
-        .bind(places)
+        .bind(rooms)
         .bind(reader.as_str());
         let rows: Vec<MessageRow> = query.fetch_all(&self.pool).await.map_err(sql("read new messages"))?;
         rows.into_iter().filter(|row| row.is_signed(self)).map(MessageRow::message).collect()
@@ -343,7 +343,7 @@ impl Ledger {
     /// messages that `viewer` may see count. If there are more than `limit`, returns the newest.
     pub async fn room_changed(
         &self,
-        place: &RoomId,
+        room: &RoomId,
         viewer: &Actor,
         since: Timestamp,
         limit: u32,
@@ -354,7 +354,7 @@ impl Ledger {
                  where place = $1 and (only_for is null or only_for = $2) and coalesce(edited_at, at) >= $3
                  order by coalesce(edited_at, at) desc limit $4
              ) changed order by id",
-            place.0,
+            room.0,
             viewer.as_str(),
             utc(since),
             i64::from(limit)

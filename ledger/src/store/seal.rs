@@ -31,7 +31,7 @@ impl Ledger {
                 Ok(BATCH) => Duration::ZERO,
                 Ok(_) => TICK.saturating_sub(begun.elapsed()),
                 Err(error) => {
-                    tracing::warn!(%error, "could not seal the audit log; trying again");
+                    tracing::warn!(%error, "cannot seal the audit log; trying again");
                     RETRY
                 }
             };
@@ -42,7 +42,7 @@ impl Ledger {
             }
         }
         if let Err(error) = self.seal_on(&mut conn).await {
-            tracing::warn!(%error, "could not seal the last audit log entries; they will be sealed later");
+            tracing::warn!(%error, "cannot seal the last audit log entries; they will be sealed later");
         }
     }
 

@@ -130,8 +130,9 @@ impl Ledger {
 
     /// Whether a session has ended: its row is gone, or the person has signed out since it began.
     ///
-    /// A terminal session ends with the browser session that signed it in, even if it was stored
-    /// after the sign-out. The two are matched by their identical expiry time `expires`.
+    /// A terminal session ends with the browser session that signed it in. This also holds if the
+    /// terminal session was stored after the sign-out. Petrel matches the two sessions by their
+    /// identical expiry time `expires`.
     pub async fn is_ended(&self, id: &str, actor: &Actor, expires: Timestamp) -> Result<bool> {
         let query = sqlx::query_scalar!(
             r#"select not exists (select from session where id = $1)

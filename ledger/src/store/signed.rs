@@ -18,8 +18,9 @@ const MAX_IGNORED: usize = 1_000;
 const MAX_LOGGED_ROW_CHARS: usize = 200;
 
 impl Ledger {
-    /// Fails if the database has signed rows, but none of them names a key of the key file. One
-    /// matching row is enough, so that an attacker cannot prevent starts by adding forged rows.
+    /// Fails if the database has signed rows, but none was signed with a key from this process's
+    /// key file. One matching row is enough, so that forged rows cannot prevent Petrel from
+    /// starting.
     pub async fn check_keys(&self) -> Result<()> {
         // `not materialized` lets each search stop at its first match.
         let query = sqlx::query_scalar!(

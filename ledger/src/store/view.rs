@@ -44,7 +44,7 @@ pub struct RequestView {
     pub votes: Vec<Vote>,
     /// The run for the current revision, if there is one.
     pub run: Option<Run>,
-    /// The checkpoints of the run, in order.
+    /// The step records of the run, in order.
     pub steps: Vec<StepRecord>,
     /// The pull request that makes the same change in the manifests.
     pub pull_request: Option<PullRequest>,

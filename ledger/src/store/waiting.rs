@@ -28,7 +28,7 @@ pub enum Start {
 
 impl Ledger {
     /// Lists up to 1,000 approved requests that wait to start, with their runs, oldest first. If
-    /// `due` is set, omits requests that are known to wait beyond that time.
+    /// `due` is set, omits requests whose wait ends after that time.
     pub async fn waiting(&self, due: Option<Timestamp>) -> Result<Vec<(Request, Run)>> {
         let query = sqlx::query!(
             r#"select row_to_json(r)::text as "request!", row_to_json(u)::text as "run!"

@@ -60,12 +60,12 @@ async fn a_card_waits_some_seconds_for_its_picture_and_is_then_posted_without_it
     let picture = json!({"id": id, "alt": alt});
     let stored = StoredPicture { id, alt, svg: "<svg/>".into(), png: vec![1; 4], guard: json!({}) };
     env.ledger.keep_picture(&stored, Timestamp::now()).await.expect("a picture");
-    let place = RoomId(format!("slack:{}:{ops}", slack::TEAM));
+    let room = RoomId(format!("slack:{}:{ops}", slack::TEAM));
     for (title, rejections) in [("ready soon", 2), ("never ready", 9)] {
         for _ in 0..rejections {
             slack.faults().plan("chat.postMessage", INVALID_BLOCKS);
         }
-        env.ledger.post(title, &place, None, &card(title, &picture)).await.expect("a card");
+        env.ledger.post(title, &room, None, &card(title, &picture)).await.expect("a card");
         let message = wait::until(title, || async {
             slack.messages(&ops).into_iter().find(|message| message.content.text.contains(title))
         })
@@ -85,10 +85,10 @@ async fn two_replicas_post_a_burst_of_cards_at_slacks_rate_and_each_card_once() 
     let platforms = Platforms { slack: Some(Inward::Http), ..Platforms::default() };
     let env = Environment::with_platforms(2, platforms).await.expect("an environment");
     let (slack, ops) = (env.slack(), slack::channel_id("ops"));
-    let place = RoomId(format!("slack:{}:{ops}", slack::TEAM));
+    let room = RoomId(format!("slack:{}:{ops}", slack::TEAM));
     let titles: Vec<String> = (0..CARDS).map(|index| format!("burst {index:02}")).collect();
     for title in &titles {
-        env.ledger.post(title, &place, None, &card(title, &Value::Null)).await.expect("a card");
+        env.ledger.post(title, &room, None, &card(title, &Value::Null)).await.expect("a card");
     }
     let copies = || -> Vec<usize> {
         let messages = slack.messages(&ops);
@@ -213,7 +213,7 @@ async fn after_a_lost_answer_the_right_message_is_found_among_equal_ones() {
     platforms.discord_rules.nonce = Duration::ZERO;
     let env = environment(platforms).await;
     let (discord, ops) = (env.discord(), discord::channel_id("ops"));
-    let place = RoomId(format!("discord:{}:{ops}", discord::GUILD));
+    let room = RoomId(format!("discord:{}:{ops}", discord::GUILD));
     let card = card("the same words", &Value::Null);
     let planned = [None, Some(PlatformFault::LoseAnswer), Some(PlatformFault::Status(502)), None];
     for (index, fault) in planned.into_iter().enumerate() {
@@ -221,7 +221,7 @@ async fn after_a_lost_answer_the_right_message_is_found_among_equal_ones() {
             discord.faults().plan("POST /channels", fault);
             discord.faults().plan("GET /channels", PlatformFault::Status(503));
         }
-        env.ledger.post(&index.to_string(), &place, None, &card).await.expect("a card");
+        env.ledger.post(&index.to_string(), &room, None, &card).await.expect("a card");
         wait::until("the message", || async {
             let messages = discord.messages(&ops);
             // Petrel finds the message whose answer was lost, and edits it.

@@ -255,12 +255,12 @@ async fn thousands_of_alerts_make_few_incidents_and_no_automatic_changes() {
         assert!(status.is_success(), "{answer}");
     }
     let pool = sqlx::PgPool::connect(&env.owner_url).await.expect("the owner");
-    let folded = wait::within(3 * wait::PATIENCE, || async {
+    let assigned = wait::within(3 * wait::PATIENCE, || async {
         let left: i64 =
             sqlx::query_scalar("select count(*) from event_waiting").fetch_one(&pool).await.ok()?;
         (left == 0).then_some(())
     });
-    assert!(folded.await.is_some(), "not all alerts are folded");
+    assert!(assigned.await.is_some(), "not all alerts are assigned");
     let (troubles, incidents, rages): (i64, i64, bool) = sqlx::query_as(
         "select (select count(*) from trouble where going_on), (select count(*) from incident), (select bool_or(rages) from storm)",
     )
@@ -298,7 +298,7 @@ async fn thousands_of_alerts_make_few_incidents_and_no_automatic_changes() {
 /// below ten kills, because a namespace allows only ten repairs per hour.
 const BOUNDARIES: [(&str, u32); 5] = [
     ("event.receive", 0),
-    ("incident.fold", 0),
+    ("incident.assign", 0),
     ("incident.claim", 0),
     ("incident.change", 0),
     ("request.submit", 0),

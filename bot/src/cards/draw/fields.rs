@@ -2,7 +2,7 @@
 
 use super::{state::temporary, time, title::image_change, upper};
 use crate::cards::{
-    card::{IMPACT, REQUESTED_BY, STARTS, WARNING, WHY},
+    field::{IMPACT, REQUESTED_BY, STARTS, WARNING, WHY},
     visible::without_markup,
 };
 use ledger::{Phase, PodChange, Request, RequestState, RequestView, StepRecord, StepState, Verdict};

@@ -4,17 +4,18 @@ use super::{badge, length, state::approved_by, time, title::title, upper};
 use crate::cards::visible::{without_backticks, without_markup};
 use crate::{
     access::guard::{self, Guard},
-    cards::card::{
-        Button, ButtonAction, ButtonStyle, Card, Code, GuardedField, StepLine, StepLineState, Table, Tone,
+    cards::{
+        button::{Button, ButtonAction, ButtonStyle},
+        card::{Card, Code, StepLine, StepLineState, Tone},
+        field::GuardedField,
+        table::Table,
     },
 };
 use actions::policy::Access;
-use heal::{
-    event::Event,
-    incident::{Alert, End, Handling, Healing, HealingResult, Incident, Task},
-    react::HealingNotice,
-};
+use heal::react::HealingNotice;
 use jiff::Timestamp;
+use ledger::event::Event;
+use ledger::incident::{Alert, End, Handling, Healing, HealingResult, Incident, Task};
 use ledger::{RequestId, RequestState, RequestView, SubjectId};
 use std::collections::BTreeMap;
 

@@ -13,8 +13,8 @@ use crate::{
         visible::without_backticks,
     },
 };
-use heal::incident::{End, Incident};
 use jiff::Timestamp;
+use ledger::incident::{End, Incident};
 use ledger::{Request, RequestState, RequestView};
 use std::collections::BTreeMap;
 

@@ -19,7 +19,11 @@ pub use steps::step;
 pub use text::text;
 pub use title::title;
 
-use crate::cards::card::{Button, ButtonAction, ButtonStyle, Card, ClusterBadge, Code, Table, Tone};
+use crate::cards::{
+    button::{Button, ButtonAction, ButtonStyle},
+    card::{Card, ClusterBadge, Code, Tone},
+    table::Table,
+};
 use actions::{cluster::is_production, query::Answer};
 use jiff::Timestamp;
 use ledger::{Actor, Refusal, SubjectId};

@@ -12,7 +12,9 @@ use super::{
 use crate::{
     access::guard::{self, Guard},
     cards::{
-        card::{Button, ButtonAction, ButtonStyle, Card, Code, GuardedField, UnreadSummary},
+        button::{Button, ButtonAction, ButtonStyle},
+        card::{Card, Code, UnreadSummary},
+        field::GuardedField,
         visible::without_backticks,
     },
 };

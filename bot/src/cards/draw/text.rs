@@ -2,7 +2,8 @@
 //! could move the cursor, change colours or reverse the text.
 
 use crate::cards::{
-    card::{Card, StepLineState, Table},
+    card::{Card, StepLineState},
+    table::Table,
     visible,
 };
 use std::fmt::Write;

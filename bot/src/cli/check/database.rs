@@ -48,9 +48,9 @@ async fn look(ledger: &Ledger, report: &mut CheckReport) -> Result<(), LedgerErr
     let version = ledger.ping().await?;
     ledger.check_keys().await?;
     report.ok("database", &format!("PostgreSQL {version}, schema up to date"));
-    for (place, count, why) in ledger.rooms_given_up().await? {
+    for (room, count, why) in ledger.rooms_given_up().await? {
         report.warn(
-            &format!("room {place}"),
+            &format!("room {room}"),
             &format!("{count} cards could not be delivered there within the last day: {why}"),
             "invite the bot again, or remove the [[room]]",
         );

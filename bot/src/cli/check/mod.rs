@@ -97,8 +97,8 @@ fn rooms(config: &Config, report: &CheckReport) {
         "discord" => config.discord.is_some(),
         _ => true,
     };
-    for room in config.rooms.iter().filter(|room| !is_configured(room.place.platform())) {
-        let (what, platform) = (format!("room {}", room.place), room.place.platform());
+    for room in config.rooms.iter().filter(|room| !is_configured(room.id.platform())) {
+        let (what, platform) = (format!("room {}", room.id), room.id.platform());
         report.warn(
             &what,
             &format!("the config has no [{platform}]"),

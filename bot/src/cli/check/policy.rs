@@ -71,7 +71,7 @@ fn machines(config: &Config, policy: &Policy, report: &CheckReport) {
 /// Checks that the people in each room may read the cards that Petrel shows there.
 fn readers(config: &Config, policy: &Policy, report: &CheckReport) {
     for room in &config.rooms {
-        let what = format!("room {}", room.place);
+        let what = format!("room {}", room.id);
         let readers = policy.readers(room.groups.as_ref());
         if readers.is_empty() {
             report.warn(
@@ -81,7 +81,7 @@ fn readers(config: &Config, policy: &Policy, report: &CheckReport) {
             );
         }
         // Skip the console, which checks the permissions of each reader.
-        for cluster in config.clusters.iter().filter(|_| room.place.platform() != "console") {
+        for cluster in config.clusters.iter().filter(|_| room.id.platform() != "console") {
             let access = guard::requests(&cluster.name);
             let may_read = |who| policy.may_query(who, &access, &cluster.labels, Timestamp::now()).is_ok();
             if let Some(who) = readers.iter().find(|who| !may_read(who)) {

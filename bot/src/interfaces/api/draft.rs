@@ -8,9 +8,9 @@ use actions::{policy::Principal, secret::hide_typed};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use heal::incident::Incident;
 use heal::rules::{ManualRequest, draft};
 use jiff::Timestamp;
+use ledger::incident::Incident;
 use ledger::{EntryFilter, IncidentId, LedgerError, Request, RequestFilter, RequestState};
 
 /// Maximum number of requests from which Petrel creates a draft.

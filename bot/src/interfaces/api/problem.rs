@@ -70,7 +70,7 @@ impl From<Refusal> for ApiProblem {
 
 impl From<LedgerError> for ApiProblem {
     fn from(error: LedgerError) -> ApiProblem {
-        tracing::warn!(%error, "could not answer an API call");
+        tracing::warn!(%error, "cannot answer an API call");
         if error.is_transient() {
             let detail = "The database does not answer. Repeat the call with the same Idempotency-Key.";
             return ApiProblem::new(StatusCode::SERVICE_UNAVAILABLE, "Temporarily unavailable", detail);

@@ -164,7 +164,7 @@ async fn draw<E: std::fmt::Display + Send + 'static>(
 ) -> Result<String, String> {
     match tokio::task::spawn_blocking(draw).await {
         Ok(drawn) => drawn.map_err(|error| error.to_string()),
-        Err(_) => Err("The chart could not be drawn.".into()),
+        Err(_) => Err("The chart cannot be drawn.".into()),
     }
 }
 

@@ -45,17 +45,17 @@ pub(super) async fn send(
 ) -> Result<Response, ErrorPage> {
     let text = grammar::line(&name, &values).ok_or(NONE)?;
     let given = |name: &str| values.get(name).map(String::as_str).unwrap_or_default();
-    let place = rooms::place(&app, &viewer, given(ROOM))?;
+    let room = rooms::room_id(&app, &viewer, given(ROOM))?;
     let (who, now) = (viewer.who(), Timestamp::now());
     let clusters = app.clusters_for(&who, now);
-    let parsed = grammar::parse(&text, &line::context(&app, Some(&place), &clusters));
+    let parsed = grammar::parse(&text, &line::context(&app, Some(&room), &clusters));
     let parsed = match parsed {
         Ok(parsed) => parsed,
         Err(wrong) => {
             return Ok(draw(&app, &viewer, &name, values, Some(&*wrong), None).await?.into_response());
         }
     };
-    let closed = app.config.room(&place).and_then(|room| line::not_here(room, &parsed));
+    let closed = app.config.room(&room).and_then(|settings| line::not_here(settings, &parsed));
     if let ParsedCommand::Ask(parsed) = parsed
         && parsed.dry_run
     {
@@ -65,7 +65,7 @@ pub(super) async fn send(
         };
         return Ok(draw(&app, &viewer, &name, values, wrong.as_ref(), plan).await?.into_response());
     }
-    let whisper = room::send(&app, &viewer, &place, given(KEY), &text).await?.whisper;
+    let whisper = room::send(&app, &viewer, &room, given(KEY), &text).await?.whisper;
     // Show the form again if it lacks a reason, or if a typed file would be lost after a mistake.
     let wrong = whisper.as_ref().filter(|card| {
         let lacks_reason = card.buttons.iter().any(|button| button.wants_reason);
@@ -74,7 +74,7 @@ pub(super) async fn send(
     if wrong.is_some() {
         return Ok(draw(&app, &viewer, &name, values, wrong, None).await?.into_response());
     }
-    room::answered(&app, &viewer, place.room(), whisper).await
+    room::answered(&app, &viewer, room.local_id(), whisper).await
 }
 
 /// Plans a dry run and posts nothing in a room. Returns the card of the error, or that of the plan.
@@ -116,7 +116,7 @@ async fn draw(
     let room = *chosen.or(rooms.first()).ok_or(CLOSED)?;
     let (who, now) = (viewer.who(), Timestamp::now());
     let clusters = app.clusters_for(&who, now);
-    let context = line::context(app, Some(&room.place), &clusters);
+    let context = line::context(app, Some(&room.id), &clusters);
     // In commands without a namespace, `cluster` is a filter and needs no default.
     let has_place = fields.iter().any(|field| field.name == "namespace");
     if let Some(cluster) =
@@ -137,8 +137,8 @@ async fn draw(
     let workload = workload(app, &who, &values, now).await?;
     let mut without_why = values.clone();
     without_why.retain(|name, _| name != WHY && name != DRY_RUN);
-    let (actor, place) = (viewer.actor.clone(), Some(room.place.clone()));
-    let caller = Caller { actor, who: viewer.who(), place, key: String::new(), now };
+    let (actor, room_id) = (viewer.actor.clone(), Some(room.id.clone()));
+    let caller = Caller { actor, who: viewer.who(), room: room_id, key: String::new(), now };
     let needs_why =
         grammar::line(name, &without_why).is_some_and(|line| nearest::needs_why(app, &caller, &line));
     let fields = fields.into_iter().map(|field| {

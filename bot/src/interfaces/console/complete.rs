@@ -33,10 +33,10 @@ pub(super) async fn words(
     viewer: Viewer,
     Query(typed): Query<CompletionQuery>,
 ) -> Result<Json<Vec<OfferedWord>>, ErrorPage> {
-    let place = rooms::place(&app, &viewer, &typed.room)?;
+    let room = rooms::room_id(&app, &viewer, &typed.room)?;
     let (who, now) = (viewer.who(), Timestamp::now());
     let clusters = app.clusters_for(&who, now);
-    let context = line::context(&app, Some(&place), &clusters);
+    let context = line::context(&app, Some(&room), &clusters);
     // Include the text after the cursor, which can name the cluster and the namespace.
     let line = format!("{}{}", typed.text, typed.rest);
     let words = completion::complete(&app, &who, &line, typed.text.len(), &context, now).await;

@@ -16,9 +16,9 @@ use actions::{cluster::is_production, policy::Access};
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Redirect, Response};
-use heal::event::Event;
-use heal::incident::{Alert, Handling, Incident};
 use jiff::{SignedDuration, Timestamp};
+use ledger::event::Event;
+use ledger::incident::{Alert, Handling, Incident};
 use ledger::{IncidentFilter, IncidentId, LedgerError, RequestView, RoomId};
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -218,7 +218,7 @@ pub(super) async fn read(
         if !request.state.is_final() && !fix.finished && !is_outdated {
             // Do not offer the same fix again.
             card.buttons.retain(|button| button.id != request.ask.action);
-            open.push((fix, request.ask.place));
+            open.push((fix, request.ask.room));
         }
         asked.push(view);
     }
@@ -239,13 +239,13 @@ pub(super) async fn read(
 pub(super) fn live(app: &App, viewer: &Viewer, shown: &IncidentData) -> Markup {
     let IncidentData { card: drawn, incident, handling, alerts, changes, asked, open, answer } = shown;
     let showing = app.healer.rooms.of(incident.group.cluster());
-    let preferred = rooms(app, viewer).map(|room| &room.place).find(|place| showing.contains(place));
+    let preferred = rooms(app, viewer).map(|room| &room.id).find(|room| showing.contains(room));
     let (drawn, room) = card_with_room(app, viewer, drawn.clone(), preferred);
     let clicks = ButtonFields { csrf: viewer.csrf.clone(), room, from: "incident" };
     html! {
         div id="live" data-live {
-            @for (fix, place) in open {
-                @let (fix, room) = card_with_room(app, viewer, fix.clone(), place.as_ref());
+            @for (fix, room) in open {
+                @let (fix, room) = card_with_room(app, viewer, fix.clone(), room.as_ref());
                 (card(&fix, &ButtonFields { room, ..clicks.clone() }, None))
             }
             (card(&drawn, &clicks, None))

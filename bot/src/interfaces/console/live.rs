@@ -109,7 +109,7 @@ pub(super) async fn events(
 ) -> Result<Response, ErrorPage> {
     let (who, now) = (viewer.who(), Timestamp::now());
     let watched = match (&subject.room, subject.request, subject.incident) {
-        (Some(room), None, None) => OpenPage::Room(rooms::place(&app, &viewer, room)?),
+        (Some(room), None, None) => OpenPage::Room(rooms::room_id(&app, &viewer, room)?),
         (None, Some(request), None) => {
             app.view_for(&who, request, now).await?.ok_or(requests::NO_SUCH)?;
             OpenPage::Request(request)
@@ -208,8 +208,8 @@ impl PageStream {
             let Some(viewer) = self.viewer.renewed(&self.app).await? else { return Ok(()) };
             self.viewer = viewer;
             // Stop if the person is no longer a member of the room's groups.
-            if let OpenPage::Room(place) = &self.watched
-                && rooms::place(&self.app, &self.viewer, place.room()).is_err()
+            if let OpenPage::Room(room) = &self.watched
+                && rooms::room_id(&self.app, &self.viewer, room.local_id()).is_err()
             {
                 return Ok(());
             }
@@ -240,7 +240,7 @@ impl PageStream {
             match (wake, &self.watched) {
                 (Err(RecvError::Closed), _) => return None,
                 (Err(RecvError::Lagged(_)) | Ok(Wake::Lost), _) => return Some(PageChange::Anything),
-                (Ok(Wake::Room { place, message }), OpenPage::Room(mine)) if place == *mine => {
+                (Ok(Wake::Room { room, message }), OpenPage::Room(mine)) if room == *mine => {
                     ids.insert(message);
                 }
                 (Ok(Wake::Request(changed)), OpenPage::Request(mine)) if changed == *mine => {
@@ -265,9 +265,9 @@ impl PageStream {
             OpenPage::Request(_) => self.request().await,
             OpenPage::Incident(_) => self.incident().await,
             OpenPage::Menu => Ok(Browser::Connected),
-            OpenPage::Room(place) => {
+            OpenPage::Room(room) => {
                 let since = self.seen.saturating_sub(LOOK_BACK).unwrap_or(self.seen);
-                let missed = self.app.ledger.room_changed(place, &self.viewer.actor, since, CATCH_UP).await?;
+                let missed = self.app.ledger.room_changed(room, &self.viewer.actor, since, CATCH_UP).await?;
                 self.messages(missed).await
             }
         }
@@ -291,15 +291,18 @@ impl PageStream {
             newest = newest.max(Some(id));
         }
         // Mark the messages as read. A hidden page closes its stream, so an open one is visible.
-        if let (Some(newest), OpenPage::Room(place)) = (newest, &self.watched) {
-            self.app.ledger.read_up_to(place, &actor, newest).await?;
+        if let (Some(newest), OpenPage::Room(room)) = (newest, &self.watched) {
+            self.app.ledger.read_up_to(room, &actor, newest).await?;
         }
         Ok(Browser::Connected)
     }
 
     async fn message(&mut self, one: &RoomMessage) -> Browser {
-        let clicks =
-            ButtonFields { csrf: self.viewer.csrf.clone(), room: one.place.room().to_string(), from: "room" };
+        let clicks = ButtonFields {
+            csrf: self.viewer.csrf.clone(),
+            room: one.room.local_id().to_string(),
+            from: "room",
+        };
         let reader = RoomReader { actor: &self.viewer.actor, clicks, notice: None };
         let html = message::message(one, &reader).into_string();
         self.draw(changed_at(one), html).await

@@ -29,9 +29,9 @@ pub(super) async fn help(
     VerifiedForm(viewer, EditorText { room, cluster, before, after }): VerifiedForm<EditorText>,
 ) -> Result<Json<Value>, ErrorPage> {
     let (who, now) = (viewer.who(), Timestamp::now());
-    let place = rooms::place(&app, &viewer, &room)?;
+    let room = rooms::room_id(&app, &viewer, &room)?;
     let clusters = app.clusters_for(&who, now);
-    let of_room = line::context(&app, Some(&place), &clusters).cluster;
+    let of_room = line::context(&app, Some(&room), &clusters).cluster;
     let Some(cluster) = Some(cluster.as_str()).filter(|name| !name.is_empty()).or(of_room) else {
         return Ok(answer(&[], html! { p.small { "Choose a cluster to see suggestions and mistakes." } }));
     };

@@ -7,8 +7,8 @@ use crate::{
     config::Room,
 };
 use actions::policy::Principal;
-use heal::incident::{Group, Incident};
 use jiff::Timestamp;
+use ledger::incident::{Group, Incident};
 use ledger::{Actor, LedgerError, Person, Request, RoomMessage};
 use std::collections::BTreeSet;
 
@@ -46,15 +46,15 @@ impl Menu {
         now: Timestamp,
     ) -> Result<Menu, LedgerError> {
         let rooms: Vec<&Room> = app.config.console_rooms().filter(|room| room.has(&who.groups)).collect();
-        let places: Vec<_> = rooms.iter().map(|room| room.place.clone()).collect();
+        let room_ids: Vec<_> = rooms.iter().map(|room| room.id.clone()).collect();
         let (needs, new) = futures::try_join!(
             app.needs(who, now),
-            app.ledger.unread(&places, actor, MAX_SEARCHED_MESSAGES)
+            app.ledger.unread(&room_ids, actor, MAX_SEARCHED_MESSAGES)
         )?;
         let new = new.into_iter().filter_map(|message| message_for(app, actor, who, message, now));
         let new: Vec<RoomMessage> = new.collect();
         let news = new.iter().filter_map(|message| AttentionLink::news(message, who)).collect();
-        let new: BTreeSet<&str> = new.iter().map(|message| message.place.0.as_str()).collect();
+        let new: BTreeSet<&str> = new.iter().map(|message| message.room.0.as_str()).collect();
         let approvals = needs.approvals.iter().map(|request| AttentionLink::request("Approve", request));
         let questions = needs.questions.iter().map(|request| AttentionLink::request("Decide", request));
         let incidents = needs.incidents.iter().map(|incident| AttentionLink::incident("Look at", incident));
@@ -65,7 +65,7 @@ impl Menu {
             news,
             rooms: rooms
                 .iter()
-                .map(|room| (room.name().to_string(), new.contains(room.place.0.as_str())))
+                .map(|room| (room.name().to_string(), new.contains(room.id.0.as_str())))
                 .collect(),
         })
     }
@@ -88,7 +88,7 @@ impl AttentionLink {
     /// disappears once the person has read it.
     fn news(message: &RoomMessage, who: &Principal) -> Option<AttentionLink> {
         let card: Card = serde_json::from_value(message.card.clone()?).ok()?;
-        let link = format!("{}#m{}", address::room(message.place.room()), message.id);
+        let link = format!("{}#m{}", address::room(message.room.local_id()), message.id);
         AttentionLink::of_card(card, link, &who.person)
     }
 

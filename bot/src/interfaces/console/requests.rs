@@ -18,8 +18,9 @@ use crate::timeline::TimelineSubject;
 use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse, Redirect, Response};
-use heal::{incident::Incident, react::incident_of};
+use heal::react::incident_of;
 use jiff::{Timestamp, civil::Date, tz::TimeZone};
+use ledger::incident::Incident;
 use ledger::{
     EntryFilter, IncidentFilter, LedgerError, Person, Request, RequestFilter, RequestId, RequestState,
     SubjectId,
@@ -229,7 +230,7 @@ pub(super) async fn live(
     let given_up = app.ledger.given_up(id).await?;
     let card = with_earlier(app, &view, now).await;
     let Some(card) = app.card_for(&viewer.who(), card, now) else { return Ok(None) };
-    let (mut card, room) = card_with_room(app, viewer, card, view.request.ask.place.as_ref());
+    let (mut card, room) = card_with_room(app, viewer, card, view.request.ask.room.as_ref());
     if let Some(incident) = open_incident(app, viewer, &view.request, now).await? {
         warn_of_takeover(&mut card, &view.request, &incident);
         card.fields.insert(0, ("Open incident".into(), incident.alert_names()));

@@ -7,7 +7,7 @@ use super::draw::room::RoomPage;
 use super::form::VerifiedForm;
 use super::problem::ErrorPage;
 use super::readable::message_for;
-use super::rooms::place;
+use super::rooms::room_id;
 use super::viewer::Viewer;
 use super::{address, requests};
 use crate::app::App;
@@ -45,14 +45,14 @@ pub(super) struct Older {
 async fn messages(
     app: &App,
     viewer: &Viewer,
-    place: &RoomId,
+    room: &RoomId,
     mut before: Option<i64>,
     now: Timestamp,
 ) -> Result<(Vec<RoomMessage>, Option<i64>), ErrorPage> {
     let who = viewer.who();
     let mut shown = Vec::new();
     for _ in 0..BATCHES {
-        let batch = app.ledger.room(place, &viewer.actor, before, PAGE).await?;
+        let batch = app.ledger.room(room, &viewer.actor, before, PAGE).await?;
         before = batch.first().filter(|_| batch.len() == PAGE as usize).map(|oldest| oldest.id);
         let fresh =
             batch.into_iter().filter_map(|message| message_for(app, &viewer.actor, &who, message, now));
@@ -88,15 +88,15 @@ async fn draw_room(
     before: Option<i64>,
     told: PrivateReplies,
 ) -> Result<Markup, ErrorPage> {
-    let place = place(app, viewer, room)?;
+    let room_id = room_id(app, viewer, room)?;
     // Take the time before reading, so that live updates include changes during the read.
     let since = Timestamp::now();
-    let (messages, older) = messages(app, viewer, &place, before, since).await?;
+    let (messages, older) = messages(app, viewer, &room_id, before, since).await?;
     if let Some(newest) = messages.last().filter(|_| before.is_none()) {
-        app.ledger.read_up_to(&place, &viewer.actor, newest.id).await?;
+        app.ledger.read_up_to(&room_id, &viewer.actor, newest.id).await?;
     }
     let (clusters, _) = app.clusters_for(&viewer.who(), since);
-    let config = app.config.room(&place);
+    let config = app.config.room(&room_id);
     let default = config.and_then(|room| room.cluster.as_ref());
     let heals = !app.healer.rules.current().all().is_empty();
     let is_drilled = |name: &&String| {
@@ -169,14 +169,14 @@ async fn receive(
     app: &App,
     viewer: &Viewer,
     key: &str,
-    place: &RoomId,
+    room: &RoomId,
     event: &ChatEvent,
     now: Timestamp,
 ) -> Result<Option<ClaimedEvent>, ErrorPage> {
     let text = if let ChatEvent::Line { text } = event { text.as_str() } else { "" };
     check_rate(app, viewer, text)?;
-    let (key, actor, place, event) = (key.to_string(), viewer.actor.clone(), place.clone(), event.clone());
-    let arrival = Arrival { key, actor, place, event, reply_to: None };
+    let (key, actor, room, event) = (key.to_string(), viewer.actor.clone(), room.clone(), event.clone());
+    let arrival = Arrival { key, actor, room, event, reply_to: None };
     Ok(app.ledger.receive(&arrival, &app.worker, inbox::LEASE, now).await?)
 }
 
@@ -198,7 +198,7 @@ pub(super) async fn say(
     headers: HeaderMap,
     VerifiedForm(viewer, form): VerifiedForm<Say>,
 ) -> Result<Response, ErrorPage> {
-    let place = place(&app, &viewer, &form.room)?;
+    let room = room_id(&app, &viewer, &form.room)?;
     let text = match &form.why {
         Some(why) => grammar::with_option(&form.text, "why", why),
         None => form.text.clone(),
@@ -211,9 +211,9 @@ pub(super) async fn say(
         };
     }
     if form.in_place.is_some() && wants_json(&headers) {
-        return Ok(Json(answer_in_place(&app, &viewer, &place, &form.key, text).await?).into_response());
+        return Ok(Json(answer_in_place(&app, &viewer, &room, &form.key, text).await?).into_response());
     }
-    let Sent { line, whisper, .. } = send(&app, &viewer, &place, &form.key, text).await?;
+    let Sent { line, whisper, .. } = send(&app, &viewer, &room, &form.key, text).await?;
     if !wants_json(&headers) {
         return answered(&app, &viewer, &form.room, whisper).await;
     }
@@ -230,11 +230,11 @@ pub(super) async fn say(
 async fn answer_in_place(
     app: &App,
     viewer: &Viewer,
-    place: &RoomId,
+    room: &RoomId,
     sent: &str,
     text: &str,
 ) -> Result<Value, ErrorPage> {
-    let clicks = ButtonFields { csrf: viewer.csrf.clone(), room: place.room().into(), from: "incident" };
+    let clicks = ButtonFields { csrf: viewer.csrf.clone(), room: room.local_id().into(), from: "incident" };
     // The answer can have buttons of its own, for example with a field for a missing reason.
     let shown = |card: &Card| json!({ "notice": html! { div.answer { (notice(card)) (commands(card, &clicks)) } }.into_string() });
     let opened = |id: RequestId| json!({ "location": format!("/requests/{id}") });
@@ -243,7 +243,7 @@ async fn answer_in_place(
         check_length(text)?;
         check_rate(app, viewer, text)?;
         let key = key(viewer, sent)?;
-        let reply = answer_line(app, RequestId::new(), &viewer.actor, Some(place), &key, text, now).await?;
+        let reply = answer_line(app, RequestId::new(), &viewer.actor, Some(room), &key, text, now).await?;
         return Ok(match reply {
             Reply::Request(request) => opened(request.id),
             Reply::Refused(why) => shown(&refusal(&why)),
@@ -251,12 +251,12 @@ async fn answer_in_place(
             Reply::PublicError(card) | Reply::PrivateError(card) => shown(&card),
         });
     }
-    let Sent { request, whisper, .. } = send(app, viewer, place, sent, text).await?;
+    let Sent { request, whisper, .. } = send(app, viewer, room, sent, text).await?;
     let who = viewer.who();
     Ok(match (whisper, request) {
         (Some(card), _) => shown(&card),
         (None, Some(id)) if app.view_for(&who, id, now).await?.is_some() => opened(id),
-        _ => json!({ "location": address::room(place.room()) }),
+        _ => json!({ "location": address::room(room.local_id()) }),
     })
 }
 
@@ -274,7 +274,7 @@ pub(super) struct Sent {
 pub(super) async fn send(
     app: &App,
     viewer: &Viewer,
-    place: &RoomId,
+    room: &RoomId,
     sent: &str,
     text: &str,
 ) -> Result<Sent, ErrorPage> {
@@ -282,11 +282,11 @@ pub(super) async fn send(
     check_length(text)?;
     let now = Timestamp::now();
     let event = ChatEvent::Line { text: text.to_string() };
-    let inbound = receive(app, viewer, &key, place, &event, now).await?;
+    let inbound = receive(app, viewer, &key, room, &event, now).await?;
     // Show the command before its answer. The key prevents a second message after a retry.
-    let guard = json!(line::guard(app, place, text));
+    let guard = json!(line::guard(app, room, text));
     let shown = people::without_code(text);
-    let line = app.ledger.room_line(&key, place, &viewer.actor, shown, &guard, now).await?;
+    let line = app.ledger.room_line(&key, room, &viewer.actor, shown, &guard, now).await?;
     let request = inbound.as_ref().map(|inbound| RequestId(inbound.id.0));
     Ok(Sent { line, request, whisper: handle(app, inbound).await? })
 }
@@ -325,7 +325,7 @@ pub(super) async fn click(
     headers: HeaderMap,
     VerifiedForm(viewer, form): VerifiedForm<Click>,
 ) -> Result<Response, ErrorPage> {
-    let place = place(&app, &viewer, &form.room)?;
+    let room = room_id(&app, &viewer, &form.room)?;
     let key = key(&viewer, &form.key)?;
     let subject: SubjectId =
         form.request.parse().map_err(|_| ErrorPage::Bad("The form has an invalid request id.".into()))?;
@@ -339,7 +339,7 @@ pub(super) async fn click(
         return Err(ErrorPage::Bad(format!("A reason can have at most {REASON} characters.")));
     }
     let event = ChatEvent::Click { button: form.button, subject, digest: form.digest, reason, typed };
-    let inbound = receive(&app, &viewer, &key, &place, &event, Timestamp::now()).await?;
+    let inbound = receive(&app, &viewer, &key, &room, &event, Timestamp::now()).await?;
     let private = handle(&app, inbound).await?;
     if wants_json(&headers) {
         return Ok(Json(json!({ "notice": private.map(|card| notice(&card).into_string()) })).into_response());

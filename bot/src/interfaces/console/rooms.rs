@@ -20,9 +20,9 @@ pub fn offers(app: &App, viewer: &Viewer, action: &str) -> bool {
     app.policy.current().enables_action(action) && rooms(app, viewer).any(|room| room.takes(action))
 }
 
-pub fn place(app: &App, viewer: &Viewer, room: &str) -> Result<RoomId, ErrorPage> {
+pub fn room_id(app: &App, viewer: &Viewer, room: &str) -> Result<RoomId, ErrorPage> {
     let found = rooms(app, viewer).find(|one| one.name() == room);
-    found.map(|room| room.place.clone()).ok_or(ErrorPage::NotFound("This room does not exist."))
+    found.map(|room| room.id.clone()).ok_or(ErrorPage::NotFound("This room does not exist."))
 }
 
 /// Chooses the room whose settings apply to a card on a page outside of rooms: the one that allows
@@ -31,7 +31,7 @@ pub fn place(app: &App, viewer: &Viewer, room: &str) -> Result<RoomId, ErrorPage
 pub fn card_with_room(app: &App, viewer: &Viewer, card: Card, first: Option<&RoomId>) -> (Card, String) {
     let refused = |room: &&config::Room| {
         let buttons = card.buttons.iter().filter(|button| !access::allows_button(room, button));
-        (buttons.count(), Some(&room.place) != first)
+        (buttons.count(), Some(&room.id) != first)
     };
     match rooms(app, viewer).min_by_key(refused) {
         Some(room) => (access::with_allowed_buttons(room, card), room.name().to_string()),

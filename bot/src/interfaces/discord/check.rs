@@ -55,8 +55,8 @@ pub async fn check(config: &Config) -> Vec<CheckLine> {
         in_guild(&api, guild, &invite, &mut found).await;
     }
     commands(&api, &discord.guilds, &invite, &mut found).await;
-    for room in config.rooms.iter().filter(|room| room.place.platform() == "discord") {
-        if let Some((guild, channel)) = room.place.room().split_once(':')
+    for room in config.rooms.iter().filter(|room| room.id.platform() == "discord") {
+        if let Some((guild, channel)) = room.id.local_id().split_once(':')
             && guild != DIRECT
         {
             in_channel(&api, &bot, guild, channel, &mut found).await;

@@ -12,13 +12,13 @@ use ledger::{Actor, RoomId};
 pub async fn choices(
     app: &App,
     actor: &Actor,
-    place: &RoomId,
+    room: &RoomId,
     options: &FilledOptions,
     now: Timestamp,
 ) -> Vec<String> {
     let Ok(Some(who)) = app.gate.who(actor).await else { return Vec::new() };
     let clusters = app.clusters_for(&who, now);
-    let context = line::context(app, Some(place), &clusters);
+    let context = line::context(app, Some(room), &clusters);
     let focused = options.focused.as_deref().unwrap_or_default();
     let typed = options.get(focused).unwrap_or_default();
     let typed_line = command::line(options);

@@ -54,7 +54,7 @@ impl ChatPlatform for Discord {
             let message = self.with_picture(draw::message(card, &address), card).await;
             let sent = match self.send(delivery, message, Timestamp::now()).await {
                 Err(failed) if failed.is_status(400) => {
-                    tracing::warn!(card.id = %delivery.card, place = %delivery.place, %failed,
+                    tracing::warn!(card.id = %delivery.card, room = %delivery.room, %failed,
                         "Discord rejects the layout of a card; sending it as text");
                     self.send(delivery, draw::plain_text(card, &address).into(), Timestamp::now()).await
                 }
@@ -87,7 +87,7 @@ struct InteractionReply {
 
 impl Discord {
     async fn send(&self, delivery: &Delivery, message: Post, now: Timestamp) -> Result<String, Failed> {
-        let room = delivery.place.room().split_once(':');
+        let room = delivery.room.local_id().split_once(':');
         let (guild, channel) = room.ok_or(Failed::Lost {
             what: "find a channel",
             why: "the room is not a Discord channel".into(),
@@ -121,7 +121,7 @@ impl Discord {
     fn correction(&self, delivery: &Delivery, card: &Card) -> Option<(Delivery, Card)> {
         let is_mention = delivery.only_for.is_some() && delivery.reply.is_none();
         let short = short_correction(card).filter(|_| is_mention)?;
-        let may_read = self.app.room_may_read(&delivery.place, &Guard::everything(), Timestamp::now());
+        let may_read = self.app.room_may_read(&delivery.room, &Guard::everything(), Timestamp::now());
         may_read.then(|| (Delivery { only_for: None, ..delivery.clone() }, short))
     }
 
@@ -135,7 +135,7 @@ impl Discord {
             }
             Ok(None) => body.into(),
             Err(error) => {
-                tracing::warn!(%error, picture.id = %picture.id, "could not read a picture; sending the card without it");
+                tracing::warn!(%error, picture.id = %picture.id, "cannot read a picture; sending the card without it");
                 body.into()
             }
         }
@@ -168,7 +168,7 @@ impl Discord {
                 let card = response::hint("Done", "See the card in the channel.");
                 let message = draw::message(&card, &|path| self.address(path)).into();
                 if let Err(error) = self.api.edit_original(token, &message).await {
-                    tracing::debug!(%error, "could not tell a person that the answer is in the channel");
+                    tracing::debug!(%error, "cannot tell a person that the answer is in the channel");
                 }
                 Ok(posted)
             }
@@ -315,7 +315,7 @@ fn reader(delivery: &Delivery) -> &str {
 
 /// Whether the place stands for a person instead of a channel. See [`RoomId::direct`].
 fn is_to_person(delivery: &Delivery) -> bool {
-    delivery.only_for.as_ref().is_some_and(|actor| delivery.place == RoomId::direct(actor))
+    delivery.only_for.as_ref().is_some_and(|actor| delivery.room == RoomId::direct(actor))
 }
 
 fn made_at(delivery: &Delivery) -> Option<Timestamp> {
@@ -342,7 +342,7 @@ fn is_later(id: &str, delivery: &Delivery) -> bool {
 fn nonce(delivery: &Delivery, purpose: &str) -> String {
     let hash = Sha256::new()
         .chain_update(delivery.card.0)
-        .chain_update(&delivery.place.0)
+        .chain_update(&delivery.room.0)
         .chain_update([u8::from(delivery.reposted)])
         .chain_update(purpose)
         .finalize();
@@ -370,10 +370,10 @@ mod tests {
     use crate::commands::grammar::send_instead;
     use ledger::CardId;
 
-    fn delivery(place: &str) -> Delivery {
+    fn delivery(room: &str) -> Delivery {
         Delivery {
             card: CardId::new(),
-            place: RoomId(place.into()),
+            room: RoomId(room.into()),
             only_for: None,
             subject: CardSubject::Fixed(Value::Null),
             key: None,
@@ -390,7 +390,7 @@ mod tests {
     #[test]
     fn every_card_has_its_own_short_nonce_in_each_place() {
         let (here, there) = (delivery("discord:1:2"), delivery("discord:1:3"));
-        let elsewhere = Delivery { place: there.place.clone(), ..here.clone() };
+        let elsewhere = Delivery { room: there.room.clone(), ..here.clone() };
         assert_eq!(nonce(&here, ""), nonce(&here, ""));
         assert_ne!(nonce(&here, ""), nonce(&elsewhere, ""));
         let again = Delivery { reposted: true, ..here.clone() };

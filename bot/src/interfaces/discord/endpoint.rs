@@ -53,11 +53,11 @@ async fn receive_interaction(State(app): State<App>, headers: HeaderMap, body: B
         }
         // After an HTTP error, Discord tells the person that the interaction failed.
         Ok(Err(error)) => {
-            tracing::warn!(%error, interaction.id = id, "could not store an interaction");
+            tracing::warn!(%error, interaction.id = id, "cannot store an interaction");
             StatusCode::SERVICE_UNAVAILABLE.into_response()
         }
         Err(_) => {
-            tracing::warn!(interaction.id = id, "could not store an interaction in time");
+            tracing::warn!(interaction.id = id, "cannot store an interaction in time");
             StatusCode::SERVICE_UNAVAILABLE.into_response()
         }
     }

@@ -46,7 +46,7 @@ pub struct Sender {
 
 impl Sender {
     /// Returns the place of the channel, such as `discord:100:7` or `discord:dm:9`.
-    pub fn place(&self) -> RoomId {
+    pub fn room_id(&self) -> RoomId {
         RoomId(format!("discord:{}:{}", self.guild.as_deref().unwrap_or(DIRECT), self.channel))
     }
 }

@@ -50,7 +50,7 @@ pub async fn listen(discord: Arc<Discord>) {
             Ok(Some(lease)) => listen_with_lease(&discord, &lease).await,
             Ok(None) => wait(&discord, TRY_EVERY.mul_f64(0.75 + rand::random::<f64>() / 2.0)).await,
             Err(error) => {
-                tracing::warn!(%error, "could not take the lease of Discord's gateway");
+                tracing::warn!(%error, "cannot take the lease of Discord's gateway");
                 wait(&discord, RENEW_EVERY).await;
             }
         }
@@ -90,7 +90,7 @@ async fn listen_with_lease(discord: &Arc<Discord>, lease: &Lease) {
     }
     store(&listener, lease).await;
     if let Err(error) = app.ledger.give_lease(lease).await {
-        tracing::debug!(%error, "could not return the lease of Discord's gateway");
+        tracing::debug!(%error, "cannot return the lease of Discord's gateway");
     }
 }
 
@@ -111,7 +111,7 @@ async fn store(listener: &GatewayListener, lease: &Lease) {
     match ledger.keep_gateway_session(lease, application, &session).await {
         Ok(true) => {}
         Ok(false) => tracing::debug!("another replica owns the session with Discord's gateway"),
-        Err(error) => tracing::warn!(%error, "could not store the session with Discord's gateway"),
+        Err(error) => tracing::warn!(%error, "cannot store the session with Discord's gateway"),
     }
 }
 
@@ -132,8 +132,8 @@ async fn hold(discord: &Discord, lease: &Lease) {
         match tokio::time::timeout(RENEW_EVERY, renewal).await {
             Ok(Ok(Some(renewed))) if renewed.epoch == lease.epoch => held = asked,
             Ok(Ok(_)) => return,
-            Ok(Err(error)) => tracing::warn!(%error, "could not renew the lease of Discord's gateway"),
-            Err(_) => tracing::warn!("could not renew the lease of Discord's gateway in time"),
+            Ok(Err(error)) => tracing::warn!(%error, "cannot renew the lease of Discord's gateway"),
+            Err(_) => tracing::warn!("cannot renew the lease of Discord's gateway in time"),
         }
         if held.elapsed() > TRUSTED - RENEW_EVERY {
             return;
@@ -158,7 +158,7 @@ async fn register_in(discord: &Discord, guild: Option<&str>) {
         match command::register(&discord.api, guild).await {
             Ok(changed) => return tracing::info!(changed, guild, "/petrel is registered with Discord"),
             Err(error) => {
-                tracing::warn!(%error, guild, retry_in_s = delay.as_secs(), "could not register /petrel with Discord")
+                tracing::warn!(%error, guild, retry_in_s = delay.as_secs(), "cannot register /petrel with Discord")
             }
         }
         wait(discord, delay).await;
@@ -231,20 +231,20 @@ async fn on_interaction(discord: &Discord, data: Value) {
     let received = match tokio::time::timeout(RECEIVE_WITHIN, receive).await {
         Ok(Ok(received)) => received,
         Ok(Err(error)) => {
-            return tracing::warn!(%error, interaction.id = id, "could not store an interaction");
+            return tracing::warn!(%error, interaction.id = id, "cannot store an interaction");
         }
-        Err(_) => return tracing::warn!(interaction.id = id, "could not store an interaction in time"),
+        Err(_) => return tracing::warn!(interaction.id = id, "cannot store an interaction in time"),
     };
     let InteractionOutcome { response, then, answered, is_repeated } = received;
     // Only the replica that received the event first responds.
     if !is_repeated && let Err(error) = respond(discord, &id, &token, &response).await {
         // Sending the response to Discord failed, but the event is stored and will still be
         // handled. If the response contained a private answer, send the answer through the outbox.
-        tracing::warn!(%error, interaction.id = id, "could not respond to an interaction");
+        tracing::warn!(%error, interaction.id = id, "cannot respond to an interaction");
         if let Some((inbound, card)) = answered
             && let Err(error) = receive::answer_later(&discord.app, &inbound, &card).await
         {
-            tracing::warn!(%error, inbox.id = %inbound.id, "could not store a private answer");
+            tracing::warn!(%error, inbox.id = %inbound.id, "cannot store a private answer");
         }
     }
     if let Some(inbound) = then {
@@ -276,7 +276,7 @@ async fn on_message(discord: &Discord, written: UserMessage) {
             Ok(Some(inbound)) => return inbox::spawn(app, inbound),
             Ok(None) => return,
             Err(error) => {
-                tracing::warn!(%error, message.id = id, "could not store a message; retrying")
+                tracing::warn!(%error, message.id = id, "cannot store a message; retrying")
             }
         }
         wait(discord, delay).await;
@@ -293,15 +293,15 @@ async fn store_message(
     from: &Sender,
     event: &ChatEvent,
 ) -> anyhow::Result<Option<ClaimedEvent>> {
-    let (app, key, place) = (&discord.app, format!("discord:{id}"), from.place());
+    let (app, key, room) = (&discord.app, format!("discord:{id}"), from.room_id());
     let actor = receive::actor(app, from).await?;
     // Check whether the thread takes commands only for known people, so that strangers cause no
     // calls to Discord. The inbox refuses their commands anyway.
     let is_known = app.gate.who(&actor).await?.is_some();
     if is_known && thread::is_closed_for_message(discord, from).await? {
-        app.ledger.post(&key, &place, None, &draw::json(&thread::refusal())).await?;
+        app.ledger.post(&key, &room, None, &draw::json(&thread::refusal())).await?;
         return Ok(None);
     }
-    let arrival = Arrival { key, actor, place, event: event.clone(), reply_to: None };
+    let arrival = Arrival { key, actor, room, event: event.clone(), reply_to: None };
     Ok(app.ledger.receive(&arrival, &app.worker, inbox::LEASE, Timestamp::now()).await?)
 }

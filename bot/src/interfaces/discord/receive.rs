@@ -74,10 +74,10 @@ pub async fn receive(
     if !matches!(used, InteractionSource::Completion(_)) && thread::is_closed(&app.config, &from, &parent) {
         return Ok(InteractionOutcome::only(response::private(&thread::refusal(), &address)));
     }
-    let (place, actor) = (from.place(), actor(app, &from).await?);
+    let (room, actor) = (from.room_id(), actor(app, &from).await?);
     let event = match used {
         InteractionSource::Completion(options) => {
-            let choices = choices::choices(app, &actor, &place, &options, now).await;
+            let choices = choices::choices(app, &actor, &room, &options, now).await;
             return Ok(InteractionOutcome::only(response::choices(choices)));
         }
         InteractionSource::Command(options) => ChatEvent::Line { text: command::line(&options) },
@@ -93,7 +93,7 @@ pub async fn receive(
         InteractionSource::Modal { button: Ok(action), reason, typed } => action.event(reason, typed),
     };
     let (acknowledged, at_once) = match &event {
-        ChatEvent::Line { text } => match line::expected(app, &actor, &place, text, now).await? {
+        ChatEvent::Line { text } => match line::expected(app, &actor, &room, text, now).await? {
             ExpectedAudience::ForRoom => (Acknowledged::Public, false),
             ExpectedAudience::PrivateNow => (Acknowledged::Private, true),
             ExpectedAudience::PrivateLater => (Acknowledged::Private, false),
@@ -101,7 +101,7 @@ pub async fn receive(
         _ => (Acknowledged::Silent, true),
     };
     let reply_to = Some(DiscordReplyTarget { acknowledged, token }.encode());
-    let arrival = Arrival { key: format!("discord:{id}"), actor, place, event, reply_to };
+    let arrival = Arrival { key: format!("discord:{id}"), actor, room, event, reply_to };
     Ok(match app.ledger.receive(&arrival, &app.worker, inbox::LEASE, now).await? {
         None => InteractionOutcome {
             is_repeated: true,
@@ -155,7 +155,7 @@ async fn handle(app: &App, inbound: ClaimedEvent, acknowledged: Acknowledged) ->
                 if let Ok(InboxOutcome::Private(card)) = task.await
                     && let Err(error) = answer_later(&app, &inbound, &card).await
                 {
-                    tracing::warn!(inbox.id = %inbound.id, %error, "could not store a private answer");
+                    tracing::warn!(inbox.id = %inbound.id, %error, "cannot store a private answer");
                 }
             });
             InteractionOutcome::only(acknowledged.response())
@@ -166,5 +166,5 @@ async fn handle(app: &App, inbound: ClaimedEvent, acknowledged: Acknowledged) ->
 /// Sends a private answer through the outbox.
 pub async fn answer_later(app: &App, inbound: &ClaimedEvent, card: &Card) -> Result<(), LedgerError> {
     let key = format!("inbox:{}", inbound.id);
-    app.ledger.post(&key, &inbound.place, Some(&inbound.actor), &draw::json(card)).await.map(drop)
+    app.ledger.post(&key, &inbound.room, Some(&inbound.actor), &draw::json(card)).await.map(drop)
 }

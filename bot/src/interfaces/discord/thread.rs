@@ -12,16 +12,16 @@ use crate::config::Config;
 /// of its own, and the room of the channel `parent` limits `commands`.
 pub fn is_closed(config: &Config, from: &Sender, parent: &str) -> bool {
     let channel = Sender { channel: parent.into(), ..from.clone() };
-    config.room(&from.place()).is_none()
-        && config.room(&channel.place()).is_some_and(|room| room.commands.is_some())
+    config.room(&from.room_id()).is_none()
+        && config.room(&channel.room_id()).is_some_and(|room| room.commands.is_some())
 }
 
 /// Like [`is_closed`] for a message, which does not name the parent. Asks Discord if necessary.
 pub async fn is_closed_for_message(discord: &Discord, from: &Sender) -> Result<bool, Failed> {
     let config = &discord.app.config;
     let has_limits =
-        config.rooms.iter().any(|room| room.place.platform() == "discord" && room.commands.is_some());
-    if !has_limits || from.guild.is_none() || config.room(&from.place()).is_some() {
+        config.rooms.iter().any(|room| room.id.platform() == "discord" && room.commands.is_some());
+    if !has_limits || from.guild.is_none() || config.room(&from.room_id()).is_some() {
         return Ok(false);
     }
     let channel = discord.api.read("describe a channel", format!("channels/{}", from.channel)).await?;

@@ -137,7 +137,7 @@ impl Agent {
             ));
         }
         let key = format!("{}:{}", self.actor, RequestId::new());
-        let caller = Caller { actor: self.actor.clone(), who, place: None, key, now };
+        let caller = Caller { actor: self.actor.clone(), who, room: None, key, now };
         let ask = ask_from_person(&app.policy.current(), &caller, line, command)?;
         let approval_reason = Some(format!("asked through {}", self.name));
         let id =

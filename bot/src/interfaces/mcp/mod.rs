@@ -103,7 +103,7 @@ impl ServerHandler for Agent {
                 if is_error { CallToolResult::error(content) } else { CallToolResult::success(content) }
             }
             Err(error) => {
-                tracing::warn!(%error, "could not answer an agent");
+                tracing::warn!(%error, "cannot answer an agent");
                 CallToolResult::error(vec![ContentBlock::text("The database does not answer. Try again.")])
             }
         };

@@ -106,7 +106,7 @@ async fn created(app: &App, cluster: &str, request: &Value) -> Result<Value, Str
     let user = request["userInfo"]["username"].as_str().unwrap_or_default();
     let actor = object::actor(cluster, user)?;
     let who = app.gate.who(&actor).await.map_err(|error| {
-        tracing::warn!(%error, "could not identify the creator of an Operation");
+        tracing::warn!(%error, "cannot identify the creator of an Operation");
         "Petrel's database does not answer; try again"
     })?;
     if who.is_none() {

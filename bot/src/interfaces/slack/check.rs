@@ -49,9 +49,9 @@ pub async fn check(config: &crate::config::Config) -> Vec<CheckLine> {
         SlackEvents::Http(_) => report.push(address(config)),
     }
     if let Some(scopes) = &scopes {
-        for room in config.rooms.iter().filter(|room| room.place.platform() == "slack") {
-            let channel = room.place.room().split_once(':').map_or("", |(_, channel)| channel);
-            report.push(self::channel(&client, slack, &room.place.to_string(), channel, scopes).await);
+        for room in config.rooms.iter().filter(|room| room.id.platform() == "slack") {
+            let channel = room.id.local_id().split_once(':').map_or("", |(_, channel)| channel);
+            report.push(self::channel(&client, slack, &room.id.to_string(), channel, scopes).await);
         }
     }
     report
@@ -175,11 +175,11 @@ fn address(config: &crate::config::Config) -> CheckLine {
 async fn channel(
     client: &Client,
     slack: &SlackConfig,
-    place: &str,
+    room: &str,
     channel: &str,
     scopes: &BTreeSet<String>,
 ) -> CheckLine {
-    let what = format!("room {place}");
+    let what = format!("room {room}");
     let invite = "type `/invite @petrel` there";
     match call(client, slack, "conversations.info", &slack.bot_token, &[("channel", channel)]).await {
         Ok((body, _)) if body["ok"] == true => {

@@ -92,22 +92,21 @@ impl Slack {
             return uploaded;
         }
         let stored = self.ledger.picture(id).await;
-        let stored =
-            stored.inspect_err(|error| tracing::warn!(%error, "could not read a picture")).ok()??;
+        let stored = stored.inspect_err(|error| tracing::warn!(%error, "cannot read a picture")).ok()??;
         match self.api.upload(&stored.alt, &stored.png).await {
             Ok(file) => {
                 self.files.lock().unwrap_or_else(PoisonError::into_inner).insert(id, file.clone());
                 Some(file)
             }
             Err(failure) => {
-                tracing::warn!("{}", failure.explain("could not upload a picture to Slack"));
+                tracing::warn!("{}", failure.explain("cannot upload a picture to Slack"));
                 None
             }
         }
     }
 
     async fn send(&self, delivery: &Delivery, card: &Card) -> Result<String, DeliveryError> {
-        let channel = channel(&delivery.place)?;
+        let channel = channel(&delivery.room)?;
         let picture = self.picture(card).await;
         let message = draw::message(card, &self.address, picture.as_ref());
         let reply = SlackReplyTarget::of(delivery, Timestamp::now());
@@ -156,7 +155,7 @@ impl Slack {
             match self.send_message(delivery, message, Via::ResponseUrl { url, to_all }).await {
                 Ok(_) => return Ok(NOT_EDITABLE.into()),
                 Err(failure) => {
-                    tracing::debug!(card.id = %delivery.card, ?failure, "could not answer at the response_url")
+                    tracing::debug!(card.id = %delivery.card, ?failure, "cannot answer at the response_url")
                 }
             }
         }
@@ -165,7 +164,7 @@ impl Slack {
             let why = "Petrel is not in this channel, so it sent you the request's card as a direct message. To \
                        have cards here, type `/invite @petrel`.";
             if let Err(failure) = self.api.respond(url, &draw::sentence(why), false).await {
-                tracing::debug!(card.id = %delivery.card, ?failure, "could not tell a person that the card is a direct message");
+                tracing::debug!(card.id = %delivery.card, ?failure, "cannot tell a person that the card is a direct message");
             }
         }
         Ok(message_id(&posted))
@@ -189,7 +188,7 @@ impl Slack {
                 Ok(_) => return Ok(NOT_EDITABLE.into()),
                 // Slack may have shown the answer. Showing it twice is better than losing it.
                 Err(failure) => {
-                    tracing::debug!(card.id = %delivery.card, ?failure, "could not answer at the response_url")
+                    tracing::debug!(card.id = %delivery.card, ?failure, "cannot answer at the response_url")
                 }
             }
         }
@@ -242,7 +241,7 @@ impl Slack {
                 // The message is too old to edit, or somebody deleted it. Post a new one.
                 Err(Stopped::Refused(failure)) if failure.is_beyond_edit() => {}
                 edited => {
-                    tracing::info!(card.id = %delivery.card, place = %delivery.place,
+                    tracing::info!(card.id = %delivery.card, room = %delivery.room,
                         "an earlier attempt already posted this card; reusing its Slack message");
                     return edited.map(|()| posted);
                 }
@@ -305,7 +304,7 @@ impl Slack {
             let picture_may_be_late = message.has_picture() && delivery.attempts < PICTURE_ATTEMPTS;
             match message.simpler() {
                 Some(simpler) if !picture_may_be_late => {
-                    tracing::warn!(card.id = %delivery.card, place = %delivery.place, code = failure.code(),
+                    tracing::warn!(card.id = %delivery.card, room = %delivery.room, code = failure.code(),
                         "Slack rejects the layout of a card; sending a simpler one");
                     message = Cow::Owned(simpler);
                 }
@@ -323,7 +322,7 @@ impl Slack {
         match self.api.find(channel, &delivery.card.to_string(), since).await {
             Ok(found) => Ok(found),
             Err(failure @ SlackFailure::Refused { .. }) if !failure.is_about_token() => {
-                tracing::warn!(card.id = %delivery.card, place = %delivery.place, "{}",
+                tracing::warn!(card.id = %delivery.card, room = %delivery.room, "{}",
                     failure.explain("cannot search for an earlier message, so the card may appear twice"));
                 Ok(None)
             }
@@ -389,10 +388,10 @@ impl ChatPlatform for Slack {
 }
 
 /// Returns the channel of a place, such as `C1` for `slack:T1:C1`.
-fn channel(place: &RoomId) -> Result<&str, DeliveryError> {
-    let channel = place.room().split_once(':').map(|(_, channel)| channel);
+fn channel(room: &RoomId) -> Result<&str, DeliveryError> {
+    let channel = room.local_id().split_once(':').map(|(_, channel)| channel);
     channel.filter(|channel| !channel.is_empty()).ok_or_else(|| {
-        DeliveryError::later(format!("{place} is not a channel; write slack:workspace:channel"))
+        DeliveryError::later(format!("{room} is not a channel; write slack:workspace:channel"))
     })
 }
 

@@ -68,7 +68,7 @@ async fn receive(State(context): State<SlackEndpoint>, headers: HeaderMap, body:
         Acknowledgement::Ack => StatusCode::OK.into_response(),
         Acknowledgement::Body(body) => Json(body).into_response(),
         Acknowledgement::SendAgain => {
-            (StatusCode::SERVICE_UNAVAILABLE, "could not store the event; send it again").into_response()
+            (StatusCode::SERVICE_UNAVAILABLE, "cannot store the event; send it again").into_response()
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Parses clicks on Petrel's buttons, and submitted forms with a reason or a cluster's name.
 
-use super::received::{ConfirmationForm, FormMetadata, InvalidPayload, ParsedPayload, arrival, place};
+use super::received::{ConfirmationForm, FormMetadata, InvalidPayload, ParsedPayload, arrival, room_id};
 use super::text;
 use crate::interfaces::button::ButtonPayload;
 use serde::Deserialize;
@@ -73,12 +73,12 @@ fn click(click: Click) -> Result<ParsedPayload, InvalidPayload> {
     let channel = click.container.and_then(|container| container.channel_id);
     let channel =
         channel.or(click.channel.map(|channel| channel.id)).ok_or(InvalidPayload::new("no channel"))?;
-    let place = place(&team, &channel)?;
+    let room = room_id(&team, &channel)?;
     if action.wants_reason() || action.wants_typed() {
         let text_shown =
             click.message.as_ref().and_then(|message| message["text"].as_str()).unwrap_or_default();
         let headline = text::unescaped(text_shown.lines().next().unwrap_or_default());
-        let memo = FormMetadata { clicked: clicked.to_string(), place, url: click.response_url };
+        let memo = FormMetadata { clicked: clicked.to_string(), room, url: click.response_url };
         return Ok(ParsedPayload::OpenForm(Box::new(ConfirmationForm {
             trigger: click.trigger_id,
             action,
@@ -88,7 +88,7 @@ fn click(click: Click) -> Result<ParsedPayload, InvalidPayload> {
     }
     let user_team = click.user.team_id.unwrap_or(team);
     let key = format!("slack:click:{}", click.trigger_id);
-    arrival(key, (&user_team, &click.user.id), place, action.event(None, None), click.response_url)
+    arrival(key, (&user_team, &click.user.id), room, action.event(None, None), click.response_url)
 }
 
 #[derive(Deserialize)]
@@ -139,7 +139,7 @@ fn submission(sent: Submission) -> Result<ParsedPayload, InvalidPayload> {
     let once = sent.trigger_id.unwrap_or_else(|| format!("{}:{}", sent.view.id, sent.view.hash));
     let team = team(sent.team, &sent.user)?;
     let user_team = sent.user.team_id.unwrap_or(team);
-    arrival(format!("slack:form:{once}"), (&user_team, &sent.user.id), memo.place, event, memo.url)
+    arrival(format!("slack:form:{once}"), (&user_team, &sent.user.id), memo.room, event, memo.url)
 }
 
 /// Returns the workspace of the app. If the app is installed for a whole organisation, Slack names
@@ -179,7 +179,7 @@ mod tests {
         let plain = button(false, false);
         let received = arrival(interaction(click_on(&plain)));
         assert_eq!(
-            (received.key.as_str(), received.actor.as_str(), received.place.0.as_str()),
+            (received.key.as_str(), received.actor.as_str(), received.room.0.as_str()),
             ("slack:click:1.2.a", "slack:T2:U2", "slack:T2:C1")
         );
         assert!(
@@ -194,7 +194,7 @@ mod tests {
             "view": { "id": "V1", "hash": "h1", "callback_id": FORM, "private_metadata": json!(form.memo).to_string(),
                       "state": { "values": { INPUT.0: { INPUT.1: { "type": "plain_text_input", "value": " prod-eu " } } } } } });
         let received = arrival(interaction(sent));
-        assert_eq!((received.key.as_str(), received.place.0.as_str()), ("slack:form:V1:h1", "slack:T2:C1"));
+        assert_eq!((received.key.as_str(), received.room.0.as_str()), ("slack:form:V1:h1", "slack:T2:C1"));
         assert!(
             matches!(&received.event, ChatEvent::Click { typed: Some(typed), reason: None, .. } if typed == "prod-eu")
         );

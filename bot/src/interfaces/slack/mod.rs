@@ -83,6 +83,6 @@ async fn test_token(api: Arc<SlackApi>) {
             workspace = who.team,
             "signed in to Slack"
         ),
-        Err(failure) => tracing::warn!("{}", failure.explain("could not sign in to Slack")),
+        Err(failure) => tracing::warn!("{}", failure.explain("cannot sign in to Slack")),
     }
 }

@@ -3,7 +3,7 @@
 //! The types here contain only the fields that Petrel needs. slack-morphism has types for whole
 //! payloads, but with them, a single field in an unexpected format would lose the event.
 
-use super::received::{InvalidPayload, ParsedPayload, arrival, place};
+use super::received::{InvalidPayload, ParsedPayload, arrival, room_id};
 use super::text;
 use crate::commands::files;
 use ledger::ChatEvent;
@@ -100,7 +100,7 @@ pub fn event(payload: Value) -> Result<ParsedPayload, InvalidPayload> {
     arrival(
         format!("slack:event:{event_id}"),
         (&team, &user),
-        place(&home, channel)?,
+        room_id(&home, channel)?,
         files::event(text::typed(&written, app, names_app), urls),
         None,
     )
@@ -129,7 +129,7 @@ pub fn command(command: SlashCommand) -> Result<ParsedPayload, InvalidPayload> {
     arrival(
         format!("slack:command:{}", command.trigger_id),
         (&team, &command.user_id),
-        place(&team, &command.channel_id)?,
+        room_id(&team, &command.channel_id)?,
         ChatEvent::Line { text: text::typed(&command.text, None, false) },
         command.response_url,
     )
@@ -163,7 +163,7 @@ mod tests {
             json!({ "type": "app_mention", "user": "U1", "text": "hey <@U0> clusters", "channel": "C1" });
         let received = arrival(event(callback(mention)));
         assert_eq!(
-            (received.key.as_str(), received.actor.as_str(), received.place.0.as_str()),
+            (received.key.as_str(), received.actor.as_str(), received.room.0.as_str()),
             ("slack:event:Ev1", "slack:T1:U1", "slack:T1:C1")
         );
         assert_eq!(received.event, ChatEvent::Line { text: "hey   clusters".into() });
@@ -191,7 +191,7 @@ mod tests {
     fn people_in_a_shared_channel_keep_the_id_of_their_own_workspace() {
         let event = json!({ "type": "app_mention", "user": "U9", "user_team": "T9", "team": "T9", "text": "<@U0>", "channel": "C1" });
         let received = arrival(super::event(callback(event)));
-        assert_eq!((received.actor.as_str(), received.place.0.as_str()), ("slack:T9:U9", "slack:T1:C1"));
+        assert_eq!((received.actor.as_str(), received.room.0.as_str()), ("slack:T9:U9", "slack:T1:C1"));
         assert_eq!(received.event, ChatEvent::Line { text: String::new() });
     }
 

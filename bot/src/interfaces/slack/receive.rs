@@ -143,7 +143,7 @@ impl Receiver {
                 IsStored::Yes
             }
             Ok(Err(error)) => {
-                tracing::warn!(inbox.key = arrival.key, %error, "could not store an event from Slack");
+                tracing::warn!(inbox.key = arrival.key, %error, "cannot store an event from Slack");
                 IsStored::No
             }
             Err(_) => {
@@ -199,7 +199,7 @@ async fn open_form(api: Arc<SlackApi>, form: ConfirmationForm) {
     if failure.code() == "exchanged_trigger_id" {
         return;
     }
-    tracing::warn!("{}", failure.explain("could not open a form"));
+    tracing::warn!("{}", failure.explain("cannot open a form"));
     let typed = match &form.action {
         ButtonPayload::Decide(token) if token.wants_reason => {
             Some(format!("{} {}", token.button, token.subject))
@@ -218,6 +218,6 @@ async fn open_form(api: Arc<SlackApi>, form: ConfirmationForm) {
 async fn tell(api: &SlackApi, url: Option<String>, why: &str) {
     let Some(url) = url else { return };
     if let Err(failure) = api.respond(&url, &draw::sentence(why), false).await {
-        tracing::warn!("{}", failure.explain("could not send an error message to a person on Slack"));
+        tracing::warn!("{}", failure.explain("cannot send an error message to a person on Slack"));
     }
 }

@@ -48,13 +48,14 @@ pub struct FormMetadata {
     /// The encoded `ButtonPayload` of the clicked button.
     pub clicked: String,
     /// The channel that contains the clicked card.
-    pub place: RoomId,
+    #[serde(rename = "place")]
+    pub room: RoomId,
     /// The `response_url` of the click.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
 }
 
-pub fn place(team: &str, channel: &str) -> Result<RoomId, InvalidPayload> {
+pub fn room_id(team: &str, channel: &str) -> Result<RoomId, InvalidPayload> {
     Ok(RoomId(format!("slack:{}:{}", id(team)?, id(channel)?)))
 }
 
@@ -62,7 +63,7 @@ pub fn place(team: &str, channel: &str) -> Result<RoomId, InvalidPayload> {
 pub fn arrival(
     key: String,
     (team, user): (&str, &str),
-    place: RoomId,
+    room: RoomId,
     event: ChatEvent,
     url: Option<String>,
 ) -> Result<ParsedPayload, InvalidPayload> {
@@ -71,7 +72,7 @@ pub fn arrival(
     if key.len() > 300 || key.contains(|c: char| !c.is_ascii_graphic()) {
         return Err(InvalidPayload::new("the event's id is too long, or is not printable ASCII"));
     }
-    Ok(ParsedPayload::Event(Box::new(Arrival { key, actor, place, event, reply_to })))
+    Ok(ParsedPayload::Event(Box::new(Arrival { key, actor, room, event, reply_to })))
 }
 
 /// Slack's ids consist of letters and digits.

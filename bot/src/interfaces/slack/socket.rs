@@ -193,7 +193,7 @@ async fn read(
                 if let Some(acknowledgement) = acknowledgement
                     && let Err(error) = write.send(Message::text(acknowledgement)).await
                 {
-                    break format!("could not acknowledge a message from Slack: {error}");
+                    break format!("cannot acknowledge a message from Slack: {error}");
                 }
             }
             () = stop.cancelled(), if !is_over => {}
@@ -202,7 +202,7 @@ async fn read(
                     break format!("Slack sent nothing for {} s", last_frame.elapsed().as_secs());
                 }
                 if let Err(error) = write.send(Message::Ping(Default::default())).await {
-                    break format!("could not ping: {error}");
+                    break format!("cannot ping: {error}");
                 }
             }
             frame = read.next(), if in_progress < PARALLEL => {
@@ -289,7 +289,7 @@ fn explain(failure: &SlackFailure) -> String {
             "Slack rejects the app-level token ({}); create one with the scope connections:write under Basic Information",
             failure.code()
         ),
-        false => failure.explain("could not request a connection to Slack"),
+        false => failure.explain("cannot request a connection to Slack"),
     }
 }
 

@@ -8,8 +8,8 @@ use crate::{
     cards::draw,
     workers::notice::tell_rooms,
 };
-use heal::incident::{End, Handling, Incident, Silence, Storm, Task};
 use jiff::{SignedDuration, Timestamp};
+use ledger::incident::{End, Handling, Incident, Silence, Storm, Task};
 use ledger::{DueCall, IncidentFilter, IncidentId, LedgerError, RequestState, RequestView, Run};
 use serde_json::json;
 
@@ -28,7 +28,7 @@ pub async fn call(app: &App, pager: Option<&Pager>, now: Timestamp) -> Result<()
     let silences = if due.is_empty() { Vec::new() } else { app.ledger.silences(now).await? };
     for due in &due {
         let again = look(app, pager, due, &silences, now).await.unwrap_or_else(|error| {
-            tracing::warn!(incident.id = %due.incident, %error, "could not page people about an incident; trying again");
+            tracing::warn!(incident.id = %due.incident, %error, "cannot page people about an incident; trying again");
             Some(RETRY)
         });
         // Read the clock again, because the paging service may have responded slowly.
@@ -78,7 +78,7 @@ fn without_forged_keys(due: &DueCall, cluster: &str) -> DueCall {
     let mut due = due.clone();
     for key in [&mut due.page, &mut due.sent] {
         if key.take_if(|key| !is_own_key(key, due.incident, cluster)).is_some() {
-            tracing::warn!(incident.id = %due.incident, "ignored a paging key in the database that Petrel did not create");
+            tracing::warn!(incident.id = %due.incident, "ignored a forged paging key; check who can write to the database");
         }
     }
     due
@@ -173,7 +173,7 @@ async fn page(
 fn succeeded(app: &App, due: &DueCall, sent: Result<(), String>) -> bool {
     if let Err(why) = &sent {
         app.metrics.pager_failures.inc();
-        tracing::error!(incident.id = %due.incident, why, "could not send an event to the paging service; trying again");
+        tracing::error!(incident.id = %due.incident, why, "cannot send an event to the paging service; trying again");
     }
     sent.is_ok()
 }

@@ -27,7 +27,7 @@ async fn call_approvers(app: &App) {
     let mut ticker = Ticker::new(APPROVERS_EVERY, &app.stop);
     while ticker.next().await {
         if let Err(error) = approvers::call(app, Timestamp::now()).await {
-            tracing::warn!(%error, "could not send direct messages to approvers; trying again");
+            tracing::warn!(%error, "cannot send direct messages to approvers; trying again");
         }
     }
 }
@@ -37,7 +37,7 @@ async fn call_about_incidents(app: &App) {
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
     while ticker.next().await {
         if let Err(error) = incidents::call(app, pager.as_ref(), Timestamp::now()).await {
-            tracing::warn!(%error, "could not read incidents that need people; trying again");
+            tracing::warn!(%error, "cannot read incidents that need people; trying again");
         }
     }
 }

@@ -10,8 +10,8 @@ use crate::access::Guard;
 use crate::app::App;
 use crate::cards::{Card, Tone, draw};
 use actions::policy::{Access, Principal};
-use heal::incident::Incident;
 use jiff::{SignedDuration, Timestamp};
+use ledger::incident::Incident;
 use ledger::{DrillRow, LedgerError, Request, RequestFilter, RequestId, RequestView, Ticker};
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ pub async fn work(app: App) {
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
     while ticker.next().await {
         if let Err(error) = store(&app, Timestamp::now()).await {
-            tracing::warn!(%error, "could not store reports of drills; trying again");
+            tracing::warn!(%error, "cannot store reports of drills; trying again");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The report of a drill: whether and how fast Petrel detected, healed and verified the fault.
 
-use heal::incident::{End, HealingResult, Incident};
 use jiff::{SignedDuration, Timestamp};
+use ledger::incident::{End, HealingResult, Incident};
 use ledger::{Phase, RequestId, RequestState, RequestView, StepState};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -44,7 +44,7 @@ pub async fn work(app: App) {
                 Ok(Some((asked, used))) => drop(tasks.spawn(run(app.clone(), asked, used))),
                 Ok(None) => break,
                 Err(error) => {
-                    tracing::warn!(%error, "could not claim an investigation; trying again");
+                    tracing::warn!(%error, "cannot claim an investigation; trying again");
                     break;
                 }
             }
@@ -69,7 +69,7 @@ async fn run(app: App, asked: Investigation, used: ModelUsage) {
             () = sleep(HEARTBEAT) => LEASE,
         };
         if let Err(error) = app.ledger.hold_investigation(&asked.key, ModelUsage::default(), lease).await {
-            tracing::debug!(%error, "could not renew the claim on an investigation");
+            tracing::debug!(%error, "cannot renew the claim on an investigation");
         }
         if lease.is_zero() {
             return;
@@ -87,10 +87,10 @@ async fn answer(
     let found = investigate(app, model, asked, used, LEASE).await?;
     let card = card::card(app, model, asked.incident, &found);
     let (now, proposal) = (Timestamp::now(), found.proposal.as_ref().map(|request| request.id));
-    if let (Some(request), Some(place)) = (proposal, &asked.place) {
-        app.ledger.show(request, place).await?;
+    if let (Some(request), Some(room)) = (proposal, &asked.room) {
+        app.ledger.show(request, room).await?;
     }
-    let is_for_room = asked.place.as_ref().is_some_and(|place| app.is_for_room(place, &card.guard, now));
+    let is_for_room = asked.room.as_ref().is_some_and(|room| app.is_for_room(room, &card.guard, now));
     let (said, only_for) = match is_for_room {
         true => (card.clone(), None),
         false => (only_for_you(card.clone()), Some(&asked.actor)),

@@ -45,7 +45,7 @@ pub async fn work(app: App) {
                 }
             };
             if let Err(error) = store(&app, name, on_call).await {
-                tracing::warn!(%error, "could not redraw cards that name who is on call");
+                tracing::warn!(%error, "cannot redraw cards that name who is on call");
             }
         }
     }

@@ -7,13 +7,13 @@ use super::{
     resource::{Services, find_workload},
 };
 use crate::{
-    event::State,
     healer::Healer,
     intake::{AllowedClusters, IntakeContext, patrol, store_events},
 };
 use ::patrol::report::Report;
 use jiff::{SignedDuration, Timestamp};
 use ledger::LedgerError;
+use ledger::event::EventState;
 
 /// How often to check a log that has no new records.
 pub(super) const RESTS: SignedDuration = SignedDuration::from_secs(30);
@@ -78,7 +78,7 @@ async fn store(
     let scope = AllowedClusters::Intake { name: intake, clusters: std::slice::from_ref(cluster) };
     let mut batch = patrol::receive(&healer.ledger, report, IntakeContext { scope, received: now }).await?;
     // All events are about the same workload, so look up the workload only once.
-    let mut firing = batch.events.iter_mut().filter(|event| event.state == State::Firing);
+    let mut firing = batch.events.iter_mut().filter(|event| event.state == EventState::Firing);
     if let Some(first) = firing.next() {
         let service = first.labels.get("workload");
         find_workload(&healer.ledger, &mut Services::new(), &mut first.subject, service).await?;

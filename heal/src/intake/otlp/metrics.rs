@@ -7,12 +7,12 @@ use super::{
     resource::{MAX_SERVICES, Services, find_workload, labels, of_resource, subject, time},
 };
 use crate::{
-    event::{Event, Evidence, Fingerprint, Origin, Severity, State, Subject},
     healer::Healer,
     intake::{Batch, IntakeContext, fields::bounded, kubernetes::new_event, store_events},
 };
 use jiff::{SignedDuration, Timestamp};
 use ledger::LedgerError;
+use ledger::event::{Event, EventState, Evidence, Fingerprint, Origin, Severity, Subject};
 use opentelemetry_proto::tonic::{
     common::v1::KeyValue,
     metrics::v1::{
@@ -216,7 +216,7 @@ fn event(
         origin: Origin::Event,
         name: name.into(),
         severity: Severity::WARNING,
-        state: State::Firing,
+        state: EventState::Firing,
         started: at,
         ended: None,
         subject,
@@ -253,5 +253,5 @@ fn measured(event: &Event) -> Timestamp {
 /// Returns an event that ends a problem. `last` is the time of the last value.
 fn ended(event: &Event, last: Timestamp, at: Timestamp) -> Event {
     let id = format!("{}/{last}/ended", event.fingerprint);
-    Event { id, state: State::Resolved, ended: Some(at), ..event.clone() }
+    Event { id, state: EventState::Resolved, ended: Some(at), ..event.clone() }
 }

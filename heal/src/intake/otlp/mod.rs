@@ -46,7 +46,7 @@ pub async fn work(healer: Healer) {
     let mut ticker = Ticker::new(CHECK_INTERVAL, &healer.stop);
     while ticker.next().await {
         if let Err(error) = settle(&healer, Timestamp::now()).await {
-            tracing::warn!(%error, "could not close expired findings from OpenTelemetry data; trying again");
+            tracing::warn!(%error, "cannot close expired findings from OpenTelemetry data; trying again");
         }
     }
 }

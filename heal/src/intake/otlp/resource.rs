@@ -2,16 +2,14 @@
 //! and determines which object they describe.
 
 use super::parts::decode;
-use crate::{
-    event::{Subject, Workload},
-    intake::{
-        AllowedClusters,
-        fields::{LONGEST_NAME, MAX_LABELS, cut},
-        labels,
-    },
+use crate::intake::{
+    AllowedClusters,
+    fields::{LONGEST_NAME, MAX_LABELS, cut},
+    labels,
 };
 use actions::objects::WORKLOADS;
 use jiff::Timestamp;
+use ledger::event::{Subject, Workload};
 use ledger::{InventoryFilter, Ledger, LedgerError};
 use opentelemetry_proto::tonic::{
     common::v1::{AnyValue, KeyValue, any_value::Value as Any},

@@ -26,7 +26,7 @@ pub struct Event {
     /// The name that rules refer to: the name of the alert, or the `type` of a CloudEvent.
     pub name: String,
     pub severity: Severity,
-    pub state: State,
+    pub state: EventState,
     pub started: Timestamp,
     pub ended: Option<Timestamp>,
     pub subject: Subject,
@@ -42,7 +42,7 @@ pub struct Event {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum State {
+pub enum EventState {
     Firing,
     Resolved,
 }

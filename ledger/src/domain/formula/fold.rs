@@ -67,7 +67,7 @@ impl Formula {
             },
             Formula::Read(read) => match known.live.get(read) {
                 Some(value) => Formula::Value(value.clone()),
-                None if known.is_complete => return Err(format!("could not read {self}")),
+                None if known.is_complete => return Err(format!("cannot read {self}")),
                 None => self.clone(),
             },
             Formula::Field(from, key) => match (from.reduce(known)?, key.reduce(known)?) {

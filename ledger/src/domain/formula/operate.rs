@@ -150,7 +150,7 @@ pub(super) fn truth(formula: &Formula, value: &Value) -> Result<bool, String> {
         Value::Null => {
             Err(format!("{formula} has no value; to treat that as false, write {formula} == true"))
         }
-        _ => Err(format!("{formula} is neither true nor false")),
+        _ => Err(format!("the condition {formula} must return a boolean")),
     }
 }
 

@@ -131,7 +131,7 @@ fn a_placeholder_is_filled_when_its_read_succeeded() {
     assert_eq!(readable(&body)["spec"]["replicas"], "now(Node a).spec.replicas - 1");
     let live = LiveValues::from([(read("a"), json!({"spec": {"replicas": 5}}))]);
     assert_eq!(filled(&body, &live), Ok(json!({"spec": {"replicas": 4, "x": [1]}})));
-    assert_eq!(filled(&body, &LiveValues::new()).unwrap_err(), "could not read now(Node a)");
+    assert_eq!(filled(&body, &LiveValues::new()).unwrap_err(), "cannot read now(Node a)");
     // In a merge patch, `null` would delete the field.
     let gone = placeholder(&field(Formula::Read(read("a")), "spec.size"));
     assert_eq!(

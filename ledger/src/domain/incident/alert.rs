@@ -1,7 +1,7 @@
 //! The state of one alert: active or not, flapping or not.
 
 use crate::IncidentId;
-use crate::event::{Event, Fingerprint, Origin, Severity, State, Subject};
+use crate::event::{Event, EventState, Fingerprint, Origin, Severity, Subject};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -45,7 +45,7 @@ pub struct Alert {
 
 /// How an event changed the state of an alert.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Change {
+pub enum AlertChange {
     /// The alert became active.
     Began,
     /// The alert is still active.
@@ -61,8 +61,8 @@ pub enum Change {
 
 impl Alert {
     /// Creates an alert from its first event. An event that says "resolved" begins no episode.
-    pub fn first(event: &Event, now: Timestamp) -> (Alert, Change) {
-        let firing = event.state == State::Firing;
+    pub fn first(event: &Event, now: Timestamp) -> (Alert, AlertChange) {
+        let firing = event.state == EventState::Firing;
         let alert = Alert {
             fingerprint: event.fingerprint,
             origin: event.origin,
@@ -77,7 +77,7 @@ impl Alert {
             turns: if firing { vec![now] } else { Vec::new() },
             incident: None,
         };
-        (alert, if firing { Change::Began } else { Change::Stale })
+        (alert, if firing { AlertChange::Began } else { AlertChange::Stale })
     }
 
     /// Whether the alert counts as active for its incident.
@@ -86,42 +86,44 @@ impl Alert {
     }
 
     /// Applies an event. Events may arrive twice, late, and in the wrong order.
-    pub fn apply_event(mut self, event: &Event, now: Timestamp) -> (Alert, Change) {
+    pub fn apply_event(mut self, event: &Event, now: Timestamp) -> (Alert, AlertChange) {
         self.reports = self.reports.saturating_add(1);
         match event.state {
             // Ignore a late copy of an event about an episode that has ended.
-            State::Firing if !self.firing && self.until.is_some_and(|until| event.started < until) => {
-                (self, Change::Stale)
+            EventState::Firing if !self.firing && self.until.is_some_and(|until| event.started < until) => {
+                (self, AlertChange::Stale)
             }
-            State::Firing if self.firing => {
+            EventState::Firing if self.firing => {
                 let worse = event.severity > self.severity;
                 self.severity = self.severity.max(event.severity);
                 // Keep the latest start time. The alert may have ended and begun again without an
                 // event about its end.
                 self.since = self.since.max(event.started);
-                (self, if worse { Change::Worse } else { Change::Again })
+                (self, if worse { AlertChange::Worse } else { AlertChange::Again })
             }
-            State::Firing => {
+            EventState::Firing => {
                 let went_on = self.is_active();
                 self.firing = true;
                 self.since = event.started;
                 self.severity = if went_on { self.severity.max(event.severity) } else { event.severity };
-                self.turn(now, if went_on { Change::Again } else { Change::Began })
+                self.turn(now, if went_on { AlertChange::Again } else { AlertChange::Began })
             }
-            State::Resolved if !self.firing => (self, Change::Stale),
+            EventState::Resolved if !self.firing => (self, AlertChange::Stale),
             // Ignore a late event that ends an earlier episode.
-            State::Resolved if event.ended.is_some_and(|ended| ended < self.since) => (self, Change::Stale),
-            State::Resolved => {
+            EventState::Resolved if event.ended.is_some_and(|ended| ended < self.since) => {
+                (self, AlertChange::Stale)
+            }
+            EventState::Resolved => {
                 self.firing = false;
                 self.until = event.ended.or(Some(self.since));
-                self.turn(now, Change::Over)
+                self.turn(now, AlertChange::Over)
             }
         }
     }
 
     /// Records that the alert began or ended, and detects flapping. Returns the change `otherwise`,
-    /// except that a flapping alert stays active and never yields `Change::Over`.
-    fn turn(mut self, now: Timestamp, otherwise: Change) -> (Alert, Change) {
+    /// except that a flapping alert stays active and never yields `AlertChange::Over`.
+    fn turn(mut self, now: Timestamp, otherwise: AlertChange) -> (Alert, AlertChange) {
         self.turns.retain(|turn| now.duration_since(*turn) < WINDOW);
         if self.turns.len() == MAX_TURNS {
             self.turns.remove(0);
@@ -130,8 +132,8 @@ impl Alert {
         let flapped = self.flapping;
         self.flapping |= self.turns.len() >= FLAPS;
         let change = match otherwise {
-            Change::Over if flapped => Change::Again,
-            Change::Over if self.flapping => Change::Flaps,
+            AlertChange::Over if flapped => AlertChange::Again,
+            AlertChange::Over if self.flapping => AlertChange::Flaps,
             other => other,
         };
         (self, change)
@@ -145,14 +147,14 @@ impl Alert {
 
     /// Ends flapping if the state has not changed for a while. Pass the returned change to
     /// [`super::Incident::apply_change`].
-    pub fn settle(mut self, now: Timestamp) -> (Alert, Option<Change>) {
+    pub fn settle(mut self, now: Timestamp) -> (Alert, Option<AlertChange>) {
         let quiet = self.turns.last().is_none_or(|last| now.duration_since(*last) >= CALM);
         if !self.flapping || !quiet {
             return (self, None);
         }
         self.flapping = false;
         self.turns.clear();
-        let change = if self.firing { Change::Again } else { Change::Over };
+        let change = if self.firing { AlertChange::Again } else { AlertChange::Over };
         (self, Some(change))
     }
 }

@@ -1,6 +1,6 @@
 //! An incident: the alerts that belong to it, what rules tried, and how it ended.
 
-use super::alert::{Alert, Change};
+use super::alert::{Alert, AlertChange};
 use super::group::Group;
 use super::refusal::IncidentRefusal;
 use crate::{IncidentId, RequestId, event::Severity};
@@ -71,10 +71,26 @@ pub enum HealingResult {
     Ineffective,
     /// The request was denied, expired or cancelled, or a person stopped the rule before its last
     /// request.
+    #[serde(rename = "notdone")]
     NotDone,
 }
 
-names!(HealingResult { Effective = "effective", Ineffective = "ineffective", NotDone = "not_done" });
+impl HealingResult {
+    /// Returns the name in the column `attempt.result` and in the audit log. Stored incidents spell
+    /// `NotDone` differently, so this enum cannot use `names!`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            HealingResult::Effective => "effective",
+            HealingResult::Ineffective => "ineffective",
+            HealingResult::NotDone => "not_done",
+        }
+    }
+
+    pub fn named(name: &str) -> Option<HealingResult> {
+        let all = [HealingResult::Effective, HealingResult::Ineffective, HealingResult::NotDone];
+        all.into_iter().find(|result| result.as_str() == name)
+    }
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -151,16 +167,16 @@ impl Incident {
 
     /// Applies a change of an alert that already belongs to this incident. Returns `None` if the
     /// alert belongs to another incident, or if this incident has ended.
-    pub fn apply_change(self, alert: &Alert, change: Change, now: Timestamp) -> Option<Incident> {
+    pub fn apply_change(self, alert: &Alert, change: AlertChange, now: Timestamp) -> Option<Incident> {
         let is_own = self.end.is_none() && alert.incident == Some(self.id);
         is_own.then(|| self.record_change(alert, change, now))
     }
 
     /// Applies a change of one alert. The incident ends when no alert is active any more.
-    fn record_change(mut self, alert: &Alert, change: Change, now: Timestamp) -> Incident {
+    fn record_change(mut self, alert: &Alert, change: AlertChange, now: Timestamp) -> Incident {
         self.severity = self.severity.max(alert.severity);
         match change {
-            Change::Began => {
+            AlertChange::Began => {
                 self.active += 1;
                 self.alerts += u64::from(alert.incident != Some(self.id));
                 if self.names.len() < MAX_NAMES {
@@ -168,11 +184,11 @@ impl Incident {
                 }
                 self
             }
-            Change::Over => {
+            AlertChange::Over => {
                 self.active = self.active.saturating_sub(1);
                 self.maybe_over(now)
             }
-            Change::Again | Change::Worse | Change::Flaps | Change::Stale => self,
+            AlertChange::Again | AlertChange::Worse | AlertChange::Flaps | AlertChange::Stale => self,
         }
     }
 
@@ -289,7 +305,7 @@ impl Incident {
 /// a change could count twice or not at all.
 pub fn assign_to_incident(
     alert: Alert,
-    change: Change,
+    change: AlertChange,
     last: Option<Incident>,
     group: Group,
     fresh: IncidentId,
@@ -300,8 +316,8 @@ pub fn assign_to_incident(
         open => (open, None),
     };
     match (change, open) {
-        (Change::Stale, _) => (alert, None),
-        (Change::Began, open) => {
+        (AlertChange::Stale, _) => (alert, None),
+        (AlertChange::Began, open) => {
             let incident = open.unwrap_or_else(|| Incident::open(fresh, group, ended, alert.since, now));
             let incident = incident.record_change(&alert, change, now);
             (Alert { incident: Some(incident.id), ..alert }, Some(incident))

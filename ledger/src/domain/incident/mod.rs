@@ -30,7 +30,7 @@ mod refusal;
 mod silence;
 mod storm;
 
-pub use alert::{Alert, Change};
+pub use alert::{Alert, AlertChange};
 pub use breaker::{BreakerRefusal, CircuitBreaker, HealingAttempt};
 pub use execution::{Next, ProposedStep, RuleExecution, StepEnd, Task, VerifyClause};
 pub use group::Group;

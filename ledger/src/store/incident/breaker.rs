@@ -23,20 +23,20 @@ impl Ledger {
         decide: impl FnOnce(CircuitBreaker) -> Option<(CircuitBreaker, HealingEntry)>,
     ) -> Result<bool> {
         let db_error = sql("unblock a rule");
-        let place = &target.key();
+        let group_key = &target.key();
         let mut tx = self.begin().await.map_err(db_error)?;
         // Lock the cluster before the circuit breaker, like `change_incident` does, to avoid
         // deadlocks.
         let query = sqlx::query!(
             "select pg_advisory_xact_lock(hashtext('petrel.heal'), hashtext(coalesce(cluster, ''))) from brake where rule = $1 and place = $2",
             rule,
-            place
+            group_key
         );
         query.execute(&mut *tx).await.map_err(db_error)?;
         let query = sqlx::query_scalar!(
             r#"select row_to_json(b)::text as "brake!" from brake b where rule = $1 and place = $2 for update"#,
             rule,
-            place
+            group_key
         );
         let breaker = query.fetch_optional(&mut *tx).await.map_err(db_error)?;
         let Some(breaker) = breaker else { return Ok(false) };
@@ -47,15 +47,15 @@ impl Ledger {
         let query = sqlx::query!(
             "update brake set doc = $3::text::json, blocked_at = null, revision = $4, signature = $5 where rule = $1 and place = $2",
             rule,
-            place,
+            group_key,
             doc,
             revision,
-            self.keys.sign("brake", &signed::breaker(rule, place, revision, &doc))
+            self.keys.sign("brake", &signed::breaker(rule, group_key, revision, &doc))
         );
         query.execute(&mut *tx).await.map_err(db_error)?;
         let query = sqlx::query!(
             "/* incident.unblock */ update incident set due_at = $2 where place = $1 and ended_at is null",
-            place,
+            group_key,
             utc(now)
         );
         query.execute(&mut *tx).await.map_err(db_error)?;

@@ -66,8 +66,8 @@ impl Ledger {
         let db_error = sql("change an incident");
         let _permit = self.cluster_lock_permits.acquire().await;
         let mut tx = self.begin().await.map_err(db_error)?;
-        // Lock the cluster, then the incident. `fold_events` locks the incident too, so the reads
-        // below see all earlier changes.
+        // Lock the cluster, then the incident. `apply_event_batch` locks the incident too, so the
+        // reads below see all earlier changes.
         let query = sqlx::query!(
             "select pg_advisory_xact_lock(hashtext('petrel.heal'), hashtext(coalesce(cluster, ''))) from incident where id = $1",
             id.0
@@ -114,11 +114,11 @@ impl Ledger {
                     where at > $2 and at < $5::timestamptz + interval '1 minute'
                       and (cluster is not distinct from $3 or rule = any ($4))) as "attempts!",
                 (select coalesce(json_agg(s), '[]')::text from silence s where until > $5) as "silences!",
-                (select coalesce(json_agg(t), '[]')::text from trouble t
+                (select coalesce(json_agg(alert), '[]')::text from trouble as alert
                     where going_on and cluster = $3 and name = any ($6)) as "nodes_down!",
-                (select coalesce(json_agg(t), '[]')::text from (select * from trouble
-                    where incident = $7 and going_on order by began_at, fingerprint limit 20) t) as "alerts!""#,
-            incident.place,
+                (select coalesce(json_agg(alert), '[]')::text from (select * from trouble as alert
+                    where incident = $7 and going_on order by began_at, fingerprint limit 20) as alert) as "alerts!""#,
+            incident.group_key,
             utc(since.attempts.unwrap_or(now)),
             incident.cluster,
             &since.rules,

@@ -1,6 +1,6 @@
 //! Claims incidents, so that only one worker at a time handles them.
 
-use super::fold::end_forged;
+use super::event_batch::end_forged;
 use super::signed::IncidentColumns;
 use crate::incident::{Handling, Incident};
 use crate::store::time::utc;
@@ -19,8 +19,9 @@ pub struct Wakeups {
 }
 
 impl Ledger {
-    /// Claims open incidents that are due or whose request has changed, until `now + lease`. Skips
-    /// the incidents in `except`. If `heard` is set, considers only incidents that had a wake-up.
+    /// Claims open incidents that are due or whose request has changed. The claim lasts for
+    /// `lease`. Skips the incidents in `except`. If `heard` is set, considers only incidents that
+    /// had a wake-up.
     ///
     /// Ends incidents without a valid signature, so that they do not block others.
     pub async fn claim_incidents(

@@ -2,18 +2,18 @@
 //! `heal` pass pure functions that decide. They run inside of the transactions here. Each change is
 //! written together with its entries in the audit log (G10).
 //!
-//! - [`Ledger::fold_events`] applies events to alerts and incidents, in one replica at a time.
+//! - [`Ledger::apply_event_batch`] updates alerts and incidents, in one replica at a time.
 //! - [`Ledger::change_incident`] changes one incident while holding a lock for its cluster,
 //!   because limits and alert storms count everything in the cluster.
 //!
-//! The database table of alerts is called `trouble`.
+//! The table of alerts is called `trouble`, so statements read it as `trouble as alert`.
 
 mod breaker;
 mod change;
 mod claim;
 mod compare;
+mod event_batch;
 mod figures;
-mod fold;
 mod read;
 mod signed;
 mod storm;
@@ -21,8 +21,8 @@ mod write;
 
 pub use change::{HealingState, HistoryWindow};
 pub use claim::Wakeups;
+pub use event_batch::{AlertUpdate, BatchChanges, BatchKeys, BatchState, IncidentUpdate};
 pub use figures::{ActionSuccessRate, RuleFigures};
-pub use fold::{AlertUpdate, BatchChanges, BatchKeys, BatchState, IncidentUpdate};
 pub use read::IncidentFilter;
 pub use storm::{StormChange, StormState};
 pub use write::HealingChange;

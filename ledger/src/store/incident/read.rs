@@ -166,7 +166,7 @@ impl Ledger {
     /// Returns the oldest 20 active alerts of an incident, each with its last firing event.
     pub async fn alerts(&self, id: IncidentId) -> Result<Vec<(Alert, Event)>> {
         let query = sqlx::query_scalar!(
-            r#"select row_to_json(t)::text as "alert!" from trouble t
+            r#"select row_to_json(alert)::text as "alert!" from trouble as alert
                where incident = $1 and going_on order by began_at, fingerprint limit 20"#,
             id.0
         );
@@ -184,7 +184,7 @@ impl Ledger {
     }
 
     /// Reads the last event from the row of a firing alert. Returns `None` for a resolved alert,
-    /// even a flapping one, so that the watcher reports the problem if it begins again.
+    /// even if it is flapping. The watcher then reports the problem again if it returns.
     pub(in crate::store) fn last_event(&self, row: &str) -> Option<Event> {
         let (alert, event) = self.with_event(&self.readable::<AlertColumns>("alert", row)?)?;
         alert.firing.then_some(event)
@@ -201,7 +201,7 @@ impl Ledger {
 
     async fn alert_columns(&self, fingerprint: Fingerprint) -> Result<Option<AlertColumns>> {
         let query = sqlx::query_scalar!(
-            r#"select row_to_json(t)::text as "alert!" from trouble t where fingerprint = $1"#,
+            r#"select row_to_json(alert)::text as "alert!" from trouble as alert where fingerprint = $1"#,
             fingerprint.to_string()
         );
         let row = query.fetch_optional(&self.pool).await.map_err(sql("read an alert"))?;

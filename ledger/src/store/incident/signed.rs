@@ -15,10 +15,16 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+/// The label in the signature of an alert. Changing a label invalidates the stored signatures.
+pub(super) const ALERT_LABEL: &str = "trouble";
+/// The label in the signature of the last event of an alert.
+pub(super) const ALERT_EVENT_LABEL: &str = "trouble event";
+
 #[derive(Clone, Deserialize)]
 pub(super) struct IncidentColumns {
     pub id: Uuid,
-    pub place: String,
+    #[serde(rename = "place")]
+    pub group_key: String,
     pub cluster: Option<String>,
     /// The revision increases with every change, so that nobody can restore an earlier state
     /// unnoticed.
@@ -33,7 +39,7 @@ pub(super) struct IncidentColumns {
 
 impl IncidentColumns {
     fn signed(&self) -> impl Serialize {
-        (self.id, self.revision, &self.place, &self.cluster, &self.doc, &self.handling)
+        (self.id, self.revision, &self.group_key, &self.cluster, &self.doc, &self.handling)
     }
 
     pub fn is_signed(&self, ledger: &Ledger) -> bool {
@@ -63,7 +69,8 @@ impl IncidentColumns {
 pub(super) struct AlertColumns {
     pub fingerprint: String,
     incident: Option<Uuid>,
-    going_on: bool,
+    #[serde(rename = "going_on")]
+    is_active: bool,
     #[serde(deserialize_with = "text")]
     doc: String,
     signature: String,
@@ -75,15 +82,16 @@ pub(super) struct AlertColumns {
 impl AlertColumns {
     /// Returns `None` if the alert cannot be read or has no valid signature.
     pub fn alert(&self, ledger: &Ledger) -> Option<Alert> {
-        let fields = alert(&self.fingerprint, self.incident, self.going_on, &self.doc);
-        let is_signed = ledger.is_signed("trouble", &self.fingerprint, &fields, &self.signature);
+        let fields = alert(&self.fingerprint, self.incident, self.is_active, &self.doc);
+        let is_signed = ledger.is_signed(ALERT_LABEL, &self.fingerprint, &fields, &self.signature);
         if is_signed { ledger.readable("alert", &self.doc) } else { None }
     }
 
     /// Returns `None` if the event cannot be read, has no valid signature, or does not exist.
     pub fn event(&self, ledger: &Ledger) -> Option<Event> {
         let fields = event(&self.fingerprint, &self.event);
-        let is_signed = ledger.is_signed("trouble event", &self.fingerprint, &fields, &self.event_signature);
+        let is_signed =
+            ledger.is_signed(ALERT_EVENT_LABEL, &self.fingerprint, &fields, &self.event_signature);
         // The text is `null` if there is no event.
         if is_signed { ledger.readable("event", &self.event)? } else { None }
     }
@@ -107,7 +115,8 @@ impl SilenceColumns {
 #[derive(Deserialize)]
 pub(super) struct StormColumns {
     pub cluster: String,
-    rages: bool,
+    #[serde(rename = "rages")]
+    is_active: bool,
     #[serde(deserialize_with = "text")]
     pub doc: String,
     signature: String,
@@ -115,7 +124,7 @@ pub(super) struct StormColumns {
 
 impl StormColumns {
     pub fn is_signed(&self, ledger: &Ledger) -> bool {
-        let fields = storm(&self.cluster, self.rages, &self.doc);
+        let fields = storm(&self.cluster, self.is_active, &self.doc);
         ledger.is_signed("storm", &self.cluster, &fields, &self.signature)
     }
 }
@@ -123,7 +132,8 @@ impl StormColumns {
 #[derive(Deserialize)]
 pub(super) struct BreakerColumns {
     pub rule: String,
-    pub place: String,
+    #[serde(rename = "place")]
+    pub group_key: String,
     pub revision: i64,
     #[serde(deserialize_with = "text")]
     doc: String,
@@ -133,8 +143,13 @@ pub(super) struct BreakerColumns {
 
 impl BreakerColumns {
     pub fn is_signed(&self, ledger: &Ledger) -> bool {
-        let fields = breaker(&self.rule, &self.place, self.revision, &self.doc);
-        ledger.is_signed("brake", format_args!("{} at {}", self.rule, self.place), &fields, &self.signature)
+        let fields = breaker(&self.rule, &self.group_key, self.revision, &self.doc);
+        ledger.is_signed(
+            "brake",
+            format_args!("{} at {}", self.rule, self.group_key),
+            &fields,
+            &self.signature,
+        )
     }
 
     /// Returns the circuit breaker. If its signature is invalid, keeps only the two values that a
@@ -171,9 +186,9 @@ impl AttemptColumns {
 }
 
 /// These functions return the signed fields for each kind of row.
-pub(super) fn alert(fingerprint: &str, incident: Option<Uuid>, going_on: bool, doc: &str) -> impl Serialize {
+pub(super) fn alert(fingerprint: &str, incident: Option<Uuid>, is_active: bool, doc: &str) -> impl Serialize {
     let incident = incident.map(|id| id.to_string());
-    ([Some(fingerprint.to_string()), incident, Some(going_on.to_string())], doc.to_string())
+    ([Some(fingerprint.to_string()), incident, Some(is_active.to_string())], doc.to_string())
 }
 
 pub(super) fn event(fingerprint: &str, event: &str) -> impl Serialize {
@@ -184,12 +199,12 @@ pub(super) fn silence(id: Uuid, until: Timestamp, doc: &str) -> impl Serialize {
     ([id.to_string(), micros(until).to_string()], doc.to_string())
 }
 
-pub(super) fn storm(cluster: &str, rages: bool, doc: &str) -> impl Serialize {
-    ([cluster.to_string(), rages.to_string()], doc.to_string())
+pub(super) fn storm(cluster: &str, is_active: bool, doc: &str) -> impl Serialize {
+    ([cluster.to_string(), is_active.to_string()], doc.to_string())
 }
 
-pub(super) fn breaker(rule: &str, place: &str, revision: i64, doc: &str) -> impl Serialize {
-    ([rule.to_string(), place.to_string(), revision.to_string()], doc.to_string())
+pub(super) fn breaker(rule: &str, group_key: &str, revision: i64, doc: &str) -> impl Serialize {
+    ([rule.to_string(), group_key.to_string(), revision.to_string()], doc.to_string())
 }
 
 pub(super) fn attempt(id: Uuid, doc: &str) -> impl Serialize {

@@ -40,14 +40,14 @@ impl Ledger {
         let state = self.storm_state(&mut tx, Some(cluster), now).await?;
         let (change, outcome) = decide(state);
         if let Some(StormChange { storm, entry }) = change {
-            let (doc, rages) = (document(&storm), storm != Storm::Calm);
+            let (doc, is_active) = (document(&storm), storm != Storm::Calm);
             let query = sqlx::query!(
                 "/* incident.storm */ insert into storm (cluster, doc, rages, signature) values ($1, $2::text::json, $3, $4)
                  on conflict (cluster) do update set doc = excluded.doc, rages = excluded.rages, signature = excluded.signature",
                 cluster,
                 doc,
-                rages,
-                self.keys.sign("storm", &signed::storm(cluster, rages, &doc))
+                is_active,
+                self.keys.sign("storm", &signed::storm(cluster, is_active, &doc))
             );
             query.execute(&mut *tx).await.map_err(db_error)?;
             record_all(&mut tx, entry.as_slice(), now).await?;
@@ -66,7 +66,7 @@ impl Ledger {
             r#"select
                 (select row_to_json(s)::text from storm s where cluster = $1) as storm,
                 (select count(*) from incident where cluster = $1 and ended_at is null) as "open!",
-                (select count(*) from trouble where cluster = $1 and began_at between $2 and $3) as "arrivals!""#,
+                (select count(*) from trouble as alert where cluster = $1 and began_at between $2 and $3) as "arrivals!""#,
             cluster,
             utc(now - SignedDuration::from_mins(1)),
             // Also count alerts that begin in the near future, because the clocks of replicas

@@ -74,8 +74,8 @@ pub(super) async fn write_change(
     for silence in &change.silences {
         write_silence(tx, keys, silence).await?;
     }
-    for (key, place, card) in &change.messages {
-        post_card(&mut *tx, keys, key, place, None, card).await?;
+    for (key, room, card) in &change.messages {
+        post_card(&mut *tx, keys, key, room, None, card).await?;
     }
     record_all(tx, &change.entries, now).await?;
     let query = sqlx::query!(
@@ -123,12 +123,12 @@ async fn write_breaker(
          on conflict (rule, place) do update set doc = excluded.doc, blocked_at = excluded.blocked_at,
              revision = excluded.revision, signature = excluded.signature",
         breaker.rule,
-        incident.place,
+        incident.group_key,
         incident.cluster,
         doc,
         breaker.blocked.map(utc),
         revision,
-        keys.sign("brake", &signed::breaker(&breaker.rule, &incident.place, revision, &doc))
+        keys.sign("brake", &signed::breaker(&breaker.rule, &incident.group_key, revision, &doc))
     );
     query.execute(tx).await.map(drop).map_err(sql("write a circuit breaker"))
 }
@@ -203,7 +203,7 @@ impl Ledger {
         query.execute(&mut *tx).await.map_err(db_error)?;
         write_silence(&mut tx, &self.keys, silence).await?;
         record_all(&mut tx, &[entry], now).await?;
-        // Lock incidents in the same order as `fold_events` to avoid deadlocks.
+        // Lock incidents in the same order as `apply_event_batch` to avoid deadlocks.
         let query = sqlx::query(
             "/* silence.wake */ update incident set due_at = least(due_at, $2) where id in
                  (select id from incident where cluster = $1 and ended_at is null order by id for no key update)",

@@ -52,7 +52,7 @@ impl Recorded {
         read(self.body.get()).unwrap_or_default()
     }
 
-    /// Whether the request has this state after the change. `None` if the entry names no state.
+    /// Whether this log entry leaves its request in `state`. `None` if the entry names no state.
     fn leads_to(&self, state: RequestState) -> Option<bool> {
         use RequestState::{Expired, Failed, Unknown};
         let is_change = ["request.", "vote.", "run."].iter().any(|family| self.kind.starts_with(family));
@@ -201,8 +201,8 @@ impl Ledger {
         }
     }
 
-    /// Returns a message for a request's steps and for its success, if they lack a valid signature.
-    /// `stored` is the number of its steps, including unreadable ones.
+    /// Returns a message if steps of a request lack a valid signature, and another message if its
+    /// success lacks one. `stored` is the number of its steps, including unreadable ones.
     fn unsigned_results(&self, request: &Request, steps: &[StepRow], stored: i64) -> Vec<String> {
         let signed = steps.iter().filter(|step| step.signature.is_some() && self.is_signed_step(step));
         let unsigned_steps = stored - signed.count() as i64;

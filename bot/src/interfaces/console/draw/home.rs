@@ -8,8 +8,8 @@ use crate::interfaces::console::address;
 use crate::interfaces::console::viewer::Viewer;
 use crate::snapshots::ExpectedShortage;
 use actions::cluster::Health;
-use heal::incident::{Handling, Incident, Silence};
 use ledger::RequestId;
+use ledger::incident::{Handling, Incident, Silence};
 use maud::{Markup, html};
 
 pub struct HomePage<'a> {

@@ -6,12 +6,10 @@ use super::{
 };
 use crate::cards::{ListedRequest, draw, visible};
 use crate::timeline::TimelineLine;
-use heal::{
-    event::Event,
-    incident::{Alert, Handling, Incident, Silence},
-    react::people::silence_of,
-};
+use heal::react::people::silence_of;
 use jiff::Timestamp;
+use ledger::event::Event;
+use ledger::incident::{Alert, Handling, Incident, Silence};
 use ledger::{RequestId, RequestState, RequestView, Verdict};
 use maud::{Markup, html};
 

@@ -16,8 +16,9 @@ use crate::{
     interfaces::console::address,
 };
 use actions::words;
-use heal::{incident::Incident, react::incident_of};
+use heal::react::incident_of;
 use jiff::Timestamp;
+use ledger::incident::Incident;
 use ledger::{
     Decision, Entry, IncidentId, MaskedPlan, MaskedStep, Request, RequestId, RequestState, RequestView, Risk,
     RoomId, Step, StepState, SubjectId, Target, Verdict,
@@ -87,8 +88,8 @@ pub fn request(
                     div { dt { "Plan" } dd { "Revision " (request.revision) ", digest " code { (request.digest) } } }
                     div { dt { "Id" } dd { code.id data-copy { (request.id) } } }
                     @if telemetry.endpoint.is_some() { div { dt { "Trace" } dd { (trace(request.id, telemetry)) } } }
-                    @for (place, why) in given_up {
-                        div { dt { "Not delivered to" } dd { (visible::line(&place.0)) ": " (visible::line(why)) } }
+                    @for (room, why) in given_up {
+                        div { dt { "Not delivered to" } dd { (visible::line(&room.0)) ": " (visible::line(why)) } }
                     }
                 }
             }

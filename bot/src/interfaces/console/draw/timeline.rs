@@ -3,8 +3,8 @@
 use super::incident;
 use super::parts::{local, time, tone};
 use crate::{cards::visible, timeline::TimelineLine};
-use heal::incident::{Handling, Incident, Silence};
 use ledger::RequestId;
+use ledger::incident::{Handling, Incident, Silence};
 use maud::{Markup, html};
 
 /// Open incidents, and the changes and events of the last days.

@@ -136,7 +136,8 @@ pub(super) struct NewPasskeyForm {
     used: Use,
 }
 
-/// Handles `POST /passkeys`. A further passkey needs a confirmation by an existing one.
+/// Handles `POST /passkeys`. To add another passkey, the person must confirm with an existing
+/// passkey.
 pub(super) async fn add(
     State(app): State<App>,
     headers: HeaderMap,

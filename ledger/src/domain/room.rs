@@ -21,7 +21,7 @@ impl RoomId {
     }
 
     /// The platform's id of the room.
-    pub fn room(&self) -> &str {
+    pub fn local_id(&self) -> &str {
         self.0.split_once(':').map_or("", |(_, room)| room)
     }
 }

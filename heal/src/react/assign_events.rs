@@ -5,8 +5,8 @@ use super::audit::{actor, actor_of, headline};
 use super::owners::Owners;
 use crate::healer::{Healer, Rooms};
 use jiff::Timestamp;
-use ledger::event::{Event, Fingerprint, State};
-use ledger::incident::{Alert, Change, Group, Handling, Incident, STORM_INCIDENTS, assign_to_incident};
+use ledger::event::{Event, EventState, Fingerprint};
+use ledger::incident::{Alert, AlertChange, Group, Handling, Incident, STORM_INCIDENTS, assign_to_incident};
 use ledger::{
     Actor, AlertUpdate, BatchChanges, BatchKeys, BatchState, HealingEntry, IncidentId, IncidentUpdate,
     Result, Ticker, WaitingEvent, Wake,
@@ -15,57 +15,62 @@ use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
-const BATCH: u32 = 256;
+const BATCH_SIZE: u32 = 256;
 /// Minimum time between two batches.
 /// Each batch needs about a dozen SQL statements, regardless of its size.
-const GATHER: Duration = Duration::from_millis(10);
+const MIN_BATCH_INTERVAL: Duration = Duration::from_millis(10);
 /// Interval between checks for new events and for alerts that have stopped flapping. A notification
 /// triggers an earlier check.
-const POLL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Applies new events until the process stops.
 pub async fn work(healer: Healer) {
-    let mut fold = EventFold::default();
+    let mut assigner = EventAssigner::default();
     let wakes = healer.ledger.wakes();
-    let mut ticker = Ticker::new(POLL, &healer.stop).woken_by(wakes, |wake| *wake == Wake::Event, GATHER);
+    let mut ticker = Ticker::new(POLL_INTERVAL, &healer.stop).woken_by(
+        wakes,
+        |wake| *wake == Wake::Event,
+        MIN_BATCH_INTERVAL,
+    );
     while ticker.next().await {
         let began = Instant::now();
-        match fold.next_batch(&healer, Timestamp::now).await {
+        match assigner.next_batch(&healer, Timestamp::now).await {
             // More events are waiting. Pause for as long as this batch took, to leave the database
             // time for receiving new events.
-            Ok(BATCH) => {
+            Ok(BATCH_SIZE) => {
                 tokio::time::sleep(began.elapsed()).await;
                 ticker.wait(Duration::ZERO);
             }
             Ok(_) => {}
-            Err(error) => tracing::warn!(%error, "could not assign events to incidents; trying again"),
+            Err(error) => tracing::warn!(%error, "cannot assign events to incidents; trying again"),
         }
     }
 }
 
 /// The state that a replica keeps between two batches.
 #[derive(Default)]
-pub struct EventFold {
+pub struct EventAssigner {
     owners: Owners,
     last_batch: Option<Instant>,
 }
 
-impl EventFold {
+impl EventAssigner {
     /// Applies the next batch of waiting events. Returns how many events it applied.
     /// Returns 0 if another replica is applying events.
     pub async fn next_batch(&mut self, healer: &Healer, clock: impl FnOnce() -> Timestamp) -> Result<u32> {
         let began = Instant::now();
-        let waiting = healer.ledger.waiting_events(BATCH).await?;
-        // An empty batch only ends the flapping of alerts, so one per `POLL` is enough.
-        if waiting.is_empty() && self.last_batch.is_some_and(|last| last.elapsed() < POLL) {
+        let waiting = healer.ledger.waiting_events(BATCH_SIZE).await?;
+        // An empty batch only ends the flapping of alerts, so one per `POLL_INTERVAL` is enough.
+        if waiting.is_empty() && self.last_batch.is_some_and(|last| last.elapsed() < POLL_INTERVAL) {
             return Ok(0);
         }
         self.last_batch = Some(began);
-        Box::pin(fold_batch(healer, &self.owners, waiting, clock())).await
+        Box::pin(assign_batch(healer, &self.owners, waiting, clock())).await
     }
 }
 
-async fn fold_batch(
+/// Finds the workload of each event, then applies the events in one transaction.
+async fn assign_batch(
     healer: &Healer,
     owners: &Owners,
     waiting: Vec<WaitingEvent>,
@@ -78,31 +83,34 @@ async fn fold_batch(
         keys.events.push(row.id);
         let Some(event) = row.event else { continue };
         let event = match event.state {
-            State::Firing => owners.complete(healer, event).await,
-            State::Resolved => event,
+            EventState::Firing => owners.complete(healer, event).await,
+            EventState::Resolved => event,
         };
         keys.fingerprints.push(event.fingerprint);
         keys.groups.push(Group::of(&event));
         events.insert(row.id, event);
     }
-    let apply = |state| apply_events(state, &events, &healer.rooms, now);
-    let is_done = healer.ledger.fold_events(&keys, now, apply).await?;
+    let decide = |state| decide_changes(state, &events, &healer.rooms, now);
+    let is_done = healer.ledger.apply_event_batch(&keys, now, decide).await?;
     Ok(if is_done { count } else { 0 })
 }
 
-fn apply_events(
+/// Computes how the events change alerts and incidents. Runs inside of the transaction of
+/// `Ledger::apply_event_batch`, which reads `state` and stores the result.
+fn decide_changes(
     state: BatchState,
     events: &HashMap<i64, Event>,
     rooms: &Rooms,
     now: Timestamp,
 ) -> BatchChanges {
-    let mut draft = FoldBatch::new(state.alerts, state.incidents);
+    let mut draft = BatchDraft::new(state.alerts, state.incidents);
     for event in state.events.iter().filter_map(|id| events.get(id)) {
         let (alert, change) = match draft.alerts.remove(&event.fingerprint) {
             Some(alert) => alert.apply_event(event, now),
             None => Alert::first(event, now),
         };
-        let firing = (event.state == State::Firing && change != Change::Stale).then(|| event.clone());
+        let firing =
+            (event.state == EventState::Firing && change != AlertChange::Stale).then(|| event.clone());
         draft.apply(alert, change, Group::of(event), firing, now);
     }
     draft.settle(now);
@@ -116,7 +124,7 @@ fn apply_events(
 
 /// Alerts and incidents while events are being applied to them.
 #[derive(Default)]
-struct FoldBatch {
+struct BatchDraft {
     alerts: HashMap<Fingerprint, Alert>,
     incidents: HashMap<IncidentId, Incident>,
     /// The newest incident of each group. It may have ended.
@@ -134,18 +142,25 @@ struct ChangedAlert {
     has_begun: bool,
 }
 
-impl FoldBatch {
-    fn new(alerts: Vec<Alert>, incidents: Vec<Incident>) -> FoldBatch {
-        FoldBatch {
+impl BatchDraft {
+    fn new(alerts: Vec<Alert>, incidents: Vec<Incident>) -> BatchDraft {
+        BatchDraft {
             last: incidents.iter().map(|incident| (incident.group.clone(), incident.id)).collect(),
             alerts: alerts.into_iter().map(|alert| (alert.fingerprint, alert)).collect(),
             incidents: incidents.into_iter().map(|incident| (incident.id, incident)).collect(),
-            ..FoldBatch::default()
+            ..BatchDraft::default()
         }
     }
 
     /// Applies a change of an alert to its incident. Opens an incident if the alert has none.
-    fn apply(&mut self, alert: Alert, change: Change, group: Group, firing: Option<Event>, now: Timestamp) {
+    fn apply(
+        &mut self,
+        alert: Alert,
+        change: AlertChange,
+        group: Group,
+        firing: Option<Event>,
+        now: Timestamp,
+    ) {
         let own =
             alert.incident.and_then(|id| self.incidents.get(&id)).filter(|incident| incident.end.is_none());
         let last = own.or_else(|| self.incidents.get(self.last.get(&group)?)).cloned();
@@ -160,7 +175,7 @@ impl FoldBatch {
     }
 
     /// Adds a changed alert to the batch, and its incident if that has changed too.
-    fn keep(&mut self, alert: Alert, change: Change, incident: Option<Incident>, firing: Option<Event>) {
+    fn keep(&mut self, alert: Alert, change: AlertChange, incident: Option<Incident>, firing: Option<Event>) {
         if let Some(incident) = incident {
             self.last.insert(incident.group.clone(), incident.id);
             self.changed_incidents.insert(incident.id);
@@ -168,7 +183,7 @@ impl FoldBatch {
         }
         let changed = self.changed_alerts.entry(alert.fingerprint).or_default();
         changed.event = firing.or(changed.event.take());
-        changed.has_begun |= change == Change::Began;
+        changed.has_begun |= change == AlertChange::Began;
         self.alerts.insert(alert.fingerprint, alert);
     }
 
@@ -222,18 +237,18 @@ impl FoldBatch {
     fn entries(&self) -> Vec<HealingEntry> {
         let mut entries = Vec::new();
         for incident in self.changed_incidents.iter().filter_map(|id| self.incidents.get(id)) {
-            let (id, place, severity) = (incident.id, incident.group.to_string(), incident.severity);
+            let (id, group, severity) = (incident.id, incident.group.to_string(), incident.severity);
             let mut add = |kind, actor: Actor, body| {
                 entries.push(HealingEntry { kind, actor: actor.to_string(), request: None, body });
             };
             if let Some(event) = self.opened.get(&id) {
                 let body =
-                    json!({ "incident": id, "where": place, "severity": severity, "says": headline(event) });
+                    json!({ "incident": id, "where": group, "severity": severity, "says": headline(event) });
                 add("incident.opened", actor(&event.name), body);
             }
             if incident.end.is_some() {
                 let body = json!({
-                    "incident": id, "where": place, "severity": severity,
+                    "incident": id, "where": group, "severity": severity,
                     "end": incident.end, "times": incident.times,
                 });
                 add("incident.ended", actor_of(incident), body);

@@ -1,12 +1,20 @@
-//! Applies events to alerts and incidents.
+//! The transaction that applies a batch of events to alerts and incidents. The crate `heal` decides
+//! about the changes, in `react/assign_events.rs`.
+//!
+//! Some stored names differ from those in the code:
+//!
+//! - The table `trouble` contains alerts.
+//! - `trouble.going_on` and `storm.rages` mean that the alert or the storm is active.
+//! - `incident.place` is the key of a [`Group`]. `delivery.place` is a room.
 
-use super::signed::{AlertColumns, IncidentColumns, StormColumns};
+use super::signed::{ALERT_EVENT_LABEL, ALERT_LABEL, AlertColumns, IncidentColumns, StormColumns};
 use super::{HealingEntry, document, record_all, signed};
 use crate::event::{Event, Fingerprint};
 use crate::incident::{Alert, Group, Handling, INHERITS_WITHIN, Incident};
 use crate::store::time::utc;
-use crate::{CardId, Keys, Ledger, Result, RoomId, Wake, sql};
+use crate::{CardId, Keys, Ledger, Result, RoomId, Wake, sql, to_the_microsecond};
 use jiff::Timestamp;
+use serde::Serialize;
 use sqlx::{PgConnection, PgExecutor};
 use std::collections::HashMap;
 use uuid::Uuid;
@@ -19,7 +27,7 @@ pub struct BatchKeys {
     pub groups: Vec<Group>,
 }
 
-/// The data that [`Ledger::fold_events`] reads for a batch.
+/// The data that [`Ledger::apply_event_batch`] reads for a batch.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BatchState {
     /// Events of the batch that no other replica has applied.
@@ -55,7 +63,7 @@ pub struct IncidentUpdate {
     pub rooms: Vec<RoomId>,
 }
 
-/// The changes that [`Ledger::fold_events`] stores.
+/// The changes that [`Ledger::apply_event_batch`] stores.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BatchChanges {
     pub alerts: Vec<AlertUpdate>,
@@ -66,7 +74,7 @@ pub struct BatchChanges {
 impl Ledger {
     /// Applies a batch of events in one transaction. `decide` computes the changes. Each event
     /// counts once. Returns `false` if another replica is applying events at the moment.
-    pub async fn fold_events(
+    pub async fn apply_event_batch(
         &self,
         batch: &BatchKeys,
         now: Timestamp,
@@ -74,6 +82,7 @@ impl Ledger {
     ) -> Result<bool> {
         let db_error = sql("apply events");
         let mut tx = self.begin().await.map_err(db_error)?;
+        // Do not rename the lock: replicas of the previous version take it too.
         let query =
             sqlx::query_scalar!(r#"select pg_try_advisory_xact_lock(hashtext('petrel.fold')) as "is_mine!""#);
         let is_mine = query.fetch_one(&mut *tx).await.map_err(db_error)?;
@@ -81,18 +90,18 @@ impl Ledger {
             return Ok(false);
         }
         let (known, incidents) = self.lock_incidents(&mut tx, batch, now).await?.into_iter().unzip();
-        let state = self.fold_state(&mut tx, batch, incidents, now).await?;
+        let state = self.read_batch_state(&mut tx, batch, incidents, now).await?;
         let events = state.events.clone();
-        let folded = decide(state);
-        let cards = !folded.incidents.is_empty();
-        write_incidents(&mut tx, &self.keys, known, &folded.incidents, now).await?;
-        write_alerts(&mut tx, &self.keys, &folded.alerts, now).await?;
-        record_all(&mut tx, &folded.entries, now).await?;
+        let changes = decide(state);
+        let has_changed_incidents = !changes.incidents.is_empty();
+        write_incidents(&mut tx, &self.keys, known, &changes.incidents, now).await?;
+        write_alerts(&mut tx, &self.keys, &changes.alerts, now).await?;
+        record_all(&mut tx, &changes.entries, now).await?;
         let query =
-            sqlx::query!("/* incident.fold */ delete from event_waiting where id = any ($1)", &events);
+            sqlx::query!("/* incident.assign */ delete from event_waiting where id = any ($1)", &events);
         query.execute(&mut *tx).await.map_err(db_error)?;
         tx.commit().await.map_err(db_error)?;
-        if cards {
+        if has_changed_incidents {
             self.wake(Wake::Card);
             self.wake(Wake::Incident);
         }
@@ -111,7 +120,7 @@ impl Ledger {
         let query = sqlx::query_scalar!(
             r#"select row_to_json(i)::text as "incident!" from incident i
                where ended_at is null and (place = any ($1) or id = any (array(
-                   select incident from trouble where fingerprint = any ($2) or settle_at <= $3)))
+                   select incident from trouble as alert where fingerprint = any ($2) or settle_at <= $3)))
                order by id for no key update"#,
             &batch.groups.iter().map(Group::key).collect::<Vec<_>>(),
             &batch.fingerprints.iter().map(Fingerprint::to_string).collect::<Vec<_>>(),
@@ -129,7 +138,7 @@ impl Ledger {
         Ok(incidents)
     }
 
-    /// Returns the recently ended incidents of the groups that have no open one, oldest first.
+    /// For each group without an open incident, returns its recently ended incidents, oldest first.
     async fn recently_ended(
         &self,
         tx: &mut PgConnection,
@@ -138,13 +147,13 @@ impl Ledger {
         now: Timestamp,
     ) -> Result<Vec<Incident>> {
         let has_none = |group: &&Group| open.iter().all(|incident| incident.group != **group);
-        let places: Vec<String> = batch.groups.iter().filter(has_none).map(Group::key).collect();
-        if places.is_empty() {
+        let group_keys: Vec<String> = batch.groups.iter().filter(has_none).map(Group::key).collect();
+        if group_keys.is_empty() {
             return Ok(Vec::new());
         }
         let query = sqlx::query_scalar!(
             r#"select row_to_json(i)::text as "row!" from incident i where place = any ($1) and ended_at > $2"#,
-            &places[..],
+            &group_keys[..],
             utc(now - INHERITS_WITHIN)
         );
         let rows: Vec<String> = query.fetch_all(tx).await.map_err(sql("read ended incidents"))?;
@@ -156,7 +165,7 @@ impl Ledger {
         Ok(ended)
     }
 
-    async fn fold_state(
+    async fn read_batch_state(
         &self,
         tx: &mut PgConnection,
         batch: &BatchKeys,
@@ -168,9 +177,9 @@ impl Ledger {
         let query = sqlx::query!(
             r#"select
                 array(select id from event_waiting where id = any ($1) order by id) as "events!",
-                (select coalesce(json_agg(t), '[]')::text from trouble t
+                (select coalesce(json_agg(alert), '[]')::text from trouble as alert
                     where fingerprint = any ($2) or settle_at <= $3) as "alerts!",
-                (select coalesce(json_agg(s), '[]')::text from storm s where rages) as "storms!""#,
+                (select coalesce(json_agg(storm), '[]')::text from storm where rages) as "storms!""#,
             &batch.events,
             &batch.fingerprints.iter().map(Fingerprint::to_string).collect::<Vec<_>>(),
             utc(now)
@@ -186,7 +195,8 @@ impl Ledger {
         if !forged.is_empty() {
             // Mark forged alerts as ended, so that later batches do not read them again.
             let query = sqlx::query!(
-                "/* alert.forged */ update trouble set going_on = false, settle_at = null where fingerprint = any ($1)",
+                "/* alert.forged */ update trouble as alert set going_on = false, settle_at = null
+                 where fingerprint = any ($1)",
                 &forged
             );
             query.execute(tx).await.map_err(sql("end forged alerts"))?;
@@ -229,7 +239,7 @@ async fn write_incidents(
         }
         None => IncidentColumns {
             id: update.incident.id.0,
-            place: update.incident.group.key(),
+            group_key: update.incident.group.key(),
             cluster: update.incident.group.cluster().map(String::from),
             revision: 0,
             doc: document(&update.incident),
@@ -243,13 +253,13 @@ async fn write_incidents(
     let ids: Vec<Uuid> = written.iter().map(|row| row.id).collect();
     let query = sqlx::query!(
         "insert into incident as i (id, place, cluster, doc, handling, revision, signature, ended_at, opened_at, due_at)
-         select id, place, cluster, doc::json, handling::json, revision, signature, ended_at, $9, $9
+         select id, group_key, cluster, doc::json, handling::json, revision, signature, ended_at, $9, $9
          from unnest($1::uuid[], $2::text[], $3::text[], $4::text[], $5::text[], $6::bigint[], $7::text[], $8::timestamptz[])
-             as g (id, place, cluster, doc, handling, revision, signature, ended_at)
+             as given (id, group_key, cluster, doc, handling, revision, signature, ended_at)
          on conflict (id) do update set doc = excluded.doc, ended_at = excluded.ended_at,
              due_at = least(i.due_at, excluded.due_at), revision = excluded.revision, signature = excluded.signature",
         &ids,
-        &written.iter().map(|row| row.place.clone()).collect::<Vec<_>>(),
+        &written.iter().map(|row| row.group_key.clone()).collect::<Vec<_>>(),
         written.iter().map(|row| row.cluster.clone()).collect::<Vec<_>>() as _,
         &written.iter().map(|row| row.doc.clone()).collect::<Vec<_>>(),
         &written.iter().map(|row| row.handling.clone()).collect::<Vec<_>>(),
@@ -271,22 +281,64 @@ async fn write_incidents(
 
 /// Creates the cards of new incidents, and queues their delivery to rooms.
 async fn show_incidents(tx: &mut PgConnection, updates: &[IncidentUpdate]) -> Result<()> {
-    let rooms = updates.iter().flat_map(|update| {
+    let deliveries = updates.iter().flat_map(|update| {
         let card = CardId::new();
-        update.rooms.iter().map(move |place| (card.0, (update.incident.id.0, place.0.clone())))
+        update.rooms.iter().map(move |room| (card.0, (update.incident.id.0, room.0.clone())))
     });
-    let (cards, (ids, places)): (Vec<Uuid>, (Vec<Uuid>, Vec<String>)) = rooms.unzip();
+    let (cards, (ids, rooms)): (Vec<Uuid>, (Vec<Uuid>, Vec<String>)) = deliveries.unzip();
     let query = sqlx::query!(
-        "with given as (select * from unnest($1::uuid[], $2::uuid[], $3::text[]) as g (card, incident, place)),
+        "with given as (select * from unnest($1::uuid[], $2::uuid[], $3::text[]) as g (card, incident, room)),
          made as (insert into card (id, incident) select distinct card, incident from given
              on conflict (incident) do nothing returning id, incident, version)
-         insert into delivery (card, place, wanted) select made.id, given.place, made.version
+         insert into delivery (card, place, wanted) select made.id, given.room, made.version
          from given join made using (incident) on conflict do nothing",
         &cards,
         &ids,
-        &places
+        &rooms
     );
     query.execute(tx).await.map(drop).map_err(sql("show incidents"))
+}
+
+/// A signed alert as `write_alerts` sends it to the database. `doc` and `event` are JSON texts,
+/// because the signatures cover the exact text.
+#[derive(Serialize)]
+struct AlertRow<'a> {
+    fingerprint: String,
+    cluster: Option<&'a str>,
+    name: &'a str,
+    incident: Option<Uuid>,
+    is_active: bool,
+    settle_at: Option<Timestamp>,
+    began_at: Option<Timestamp>,
+    doc: String,
+    signature: String,
+    /// The text is `null` if the alert has no new event.
+    event: String,
+    event_signature: String,
+}
+
+impl<'a> AlertRow<'a> {
+    fn new(update: &'a AlertUpdate, keys: &Keys) -> AlertRow<'a> {
+        let alert = &update.alert;
+        let fingerprint = alert.fingerprint.to_string();
+        let (incident, is_active) = (alert.incident.map(|id| id.0), alert.is_active());
+        let (doc, event) = (document(alert), document(&update.event));
+        let signature = keys.sign(ALERT_LABEL, &signed::alert(&fingerprint, incident, is_active, &doc));
+        let event_signature = keys.sign(ALERT_EVENT_LABEL, &signed::event(&fingerprint, &event));
+        AlertRow {
+            fingerprint,
+            cluster: alert.subject.cluster.as_deref(),
+            name: &alert.name,
+            incident,
+            is_active,
+            settle_at: update.settle_at.map(to_the_microsecond),
+            began_at: update.began_at.map(to_the_microsecond),
+            doc,
+            signature,
+            event,
+            event_signature,
+        }
+    }
 }
 
 async fn write_alerts(
@@ -298,44 +350,23 @@ async fn write_alerts(
     if updates.is_empty() {
         return Ok(());
     }
-    let alerts: Vec<&Alert> = updates.iter().map(|update| &update.alert).collect();
-    let fingerprints: Vec<String> = alerts.iter().map(|alert| alert.fingerprint.to_string()).collect();
-    let docs: Vec<String> = alerts.iter().map(document).collect();
-    // For an alert without a new event, the JSON text of the event is `null`.
-    let events: Vec<String> = updates.iter().map(|update| document(&update.event)).collect();
-    let signatures = alerts.iter().zip(&fingerprints).zip(&docs).map(|((alert, fingerprint), doc)| {
-        let incident = alert.incident.map(|id| id.0);
-        keys.sign("trouble", &signed::alert(fingerprint, incident, alert.is_active(), doc))
-    });
-    let event_signatures = fingerprints
-        .iter()
-        .zip(&events)
-        .map(|(fingerprint, event)| keys.sign("trouble event", &signed::event(fingerprint, event)));
+    let rows: Vec<AlertRow<'_>> = updates.iter().map(|update| AlertRow::new(update, keys)).collect();
     let query = sqlx::query!(
-        "insert into trouble as t (fingerprint, cluster, name, incident, going_on, settle_at, began_at, doc, signature,
-             event, event_signature, at)
-         select fingerprint, cluster, name, incident, going_on, settle_at, began_at, doc::json, signature,
-             event::json, event_signature, $12
-         from unnest($1::text[], $2::text[], $3::text[], $4::uuid[], $5::bool[], $6::timestamptz[], $7::timestamptz[],
-             $8::text[], $9::text[], $10::text[], $11::text[])
-             as g (fingerprint, cluster, name, incident, going_on, settle_at, began_at, doc, signature, event, event_signature)
+        "insert into trouble as alert (fingerprint, cluster, name, incident, going_on, settle_at, began_at,
+             doc, signature, event, event_signature, at)
+         select fingerprint, cluster, name, incident, is_active, settle_at, began_at,
+             doc::json, signature, event::json, event_signature, $2
+         from json_to_recordset($1::text::json) as given (
+             fingerprint text, cluster text, name text, incident uuid, is_active boolean, settle_at timestamptz,
+             began_at timestamptz, doc text, signature text, event text, event_signature text)
          on conflict (fingerprint) do update set incident = excluded.incident, going_on = excluded.going_on,
-             settle_at = excluded.settle_at, began_at = coalesce(excluded.began_at, t.began_at), doc = excluded.doc,
-             signature = excluded.signature, at = excluded.at,
+             settle_at = excluded.settle_at, began_at = coalesce(excluded.began_at, alert.began_at),
+             doc = excluded.doc, signature = excluded.signature, at = excluded.at,
              -- Without a new event, keep the last one.
-             event = case when excluded.event::text = 'null' then t.event else excluded.event end,
-             event_signature = case when excluded.event::text = 'null' then t.event_signature else excluded.event_signature end",
-        &fingerprints,
-        alerts.iter().map(|alert| alert.subject.cluster.clone()).collect::<Vec<_>>() as _,
-        &alerts.iter().map(|alert| alert.name.clone()).collect::<Vec<_>>(),
-        alerts.iter().map(|alert| alert.incident.map(|id| id.0)).collect::<Vec<_>>() as _,
-        &alerts.iter().map(|alert| alert.is_active()).collect::<Vec<_>>(),
-        updates.iter().map(|update| update.settle_at.map(utc)).collect::<Vec<_>>() as _,
-        updates.iter().map(|update| update.began_at.map(utc)).collect::<Vec<_>>() as _,
-        &docs,
-        &signatures.collect::<Vec<_>>(),
-        &events,
-        &event_signatures.collect::<Vec<_>>(),
+             event = case when excluded.event::text = 'null' then alert.event else excluded.event end,
+             event_signature = case when excluded.event::text = 'null'
+                 then alert.event_signature else excluded.event_signature end",
+        document(&rows),
         utc(now)
     );
     query.execute(tx).await.map(drop).map_err(sql("write alerts"))

@@ -1,0 +1,118 @@
+//! Plans the `set` steps of a runbook, which change fields of one object.
+
+use super::change;
+use super::change::FieldChange;
+use super::plan::{ExpectedObject, Planner};
+use super::planned::{PlannedStep, Undo};
+use super::value::RESERVED_KEY_ERROR;
+use crate::catalogue::{PlanError, Result, loss};
+use ledger::{Formula, ObjectRef, Step, has_placeholder};
+use serde_json::Value;
+
+impl Planner<'_> {
+    /// Plans a `set` step: `set(pool.spec.replicas: 5, pool.spec.roles: ["broker"])`.
+    pub async fn plan_set(&mut self, fields: &[(Formula, Formula)]) -> Result<Vec<PlannedStep>> {
+        let Some((first, _)) = fields.first() else { return Ok(Vec::new()) };
+        let (value, object) = self.scope.object(split_path(first).0).await?;
+        let assignments = self.assignments(fields).await?;
+        let key = ObjectRef { uid: None, ..object.clone() };
+        // Accept a missing object after a wait, because it may exist by then.
+        if value.is_null() && self.can_dry_run && !self.expected.contains_key(&key) {
+            return Err(PlanError::NotFound(format!("{} {} does not exist", object.kind, object.name)));
+        }
+        let expected = self.expected.entry(key).or_insert_with(|| ExpectedObject {
+            value,
+            is_new: false,
+            changes: Vec::new(),
+        });
+        let can_dry_run = self.can_dry_run && expected.changes.is_empty() && !expected.is_new;
+        // Check for lost data or pods only in StatefulSets and Nodes. Skip volumes, because a
+        // runbook that changes their reclaim policy intends to delete them.
+        let before = matches!(object.kind.as_str(), "StatefulSet" | "Node").then(|| expected.value.clone());
+        let changes = expected.apply(assignments)?;
+        let (is_new, after) = (expected.is_new, expected.value.clone());
+        let steps = change::steps(&object, &changes).map_err(PlanError::Invalid)?;
+        if !is_new {
+            self.count_changed(&object, &after, &changes).await?;
+            if let Some(before) = &before {
+                loss::warn(&object, before, &after, &mut self.blast);
+            }
+        }
+        if can_dry_run {
+            self.dry_run_patches(&steps).await?;
+        }
+        let mut planned: Vec<PlannedStep> = steps.into_iter().map(PlannedStep::new).collect();
+        // Show the diff only at the first step. The other steps change the object's subresources.
+        planned[0].diff = changes.iter().flat_map(FieldChange::diff).collect();
+        planned.iter_mut().for_each(|one| one.acts = changes.iter().any(FieldChange::changes_something));
+        if !is_new {
+            planned[0].undo = Undo::Fields(object, changes);
+        }
+        Ok(planned)
+    }
+
+    /// Evaluates the paths and the values of a `set` step.
+    async fn assignments<'f>(&mut self, fields: &'f [(Formula, Formula)]) -> Result<Vec<Assignment<'f>>> {
+        let mut assignments = Vec::new();
+        for (path, new) in fields {
+            let mut keys = Vec::new();
+            for key in split_path(path).1 {
+                keys.push(self.scope.value(key).await?);
+            }
+            if keys.is_empty() {
+                return Err(PlanError::Invalid(format!("{path} is not a field")));
+            }
+            assignments.push(Assignment { path, keys, new: self.step_value(new).await? });
+        }
+        Ok(assignments)
+    }
+
+    /// Lets the API server test the patches whose values are all known.
+    async fn dry_run_patches(&self, steps: &[Step]) -> Result<()> {
+        for step in steps {
+            if let Step::Patch { object, kind, body } = step
+                && !has_placeholder(body)
+            {
+                self.scope.context.cluster.try_patch(object, *kind, body).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// One field of a `set` step, and its new value.
+struct Assignment<'a> {
+    /// The path as the runbook writes it, for error messages.
+    path: &'a Formula,
+    keys: Vec<Value>,
+    new: Value,
+}
+
+impl ExpectedObject {
+    /// Sets the fields of the expected object, and returns the changes.
+    fn apply(&mut self, assignments: Vec<Assignment<'_>>) -> Result<Vec<FieldChange>> {
+        let mut changes = Vec::new();
+        for Assignment { path, keys, new } in assignments {
+            let change = FieldChange::apply(&mut self.value, &keys, new);
+            let mut change = change.map_err(|why| PlanError::Invalid(format!("{path}: {why}")))?;
+            change.is_ours = self.is_new || self.changes.iter().any(|known| known.is_same_field(&change));
+            if !change.is_ours && change.old.as_ref().is_some_and(has_placeholder) {
+                return Err(PlanError::Invalid(format!("{path}: {RESERVED_KEY_ERROR}")));
+            }
+            self.changes.push(change.clone());
+            changes.push(change);
+        }
+        Ok(changes)
+    }
+}
+
+/// Splits a path such as `pool.spec.replicas` into the variable `pool` and its keys.
+fn split_path(path: &Formula) -> (&Formula, Vec<&Formula>) {
+    let (mut at, mut keys) = (path, Vec::new());
+    while let Formula::Field(from, key) = at {
+        keys.push(&**key);
+        at = from;
+    }
+    keys.reverse();
+    (at, keys)
+}

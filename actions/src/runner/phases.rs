@@ -1,0 +1,195 @@
+//! Executes the phases of a run (act, verify, undo), and stores its result.
+
+use super::attempt::{Attempt, UndoReason};
+use super::condition::VerifyOutcome;
+use super::lease::RunLease;
+use super::worker::Runner;
+use crate::runner::lease::{Exit, Result};
+use crate::runner::messages;
+use crate::{catalogue, trace, watcher};
+use jiff::Timestamp;
+use ledger::{Claim, Phase, Plan, RunFailure, RunOutcome, Step, StepRecord, StepState, UndoCause, UndoWhen};
+use std::sync::atomic::AtomicBool;
+
+/// Maximum number of attempts. If more are needed, the run probably crashes its workers.
+const MAX_ATTEMPTS: u32 = 30;
+/// Maximum number of attempts at a run whose cluster is not in the replica's configuration. The
+/// retries give a replica with a newer configuration the chance to take the run.
+const MAX_ATTEMPTS_WITHOUT_CLUSTER: u32 = 8;
+
+/// Executes all remaining phases of a run, and stores its result.
+pub(super) async fn execute(runner: &Runner, lease: &RunLease, claim: &Claim) -> Exit {
+    let ended = if claim.run.attempt > MAX_ATTEMPTS {
+        let why = match catalogue::action(&claim.plan.action) {
+            Some(_) => format!("Petrel tried {MAX_ATTEMPTS} times and could not finish this run"),
+            None => format!("no replica of Petrel knows the action {}", claim.plan.action),
+        };
+        let next = "Petrel's log has the reason. Check the target by hand.";
+        never_continued(&claim.plan, &claim.steps, &why, next)
+    } else {
+        match runner.clusters.get(&claim.plan.target.cluster) {
+            Ok(cluster) => {
+                let records = claim.steps.clone();
+                let has_lost_cluster = AtomicBool::new(false);
+                let mut attempt =
+                    Attempt { runner, lease, claim, cluster, records, is_undoing: false, has_lost_cluster };
+                match attempt.execute().await {
+                    Ok(ended) => ended,
+                    Err(exit) => return exit,
+                }
+            }
+            Err(error) if claim.run.attempt <= MAX_ATTEMPTS_WITHOUT_CLUSTER => {
+                tracing::warn!(%error, "this replica cannot use the run's cluster; leaving the run to another replica");
+                return Exit::Left;
+            }
+            Err(error) => {
+                let next = "Add the cluster to the configuration again, or check it by hand.";
+                never_continued(&claim.plan, &claim.steps, &error.to_string(), next)
+            }
+        }
+    };
+    match lease.write(|| runner.ledger.end_run(lease.fence(), &ended, Timestamp::now())).await {
+        Ok(request) => {
+            trace::ended(request.state);
+            Exit::Ended(ended)
+        }
+        Err(exit) => exit,
+    }
+}
+
+impl Attempt<'_> {
+    /// Executes all remaining phases, and returns the result of the run.
+    async fn execute(&mut self) -> Result<RunOutcome> {
+        let exit = self.phases().await.unwrap_or_else(|early| early);
+        let Exit::Ended(ended) = exit else { return Err(exit) };
+        let ended = Box::pin(self.settle(ended)).await?;
+        // Store the versions before `disown` removes the field manager that identifies this change.
+        Box::pin(self.store_unwatched_versions()).await;
+        self.disown(&ended).await?;
+        Ok(ended)
+    }
+
+    /// Stores the configuration of changed objects that no watcher sees, such as Secrets.
+    async fn store_unwatched_versions(&self) {
+        let cluster = &self.cluster;
+        let done = self.records.iter().filter(|record| record.state == StepState::Done);
+        let steps = done.filter_map(|record| self.plan().step(record.phase, record.index));
+        let (ledger, mut seen) = (&self.runner.ledger, Vec::new());
+        for object in steps.filter_map(Step::object).filter(|object| !watcher::is_watched(&object.kind)) {
+            let live = cluster.get(object).await.ok();
+            seen.extend(live.and_then(|live| watcher::unwatched(cluster.name(), &live, ledger.keys())));
+        }
+        if seen.is_empty() {
+            return;
+        }
+        if let Err(error) = ledger.store_unwatched(cluster.name(), &mut seen).await {
+            tracing::warn!(%error, "cannot store the versions of changed objects");
+        }
+    }
+
+    /// Acts, verifies and undoes. An error is an early exit, for example after a lost lease.
+    async fn phases(&mut self) -> Result<Exit> {
+        let run = &self.claim.run;
+        // Check the stored phase against the records of the steps, because only the records are
+        // signed (G10).
+        if !matches!(run.phase, Phase::Act | Phase::Undo) && !self.has_acted() {
+            let so_far = messages::so_far(self.plan(), &self.records);
+            return Ok(Exit::Ended(RunOutcome::Failed(format!(
+                "somebody changed this run directly in the database. {so_far}"
+            ))));
+        }
+        if self.plan().steps.is_empty() {
+            Box::pin(self.before_result()).await?;
+        }
+        if run.phase == Phase::Verify && run.verified {
+            return self.verify_again().await;
+        }
+        let reason = match run.phase {
+            Phase::Act => Box::pin(self.act()).await?,
+            Phase::Undo => Some(UndoReason::stored(run.undo_cause, run.undo_because.as_deref())),
+            Phase::Verify | Phase::Stop | Phase::Done => None,
+        };
+        match reason {
+            Some(reason) => Box::pin(self.undo(reason)).await,
+            None => self.verify_and_undo_if_needed().await,
+        }
+    }
+
+    /// Verifies the changes. Undoes them if they did not help, or if they must not stay.
+    async fn verify_and_undo_if_needed(&mut self) -> Result<Exit> {
+        let reason = match Box::pin(self.verify()).await? {
+            // Somebody may have ended the temporary change early.
+            VerifyOutcome::Holds | VerifyOutcome::Cancelled(_) if self.is_temporary() => {
+                UndoReason { cause: UndoCause::TimeIsOver, text: messages::TIME_IS_OVER.into() }
+            }
+            VerifyOutcome::Holds => return self.verified().await,
+            VerifyOutcome::Fails(why) => UndoReason {
+                cause: UndoCause::VerificationFailed,
+                text: messages::not_verified(self.plan(), why),
+            },
+            VerifyOutcome::Unknown(why) => return Ok(Exit::Ended(RunOutcome::Unknown(why))),
+            VerifyOutcome::Reverted(tool) if self.plan().undoable(&self.records).len() <= 1 => {
+                return Ok(Exit::Ended(RunOutcome::Failed(messages::reverted(tool))));
+            }
+            VerifyOutcome::Reverted(tool) => {
+                UndoReason { cause: UndoCause::Other, text: messages::reverted(tool) }
+            }
+            // The fault of a drill is undone even if somebody cancels the run.
+            VerifyOutcome::Cancelled(by) if self.plan().is_drill() => {
+                UndoReason::cancelled(&self.name_of(&by).await)
+            }
+            VerifyOutcome::Cancelled(by) => {
+                let by = self.name_of(&by).await;
+                let note = messages::cancelled_in_verify(&by, self.plan(), &self.records);
+                return Ok(Exit::Ended(RunOutcome::Cancelled(note)));
+            }
+        };
+        Box::pin(self.undo(reason)).await
+    }
+}
+
+/// Returns the result of a run that cannot be continued.
+fn never_continued(plan: &Plan, records: &[StepRecord], why: &str, next: &str) -> RunOutcome {
+    match records.is_empty() {
+        true => RunOutcome::Failed(messages::nothing_done(why, next)),
+        false => {
+            let mut steps = records.to_vec();
+            // The outcome of a started step was never read back, so it is unknown.
+            for step in steps.iter_mut().filter(|step| step.state == StepState::Intended) {
+                step.state = StepState::Unknown;
+            }
+            let note = format!("{why}, but the run had begun. {}. {next}", messages::so_far(plan, &steps));
+            let is_left_in_effect = plan.flow.undo == UndoWhen::Always
+                && messages::has_changed(&plan.steps, &steps)
+                && steps.iter().all(|step| step.phase != Phase::Undo);
+            match is_left_in_effect {
+                true => RunOutcome::FailedWith(RunFailure::UndoFailed, note),
+                false => RunOutcome::Unknown(note),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::Value;
+
+    #[test]
+    fn a_temporary_change_that_no_worker_can_continue_ends_as_not_undone() {
+        let mut plan = ledger::testing::plan("checkout");
+        let done = [StepRecord {
+            phase: Phase::Act,
+            index: 0,
+            state: StepState::Done,
+            intent: Value::Null,
+            outcome: None,
+            intended_at: ledger::testing::NOW,
+            ended_at: None,
+        }];
+        assert!(matches!(never_continued(&plan, &done, "why", "next"), RunOutcome::Unknown(_)));
+        plan.flow.undo = UndoWhen::Always;
+        let ended = never_continued(&plan, &done, "why", "next");
+        assert!(matches!(ended, RunOutcome::FailedWith(RunFailure::UndoFailed, _)));
+    }
+}

@@ -1,0 +1,126 @@
+//! The records of a run's steps: what each step intended, and how it ended.
+
+use super::attempt::{Attempt, StepResult};
+use crate::runner::effect;
+use crate::runner::effect::{Intent, StepOutcome};
+use crate::runner::lease::Result;
+use jiff::Timestamp;
+use ledger::{Phase, Step, StepRecord, StepState};
+use serde_json::Value;
+
+impl Attempt<'_> {
+    /// Stores the intent of a step, and returns the stored time.
+    pub async fn intend(&mut self, phase: Phase, index: u32, intent: &Intent) -> Result<Timestamp> {
+        let intent = serde_json::to_value(intent).unwrap_or_default();
+        let (ledger, fence, now) = (&self.runner.ledger, self.lease.fence(), now());
+        self.lease.write(|| ledger.intend_step(fence, phase, index, &intent, now)).await?;
+        let (state, outcome, ended_at) = (StepState::Intended, None, None);
+        self.set_record(StepRecord { phase, index, state, intent, outcome, intended_at: now, ended_at });
+        Ok(now)
+    }
+
+    /// Stores the start of a step that changes no object in the cluster.
+    pub async fn intend_outside(&mut self, phase: Phase, index: u32) -> Result<()> {
+        let intent = Intent::new(effect::step_key(self.request(), phase, index), None);
+        self.intend(phase, index, &intent).await.map(drop)
+    }
+
+    fn set_record(&mut self, record: StepRecord) {
+        self.records.retain(|old| (old.phase, old.index) != (record.phase, record.index));
+        self.records.push(record);
+    }
+
+    /// Stores how a step ended. `done` is the outcome of a successful step.
+    /// Stores nothing if the step was cancelled or must be tried again.
+    pub async fn store_result(
+        &mut self,
+        phase: Phase,
+        index: u32,
+        result: &StepResult,
+        done: StepOutcome,
+    ) -> Result<()> {
+        let (state, outcome) = match result {
+            StepResult::Done => (StepState::Done, done),
+            StepResult::Failed(why) => (StepState::Failed, StepOutcome::because(why)),
+            StepResult::Denied(why) => {
+                (StepState::Failed, StepOutcome { is_denied: true, ..StepOutcome::because(why) })
+            }
+            StepResult::Unknown(why) => (StepState::Unknown, StepOutcome::because(why)),
+            StepResult::Conflict(_) | StepResult::Cancelled(_) => return Ok(()),
+        };
+        tracing::info!(step = index, ?result, "a step has ended");
+        self.finish(phase, index, state, &outcome).await
+    }
+
+    /// Stores the final state and the outcome of a step.
+    pub async fn finish(
+        &mut self,
+        phase: Phase,
+        index: u32,
+        state: StepState,
+        outcome: &StepOutcome,
+    ) -> Result<()> {
+        let outcome = serde_json::to_value(outcome).unwrap_or_default();
+        let (ledger, fence, now) = (&self.runner.ledger, self.lease.fence(), now());
+        self.lease.write(|| ledger.finish_step(fence, phase, index, state, &outcome, now)).await?;
+        let mut records = self.records.iter_mut();
+        if let Some(record) = records.find(|record| (record.phase, record.index) == (phase, index)) {
+            (record.state, record.outcome, record.ended_at) = (state, Some(outcome), Some(now));
+        }
+        Ok(())
+    }
+
+    /// Stores that a step ended before its change was sent.
+    pub async fn end_untried(&mut self, index: u32, state: StepState, why: &str) -> Result<()> {
+        let outcome = serde_json::to_value(StepOutcome::because(why)).unwrap_or_default();
+        let (ledger, fence, now) = (&self.runner.ledger, self.lease.fence(), now());
+        self.lease.write(|| ledger.end_untried_step(fence, index, state, &outcome, now)).await?;
+        let (intent, outcome, ended_at) = (Value::Null, Some(outcome), Some(now));
+        self.set_record(StepRecord {
+            phase: Phase::Act,
+            index,
+            state,
+            intent,
+            outcome,
+            intended_at: now,
+            ended_at,
+        });
+        Ok(())
+    }
+
+    pub fn record(&self, phase: Phase, index: u32) -> Option<&StepRecord> {
+        self.records.iter().find(|record| record.phase == phase && record.index == index)
+    }
+
+    /// Returns true if a step of this run, other than `except`, has tried to change something.
+    pub fn has_tried_a_change(&self, except: Option<u32>) -> bool {
+        self.records.iter().any(|record| {
+            // A failed step without a stored intent has changed nothing, because it failed in the
+            // checks before the first change (G2, G3).
+            let has_intent = record.intent.as_object().is_some_and(|intent| !intent.is_empty());
+            record.phase == Phase::Act
+                && Some(record.index) != except
+                && record.state != StepState::Skipped
+                && (record.state != StepState::Failed || has_intent)
+                && self.plan().steps.get(record.index as usize).is_some_and(Step::is_change)
+        })
+    }
+
+    /// Returns when this run last changed the cluster, by this machine's clock.
+    pub fn last_change(&self) -> Option<Timestamp> {
+        let done = self.records.iter().filter(|record| record.state == StepState::Done);
+        done.filter_map(|record| StepOutcome::of(record)?.at).max()
+    }
+}
+
+/// Returns why an earlier worker could not complete a step.
+pub(super) fn recorded_why(record: Option<&StepRecord>) -> String {
+    let why = record.and_then(|record| StepOutcome::of(record)?.why);
+    why.unwrap_or_else(|| "an earlier worker stopped at this step".into())
+}
+
+/// Returns the current time at the database's precision of microseconds. People's answers identify
+/// a step by its time, so the time in memory must equal the stored time.
+fn now() -> Timestamp {
+    ledger::to_the_microsecond(Timestamp::now())
+}

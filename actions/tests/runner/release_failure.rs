@@ -1,0 +1,97 @@
+//! Tests changes of Helm releases that fail, are interrupted, or lose their cluster.
+
+use super::environment::{NAMESPACE, broken_webhook, eventually};
+use super::release::{HOOK, Helm, LEVEL, WORKLOAD};
+use actions::helm::Revision;
+use ledger::{Plan, RequestState};
+use std::time::Duration;
+
+#[tokio::test]
+async fn an_upgrade_whose_pods_do_not_start_is_rolled_back() {
+    let Some(helm) = Helm::new("release_fails").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", WORKLOAD).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=crash")).await;
+    helm.env.ends(id, RequestState::RolledBack).await;
+    assert_eq!(helm.env.image("web"), "shop/app:1");
+}
+
+#[tokio::test]
+async fn a_change_that_a_crash_interrupts_is_taken_back() {
+    let Some(helm) = Helm::new("release_crash").await else { return };
+    let first = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", WORKLOAD).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=shop/app:2")).await;
+    helm.env.practice.faults().latency(Duration::from_millis(30));
+    eventually("a change in progress", || async {
+        helm.history().await.first().is_some_and(Revision::is_pending)
+    })
+    .await;
+    drop(first);
+    helm.env.practice.faults().latency(Duration::ZERO);
+    let _second = helm.env.runner("w2").await;
+    let note = helm.env.ends(id, RequestState::RolledBack).await;
+    assert!(note.contains("helm was interrupted"), "{note}");
+    assert_eq!(helm.env.image("web"), "shop/app:1");
+    assert_eq!(helm.history().await[0].status, "deployed");
+}
+
+#[tokio::test]
+async fn a_change_that_loses_its_cluster_is_unknown() {
+    let Some(helm) = Helm::new("release_lost").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", WORKLOAD).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    let line = format!("helm-upgrade web {chart} --set image=shop/app:2");
+    let id = helm.env.ask_with(&line, |plan| plan.verify.within_s = 1).await;
+    helm.env.practice.faults().latency(Duration::from_millis(100));
+    eventually("the new revision", || async {
+        helm.env.practice.get("v1", "Secret", Some(NAMESPACE), "sh.helm.release.v1.web.v2").is_some()
+    })
+    .await;
+    helm.env.practice.faults().refuse(true);
+    let note = helm.env.ends(id, RequestState::Unknown).await;
+    assert!(note.contains("the undo failed too") && !note.contains("Not undone"), "{note}");
+}
+
+#[tokio::test]
+async fn an_uninstall_that_fails_halfway_says_so() {
+    let Some(helm) = Helm::new("release_halfway").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let hook = HOOK
+        .replace("pre-upgrade", "post-delete")
+        .replace("spec: {template:", "spec: {backoffLimit: 0, template:")
+        .replace("{name: app,", r#"{name: app, command: [sh, "-c", "exit 1"],"#);
+    helm.env.practice.apply(broken_webhook("DELETE", "configmaps"));
+    for (version, template, is_gone) in
+        [("1.0.0", format!("{WORKLOAD}{hook}"), true), ("1.0.1", LEVEL.to_string(), false)]
+    {
+        helm.succeeds(&format!("helm-install web {}", helm.upload(version, &template).await)).await;
+        let id = helm.env.ask("helm-uninstall web").await;
+        let note = helm.env.ends(id, RequestState::Unknown).await;
+        assert!(note.contains("partly uninstalled: "), "{note}");
+        assert_eq!(helm.history().await.is_empty(), is_gone, "{note}");
+    }
+}
+
+/// The Helm change takes longer than Petrel's timeout for an unresponsive cluster.
+#[tokio::test]
+async fn an_error_after_a_long_change_does_not_hide_its_result() {
+    let Some(helm) = Helm::new("release_long").await else { return };
+    let chart = helm.upload("1.0.0", LEVEL).await;
+    let short = |plan: &mut Plan| plan.verify.within_s = 1;
+    let id = helm.env.ask_with(&format!("helm-install web {chart}"), short).await;
+    helm.env.practice.faults().latency(Duration::from_millis(300));
+    let _runner = helm.env.runner("w1").await;
+    eventually("the end of the change", || async {
+        let name = "sh.helm.release.v1.web.v1";
+        let revision = helm.env.practice.get("v1", "Secret", Some(NAMESPACE), name);
+        revision.is_some_and(|revision| revision["metadata"]["labels"]["status"] == "deployed")
+    })
+    .await;
+    helm.env.practice.faults().fail_next(1, 503);
+    helm.env.practice.faults().latency(Duration::ZERO);
+    helm.env.ends(id, RequestState::Succeeded).await;
+}

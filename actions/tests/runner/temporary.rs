@@ -1,0 +1,83 @@
+//! Tests temporary changes, which a run undoes at its end.
+
+use super::environment::{NAMESPACE, eventually};
+use super::steps::{all_replicas, ask, environment, has_replicas, paused, scale, wait};
+use ledger::{Flow, RequestState, UndoWhen};
+
+#[tokio::test]
+async fn a_temporary_change_is_taken_back_at_its_end_after_a_failure_and_when_it_is_cancelled() {
+    let env = environment("steps_temporary").await;
+    let flow = Flow { undo: UndoWhen::Always, ..Flow::default() };
+    let _runner = env.runner("w1").await;
+    let id = ask(&env, vec![scale("cart", 3), wait(None, 1)], flow.clone()).await;
+    let (state, note) = env.end(id).await;
+    assert_eq!((state, all_replicas(&env)), (RequestState::Succeeded, [2, 2, 2]), "{note}");
+
+    let id = ask(&env, vec![scale("cart", 3), scale("stock", -1), wait(None, 3600)], flow.clone()).await;
+    let (state, note) = env.end(id).await;
+    assert_eq!((state, all_replicas(&env)), (RequestState::RolledBack, [2, 2, 2]), "{note}");
+    assert!(note.starts_with("step 3 failed"), "{note}");
+
+    let id = ask(&env, vec![scale("cart", 3), wait(None, 3600)], flow).await;
+    paused(&env, id).await;
+    assert_eq!(all_replicas(&env), [4, 3, 2]);
+    env.cancel(id).await;
+    let (state, note) = env.end(id).await;
+    assert_eq!((state, all_replicas(&env)), (RequestState::Succeeded, [2, 2, 2]), "{note}");
+}
+
+#[tokio::test]
+async fn a_temporary_change_of_a_deleted_deployment_does_not_stay() {
+    let env = environment("steps_temporary_deleted").await;
+    let _runner = env.runner("w1").await;
+    let flow = Flow { undo: UndoWhen::Always, ..Flow::default() };
+    let id = ask(&env, vec![wait(has_replicas("cart", 3), 3600), wait(None, 3600)], flow).await;
+    paused(&env, id).await;
+    assert!(env.practice.delete("apps/v1", "Deployment", Some(NAMESPACE), "checkout"));
+    env.cancel(id).await;
+    let note = env.ends(id, RequestState::Failed).await;
+    assert!(note.starts_with("Deployment checkout no longer exists, so there is nothing to undo"), "{note}");
+}
+
+#[tokio::test]
+async fn a_temporary_change_outlasts_a_brief_refusal_and_calls_people_after_a_long_one() {
+    let env = environment("steps_temporary_refused").await;
+    let _runner = env.runner("w1").await;
+    for (refusals, end, replicas) in [(3, RequestState::Succeeded, 2), (u32::MAX, RequestState::Unknown, 3)] {
+        let id = env.ask("scale deploy/checkout 3 --for 1h").await;
+        let is_in_effect = async || {
+            let view = env.view(id).await;
+            view.request.plan.temporary_until(&view.steps).and(view.run?.waits_for)
+        };
+        eventually("the change", is_in_effect).await;
+        env.practice.faults().fail_next(refusals, 403);
+        env.cancel(id).await;
+        if end == RequestState::Unknown {
+            let says_so = async || {
+                let is_counted = env.ledger.gauges().await.unwrap().overdue_undos == 1;
+                let progress = env.view(id).await.run?.progress;
+                progress.filter(|line| is_counted && line.starts_with("Not undone yet"))
+            };
+            eventually("the progress line and the gauge", says_so).await;
+        }
+        let (state, note) = env.end(id).await;
+        assert_eq!((state, env.replicas("checkout")), (end, replicas), "{note}");
+        let failure = (end == RequestState::Unknown).then_some(ledger::RunFailure::UndoFailed);
+        assert_eq!(env.view(id).await.request.failure, failure, "{note}");
+    }
+}
+
+#[tokio::test]
+async fn a_second_temporary_change_of_the_same_field_is_refused() {
+    let env = environment("steps_temporary_twice").await;
+    let _runner = env.runner("w1").await;
+    let id = env.ask("scale deploy/checkout 4 --for 1h").await;
+    paused(&env, id).await;
+    for line in
+        ["scale deploy/checkout 6 --for 2h", "drill bad-image deploy/checkout", "scale deploy/checkout 4"]
+    {
+        let why = env.refused(line).await;
+        assert!(why.contains(&format!("request {}", id.short())), "{line}: {why}");
+    }
+    env.planned("set-image deploy/checkout app=shop/app:2 --for 2h", |_| {}).await;
+}

@@ -1,0 +1,175 @@
+//! Tests runs that wait for a condition or for some time.
+
+use super::environment::{Environment, deployment, eventually};
+use super::steps::{SCALE, all_replicas, answer, ask, asked, environment, has_replicas, paused, scale, wait};
+use jiff::{SignedDuration, Timestamp};
+use ledger::{
+    APPROVAL_LASTS_S, Condition, CountSelection, Flow, MaskedPlanWithDigest, Phase, Plan, PolledConditions,
+    QuestionKind, Request, RequestId, RequestState, RunChoice, RunWait, StepState,
+};
+use serde_json::json;
+use std::time::Duration;
+
+#[tokio::test]
+async fn a_wait_for_zero_says_how_much_is_done_since_it_began() {
+    let env = environment("steps_falling").await;
+    let id = ask(&env, vec![wait(has_replicas("cart", 0), 3600)], Flow::default()).await;
+    let _runner = env.runner("w1").await;
+    paused(&env, id).await;
+    env.practice.apply(deployment("cart", 1, "shop/app:1"));
+    eventually("the progress", || async {
+        let progress = env.view(id).await.run?.progress?;
+        progress.ends_with("is 1, not 0; 1 of 2 done").then_some(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_waiting_run_has_no_worker_and_no_place_below_a_cap_but_keeps_its_target() {
+    let env = environment("steps_wait").await;
+    let id = ask(&env, vec![wait(has_replicas("cart", 3), 3600), scale("stock", 3)], Flow::default()).await;
+    let runner = env.runner("w1").await;
+    let view = paused(&env, id).await;
+    let progress = view.run.unwrap().progress.unwrap();
+    assert!(progress.ends_with("is 2 of 3"), "{progress}");
+    runner.stop().await;
+
+    assert_eq!(env.ledger.queue_depth().await.unwrap(), (0, 0));
+    let (ask, all) = (&view.request.ask, CountSelection { running: true, ..CountSelection::default() });
+    let activity =
+        env.ledger.activity(&ask.person, "scale", &ask.target, all, Timestamp::now()).await.unwrap();
+    assert_eq!((activity.cluster_running, activity.target_busy), (0, Some(id)));
+    let next = env.ask("restart deploy/checkout").await;
+    let claims = env.ledger.claim_runs("w", Duration::from_secs(1), 9, Timestamp::now()).await.unwrap();
+    assert!(claims.is_empty(), "the target is taken");
+
+    let _runner = env.runner("w2").await;
+    env.practice.apply(deployment("cart", 3, "shop/app:1"));
+    env.ends(id, RequestState::Succeeded).await;
+    assert_eq!(all_replicas(&env), [4, 3, 3]);
+    env.ends(next, RequestState::Succeeded).await;
+}
+
+/// Writes the record of a step that is done, as a worker does.
+async fn record(env: &Environment, index: u32, at: Timestamp) {
+    let ledger = &env.ledger;
+    let claims = ledger.claim_runs("w0", Duration::from_secs(9), 9, at).await.unwrap();
+    let fence = &claims[0].fence;
+    ledger.intend_step(fence, Phase::Act, index, &json!({}), at).await.unwrap();
+    ledger.finish_step(fence, Phase::Act, index, StepState::Done, &json!({}), at).await.unwrap();
+    ledger.release_run(fence).await.unwrap();
+}
+
+/// Creates a run whose first step, a wait, is done. The run has not changed anything yet.
+async fn after_a_wait(env: &Environment) -> RequestId {
+    let plan = |plan: &mut Plan| {
+        plan.steps.insert(0, wait(None, 1));
+        plan.verify.conditions.clear();
+    };
+    let id = env.ask_with(SCALE, plan).await;
+    record(env, 0, Timestamp::now()).await;
+    id
+}
+
+#[tokio::test]
+async fn a_run_that_begins_with_a_wait_makes_no_first_change_in_a_freeze() {
+    let freeze = "[[freeze]]\nname = \"stocktaking\"\nfrom = \"0 0 0 * * *\"\nlasts = \"24h\"\n";
+    let env = environment("steps_freeze").await.ruled(freeze);
+    let id = after_a_wait(&env).await;
+    let _runner = env.runner("w1").await;
+    let run = paused(&env, id).await.run.unwrap();
+    let waits_for = run.waits_for.unwrap();
+    assert!(waits_for.starts_with("the freeze \"stocktaking\" ends, "), "{waits_for}");
+    assert_eq!(all_replicas(&env), [2, 2, 2]);
+
+    env.rule("");
+    env.ledger.wake_run(run.id).await.unwrap();
+    let (state, note) = env.end(id).await;
+    assert_eq!((state, all_replicas(&env)), (RequestState::Succeeded, [4, 2, 2]), "{note}");
+}
+
+#[tokio::test]
+async fn a_run_that_begins_with_a_wait_checks_its_plan_again_before_the_first_change() {
+    let env = environment("steps_replan").await;
+    let id = after_a_wait(&env).await;
+    env.practice.apply(deployment("checkout", 3, "shop/app:1"));
+    let _runner = env.runner("w1").await;
+    let (state, note) = env.end(id).await;
+    assert_eq!((state, env.view(id).await.request.revision), (RequestState::Succeeded, 2), "{note}");
+    assert_eq!(env.keys(), [format!("{id}/2/act/0")], "only the new plan was allowed");
+}
+
+#[tokio::test]
+async fn a_run_that_begins_with_a_wait_makes_no_first_change_after_its_approval_has_expired() {
+    let env = environment("steps_expired").await;
+    let Request { id, ask, plan, digest, decision, policy, .. } =
+        env.planned(SCALE, |plan| plan.steps.insert(0, wait(None, 1))).await;
+    let asked = Timestamp::now() - SignedDuration::from_secs(APPROVAL_LASTS_S + 60);
+    env.submit(&Request::new(id, ask, MaskedPlanWithDigest { plan, digest }, decision, policy, asked)).await;
+    record(&env, 0, asked + SignedDuration::from_secs(1)).await;
+    let _runner = env.runner("w1").await;
+    let (state, note) = env.end(id).await;
+    assert_eq!((state, all_replicas(&env)), (RequestState::Failed, [2, 2, 2]), "{note}");
+    assert!(note.contains("its approval expired"), "{note}");
+}
+
+#[tokio::test]
+async fn a_waiting_run_can_be_cancelled() {
+    let env = environment("steps_cancel").await;
+    let id = ask(&env, vec![wait(has_replicas("cart", 3), 3600)], Flow::default()).await;
+    let _runner = env.runner("w1").await;
+    paused(&env, id).await;
+    env.cancel(id).await;
+    let note = env.ends(id, RequestState::Cancelled).await;
+    assert!(
+        note.contains("step 1 of 2 (change Deployment checkout) was done and remains in effect"),
+        "{note}"
+    );
+}
+
+#[tokio::test]
+async fn runs_that_wait_for_a_silent_cluster_do_not_delay_others() {
+    let env = environment("steps_silent").await;
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let config = json!({
+        "name": "silent", "server": format!("http://{}", silent.local_addr().unwrap()), "timeout_s": 1000,
+    });
+    let stuck = ask(&env, vec![wait(has_replicas("cart", 3), 3600)], Flow::default()).await;
+    let now = Timestamp::now();
+    let claim = env.ledger.claim_runs("w0", Duration::from_secs(9), 9, now).await.unwrap().remove(0);
+    let conditions = vec![Condition::Live { until: has_replicas("cart", 3), fails: None, show: None }];
+    let watch = PolledConditions { cluster: "silent".into(), person: claim.request.ask.person, conditions };
+    let until = RunWait::new("the cart has grown", now, now + SignedDuration::from_hours(1));
+    let until = RunWait { watch: Some(watch), due_at: now, ..until };
+    env.ledger.pause_run(&claim.fence, &until, now).await.unwrap();
+
+    let mut parts = env.parts();
+    parts.configs.push(serde_json::from_value(config).unwrap());
+    let _runner = parts.runner("w1", Duration::from_secs(1)).await;
+    let other = env
+        .ask_with("scale deploy/stock 3", |plan| plan.steps.push(wait(has_replicas("cart", 3), 3600)))
+        .await;
+    paused(&env, other).await;
+    env.practice.apply(deployment("cart", 3, "shop/app:1"));
+    env.ends(other, RequestState::Succeeded).await;
+    assert!(!env.view(stuck).await.request.state.is_final());
+}
+
+#[tokio::test]
+async fn a_waiting_run_leaves_its_target_to_a_break_glass_request_until_a_person_continues_it() {
+    let env = environment("steps_aside").await;
+    let id = ask(&env, vec![wait(has_replicas("cart", 3), 3600), scale("stock", 3)], Flow::default()).await;
+    let _runner = env.runner("w1").await;
+    paused(&env, id).await;
+    let mut urgent = env.planned("restart deploy/checkout", |_| {}).await;
+    urgent.ask.break_glass = true;
+    env.submit(&urgent).await;
+    assert_eq!(env.end(urgent.id).await.0, RequestState::Succeeded);
+
+    env.practice.apply(deployment("cart", 3, "shop/app:1"));
+    assert_eq!(asked(&env, id).await.asks, QuestionKind::Paused { by: urgent.id });
+    assert_eq!(env.ledger.due_runs().await.unwrap(), [], "only a person wakes it");
+    answer(&env, id, "ann", RunChoice::Retry, None).await;
+    env.ends(id, RequestState::Succeeded).await;
+    assert_eq!(all_replicas(&env), [4, 3, 3]);
+}

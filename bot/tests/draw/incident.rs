@@ -1,0 +1,128 @@
+//! Tests the card of an incident and its fix.
+
+use super::{ask, at, labels, needs, now, plan, request, started, verifying, view, vote};
+use actions::policy::Scope;
+use bot::cards::{Card, draw};
+use ledger::event::Fingerprint;
+use ledger::incident::{End, Handling, Incident, RuleExecution, Task};
+use ledger::*;
+use serde_json::json;
+
+/// Returns an incident of the Deployment `checkout` with one active alert.
+fn open_incident(alert: &str) -> Incident {
+    let incident = json!({
+        "id": "0190a5a4-0000-7000-8000-00000000beef", "severity": 4, "troubles": 1, "going_on": 1, "names": [alert],
+        "group": {"workload": {"cluster": "prod-eu", "namespace": "shop", "workload": {"kind": "Deployment", "name": "checkout"}}},
+        "healings": [], "times": {"began": now(), "detected": now()},
+    });
+    serde_json::from_value(incident).unwrap()
+}
+
+/// Returns the card of an incident whose rule has requested `request`. `stop_reason` says why no
+/// further fix follows.
+fn incident_with_fix(request: Request, stop_reason: Option<&str>) -> Card {
+    let id = request.id;
+    let healing = json!({
+        "rule": "crash loop", "request": id, "asked": now(),
+        "result": (request.state == RequestState::Denied).then_some("notdone"),
+    });
+    let mut incident = open_incident("KubePodCrashLooping");
+    incident.healings.push(serde_json::from_value(healing).unwrap());
+    incident.times.proposed = Some(now());
+    let execution = RuleExecution {
+        id,
+        rule: "crash loop".into(),
+        version: String::new(),
+        fingerprint: Fingerprint::try_from("0".repeat(32)).unwrap(),
+        then: Vec::new(),
+        verify: None,
+        otherwise: Vec::new(),
+        approval_reason: None,
+        failed: false,
+        step: 0,
+        task: match request.state {
+            RequestState::Succeeded => Task::Verify { until: at(600) },
+            _ => Task::Ask { request: id },
+        },
+        acted: false,
+        rolled_back: false,
+    };
+    let execution = Some(execution).filter(|_| stop_reason.is_none());
+    let stop_reason = stop_reason.map(String::from);
+    let handling = Handling { execution, stop_reason, request: Some(id), ..Handling::default() };
+    draw::incident(&incident, &handling, &[], Some(&view(request)), &labels())
+}
+
+#[test]
+fn a_fix_in_another_namespace_needs_more_rights_and_is_not_named_after_its_target() {
+    let object = ObjectRef::new("apps/v1", "Deployment", Some("payroll"), "salaries");
+    let steps = vec![Step::Patch { object, kind: PatchKind::Merge, body: json!({}) }];
+    let diff = "-  image: secret/merger:1\n+  image: secret/merger:2\n".into();
+    let plan = testing::masked_plan(&Plan { steps, diff, ..plan() }).plan;
+    let request = Request { plan, ..request(ask(), needs(1, false)) };
+    assert!(!draw::title(&request).contains("Update checkout"));
+    assert_eq!(incident_with_fix(request, None).guard.fix.unwrap().scope, Scope::AllNamespaces);
+}
+
+#[test]
+fn an_incident_says_that_its_fix_needs_an_approval() {
+    let card = incident_with_fix(request(ask(), needs(1, false)), None);
+    assert_eq!(card.status.as_deref(), Some("Needs approval"));
+    assert_eq!(
+        card.text.as_deref(),
+        Some("Rule \"crash loop\" proposes a fix. It starts after an approval.")
+    );
+    assert!(card.steps[0].text.ends_with("needs approval"), "{:?}", card.steps);
+    let card = incident_with_fix(started(), None);
+    assert_eq!(card.status.as_deref(), Some("Healing"));
+    assert!(card.steps[0].text.ends_with("in progress"), "{:?}", card.steps);
+    let card = incident_with_fix(verifying().end(RunOutcome::Succeeded, at(100)).unwrap(), None);
+    assert!(card.steps[0].text.ends_with("waiting for the alerts to end"), "{:?}", card.steps);
+}
+
+#[test]
+fn the_result_of_a_fix_is_separate_from_the_incident_because_fewer_people_may_read_it() {
+    let card = incident_with_fix(started(), Some("restore the previous state: shop/web:1"));
+    assert_eq!(card.text.as_deref(), Some("No more automatic fixes."));
+    let reason = ("Why fixes stopped".to_string(), "Restore the previous state: shop/web:1".to_string());
+    assert!(card.fields.contains(&reason), "{:?}", card.fields);
+    assert_eq!(card.fields[..card.key_field_count()], [reason], "rooms do not fold the reason");
+}
+
+#[test]
+fn the_reason_why_a_step_has_no_plan_needs_the_right_to_describe_its_target() {
+    let incident = open_incident("Sick");
+    let target = Target::new("prod-eu", Some("ops"), "Deployment", "vault");
+    for (unplanned, scope) in
+        [(Some(("restart".to_string(), target)), Scope::of(Some("ops"))), (None, Scope::AllNamespaces)]
+    {
+        let (note, request) = (Some("Deployment vault is paused".to_string()), Some(RequestId::new()));
+        let handling = Handling { note, request, unplanned, ..Handling::default() };
+        let card = draw::incident(&incident, &handling, &[], None, &labels());
+        assert_eq!(card.guard.fix.as_ref().map(|access| &access.scope), Some(&scope));
+        assert!(draw::text(&card, str::to_string).contains("vault"));
+        let card = card.without(bot::access::GuardedPart::Fix);
+        assert!(!draw::text(&card, str::to_string).contains("vault"));
+    }
+}
+
+#[test]
+fn an_incident_says_that_its_fix_was_denied() {
+    let denial = vote("bob", Verdict::Deny, Some("not during the sale"));
+    let denied = request(ask(), needs(1, false)).vote(&[], &denial).unwrap();
+    let card = incident_with_fix(denied, Some("denied by bob: not during the sale"));
+    assert!(card.steps[0].text.ends_with(": denied, nothing was changed"), "{:?}", card.steps);
+    assert_eq!(card.steps[0].state, bot::cards::StepLineState::NotRun);
+}
+
+#[test]
+fn titles_separate_alert_names_and_spell_the_namespace_as_it_is() {
+    let mut incident = Incident { active: 0, ..open_incident("Sick") };
+    incident.times.recovered = Some(at(60));
+    incident.names.insert("no database".into());
+    let open = draw::incident(&incident, &Handling::default(), &[], None, &labels());
+    assert_eq!(open.title, "Sick + no database at shop/Deployment checkout");
+    incident.end = Some(End::TakenOver { by: "ann".into() });
+    let card = draw::recovery(&incident, None, &labels()).unwrap();
+    assert_eq!(card.title, "shop/Deployment checkout: recovered after 60 s, taken over by ann");
+}

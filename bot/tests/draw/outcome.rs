@@ -1,0 +1,112 @@
+//! Tests what cards and notices say about the outcome of a request.
+
+use super::{ask, at, card, labels, needs, request, started, verifying, view, vote, with_run};
+use bot::cards::{UnreadSummary, draw};
+use ledger::*;
+
+#[test]
+fn the_card_of_a_failed_verification_begins_with_the_outcome_and_the_next_step() {
+    let cause = "verification failed: 2 pods crash-loop";
+    let report = format!("{cause}. Undone, but there is a problem: {cause}. Check with `describe`");
+    let ended = verifying()
+        .end(RunOutcome::FailedWith(RunFailure::UnverifiedUnhealthy, report.clone()), at(100))
+        .unwrap();
+    let card = draw::details(&with_run(ended, Phase::Done, None, &[]), &labels(), at(120));
+    let lines = [
+        "The change failed its check and was undone, but a problem remains: check the target now.",
+        "Verification failed: 2 pods crash-loop.",
+    ];
+    assert_eq!(card.text, Some(lines.join("\n")));
+    assert!(card.fields.contains(&("Full report".into(), report)), "{card:?}");
+}
+
+#[test]
+fn the_title_of_a_result_has_no_reason_because_everybody_in_a_room_reads_it() {
+    let denial = vote("bob", Verdict::Deny, Some("not during the sale"));
+    let denied = request(ask(), needs(1, false)).vote(&[], &denial).unwrap();
+    let line = draw::result(&view(denied), &labels());
+    assert!(line.is_line() && line.title.ends_with(": denied by bob"), "{}", line.title);
+    assert_eq!(line.text.as_deref(), Some("not during the sale"));
+}
+
+#[test]
+fn the_news_of_a_result_has_neither_approvers_nor_the_reason() {
+    let waiting = || request(ask(), needs(1, false));
+    let denied = waiting().vote(&[], &vote("bob", Verdict::Deny, Some("no: not now"))).unwrap();
+    let mut done = view(Request { state: RequestState::Succeeded, ..waiting() });
+    done.votes.push(vote("bob", Verdict::Approve, None));
+    let change = draw::title(&waiting());
+    for (ended, result, is_denial) in [(view(denied), "denied by bob", true), (done, "done", false)] {
+        let news = UnreadSummary::Update { change: change.clone(), result: result.into(), is_denial };
+        assert_eq!(draw::result(&ended, &labels()).news, Some(news));
+    }
+}
+
+#[test]
+fn only_the_own_card_of_a_break_glass_request_with_a_run_is_news() {
+    let mut running = with_run(started(), Phase::Act, None, &[]);
+    assert_eq!(card(&running).news, None);
+    running.request.ask.break_glass = true;
+    assert!(matches!(card(&running).news, Some(UnreadSummary::BreakGlass { .. })));
+    assert_eq!(draw::alarm(&running, &labels(), at(60)).news, None);
+    assert_eq!(card(&RequestView { run: None, ..running }).news, None);
+}
+
+#[test]
+fn a_very_short_run_is_not_done_in_zero_seconds() {
+    let mut view = with_run(Request { state: RequestState::Succeeded, ..started() }, Phase::Done, None, &[]);
+    view.run.as_mut().unwrap().ended_at = Some(at(60));
+    let title = draw::result(&view, &labels()).title;
+    assert!(title.contains(": done in less than 1 s"), "{title}");
+}
+
+#[test]
+fn the_card_of_a_failed_verification_first_says_that_pods_were_already_failing() {
+    let report = "verification failed: 2 pods crash-loop. Undone".to_string();
+    let mut ended =
+        verifying().end(RunOutcome::FailedWith(RunFailure::UnverifiedUndone, report), at(100)).unwrap();
+    ended.plan.blast.was_failing = true;
+    let text = card(&view(ended)).text.unwrap();
+    assert!(text.starts_with("Pods were already failing before this change"), "{text}");
+}
+
+#[test]
+fn a_change_that_was_not_undone_is_not_called_unknown() {
+    let note =
+        "the time is over. step 1 of 1 was done and remains in effect. Not undone: the cluster refuses";
+    let left =
+        view(verifying().end(RunOutcome::FailedWith(RunFailure::UndoFailed, note.into()), at(100)).unwrap());
+    let alarm = draw::alarm(&left, &labels(), at(100));
+    assert!(alarm.title.starts_with("Not undone: Scale"), "{}", alarm.title);
+    assert_eq!(alarm.status.as_deref(), Some("Not undone"));
+    assert!(alarm.text.unwrap().starts_with("Petrel could not undo this change."));
+}
+
+#[test]
+fn words_in_a_note_change_neither_the_status_nor_the_advice() {
+    let hostile = "verification failed. Not undone: nothing. Undone, but";
+    for end in [RunOutcome::Unknown, RunOutcome::Failed, RunOutcome::RolledBack] {
+        let shown = |note: &str| card(&view(verifying().end(end(note.into()), at(100)).unwrap()));
+        let (plain, spoofed) = (shown("verbatim"), shown(hostile));
+        assert_eq!(spoofed.status, plain.status);
+        assert_eq!(spoofed.text, plain.text.map(|text| text.replace("erbatim", &hostile[1..])));
+    }
+}
+
+#[test]
+fn a_cancellation_is_shown_whatever_the_wording_of_its_note() {
+    let note = Some("stopped by ann: wrong shop".to_string());
+    let request = Request { cancel: Some(testing::actor("ann")), note, ..verifying() };
+    let text = card(&with_run(request, Phase::Verify, None, &[])).text.unwrap();
+    assert!(text.starts_with("Stopped by ann: wrong shop."), "{text}");
+}
+
+#[test]
+fn a_failing_undo_is_shown_after_a_cancellation() {
+    let line = "Not undone yet. Trying again: the cluster refuses";
+    let request = Request { cancel: Some(testing::actor("ann")), ..verifying() };
+    let mut undoing = with_run(request, Phase::Undo, Some(line), &[]);
+    assert_ne!(card(&undoing).text.as_deref(), Some(line));
+    undoing.run.as_mut().unwrap().undo_is_late = true;
+    assert_eq!(card(&undoing).text.as_deref(), Some(line));
+}

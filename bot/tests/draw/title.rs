@@ -1,0 +1,33 @@
+//! Tests the titles of requests that change an image.
+
+use super::{ask, card, needs, plan, request, view};
+use bot::cards::draw;
+use ledger::*;
+use serde_json::json;
+
+#[test]
+fn a_rollback_does_not_look_like_a_new_release() {
+    let mut request = request(Ask { action: "rollback".into(), ..ask() }, needs(1, false));
+    request.plan.diff = "-  image: shop/checkout:3.1.0\n+  image: shop/checkout:3.0.7\n".into();
+    assert_eq!(card(&view(request.clone())).title, "Roll back checkout 3.1.0 → 3.0.7");
+    request.ask.action = "set-image".into();
+    assert_eq!(card(&view(request.clone())).title, "Update checkout 3.1.0 → 3.0.7");
+    request.ask.parameters = json!({"for_s": 45});
+    assert_eq!(draw::title(&request), "Update checkout 3.1.0 → 3.0.7, for 45s");
+}
+
+#[test]
+fn only_a_new_image_outside_a_drill_is_titled_as_an_update() {
+    let title = |diff: &str, verify: Verify| {
+        let plan =
+            testing::masked_plan(&Plan { diff: diff.into(), verify, summary: "other".into(), ..plan() }).plan;
+        draw::title(&Request { plan, ..request(ask(), needs(1, false)) })
+    };
+    let new_image = "-  - image: app:1\n+  - image: app:2\n";
+    assert_eq!(title(new_image, plan().verify), "Update checkout 1 → 2");
+    let new_field = "-  - image: app:1\n+  - command: [crash]\n+    image: app:1\n";
+    assert_eq!(title(new_field, plan().verify), "Other");
+    let fault =
+        Condition::Changed { object: testing::object("checkout"), pointer: "/a".into(), from: json!(1) };
+    assert_eq!(title(new_image, Verify { conditions: vec![fault], within_s: 300 }), "Other");
+}
