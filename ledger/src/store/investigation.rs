@@ -45,7 +45,7 @@ struct InvestigationRow {
 
 impl Investigation {
     fn signed(&self) -> impl Serialize {
-        (&self.key, self.incident, &self.actor, &self.place, micros(self.asked_at))
+        (&self.key, self.incident, &self.actor, &self.room, micros(self.asked_at))
     }
 }
 
