@@ -25,16 +25,16 @@ use jiff::Timestamp;
 use ledger::{Actor, Ledger, LedgerError, Refusal, Request, RequestId, RoomId};
 use serde_json::{Value, json};
 
-/// The rule name in refusals of the external compliance check.
+/// The name that a refusal shows as its rule if the external compliance check refused the plan.
 pub(crate) const COMPLIANCE: &str = "compliance";
-/// The refusal if the requester has lost a group since the request was stored.
-/// The text names no group, because other people read it too.
+/// The refusal text for a requester who has lost a group membership since the request was stored.
+/// The text does not name the group, because other people can read the refusal.
 pub(crate) const LOST_GROUPS: &str =
     "The requester has signed out or lost a group since the first request. Request the change again.";
-/// Maximum length of a reason in characters, because Petrel stores reasons for ever.
+/// Maximum length of a reason in characters, because Petrel stores reasons forever.
 const MAX_REASON_CHARS: usize = 4_000;
 
-/// The gate for all changes. Cloning it is cheap.
+/// Plans, authorizes and stores requests for changes. Cloning a `Gate` is cheap.
 #[derive(Clone)]
 pub struct Gate {
     pub ledger: Ledger,
@@ -44,7 +44,7 @@ pub struct Gate {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum SubmitOutcome {
-    /// A request. Its state can be refused, awaiting, approved or planned.
+    /// The gate has stored a request. Its state can be refused, awaiting, approved or planned.
     Request {
         request: Box<Request>,
         /// True if this call created the request. False if the caller gets an earlier one, because
@@ -53,30 +53,17 @@ pub enum SubmitOutcome {
     },
     /// An object or a Helm release does not exist. The text is for people.
     NotFound(String),
-    /// No plan is possible for another reason. The text is for people.
+    /// Planning failed, for example because of an invalid parameter. The text is for people.
     NoPlan(String),
-    /// The cluster is already in this state. The text is for people.
+    /// The cluster is already in the requested state. The text is for people.
     NoChange(String),
     /// The gate stored no request. For example, the identity is unknown, or the policy refuses
     /// every possible plan.
     Refused(Refusal),
 }
 
-impl SubmitOutcome {
-    /// Returns why the gate stored no request, or `None` if there is a request.
-    fn rejection(&self) -> Option<String> {
-        match self {
-            SubmitOutcome::Request { .. } => None,
-            SubmitOutcome::NotFound(why) | SubmitOutcome::NoPlan(why) | SubmitOutcome::NoChange(why) => {
-                Some(why.clone())
-            }
-            SubmitOutcome::Refused(refusal) => Some(refusal.to_string()),
-        }
-    }
-}
-
 impl Gate {
-    /// Finds the person behind an identity. Returns `None` if the identity is unknown.
+    /// Finds the person who owns an identity. Returns `None` if the identity is unknown.
     pub async fn who(&self, actor: &Actor) -> Result<Option<Principal>, LedgerError> {
         identity::who(&self.policy.current(), &self.ledger, actor).await
     }
@@ -86,8 +73,8 @@ impl Gate {
         unknown_identity(&self.policy.current(), actor)
     }
 
-    /// Finds the person behind the identity that typed a command.
-    /// Returns `None` and writes a log entry if the identity is unknown.
+    /// Finds the person who typed a command.
+    /// Returns `None` and writes an audit log entry if the identity is unknown.
     pub async fn admit(
         &self,
         actor: &Actor,
@@ -107,7 +94,7 @@ impl Gate {
         Ok(who)
     }
 
-    /// Writes a log entry for a refused vote or cancellation, if the request exists.
+    /// Writes an audit log entry for a refused vote or cancellation, if the request exists.
     async fn record_refusal_if_request_exists(
         &self,
         kind: &str,
@@ -122,7 +109,7 @@ impl Gate {
         Ok(())
     }
 
-    /// Writes a log entry for a refusal.
+    /// Writes an audit log entry for a refusal.
     /// An unknown identity gets one entry per hour, however often it tries.
     async fn record_refusal(
         &self,
@@ -140,7 +127,8 @@ impl Gate {
     }
 }
 
-/// Refuses a reason or a typed confirmation that is too long to store, even in the log of refusals.
+/// Refuses a reason or a typed confirmation that is too long to store. The caller must not write
+/// such a text to the audit log either.
 fn refuse_long_text(text: Option<&str>) -> Option<Refusal> {
     (text?.chars().count() > MAX_REASON_CHARS).then(|| Refusal::Invalid {
         reason: format!("A reason or confirmation can have at most {MAX_REASON_CHARS} characters."),

@@ -19,14 +19,14 @@ pub struct PodPlacement {
 }
 
 /// Returns the workload and the node of each pod in a namespace, by pod name.
-pub async fn homes(cluster: &Cluster, namespace: &str) -> Result<BTreeMap<String, PodPlacement>> {
+pub async fn pod_placements(cluster: &Cluster, namespace: &str) -> Result<BTreeMap<String, PodPlacement>> {
     let pods = cluster.list("v1", "Pod", Some(namespace), None, None, MAX_PODS).await?;
-    let homes =
-        pods.iter().filter_map(|pod| Some((pod["metadata"]["name"].as_str()?.to_string(), home(pod))));
-    Ok(homes.collect())
+    let placements =
+        pods.iter().filter_map(|pod| Some((pod["metadata"]["name"].as_str()?.to_string(), placement(pod))));
+    Ok(placements.collect())
 }
 
-pub(crate) fn home(pod: &Value) -> PodPlacement {
+pub(crate) fn placement(pod: &Value) -> PodPlacement {
     let workload = controller(pod).and_then(|owner| {
         let (kind, name) = (owner["kind"].as_str()?, owner["name"].as_str()?);
         // A Deployment owns its pods through a ReplicaSet.
@@ -119,7 +119,7 @@ mod tests {
     fn pod(kind: &str, owner: &str, hash: Option<&str>) -> Option<(String, String)> {
         let owners = json!([{"kind": kind, "name": owner, "controller": true}]);
         let labels = hash.map_or(json!({}), |hash| json!({"pod-template-hash": hash}));
-        home(&json!({"metadata": {"labels": labels, "ownerReferences": owners}})).workload
+        placement(&json!({"metadata": {"labels": labels, "ownerReferences": owners}})).workload
     }
 
     #[test]
@@ -130,7 +130,7 @@ mod tests {
         // This ReplicaSet belongs to no Deployment.
         assert_eq!(pod("ReplicaSet", "checkout", None), None);
         assert_eq!(pod("ReplicaSet", "other-1", Some("7d4b9")), None);
-        let found = home(&json!({"metadata": {}, "spec": {"nodeName": "n1"}}));
+        let found = placement(&json!({"metadata": {}, "spec": {"nodeName": "n1"}}));
         assert_eq!(found, PodPlacement { workload: None, node: Some("n1".into()) });
     }
 }

@@ -1,6 +1,6 @@
 //! Finds the Helm releases on all clusters that a person may see.
 
-use crate::access::Guard;
+use crate::access::{Guard, permission};
 use crate::app::App;
 use crate::cards::{Table, draw};
 use actions::cluster::{Cluster, ClusterError};
@@ -56,7 +56,7 @@ pub struct ReleaseHealth {
 
 /// Returns the permission that a person needs to see Helm releases in one namespace, or in all.
 pub fn access(cluster: &str, namespace: Option<&str>) -> Access {
-    Access { query: "describe".into(), cluster: cluster.into(), scope: Scope::of(namespace) }
+    Access { query: permission::DESCRIBE.into(), cluster: cluster.into(), scope: Scope::of(namespace) }
 }
 
 /// Finds releases on the clusters that this person may read.
@@ -152,7 +152,7 @@ async fn health(
     let read: Mutex<Vec<Guard>> = Mutex::default();
     let may_read = |object: &ObjectRef| {
         let scope = Scope::of_object(&object.kind, object.namespace.as_deref(), &object.name);
-        let access = Access { query: "describe".into(), cluster: cluster.name().into(), scope };
+        let access = Access { query: permission::DESCRIBE.into(), cluster: cluster.name().into(), scope };
         let may = app.may_query(who, &access, now).is_ok();
         if may {
             read.lock().unwrap_or_else(PoisonError::into_inner).push(access.into());

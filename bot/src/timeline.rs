@@ -37,7 +37,7 @@ impl App {
         now: Timestamp,
     ) -> Result<Vec<TimelineLine>, LedgerError> {
         let (changes, symptoms) = futures::try_join!(
-            read_changes(&self.ledger, subject, since),
+            read_changes(&self.ledger, subject, since, now),
             read_symptoms(&self.ledger, subject, since)
         )?;
         let mut all = [changes, symptoms].concat();
@@ -77,7 +77,7 @@ impl App {
         incident: &Incident,
         now: Timestamp,
     ) -> Result<Vec<TimelineLine>, LedgerError> {
-        let (before, since) = changes_around_incident(&self.ledger, incident).await?;
+        let (before, since) = changes_around_incident(&self.ledger, incident, now).await?;
         let may_read = |access: &Access| self.may_query(who, access, now).is_ok();
         let is_readable = before.iter().chain(&since).all(|line| line.guard.needs.iter().all(may_read));
         Ok(if is_readable { before } else { Vec::new() })
@@ -95,12 +95,13 @@ impl App {
 pub async fn changes_around_incident(
     ledger: &Ledger,
     incident: &Incident,
+    now: Timestamp,
 ) -> Result<(Vec<TimelineLine>, Vec<TimelineLine>), LedgerError> {
     let Some(subject) = TimelineSubject::of_incident(&incident.group) else {
         return Ok((Vec::new(), Vec::new()));
     };
     let (began, ended) = (incident.times.began, incident.ended_at().unwrap_or(Timestamp::MAX));
-    let mut found = read_changes(ledger, &subject, began - CARD_LOOKBACK).await?;
+    let mut found = read_changes(ledger, &subject, began - CARD_LOOKBACK, now).await?;
     let is_fix = |line: &TimelineLine| incident.healings.iter().any(|one| Some(one.request) == line.request);
     found.retain(|line| line.at <= ended && !line.is_pending && !is_fix(line));
     found.sort_by_key(|line| std::cmp::Reverse(line.at));

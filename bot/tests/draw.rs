@@ -256,51 +256,151 @@ fn shown(view: &RequestView) -> String {
     format!("{:?}\n{}{buttons}\n", card.tone, draw::text(&card, str::to_string))
 }
 
-macro_rules! states {
-    ($($name:ident: $view:expr;)*) => {$(
-        #[test]
-        fn $name() {
-            insta::assert_snapshot!(stringify!($name), shown(&$view));
-        }
-    )*};
+/// Compares the card of a request with the snapshot of this name.
+fn assert_card(name: &str, view: RequestView) {
+    insta::assert_snapshot!(name, shown(&view));
 }
 
-states! {
-    a_dry_run: view(request(Ask { dry_run: true, ..ask() }, needs(1, false)));
-    awaiting_one_of_two_with_the_cluster_to_be_typed: RequestView {
+#[test]
+fn a_dry_run() {
+    assert_card("a_dry_run", view(request(Ask { dry_run: true, ..ask() }, needs(1, false))));
+}
+
+#[test]
+fn awaiting_one_of_two_with_the_cluster_to_be_typed() {
+    let view = RequestView {
         votes: vec![vote("bob", Verdict::Approve, Some("traffic is up"))],
         ..view(request(ask(), needs(2, true)))
     };
-    awaiting_a_new_plan: view(
-        started().replan(masked(), needs(1, false), "a1b2c3d4e5f6".into(), at(61)).unwrap());
-    awaiting_with_a_planned_start: view(request(Ask { not_before: Some(at(90_000)), ..ask() }, needs(1, false)));
-    queued: view(request(ask(), Decision::Allow { rule: "scale at once".into() }));
-    frozen: during_a_freeze();
-    running: with_run(started(), Phase::Act, None, &[(Phase::Act, StepState::Intended)]);
-    asking_about_a_failed_step: asking();
-    asking_for_approval_of_the_rest: asking_for_approval();
-    verifying_with_progress: with_run(verifying(), Phase::Verify, Some("4 of 6 pods ready"), &[(Phase::Act, StepState::Done)]);
-    being_cancelled: with_run(
-        verifying().cancel(&"api:b".parse().unwrap(), Some(&ledger::Person("bob".into())), Some("wrong shop"), at(80)).unwrap(),
-        Phase::Verify, Some("4 of 6 pods ready"), &[(Phase::Act, StepState::Done)]);
-    succeeded: with_run(verifying().end(RunOutcome::Succeeded, at(100)).unwrap(), Phase::Done, None, &[(Phase::Act, StepState::Done)]);
-    refused: view(request(ask(), Decision::refuse("freeze".into(), "Production is frozen until Monday 08:00; use break-glass in an emergency.".into())));
-    denied: RequestView {
-        votes: vec![vote("bob", Verdict::Deny, Some("not during the sale"))],
-        ..view(request(ask(), needs(1, false)).vote(&[], &vote("bob", Verdict::Deny, Some("not during the sale"))).unwrap())
-    };
-    expired: view(request(ask(), needs(1, false)).expire(None, at(1801)).unwrap());
-    cancelled: view(request(ask(), needs(1, false)).cancel(&"console:ann".parse().unwrap(), None, Some("changed my mind"), at(5)).unwrap());
-    failed: with_run(
-        started().end(RunOutcome::Failed("the cluster refuses this as invalid: quota exceeded; nothing was changed".into()), at(70)).unwrap(),
-        Phase::Done, None, &[(Phase::Act, StepState::Failed)]);
-    rolled_back: with_run(
+    assert_card("awaiting_one_of_two_with_the_cluster_to_be_typed", view);
+}
+
+#[test]
+fn awaiting_a_new_plan() {
+    assert_card(
+        "awaiting_a_new_plan",
+        view(started().replan(masked(), needs(1, false), "a1b2c3d4e5f6".into(), at(61)).unwrap()),
+    );
+}
+
+#[test]
+fn awaiting_with_a_planned_start() {
+    assert_card(
+        "awaiting_with_a_planned_start",
+        view(request(Ask { not_before: Some(at(90_000)), ..ask() }, needs(1, false))),
+    );
+}
+
+#[test]
+fn queued() {
+    assert_card("queued", view(request(ask(), Decision::Allow { rule: "scale at once".into() })));
+}
+
+#[test]
+fn frozen() {
+    assert_card("frozen", during_a_freeze());
+}
+
+#[test]
+fn running() {
+    assert_card("running", with_run(started(), Phase::Act, None, &[(Phase::Act, StepState::Intended)]));
+}
+
+#[test]
+fn asking_about_a_failed_step() {
+    assert_card("asking_about_a_failed_step", asking());
+}
+
+#[test]
+fn asking_for_approval_of_the_rest() {
+    assert_card("asking_for_approval_of_the_rest", asking_for_approval());
+}
+
+#[test]
+fn verifying_with_progress() {
+    let view =
+        with_run(verifying(), Phase::Verify, Some("4 of 6 pods ready"), &[(Phase::Act, StepState::Done)]);
+    assert_card("verifying_with_progress", view);
+}
+
+#[test]
+fn being_cancelled() {
+    let (actor, bob) = ("api:b".parse::<ledger::Actor>().unwrap(), ledger::Person("bob".into()));
+    let request = verifying().cancel(&actor, Some(&bob), Some("wrong shop"), at(80)).unwrap();
+    let view = with_run(request, Phase::Verify, Some("4 of 6 pods ready"), &[(Phase::Act, StepState::Done)]);
+    assert_card("being_cancelled", view);
+}
+
+#[test]
+fn succeeded() {
+    let request = verifying().end(RunOutcome::Succeeded, at(100)).unwrap();
+    assert_card("succeeded", with_run(request, Phase::Done, None, &[(Phase::Act, StepState::Done)]));
+}
+
+#[test]
+fn refused() {
+    let reason = "Production is frozen until Monday 08:00; use break-glass in an emergency.";
+    assert_card("refused", view(request(ask(), Decision::refuse("freeze".into(), reason.into()))));
+}
+
+#[test]
+fn denied() {
+    let denial = vote("bob", Verdict::Deny, Some("not during the sale"));
+    let request = request(ask(), needs(1, false)).vote(&[], &denial).unwrap();
+    assert_card("denied", RequestView { votes: vec![denial], ..view(request) });
+}
+
+#[test]
+fn expired() {
+    assert_card("expired", view(request(ask(), needs(1, false)).expire(None, at(1801)).unwrap()));
+}
+
+#[test]
+fn cancelled() {
+    let actor: ledger::Actor = "console:ann".parse().unwrap();
+    let request = request(ask(), needs(1, false)).cancel(&actor, None, Some("changed my mind"), at(5));
+    assert_card("cancelled", view(request.unwrap()));
+}
+
+#[test]
+fn failed() {
+    let reason = "the cluster refuses this as invalid: quota exceeded; nothing was changed";
+    let view = with_run(
+        started().end(RunOutcome::Failed(reason.into()), at(70)).unwrap(),
+        Phase::Done,
+        None,
+        &[(Phase::Act, StepState::Failed)],
+    );
+    assert_card("failed", view);
+}
+
+#[test]
+fn rolled_back() {
+    let view = with_run(
         verifying().end(RunOutcome::RolledBack("2 pods crash-loop".into()), at(100)).unwrap(),
-        Phase::Done, None, &[(Phase::Act, StepState::Done), (Phase::Undo, StepState::Done)]);
-    unknown: with_run(
-        started().end(RunOutcome::Unknown("the cluster did not answer the change of Deployment checkout".into()), at(100)).unwrap(),
-        Phase::Done, None, &[(Phase::Act, StepState::Unknown)]);
-    break_glass: view(request(Ask { break_glass: true, ..ask() }, Decision::Allow { rule: "break-glass".into() }));
+        Phase::Done,
+        None,
+        &[(Phase::Act, StepState::Done), (Phase::Undo, StepState::Done)],
+    );
+    assert_card("rolled_back", view);
+}
+
+#[test]
+fn unknown() {
+    let reason = "the cluster did not answer the change of Deployment checkout";
+    let view = with_run(
+        started().end(RunOutcome::Unknown(reason.into()), at(100)).unwrap(),
+        Phase::Done,
+        None,
+        &[(Phase::Act, StepState::Unknown)],
+    );
+    assert_card("unknown", view);
+}
+
+#[test]
+fn break_glass() {
+    let decision = Decision::Allow { rule: "break-glass".into() };
+    assert_card("break_glass", view(request(Ask { break_glass: true, ..ask() }, decision)));
 }
 
 /// Returns a request in verification whose run has found a warning event in the namespace `ops`.

@@ -2,6 +2,7 @@
 
 /// Defines an enum with a name for each value. SQL, JSON and commands use the same name.
 /// The enum must derive `Serialize` or `Deserialize`.
+#[macro_export]
 macro_rules! names {
     (
         $(#[$type_attribute:meta])*

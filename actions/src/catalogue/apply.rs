@@ -1,7 +1,7 @@
 //! `apply` creates and changes the objects in a manifest file, with server-side apply.
 
 use super::{change::undo_patch, draft::unblock, loss, manifest, prelude::*};
-use crate::cluster::{CONFIG_MAPS, CRON_JOBS, ClusterError, JOBS, RbacResource, SERVICES, exact};
+use crate::cluster::{CONFIG_MAPS, CRON_JOBS, ClusterError, JOBS, RbacResource, SERVICES, normalize_target};
 use crate::objects::{configured, diff, diff_new, listed, node_access, service_accounts, text};
 use crate::policy::{Access, Scope};
 use futures::future::try_join_all;
@@ -86,7 +86,7 @@ impl Action for Apply {
             return vec![target.clone()];
         }
         let target = |object: &Value| {
-            exact(Target {
+            normalize_target(Target {
                 cluster: target.cluster.clone(),
                 namespace: Some(namespace_of(object, target)),
                 kind: text(object, "/kind"),

@@ -14,7 +14,7 @@ const MAX_OBJECTS: u32 = 5_000;
 
 /// Reads the target's objects, sorted by name. The target's name is a list of names or a label
 /// selector. Fails if a named object does not exist, or if there are no objects.
-pub(crate) async fn chosen(cluster: &Cluster, target: &ObjectRef) -> Result<Vec<Value>, PlanError> {
+pub(crate) async fn select_objects(cluster: &Cluster, target: &ObjectRef) -> Result<Vec<Value>, PlanError> {
     let ObjectRef { api_version, kind, namespace, name, .. } = target;
     let mut objects = if is_selector(name) {
         let labels = selector::parse(name).map_err(PlanError::Invalid)?.to_string();
@@ -33,6 +33,6 @@ pub(crate) async fn chosen(cluster: &Cluster, target: &ObjectRef) -> Result<Vec<
 }
 
 /// Returns a fact for the card, such as `100 Nodes`.
-pub(crate) fn counted(kind: &str, count: usize) -> (String, String) {
+pub(crate) fn count_fact(kind: &str, count: usize) -> (String, String) {
     (BlastRadius::OBJECTS.into(), format!("{count} {kind}{}", if count == 1 { "" } else { "s" }))
 }

@@ -1,6 +1,6 @@
 //! `drain` moves the pods off nodes, like `kubectl drain`.
 
-use super::chosen::{chosen, counted};
+use super::chosen::{count_fact, select_objects};
 use super::prelude::*;
 use super::workload::{budgets, short_lived_volumes};
 use crate::cluster::{NODES, POD_EVICTIONS};
@@ -48,7 +48,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let PlanContext { cluster, target, parameters, .. } = context;
     let object =
         |name: &str, uid: Option<String>| ObjectRef { uid, ..ObjectRef::new("v1", "Node", None, name) };
-    let nodes = chosen(cluster, &object(&target.name, None)).await?;
+    let nodes = select_objects(cluster, &object(&target.name, None)).await?;
     let names: Vec<String> = nodes.iter().map(|node| text(node, "/metadata/name")).collect();
     let pods = try_join_all(names.iter().map(|name| pods_to_move(cluster, name))).await?.concat();
     let is_open = |node: &&Value| node["spec"]["unschedulable"] != true;
@@ -56,7 +56,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         return Err(PlanError::Nothing(format!("there are no pods to move on {}", nodes_in_words(&names))));
     }
     let mut blast = BlastRadius { pods: pods.len() as u32, of: pods.len() as u32, ..BlastRadius::default() };
-    blast.facts.push(counted("Node", nodes.len()));
+    blast.facts.push(count_fact("Node", nodes.len()));
     budgets(cluster, None).await?.respected(&pods, &mut blast);
     blast.notes.extend(silent(&nodes, &pods));
     let lost = lost(&pods);

@@ -95,7 +95,7 @@ fn plan(context: PlanContext<'_>) -> Plan {
 }
 
 /// Shortens the approval timeout if the requester wants a decision sooner.
-pub fn limit(plan: &MaskedPlan, decision: &mut Decision) {
+pub fn shorten_approval_timeout(plan: &MaskedPlan, decision: &mut Decision) {
     let within = plan.parameters["within_s"].as_u64().filter(|_| plan.action == EXTERNAL);
     if let (Decision::Needs { quorum, .. }, Some(within)) = (decision, within) {
         quorum.within_s = quorum.within_s.min(u32::try_from(within).unwrap_or(u32::MAX));

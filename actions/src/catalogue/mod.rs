@@ -55,10 +55,10 @@ use ledger::{BlastRadius, Keys, MaskedPlanWithDigest, Plan, Risk, changed_lines}
 use serde_json::Value;
 
 pub use action::{Action, PlanContext, PlanError, Result};
-pub(crate) use chosen::{chosen, counted};
+pub(crate) use chosen::{count_fact, select_objects};
 pub use definition::{Definition, Targets, quote};
 pub use external::EXTERNAL;
-pub(crate) use external::limit;
+pub(crate) use external::shorten_approval_timeout;
 pub use loaded::{generation, load_runbooks};
 pub use parameter::{Kind, Parameter, ParameterPosition};
 pub use proposed::drawing;

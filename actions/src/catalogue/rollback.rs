@@ -131,7 +131,7 @@ async fn warn_of_faults(
     let earlier = own.rolled_back.iter().find(|earlier| earlier.number == number);
     if earlier.is_some() || was_rolled_back(revisions, wanted) {
         let by = earlier.map(|earlier| {
-            format!(" by request {} at {}", earlier.by.short(), earlier.at.strftime("%Y-%m-%d %H:%M:%S UTC"))
+            format!(" by request {} at {}", earlier.by.short(), ledger::format_time(earlier.at))
         });
         let warning = format!(
             "this brings back a release that was rolled back{}; unless the fault of revision {number}{version} is fixed, choose another revision with --to",
@@ -236,7 +236,7 @@ fn was_rolled_back(revisions: &[PodRevision], revision: &PodRevision) -> bool {
 /// The digest does not cover notes, so a later incident does not invalidate an approval.
 async fn incident_starts(context: PlanContext<'_>) -> Vec<Timestamp> {
     let target = context.target;
-    let access = Access { query: "events".into(), ..Access::describe(target) };
+    let access = Access::events(&target.cluster, Access::describe(target).scope);
     let Some(ledger) = context.ledger.filter(|_| (context.may_read)(&access).is_ok()) else {
         return Vec::new();
     };

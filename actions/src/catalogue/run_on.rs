@@ -1,6 +1,6 @@
 //! `run-on` runs a program on the machines of nodes.
 
-use super::chosen::{chosen, counted};
+use super::chosen::{count_fact, select_objects};
 use super::definition::is_selector;
 use super::prelude::*;
 use crate::cluster::{Cluster, NODES};
@@ -77,12 +77,12 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         let node = ObjectRef { name, uid, ..asked.clone() };
         steps.push(Step::OnHost { node, command: command.clone(), at_once: nodes.len() as u32 });
     }
-    let (_, count) = counted("Node", nodes.len());
+    let (_, count) = count_fact("Node", nodes.len());
     let summary = format!("run {} on {count}", command[0]);
     Ok(Plan {
         steps,
         diff: format!("+{}\n", shell_words::join(&command)),
-        blast: BlastRadius { facts: vec![counted("Node", nodes.len())], ..BlastRadius::default() },
+        blast: BlastRadius { facts: vec![count_fact("Node", nodes.len())], ..BlastRadius::default() },
         flow: Flow { items, ..Flow::default() },
         verify: Verify { conditions: Vec::new(), within_s: 300 },
         ..context.blank_plan(summary)
@@ -92,7 +92,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
 /// Returns the nodes that the target names, and machines outside of the cluster.
 async fn machines(cluster: &Cluster, asked: &ObjectRef) -> Result<Vec<Value>> {
     if is_selector(&asked.name) {
-        return chosen(cluster, asked).await;
+        return select_objects(cluster, asked).await;
     }
     let names: BTreeSet<&str> = asked.name.split(',').collect();
     let named = |name: &str| ObjectRef { name: name.into(), ..asked.clone() };

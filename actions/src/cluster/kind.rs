@@ -109,7 +109,7 @@ pub fn by_word(word: &str) -> Option<&'static BuiltInKind> {
 
 /// Replaces the kind by its exact name, and removes the namespace if the kind has none.
 /// Otherwise the policy would check the chat room's default namespace, even for a Node.
-pub fn exact(target: Target) -> Target {
+pub fn normalize_target(target: Target) -> Target {
     match by_word(&target.kind) {
         Some(kind) => Target {
             kind: kind.kind.into(),

@@ -34,7 +34,7 @@ pub use discover::DiscoveredKind;
 pub use error::{ClusterError, Result};
 pub use exec::{ExecLimits, ExecOutput};
 pub use health::Health;
-pub use kind::{BuiltInKind, KINDS, by_kind, by_word, exact, nearest, short_kind};
+pub use kind::{BuiltInKind, KINDS, by_kind, by_word, nearest, normalize_target, short_kind};
 pub use list::PartialList;
 pub(crate) use object::FIELD_MANAGER;
 pub use path::{is_dns_label, is_dns_subdomain};

@@ -1,6 +1,6 @@
 //! Explains what the gate would decide about a request, without storing it.
 
-use super::plan::{PlannedRequest, Unplanned};
+use super::plan::{PlannedRequest, Submission, Unplanned};
 use super::{Gate, unknown_identity};
 use crate::policy::{ExplainedDecision, Facts, RequestFacts};
 use crate::{cluster, identity};
@@ -24,12 +24,18 @@ impl Gate {
         let Some(who) = identity::who(&policy, &self.ledger, &ask.actor).await? else {
             return Ok(Explanation::NoPlan(unknown_identity(&policy, &ask.actor).to_string()));
         };
-        let target = cluster::exact(ask.target.clone());
-        let mut exact = Ask { person: who.person.clone(), target, ..ask.clone() };
-        let planned = self
-            .plan_with_correct_namespace(RequestId::new(), &mut exact, &ask.parameters, &who, &policy, now)
-            .await;
-        let ask = &exact;
+        let target = cluster::normalize_target(ask.target.clone());
+        let mut submission = Submission {
+            gate: self,
+            id: RequestId::new(),
+            ask: Ask { person: who.person.clone(), target, ..ask.clone() },
+            full_parameters: &ask.parameters,
+            who: &who,
+            policy: &policy,
+            now,
+        };
+        let planned = submission.plan_with_correct_namespace().await;
+        let ask = &submission.ask;
         Ok(match planned {
             Ok(PlannedRequest { cluster, masked, activity, .. }) => {
                 let asked = RequestFacts {
@@ -42,7 +48,7 @@ impl Gate {
                 let explained = policy.decide(Facts { asked, plan: &masked.plan });
                 Explanation::Decided(Box::new(masked.plan), explained)
             }
-            Err(Unplanned::Rejected(answer)) => Explanation::NoPlan(answer.rejection().unwrap_or_default()),
+            Err(Unplanned::Rejected(rejection)) => Explanation::NoPlan(rejection.reason()),
             Err(Unplanned::RefusedByRule { rule, reason, demands, trace, obstacle }) => {
                 Explanation::Refused(ExplainedDecision {
                     decision: Decision::Refuse { rule, reason, demands },
@@ -76,11 +82,11 @@ impl Gate {
         else {
             return Ok(Explanation::NoPlan(unknown_identity(&policy, &ask.actor).to_string()));
         };
-        let mut target = cluster::exact(ask.target.clone());
+        let mut target = cluster::normalize_target(ask.target.clone());
         target.namespace = target.namespace.filter(|_| plan.target.namespace.is_some());
         let ask = &Ask { person: who.person.clone(), target, ..ask.clone() };
         let activity =
-            self.ledger.activity(&ask.person, &ask.action, &ask.target, policy.counted(), now).await?;
+            self.ledger.activity(&ask.person, &ask.action, &ask.target, policy.needed_counts(), now).await?;
         let asked =
             RequestFacts { who: &who, ask, cluster_labels: cluster.labels(), activity: &activity, now };
         let explained = policy.decide(Facts { asked, plan: &plan });

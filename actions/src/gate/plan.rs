@@ -18,30 +18,33 @@ use std::time::Duration;
 /// Maximum time for planning. People in a chat should not have to wait longer.
 pub(super) const PLAN_DEADLINE: Duration = Duration::from_secs(10);
 
-impl Gate {
-    /// Plans a request without writing anything. Reads nothing from the cluster if the policy
-    /// refuses every possible plan. `full_parameters` includes the text of attached files;
-    /// `ask.parameters` does not.
+/// A request that the gate has not stored yet, with everything that planning needs.
+pub(super) struct Submission<'a> {
+    pub gate: &'a Gate,
+    pub id: RequestId,
+    /// What the requester asks for. Planning can remove the namespace or make the change temporary.
+    pub ask: Ask,
+    /// The parameters including the text of attached files, which `ask.parameters` can lack.
+    pub full_parameters: &'a Value,
+    pub who: &'a Principal,
+    pub policy: &'a Policy,
+    pub now: Timestamp,
+}
+
+impl Submission<'_> {
+    /// Plans the request exactly as it is, without writing anything. Reads nothing from the cluster
+    /// if the policy refuses every possible plan.
     #[tracing::instrument(level = "debug", skip_all)]
-    pub(super) async fn plan(
-        &self,
-        id: RequestId,
-        ask: &Ask,
-        full_parameters: &Value,
-        who: &Principal,
-        policy: &Policy,
-        now: Timestamp,
-    ) -> Result<PlannedRequest, Unplanned> {
+    pub async fn plan(&self) -> Result<PlannedRequest, Unplanned> {
+        let Submission { gate, id, full_parameters, who, policy, now, .. } = *self;
+        let ask = &self.ask;
         let Some(action) = catalogue::action(&ask.action) else {
             return Err(Unplanned::refused(unknown_action(&ask.action)));
         };
-        let cluster = match self.clusters.get(&ask.target.cluster) {
-            Ok(cluster) => cluster,
-            Err(error) => return Err(Unplanned::no_plan(error)),
-        };
-        self.check_names(action.definition(), ask, who, policy, now).map_err(Unplanned::no_plan)?;
+        let cluster = gate.clusters.get(&ask.target.cluster).map_err(Unplanned::no_plan)?;
+        self.check_names(action.definition()).map_err(Unplanned::no_plan)?;
         let activity =
-            self.ledger.activity(&ask.person, &ask.action, &ask.target, policy.counted(), now).await?;
+            gate.ledger.activity(&ask.person, &ask.action, &ask.target, policy.needed_counts(), now).await?;
         let asked = RequestFacts { who, ask, cluster_labels: cluster.labels(), activity: &activity, now };
         for target in action.changes(&ask.target, full_parameters) {
             let ask = &Ask { target, ..ask.clone() };
@@ -49,10 +52,8 @@ impl Gate {
                 return Err(refusal);
             }
         }
-        let as_requester = match identity::cluster_for(&who.person, policy, &cluster) {
-            Ok(cluster) => cluster,
-            Err(error) => return Err(Unplanned::no_plan(error)),
-        };
+        let as_requester =
+            identity::cluster_for(&who.person, policy, &cluster).map_err(Unplanned::no_plan)?;
         let context = PlanContext {
             action: action.name(),
             cluster: &as_requester,
@@ -63,7 +64,7 @@ impl Gate {
             may_read: &|scope| readable(policy, &asked, scope),
             person: &who.person,
             approved: None,
-            ledger: Some(&self.ledger),
+            ledger: Some(&gate.ledger),
         };
         let Ok((planned, warnings)) =
             tokio::time::timeout(PLAN_DEADLINE, cluster::with_warnings(action.plan(context))).await
@@ -76,29 +77,25 @@ impl Gate {
         let mut plan = planned?;
         cluster::add_warnings(&mut plan, warnings);
         gitops::warn(&as_requester, &mut plan).await;
-        let mut masked = catalogue::masked_plan(&plan, self.ledger.keys());
+        let mut masked = catalogue::masked_plan(&plan, gate.ledger.keys());
         let warning = policy.frozen_start(Facts { asked, plan: &masked.plan });
         masked.plan.blast.notes.extend(warning);
         Ok(PlannedRequest { cluster, plan, masked, activity })
     }
 
     /// Fails if the parameters name an unknown person or cluster.
-    fn check_names(
-        &self,
-        definition: &Definition,
-        ask: &Ask,
-        who: &Principal,
-        policy: &Policy,
-        now: Timestamp,
-    ) -> Result<(), String> {
-        // With a misspelt name, the person who started a pipeline could approve it.
+    fn check_names(&self, definition: &Definition) -> Result<(), String> {
+        let Submission { gate, who, policy, now, .. } = *self;
+        let ask = &self.ask;
+        // Refuse an unknown person. If a pipeline misspelt the name of the person who started it,
+        // that person could approve their own request.
         if let Some((parameter, name)) = definition.given(Kind::Person, &ask.parameters)
             && policy.person(&Person(name.into())).is_none()
         {
             return Err(format!("{}: the policy file has no person '{name}'", parameter.name));
         }
         let is_known = |name: &str| {
-            self.clusters.get(name).is_ok_and(|cluster| !policy.hides(who, name, cluster.labels(), now))
+            gate.clusters.get(name).is_ok_and(|cluster| !policy.hides(who, name, cluster.labels(), now))
         };
         if let Some((parameter, names)) = definition.given(Kind::NextClusters, &ask.parameters)
             && let Some(name) = names.split(',').map(str::trim).find(|name| !is_known(name))
@@ -107,13 +104,24 @@ impl Gate {
         }
         Ok(())
     }
+}
 
-    /// Returns true if planning this request again gives the same plan. Writes nothing.
+impl Gate {
+    /// Returns true if planning a stored request again gives the same plan. Writes nothing.
     pub async fn still_plans(&self, request: &Request) -> Result<bool, LedgerError> {
         let (policy, ask) = (self.policy.current(), &request.ask);
         let Some(who) = identity::who(&policy, &self.ledger, &ask.actor).await? else { return Ok(false) };
-        // Use the id and the time of the request, because the plan contains them.
-        match self.plan(request.id, ask, &ask.parameters, &who, &policy, request.created_at).await {
+        // Use the id and the creation time of the stored request, because its plan contains both.
+        let submission = Submission {
+            gate: self,
+            id: request.id,
+            ask: ask.clone(),
+            full_parameters: &ask.parameters,
+            who: &who,
+            policy: &policy,
+            now: request.created_at,
+        };
+        match submission.plan().await {
             Ok(planned) => Ok(planned.plan.has_digest(&request.digest, self.ledger.keys())),
             Err(Unplanned::Ledger(error)) => Err(error),
             Err(_) => Ok(false),
@@ -131,8 +139,7 @@ pub(super) struct PlannedRequest {
 
 /// Why the gate has no plan for a request.
 pub(super) enum Unplanned {
-    /// The answer for the requester, with secrets hidden. Never a [`SubmitOutcome::Request`].
-    Rejected(SubmitOutcome),
+    Rejected(Rejection),
     /// The policy refuses every possible plan.
     RefusedByRule {
         rule: String,
@@ -144,14 +151,43 @@ pub(super) enum Unplanned {
     Ledger(LedgerError),
 }
 
+/// The answer to a requester whose request has no plan. Its text contains no secrets.
+/// Each variant means the same as the variant of [`SubmitOutcome`] with that name.
+pub(super) enum Rejection {
+    NotFound(String),
+    NoPlan(String),
+    NoChange(String),
+    Refused(Refusal),
+}
+
+impl Rejection {
+    pub(super) fn reason(&self) -> String {
+        match self {
+            Rejection::NotFound(why) | Rejection::NoPlan(why) | Rejection::NoChange(why) => why.clone(),
+            Rejection::Refused(refusal) => refusal.to_string(),
+        }
+    }
+}
+
+impl From<Rejection> for SubmitOutcome {
+    fn from(rejection: Rejection) -> SubmitOutcome {
+        match rejection {
+            Rejection::NotFound(why) => SubmitOutcome::NotFound(why),
+            Rejection::NoPlan(why) => SubmitOutcome::NoPlan(why),
+            Rejection::NoChange(why) => SubmitOutcome::NoChange(why),
+            Rejection::Refused(refusal) => SubmitOutcome::Refused(refusal),
+        }
+    }
+}
+
 impl Unplanned {
-    /// Hides secrets in `why`, which can quote parameters.
+    /// Returns a rejection with the text `why`. Hides secrets, because `why` can quote parameters.
     pub(super) fn no_plan(why: impl ToString) -> Unplanned {
-        Unplanned::Rejected(SubmitOutcome::NoPlan(hide(&why.to_string())))
+        Unplanned::Rejected(Rejection::NoPlan(hide(&why.to_string())))
     }
 
     pub(super) fn refused(refusal: Refusal) -> Unplanned {
-        Unplanned::Rejected(SubmitOutcome::Refused(refusal))
+        Unplanned::Rejected(Rejection::Refused(refusal))
     }
 }
 
@@ -166,12 +202,12 @@ impl From<PlanError> for Unplanned {
         // Hide secrets, because planning errors can quote parameters and objects of the cluster.
         let why = hide(&error.to_string());
         Unplanned::Rejected(match error {
-            PlanError::Nothing(_) => SubmitOutcome::NoChange(why),
+            PlanError::Nothing(_) => Rejection::NoChange(why),
             PlanError::NotFound(_) | PlanError::Cluster(ClusterError::NotFound { .. }) => {
-                SubmitOutcome::NotFound(why)
+                Rejection::NotFound(why)
             }
-            PlanError::Occupied(reason) => SubmitOutcome::Refused(Refusal::Policy { reason }),
-            _ => SubmitOutcome::NoPlan(why),
+            PlanError::Occupied(reason) => Rejection::Refused(Refusal::Policy { reason }),
+            _ => Rejection::NoPlan(why),
         })
     }
 }

@@ -21,7 +21,7 @@ pub(super) fn to_store(action: &str, parameters: &Value, keys: &Keys) -> Value {
 
 /// Returns true if `new`, sent at `now`, repeats the command that created `request`.
 pub(super) fn is_same_command(request: &Request, new: &Ask, keys: &Keys, now: Timestamp) -> bool {
-    let (old, target) = (&request.ask, cluster::exact(new.target.clone()));
+    let (old, target) = (&request.ask, cluster::normalize_target(new.target.clone()));
     let mut parameters = new.parameters.clone();
     // Verify the signature instead of comparing it, because the newest key may have changed.
     if let Some((name, text)) = file(&new.action, &new.parameters)

@@ -1,6 +1,6 @@
 //! Submits a request: identifies the requester, plans, asks the policy, and stores the result.
 
-use super::plan::{PlannedRequest, Unplanned};
+use super::plan::{PlannedRequest, Rejection, Submission, Unplanned};
 use super::{COMPLIANCE, Gate, LOST_GROUPS, SubmitOutcome, repeated, unknown_identity};
 use crate::policy::{Facts, Policy, Principal, RequestFacts, refused_by};
 use crate::secret::hide_typed;
@@ -16,7 +16,7 @@ use tracing::{Instrument, debug_span};
 impl Gate {
     /// Plans a request, asks the policy about it, and stores it in one transaction.
     /// Calling this again with the same `ask.key` returns the same request.
-    /// Refuses a typed command whose key belongs to a different command.
+    /// Refuses a typed command if a different command has already used its idempotency key.
     pub async fn submit(
         &self,
         ask: Ask,
@@ -40,7 +40,7 @@ impl Gate {
         {
             return Ok(SubmitOutcome::Refused(Refusal::KeyReused));
         }
-        // The trace of a typed command began when the command arrived.
+        // Start the trace of a new request. A typed command has had its trace since it arrived.
         if !matches!(origin, RequestOrigin::Command(_))
             && let SubmitOutcome::Request { request, fresh: true } = &submitted
         {
@@ -56,7 +56,8 @@ impl Gate {
         origin: &RequestOrigin,
         now: Timestamp,
     ) -> Result<SubmitOutcome, LedgerError> {
-        // Round to the precision of the database, because planning again must use the same time.
+        // Round the time to the database's precision. The runner later plans again with the stored
+        // time, and must get the same plan.
         let now = ledger::to_the_microsecond(now);
         if let Some(request) = self.ledger.request_by_key(&ask.key).await? {
             return Ok(SubmitOutcome::Request { request: Box::new(request), fresh: false });
@@ -67,11 +68,24 @@ impl Gate {
             Ok(who) => who,
             Err(unplanned) => return self.reject(&ask, unplanned, now).await,
         };
-        let (ask, planned) = Box::pin(self.plan_submitted(id, ask, &who, &policy, now)).await;
-        let PlannedRequest { cluster, plan, masked, activity } = match planned {
-            Ok(planned) => planned,
-            Err(unplanned) => return self.reject(&ask, unplanned, now).await,
+        let full_parameters = std::mem::take(&mut ask.parameters);
+        ask.parameters = repeated::to_store(&ask.action, &full_parameters, self.ledger.keys());
+        let mut submission = Submission {
+            gate: self,
+            id,
+            ask,
+            full_parameters: &full_parameters,
+            who: &who,
+            policy: &policy,
+            now,
         };
+        let planned = match Box::pin(submission.plan_with_correct_namespace()).await {
+            Ok(planned) => planned,
+            Err(unplanned) => return self.reject(&submission.ask, unplanned, now).await,
+        };
+        let temporary = Box::pin(submission.make_temporary_if_reverted(&planned)).await;
+        let PlannedRequest { cluster, plan, masked, activity } = temporary.unwrap_or(planned);
+        let ask = submission.ask;
         let asked =
             RequestFacts { who: &who, ask: &ask, cluster_labels: cluster.labels(), activity: &activity, now };
         let facts = Facts { asked, plan: &masked.plan };
@@ -83,7 +97,7 @@ impl Gate {
             && let Some(request) = self.find_awaiting_duplicate(&ask, &who, &masked, &decision, now).await?
         {
             let why = format!("already requested: request {} is waiting for approval", request.id.short());
-            self.record_rejection(&ask, Some(why), None, now).await?;
+            self.record_rejection(&ask, &why, None, now).await?;
             return Ok(SubmitOutcome::Request { request: Box::new(request), fresh: false });
         }
         let version = policy.version();
@@ -92,34 +106,8 @@ impl Gate {
         self.store(new_request, decision, &plan, &limits, origin, &who).await
     }
 
-    /// Plans a submitted request. Returns the `Ask` to store or log, with its plan. This `Ask` has
-    /// no text of attached files and no needless namespace, and its change can be temporary.
-    async fn plan_submitted(
-        &self,
-        id: RequestId,
-        submitted: Ask,
-        who: &Principal,
-        policy: &Policy,
-        now: Timestamp,
-    ) -> (Ask, Result<PlannedRequest, Unplanned>) {
-        let full_parameters = submitted.parameters;
-        let parameters = repeated::to_store(&submitted.action, &full_parameters, self.ledger.keys());
-        let mut ask = Ask { parameters, ..submitted };
-        let planned =
-            self.plan_with_correct_namespace(id, &mut ask, &full_parameters, who, policy, now).await;
-        // A rule cannot make a lasting change if a GitOps tool would revert it.
-        let cannot_last = planned.as_ref().is_ok_and(|planned| planned.plan.blast.reverted_in_s.is_some());
-        if cannot_last
-            && ask.actor.is_alert()
-            && let Some((ask, planned)) = self.plan_temporary(id, &ask, who, policy, now).await
-        {
-            return (ask, Ok(planned));
-        }
-        (ask, planned)
-    }
-
     /// Finds the requester, and writes their name and groups into `ask`.
-    /// Refuses an unknown identity, and a requester who has lost a group.
+    /// Refuses an unknown identity, and a requester who is no longer in a group that `ask` lists.
     async fn identify_requester(&self, ask: &mut Ask, policy: &Policy) -> Result<Principal, Unplanned> {
         let Some(who) = identity::who(policy, &self.ledger, &ask.actor).await? else {
             return Err(Unplanned::refused(unknown_identity(policy, &ask.actor)));
@@ -127,8 +115,8 @@ impl Gate {
         // Take the requester from the policy file or the linked identities. Do not trust the name
         // that the interface has sent.
         ask.person = who.person.clone();
-        // Refuse the request if the requester has lost a group that it records. Only copies of
-        // stored requests record groups at this point, such as the follow-up request of `--then`.
+        // Refuse the request if it lists an OIDC group that the requester has since lost. Only a
+        // copy of a stored request already lists groups, such as the follow-up request of `--then`.
         if policy.has_lost_any(&who, &ask.oidc_groups) {
             return Err(Unplanned::refused(Refusal::Policy { reason: LOST_GROUPS.into() }));
         }
@@ -136,11 +124,12 @@ impl Gate {
         Ok(who)
     }
 
-    /// Asks the policy about a plan. If the request could run, also asks the compliance check.
+    /// Asks the policy about a plan. Also asks the external compliance check, unless the request is
+    /// a dry run or the policy refuses it.
     async fn decide(&self, id: RequestId, policy: &Policy, facts: Facts<'_>) -> Decision {
         let RequestFacts { ask, now, .. } = facts.asked;
         let mut decision = debug_span!("decide").in_scope(|| policy.decide(facts).decision);
-        catalogue::limit(facts.plan, &mut decision);
+        catalogue::shorten_approval_timeout(facts.plan, &mut decision);
         if !ask.dry_run
             && !matches!(decision, Decision::Refuse { .. })
             && let Some(reason) = self.policy.objection(id, ask, facts.plan, now).await
@@ -172,8 +161,8 @@ impl Gate {
                 StoreOutcome::Known(request) => {
                     return Ok(SubmitOutcome::Request { request: Box::new(request), fresh: false });
                 }
-                // Other requests have reached the limit since the counts were read.
-                // Store a refusal, because no limit applies to refused requests.
+                // Other requests have reached the concurrency limit since the policy decided. Store
+                // this request as refused. That write cannot hit a limit, so the loop ends.
                 StoreOutcome::LimitReached(limit) => decision = refused_by(&limit, who, &request.ask),
                 StoreOutcome::OverBudget(requests_per_hour) => {
                     return Ok(SubmitOutcome::Refused(Refusal::RateLimit { requests_per_hour }));
@@ -182,8 +171,8 @@ impl Gate {
         }
     }
 
-    /// Finds an earlier request for the same change that still waits for approval. It must need the
-    /// same approvals as the new request, or an approval that `who` can give.
+    /// Finds an earlier request for the same change that still waits for approval. The earlier
+    /// request must need the same approvals as the new one, or an approval that `who` can give.
     async fn find_awaiting_duplicate(
         &self,
         ask: &Ask,
@@ -218,29 +207,29 @@ impl Gate {
         Ok(same.into_iter().find(|earlier| earlier.decision == *decision))
     }
 
-    /// Writes a log entry for a request without a plan, and returns the answer for the requester.
+    /// Records a request without a plan in the audit log, and returns the answer to the requester.
     async fn reject(
         &self,
         ask: &Ask,
         unplanned: Unplanned,
         now: Timestamp,
     ) -> Result<SubmitOutcome, LedgerError> {
-        let (rule, submitted) = match unplanned {
-            Unplanned::Rejected(submitted) => (None, submitted),
+        let (rule, rejection) = match unplanned {
+            Unplanned::Rejected(rejection) => (None, rejection),
             Unplanned::RefusedByRule { rule, reason, demands, .. } => {
-                (Some(rule), SubmitOutcome::Refused(Refusal::from_decision(reason, demands)))
+                (Some(rule), Rejection::Refused(Refusal::from_decision(reason, demands)))
             }
             Unplanned::Ledger(error) => return Err(error),
         };
-        self.record_rejection(ask, submitted.rejection(), rule, now).await?;
-        Ok(submitted)
+        self.record_rejection(ask, &rejection.reason(), rule, now).await?;
+        Ok(rejection.into())
     }
 
-    /// Writes the log entry that says why the gate stores no request.
+    /// Writes the audit log entry that says why the gate stores no request.
     async fn record_rejection(
         &self,
         ask: &Ask,
-        because: Option<String>,
+        because: &str,
         rule: Option<String>,
         now: Timestamp,
     ) -> Result<(), LedgerError> {
@@ -257,6 +246,6 @@ fn sanitize(mut ask: Ask) -> Ask {
     ask.line = hide_typed(&ask.line);
     ask.why = ask.why.as_deref().map(hide_typed);
     ask.ticket = ask.ticket.as_deref().map(hide_typed);
-    ask.target = cluster::exact(ask.target);
+    ask.target = cluster::normalize_target(ask.target);
     ask
 }

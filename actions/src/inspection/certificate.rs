@@ -42,7 +42,7 @@ pub(super) fn certificates(facts: &ClusterFacts) -> Vec<InspectionFinding> {
         if let (Some(from), Some(until)) = (time("notBefore"), time("notAfter"))
             && let Some(advice) = due(from, until, facts.now)
         {
-            found.push(advice.at(object, format!("expires {}", until.strftime("%Y-%m-%d %H:%M UTC"))));
+            found.push(advice.at(object, format!("expires {}", ledger::format_minute(until))));
         } else if let Some(condition) =
             conditions.find(|one| one["type"] == "Ready" && one["status"] == "False")
         {

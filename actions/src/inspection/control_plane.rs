@@ -79,7 +79,7 @@ pub(super) fn etcd(facts: &ClusterFacts) -> Vec<InspectionFinding> {
         members.first().filter(|_| newest.is_none_or(|at| facts.now.duration_since(at) > BACKUP))
     {
         let detail = newest.map_or("no CronJob for backups has succeeded".into(), |at| {
-            format!("the last backup is from {}", at.strftime("%Y-%m-%d %H:%M UTC"))
+            format!("the last backup is from {}", ledger::format_minute(at))
         });
         let node = json!({"kind": "Node", "metadata": {"name": member["spec"]["nodeName"]}});
         found.push(NO_BACKUP.at(&node, detail));

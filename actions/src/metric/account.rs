@@ -87,7 +87,7 @@ fn growth(series: &Series, slope: f64) -> String {
 /// Formats the time of a data point, such as `2026-11-21 09:05 UTC`, or its index without a time.
 pub fn moment(series: &Series, index: usize) -> String {
     match series.time_at(index).and_then(|at| Timestamp::from_second(at).ok()) {
-        Some(at) => at.strftime("%Y-%m-%d %H:%M UTC").to_string(),
+        Some(at) => ledger::format_minute(at),
         None => format!("point {index}"),
     }
 }

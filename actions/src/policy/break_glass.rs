@@ -1,7 +1,7 @@
 //! Suggests the break-glass command in a refusal, if the policy would accept that command.
 
 use super::compiled::{Policy, is_internal};
-use super::decide::has_why_in_words;
+use super::decide::has_why;
 use super::rule::BREAK_GLASS;
 use super::types::{ExplainedDecision, Facts, RequestFacts};
 use ledger::{Ask, Decision, MaskedPlan};
@@ -24,7 +24,7 @@ impl Policy {
         if !is_blocked || ask.line.is_empty() || ask.break_glass || asked.is_planned() || is_automatic {
             return;
         }
-        let why = if has_why_in_words(ask) { ask.why.clone() } else { Some("emergency".to_string()) };
+        let why = if has_why(ask) { ask.why.clone() } else { Some("emergency".to_string()) };
         let urgent = Ask { break_glass: true, why, ..ask.clone() };
         let asked = RequestFacts { ask: &urgent, ..asked };
         let answer = match plan {
@@ -51,7 +51,7 @@ fn how_to_break_glass(ask: &Ask) -> String {
         && !ends_options
         && !line.contains(['`', '\n'])
         && !line.contains(crate::secret::HIDDEN)
-        && (!has_option || has_why_in_words(ask));
+        && (!has_option || has_why(ask));
     if is_simple {
         let add_why = if has_option { "" } else { " --why \"...\"" };
         return format!("type `{BREAK_GLASS} {line}{add_why}`");

@@ -126,7 +126,7 @@ impl Policy {
             evaluation.note(format!("rule \"{rule}\": refuses describe, which is needed to see the plan"));
             return Some(Decision::refuse(rule, reason).into());
         }
-        if asked.ask.break_glass && !has_why_in_words(asked.ask) {
+        if asked.ask.break_glass && !has_why(asked.ask) {
             evaluation.note("break-glass always needs a reason".to_string());
             let reason = "Break-glass requests need a reason in words: add --why \"...\".".to_string();
             return Some(Decision::refuse(BREAK_GLASS.to_string(), reason).into());
@@ -331,11 +331,7 @@ fn default_refusal(
     Decision::refuse(DEFAULT_RULE.to_string(), reason)
 }
 
-fn has_why(ask: &Ask) -> bool {
-    ask.why.as_ref().is_some_and(|why| !why.trim().is_empty())
-}
-
 /// Returns true if the reason has a letter or a digit, unlike the placeholder `...`.
-pub(super) fn has_why_in_words(ask: &Ask) -> bool {
+pub(super) fn has_why(ask: &Ask) -> bool {
     ask.why.as_ref().is_some_and(|why| why.contains(char::is_alphanumeric))
 }

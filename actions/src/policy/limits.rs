@@ -126,7 +126,7 @@ impl Policy {
     }
 
     /// Returns which request counts are needed to evaluate the caps.
-    pub fn counted(&self) -> CountSelection {
+    pub fn needed_counts(&self) -> CountSelection {
         let mut counted = CountSelection::default();
         for cap in &self.caps {
             match (cap.limit, cap.each) {

@@ -8,7 +8,7 @@ use super::scope::{Binding, VariableScope, reference_of};
 use super::secret::MaskedValue;
 use super::value::require_value;
 use super::{Precondition, Runbook, Statement};
-use crate::catalogue::{Definition, Kind, PlanContext, PlanError, Result, chosen, counted, loss};
+use crate::catalogue::{Definition, Kind, PlanContext, PlanError, Result, count_fact, loss, select_objects};
 use crate::cluster::{ClusterError, Verb};
 use crate::objects::text;
 use crate::shorten::cut;
@@ -55,7 +55,7 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
     let mut blast = planner.blast;
     planner.impact.add_to(&mut blast);
     if blast.pods == 0 && !runbook.many {
-        blast.facts.push(counted(&target.kind, 1));
+        blast.facts.push(count_fact(&target.kind, 1));
     }
     blast.facts.extend(assembled.facts);
     let risk = if blast.approval_reason.is_some() { Risk::High } else { runbook.risk };
@@ -147,8 +147,8 @@ impl Planner<'_> {
             self.scope.named(&self.runbook.kind, asked.name.clone(), asked.namespace.clone()).await?;
         let asked = Target { namespace: object.namespace.clone(), ..asked.clone() };
         if self.runbook.many {
-            let all = chosen(cluster, &object).await?;
-            self.blast.facts.push(counted(&object.kind, all.len()));
+            let all = select_objects(cluster, &object).await?;
+            self.blast.facts.push(count_fact(&object.kind, all.len()));
             let named: Vec<ObjectRef> = all.iter().map(reference_of).collect();
             self.scope.bind(&self.runbook.target, Binding::Objects(all.into_iter().zip(named).collect()));
             return Ok(asked);

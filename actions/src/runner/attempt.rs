@@ -1,4 +1,5 @@
-//! One attempt to execute a run: the state that all phases share, and how it reads the cluster.
+//! An `Attempt` is one worker's execution of a run. It holds the state that all phases share, and
+//! reads objects from the cluster with retries.
 
 use super::lease::RunLease;
 use super::worker::Runner;
@@ -18,8 +19,8 @@ use tokio::time::Instant;
 /// Maximum time to wait for a cluster that does not respond.
 /// After that time, the run ends, so that the requester learns about the problem.
 const MAX_CLUSTER_TIMEOUT: Duration = Duration::from_secs(300);
-/// Maximum time to wait for a cluster at the end of a temporary change or a drill.
-/// Such a change must not stay because of an outage (G6).
+/// Maximum time to wait for a cluster while undoing a temporary change or a drill.
+/// The limit is long, because an outage must not leave such a change in place (G6).
 const REQUIRED_UNDO_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 pub(super) struct Attempt<'a> {
@@ -28,17 +29,19 @@ pub(super) struct Attempt<'a> {
     pub claim: &'a Claim,
     /// The cluster, which Petrel calls with its own account. See [`Attempt::cluster_as_requester`].
     pub cluster: Cluster,
-    /// The stored records of all steps, from all attempts.
+    /// The stored records of the run's steps, including those that earlier workers wrote.
     pub records: Vec<StepRecord>,
     /// True after the undo steps have begun.
     pub is_undoing: bool,
     /// True if verification gave up because the cluster did not respond. The change may be good, so
     /// the undo does not wait for the cluster to return.
     pub has_lost_cluster: AtomicBool,
+    /// True while the run has stored Kubernetes warnings, from this worker or an earlier one.
+    pub has_warnings: AtomicBool,
 }
 
 impl<'a> Attempt<'a> {
-    /// Returns the name of the person behind an identity, or else the identity itself.
+    /// Returns the name of the person who owns an identity. Falls back to the identity itself.
     pub async fn name_of(&self, actor: &Actor) -> String {
         let policy = self.runner.policy.current();
         match Box::pin(identity::who(&policy, &self.runner.ledger, actor)).await {
@@ -47,7 +50,7 @@ impl<'a> Attempt<'a> {
         }
     }
 
-    /// Returns the end of a run that somebody cancelled before its first change.
+    /// Returns the exit for a run that somebody cancelled before its first change.
     pub async fn cancelled_before(&self, by: &Actor) -> Exit {
         Exit::Ended(RunOutcome::Cancelled(messages::cancelled_before(&self.name_of(by).await)))
     }
@@ -74,17 +77,18 @@ impl<'a> Attempt<'a> {
         Duration::from_secs(u64::from(self.plan().verify.within_s)).min(MAX_CLUSTER_TIMEOUT)
     }
 
-    /// Returns true while the run removes a temporary change or a drill, which must not stay (G6).
+    /// Returns true while the run undoes a temporary change or a drill. That undo is required (G6).
     pub fn must_undo(&self) -> bool {
         self.is_undoing && (self.is_temporary() || self.plan().is_drill())
     }
 
     /// Returns true if a call that has been failing since `began` should be retried. The undo of a
-    /// temporary change or a drill also retries refusals for a while, because a token rotation can
-    /// cause them.
+    /// temporary change or a drill also retries calls that the cluster refused, for a limited time.
+    /// A token rotation can cause such refusals.
     pub fn may_retry(&self, error: &ClusterError, began: Instant) -> bool {
         let is_refusal = matches!(error, ClusterError::Forbidden { .. } | ClusterError::Invalid { .. });
-        // Count the time of earlier workers too, so that restarts do not delay the call for help.
+        // Include the time that earlier workers spent on the undo step. Otherwise each restart
+        // would delay the report that the undo has failed.
         let pending_undo =
             self.records.iter().find(|one| (one.phase, one.state) == (Phase::Undo, StepState::Intended));
         let pending_for = pending_undo
@@ -94,9 +98,9 @@ impl<'a> Attempt<'a> {
             || is_refusal && self.must_undo() && waited < self.runner.config.retry_refused_undo
     }
 
-    /// Returns the cluster with the requester's permissions, for plans and their steps.
-    /// To read back, verify and undo, Petrel uses its own account.
-    /// Petrel must be able to restore the previous state if the requester has lost the permission.
+    /// Returns a cluster client with the requester's permissions, for planning and making changes.
+    /// Reading back, verification and undo use Petrel's own account instead. They must work even if
+    /// the requester has lost a permission.
     pub fn cluster_as_requester(&self) -> Result<Cluster, ClusterError> {
         identity::cluster_for(&self.request().ask.person, &self.runner.policy.current(), &self.cluster)
     }
@@ -134,7 +138,7 @@ impl<'a> Attempt<'a> {
         Ok(state)
     }
 
-    /// Says in the log and on the card that an undo failed, and that Petrel tries again.
+    /// Reports in the log and on the request's card that an undo failed and will be retried.
     pub async fn report_late_undo(&self, error: &ClusterError) -> Result<()> {
         tracing::warn!(%error, "cannot undo a change yet; trying again");
         let line = format!("Not undone yet. Trying again: {error}");
@@ -147,7 +151,7 @@ impl<'a> Attempt<'a> {
     }
 }
 
-/// The outcome of a step. All except `Conflict` and `Cancelled` are stored.
+/// The result of a step. The runner stores every result except `Conflict` and `Cancelled`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum StepResult {
     Done,
@@ -155,7 +159,7 @@ pub(super) enum StepResult {
     Failed(String),
     /// The change did not happen, because somebody else changed the object first.
     Conflict(String),
-    /// Nobody can find out whether the change happened.
+    /// Petrel cannot determine whether the change happened.
     Unknown(String),
     /// People refused to approve the rest of the plan.
     Denied(String),
@@ -177,7 +181,7 @@ impl StepResult {
     }
 }
 
-/// Why a run undoes its changes. The runner decides by `cause`, and people read `text`.
+/// Why a run undoes its changes. The runner's logic uses only `cause`; `text` is shown to people.
 pub(super) struct UndoReason {
     pub cause: UndoCause,
     pub text: String,
@@ -188,17 +192,23 @@ impl UndoReason {
         UndoReason { cause: UndoCause::Cancelled, text: format!("cancelled by {by}") }
     }
 
-    /// Returns the reason of an undo that an earlier worker began. During an upgrade, that worker
-    /// may have stored only the text.
+    /// Returns the stored reason of an undo that an earlier worker began.
     pub fn stored(cause: Option<UndoCause>, text: Option<&str>) -> UndoReason {
         let text = text.unwrap_or("verification failed");
-        let cause = cause.unwrap_or_else(|| match text {
-            messages::TIME_IS_OVER => UndoCause::TimeIsOver,
-            _ if text.starts_with("cancelled by ") => UndoCause::Cancelled,
-            _ if text.starts_with("verification ") => UndoCause::VerificationFailed,
-            _ => UndoCause::Other,
-        });
-        UndoReason { cause, text: text.into() }
+        UndoReason { cause: cause.unwrap_or_else(|| legacy_undo_cause(text)), text: text.into() }
+    }
+}
+
+/// Derives the cause of an undo from its text, for versions of Petrel that stored only the text.
+///
+/// Remove this function and its test at the first release, and use [`UndoCause::Other`] instead.
+/// Every released version stores `run.undo_cause`.
+fn legacy_undo_cause(text: &str) -> UndoCause {
+    match text {
+        messages::TIME_IS_OVER => UndoCause::TimeIsOver,
+        _ if text.starts_with("cancelled by ") => UndoCause::Cancelled,
+        _ if text.starts_with("verification ") => UndoCause::VerificationFailed,
+        _ => UndoCause::Other,
     }
 }
 
@@ -210,7 +220,6 @@ pub(super) enum ObjectState {
     Unreadable(String),
 }
 
-/// Returns the delays between retries.
 pub(super) fn backoff() -> Backoff {
     Backoff::new(Duration::from_millis(50), Duration::from_secs(2))
 }

@@ -74,7 +74,12 @@ impl<'a> Attempt<'a> {
 
     /// Executes a step for an outside system, such as a host, a service or Helm, and stores the
     /// outcome. The caller must store the intent first.
-    pub async fn outside(&mut self, phase: Phase, index: u32, step: &Step) -> Result<StepResult> {
+    pub async fn execute_external_step(
+        &mut self,
+        phase: Phase,
+        index: u32,
+        step: &Step,
+    ) -> Result<StepResult> {
         match step {
             Step::OnHost { at_once, .. } => Box::pin(self.on_hosts(index, *at_once)).await,
             step => {

@@ -11,7 +11,8 @@ use jiff::Timestamp;
 use ledger::{Claim, Phase, Plan, RunFailure, RunOutcome, Step, StepRecord, StepState, UndoCause, UndoWhen};
 use std::sync::atomic::AtomicBool;
 
-/// Maximum number of attempts. If more are needed, the run probably crashes its workers.
+/// Maximum number of times that workers try to execute one run. A run that needs more attempts
+/// probably crashes its workers.
 const MAX_ATTEMPTS: u32 = 30;
 /// Maximum number of attempts at a run whose cluster is not in the replica's configuration. The
 /// retries give a replica with a newer configuration the chance to take the run.
@@ -25,14 +26,22 @@ pub(super) async fn execute(runner: &Runner, lease: &RunLease, claim: &Claim) ->
             None => format!("no replica of Petrel knows the action {}", claim.plan.action),
         };
         let next = "Petrel's log has the reason. Check the target by hand.";
-        never_continued(&claim.plan, &claim.steps, &why, next)
+        abandoned_outcome(&claim.plan, &claim.steps, &why, next)
     } else {
         match runner.clusters.get(&claim.plan.target.cluster) {
             Ok(cluster) => {
                 let records = claim.steps.clone();
                 let has_lost_cluster = AtomicBool::new(false);
-                let mut attempt =
-                    Attempt { runner, lease, claim, cluster, records, is_undoing: false, has_lost_cluster };
+                let mut attempt = Attempt {
+                    runner,
+                    lease,
+                    claim,
+                    cluster,
+                    records,
+                    is_undoing: false,
+                    has_lost_cluster,
+                    has_warnings: AtomicBool::new(claim.run.warnings.is_some()),
+                };
                 match attempt.execute().await {
                     Ok(ended) => ended,
                     Err(exit) => return exit,
@@ -44,7 +53,7 @@ pub(super) async fn execute(runner: &Runner, lease: &RunLease, claim: &Claim) ->
             }
             Err(error) => {
                 let next = "Add the cluster to the configuration again, or check it by hand.";
-                never_continued(&claim.plan, &claim.steps, &error.to_string(), next)
+                abandoned_outcome(&claim.plan, &claim.steps, &error.to_string(), next)
             }
         }
     };
@@ -58,18 +67,22 @@ pub(super) async fn execute(runner: &Runner, lease: &RunLease, claim: &Claim) ->
 }
 
 impl Attempt<'_> {
-    /// Executes all remaining phases, and returns the result of the run.
+    /// Executes the remaining phases of the run, cleans up, and returns the outcome to store.
     async fn execute(&mut self) -> Result<RunOutcome> {
-        let exit = self.phases().await.unwrap_or_else(|early| early);
-        let Exit::Ended(ended) = exit else { return Err(exit) };
+        let ended = match self.phases().await {
+            Ok(ended) | Err(Exit::Ended(ended)) => ended,
+            Err(exit) => return Err(exit),
+        };
         let ended = Box::pin(self.settle(ended)).await?;
-        // Store the versions before `disown` removes the field manager that identifies this change.
+        // Store the versions of changed objects before `disown` removes Petrel's field manager. The
+        // field manager shows which request made the change.
         Box::pin(self.store_unwatched_versions()).await;
         self.disown(&ended).await?;
         Ok(ended)
     }
 
-    /// Stores the configuration of changed objects that no watcher sees, such as Secrets.
+    /// Stores the new versions of changed objects whose kind no cluster watcher covers, such as
+    /// Secrets.
     async fn store_unwatched_versions(&self) {
         let cluster = &self.cluster;
         let done = self.records.iter().filter(|record| record.state == StepState::Done);
@@ -87,16 +100,17 @@ impl Attempt<'_> {
         }
     }
 
-    /// Acts, verifies and undoes. An error is an early exit, for example after a lost lease.
-    async fn phases(&mut self) -> Result<Exit> {
+    /// Executes the plan's steps, verifies them, and undoes them if necessary. Returns the outcome
+    /// of the run. `Err` is an early exit, for example after a lost lease or an expired approval.
+    async fn phases(&mut self) -> Result<RunOutcome> {
         let run = &self.claim.run;
         // Check the stored phase against the records of the steps, because only the records are
         // signed (G10).
         if !matches!(run.phase, Phase::Act | Phase::Undo) && !self.has_acted() {
             let so_far = messages::so_far(self.plan(), &self.records);
-            return Ok(Exit::Ended(RunOutcome::Failed(format!(
+            return Ok(RunOutcome::Failed(format!(
                 "somebody changed this run directly in the database. {so_far}"
-            ))));
+            )));
         }
         if self.plan().steps.is_empty() {
             Box::pin(self.before_result()).await?;
@@ -115,10 +129,10 @@ impl Attempt<'_> {
         }
     }
 
-    /// Verifies the changes. Undoes them if they did not help, or if they must not stay.
-    async fn verify_and_undo_if_needed(&mut self) -> Result<Exit> {
+    /// Verifies the run's changes. Undoes them if verification fails, or if they are temporary.
+    async fn verify_and_undo_if_needed(&mut self) -> Result<RunOutcome> {
         let reason = match Box::pin(self.verify()).await? {
-            // Somebody may have ended the temporary change early.
+            // Cancelling a temporary change only ends it early, so that counts as its normal end.
             VerifyOutcome::Holds | VerifyOutcome::Cancelled(_) if self.is_temporary() => {
                 UndoReason { cause: UndoCause::TimeIsOver, text: messages::TIME_IS_OVER.into() }
             }
@@ -127,9 +141,9 @@ impl Attempt<'_> {
                 cause: UndoCause::VerificationFailed,
                 text: messages::not_verified(self.plan(), why),
             },
-            VerifyOutcome::Unknown(why) => return Ok(Exit::Ended(RunOutcome::Unknown(why))),
+            VerifyOutcome::Unknown(why) => return Ok(RunOutcome::Unknown(why)),
             VerifyOutcome::Reverted(tool) if self.plan().undoable(&self.records).len() <= 1 => {
-                return Ok(Exit::Ended(RunOutcome::Failed(messages::reverted(tool))));
+                return Ok(RunOutcome::Failed(messages::reverted(tool)));
             }
             VerifyOutcome::Reverted(tool) => {
                 UndoReason { cause: UndoCause::Other, text: messages::reverted(tool) }
@@ -141,15 +155,15 @@ impl Attempt<'_> {
             VerifyOutcome::Cancelled(by) => {
                 let by = self.name_of(&by).await;
                 let note = messages::cancelled_in_verify(&by, self.plan(), &self.records);
-                return Ok(Exit::Ended(RunOutcome::Cancelled(note)));
+                return Ok(RunOutcome::Cancelled(note));
             }
         };
         Box::pin(self.undo(reason)).await
     }
 }
 
-/// Returns the result of a run that cannot be continued.
-fn never_continued(plan: &Plan, records: &[StepRecord], why: &str, next: &str) -> RunOutcome {
+/// Returns the outcome of a run that no worker can continue. `next` tells people what to do.
+fn abandoned_outcome(plan: &Plan, records: &[StepRecord], why: &str, next: &str) -> RunOutcome {
     match records.is_empty() {
         true => RunOutcome::Failed(messages::nothing_done(why, next)),
         false => {
@@ -187,9 +201,9 @@ mod tests {
             intended_at: ledger::testing::NOW,
             ended_at: None,
         }];
-        assert!(matches!(never_continued(&plan, &done, "why", "next"), RunOutcome::Unknown(_)));
+        assert!(matches!(abandoned_outcome(&plan, &done, "why", "next"), RunOutcome::Unknown(_)));
         plan.flow.undo = UndoWhen::Always;
-        let ended = never_continued(&plan, &done, "why", "next");
+        let ended = abandoned_outcome(&plan, &done, "why", "next");
         assert!(matches!(ended, RunOutcome::FailedWith(RunFailure::UndoFailed, _)));
     }
 }

@@ -63,7 +63,8 @@ impl Attempt<'_> {
                 }
                 Ok(Recheck::Differs(plan)) => {
                     let intended = intended.then_some(index);
-                    return Err(Box::pin(self.replan(&plan, intended, now)).await?);
+                    Box::pin(self.replan(&plan, intended, now)).await?;
+                    return Err(Exit::Replanned);
                 }
                 Ok(Recheck::Newer) => {
                     tracing::warn!("a newer version of Petrel knows this action; leaving the run to it");
@@ -197,7 +198,7 @@ impl Attempt<'_> {
 
     /// Replaces a plan that became outdated before the run's first change, and asks people again
     /// (G3). `intended` is the index of a step that the run has already begun.
-    async fn replan(&mut self, plan: &Plan, intended: Option<u32>, now: Timestamp) -> Result<Exit> {
+    async fn replan(&mut self, plan: &Plan, intended: Option<u32>, now: Timestamp) -> Result<()> {
         let (ledger, fence, request) = (&self.runner.ledger, self.lease.fence(), self.request());
         if let Some(index) = intended {
             let outcome = StepOutcome::because("someone else changed the target after the approval");
@@ -206,12 +207,13 @@ impl Attempt<'_> {
         // At a planned start, do not replace the plan. Nobody may be there to check it.
         if request.ask.not_before.is_some() {
             let why = "the cluster has changed since the approval, and the plan would be different now";
-            return Ok(Exit::Ended(RunOutcome::Failed(messages::nothing_done(why, messages::REQUEST_AGAIN))));
+            let note = messages::nothing_done(why, messages::REQUEST_AGAIN);
+            return Err(Exit::Ended(RunOutcome::Failed(note)));
         }
         let ask = &request.ask;
         let masked = catalogue::masked_plan(plan, ledger.keys());
         let policy = self.runner.policy.current();
-        let count = || ledger.activity(&ask.person, &ask.action, &ask.target, policy.counted(), now);
+        let count = || ledger.activity(&ask.person, &ask.action, &ask.target, policy.needed_counts(), now);
         let activity = without(self.lease.write(count).await?, request, now);
         let (version, cluster_labels) = (policy.version(), self.cluster.labels());
         let who = self.lease.write(|| identity::who(&policy, ledger, &ask.actor)).await?;
@@ -243,9 +245,9 @@ impl Attempt<'_> {
             let replan = Replan { plan, masked: &masked, decision: &decision, policy: version };
             let outcome = self.lease.write(|| ledger.replan(fence, replan, &limits, now)).await?;
             match outcome {
-                ReplanOutcome::Stored(_) => return Ok(Exit::Replanned),
+                ReplanOutcome::Stored(_) => return Ok(()),
                 ReplanOutcome::Cancelled(by) => {
-                    return Ok(self.cancelled_before(&by).await);
+                    return Err(self.cancelled_before(&by).await);
                 }
                 // Other requests have reached the concurrency limit since the counts were read.
                 // Store the new plan as refused. That write cannot hit the limit again.

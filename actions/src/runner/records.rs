@@ -1,4 +1,5 @@
-//! The records of a run's steps: what each step intended, and how it ended.
+//! Stores a record for each step of a run: the intent before the step, and the outcome after it.
+//! After a crash, the next worker continues from these records.
 
 use super::attempt::{Attempt, StepResult};
 use crate::runner::effect;
@@ -9,9 +10,9 @@ use ledger::{Phase, Step, StepRecord, StepState};
 use serde_json::Value;
 
 impl Attempt<'_> {
-    /// Stores the intent of a step, and returns the stored time.
+    /// Records that a step is about to start. Returns the start time that the record contains.
     pub async fn intend(&mut self, phase: Phase, index: u32, intent: &Intent) -> Result<Timestamp> {
-        let intent = serde_json::to_value(intent).unwrap_or_default();
+        let intent = serde_json::to_value(intent).expect("an intent is valid JSON");
         let (ledger, fence, now) = (&self.runner.ledger, self.lease.fence(), now());
         self.lease.write(|| ledger.intend_step(fence, phase, index, &intent, now)).await?;
         let (state, outcome, ended_at) = (StepState::Intended, None, None);
@@ -60,7 +61,7 @@ impl Attempt<'_> {
         state: StepState,
         outcome: &StepOutcome,
     ) -> Result<()> {
-        let outcome = serde_json::to_value(outcome).unwrap_or_default();
+        let outcome = serde_json::to_value(outcome).expect("an outcome is valid JSON");
         let (ledger, fence, now) = (&self.runner.ledger, self.lease.fence(), now());
         self.lease.write(|| ledger.finish_step(fence, phase, index, state, &outcome, now)).await?;
         let mut records = self.records.iter_mut();
@@ -70,9 +71,9 @@ impl Attempt<'_> {
         Ok(())
     }
 
-    /// Stores that a step ended before its change was sent.
+    /// Records the end of a step whose change Petrel never sent, such as a skipped step.
     pub async fn end_untried(&mut self, index: u32, state: StepState, why: &str) -> Result<()> {
-        let outcome = serde_json::to_value(StepOutcome::because(why)).unwrap_or_default();
+        let outcome = serde_json::to_value(StepOutcome::because(why)).expect("an outcome is valid JSON");
         let (ledger, fence, now) = (&self.runner.ledger, self.lease.fence(), now());
         self.lease.write(|| ledger.end_untried_step(fence, index, state, &outcome, now)).await?;
         let (intent, outcome, ended_at) = (Value::Null, Some(outcome), Some(now));
@@ -113,7 +114,7 @@ impl Attempt<'_> {
     }
 }
 
-/// Returns why an earlier worker could not complete a step.
+/// Returns the reason for a failure from the step's record, or a general text if it has none.
 pub(super) fn recorded_why(record: Option<&StepRecord>) -> String {
     let why = record.and_then(|record| StepOutcome::of(record)?.why);
     why.unwrap_or_else(|| "an earlier worker stopped at this step".into())

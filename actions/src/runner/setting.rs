@@ -67,11 +67,13 @@ impl Attempt<'_> {
         let result = match record.map(|record| record.state) {
             Some(StepState::Done | StepState::Skipped) => StepResult::Done,
             Some(StepState::Failed) => StepResult::Failed(recorded_why(record)),
-            Some(StepState::Intended) => Box::pin(self.outside(Phase::Undo, index, &known)).await?,
+            Some(StepState::Intended) => {
+                Box::pin(self.execute_external_step(Phase::Undo, index, &known)).await?
+            }
             Some(StepState::Unknown) => match self.chosen(Phase::Undo, index) {
                 Some(given) if given.choice == RunChoice::Undo => {
                     self.intend_outside(Phase::Undo, index).await?;
-                    Box::pin(self.outside(Phase::Undo, index, &known)).await?
+                    Box::pin(self.execute_external_step(Phase::Undo, index, &known)).await?
                 }
                 Some(given) => {
                     let why = messages::chosen(&format!("{what} was left out"), &given);
@@ -85,7 +87,7 @@ impl Attempt<'_> {
                 Setting::Ours => {
                     self.begin_undo(reason, begun).await?;
                     self.intend_outside(Phase::Undo, index).await?;
-                    Box::pin(self.outside(Phase::Undo, index, &known)).await?
+                    Box::pin(self.execute_external_step(Phase::Undo, index, &known)).await?
                 }
                 Setting::Old => {
                     let why = format!("the service already has the values that \"{what}\" would set");

@@ -124,7 +124,9 @@ impl Attempt<'_> {
             Step::Wait { conditions, within_s } => {
                 Box::pin(self.wait_in_cleanup(index, conditions, *within_s)).await?
             }
-            step if step.is_outside() => Box::pin(self.outside(Phase::Stop, index, step)).await?,
+            step if step.is_outside() => {
+                Box::pin(self.execute_external_step(Phase::Stop, index, step)).await?
+            }
             step if is_begun => Box::pin(self.rescue(Phase::Stop, index, step)).await?,
             step => Box::pin(self.clean_up_object(index, step)).await?,
         };

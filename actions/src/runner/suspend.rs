@@ -5,7 +5,7 @@ use super::step::RESCUE_WITHIN;
 use crate::cluster::ClusterError;
 use crate::gitops;
 use crate::runner::attempt::{Attempt, ObjectState, StepResult, backoff, is_transient};
-use crate::runner::lease::{Exit, Result};
+use crate::runner::lease::Result;
 use crate::runner::messages;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{ObjectRef, PatchKind, Phase, RunOutcome, RunWait};
@@ -70,8 +70,8 @@ impl Attempt<'_> {
     /// Ends a verified run.
     /// If a GitOps tool may still revert the change, the run waits for the tool's next sync.
     /// The run has no worker while it waits.
-    pub async fn verified(&self) -> Result<Exit> {
-        let done = Ok(Exit::Ended(self.succeeded().await));
+    pub async fn verified(&self) -> Result<RunOutcome> {
+        let done = Ok(self.succeeded().await);
         let (Some(seconds), Some(changed_at), false) =
             (self.plan().blast.reverted_in_s, self.last_change(), self.plan().is_drill())
         else {
@@ -90,7 +90,7 @@ impl Attempt<'_> {
     }
 
     /// Checks whether the change still exists after the next sync. Returns the result of the run.
-    pub async fn verify_again(&self) -> Result<Exit> {
+    pub async fn verify_again(&self) -> Result<RunOutcome> {
         for step in &self.plan().steps {
             let Some(object) = step.object() else { continue };
             let ended = match self.read(step).await? {
@@ -103,9 +103,9 @@ impl Attempt<'_> {
                     "the change was verified, but it is unknown whether it was reverted since: {why}"
                 )),
             };
-            return Ok(Exit::Ended(ended));
+            return Ok(ended);
         }
-        Ok(Exit::Ended(self.succeeded().await))
+        Ok(self.succeeded().await)
     }
 
     async fn succeeded(&self) -> RunOutcome {

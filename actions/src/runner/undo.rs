@@ -8,7 +8,7 @@ use crate::gitops;
 use crate::objects::{WORKLOADS, pods_of, text};
 use crate::runner::attempt::{Attempt, ObjectState, StepResult, UndoReason, backoff};
 use crate::runner::effect::StepOutcome;
-use crate::runner::lease::{Exit, Result};
+use crate::runner::lease::Result;
 use crate::runner::{effect, messages};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Condition, ObjectRef, Phase, RunFailure, RunOutcome, Step, StepState, UndoCause};
@@ -63,7 +63,7 @@ impl Attempt<'_> {
     /// Undoes the changes of this run, and returns the result of the run.
     /// If one undo step is not possible, the others still run.
     #[tracing::instrument(level = "debug", skip_all)]
-    pub async fn undo(&mut self, reason: UndoReason) -> Result<Exit> {
+    pub async fn undo(&mut self, reason: UndoReason) -> Result<RunOutcome> {
         // If a cancellation caused this undo, it must not also stop the verification of the undo.
         let may_cancel = self.lease.cancelled().is_none();
         // Detect the planned end of a temporary change, where having nothing to undo is a success.
@@ -76,23 +76,23 @@ impl Attempt<'_> {
         self.is_undoing = true;
         self.undo_all(&reason, &mut results).await?;
         if let Some(ended) = self.incomplete_undo(&reason, &results, on_time) {
-            return Ok(Exit::Ended(ended));
+            return Ok(ended);
         }
         let trouble = self.verify_undo(&results.done, may_cancel).await?;
         if let Some(why) = Box::pin(self.pods_with_change(&results.done)).await? {
             let note = format!("{}. {NOT_UNDONE}: {why}.", messages::plain(&reason.text));
-            return Ok(Exit::Ended(RunOutcome::FailedWith(RunFailure::UndoFailed, note)));
+            return Ok(RunOutcome::FailedWith(RunFailure::UndoFailed, note));
         }
         let (plan, is_healthy) = (self.plan(), trouble.is_none());
         // A drill that nobody repairs fails its verification, which is a normal end.
         let is_unverified = reason.cause == UndoCause::VerificationFailed && !plan.is_drill();
         let note = messages::rolled_back(plan, reason.cause, &reason.text, trouble);
-        Ok(Exit::Ended(match (is_unverified, is_healthy) {
+        Ok(match (is_unverified, is_healthy) {
             (_, true) if on_time => RunOutcome::Succeeded,
             (true, true) => RunOutcome::FailedWith(RunFailure::UnverifiedUndone, note),
             (true, false) => RunOutcome::FailedWith(RunFailure::UnverifiedUnhealthy, note),
             (false, _) => RunOutcome::RolledBack(note),
-        }))
+        })
     }
 
     /// Executes the undo steps of all changes that this run has made. Collects their results in
@@ -238,7 +238,7 @@ impl Attempt<'_> {
         let result = match record.map(|record| record.state) {
             Some(StepState::Done | StepState::Skipped) => StepResult::Done,
             Some(StepState::Intended) if step.is_outside() => {
-                Box::pin(self.outside(Phase::Undo, index, step)).await?
+                Box::pin(self.execute_external_step(Phase::Undo, index, step)).await?
             }
             Some(StepState::Intended) => Box::pin(self.rescue(Phase::Undo, index, step)).await?,
             // An earlier worker crashed after it stored the outcome, and before the run ended.
@@ -249,7 +249,7 @@ impl Attempt<'_> {
             None if step.is_outside() => {
                 self.begin_undo(reason, begun).await?;
                 self.intend_outside(Phase::Undo, index).await?;
-                Box::pin(self.outside(Phase::Undo, index, step)).await?
+                Box::pin(self.execute_external_step(Phase::Undo, index, step)).await?
             }
             None => return self.restore_object(index, step, reason, begun).await,
         };

@@ -80,7 +80,9 @@ impl Attempt<'_> {
             give_up = give_up.filter(|_| !left.is_positive());
             let (line, failed) = match (found, left.is_positive()) {
                 (ConditionState::Holds, _) => {
-                    if !warnings.is_empty() {
+                    // A successful undo keeps the stored Kubernetes warnings, because they explain
+                    // why the change failed.
+                    if !self.is_undoing && self.has_warnings.swap(false, Relaxed) {
                         let (ledger, fence) = (&self.runner.ledger, self.lease.fence());
                         self.lease.write(|| ledger.store_warnings(fence, None, "")).await?;
                     }
@@ -141,6 +143,7 @@ impl Attempt<'_> {
         if !found.is_empty() && found != *stored {
             let (ledger, fence) = (&self.runner.ledger, self.lease.fence());
             self.lease.write(|| ledger.store_warnings(fence, about.namespace.as_deref(), &found)).await?;
+            self.has_warnings.store(true, Relaxed);
             *stored = found;
         }
         Ok(())

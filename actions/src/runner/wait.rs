@@ -23,7 +23,7 @@ impl Attempt<'_> {
     /// outcome. The caller must store the intent first.
     pub async fn resume(&mut self, index: u32, step: &Step) -> Result<StepResult> {
         if step.is_outside() {
-            return Box::pin(self.outside(Phase::Act, index, step)).await;
+            return Box::pin(self.execute_external_step(Phase::Act, index, step)).await;
         }
         let since = self.record(Phase::Act, index).map_or_else(Timestamp::now, |record| record.intended_at);
         let (result, note) = match step {

@@ -169,7 +169,7 @@ fn problem(object: &Value, kind: ProblemKind, part: &str, message: &str, since: 
     let name = text(object, "/metadata/name");
     let home = match kind.is_of_node() {
         true => PodPlacement { workload: None, node: Some(name.to_string()) },
-        false => owner::home(object),
+        false => owner::placement(object),
     };
     let key = ProblemKey {
         kind,

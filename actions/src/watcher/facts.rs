@@ -43,7 +43,7 @@ pub(super) fn known(cluster: &str, kind: &str, object: &Value) -> Option<KnownOb
 
 /// Returns the topmost owner of an object, such as the Deployment or the CronJob of a pod.
 fn owner_of(kind: &str, object: &Value) -> Option<String> {
-    let workload = if kind == "Pod" { owner::home(object).workload } else { None };
+    let workload = if kind == "Pod" { owner::placement(object).workload } else { None };
     let (kind, name) = workload.or_else(|| {
         let owner = controller(object)?;
         Some((owner["kind"].as_str()?.into(), owner["name"].as_str()?.into()))

@@ -121,6 +121,8 @@ fn a_reason_for_one_object_is_also_needed_for_a_list() {
     let mut case = Case::new("console:ann", "drain");
     case.ask.target = Target::new("lab", None, "Node", "n1,n2");
     assert_eq!(case.short(&policy), "refuse by why");
+    let case = case.why("...");
+    assert_eq!(case.short(&policy), "refuse by why", "the placeholder in the refusal is no reason");
     assert_eq!(case.why("repair").short(&policy), "allow by rest");
 }
 

@@ -154,7 +154,7 @@ async fn a_rollback_skips_an_undone_attempt_also_after_later_changes() {
     let run = async |line: &str| env.ends(env.ask(line).await, RequestState::Succeeded).await;
     run("set-image deploy/checkout app=shop/app:2").await;
     let temporary = env.ask("set-image deploy/checkout app=shop/app:debug --for 1h").await;
-    super::steps::paused(&env, temporary).await;
+    super::plans::paused(&env, temporary).await;
     run("scale deploy/checkout 3").await;
     run("restart deploy/checkout").await;
     env.cancel(temporary).await;
@@ -171,7 +171,7 @@ async fn a_rollback_returns_to_a_release_from_the_time_of_a_temporary_change_wit
     let _runner = env.runner("w1").await;
     let run = async |line: &str| env.ends(env.ask(line).await, RequestState::Succeeded).await;
     let temporary = env.ask("set-resources deploy/checkout --limits cpu=7 --for 1h").await;
-    super::steps::paused(&env, temporary).await;
+    super::plans::paused(&env, temporary).await;
     run("set-image deploy/checkout app=shop/app:2").await;
     run("set-image deploy/checkout app=shop/app:3").await;
     env.cancel(temporary).await;
@@ -201,7 +201,7 @@ async fn a_temporary_change_of_lists_is_undone_also_if_the_cluster_stored_other_
     let before = pod();
     let _runner = env.runner("w1").await;
     let undone_after_restart = async |temporary: ledger::RequestId| {
-        super::steps::paused(&env, temporary).await;
+        super::plans::paused(&env, temporary).await;
         assert_ne!(pod(), before);
         env.ends(env.ask("restart deploy/checkout").await, RequestState::Succeeded).await;
         env.cancel(temporary).await;
@@ -225,7 +225,7 @@ async fn a_temporary_change_that_partly_remains_ends_as_unknown() {
     env.deployment("checkout", 1).await;
     let _runner = env.runner("w1").await;
     let temporary = env.ask("set-resources deploy/checkout --limits cpu=2,memory=3Gi --for 1h").await;
-    super::steps::paused(&env, temporary).await;
+    super::plans::paused(&env, temporary).await;
     env.ends(env.ask("set-resources deploy/checkout --limits cpu=3").await, RequestState::Succeeded).await;
     env.cancel(temporary).await;
     let note = env.ends(temporary, RequestState::Unknown).await;
@@ -244,7 +244,7 @@ async fn the_end_of_a_temporary_change_keeps_a_label_that_somebody_has_overwritt
         }
     };
     let temporary = env.ask_with("set-image deploy/checkout app=shop/app:debug --for 1h", label).await;
-    super::steps::paused(&env, temporary).await;
+    super::plans::paused(&env, temporary).await;
     let checkout = || env.get("Deployment", "checkout").expect("the Deployment");
     let mut changed = checkout();
     changed["metadata"]["labels"]["debug"] = json!("theirs");
@@ -261,7 +261,7 @@ async fn a_temporary_image_that_stays_in_paused_pods_or_in_a_new_object_ends_as_
     for (name, why) in [("paused", "is paused"), ("replaced", "again, with the temporary values")] {
         env.deployment(name, 1).await;
         let temporary = env.ask(&format!("set-image deploy/{name} app=shop/app:debug --for 1h")).await;
-        super::steps::paused(&env, temporary).await;
+        super::plans::paused(&env, temporary).await;
         if name == "paused" {
             env.ends(env.ask("pause deploy/paused").await, RequestState::Succeeded).await;
         } else {

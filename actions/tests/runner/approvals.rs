@@ -1,7 +1,7 @@
 //! Tests how people approve the remaining steps of a started run.
 
 use super::environment::eventually;
-use super::steps::{all_replicas, answer, approve, ask, asked, environment, replicas, scale};
+use super::plans::{all_replicas, answer, approve, ask, asked, environment, replicas, scale};
 use actions::gate::Ballot;
 use jiff::Timestamp;
 use ledger::{

@@ -1,7 +1,7 @@
 //! Tests how nodes are drained.
 
 use super::environment::{CLUSTER, Environment, NAMESPACE, WEBHOOK, broken_webhook, deployment, eventually};
-use super::steps::{answer, asked};
+use super::plans::{answer, asked};
 use ledger::{ObjectRef, RequestState, RunChoice};
 use practice::PracticeConfig;
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! Tests changes of objects that Argo CD, Flux or Helm manage.
 
 use super::environment::{Environment, NAMESPACE, deployment, eventually};
-use super::steps::writes;
+use super::plans::writes;
 use actions::gate::{Explanation, SubmitOutcome};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::Deployment;

@@ -22,6 +22,7 @@ mod impersonate;
 mod nodes;
 mod outside;
 mod planned;
+mod plans;
 mod release;
 mod release_failure;
 mod rollout;

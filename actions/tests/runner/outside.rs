@@ -2,8 +2,7 @@
 
 use super::{
     environment::{Environment, NAMESPACE, Working, eventually},
-    steps,
-    steps::{answer, asked, replicas},
+    plans::{self, answer, asked, replicas},
 };
 use crate::{
     environment::{all_rights, with_rights},
@@ -110,12 +109,12 @@ async fn a_put_without_an_answer_is_sent_again() {
 
 #[tokio::test]
 async fn a_call_whose_body_has_no_value_fails_at_once() {
-    let env = steps::environment("outside_no_value").await;
+    let env = plans::environment("outside_no_value").await;
     let missing = Formula::Field(Box::new(replicas("cart")), Box::new(Formula::Value("missing".into())));
     let body = json!({"count": placeholder(&missing)});
     let address = Formula::Value("es/_cluster/settings".into());
     let call = Step::Http { method: "PUT".into(), address, body, answer: None };
-    let id = steps::ask(&env, vec![call], Flow::default()).await;
+    let id = plans::ask(&env, vec![call], Flow::default()).await;
     let _runner = env.runner("w1").await;
     let asked = asked(&env, id).await;
     assert!(matches!(&asked.asks, QuestionKind::Failure { why } if why.contains("missing")), "{asked:?}");

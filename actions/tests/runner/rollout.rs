@@ -39,7 +39,7 @@ async fn a_rollback_of_a_statefulset_to_a_temporary_image_needs_approval_or_its_
     env.practice.settled().await;
     let _runner = env.runner("w1").await;
     let temporary = env.ask("set-image sts/db app=shop/db:2 --for 1h").await;
-    super::steps::paused(&env, temporary).await;
+    super::plans::paused(&env, temporary).await;
     env.ends(env.ask("restart sts/db").await, RequestState::Succeeded).await;
     env.cancel(temporary).await;
     env.ends(temporary, RequestState::Succeeded).await;
@@ -58,7 +58,7 @@ async fn a_temporary_change_that_stays_in_a_pod_with_updates_on_delete_ends_as_u
     env.practice.settled().await;
     let _runner = env.runner("w1").await;
     let id = env.ask("set-image sts/db app=shop/db:debug --for 1h").await;
-    super::steps::paused(&env, id).await;
+    super::plans::paused(&env, id).await;
     env.practice.delete("v1", "Pod", Some(NAMESPACE), "db-0");
     env.practice.settled().await;
     env.cancel(id).await;

@@ -74,7 +74,7 @@ async fn a_cleanup_never_makes_the_first_change() {
     env.deployment("checkout", 2).await;
     let id = env.ask("grow-later deploy/checkout").await;
     let _runner = env.runner("w1").await;
-    super::steps::paused(&env, id).await;
+    super::plans::paused(&env, id).await;
     env.cancel(id).await;
     env.ends(id, RequestState::Cancelled).await;
     assert_eq!(env.replicas("checkout"), 2);

@@ -1,7 +1,7 @@
 //! Tests temporary changes, which a run undoes at its end.
 
 use super::environment::{NAMESPACE, eventually};
-use super::steps::{all_replicas, ask, environment, has_replicas, paused, scale, wait};
+use super::plans::{all_replicas, ask, environment, has_replicas, paused, scale, wait};
 use ledger::{Flow, RequestState, UndoWhen};
 
 #[tokio::test]

@@ -339,3 +339,17 @@ async fn a_pod_that_the_quota_refuses_is_named_as_the_cause() {
     assert!(run.warnings.unwrap().contains(cause), "the undo keeps the warnings");
     assert_eq!(run.warnings_namespace.as_deref(), Some(NAMESPACE));
 }
+
+#[tokio::test]
+async fn a_verified_run_removes_the_warnings_that_an_earlier_worker_stored() {
+    let env = Environment::new("runner_stale_warnings").await;
+    env.deployment("checkout", 2).await;
+    let id = env.ask("scale deploy/checkout 1").await;
+    let (ledger, lease) = (env.gate().ledger, std::time::Duration::from_secs(3600));
+    let claims = ledger.claim_runs("w1", lease, 1, jiff::Timestamp::now()).await.unwrap();
+    ledger.store_warnings(&claims[0].fence, Some(NAMESPACE), "FailedCreate").await.unwrap();
+    ledger.release_run(&claims[0].fence).await.unwrap();
+    let _second = env.runner("w2").await;
+    env.ends(id, RequestState::Succeeded).await;
+    assert_eq!(env.view(id).await.run.unwrap().warnings, None);
+}

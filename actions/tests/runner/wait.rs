@@ -1,7 +1,7 @@
 //! Tests runs that wait for a condition or for some time.
 
 use super::environment::{Environment, deployment, eventually};
-use super::steps::{SCALE, all_replicas, answer, ask, asked, environment, has_replicas, paused, scale, wait};
+use super::plans::{SCALE, all_replicas, answer, ask, asked, environment, has_replicas, paused, scale, wait};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     APPROVAL_LASTS_S, Condition, CountSelection, Flow, MaskedPlanWithDigest, Phase, Plan, PolledConditions,

@@ -1,6 +1,7 @@
 //! A guard lists the permissions that a person needs to read a card, a typed line or a picture.
 //! Petrel stores the guard with the item, and [`crate::access`] checks it for every reader.
 
+use super::permission;
 use actions::catalogue;
 use actions::policy::{Access, CLUSTERS, Scope};
 use ledger::incident::Group;
@@ -100,7 +101,7 @@ impl Guard {
     /// Guards the stored configuration of an object: its versions, drift, owner and timeline.
     pub fn configuration(target: &Target) -> Guard {
         let describe = Access::describe(target);
-        let get = Access { query: "get".into(), ..describe.clone() };
+        let get = Access { query: permission::GET.into(), ..describe.clone() };
         Guard { needs: vec![describe, get], ..Guard::default() }
     }
 
@@ -151,7 +152,7 @@ impl Guard {
 }
 
 pub fn requests(cluster: &str) -> Access {
-    Access { query: "describe".into(), cluster: cluster.into(), scope: Scope::AllNamespaces }
+    Access { query: permission::DESCRIBE.into(), cluster: cluster.into(), scope: Scope::AllNamespaces }
 }
 
 /// Returns the permission to read a request on an incident's card. A request that covers several
@@ -195,7 +196,7 @@ pub fn incident(group: &Group) -> Access {
 
 /// The permission to read the log lines of an incident.
 pub fn incident_log(group: &Group) -> Access {
-    Access { query: "logs".into(), ..incident(group) }
+    Access { query: permission::LOGS.into(), ..incident(group) }
 }
 
 #[cfg(test)]

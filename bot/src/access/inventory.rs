@@ -2,6 +2,7 @@
 //! object. In clusters with `impersonate = true`, their own Kubernetes rights must let them list
 //! it.
 
+use super::permission;
 use crate::{
     app::App,
     cards::{Card, draw},
@@ -26,7 +27,7 @@ const CURRENT: SignedDuration = SignedDuration::from_mins(1);
 /// The query that policy must allow before a person sees an object in lists.
 pub fn access(object: &KnownObject) -> Access {
     let scope = Scope::of_object(&object.kind, object.namespace.as_deref(), &object.name);
-    Access { query: "get".into(), cluster: object.cluster.clone(), scope }
+    Access { query: permission::GET.into(), cluster: object.cluster.clone(), scope }
 }
 
 impl App {
@@ -67,7 +68,8 @@ impl App {
     /// Whether `who` may see all objects of a cluster. Always false for a cluster with
     /// impersonation, whose RBAC can hide objects.
     pub fn sees_all(&self, who: &Principal, cluster: &str, now: Timestamp) -> bool {
-        let access = Access { query: "get".into(), cluster: cluster.into(), scope: Scope::AllNamespaces };
+        let access =
+            Access { query: permission::GET.into(), cluster: cluster.into(), scope: Scope::AllNamespaces };
         self.may_query(who, &access, now).is_ok()
             && self.clusters.get(cluster).is_ok_and(|cluster| !cluster.impersonates())
     }
@@ -83,7 +85,7 @@ impl App {
         now: Timestamp,
     ) -> bool {
         let scope = Scope::of_object(kind, namespace, name);
-        let access = Access { query: "get".into(), cluster: cluster.into(), scope };
+        let access = Access { query: permission::GET.into(), cluster: cluster.into(), scope };
         if self.may_query(who, &access, now).is_err() {
             return false;
         }

@@ -6,6 +6,7 @@ pub mod guard;
 pub mod inventory;
 pub mod needs;
 mod objectives;
+pub mod permission;
 
 pub use guard::{Guard, GuardedPart};
 
@@ -58,7 +59,9 @@ impl App {
             self.may_query(who, &access, now).is_ok()
         };
         let clusters = self.clusters.all();
-        clusters.iter().all(|cluster| may(cluster.name(), "describe") && may(cluster.name(), "events"))
+        clusters.iter().all(|cluster| {
+            may(cluster.name(), permission::DESCRIBE) && may(cluster.name(), permission::EVENTS)
+        })
     }
 
     /// Whether everybody in a chat room may read a guarded text. The readers are the members of the
@@ -111,7 +114,7 @@ impl App {
             })
         };
         // Petrel checks commands and links when people use them.
-        let Some(action) = ButtonAction::of(button) else { return true };
+        let Some(action) = ButtonAction::named(button) else { return true };
         match action {
             // The requester may not vote, except if a running request asks for approval without
             // naming approvers.

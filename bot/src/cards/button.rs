@@ -62,63 +62,31 @@ pub enum ButtonStyle {
     Plain,
 }
 
-/// The action that a click triggers if the button has neither a command nor a link.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ButtonAction {
-    Approve,
-    Deny,
-    Cancel,
-    Retry,
-    Skip,
-    Undo,
-    PullRequest,
-    Details,
-    TakeOver,
-    HandBack,
-    Silence,
-    AcceptDrift,
-    Restore,
+ledger::names! {
+    /// The action that a click triggers if the button has neither a command nor a link. The name of
+    /// an action is the id of its button. Ids never change, because posted cards contain them.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+    pub enum ButtonAction {
+        Approve = "approve",
+        Deny = "deny",
+        Cancel = "cancel",
+        Retry = "retry",
+        Skip = "skip",
+        Undo = "undo",
+        PullRequest = "pull-request",
+        Details = "details",
+        TakeOver = "take",
+        HandBack = "give-back",
+        Silence = "silence",
+        AcceptDrift = "drift-accept",
+        Restore = "restore",
+    }
 }
 
 impl ButtonAction {
-    const ALL: [ButtonAction; 13] = [
-        ButtonAction::Approve,
-        ButtonAction::Deny,
-        ButtonAction::Cancel,
-        ButtonAction::Retry,
-        ButtonAction::Skip,
-        ButtonAction::Undo,
-        ButtonAction::PullRequest,
-        ButtonAction::Details,
-        ButtonAction::TakeOver,
-        ButtonAction::HandBack,
-        ButtonAction::Silence,
-        ButtonAction::AcceptDrift,
-        ButtonAction::Restore,
-    ];
-
-    /// Returns the id of the action's button. Ids never change, because posted cards contain them.
+    /// Returns the id of the action's button.
     pub fn id(self) -> &'static str {
-        match self {
-            ButtonAction::Approve => "approve",
-            ButtonAction::Deny => "deny",
-            ButtonAction::Cancel => "cancel",
-            ButtonAction::Retry => "retry",
-            ButtonAction::Skip => "skip",
-            ButtonAction::Undo => "undo",
-            ButtonAction::PullRequest => "pull-request",
-            ButtonAction::Details => "details",
-            ButtonAction::TakeOver => "take",
-            ButtonAction::HandBack => "give-back",
-            ButtonAction::Silence => "silence",
-            ButtonAction::AcceptDrift => "drift-accept",
-            ButtonAction::Restore => "restore",
-        }
-    }
-
-    /// Returns the action of the button with this id.
-    pub fn of(id: &str) -> Option<ButtonAction> {
-        ButtonAction::ALL.into_iter().find(|action| action.id() == id)
+        self.as_str()
     }
 
     pub fn is_about_incident(self) -> bool {

@@ -88,7 +88,7 @@ impl Card {
 
     /// Inserts a field that readers see only if they have all permissions in `needs`.
     pub fn insert_guarded(&mut self, index: usize, field: GuardedField, text: String, needs: Vec<Access>) {
-        self.fields.insert(index, (field.label().into(), text));
+        self.fields.insert(index, (field.as_str().into(), text));
         for access in needs {
             self.guard.require(field.part(), access);
         }
@@ -96,7 +96,7 @@ impl Card {
 
     /// Returns the label and the value of a guarded field.
     pub fn field(&self, field: GuardedField) -> Option<&(String, String)> {
-        self.fields.iter().find(|(label, _)| label == field.label())
+        self.fields.iter().find(|(label, _)| label == field.as_str())
     }
 
     /// Adds a paragraph before the card's text.
@@ -137,7 +137,7 @@ impl Card {
     /// Returns the fields without [`Card::log_field`]. Interfaces draw that field directly above
     /// the log.
     pub fn fields_without_log(&self) -> Vec<(String, String)> {
-        self.fields.iter().filter(|(label, _)| label != GuardedField::LogOf.label()).cloned().collect()
+        self.fields.iter().filter(|(label, _)| label != GuardedField::LogOf.as_str()).cloned().collect()
     }
 
     /// Returns the field that names the pod of the log.
@@ -264,7 +264,7 @@ mod tests {
     #[test]
     fn a_guarded_field_has_a_stable_label_and_adds_its_permission_to_the_guard() {
         let access = Access { query: "describe".into(), cluster: "prod".into(), scope: Scope::Cluster };
-        for (field, label, part) in [
+        let pinned = [
             (GuardedField::LogOf, "Log of", GuardedPart::Log),
             (GuardedField::Fix, "Fix", GuardedPart::Fix),
             (GuardedField::WhyFixesStopped, "Why fixes stopped", GuardedPart::Fix),
@@ -272,8 +272,11 @@ mod tests {
             (GuardedField::ChangedSince, "Changed since", GuardedPart::Past),
             (GuardedField::HelpedBefore, "Helped before", GuardedPart::Past),
             (GuardedField::EarlierRequest, "Earlier request", GuardedPart::Past),
+            (GuardedField::TakenOver, "Taken over", GuardedPart::Past),
             (GuardedField::Warnings, "Kubernetes warnings", GuardedPart::Events),
-        ] {
+        ];
+        assert_eq!(pinned.map(|(field, ..)| field), GuardedField::ALL, "this test must list every field");
+        for (field, label, part) in pinned {
             let mut card = Card::titled(Tone::Bad, "Sick");
             card.insert_guarded(0, field, "x".into(), vec![access.clone(), access.clone()]);
             assert_eq!(serde_json::json!(card.fields), serde_json::json!([[label, "x"]]));

@@ -1,62 +1,40 @@
 //! The labels of a card's fields, and the fields that need an extra permission.
 
 use crate::access::guard::GuardedPart;
+use serde::Serialize;
 
-/// A field that needs an extra permission. A stored card identifies the field only by its label,
-/// because earlier versions of Petrel read a field as a pair of texts and hide it by its label.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum GuardedField {
-    /// The pod of the shown log lines.
-    LogOf,
-    Fix,
-    WhyFixesStopped,
-    ChangedBefore,
-    ChangedSince,
-    HelpedBefore,
-    /// Another request for the same target that waits for approval.
-    EarlierRequest,
-    /// The person who has taken over the incident of a fix that waits for approval.
-    TakenOver,
-    /// The Kubernetes warning events of a workload that a request verifies.
-    Warnings,
+ledger::names! {
+    /// A field that needs an extra permission, with its label. A stored card identifies the field
+    /// only by its label, because earlier versions of Petrel read a field as a pair of texts.
+    ///
+    /// Do not change a label: during an upgrade, the previous version would show the field to
+    /// everybody.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+    pub enum GuardedField {
+        /// The pod of the shown log lines.
+        LogOf = "Log of",
+        Fix = "Fix",
+        WhyFixesStopped = "Why fixes stopped",
+        ChangedBefore = "Changed shortly before",
+        ChangedSince = "Changed since",
+        HelpedBefore = "Helped before",
+        /// Another request for the same target that waits for approval.
+        EarlierRequest = "Earlier request",
+        /// The person who has taken over the incident of a fix that waits for approval.
+        TakenOver = "Taken over",
+        /// The Kubernetes warning events of a workload that a request verifies.
+        Warnings = "Kubernetes warnings",
+    }
 }
 
 impl GuardedField {
-    /// Do not change a label: during an upgrade, the previous version would show the field to
-    /// everybody.
-    pub(super) fn label(self) -> &'static str {
-        match self {
-            GuardedField::LogOf => "Log of",
-            GuardedField::Fix => "Fix",
-            GuardedField::WhyFixesStopped => "Why fixes stopped",
-            GuardedField::ChangedBefore => "Changed shortly before",
-            GuardedField::ChangedSince => "Changed since",
-            GuardedField::HelpedBefore => "Helped before",
-            GuardedField::EarlierRequest => "Earlier request",
-            GuardedField::Warnings => "Kubernetes warnings",
-            GuardedField::TakenOver => TAKEN_OVER,
-        }
-    }
-
     /// Returns the field with this label, or `None` if the field needs no extra permission.
     pub(super) fn of(label: &str) -> Option<GuardedField> {
-        use GuardedField::*;
         // Cards of earlier versions have this label.
         if label == "Reason" {
-            return Some(WhyFixesStopped);
+            return Some(GuardedField::WhyFixesStopped);
         }
-        let all = [
-            LogOf,
-            Fix,
-            WhyFixesStopped,
-            ChangedBefore,
-            ChangedSince,
-            HelpedBefore,
-            EarlierRequest,
-            TakenOver,
-            Warnings,
-        ];
-        all.into_iter().find(|field| field.label() == label)
+        GuardedField::named(label)
     }
 
     pub(super) fn part(self) -> GuardedPart {
@@ -80,7 +58,6 @@ impl GuardedField {
 
 pub const IMPACT: &str = "Impact";
 pub const WARNING: &str = "Warning";
-pub const TAKEN_OVER: &str = "Taken over";
 pub const STARTS: &str = "Starts";
 pub const WHY: &str = "Why";
 pub const REQUESTED_BY: &str = "Requested by";

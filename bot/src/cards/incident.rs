@@ -1,7 +1,7 @@
 //! Reads an incident from the ledger and draws its card.
 
 use crate::{
-    access::{Guard, GuardedPart, guard},
+    access::{Guard, GuardedPart, guard, permission},
     app::App,
     cards::{
         button::{Button, ButtonAction, ButtonStyle},
@@ -36,7 +36,7 @@ pub async fn incident(
         Some(request) => app.ledger.view(request).await?,
         None => None,
     };
-    let (before, since) = timeline::changes_around_incident(&app.ledger, &incident).await?;
+    let (before, since) = timeline::changes_around_incident(&app.ledger, &incident, now).await?;
     let has_release = before.iter().any(|change| change.is_release);
     let (mut helped, mut needs) = (Vec::new(), Vec::new());
     for fix in app.ledger.helped_before(&incident).await? {
@@ -226,7 +226,7 @@ fn with_past(
     };
     // Insert the last field first.
     if !helped.is_empty() {
-        needs.push(Access { query: "describe".into(), ..guard::incident(&incident.group) });
+        needs.push(Access { query: permission::DESCRIBE.into(), ..guard::incident(&incident.group) });
         let text = helped.iter().map(fix).collect::<Vec<_>>().join("\n");
         card.insert_guarded(0, GuardedField::HelpedBefore, text, needs);
     }

@@ -22,7 +22,7 @@ pub use button_token::{ButtonToken, InvalidButtonToken};
 pub use card::{
     Card, ClusterBadge, Code, CodeLanguage, Picture, StepLine, StepLineState, Tone, UnreadSummary,
 };
-pub use field::{GuardedField, STARTS, TAKEN_OVER, WARNING};
+pub use field::{GuardedField, STARTS, WARNING};
 pub use listed::ListedRequest;
 pub use markup::{Piece, pieces, quoted};
 pub use table::Table;

@@ -115,7 +115,7 @@ fn report(found: &AuditResult, checkpoints: &[Checkpoint], keyed: bool) {
         }
     }
     if let Some(Checkpoint { seq, at, .. }) = checkpoints.iter().max_by_key(|one| (one.seq, one.at)) {
-        println!("newest checkpoint: position {seq}, signed at {}", at.strftime("%Y-%m-%d %H:%M:%S UTC"));
+        println!("newest checkpoint: position {seq}, signed at {}", ledger::format_time(*at));
     }
     match found.unsealed_total {
         0 => {}

@@ -110,7 +110,7 @@ impl Replay {
         print(&format!(
             "\n{} incidents since {}: {different} would have been different, {same} the same\n",
             same + different + old,
-            since.strftime("%Y-%m-%d %H:%M UTC"),
+            ledger::format_minute(since),
         ))?;
         if old > 0 {
             print(&format!(

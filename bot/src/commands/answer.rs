@@ -315,7 +315,7 @@ async fn ask_for_reason(
     canonical: &str,
     typed: &str,
 ) -> Result<Reply, LedgerError> {
-    let filter = request::awaiting(&actions::cluster::exact(ask.target.clone()));
+    let filter = request::awaiting(&actions::cluster::normalize_target(ask.target.clone()));
     let mut others = app.requests_for(&caller.who, filter, caller.now).await?.rows;
     others.retain(|other| request::is_in_time(other, caller.now));
     if let Some(same) = others.iter().find(|other| other.ask.is_same_change(ask)) {

@@ -3,6 +3,7 @@
 use super::find::filter_of;
 use super::grammar::{self, CompletionNames, ParseContext};
 use super::names::{ClusterNames, kinds, short};
+use crate::access::permission;
 use crate::app::App;
 use actions::cluster::Cluster;
 use actions::identity;
@@ -114,7 +115,7 @@ pub async fn readable(
     let known = app.names.of(&cluster).await;
     let may_get = |namespace: &String| {
         let scope = Scope::of(Some(namespace));
-        let access = Access { query: "get".into(), cluster: cluster.name().into(), scope };
+        let access = Access { query: permission::GET.into(), cluster: cluster.name().into(), scope };
         app.may_query(who, &access, now).is_ok()
     };
     let namespaces = known.namespaces().into_iter().filter(may_get).collect();

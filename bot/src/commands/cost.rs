@@ -9,7 +9,7 @@ use super::{
     volumes::{MAX_OBJECTS, Volume, clusters, volumes},
 };
 use crate::{
-    access::{Guard, inventory::access},
+    access::{Guard, inventory::access, permission},
     app::App,
     cards::{Card, Tone},
 };
@@ -62,7 +62,7 @@ pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     let (mut usage, mut asked) = (HashMap::new(), Vec::new());
     for cluster in &clusters {
         let scope = Scope::of(namespace);
-        let access = Access { query: "top".into(), cluster: cluster.clone(), scope };
+        let access = Access { query: permission::TOP.into(), cluster: cluster.clone(), scope };
         if app.may_query(&caller.who, &access, caller.now).is_ok() {
             needs.insert(access);
             asked.push(measure(app, cluster, caller.now).boxed());

@@ -3,6 +3,7 @@
 use super::grammar::OwnLine;
 use super::line::target;
 use super::reply::{Caller, CommandResult, Reply};
+use crate::access::permission;
 use crate::app::App;
 use crate::cards::{Card, Table, Tone, draw};
 use actions::policy::{Access, Scope};
@@ -17,7 +18,8 @@ const MAX_PERIOD: SignedDuration = SignedDuration::from_hours(7 * 24);
 pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     let Target { cluster, namespace, name, .. } = target(command)?;
     let namespace = namespace.as_deref();
-    let access = Access { query: "logs".into(), cluster: cluster.clone(), scope: Scope::of(namespace) };
+    let access =
+        Access { query: permission::LOGS.into(), cluster: cluster.clone(), scope: Scope::of(namespace) };
     app.may_query(&caller.who, &access, caller.now)?;
     if !app.cluster_shows_logs(&caller.who, &cluster, namespace).await {
         return Err(Refusal::Policy { reason: "The cluster does not let you read these logs.".into() }.into());

@@ -106,7 +106,7 @@ async fn table(
         vec![
             request.id.short(),
             draw::time(request.created_at),
-            format!("{}{starts}", listed.status.to_lowercase()),
+            format!("{}{starts}", draw::lower(&listed.status)),
             people,
             request.plan.target.cluster.clone(),
             draw::title(request),

@@ -4,8 +4,8 @@
 use super::find::link;
 use super::grammar::{CLUSTER, NAMESPACE, OwnLine};
 use super::reply::{Caller, CommandResult, Reply};
-use crate::access::inventory::access;
 use crate::access::{Guard, guard};
+use crate::access::{inventory::access, permission};
 use crate::app::App;
 use crate::cards::{Card, Table, Tone};
 use crate::config::Prices;
@@ -43,7 +43,7 @@ impl Volume<'_> {
     /// namespace decides, because a PersistentVolume has none.
     pub fn access(&self) -> Access {
         let (cluster, scope) = (self.object.cluster.clone(), Scope::of(Some(self.namespace())));
-        Access { query: "get".into(), cluster, scope }
+        Access { query: permission::GET.into(), cluster, scope }
     }
 }
 

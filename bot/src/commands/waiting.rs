@@ -79,7 +79,7 @@ fn card(needs: &AttentionItems, mine: &[ListedRequest]) -> Card {
     needs.approvals.iter().for_each(|one| request(one, until(one, "your approval")));
     needs.questions.iter().for_each(|one| request(one, "your decision".into()));
     needs.expiring.iter().for_each(|one| request(one, until(one, "an approval of your request")));
-    mine.iter().for_each(|one| request(&one.request, format!("your request: {}", one.status.to_lowercase())));
+    mine.iter().for_each(|one| request(&one.request, format!("your request: {}", draw::lower(&one.status))));
     for incident in &needs.incidents {
         rows.push(row(incident));
         links.push(format!("/incidents/{}", incident.id));

@@ -39,11 +39,12 @@ pub(super) async fn read_changes(
     ledger: &Ledger,
     subject: &TimelineSubject,
     since: Timestamp,
+    now: Timestamp,
 ) -> Result<Vec<TimelineLine>, LedgerError> {
     let dependencies = read_dependencies(ledger, subject, since).await?;
     let versions = read_versions(ledger, subject, &dependencies.config_maps, since).await?;
     let requests = read_requests(ledger, subject, &dependencies).await?;
-    let requests = ListedRequest::read_all(ledger, requests, Timestamp::now()).await?;
+    let requests = ListedRequest::read_all(ledger, requests, now).await?;
     let mut found = change_lines(subject, &requests, &versions);
     if !dependencies.nodes.is_empty() {
         let mut events = ledger.cluster_events(&important_events(subject, Some(NO_NAMESPACE), since)).await?;
@@ -169,7 +170,7 @@ fn change_lines(
 }
 
 fn request_line(listed: &ListedRequest, at: Timestamp) -> TimelineLine {
-    let (request, status) = (&listed.request, listed.status.to_lowercase());
+    let (request, status) = (&listed.request, draw::lower(&listed.status));
     let person = request.ask.person.to_string();
     let is_pending = matches!(request.state, RequestState::Awaiting | RequestState::Approved);
     let is_running = matches!(request.state, RequestState::Running | RequestState::Verifying);

@@ -1,13 +1,14 @@
 //! One line of a timeline, and the constants that the sources of lines share.
 
-use crate::{access::guard::Guard, cards::Tone};
+use crate::{
+    access::{guard::Guard, permission},
+    cards::Tone,
+};
 use jiff::Timestamp;
 use ledger::{RequestId, Target};
 
 /// Maximum number of rows that Petrel reads from each source.
 pub(super) const MAX_ROWS_PER_SOURCE: u32 = 200;
-/// The name of the query that reads logs, as the policy knows it.
-pub(super) const LOGS_QUERY: &str = "logs";
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct TimelineLine {
@@ -51,6 +52,6 @@ impl TimelineLine {
 
     /// Whether the line quotes a log, so that its reader needs permission to read logs.
     pub(super) fn is_log(&self) -> bool {
-        self.guard.needs.iter().any(|access| access.query == LOGS_QUERY)
+        self.guard.needs.iter().any(|access| access.query == permission::LOGS)
     }
 }

@@ -2,11 +2,11 @@
 
 use super::{
     events::{event_lines, important_events},
-    line::{LOGS_QUERY, MAX_ROWS_PER_SOURCE, TimelineLine},
+    line::{MAX_ROWS_PER_SOURCE, TimelineLine},
     subject::{TimelineObject, TimelineSubject},
 };
 use crate::{
-    access::guard,
+    access::{guard, permission},
     cards::{Tone, draw},
 };
 use actions::policy::{Access, Scope};
@@ -51,7 +51,7 @@ async fn read_new_messages(
     };
     let cluster = subject.cluster.clone();
     let messages = Messages::read(ledger.log_messages(&place_of(&cluster, namespace, name)).await?);
-    let access = Access { query: LOGS_QUERY.into(), cluster, scope: Scope::of(Some(namespace)) };
+    let access = Access { query: permission::LOGS.into(), cluster, scope: Scope::of(Some(namespace)) };
     let line = |message: &LogMessage| TimelineLine {
         tone: if message.is_error { Tone::Bad } else { Tone::Neutral },
         object: Some(subject.target(kind, name)),
@@ -73,7 +73,7 @@ fn incident_lines(incident: &Incident) -> Vec<TimelineLine> {
     };
     match incident.end.as_ref().zip(incident.ended_at()) {
         Some((end, at)) => vec![
-            line(at, Tone::Good, &draw::incident_end(end).to_lowercase()),
+            line(at, Tone::Good, &draw::lower(&draw::incident_end(end))),
             line(incident.times.began, Tone::Bad, "began"),
         ],
         None => vec![line(incident.times.began, Tone::Bad, "open")],

@@ -275,7 +275,7 @@ async fn reply(app: &App, inbound: &ClaimedEvent) -> Result<Reply, LedgerError> 
     if let Some(room) = app.config.room(&inbound.room).filter(|room| !room.takes_button(button)) {
         return Ok(Reply::private(not_for_room(room, button)));
     }
-    let Some(action) = ButtonAction::of(button) else {
+    let Some(action) = ButtonAction::named(button) else {
         return Ok(Reply::private_error(Card {
             text: Some("Open the request or incident in the console, or type `waiting`.".into()),
             ..Card::titled(Tone::Bad, "This button no longer works")

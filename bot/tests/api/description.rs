@@ -5,15 +5,29 @@ use ledger::*;
 use reqwest::{Method, StatusCode};
 
 #[tokio::test]
-async fn the_api_description_says_whose_tokens_each_call_accepts() {
+async fn the_api_description_lists_every_call_and_whose_tokens_it_accepts() {
     let env = Environment::new("api_described").await;
     let (_, description) = env.get("/api/openapi.json").await;
+    let paths = description["paths"].as_object().unwrap();
+    for path in [
+        "ask",
+        "requests",
+        "requests/{id}",
+        "requests/{id}/votes",
+        "requests/{id}/answers",
+        "requests/{id}/cancel",
+        "clusters",
+        "entries",
+        "charts",
+    ] {
+        assert!(paths.contains_key(&format!("/api/v1/{path}")), "{path}: {:?}", paths.keys());
+    }
     let token = &description["components"]["securitySchemes"]["token"]["description"];
     let token = token.as_str().unwrap();
     for place in ["[[api.token]]", "petrel login", "[[console.person]]", "[[agent]]"] {
         assert!(token.contains(place), "{token}");
     }
-    for (path, calls) in description["paths"].as_object().unwrap() {
+    for (path, calls) in paths {
         for (method, call) in calls.as_object().unwrap() {
             let responses = call["responses"].as_object().unwrap();
             assert!(responses.contains_key("401") && responses.contains_key("403"), "{method} {path}");
@@ -33,24 +47,9 @@ async fn the_api_description_says_whose_tokens_each_call_accepts() {
 }
 
 #[tokio::test]
-async fn the_api_description_lists_every_call_and_probes_and_metrics_work() {
+async fn probes_and_metrics_report_a_lost_database() {
     let env = Environment::new("api_probes").await;
     env.request(testing::needs(1)).await;
-    let (_, description) = env.get("/api/openapi.json").await;
-    let paths = description["paths"].as_object().unwrap();
-    for path in [
-        "ask",
-        "requests",
-        "requests/{id}",
-        "requests/{id}/votes",
-        "requests/{id}/answers",
-        "requests/{id}/cancel",
-        "clusters",
-        "entries",
-        "charts",
-    ] {
-        assert!(paths.contains_key(&format!("/api/v1/{path}")), "{path}: {:?}", paths.keys());
-    }
     let text = async |path: &str| {
         let answer = env.http.get(format!("{}{path}", env.base)).send().await.unwrap();
         (answer.status(), answer.text().await.unwrap())
@@ -67,6 +66,13 @@ async fn the_api_description_lists_every_call_and_probes_and_metrics_work() {
     assert!(metrics.contains("\npetrel_database_up 1\n"), "{metrics}");
     assert!(status == StatusCode::OK && without.contains("\npetrel_database_up 0\n"), "{without}");
     assert!(without.contains("petrel_panics_total") && !without.contains("petrel_requests"), "{without}");
+}
+
+#[tokio::test]
+async fn a_stopping_replica_is_not_ready() {
+    let env = Environment::new("api_stopping").await;
     env.app.stop.cancel();
-    assert_eq!(text("/readyz").await.1, "stopping\n");
+    let answer = env.http.get(format!("{}/readyz", env.base)).send().await.unwrap();
+    assert_eq!(answer.status(), StatusCode::SERVICE_UNAVAILABLE);
+    assert_eq!(answer.text().await.unwrap(), "stopping\n");
 }

@@ -42,7 +42,7 @@ impl fmt::Display for ExceededCap {
         match self.until {
             None => write!(f, "the limit of automatic fixes per {scope} is 0"),
             Some(until) => {
-                let until = until.strftime("%Y-%m-%d %H:%M:%S UTC");
+                let until = ledger::format_time(until);
                 write!(
                     f,
                     "only {count} automatic fixes per {scope} can start within {window:#}; the next can start at {until}"

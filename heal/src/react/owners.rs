@@ -74,7 +74,7 @@ impl Owners {
             }
         }
         let cluster = healer.clusters.get(cluster).ok()?;
-        let listed = tokio::time::timeout(TIMEOUT, owner::homes(&cluster, namespace)).await;
+        let listed = tokio::time::timeout(TIMEOUT, owner::pod_placements(&cluster, namespace)).await;
         // Cache failures too, so that the next events do not wait for the same cluster.
         let pods = match listed {
             Ok(Ok(pods)) => Arc::new(pods),

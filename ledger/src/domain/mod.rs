@@ -24,6 +24,7 @@ mod run;
 mod step;
 mod step_record;
 mod target;
+mod time_format;
 mod vote;
 
 pub use actor::*;
@@ -47,4 +48,5 @@ pub use run::*;
 pub use step::*;
 pub use step_record::*;
 pub use target::*;
+pub use time_format::*;
 pub use vote::*;

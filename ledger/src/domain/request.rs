@@ -309,7 +309,7 @@ impl Request {
     /// Returns the wait for the planned start, or `None` if that time has come.
     pub fn planned_wait(&self, now: Timestamp) -> Option<Wait> {
         let at = self.ask.not_before.filter(|at| *at > now)?;
-        let until = format!("the planned start, {}", at.strftime("%a %Y-%m-%d %H:%M UTC"));
+        let until = format!("the planned start, {} {}", at.strftime("%a"), crate::format_minute(at));
         Some(Wait { until, at: Some(at) })
     }
 

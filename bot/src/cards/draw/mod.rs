@@ -12,6 +12,7 @@ mod title;
 
 pub use fields::requester;
 pub use incident::{end as incident_end, fix_result, incident, incident_details, notice, standing};
+pub use ledger::format_time as time;
 pub use line::{decided, ending, message, needs_approval, not_paged, recovery, result};
 pub use request::{alarm, details, plain_value, question, request};
 pub use state::{approved_by, cancelled_by, request_tone, state_words, status, view_tone};
@@ -108,12 +109,6 @@ pub fn json(card: &Card) -> serde_json::Value {
     serde_json::to_value(card).unwrap_or_default()
 }
 
-/// Formats a time, such as `2026-11-21 09:05:01 UTC`. An interface that knows the reader's time
-/// zone converts it.
-pub fn time(at: Timestamp) -> String {
-    at.strftime("%Y-%m-%d %H:%M:%S UTC").to_string()
-}
-
 /// Parses a time at the beginning of a text, in the format of [`time`]. Also returns its length.
 pub fn time_at(text: &str) -> Option<(Timestamp, usize)> {
     const LENGTH: usize = "2026-11-21 09:05:01 UTC".len();
@@ -176,6 +171,12 @@ pub(crate) fn upper(text: &str) -> String {
     chars.next().map_or_else(String::new, |first| first.to_uppercase().chain(chars).collect())
 }
 
+/// Returns the text with a lower-case first letter. Names in the text keep their capitals.
+pub(crate) fn lower(text: &str) -> String {
+    let mut chars = text.chars();
+    chars.next().map_or_else(String::new, |first| first.to_lowercase().chain(chars).collect())
+}
+
 /// Returns an identity for display: `bob` instead of `console:bob`, `bob@example.org` instead of
 /// `email:bob@example.org`.
 pub fn identity(actor: &Actor) -> &str {
@@ -197,6 +198,11 @@ mod tests {
         assert_eq!(tail("short"), "short");
         let earlier: usize = tail(&lines).split(' ').nth(1).unwrap().parse().unwrap();
         assert!(tail(&lines).contains(&format!("\nline {earlier}\n")), "the count of earlier lines is right");
+    }
+
+    #[test]
+    fn a_name_keeps_its_capitals_inside_a_sentence() {
+        assert_eq!(lower("Resolved after takeover by Ann"), "resolved after takeover by Ann");
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 use super::auth::{Bearer, who};
 use super::problem::ApiProblem;
+use crate::access::permission;
 use crate::{app::App, interfaces::forecast_options::ForecastOptions};
 use actions::policy::{Access, Scope};
 use actions::query::{QueryError, expected};
@@ -64,7 +65,7 @@ pub async fn forecast(
     let Query(query) = query?;
     let now = Timestamp::now();
     let scope = Scope::of(Some(&query.namespace));
-    let access = Access { query: "forecast".into(), cluster: query.cluster.clone(), scope };
+    let access = Access { query: permission::FORECAST.into(), cluster: query.cluster.clone(), scope };
     let cluster = app.cluster_for(&who, &access, now)?;
     let ForecastOptions { metric, ahead, quantile } =
         ForecastOptions::new(query.metric.as_deref(), query.ahead.as_deref(), query.quantile)

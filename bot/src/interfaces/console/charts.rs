@@ -6,6 +6,7 @@ use super::problem::ErrorPage;
 use super::query::ask;
 use super::viewer::Viewer;
 use super::zone;
+use crate::access::permission;
 use crate::{
     app::App,
     cards::{chart::Chart, sketch::Sketch, visible},
@@ -74,7 +75,7 @@ async fn usage(
     // Require the permission for the command `forecast`, which shows the same metrics.
     let namespace = Some(subject.namespace.as_str()).filter(|name| !name.is_empty());
     let scope = Scope::of(namespace);
-    let access = Access { query: "forecast".into(), cluster: subject.cluster.clone(), scope };
+    let access = Access { query: permission::FORECAST.into(), cluster: subject.cluster.clone(), scope };
     let cluster = app.cluster_for(&viewer.who(), &access, now).map_err(|refusal| refusal.to_string())?;
     // Prometheus has no per-user permissions, so check the reader's RBAC in the cluster.
     if cluster.user().is_some() && !app.snapshots.may_list(&cluster, "Pod", namespace, PATIENCE).await {

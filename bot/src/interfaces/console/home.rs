@@ -3,6 +3,7 @@
 use super::draw::home::{ClusterShortage, HomePage};
 use super::problem::ErrorPage;
 use super::viewer::Viewer;
+use crate::access::permission;
 use crate::app::App;
 use crate::cards::ListedRequest;
 use actions::cluster::Cluster;
@@ -88,8 +89,8 @@ pub(super) async fn runs_out(
     let found = app.snapshots.capacity(&cluster, PATIENCE).await.unwrap_or_default();
     let may_see = |namespace: &Option<String>| {
         let (query, scope) = match namespace {
-            Some(namespace) => ("get", Scope::of(Some(namespace))),
-            None => ("nodes-forecast", Scope::Cluster),
+            Some(namespace) => (permission::GET, Scope::of(Some(namespace))),
+            None => (permission::NODES_FORECAST, Scope::Cluster),
         };
         let access = Access { query: query.into(), cluster: cluster.name().into(), scope };
         app.may_query(who, &access, now).is_ok()

@@ -329,7 +329,7 @@ pub(super) async fn click(
     let key = key(&viewer, &form.key)?;
     let subject: SubjectId =
         form.request.parse().map_err(|_| ErrorPage::Bad("The form has an invalid request id.".into()))?;
-    let Some(action) = ButtonAction::of(&form.button) else {
+    let Some(action) = ButtonAction::named(&form.button) else {
         return Err(ErrorPage::Bad("This button does not exist.".into()));
     };
     let typed =

@@ -7,6 +7,7 @@
 //! The target is the [`Group`] of the incident, even if the rule changes another object.
 
 use super::{group::Group, refusal::IncidentRefusal};
+use crate::format_time;
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -16,8 +17,6 @@ const COOLDOWN: SignedDuration = SignedDuration::from_mins(5);
 const HOLDS: SignedDuration = SignedDuration::from_mins(30);
 /// Number of ineffective healings in a row that block the rule for the target.
 const MAX_INEFFECTIVE: u32 = 3;
-/// The format of times on cards.
-const TIME_FORMAT: &str = "%Y-%m-%d %H:%M:%S UTC";
 
 /// A healing that was started.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,11 +53,11 @@ pub struct CircuitBreaker {
 pub enum BreakerRefusal {
     #[error("this rule is already healing this target")]
     UnderWay,
-    #[error("the last attempt was too recent; the next one may start at {}", .until.strftime(TIME_FORMAT))]
+    #[error("the last attempt was too recent; the next one may start at {}", format_time(*.until))]
     Cooling { until: Timestamp },
     #[error(
         "blocked since {}: {times} attempts in a row did not help; only a person can unblock it",
-        .since.strftime(TIME_FORMAT)
+        format_time(*.since)
     )]
     Blocked { since: Timestamp, times: u32 },
 }

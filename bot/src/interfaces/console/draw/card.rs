@@ -7,7 +7,7 @@ use super::{
 };
 use crate::cards::{
     Button, ButtonAction, ButtonStyle, Card, CodeLanguage, GuardedField, STARTS, StepLine, StepLineState,
-    TAKEN_OVER, Table, WARNING, draw::time_at, quoted, visible,
+    Table, WARNING, draw::time_at, quoted, visible,
 };
 use ledger::SubjectId;
 use maud::{Markup, html};
@@ -212,7 +212,7 @@ fn fields(fields: &[(String, String)]) -> Markup {
         @if !fields.is_empty() {
             dl {
                 @for (label, value) in fields {
-                    div.warning[label == WARNING || label == TAKEN_OVER] {
+                    div.warning[label == WARNING || label == GuardedField::TakenOver.as_str()] {
                         dt { (visible::line(label)) }
                         dd data-planned[PLANNED.contains(&label.as_str())] { (lines(value)) }
                     }
@@ -322,7 +322,7 @@ fn button(button: &Button, card: &Card, clicks: &ButtonFields, notice: Option<&C
         return html! { a.button.plain href=(link) { (visible::line(&button.label)) } };
     }
     let (Some(subject), Some(digest)) = (card.subject, card.digest.as_deref()) else { return html! {} };
-    if ButtonAction::of(&button.id).is_none() {
+    if ButtonAction::named(&button.id).is_none() {
         return html! {};
     }
     let asks = button.wants_reason || button.wants_typed.is_some();
