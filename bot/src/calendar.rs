@@ -165,7 +165,7 @@ impl App {
     }
 
     fn coming_freezes(&self, who: &Principal, now: Timestamp, until: Timestamp) -> Vec<CalendarEntry> {
-        let names = self.clusters_for(who, now).0;
+        let names = self.clusters_for(who, now).listed;
         let clusters: BTreeMap<_, _> =
             names.into_iter().map(|name| (name.clone(), self.labels(&name))).collect();
         let windows = self.policy.current().coming_freezes(who, &clusters, now, until);

@@ -3,7 +3,7 @@
 use crate::config::{Database, DatabaseSource};
 use anyhow::{Context, Result, bail};
 use ledger::private::{PrivateError, PrivatePostgres};
-use ledger::{Connect, Keys, Ledger, LedgerError};
+use ledger::{ConnectSettings, Keys, Ledger, LedgerError};
 use secrecy::ExposeSecret;
 use std::fs::OpenOptions;
 use std::io::{ErrorKind, Write};
@@ -42,7 +42,7 @@ pub async fn open(database: &Database, stop: &CancellationToken) -> Result<Optio
             (private.url(), Some(private))
         }
     };
-    let to = Connect { url, connections: database.connections, keys: keys(database)? };
+    let to = ConnectSettings { url, connections: database.connections, keys: keys(database)? };
     let mut wait = Duration::from_millis(50);
     loop {
         let error = match connect_and_check_keys(&to).await {
@@ -66,7 +66,7 @@ pub async fn open(database: &Database, stop: &CancellationToken) -> Result<Optio
     }
 }
 
-async fn connect_and_check_keys(to: &Connect) -> Result<Ledger, LedgerError> {
+async fn connect_and_check_keys(to: &ConnectSettings) -> Result<Ledger, LedgerError> {
     let ledger = Ledger::connect(to).await?;
     if let Err(error) = ledger.check_keys().await {
         ledger.close().await;
@@ -88,7 +88,7 @@ pub async fn open_once(database: &Database) -> Result<OpenDatabase> {
             Err(error) => return Err(error),
         },
     };
-    let to = Connect { url, connections: database.connections.min(4), keys: keys(database)? };
+    let to = ConnectSettings { url, connections: database.connections.min(4), keys: keys(database)? };
     let ledger = Ledger::connect(&to).await?;
     Ok(OpenDatabase { ledger, private })
 }

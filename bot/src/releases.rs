@@ -68,11 +68,11 @@ pub async fn find(
 ) -> Result<Releases, Refusal> {
     let clusters = match asked.cluster {
         Some(cluster) => {
-            app.cluster_for(who, &access(cluster, asked.namespace), now)?;
+            app.client_for(who, &access(cluster, asked.namespace), now)?;
             vec![cluster.to_string()]
         }
         None => {
-            let mut clusters = app.clusters_for(who, now).0;
+            let mut clusters = app.clusters_for(who, now).listed;
             clusters.retain(|cluster| app.may_query(who, &access(cluster, asked.namespace), now).is_ok());
             clusters
         }

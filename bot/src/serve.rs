@@ -25,7 +25,7 @@ use ledger::{Ticker, supervise};
 use secrecy::ExposeSecret;
 use std::{net::SocketAddr, os::fd::AsFd, sync::Arc, time::Duration, time::Instant};
 use tokio::net::{TcpListener, TcpSocket};
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::JoinHandle;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tower_http::{catch_panic::CatchPanicLayer, trace::TraceLayer};
@@ -311,24 +311,26 @@ async fn listen_for_notifications(app: App) {
     }
 }
 
+/// Cancels `stop` at the first SIGTERM or SIGINT, and exits the process at the second one.
 fn watch_signals(stop: CancellationToken) -> Result<()> {
     let mut terminate = signal(SignalKind::terminate()).context("cannot watch for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot watch for SIGINT")?;
     tokio::spawn(async move {
-        for first in [true, false] {
-            tokio::select! {
-                _ = terminate.recv() => {}
-                _ = interrupt.recv() => {}
-            }
-            if first {
-                tracing::info!("stopping; send a second signal to stop at once");
-                stop.cancel();
-            }
-        }
+        next_signal(&mut terminate, &mut interrupt).await;
+        tracing::info!("stopping; send a second signal to stop at once");
+        stop.cancel();
+        next_signal(&mut terminate, &mut interrupt).await;
         tracing::warn!("stopped at once; other replicas take over unfinished work when its leases expire");
         std::process::exit(130);
     });
     Ok(())
+}
+
+async fn next_signal(terminate: &mut Signal, interrupt: &mut Signal) {
+    tokio::select! {
+        _ = terminate.recv() => {}
+        _ = interrupt.recv() => {}
+    }
 }
 
 #[cfg(test)]

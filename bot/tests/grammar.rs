@@ -26,7 +26,8 @@ fn typed(line: &str) -> Result<ParsedCommand, String> {
         .map_err(|card| draw::text(&card, str::to_string))
 }
 
-fn wrong(line: &str) -> String {
+/// Returns a command and its error message. Panics if the command is valid.
+fn error_of(line: &str) -> String {
     match typed(line) {
         Ok(_) => panic!("{line} was understood"),
         Err(text) => format!("> {line}\n{text}"),
@@ -36,7 +37,7 @@ fn wrong(line: &str) -> String {
 fn every_example() -> Vec<String> {
     let commands = catalogue().into_iter().map(|action| action.command());
     let commands = commands.chain(queries().iter().map(|query| query.command()));
-    let commands = commands.chain(commands_of_our_own());
+    let commands = commands.chain(own_commands());
     commands
         .map(|command| {
             let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
@@ -49,7 +50,7 @@ fn every_example() -> Vec<String> {
         .collect()
 }
 
-fn commands_of_our_own() -> impl Iterator<Item = clap::Command> {
+fn own_commands() -> impl Iterator<Item = clap::Command> {
     OwnCommand::ALL.iter().copied().map(OwnCommand::command)
 }
 
@@ -107,20 +108,22 @@ fn break_glass_goes_before_an_action_and_needs_a_reason() {
     };
     assert!(line.break_glass);
     assert_eq!(line.canonical, "break-glass restart deploy/checkout --why \"all hang\" -n shop -c prod-eu");
-    assert!(wrong("break-glass restart deploy/checkout -n shop -c prod-eu").contains("--why"));
-    assert!(wrong("break-glass restart deploy/checkout -n shop -c prod-eu --why ' '").contains("reason"));
-    assert!(wrong("break-glass restart deploy/checkout -n shop -c prod-eu --why '...'").contains("reason"));
-    assert!(wrong("break-glass get pods").contains("there is no command 'get'"));
-    assert!(wrong("break-glass").contains("Put it before any command that changes something."));
+    assert!(error_of("break-glass restart deploy/checkout -n shop -c prod-eu").contains("--why"));
+    assert!(error_of("break-glass restart deploy/checkout -n shop -c prod-eu --why ' '").contains("reason"));
+    assert!(
+        error_of("break-glass restart deploy/checkout -n shop -c prod-eu --why '...'").contains("reason")
+    );
+    assert!(error_of("break-glass get pods").contains("there is no command 'get'"));
+    assert!(error_of("break-glass").contains("Put it before any command that changes something."));
 }
 
 #[test]
 fn an_unknown_command_of_kubectl_is_named_by_its_verb() {
     for line in ["kubectl edit deploy/cart", "kubectl -n shop edit deploy/cart"] {
-        let told = wrong(line);
-        assert!(told.contains("Petrel has no `edit`") && told.contains("`apply`"), "{told}");
+        let answer = error_of(line);
+        assert!(answer.contains("Petrel has no `edit`") && answer.contains("`apply`"), "{answer}");
     }
-    assert!(wrong("kubectl -n shop certificate approve x").contains("there is no command 'certificate'"));
+    assert!(error_of("kubectl -n shop certificate approve x").contains("there is no command 'certificate'"));
 }
 
 #[test]
@@ -128,8 +131,8 @@ fn a_change_can_start_later_unless_it_breaks_the_glass() {
     let line = "restart deploy/checkout --at \"Sun 02:00\" -n shop -c prod-eu";
     let Ok(ParsedCommand::Ask(ask)) = typed(line) else { panic!("not an ask") };
     assert_eq!((ask.at, ask.canonical.as_str()), ("Sun 02:00".parse().ok(), line));
-    assert!(wrong("restart deploy/checkout --at soon -n shop -c prod-eu").contains("write \"Sun 02:00\""));
-    let urgent = wrong("break-glass restart deploy/a -n b -c prod-eu --why x --at 02:00");
+    assert!(error_of("restart deploy/checkout --at soon -n shop -c prod-eu").contains("write \"Sun 02:00\""));
+    let urgent = error_of("break-glass restart deploy/a -n b -c prod-eu --why x --at 02:00");
     assert!(urgent.contains("starts at once; remove --at"), "{urgent}");
 }
 
@@ -140,7 +143,7 @@ fn help_names_the_time_zone_of_a_planned_start_and_who_learns_of_break_glass() {
         ("maintenance --help", "in the policy's timezone"),
         ("break-glass --help", "Petrel calls nobody"),
     ] {
-        assert!(wrong(line).contains(text), "{}", wrong(line));
+        assert!(error_of(line).contains(text), "{}", error_of(line));
     }
 }
 
@@ -166,7 +169,7 @@ fn errors_point_at_the_wrong_word() {
         "restart deploy/checkout\u{202e} -n shop -c prod-eu",
         "restart deploy/checkout\nscale deploy/checkout 0",
     ];
-    insta::assert_snapshot!(lines.map(wrong).join("\n"));
+    insta::assert_snapshot!(lines.map(error_of).join("\n"));
 }
 
 #[test]
@@ -181,14 +184,14 @@ fn changes_in_kubectls_words_get_the_same_command_of_petrel() {
         ("kubectl set image deploy/web app=shop/web:2", "set-image deploy/web app=shop/web:2"),
         ("kubectl delete pod web-1", "delete-pod web-1"),
     ] {
-        let answer = wrong(&format!("{line} {place}"));
+        let answer = error_of(&format!("{line} {place}"));
         assert!(answer.contains(&format!("Did you mean `{command} {place}`?")), "{answer}");
     }
-    let before = wrong("k -n shop --context prod-eu rollout restart deploy/web");
+    let before = error_of("k -n shop --context prod-eu rollout restart deploy/web");
     assert!(before.contains(&format!("`restart deploy/web {place}`")), "{before}");
-    let container = wrong("logs deploy/web -c app -n shop");
+    let container = error_of("logs deploy/web -c app -n shop");
     assert!(container.contains("`logs deploy/web --container app -n shop`"), "{container}");
-    assert!(wrong("status").contains("Did you mean `incidents`?"));
+    assert!(error_of("status").contains("Did you mean `incidents`?"));
     let help = bot::commands::grammar::command_help(Some("status"));
     assert_eq!(help.text.as_deref(), Some("Did you mean `help incidents`?"));
 }
@@ -204,7 +207,7 @@ fn the_options_context_and_replicas_of_kubectl_are_accepted() {
         assert_eq!(typed(line).unwrap().canonical(), canonical);
     }
     for line in ["scale web --replicas=-99", "kubectl scale deploy/web --replicas -1 -n shop -c prod-eu"] {
-        let answer = wrong(line);
+        let answer = error_of(line);
         assert!(answer.contains("a whole number of 0 or more"), "{answer}");
         assert!(!answer.contains("Did you mean"), "{answer}");
     }
@@ -218,13 +221,13 @@ fn the_dry_runs_of_kubectl_are_accepted_and_other_values_are_refused() {
         assert!(matches!(typed(&line(value)), Ok(ParsedCommand::Ask(ask)) if ask.dry_run), "{value}");
     }
     for value in ["none", "false"] {
-        let answer = wrong(&line(value));
+        let answer = error_of(&line(value));
         assert!(answer.contains("Leave it out to request the change"), "{answer}");
         assert!(!answer.contains("Example") && !answer.contains("Did you mean"), "{answer}");
     }
-    let answer = wrong("kubectl rollout restart deploy/web -n shop -c prod-eu --dry-run=client");
+    let answer = error_of("kubectl rollout restart deploy/web -n shop -c prod-eu --dry-run=client");
     assert!(answer.contains("`restart deploy/web --dry-run -n shop -c prod-eu`"), "{answer}");
-    assert!(wrong("logs deploy/web --previous=true").contains("--previous takes no value"));
+    assert!(error_of("logs deploy/web --previous=true").contains("--previous takes no value"));
 }
 
 #[test]
@@ -261,9 +264,9 @@ fn habits_from_other_tools_get_advice() {
         ("logs -l app=payments", "`get pods -l LABELS`"),
         ("get pods --field-selector status.phase=Failed", "`-l` selects objects by their labels"),
     ] {
-        assert!(wrong(line).contains(advice), "{line}: {}", wrong(line));
+        assert!(error_of(line).contains(advice), "{line}: {}", error_of(line));
     }
-    assert!(!wrong("get pods -n shop | grep pay").contains("too many"));
+    assert!(!error_of("get pods -n shop | grep pay").contains("too many"));
 }
 
 #[test]
@@ -392,7 +395,7 @@ fn a_runbook_is_a_command_as_long_as_it_is_loaded() {
         steps: Vec::new(),
     };
     let place = "-n kafka -c prod-eu";
-    assert!(wrong(&format!("kafka scale-out events {place}")).contains("there is no command 'kafka'"));
+    assert!(error_of(&format!("kafka scale-out events {place}")).contains("there is no command 'kafka'"));
     load_runbooks(vec![runbook.load()]);
     for name in ["kafka-scale-out", "kafka scale-out", "Kafka scale-out"] {
         let Ok(ParsedCommand::Ask(line)) = typed(&format!("{name} events --add 2 {place}")) else {
@@ -408,7 +411,7 @@ fn a_runbook_is_a_command_as_long_as_it_is_loaded() {
     ));
     // Only the cluster knows whether this kind has a namespace.
     assert!(typed("kafka-scale-out events -c prod-eu").is_ok());
-    assert!(wrong(&format!("kafka scale-out events --ad 2 {place}")).contains("scale-out events --add 2"));
+    assert!(error_of(&format!("kafka scale-out events --ad 2 {place}")).contains("scale-out events --add 2"));
     assert!(draw::text(&overview(), str::to_string).contains("Runbooks\n    kafka-scale-out"));
     let names = CompletionNames {
         namespaces: Vec::new(),
@@ -434,7 +437,7 @@ fn every_command_on_the_pages_can_be_typed() {
     };
     let pages = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs")).expect("docs").flatten();
     let pages = pages.map(|page| page.path()).filter(|page| page.extension().is_some_and(|end| end == "md"));
-    let mut typed = 0;
+    let mut checked = 0;
     for page in pages.filter(|page| !page.ends_with("COMMANDS.md")) {
         let text = std::fs::read_to_string(&page).expect("a page");
         // Text between backticks is inline code or a code block.
@@ -448,13 +451,13 @@ fn every_command_on_the_pages_can_be_typed() {
             if !is_command || first == "helm" || !(line.contains('/') || line.contains(" -")) {
                 continue;
             }
-            typed += 1;
+            checked += 1;
             if let Err(card) = parse(line, &room) {
                 panic!("{}: {line}\n{}", page.display(), draw::text(&card, str::to_string));
             }
         }
     }
-    assert!(typed > 60, "only {typed} commands were found");
+    assert!(checked > 60, "only {checked} commands were found");
 }
 
 #[test]
@@ -470,6 +473,6 @@ fn docs_commands_is_current() {
 
 #[test]
 fn the_error_for_a_wrong_number_explains_the_parameter() {
-    let answer = wrong("rollback deploy/checkout --to 3.0.7 -n shop -c prod-eu");
+    let answer = error_of("rollback deploy/checkout --to 3.0.7 -n shop -c prod-eu");
     assert!(answer.contains("as `describe` lists it"), "{answer}");
 }

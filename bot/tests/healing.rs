@@ -366,7 +366,7 @@ async fn report_problem(env: &Environment, change: fn(ObjectProblem) -> ProblemC
     let problem = ObjectProblem { key, since: env.now, message: "not found".into(), home };
     let event = kubernetes::event("gone", &change(problem), epoch);
     let fresh =
-        env.app.ledger.receive_events("kubernetes/gone", &[kubernetes::new_event(event)], env.now).await;
+        env.app.ledger.receive_events("kubernetes/gone", &[kubernetes::watcher_event(event)], env.now).await;
     assert_eq!(fresh.unwrap(), 1, "epoch {epoch}");
     EventAssigner::default().next_batch(&env.app.healer, || env.now).await.unwrap();
 }

@@ -90,7 +90,7 @@ async fn forty_clusters_are_one_fleet_although_some_hang_or_lose_their_credentia
     // Calls to clusters time out after 10 s, so an answer within 8 s has not waited for one.
     assert!(begun.elapsed() < Duration::from_secs(8), "no answer waits for a cluster");
     let who: Principal = env.app.policy.current().who(&actor("ann")).unwrap();
-    assert_eq!(env.app.clusters_for(&who, Timestamp::now()).0.len(), CLUSTERS + 1);
+    assert_eq!(env.app.clusters_for(&who, Timestamp::now()).listed.len(), CLUSTERS + 1);
 
     // In alphabetical order, edge-9 is the last of the 33 clusters that have the ConfigMap.
     let exists = env.said("ann", "events configmap/settings -n default -c edge-9").await;

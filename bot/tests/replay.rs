@@ -51,7 +51,8 @@ async fn replay_shows_what_changed_rules_would_have_done_in_past_incidents() {
     std::fs::write(folder.path().join("petrel.key"), ledger::private::TEST_KEY).unwrap();
     let file = folder.path().join("petrel.toml");
     std::fs::write(&file, &text).unwrap();
-    let ledger = Ledger::connect(&Connect { url, connections: 4, keys: private::test_keys() }).await.unwrap();
+    let ledger =
+        Ledger::connect(&ConnectSettings { url, connections: 4, keys: private::test_keys() }).await.unwrap();
     let app =
         app(ledger, &format!("[heal]\nrules = \"{}/rules\"\n{CLUSTER}", folder.path().display()), POLICY);
     app.healer.rules.reload().unwrap();

@@ -93,7 +93,7 @@ async fn own_card(env: &Environment, status: &str) -> Card {
 /// Whether a person sees the button "Approve" on a card.
 async fn can_approve(env: &Environment, person: &str, card: &Card) -> bool {
     let who = env.app.gate.who(&actor(person)).await.unwrap().unwrap();
-    let shown = env.app.card_for(&who, card.clone(), Timestamp::now()).unwrap();
+    let shown = env.app.card_for_person(&who, card.clone(), Timestamp::now()).unwrap();
     shown.buttons.iter().any(|button| button.id == "approve")
 }
 

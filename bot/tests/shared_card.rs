@@ -35,7 +35,7 @@ const RULE: &str = r#"rule "grow" {
 
 async fn shown_to(env: &Environment, name: &str, card: &Card) -> Card {
     let who = env.app.gate.who(&actor(name)).await.unwrap().unwrap();
-    env.app.card_for(&who, card.clone(), Timestamp::now()).unwrap()
+    env.app.card_for_person(&who, card.clone(), Timestamp::now()).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -69,7 +69,7 @@ async fn the_card_of_an_incident_first_shows_the_proposal_and_finally_what_happe
     let cat = shown_to(&env, "cat", &card).await;
     assert_eq!((&cat.title, cat.incident), (&card.title, None), "she may only read the request");
     let direct = ledger::RoomId("slack:T1:DCAT".into());
-    assert_eq!(env.app.card_for_anybody_in(&direct, card.clone(), Timestamp::now()), None);
+    assert_eq!(env.app.card_for_unknown_reader(&direct, card.clone(), Timestamp::now()), None);
     for (name, may_read_events) in [("ann", true), ("cat", false)] {
         let who = env.app.gate.who(&actor(name)).await.unwrap().unwrap();
         let view = env.app.without_hidden_events(&who, crate::draw::with_warning(), Timestamp::now());

@@ -2,9 +2,9 @@
 
 use crate::private::{test_database, test_keys};
 use crate::{
-    Actor, Ask, BlastRadius, Condition, Connect, Decision, Flow, Ledger, MaskedPlanWithDigest, ObjectRef,
-    PatchKind, Person, Plan, Quorum, Request, RequestId, Result, Risk, RoomId, Step, Target, Verdict, Verify,
-    Vote,
+    Actor, Ask, BlastRadius, Condition, ConnectSettings, Decision, Flow, Ledger, MaskedPlanWithDigest,
+    ObjectRef, PatchKind, Person, Plan, Quorum, Request, RequestId, Result, Risk, RoomId, Step, Target,
+    Verdict, Verify, Vote,
 };
 use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
@@ -19,7 +19,7 @@ const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
 pub async fn fresh(name: &str) -> (Ledger, String) {
     let (url, owner_url) = test_database(name).await.expect("a fresh database");
     // Each connection starts a process of Postgres, which takes longer than most statements.
-    let connect = Connect { url, connections: 5, keys: test_keys() };
+    let connect = ConnectSettings { url, connections: 5, keys: test_keys() };
     (Ledger::connect(&connect).await.expect("a connection"), owner_url)
 }
 

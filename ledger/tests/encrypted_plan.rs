@@ -28,7 +28,7 @@ async fn kept(sql: &PgPool) -> i64 {
 async fn replica(owner_url: &str, key_file: &str) -> Ledger {
     let url = owner_url.replace("//petrel_owner@", "//petrel@");
     let keys = Keys::parse(key_file).unwrap();
-    Ledger::connect(&Connect { url, connections: 4, keys }).await.unwrap()
+    Ledger::connect(&ConnectSettings { url, connections: 4, keys }).await.unwrap()
 }
 
 #[tokio::test]

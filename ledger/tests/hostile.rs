@@ -10,7 +10,8 @@ use sha2::{Digest as _, Sha256};
 use sqlx::{PgPool, raw_sql};
 use std::time::Duration;
 
-const LONG: Duration = Duration::from_secs(600);
+/// A lease that does not expire during a test.
+const LONG_LEASE: Duration = Duration::from_secs(600);
 
 /// Runs a statement as the serving role. Returns the error message of the database.
 pub async fn refused(pool: &PgPool, statement: &'static str) -> String {
@@ -92,12 +93,12 @@ async fn a_forged_click_is_never_handled() {
     };
     write(&pool, &insert("''")).await;
     // Copy the signature of a real message by bob.
-    let said = typed("k", "bob", "help");
-    let heard = ledger.receive(&said, "w", Duration::ZERO, Timestamp::now()).await.unwrap().unwrap();
+    let arrival = typed("k", "bob", "help");
+    let received = ledger.receive(&arrival, "w", Duration::ZERO, Timestamp::now()).await.unwrap().unwrap();
     write(&pool, &insert("(select signature from inbox where key = 'k')")).await;
-    let claimed = ledger.claim_inbox("w", LONG, 9).await.unwrap();
+    let claimed = ledger.claim_inbox("w", LONG_LEASE, 9).await.unwrap();
     let claimed: Vec<_> = claimed.iter().map(|message| message.id).collect();
-    assert_eq!(claimed, [heard.id], "the command of bob, but no forged click");
+    assert_eq!(claimed, [received.id], "the command of bob, but no forged click");
     assert_eq!(ledger.forged_rows(), 2);
     let left = ledger.claim_inbox("w", Duration::ZERO, 9).await.unwrap();
     assert_eq!(left, [], "forged events are never claimed again");
@@ -107,16 +108,16 @@ async fn a_forged_click_is_never_handled() {
 #[tokio::test]
 async fn a_handled_event_cannot_be_replayed() {
     let (ledger, pool) = fresh_with_sql("hostilereplay").await;
-    let said = |key: &str| typed(key, "bob", "restart deploy/web");
-    let heard = ledger.receive(&said("new"), "w", LONG, Timestamp::now()).await.unwrap().unwrap();
-    ledger.handled(&heard).await.unwrap();
+    let arrival = |key: &str| typed(key, "bob", "restart deploy/web");
+    let received = ledger.receive(&arrival("new"), "w", LONG_LEASE, Timestamp::now()).await.unwrap().unwrap();
+    ledger.handled(&received).await.unwrap();
     for again in ["update inbox set handled_at = null", "delete from inbox"] {
         let error = refused(&pool, again).await;
         assert!(error.contains("could be handled again"), "{again}: {error}");
     }
     // Petrel rejects messages that are old enough to be deleted, which prevents replays.
     let week = Timestamp::now() - SignedDuration::from_hours(7 * 24);
-    ledger.receive(&said("old"), "w", Duration::ZERO, week).await.unwrap().unwrap();
+    ledger.receive(&arrival("old"), "w", Duration::ZERO, week).await.unwrap().unwrap();
     write(
         &pool,
         "create temp table copy as select * from inbox where key = 'old'; delete from inbox where key = 'old';
@@ -124,7 +125,7 @@ async fn a_handled_event_cannot_be_replayed() {
          select id, key, actor, place, event, at, worker, now(), signature from copy",
     )
     .await;
-    assert_eq!(ledger.claim_inbox("w", LONG, 9).await.unwrap(), []);
+    assert_eq!(ledger.claim_inbox("w", LONG_LEASE, 9).await.unwrap(), []);
 }
 
 #[tokio::test]
@@ -140,7 +141,7 @@ async fn a_forged_vote_approves_nothing_and_stops_the_request() {
     let second = cast(&ledger, request.id, &vote(&request, "cat")).await;
     assert_eq!(second, Err(Refusal::ForgedVote), "cat's vote is the second only if bob's counts");
     assert_eq!(ledger.view(request.id).await.unwrap().unwrap().votes, []);
-    assert_eq!(ledger.claim_runs("w", LONG, 9, at(2)).await.unwrap(), []);
+    assert_eq!(ledger.claim_runs("w", LONG_LEASE, 9, at(2)).await.unwrap(), []);
 }
 
 #[tokio::test]
@@ -212,8 +213,9 @@ async fn forged_and_deleted_links_have_no_effect() {
 #[tokio::test]
 async fn a_forged_alert_is_ignored_and_no_alert_counts_twice() {
     let (ledger, pool) = fresh_with_sql("hostilealert").await;
-    let told = NewEvent { key: "k".into(), event: firing("web") };
-    let found = ledger.receive_events("prom", std::slice::from_ref(&told), Timestamp::now()).await.unwrap();
+    let reported = NewEvent { key: "k".into(), event: firing("web") };
+    let found =
+        ledger.receive_events("prom", std::slice::from_ref(&reported), Timestamp::now()).await.unwrap();
     assert_eq!(found, 1);
     let again = "insert into event_waiting (source, body, at, key, signature) select source, body, at, key, signature from event_waiting";
     let error = refused(&pool, again).await;
@@ -226,7 +228,8 @@ async fn a_forged_alert_is_ignored_and_no_alert_counts_twice() {
     )
     .await;
     let waiting = ledger.waiting_events(9).await.unwrap();
-    assert_eq!(waiting.into_iter().map(|event| event.event).collect::<Vec<_>>(), [Some(told.event)]);
+    let events: Vec<_> = waiting.into_iter().map(|row| row.event).collect();
+    assert_eq!(events, [Some(reported.event), None], "the forged row has no event");
     let error = refused(&pool, "delete from event").await;
     assert!(error.contains("could be handled again"), "{error}");
 }
@@ -311,7 +314,7 @@ async fn an_unknown_person_causes_one_log_entry_per_hour() {
 #[tokio::test]
 async fn a_gateway_address_that_petrel_did_not_store_never_receives_the_token() {
     let (ledger, pool) = fresh_with_sql("hostilegateway").await;
-    let lease = ledger.take_lease("gateway", "w", LONG).await.unwrap().unwrap();
+    let lease = ledger.take_lease("gateway", "w", LONG_LEASE).await.unwrap().unwrap();
     let session = GatewaySession {
         session: "s".into(),
         bot: "9".into(),
@@ -330,8 +333,8 @@ async fn a_reply_address_cannot_be_read_forged_or_copied() {
     let (ledger, pool) = fresh_with_sql("hostilereply").await;
     let (room, url) = (RoomId("slack:T1:C1".into()), "https://hooks.example/secret");
     let arrival = Arrival { room: room.clone(), reply_to: Some(url.into()), ..typed("k", "ann", "help") };
-    let heard = ledger.receive(&arrival, "dies", Duration::ZERO, Timestamp::now()).await.unwrap().unwrap();
-    assert_eq!(ledger.claim_inbox("w", LONG, 9).await.unwrap()[0].reply_to.as_deref(), Some(url));
+    let received = ledger.receive(&arrival, "dies", Duration::ZERO, Timestamp::now()).await.unwrap().unwrap();
+    assert_eq!(ledger.claim_inbox("w", LONG_LEASE, 9).await.unwrap()[0].reply_to.as_deref(), Some(url));
     let stored: String = sqlx::query_scalar("select reply_to from inbox").fetch_one(&pool).await.unwrap();
     assert!(!stored.contains("secret"), "{stored}");
 
@@ -344,14 +347,14 @@ async fn a_reply_address_cannot_be_read_forged_or_copied() {
         );
         write(&pool, &insert).await;
     }
-    for id in [heard.id.0, forged, copied] {
+    for id in [received.id.0, forged, copied] {
         ledger.post(&format!("inbox:{id}"), &room, Some(&actor("ann")), &json!({})).await.unwrap();
     }
-    let due = ledger.claim_deliveries("slack", "w", LONG, &DeliveryLimits::of(9)).await.unwrap();
+    let due = ledger.claim_deliveries("slack", "w", LONG_LEASE, &DeliveryLimits::of(9)).await.unwrap();
     assert_eq!(due.len(), 3, "no answer is lost");
     let replies = due.iter().filter_map(|delivery| delivery.reply.as_ref());
     let replies: Vec<_> = replies.map(|reply| (reply.event, reply.to.as_str())).collect();
-    assert_eq!(replies, [(heard.id, url)]);
+    assert_eq!(replies, [(received.id, url)]);
 }
 
 #[tokio::test]
@@ -377,11 +380,11 @@ async fn a_link_code_cannot_be_read_or_redirected_in_the_database() {
          update delivery set message = 'a public one' where card = (select id from card where key = 'second')",
     )
     .await;
-    let due = ledger.claim_deliveries("slack", "w", LONG, &DeliveryLimits::of(9)).await.unwrap();
-    let told: Vec<_> = due.iter().map(|delivery| (delivery.key.as_deref(), &delivery.subject)).collect();
-    assert_eq!(told, [(Some("third"), &CardSubject::Fixed(card))], "Petrel itself reads it");
-    let heard = ledger.claim_inbox("w", LONG, 9).await.unwrap();
-    assert_eq!(heard.iter().map(|message| &message.event).collect::<Vec<_>>(), [&typed.event]);
+    let due = ledger.claim_deliveries("slack", "w", LONG_LEASE, &DeliveryLimits::of(9)).await.unwrap();
+    let subjects: Vec<_> = due.iter().map(|delivery| (delivery.key.as_deref(), &delivery.subject)).collect();
+    assert_eq!(subjects, [(Some("third"), &CardSubject::Fixed(card))], "Petrel itself reads it");
+    let received = ledger.claim_inbox("w", LONG_LEASE, 9).await.unwrap();
+    assert_eq!(received.iter().map(|message| &message.event).collect::<Vec<_>>(), [&typed.event]);
 }
 
 #[tokio::test]
@@ -396,9 +399,9 @@ async fn forged_messages_are_not_sent_to_slack_or_discord() {
          insert into delivery (card, place, wanted) select id, 'slack:T1:C1', 1 from card where key <> 'true'",
     )
     .await;
-    let due = ledger.claim_deliveries("slack", "w", LONG, &DeliveryLimits::of(9)).await.unwrap();
-    let said: Vec<_> = due.iter().map(|delivery| &delivery.subject).collect();
-    assert_eq!(said, [&CardSubject::Fixed(json!({ "title": "true" }))]);
+    let due = ledger.claim_deliveries("slack", "w", LONG_LEASE, &DeliveryLimits::of(9)).await.unwrap();
+    let subjects: Vec<_> = due.iter().map(|delivery| &delivery.subject).collect();
+    assert_eq!(subjects, [&CardSubject::Fixed(json!({ "title": "true" }))]);
 }
 
 #[tokio::test]
@@ -408,7 +411,7 @@ async fn forged_messages_are_not_shown_in_the_console() {
     ledger.room_line("true", &room, &actor("ann"), "help", &guard, NOW).await.unwrap();
     submitted(&ledger, "web", needs(1)).await;
     let delivery =
-        ledger.claim_deliveries("console", "w", LONG, &DeliveryLimits::of(1)).await.unwrap().remove(0);
+        ledger.claim_deliveries("console", "w", LONG_LEASE, &DeliveryLimits::of(1)).await.unwrap().remove(0);
     ledger.room_card(&delivery, &json!({ "title": "true" }), NOW).await.unwrap();
     let read = async || ledger.room(&room, &actor("bob"), None, 9).await.unwrap();
     assert_eq!(read().await.len(), 2);

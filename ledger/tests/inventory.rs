@@ -175,7 +175,7 @@ async fn a_deleted_object_is_known_for_thirty_days() {
     assert_eq!(names(None).await, ["cart"]);
     assert_eq!(names(Some(at(0))).await, ["cart", "old", "old-1"]);
     let prune = async |day: i64| {
-        ledger.inventory_is_current("prod-eu", &[], at(day * DAY)).await.unwrap();
+        ledger.mark_inventory_current("prod-eu", &[], at(day * DAY)).await.unwrap();
         while ledger.prune(Retention::default(), 100, at(day * DAY)).await.unwrap() > 0 {}
     };
     prune(30).await;
@@ -247,7 +247,7 @@ async fn the_last_user_of_a_disk_is_known_while_the_disk_exists() {
     for (gone, expected) in [(&[][..], user(Some(at(DAY)))), (&[2], Vec::new())] {
         store(&ledger, Vec::new(), gone, 300 * DAY).await;
         let later = at(400 * DAY);
-        ledger.inventory_is_current("prod-eu", &[], later).await.unwrap();
+        ledger.mark_inventory_current("prod-eu", &[], later).await.unwrap();
         while ledger.prune(Retention::default(), 100, later).await.unwrap() > 0 {}
         assert_eq!(users().await, expected);
     }

@@ -20,12 +20,15 @@ pub async fn owner(url: &str) -> sqlx::PgPool {
 pub async fn fresh_with_sql(name: &str) -> (Ledger, sqlx::PgPool) {
     let (url, _) = test_database(name).await.expect("a fresh database");
     let pool = sqlx::postgres::PgPoolOptions::new().max_connections(2).connect(&url).await.expect("connect");
-    (Ledger::connect(&Connect { url, connections: 20, keys: test_keys() }).await.expect("connect"), pool)
+    (
+        Ledger::connect(&ConnectSettings { url, connections: 20, keys: test_keys() }).await.expect("connect"),
+        pool,
+    )
 }
 
 /// Connects as another replica.
 pub async fn connect(url: String) -> Ledger {
-    Ledger::connect(&Connect { url, connections: 4, keys: test_keys() }).await.expect("connect")
+    Ledger::connect(&ConnectSettings { url, connections: 4, keys: test_keys() }).await.expect("connect")
 }
 
 /// A message that a person typed in the console.

@@ -11,7 +11,7 @@ use crate::slack::{self, Slack};
 use crate::{hook, wait};
 use anyhow::{Context, Result};
 use ledger::private::{PrivatePostgres, test_database};
-use ledger::{Connect, Ledger};
+use ledger::{ConnectSettings, Ledger};
 use std::future::ready;
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
@@ -25,6 +25,18 @@ pub fn token(name: &str) -> String {
 pub const POLICY: &str = include_str!("policy.toml");
 
 pub const PEOPLE: [&str; 4] = ["ann", "bob", "cat", "eve"];
+
+const FEW_NODES: u32 = 3;
+/// Enough nodes for about 4,000 pods.
+const MANY_NODES: u32 = 40;
+const RUNNER_CONCURRENCY: usize = 8;
+
+/// How replicas connect to their database.
+enum DatabaseRoute {
+    /// Through the proxy, which can inject faults. The replicas also get short leases.
+    Proxy,
+    Direct,
+}
 
 /// How a chat platform sends events to Petrel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,20 +103,26 @@ pub struct Environment {
 impl Environment {
     /// Creates an environment without replicas and chat platforms.
     pub async fn new() -> Result<Environment> {
-        Environment::among(Platforms::default()).await
+        Environment::without_replicas(Platforms::default()).await
     }
 
     /// Creates an environment with chat platforms, but without replicas.
-    pub async fn among(platforms: Platforms) -> Result<Environment> {
-        let nodes = if platforms.roomy { 40 } else { 3 };
-        Environment::shaped(nodes, true, None, platforms).await
+    pub async fn without_replicas(platforms: Platforms) -> Result<Environment> {
+        let nodes = if platforms.roomy { MANY_NODES } else { FEW_NODES };
+        Environment::build(nodes, DatabaseRoute::Proxy, None, platforms).await
     }
 
     /// Creates an environment with its own Postgres server, which the test can restart.
     pub async fn with_own_database(count: usize) -> Result<Environment> {
         let folder = tempfile::tempdir()?;
         let postgres = PrivatePostgres::start(folder.path()).await?;
-        let mut env = Environment::shaped(3, true, Some((folder, postgres)), Platforms::default()).await?;
+        let mut env = Environment::build(
+            FEW_NODES,
+            DatabaseRoute::Proxy,
+            Some((folder, postgres)),
+            Platforms::default(),
+        )
+        .await?;
         for _ in 0..count {
             env.start().await?;
         }
@@ -131,14 +149,14 @@ impl Environment {
 
     /// Creates an environment for benchmarks.
     /// It has enough nodes for about 4,000 pods, and no database proxy.
-    pub async fn for_figures() -> Result<Environment> {
-        Environment::shaped(40, false, None, Platforms::default()).await
+    pub async fn for_benchmarks() -> Result<Environment> {
+        Environment::build(MANY_NODES, DatabaseRoute::Direct, None, Platforms::default()).await
     }
 
     /// Adds text to `petrel.toml`. Call this function before starting a replica.
     pub fn with_more_config(mut self, config: String) -> Result<Environment> {
         self.platforms.config = config;
-        self.write_config(8)?;
+        self.write_config(RUNNER_CONCURRENCY)?;
         Ok(self)
     }
 
@@ -146,17 +164,17 @@ impl Environment {
     /// under high load. Call this before starting a replica.
     pub fn with_usual_leases(mut self) -> Result<Environment> {
         self.lease = "";
-        self.write_config(8)?;
+        self.write_config(RUNNER_CONCURRENCY)?;
         Ok(self)
     }
 
-    async fn shaped(
+    async fn build(
         nodes: u32,
-        proxied: bool,
-        own: Option<(TempDir, PrivatePostgres)>,
+        route: DatabaseRoute,
+        own_database: Option<(TempDir, PrivatePostgres)>,
         platforms: Platforms,
     ) -> Result<Environment> {
-        let (folder, postgres, (url, owner_url)) = match own {
+        let (folder, postgres, (url, owner_url)) = match own_database {
             Some((folder, postgres)) => {
                 let urls = (postgres.url(), postgres.owner_url());
                 (folder, Some(postgres), urls)
@@ -164,17 +182,19 @@ impl Environment {
             None => (tempfile::tempdir()?, None, test_database("e2e").await?),
         };
         let proxy = Proxy::start(&url).await?;
-        let database_url = if proxied { proxy.url.clone() } else { url.clone() };
+        let is_proxied = matches!(route, DatabaseRoute::Proxy);
+        let database_url = if is_proxied { proxy.url.clone() } else { url.clone() };
         let cluster = Cluster::start("test", folder.path(), nodes).await?;
         let ledger =
-            Ledger::connect(&Connect { url, connections: 4, keys: ledger::private::test_keys() }).await?;
+            Ledger::connect(&ConnectSettings { url, connections: 4, keys: ledger::private::test_keys() })
+                .await?;
         let config = folder.path().join("petrel.toml");
         let slack = match platforms.slack {
-            Some(_) => Some(workspace(platforms.slack_rules).await?),
+            Some(_) => Some(start_slack(platforms.slack_rules).await?),
             None => None,
         };
         let discord = match platforms.discord {
-            Some(_) => Some(guild(platforms.discord_rules).await?),
+            Some(_) => Some(start_discord(platforms.discord_rules).await?),
             None => None,
         };
         let env = Environment {
@@ -189,10 +209,10 @@ impl Environment {
             discord,
             config,
             database_url,
-            lease: if proxied { "lease = \"2s\"" } else { "" },
+            lease: if is_proxied { "lease = \"2s\"" } else { "" },
             postgres,
         };
-        env.write_config(8)?;
+        env.write_config(RUNNER_CONCURRENCY)?;
         Ok(env)
     }
 
@@ -203,7 +223,7 @@ impl Environment {
 
     /// Creates an environment with chat platforms and `count` ready replicas.
     pub async fn with_platforms(count: usize, platforms: Platforms) -> Result<Environment> {
-        let mut env = Environment::among(platforms).await?;
+        let mut env = Environment::without_replicas(platforms).await?;
         for _ in 0..count {
             env.start().await?;
         }
@@ -212,7 +232,7 @@ impl Environment {
 
     /// Starts another replica, and waits until it is ready. Returns its index.
     pub async fn start(&mut self) -> Result<usize> {
-        let petrel = Petrel::start(&self.config, self.log()).await?;
+        let petrel = Petrel::start(&self.config, self.new_log_file()).await?;
         self.reach(&petrel.base);
         self.replicas.push(petrel);
         self.connected().await;
@@ -260,12 +280,12 @@ impl Environment {
 
     /// Starts another replica without waiting until it is ready. Returns its index.
     pub fn spawn(&mut self) -> Result<usize> {
-        self.replicas.push(Petrel::spawn(&self.config, self.log())?);
+        self.replicas.push(Petrel::spawn(&self.config, self.new_log_file())?);
         Ok(self.replicas.len() - 1)
     }
 
     /// Waits until the process of a replica has ended, and starts a new replica.
-    pub async fn replace_the_dead(&mut self) -> Result<()> {
+    pub async fn replace_dead_replica(&mut self) -> Result<()> {
         let replicas = &mut self.replicas;
         let dead = wait::until("the end of a killed replica", || {
             ready(replicas.iter_mut().position(|replica| replica.process.ended()))
@@ -276,7 +296,7 @@ impl Environment {
         Ok(())
     }
 
-    fn log(&self) -> PathBuf {
+    fn new_log_file(&self) -> PathBuf {
         self.folder.path().join(format!("petrel-{}.log", uuid::Uuid::new_v4().simple()))
     }
 
@@ -441,7 +461,7 @@ stable_for = "0s"
     }
 }
 
-async fn workspace(rules: slack::Rules) -> Result<Slack> {
+async fn start_slack(rules: slack::Rules) -> Result<Slack> {
     let slack = Slack::start(rules).await?;
     for name in PEOPLE.into_iter().chain(["zed"]) {
         slack.add_person(name);
@@ -450,7 +470,7 @@ async fn workspace(rules: slack::Rules) -> Result<Slack> {
     Ok(slack)
 }
 
-async fn guild(rules: discord::Rules) -> Result<Discord> {
+async fn start_discord(rules: discord::Rules) -> Result<Discord> {
     let discord = Discord::start(rules).await?;
     for name in PEOPLE.into_iter().chain(["zed"]) {
         discord.add_person(name);

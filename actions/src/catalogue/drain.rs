@@ -1,7 +1,7 @@
 //! `drain` moves the pods off nodes, like `kubectl drain`.
 
-use super::chosen::{count_fact, select_objects};
 use super::prelude::*;
+use super::support::chosen::{count_fact, select_objects};
 use super::workload::{budgets, short_lived_volumes};
 use crate::cluster::{NODES, POD_EVICTIONS};
 use crate::json::items;

@@ -5,7 +5,7 @@ use super::definition::RELEASE;
 use super::helm_compare::{Comparison, Transition, compare};
 use super::helm_impact::HelmCommand;
 use super::prelude::*;
-use crate::helm::{self, Release, RenderedChart, Revision};
+use crate::helm::{self, HistoryEntry, Release, RenderedChart};
 use crate::objects::{Secrets, masked};
 use crate::secret::{hide, is_secret_field};
 use ledger::{Flow, UndoWhen};
@@ -118,7 +118,7 @@ impl Action for Helm {
                 return Err(why.into());
             }
         }
-        let all = nested(&parameters["set"]);
+        let all = nested_values(&parameters["set"]);
         if masked(&all) != all {
             return Err("set: one value seems to be a secret; write it as YAML below the command".into());
         }
@@ -139,7 +139,7 @@ impl Action for Helm {
 
 /// Converts the pairs of `--set` to nested Helm values.
 /// For example, `env[0].name` and `env[0].value` become fields of the same object.
-fn nested(pairs: &Value) -> Value {
+fn nested_values(pairs: &Value) -> Value {
     let mut all = json!({});
     for (name, value) in pairs.as_object().into_iter().flatten() {
         let mut place = &mut all;
@@ -177,11 +177,13 @@ fn is_single_value(value: &str) -> bool {
 struct ReleaseChange {
     /// The arguments of the `helm` command.
     command: Vec<String>,
+    /// The chart that the step stores. Null if the command needs no chart.
     chart: Value,
     /// The release after the command. `None` if it is removed.
     after: Option<Release>,
     /// See [`Transition::reads`].
     reads: Option<usize>,
+    /// The arguments of the `helm` command that undoes the change, if there is one.
     undo: Option<Vec<String>>,
     summary: String,
 }
@@ -190,10 +192,10 @@ async fn plan(context: PlanContext<'_>, asked: HelmCommand) -> Result<Plan> {
     let PlanContext { cluster, target, .. } = context;
     let release = ObjectRef::new("helm.sh/v4", RELEASE, target.namespace.as_deref(), &target.name);
     let history = helm::history(cluster, &release).await?;
-    let revision = history.first().map_or(0, |(newest, _)| newest.number);
-    let installed = installed(&context, asked, &history).await?;
+    let revision = history.first().map_or(0, |newest| newest.revision.number);
+    let installed = find_installed(&context, asked, &history).await?;
     let ReleaseChange { command, chart, after, reads, undo, summary } = match &installed {
-        Some(installed) => change(&context, asked, &release, &history, installed).await?,
+        Some(installed) => change_installed(&context, asked, &release, &history, installed).await?,
         None if asked == HelmCommand::Install => install(&context, &release).await?,
         None => {
             return Err(PlanError::NotFound(format!(
@@ -207,8 +209,8 @@ async fn plan(context: PlanContext<'_>, asked: HelmCommand) -> Result<Plan> {
     let new = after.as_ref().unwrap_or(&empty);
     // Helm 4 installs with server-side apply. Later commands use the apply method that the release
     // already has.
-    let is_server_side =
-        installed.is_none() || old.is_server_side() && command.iter().any(|word| word == FORCE_CONFLICTS);
+    let forces_conflicts = command.iter().any(|word| word == FORCE_CONFLICTS);
+    let is_server_side = installed.is_none() || (old.is_server_side() && forces_conflicts);
     let Comparison { diff, blast, verify, objects, deletes, undo_deletes } =
         compare(&context, &release, Transition { asked, old, new, reads, is_server_side }).await?;
     let step = |revision, command, chart, deletes| Step::Helm {
@@ -218,7 +220,7 @@ async fn plan(context: PlanContext<'_>, asked: HelmCommand) -> Result<Plan> {
         chart,
         objects: objects.clone(),
         deletes,
-        history: history.iter().map(|(known, digest)| (known.number, digest.clone())).collect(),
+        history: history.iter().map(|entry| (entry.revision.number, entry.digest.clone())).collect(),
     };
     Ok(Plan {
         diff,
@@ -236,19 +238,22 @@ async fn plan(context: PlanContext<'_>, asked: HelmCommand) -> Result<Plan> {
 }
 
 /// Returns the content of a revision. Fails if it does not have the digest that the plan contains.
-async fn content(context: &PlanContext<'_>, (revision, digest): &(Revision, String)) -> Result<Release> {
+async fn read_revision(
+    context: &PlanContext<'_>,
+    HistoryEntry { revision, digest }: &HistoryEntry,
+) -> Result<Release> {
     let content = revision.read(context.cluster).await?;
     if content.digest() != *digest {
         let why = format!("somebody is changing release {} now; try again later", revision.release);
         return Err(PlanError::Invalid(why));
     }
-    let _turn = helm::turn(context.person).await.ok_or_else(busy)?;
+    let _permit = helm::render_permit(context.person).await.ok_or_else(busy_error)?;
     let secrets = Secrets::of([&content.config]);
     let normalized = helm::normalized(context.cluster, content).await;
     normalized.map_err(|why| PlanError::Invalid(helm::for_people(&why, &secrets)))
 }
 
-fn busy() -> PlanError {
+fn busy_error() -> PlanError {
     let why = "Petrel is busy rendering charts (only one at a time per person); try again soon";
     PlanError::Busy(why.into())
 }
@@ -260,28 +265,28 @@ struct Installed {
 }
 
 /// Returns `None` if the release does not exist. `history` begins with the newest revision.
-async fn installed(
+async fn find_installed(
     context: &PlanContext<'_>,
     asked: HelmCommand,
-    history: &[(Revision, String)],
+    history: &[HistoryEntry],
 ) -> Result<Option<Installed>> {
     // After a failed upgrade, the next upgrade replaces the last deployed revision.
     let is_replaced =
-        |(known, _): &&(Revision, String)| asked != HelmCommand::Upgrade || known.status == "deployed";
+        |entry: &&HistoryEntry| asked != HelmCommand::Upgrade || entry.revision.status == "deployed";
     let Some(entry) = history.iter().find(is_replaced).or(history.first()) else { return Ok(None) };
-    Ok(Some(Installed { number: entry.0.number, content: content(context, entry).await? }))
+    Ok(Some(Installed { number: entry.revision.number, content: read_revision(context, entry).await? }))
 }
 
 /// Returns what a command does to a release that exists.
-async fn change(
+async fn change_installed(
     context: &PlanContext<'_>,
     asked: HelmCommand,
     release: &ObjectRef,
-    history: &[(Revision, String)],
+    history: &[HistoryEntry],
     Installed { number, content: before }: &Installed,
 ) -> Result<ReleaseChange> {
     let invalid = |why: String| Err(PlanError::Invalid(why));
-    let (name, (newest, _)) = (&release.name, &history[0]);
+    let (name, newest) = (&release.name, &history[0].revision);
     if matches!(asked, HelmCommand::Install | HelmCommand::Upgrade)
         && let Some(why) = why_not_upgradable(name, &newest.status)
     {
@@ -292,14 +297,14 @@ async fn change(
         HelmCommand::Upgrade => upgrade(context, release, *number, before).await,
         HelmCommand::Rollback => {
             let wanted = context.parameters["to"].as_u64();
-            let is_wanted = |(known, _): &&(Revision, String)| match wanted {
-                Some(number) => u64::from(known.number) == number,
-                None => matches!(known.status.as_str(), "superseded" | "deployed"),
+            let is_wanted = |entry: &&HistoryEntry| match wanted {
+                Some(number) => u64::from(entry.revision.number) == number,
+                None => matches!(entry.revision.status.as_str(), "superseded" | "deployed"),
             };
             let Some(to) = history[1..].iter().find(is_wanted) else {
                 return invalid("there is no such earlier revision; `release` lists them".into());
             };
-            Ok(rollback(release, *number, before, to.0.number, content(context, to).await?))
+            Ok(rollback(release, *number, before, to.revision.number, read_revision(context, to).await?))
         }
         HelmCommand::Uninstall => Ok(ReleaseChange {
             command: vec!["uninstall".into()],
@@ -351,7 +356,7 @@ async fn upgrade(
 ) -> Result<ReleaseChange> {
     let installed = before.chart.metadata["version"].as_str();
     let version = context.parameters["version"].as_str().or(installed);
-    let command = with_force("upgrade", before);
+    let command = with_force_conflicts("upgrade", before);
     let dry_run = [&command[..], &["--reset-then-reuse-values".to_string()]].concat();
     let RenderedChart { release: after, chart, reads } =
         render(context, release, &dry_run, version, before).await?;
@@ -383,7 +388,7 @@ fn rollback(release: &ObjectRef, revision: u32, before: &Release, to: u32, after
 }
 
 fn rollback_command(revision: u32, content: &Release) -> Vec<String> {
-    let mut command = with_force("rollback", content);
+    let mut command = with_force_conflicts("rollback", content);
     command.insert(1, revision.to_string());
     command
 }
@@ -391,7 +396,7 @@ fn rollback_command(revision: u32, content: &Release) -> Vec<String> {
 /// Adds `--force-conflicts` for releases with server-side apply.
 /// Without this flag, Helm would fail if another tool has changed a field.
 /// Overwriting such changes is correct, because people have approved the new values.
-fn with_force(command: &str, content: &Release) -> Vec<String> {
+fn with_force_conflicts(command: &str, content: &Release) -> Vec<String> {
     let force = content.is_server_side().then_some(FORCE_CONFLICTS);
     std::iter::once(command).chain(force).map(String::from).collect()
 }
@@ -418,7 +423,7 @@ async fn render(
     let values = context.parameters["values"].as_str().unwrap_or_default();
     // Collect the secret values to hide them in errors, because a chart can quote its values there.
     let secrets = Secrets::of([&before.config, &context.parameters["values"]]);
-    let _turn = helm::turn(context.person).await.ok_or_else(busy)?;
+    let _permit = helm::render_permit(context.person).await.ok_or_else(busy_error)?;
     let rendered = async {
         let values = helm::unambiguous(context.cluster, values).await?;
         let kept = helm::protect_secrets(context.cluster, &chart, before, &set, &values).await?;

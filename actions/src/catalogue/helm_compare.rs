@@ -1,8 +1,8 @@
 //! Compares two revisions of a Helm release with each other, and with the cluster.
 
 use super::helm_impact::{
-    HelmCommand, HookObject, Objects, changes, check_hooks, check_kinds, check_owners, differences,
-    hidden_copies, hooked, hooks, impact, is_shown, only_new,
+    HelmCommand, HookObject, Objects, add_impact, added_objects, check_hooks, check_kinds, check_owners,
+    copied_secrets_warning, diff_of_changes, diff_of_hooks, hook_objects, is_shown, predict_changes,
 };
 use super::prelude::*;
 use crate::cluster::hide_in_warnings;
@@ -47,11 +47,11 @@ pub async fn compare(
     let Transition { asked, old, new, is_server_side, .. } = transition;
     let namespace = release.namespace.as_deref().unwrap_or_default();
     let (old_objects, new_objects, new_in_templates) = manifests(context, namespace, &transition).await?;
-    let mut hooked = hooked(context, namespace, old, new).await?;
+    let mut hooks = hook_objects(context, namespace, old, new).await?;
     let is_old = |one: &&HookObject<'_>| old.hooks.contains(one.hook);
-    let old_hooked: BTreeSet<ObjectRef> =
-        hooked.iter().filter(is_old).map(|one| one.object.clone()).collect();
-    let all = old_objects.keys().chain(new_objects.keys()).chain(hooked.iter().map(|one| &one.object));
+    let old_hook_objects: BTreeSet<ObjectRef> =
+        hooks.iter().filter(is_old).map(|one| one.object.clone()).collect();
+    let all = old_objects.keys().chain(new_objects.keys()).chain(hooks.iter().map(|one| &one.object));
     let objects: Vec<ObjectRef> =
         [release].into_iter().chain(all.collect::<BTreeSet<_>>()).cloned().collect();
     for object in &objects {
@@ -64,33 +64,33 @@ pub async fn compare(
     }
 
     let copies = Secrets::of([&old.config, &new.config]);
-    let changes = changes(context, asked, &old_objects, &new_objects, is_server_side).await;
+    let changes = predict_changes(context, asked, &old_objects, &new_objects, is_server_side).await;
     let changes = changes.map_err(|error| without_copies(error, &copies))?;
-    let mut diff = differences(namespace, &changes, &old.config, &new.config, &copies);
+    let mut diff = diff_of_changes(namespace, &changes, &old.config, &new.config, &copies);
     if diff.is_empty() && old.hooks == new.hooks && asked == HelmCommand::Upgrade {
         return Err(PlanError::Nothing(format!(
             "release {} already has this chart and these values",
             release.name
         )));
     }
-    hooked.retain(|one| is_shown(asked, one.hook, old, new));
-    check_kinds(context, &old_objects, &new_objects, &hooked).await?;
-    check_hooks(context, &changes, &old_hooked, &mut hooked).await?;
-    diff.push_str(&hooks(namespace, &hooked, &copies));
+    hooks.retain(|one| is_shown(asked, one.hook, old, new));
+    check_kinds(context, &old_objects, &new_objects, &hooks).await?;
+    check_hooks(context, &changes, &old_hook_objects, &mut hooks).await?;
+    diff.push_str(&diff_of_hooks(namespace, &hooks, &copies));
 
     let mut blast = BlastRadius::default();
     let mut verify = Verify { conditions: Vec::new(), within_s: PATIENCE_S };
-    impact(context, &changes, &hooked, &mut blast, &mut verify).await?;
+    add_impact(context, &changes, &hooks, &mut blast, &mut verify).await?;
     // The dry runs are over. Their warnings can quote a manifest, as their errors can.
     hide_in_warnings(&copies);
-    blast.notes.extend(hidden_copies(namespace, &changes, &hooked, &copies));
+    blast.notes.extend(copied_secrets_warning(namespace, &changes, &hooks, &copies));
     let mut labels = old_objects.values().map(|object| &object["metadata"]["labels"]);
     if let Some(owner) = labels.find_map(|labels| labels["helm.toolkit.fluxcd.io/name"].as_str()) {
         blast.notes.push(format!("Flux will revert this; change HelmRelease {owner} instead"));
         blast.in_manifests = true;
     }
 
-    let of_hooks = || hooked.iter().map(|one| &one.object);
+    let of_hooks = || hooks.iter().map(|one| &one.object);
     let removed = changes.iter().filter(|change| change.after.is_null()).map(|change| &change.object);
     // An undo may delete only objects that the command creates, not existing objects that the
     // release adopts.
@@ -132,7 +132,7 @@ async fn manifests(
         let why = "the chart reads objects of the cluster with `lookup`; only `lookup = true` in its [[chart]] allows that";
         return Err(PlanError::Invalid(why.into()));
     }
-    let new_in_templates = only_new(&old_objects, &new_objects);
+    let new_in_templates = added_objects(&old_objects, &new_objects);
     new_objects.extend(helm::objects(context.cluster, namespace, &new.definitions).await?);
     Ok((old_objects, unique(new_objects)?, new_in_templates))
 }

@@ -34,7 +34,7 @@ pub struct HookObject<'a> {
 }
 
 /// Returns the objects of all hooks of two releases.
-pub async fn hooked<'a>(
+pub async fn hook_objects<'a>(
     context: &PlanContext<'_>,
     namespace: &str,
     old: &'a Release,
@@ -43,8 +43,8 @@ pub async fn hooked<'a>(
     let mut all = Vec::new();
     for hook in old.hooks.iter().chain(new.hooks.iter().filter(|hook| !old.hooks.contains(hook))) {
         let objects = helm::objects(context.cluster, namespace, &hook.manifest).await?;
-        let hooked = |(object, document)| HookObject { hook, object, document, is_foreign: false };
-        all.extend(objects.into_iter().map(hooked));
+        let hook_object = |(object, document)| HookObject { hook, object, document, is_foreign: false };
+        all.extend(objects.into_iter().map(hook_object));
     }
     Ok(all)
 }
@@ -62,7 +62,7 @@ pub fn is_shown(asked: HelmCommand, hook: &Hook, old: &Release, new: &Release) -
 }
 
 /// Predicts how a `helm` command changes each object, given the `old` and `new` manifests.
-pub async fn changes(
+pub async fn predict_changes(
     context: &PlanContext<'_>,
     asked: HelmCommand,
     old: &Objects,
@@ -71,11 +71,11 @@ pub async fn changes(
 ) -> Result<Vec<ObjectChange>> {
     let all = with_old_manifests(old, new);
     let mut changes = Vec::new();
-    for some in all.chunks(CONCURRENT_CALLS) {
-        let tried = some.iter().map(|&(object, old)| {
+    for batch in all.chunks(CONCURRENT_CALLS) {
+        let predictions = batch.iter().map(|&(object, old)| {
             predict_change(context, asked, object, old, new.get(object), is_server_side)
         });
-        changes.extend(try_join_all(tried).await?.into_iter().flatten());
+        changes.extend(try_join_all(predictions).await?.into_iter().flatten());
     }
     Ok(changes)
 }
@@ -134,7 +134,7 @@ pub async fn check_kinds(
 }
 
 /// Returns the objects that only the new manifests contain.
-pub fn only_new(old: &Objects, new: &[(ObjectRef, Value)]) -> Vec<ObjectRef> {
+pub fn added_objects(old: &Objects, new: &[(ObjectRef, Value)]) -> Vec<ObjectRef> {
     new.iter()
         .map(|(object, _)| object)
         .filter(|object| find_in_any_version(old, object).is_none())
@@ -145,9 +145,9 @@ pub fn only_new(old: &Objects, new: &[(ObjectRef, Value)]) -> Vec<ObjectRef> {
 /// Checks that no object to be added already exists outside of this release. `helm` would refuse
 /// such an object too, but only after the approval.
 pub async fn check_owners(context: &PlanContext<'_>, added: &[ObjectRef]) -> Result<()> {
-    for some in added.chunks(CONCURRENT_CALLS) {
-        let found = try_join_all(some.iter().map(|object| find_live(context, object))).await?;
-        for (object, live) in some.iter().zip(found) {
+    for batch in added.chunks(CONCURRENT_CALLS) {
+        let found = try_join_all(batch.iter().map(|object| find_live(context, object))).await?;
+        for (object, live) in batch.iter().zip(found) {
             if live.is_some_and(|live| !belongs_to(&live, context.target)) {
                 return Err(PlanError::Invalid(format!(
                     "{} exists already and does not belong to release {}; rename it in the chart, or delete it first",
@@ -177,9 +177,9 @@ pub async fn check_hooks(
     old: &BTreeSet<ObjectRef>,
     hooks: &mut [HookObject<'_>],
 ) -> Result<()> {
-    for some in hooks.chunks_mut(CONCURRENT_CALLS) {
-        let found = try_join_all(some.iter().map(|one| find_live(context, &one.object))).await?;
-        for (HookObject { object, is_foreign, .. }, live) in some.iter_mut().zip(found) {
+    for batch in hooks.chunks_mut(CONCURRENT_CALLS) {
+        let found = try_join_all(batch.iter().map(|one| find_live(context, &one.object))).await?;
+        for (HookObject { object, is_foreign, .. }, live) in batch.iter_mut().zip(found) {
             // Skip objects that the diff already shows as deleted. This happens when a new version
             // of a chart turns an ordinary object into a hook.
             let is_removed = |change: &ObjectChange| change.object == *object && change.after.is_null();
@@ -266,7 +266,7 @@ fn with_release_metadata(manifest: &Value, release: &ledger::Target) -> Value {
 
 /// Returns the diff of a release's objects and values. Hides secret values, also where the chart
 /// copies them into an object such as a ConfigMap.
-pub fn differences(
+pub fn diff_of_changes(
     namespace: &str,
     changes: &[ObjectChange],
     old_values: &Value,
@@ -288,7 +288,7 @@ pub fn differences(
 }
 
 /// Returns the complete hooks for the diff, because `helm` creates them again each time.
-pub fn hooks(namespace: &str, hooks: &[HookObject<'_>], copies: &Secrets) -> String {
+pub fn diff_of_hooks(namespace: &str, hooks: &[HookObject<'_>], copies: &Secrets) -> String {
     let lines = |HookObject { hook, object, document, is_foreign }: &HookObject<'_>| {
         let name = label(object, Some(namespace));
         let diff = diff_with_copies(None, document, copies);
@@ -303,7 +303,7 @@ pub fn hooks(namespace: &str, hooks: &[HookObject<'_>], copies: &Secrets) -> Str
 
 /// Returns a warning about objects into which the chart copies secret values.
 /// Approvers cannot see these values, so they cannot check that the values really are secrets.
-pub fn hidden_copies(
+pub fn copied_secrets_warning(
     namespace: &str,
     changes: &[ObjectChange],
     hooks: &[HookObject<'_>],
@@ -320,13 +320,14 @@ pub fn hidden_copies(
     (!names.is_empty()).then_some(warning)
 }
 
+/// Replaces the two header lines of a unified diff with `@@ name @@`. An empty diff stays empty.
 fn diff_section(name: &str, diff: &str) -> String {
     let lines: String = diff.lines().skip(2).flat_map(|line| [line, "\n"]).collect();
     if lines.is_empty() { lines } else { format!("@@ {name} @@\n{lines}") }
 }
 
-/// Adds the affected pods, the conditions for success, and warnings.
-pub async fn impact(
+/// Adds the affected pods and warnings to `blast`, and the conditions for success to `verify`.
+pub async fn add_impact(
     context: &PlanContext<'_>,
     changes: &[ObjectChange],
     hooks: &[HookObject<'_>],
@@ -334,43 +335,50 @@ pub async fn impact(
     verify: &mut Verify,
 ) -> Result<()> {
     let namespace = context.target.namespace.as_deref();
-    let mut counts = [(0, "new"), (0, "changed"), (0, "removed")];
+    let (mut new, mut changed, mut removed) = (0_usize, 0_usize, 0_usize);
     for change in changes {
         let ObjectChange { object, before, after, .. } = change;
         let (name, kind) = (label(object, namespace), object.kind.as_str());
-        let (at, does) = match before {
-            None => (0, "creates"),
-            Some(_) if !after.is_null() => (1, "changes"),
-            Some(_) => (2, "deletes"),
+        let (count, verb) = match before {
+            None => (&mut new, "creates"),
+            Some(_) if !after.is_null() => (&mut changed, "changes"),
+            Some(_) => (&mut removed, "deletes"),
         };
-        counts[at].0 += 1;
-        let has_data = matches!(kind, "PersistentVolumeClaim" | "CustomResourceDefinition" | "Namespace");
+        *count += 1;
+        let has_data = matches!(kind, "PersistentVolumeClaim" | CRD_KIND | "Namespace");
         if after.is_null() && has_data {
             blast.notes.push(format!("{name} is deleted, with all its data"));
         } else if POWERFUL.contains(&kind) {
-            blast.notes.push(format!("{does} {name}"));
+            blast.notes.push(format!("{verb} {name}"));
         }
         blast.notes.extend(new_privileges(change));
         super::loss::warn(object, before.as_ref().unwrap_or(&Value::Null), after, blast);
         if !WORKLOADS.contains(&kind) {
             continue;
         }
-        let runs = before.as_ref().and_then(|live| live["spec"]["replicas"].as_u64());
+        let replicas = before.as_ref().and_then(|live| live["spec"]["replicas"].as_u64());
         if after.is_null() {
-            let pods = runs.unwrap_or(1) as u32;
+            let pods = replicas.unwrap_or(1) as u32;
             (blast.pods, blast.of) = (blast.pods + pods, blast.of + pods);
             continue;
         }
-        if let (Some(runs), Some(sets)) = (runs, after["spec"]["replicas"].as_u64())
-            && runs != sets
+        if let (Some(current), Some(wanted)) = (replicas, after["spec"]["replicas"].as_u64())
+            && current != wanted
         {
-            blast.notes.push(format!("{name} has {runs} replicas now; the chart sets {sets}"));
+            blast.notes.push(format!("{name} has {current} replicas now; the chart sets {wanted}"));
         }
         rollout(context, change, blast, verify).await?;
     }
+    let counts = [(new, "new"), (changed, "changed"), (removed, "removed")];
     let counts = counts.iter().filter(|(count, _)| *count > 0);
     let counts: Vec<String> = counts.map(|(count, what)| format!("{count} {what}")).collect();
     blast.facts.push((BlastRadius::OBJECTS.into(), counts.join(", ")));
+    warn_of_hooks(namespace, hooks, blast);
+    Ok(())
+}
+
+/// Warns of hooks that create powerful or privileged objects, or replace another hook's object.
+fn warn_of_hooks(namespace: Option<&str>, hooks: &[HookObject<'_>], blast: &mut BlastRadius) {
     for HookObject { object, document, is_foreign, .. } in hooks {
         if POWERFUL.contains(&object.kind.as_str()) {
             blast.notes.push(format!("a hook creates {}", label(object, namespace)));
@@ -383,7 +391,6 @@ pub async fn impact(
             blast.notes.push(format!("a hook replaces {name}, which another hook has created"));
         }
     }
-    Ok(())
 }
 
 #[cfg(test)]
@@ -409,7 +416,7 @@ mod tests {
             change("ConfigMap", "old", Some(json!({})), None),
         ];
         let values = json!({"level": "debug", "password": "hunter2"});
-        let text = differences("other", &changes, &Value::Null, &values, &Secrets::default());
+        let text = diff_of_changes("other", &changes, &Value::Null, &values, &Secrets::default());
         for part in [
             "@@ values @@",
             "+  level: debug",
@@ -420,7 +427,7 @@ mod tests {
             assert!(text.contains(part), "{part}: {text}");
         }
         assert!(!text.contains("hunter"), "{text}");
-        assert_eq!(differences("shop", &[], &Value::Null, &Value::Null, &Secrets::default()), "");
+        assert_eq!(diff_of_changes("shop", &[], &Value::Null, &Value::Null, &Secrets::default()), "");
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! The catalogue of actions: one file per action, and one line in [`built_in`].
+//! The catalogue of actions. [`built_in`] lists each action with its module.
+//! The other modules are helpers of these actions.
 //! Runbooks are added while Petrel runs.
 //!
 //! Planning is deterministic: the same cluster state and context give the same digest.
@@ -7,7 +8,6 @@
 mod action;
 mod apply;
 pub(crate) mod change;
-mod chosen;
 mod config_set;
 mod definition;
 mod delete_pod;
@@ -25,14 +25,11 @@ mod helm_impact;
 mod hpa;
 mod hpa_facts;
 mod inject_delay;
-mod loaded;
-pub(crate) mod loss;
 mod manifest;
 mod parameter;
 mod pause;
 mod prelude;
 mod previous_release;
-mod proposed;
 mod quota;
 mod restart;
 mod restore;
@@ -44,26 +41,27 @@ mod scale;
 mod scale_nodes;
 mod set_image;
 mod set_resources;
+mod support;
 mod temporary;
-mod watch;
 mod workload;
 
 use crate::compute::compute;
-use crate::objects::{MAY_RUN, mask_object};
+use crate::objects::{MAY_RUN, mask_in_place};
 use crate::secret::hide;
 use ledger::{BlastRadius, Keys, MaskedPlanWithDigest, Plan, Risk, changed_lines};
 use serde_json::Value;
 
 pub use action::{Action, PlanContext, PlanError, Result};
-pub(crate) use chosen::{count_fact, select_objects};
 pub use definition::{Definition, Targets, quote};
 pub use external::EXTERNAL;
 pub(crate) use external::shorten_approval_timeout;
-pub use loaded::{generation, load_runbooks};
 pub use parameter::{Kind, Parameter, ParameterPosition};
-pub use proposed::drawing;
+pub(crate) use support::chosen::{count_fact, select_objects};
+pub use support::loaded::{generation, load_runbooks};
+pub(crate) use support::loss;
+pub use support::proposed::drawing;
+pub use support::watch::{AppliedProposal, DueStep};
 pub(crate) use temporary::temporarily;
-pub use watch::{AppliedProposal, DueStep};
 
 /// Returns the actions that are written in Rust.
 pub fn built_in() -> &'static [&'static dyn Action] {
@@ -98,13 +96,13 @@ pub fn built_in() -> &'static [&'static dyn Action] {
 
 /// Returns the built-in actions, then the runbooks in force.
 pub fn catalogue() -> Vec<&'static dyn Action> {
-    let runbooks = loaded::runbooks();
+    let runbooks = support::loaded::runbooks();
     built_in().iter().chain(runbooks.iter()).copied().collect()
 }
 
 /// Returns the plan without secrets, as people see it, and the digest that they approve.
 pub fn masked_plan(plan: &Plan, keys: &Keys) -> MaskedPlanWithDigest {
-    let mut shown = compute(plan.diff.len(), || plan.masked(keys, mask_object));
+    let mut shown = compute(plan.diff.len(), || plan.masked(keys, mask_in_place));
     shown.plan.parameters = without_files(&plan.action, &plan.parameters);
     // Hide secrets in notes and facts too, because they can quote text from the cluster, such as
     // the annotation `change-cause`.

@@ -127,7 +127,7 @@ async fn warn_of_faults(
 ) {
     let number = wanted.number;
     let version =
-        version(&wanted.template, subject.template()).map(|tag| format!(" ({tag})")).unwrap_or_default();
+        restored_tag(&wanted.template, subject.template()).map(|tag| format!(" ({tag})")).unwrap_or_default();
     let earlier = own.rolled_back.iter().find(|earlier| earlier.number == number);
     if earlier.is_some() || was_rolled_back(revisions, wanted) {
         let by = earlier.map(|earlier| {
@@ -156,7 +156,7 @@ async fn warn_of_faults(
 
 /// Returns the image tag that the template `wanted` brings back, such as `3.1.0`. Returns `None`
 /// unless exactly one image differs from `current`, and that image has a tag and no digest.
-fn version<'a>(wanted: &'a Value, current: &Value) -> Option<&'a str> {
+fn restored_tag<'a>(wanted: &'a Value, current: &Value) -> Option<&'a str> {
     let images = items(&wanted["spec"]["containers"]).filter_map(|container| container["image"].as_str());
     let is_current = |image: &str| items(&current["spec"]["containers"]).any(|one| one["image"] == image);
     let changed: Vec<&str> = images.filter(|image| !is_current(image)).collect();
@@ -179,7 +179,7 @@ fn image_conditions(subject: &LiveTarget, after: &Value) -> Vec<Condition> {
         .collect()
 }
 
-/// Returns true if the new template contains all values of the wanted template.
+/// Returns true if the pod template `after` contains all values of the template `wanted`.
 /// The server may add defaults that an old revision does not have.
 fn is_subset(wanted: &Value, after: &Value) -> bool {
     match (wanted, after) {
@@ -203,6 +203,7 @@ fn find_revision(revisions: &[PodRevision], to: u64) -> Result<&PodRevision, Str
     found.ok_or_else(|| format!("there is no revision {to}; there are {}", list_numbers(revisions)))
 }
 
+/// Explains why a workload has no previous release to return to.
 fn no_release_text(revisions: &[PodRevision]) -> String {
     match revisions {
         [] | [_] => "there is no earlier revision".to_string(),

@@ -1,8 +1,8 @@
 //! `run-on` runs a program on the machines of nodes.
 
-use super::chosen::{count_fact, select_objects};
 use super::definition::is_selector;
 use super::prelude::*;
+use super::support::chosen::{count_fact, select_objects};
 use crate::cluster::{Cluster, NODES};
 use crate::host;
 use crate::objects::text;

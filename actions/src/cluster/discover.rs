@@ -8,7 +8,7 @@ use super::registry::Cluster;
 use crate::json::items;
 use serde_json::Value;
 
-/// A kind that a cluster serves.
+/// A resource type from Kubernetes API discovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiscoveredKind {
     /// The version that the cluster prefers, for example `kafka.strimzi.io/v1`.

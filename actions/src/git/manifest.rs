@@ -10,7 +10,7 @@ use std::ops::Range;
 
 /// The lists of named items in a pod. Petrel adds no such list to a manifest, because a request may
 /// not contain all fields of its items.
-const LISTS: &[&str] = &[
+const NAMED_LISTS: &[&str] = &[
     "claims",
     "containers",
     "env",
@@ -54,7 +54,7 @@ pub struct ManifestChange {
 }
 
 impl ManifestChange {
-    fn last(&self) -> &str {
+    fn field_name(&self) -> &str {
         self.path.last().map_or("", String::as_str)
     }
 }
@@ -62,7 +62,7 @@ impl ManifestChange {
 /// Returns the object that a plan changes, and the changed fields.
 /// Fails unless the plan only changes fields of one object.
 pub fn changes(plan: &MaskedPlan) -> Result<(ObjectRef, Vec<ManifestChange>), String> {
-    let patch = |steps: &[MaskedStep]| -> Vec<(ObjectRef, Value)> {
+    let patches_of = |steps: &[MaskedStep]| -> Vec<(ObjectRef, Value)> {
         let patches = steps.iter().filter_map(|step| match step.for_display() {
             Step::Patch { object, kind: PatchKind::Merge | PatchKind::Strategic, body } => {
                 Some((object.clone(), body.clone()))
@@ -71,15 +71,16 @@ pub fn changes(plan: &MaskedPlan) -> Result<(ObjectRef, Vec<ManifestChange>), St
         });
         patches.collect()
     };
-    let is_one = plan.steps.iter().filter(|step| step.for_display().object().is_some()).count() == 1;
-    let Some((object, body)) = patch(&plan.steps).pop().filter(|_| is_one) else {
+    let changes_one_object =
+        plan.steps.iter().filter(|step| step.for_display().object().is_some()).count() == 1;
+    let Some((object, body)) = patches_of(&plan.steps).pop().filter(|_| changes_one_object) else {
         return Err("Petrel can edit manifests only if the request sets fields of a single object".into());
     };
     let (mut new, mut old) = (BTreeMap::new(), BTreeMap::new());
-    leaves(&body["spec"], &mut vec!["spec".into()], &mut new)?;
-    if let Some((_, body)) = patch(&plan.undo).pop() {
+    collect_fields(&body["spec"], &mut vec!["spec".into()], &mut new)?;
+    if let Some((_, body)) = patches_of(&plan.undo).pop() {
         // Ignore errors, because the old values only help to find images.
-        let _ = leaves(&body["spec"], &mut vec!["spec".into()], &mut old);
+        let _ = collect_fields(&body["spec"], &mut vec!["spec".into()], &mut old);
     }
     let change = |(path, new): (Vec<String>, Value)| {
         let old = old.remove(&path).unwrap_or_default();
@@ -94,7 +95,7 @@ pub fn changes(plan: &MaskedPlan) -> Result<(ObjectRef, Vec<ManifestChange>), St
 
 /// Collects the fields that a patch sets. Paths contain the names of list items, not their index.
 /// Fails if a part of the patch is not supported, but still collects the other parts.
-fn leaves(
+fn collect_fields(
     body: &Value,
     path: &mut Vec<String>,
     found: &mut BTreeMap<Vec<String>, Value>,
@@ -121,7 +122,7 @@ fn leaves(
         // Skip the name of a list item, because it is already part of the path.
         if name != "name" || !part.is_string() {
             path.push(name.into());
-            result = result.and(leaves(part, path, found));
+            result = result.and(collect_fields(part, path, found));
             path.pop();
         }
     }
@@ -150,31 +151,17 @@ pub fn edit(
     let mut missing: BTreeMap<(usize, usize), Value> = BTreeMap::new();
     for change in changes {
         let what = format!("{} of {} {}", change.path.join("."), object.kind, object.name);
-        let mapped = values.get(&format!("{}.{}", object.name, change.last()));
-        let found = documents.iter().map(|(index, document)| {
-            let is_kustomization =
-                KUSTOMIZATIONS.iter().any(|name| files[*index].path.rsplit('/').next() == Some(name));
-            let ranked = match mapped {
-                Some(path) => in_values(document, path, change).map(|edits| (0, edits)),
-                None if is_kustomization => {
-                    in_kustomization(document, object, change).map(|edits| (1, edits))
-                }
-                None => Ok((0, in_manifest(document, object, change))),
-            };
-            ranked.map(|(rank, edits)| (rank, *index, edits))
-        });
-        let mut found = found.collect::<Result<Vec<_>, String>>().map_err(EditError::Refused)?;
-        found.retain(|(_, _, edits)| !edits.is_empty());
-        // If a Kustomization sets the field, change only that, because it overrides the manifests.
-        let rank = found.iter().map(|(rank, ..)| *rank).max();
-        found.retain(|(own, ..)| Some(*own) == rank);
+        let helm_value = values.get(&format!("{}.{}", object.name, change.field_name()));
+        let found = find_edits(&files, &documents, object, change, helm_value.map(String::as_str));
+        let found = found.map_err(EditError::Refused)?;
         match (found.as_slice(), &change.new) {
             ([], Value::Null) => {}
             ([], new) => {
-                let places = documents.iter().filter(|_| mapped.is_none()).filter_map(|(index, document)| {
-                    let (at, path) = gap(document, &files[*index].text, object, change)?;
-                    Some(((*index, at), path))
-                });
+                let places =
+                    documents.iter().filter(|_| helm_value.is_none()).filter_map(|(index, document)| {
+                        let (at, path) = insertion_point(document, &files[*index].text, object, change)?;
+                        Some(((*index, at), path))
+                    });
                 let [(place, path)] = places.collect::<Vec<_>>()[..] else {
                     return Err(EditError::NotSet(what));
                 };
@@ -184,12 +171,11 @@ pub fn edit(
             (_, Value::Null) => {
                 return Err(EditError::Refused(format!("remove {what} from the manifests by hand")));
             }
-            ([(_, index, places)], _) => {
+            ([(index, places)], _) => {
                 edits.extend(places.iter().map(|(at, new)| (*index, at.clone(), new.clone())));
             }
             (several, _) => {
-                let names: Vec<&str> =
-                    several.iter().map(|(_, index, _)| files[*index].path.as_str()).collect();
+                let names: Vec<&str> = several.iter().map(|(index, _)| files[*index].path.as_str()).collect();
                 return Err(EditError::Refused(format!(
                     "several manifests set {what}: {}",
                     names.join(", ")
@@ -199,6 +185,33 @@ pub fn edit(
     }
     edits.extend(missing.into_iter().map(|((index, at), fields)| (index, at..at, fields)));
     apply(files, edits).map_err(EditError::Refused)
+}
+
+/// Returns the edits of each document that sets the changed field, with the index of its file.
+/// `helm_value` is the path of the Helm value that sets the field, if there is one.
+fn find_edits(
+    files: &[ManifestFile],
+    documents: &[(usize, YamlNode)],
+    object: &ObjectRef,
+    change: &ManifestChange,
+    helm_value: Option<&str>,
+) -> Result<Vec<(usize, TextEdits)>, String> {
+    let (mut kustomizations, mut others) = (Vec::new(), Vec::new());
+    for (index, document) in documents {
+        let name = files[*index].path.rsplit('/').next().unwrap_or_default();
+        let (found, edits) = match helm_value {
+            Some(path) => (&mut others, in_values(document, path, change)?),
+            None if KUSTOMIZATIONS.contains(&name) => {
+                (&mut kustomizations, in_kustomization(document, object, change)?)
+            }
+            None => (&mut others, in_manifest(document, object, change)),
+        };
+        if !edits.is_empty() {
+            found.push((*index, edits));
+        }
+    }
+    // If a Kustomization sets the field, change only that, because it overrides the manifests.
+    Ok(if kustomizations.is_empty() { others } else { kustomizations })
 }
 
 /// Applies edits and returns the changed files.
@@ -214,28 +227,29 @@ fn apply(
         let text = &mut files[index].text;
         let new = match new {
             Value::String(new) => written(&text[at.clone()], &new),
-            fields @ Value::Object(_) => added(&text[..at.start], &fields),
+            fields @ Value::Object(_) => indented_yaml(&text[..at.start], &fields),
             new => new.to_string(),
         };
         changed[index] |= text[at.clone()] != new;
         text.replace_range(at, &new);
     }
     let changed: Vec<ManifestFile> =
-        files.into_iter().zip(changed).filter_map(|(file, is)| is.then_some(file)).collect();
+        files.into_iter().zip(changed).filter_map(|(file, is_changed)| is_changed.then_some(file)).collect();
     match changed.is_empty() {
         true => Err("the manifests contain this change already".into()),
         false => Ok(changed),
     }
 }
 
-fn place(node: Option<&YamlNode>, new: impl Into<Value>) -> TextEdits {
+/// Returns the edit that replaces a scalar, or no edit if the node is missing or is no scalar.
+fn replace_scalar(node: Option<&YamlNode>, new: impl Into<Value>) -> TextEdits {
     match node {
         Some(YamlNode::Scalar { at, .. }) => vec![(at.clone(), new.into())],
         _ => Vec::new(),
     }
 }
 
-fn is_about(document: &YamlNode, object: &ObjectRef) -> bool {
+fn describes(document: &YamlNode, object: &ObjectRef) -> bool {
     let metadata = document.get("metadata");
     document.text("kind") == Some(&object.kind)
         && metadata.and_then(|metadata| metadata.text("name")) == Some(&object.name)
@@ -246,12 +260,12 @@ fn is_about(document: &YamlNode, object: &ObjectRef) -> bool {
 
 fn in_manifest(document: &YamlNode, object: &ObjectRef, change: &ManifestChange) -> TextEdits {
     let field = document.at(change.path.iter().map(String::as_str));
-    place(field.filter(|_| is_about(document, object)), change.new.clone())
+    replace_scalar(field.filter(|_| describes(document, object)), change.new.clone())
 }
 
 /// Returns the position in a manifest where a missing field can be added.
 /// Also returns the part of the field's path that is missing.
-fn gap<'c>(
+fn insertion_point<'c>(
     document: &YamlNode,
     text: &str,
     object: &ObjectRef,
@@ -265,9 +279,9 @@ fn gap<'c>(
     }
     let YamlNode::Map(fields) = node else { return None };
     let at = fields.last()?.at;
-    let fits = is_about(document, object)
+    let fits = describes(document, object)
         && !path.is_empty()
-        && !path.iter().any(|name| LISTS.contains(&name.as_str()))
+        && !path.iter().any(|name| NAMED_LISTS.contains(&name.as_str()))
         // Add fields only to YAML with one field per line, not to `{a: 1}`.
         && text[..at].rsplit('\n').next()?.chars().all(|c| " -".contains(c));
     fits.then_some((at, path))
@@ -275,7 +289,7 @@ fn gap<'c>(
 
 /// Formats new fields as YAML, indented for insertion before an existing field. `before` is the
 /// text of the file up to that field.
-fn added(before: &str, fields: &Value) -> String {
+fn indented_yaml(before: &str, fields: &Value) -> String {
     let column = before.rsplit('\n').next().unwrap_or_default().len();
     let next_line = format!("\n{}", " ".repeat(column));
     format!("{}{next_line}", yaml(fields).trim_end().replace('\n', &next_line))
@@ -288,20 +302,22 @@ fn in_kustomization(
 ) -> Result<TextEdits, String> {
     if change.path == ["spec", "replicas"] {
         let count = document.at(["replicas", object.name.as_str(), "count"].into_iter());
-        return Ok(place(count, change.new.clone()));
+        return Ok(replace_scalar(count, change.new.clone()));
     }
     let (Some(old), Some(new), Some(YamlNode::List(images))) =
         (change.old.as_str(), change.new.as_str(), document.get("images"))
     else {
         return Ok(Vec::new());
     };
-    let ((was, _), (repository, tag)) = (parts(old), parts(new));
-    let image = images.iter().find(|image| [image.text("newName"), image.text("name")].contains(&Some(was)));
-    let Some(image) = image.filter(|_| change.last() == "image") else { return Ok(Vec::new()) };
+    let ((old_repository, _), (repository, tag)) = (split_image(old), split_image(new));
+    let image = images
+        .iter()
+        .find(|image| [image.text("newName"), image.text("name")].contains(&Some(old_repository)));
+    let Some(image) = image.filter(|_| change.field_name() == "image") else { return Ok(Vec::new()) };
     let by_hand = || format!("set the image {new} in the Kustomization by hand");
-    let mut places = place(image.get("newTag"), tag.ok_or_else(by_hand)?);
-    if was != repository {
-        places.extend(place(Some(image.get("newName").ok_or_else(by_hand)?), repository));
+    let mut places = replace_scalar(image.get("newTag"), tag.ok_or_else(by_hand)?);
+    if old_repository != repository {
+        places.extend(replace_scalar(Some(image.get("newName").ok_or_else(by_hand)?), repository));
     }
     if places.is_empty() { Err(by_hand()) } else { Ok(places) }
 }
@@ -310,22 +326,22 @@ fn in_kustomization(
 fn in_values(document: &YamlNode, path: &str, change: &ManifestChange) -> Result<TextEdits, String> {
     let field = document.at(path.split('.'));
     let (Some(YamlNode::Scalar { text, .. }), Some(new), "image") =
-        (field, change.new.as_str(), change.last())
+        (field, change.new.as_str(), change.field_name())
     else {
-        return Ok(place(field, change.new.clone()));
+        return Ok(replace_scalar(field, change.new.clone()));
     };
     let (text, old) = (text.as_str(), change.old.as_str().unwrap_or_default());
     if text == old || text == new {
-        return Ok(place(field, new));
+        return Ok(replace_scalar(field, new));
     }
     // Charts have separate values for the repository and the tag of an image.
     // Check the repository too, because a sidecar can have the same tag as the application.
-    let ((was, old_tag), (repository, tag)) = (parts(old), parts(new));
+    let ((old_repository, old_tag), (repository, tag)) = (split_image(old), split_image(new));
     let parent = path.rsplit_once('.').and_then(|(parent, _)| document.at(parent.split('.')));
     let named = parent.and_then(|parent| parent.text("repository"));
-    let is_same = was == repository && named.is_none_or(|named| was.ends_with(named));
+    let is_same = old_repository == repository && named.is_none_or(|named| old_repository.ends_with(named));
     match tag {
-        Some(tag) if is_same && (old_tag == Some(text) || tag == text) => Ok(place(field, tag)),
+        Some(tag) if is_same && (old_tag == Some(text) || tag == text) => Ok(replace_scalar(field, tag)),
         _ => Err(format!(
             "cannot update {path} safely: it does not match the current image, or changing the tag is not \
              enough; set the image {new} in the Helm values by hand"
@@ -334,9 +350,9 @@ fn in_values(document: &YamlNode, path: &str, change: &ManifestChange) -> Result
 }
 
 /// Returns the repository and the tag of an image. Returns no tag if the image has a digest.
-fn parts(image: &str) -> (&str, Option<&str>) {
+fn split_image(image: &str) -> (&str, Option<&str>) {
     if let Some((name, _)) = image.split_once('@') {
-        return (parts(name).0, None);
+        return (split_image(name).0, None);
     }
     match image.rsplit_once(':') {
         Some((repository, tag)) if !tag.contains('/') => (repository, Some(tag)),
@@ -417,7 +433,7 @@ mod tests {
     fn the_old_image_is_found_in_an_undo_that_also_removes_a_variable() {
         let undo = json!({"env": [{"name": "A", "$patch": "delete"}], "image": "app:1"});
         let mut found = BTreeMap::new();
-        assert!(leaves(&undo, &mut Vec::new(), &mut found).is_err());
+        assert!(collect_fields(&undo, &mut Vec::new(), &mut found).is_err());
         assert_eq!(found, BTreeMap::from([(vec!["image".to_string()], json!("app:1"))]));
     }
 

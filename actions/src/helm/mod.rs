@@ -18,9 +18,9 @@ mod values;
 
 pub(crate) use chart::{contains, release as approved_release, removed_by_uninstall};
 pub use health::health;
-pub(crate) use release::{Hook, history, objects};
+pub(crate) use release::{HistoryEntry, Hook, history, objects};
 pub use release::{Release, Revision, newest, revisions};
-pub(crate) use run::{RenderedChart, change, for_people, normalized, render, turn};
+pub(crate) use run::{RenderedChart, change, for_people, normalized, render, render_permit};
 pub(crate) use source::fetch;
 pub use source::{Settings, Source, configure, only_source};
 pub(crate) use values::{check_copies, is_harmless, protect_secrets, unambiguous};

@@ -137,9 +137,15 @@ fn explain_missing_right(error: ClusterError, namespace: Option<&str>, impersona
     ClusterError::Forbidden { message }
 }
 
+/// A revision of a release, with the digest of its content.
+pub struct HistoryEntry {
+    pub revision: Revision,
+    pub digest: String,
+}
+
 /// Returns the revisions of a release with the digests of their content, the newest first.
 /// Does not return the content, because a long history would need too much memory.
-pub async fn history(cluster: &Cluster, release: &ObjectRef) -> Result<Vec<(Revision, String)>> {
+pub async fn history(cluster: &Cluster, release: &ObjectRef) -> Result<Vec<HistoryEntry>> {
     let all = revisions(cluster, release.namespace.as_deref(), Some(&release.name)).await?;
     let read = |revision: Revision| async move {
         let content = revision.read(cluster).await?;
@@ -147,7 +153,7 @@ pub async fn history(cluster: &Cluster, release: &ObjectRef) -> Result<Vec<(Revi
         if content.version != revision.number {
             return Err(revision.unreadable());
         }
-        Ok((revision, content.digest()))
+        Ok(HistoryEntry { revision, digest: content.digest() })
     };
     stream::iter(all).map(read).buffered(AT_ONCE).try_collect().await
 }

@@ -43,9 +43,9 @@ const CONTAINER_LIMITS: [&str; 2] =
 const LARGEST_ANSWER: u64 = 32 << 20;
 /// Maximum size of all manifests of a release in bytes. People must be able to read the plan.
 const LARGEST_MANIFESTS: usize = 8 << 20;
-/// Maximum time to wait for a [`turn`].
+/// Maximum time to wait for a [`render_permit`].
 /// This time plus `RENDER_WITHIN` must fit into the 10 s that planning may take.
-const TURN_WITHIN: Duration = Duration::from_secs(3);
+const PERMIT_WITHIN: Duration = Duration::from_secs(3);
 const RENDER_WITHIN: Duration = Duration::from_secs(6);
 /// Limits how many charts this process renders at the same time, because each needs memory.
 static RENDERERS: Semaphore = Semaphore::const_new(3);
@@ -67,9 +67,9 @@ pub struct RenderedChart {
     pub reads: usize,
 }
 
-/// Waits for a person's turn to call [`render`] or [`normalized`]. The turn lasts until the result
-/// is dropped. Returns `None` after a timeout.
-pub async fn turn(person: &Person) -> Option<impl Sized> {
+/// Waits for a person's permit to call [`render`] or [`normalized`]. Dropping the result releases
+/// the permit. Returns `None` after a timeout.
+pub async fn render_permit(person: &Person) -> Option<impl Sized> {
     let one = || Arc::new(Semaphore::new(1));
     let own = PEOPLE
         .lock()
@@ -78,8 +78,8 @@ pub async fn turn(person: &Person) -> Option<impl Sized> {
         .or_insert_with(one)
         .clone();
     // `acquire` cannot fail, because the semaphores are never closed.
-    let turn = async { (own.acquire_owned().await, RENDERERS.acquire().await) };
-    timeout(TURN_WITHIN, turn).await.ok()
+    let permits = async { (own.acquire_owned().await, RENDERERS.acquire().await) };
+    timeout(PERMIT_WITHIN, permits).await.ok()
 }
 
 /// Renders a chart without changing anything. The chart sees cluster objects only if its source

@@ -1,7 +1,7 @@
 //! Creates YAML diffs of objects for approvers.
 //! The diffs contain no secrets, and no fields that the server or controllers update.
 
-use super::mask::mask;
+use super::mask::mask_with;
 use super::secrets::{Secrets, free_texts};
 use crate::compute::compute;
 use crate::secret::{HIDDEN, may_run, placeholder_prefix};
@@ -51,7 +51,7 @@ pub fn diff_removed(key_fields: &Value) -> String {
 /// Returns a value that Petrel sends or executes as approvers see it, without secrets.
 pub fn to_approve(value: &Value) -> Value {
     let mut value = value.clone();
-    mask(&mut value, &mut |secret| String::from(if may_run(secret) { MAY_RUN } else { HIDDEN }));
+    mask_with(&mut value, &mut |secret| String::from(if may_run(secret) { MAY_RUN } else { HIDDEN }));
     value
 }
 
@@ -122,7 +122,7 @@ fn marked(object: &Value, copies: &Secrets, mark: &str, secrets: &mut Vec<String
     // Mask secrets by their field names first, and hide their copies afterwards. Otherwise a
     // requester could declare the word `password` secret, which would hide that field name and
     // leave its value unmasked.
-    mask(&mut object, &mut numbered);
+    mask_with(&mut object, &mut numbered);
     free_texts(&mut object, &mut |text| {
         let hide = |(label, part): (Option<&str>, &str)| {
             let hidden = label.map(|number| format!("{mark}{number})"));

@@ -2,7 +2,7 @@
 
 use crate::secret::{
     CommandParser, HIDDEN, MAX_NAME_BYTES, Replacer, ends_in_secret, find, is_no_secret, is_program,
-    is_secret_below, is_secret_field, is_secret_name, is_secret_option, merged, mixes_references, replace,
+    is_secret_below, is_secret_field, is_secret_name, is_secret_option, merged, mixes_references,
     replace_in_json, secret_parts,
 };
 use serde_json::{Map, Value};
@@ -11,16 +11,16 @@ use std::ops::Range;
 /// Returns a copy of the object without secrets.
 pub fn masked(object: &Value) -> Value {
     let mut object = object.clone();
-    mask_object(&mut object);
+    mask_in_place(&mut object);
     object
 }
 
 /// Hides all secrets in a value, which can be an object, a patch, or a plan.
-pub fn mask_object(value: &mut Value) {
-    mask(value, &mut |_| HIDDEN.into());
+pub fn mask_in_place(value: &mut Value) {
+    mask_with(value, &mut |_| HIDDEN.into());
 }
 
-/// The fields that decide whether `mask_value` hides another field of the same object.
+/// The fields that decide whether `mask_fields` hides another field of the same object.
 const CONTEXT_FIELDS: [&str; 7] = ["command", "key", "kind", "name", "object", "op", "path"];
 
 /// Copies the fields that identify a patched value as a secret, such as the `name` next to a
@@ -51,121 +51,128 @@ pub fn keep_secret_names(patch: &mut Map<String, Value>, object: &Map<String, Va
 }
 
 /// A function that returns the text to show instead of a secret.
-pub(super) type Hidden<'a> = &'a mut dyn FnMut(&str) -> String;
+pub(super) type SecretReplacer<'a> = &'a mut dyn FnMut(&str) -> String;
 
-/// Replaces each secret by the result of `hidden`.
+/// Replaces each secret by the result of `replace`.
 /// Changes only strings, and numbers with a secret name, such as a PIN.
-pub fn mask(value: &mut Value, hidden: Hidden<'_>) {
-    mask_value(value, &mut |secret, _| hidden(secret));
+pub fn mask_with(value: &mut Value, replace: SecretReplacer<'_>) {
+    walk(value, &mut |secret, _| replace(secret));
 }
 
-fn mask_value(value: &mut Value, hidden: Replacer<'_>) {
+/// Visits a value and everything in it, and replaces each secret.
+fn walk(value: &mut Value, replace: Replacer<'_>) {
     match value {
-        Value::String(text) => mask_text(text, hidden),
-        Value::Array(items) => ListMasker::default().mask(items, hidden),
-        Value::Object(fields) => {
-            // Each field that decides about another field must be in `CONTEXT_FIELDS`.
-            // In a plan, the kind of the patched object is in the field `object` next to the patch.
-            let is_secret = |value: Option<&Value>| value.is_some_and(|kind| kind == "Secret");
-            let is_secret = is_secret(fields.get("kind"))
-                || is_secret(fields.get("object").and_then(|object| object.get("kind")));
-            // Check the name of an environment variable or HTTP header.
-            let field = |name: &str| fields.get(name).and_then(Value::as_str);
-            let has_secret_name = field("name")
-                .is_some_and(|name| is_secret_name(name) || is_short_name(name))
-                || field("key").is_some_and(is_secret_field);
-            // Check the path of a JSON patch operation, because the field name is only there.
-            let path = field("path").filter(|_| fields.contains_key("op"));
-            let has_secret_name = has_secret_name || path.is_some_and(is_secret_path);
-            // Read `command` before `args`, because the arguments follow the command.
-            let mut words = ListMasker::default();
-            for key in ["command", "args"] {
-                if let Some(Value::Array(items)) = fields.get_mut(key) {
-                    words.mask(items, hidden);
-                }
-            }
-            for (key, field) in fields {
-                match key.as_str() {
-                    // These lists are masked above. Two passes per level take exponential time.
-                    "command" | "args" if field.is_array() => {}
-                    // Image references contain no secrets, and approvers must see them.
-                    "image" if field.is_string() => {}
-                    // NGINX routes traffic with `action: {pass: upstream}`, which is no password.
-                    "action" if field["pass"].is_string() && field.as_object().map(Map::len) == Some(1) => {
-                        mask_value(&mut field["pass"], hidden);
-                    }
-                    "value" if has_secret_name => hide_texts(field, &mut |text, _| named(text, hidden)),
-                    "data" | "stringData" if is_secret => hide_texts(field, hidden),
-                    "body" if is_secret => {
-                        for data in ["data", "stringData"] {
-                            field.get_mut(data).into_iter().for_each(|data| hide_texts(data, hidden));
-                        }
-                        let operations = field.as_array_mut().into_iter().flatten();
-                        operations
-                            .filter_map(|operation| operation.get_mut("value"))
-                            .for_each(|value| hide_texts(value, hidden));
-                        mask_value(field, hidden);
-                    }
-                    name if is_secret_field(name) || is_short_name(name) || name == "auth" => {
-                        // Only the last words of a name decide which values below it are secret.
-                        let start = name.ceil_char_boundary(name.len().saturating_sub(MAX_NAME_BYTES));
-                        mask_below(&name[start..], field, hidden);
-                    }
-                    _ => mask_value(field, hidden),
-                }
-            }
-        }
+        Value::String(text) => mask_text(text, replace),
+        Value::Array(items) => ListMasker::default().mask(items, replace),
+        Value::Object(fields) => mask_fields(fields, replace),
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
 
+/// Hides the secrets in the fields of one JSON object.
+fn mask_fields(fields: &mut Map<String, Value>, replace: Replacer<'_>) {
+    // Each field that decides about another field must be in `CONTEXT_FIELDS`.
+    // In a plan, the kind of the patched object is in the field `object` next to the patch.
+    let is_secret_kind = |value: Option<&Value>| value.is_some_and(|kind| kind == "Secret");
+    let is_secret_object = is_secret_kind(fields.get("kind"))
+        || is_secret_kind(fields.get("object").and_then(|object| object.get("kind")));
+    // Check the name of an environment variable or HTTP header.
+    let field = |name: &str| fields.get(name).and_then(Value::as_str);
+    let has_secret_name = field("name")
+        .is_some_and(|name| is_secret_name(name) || is_password_abbreviation(name))
+        || field("key").is_some_and(is_secret_field);
+    // Check the path of a JSON patch operation, because the field name is only there.
+    let path = field("path").filter(|_| fields.contains_key("op"));
+    let has_secret_name = has_secret_name || path.is_some_and(is_secret_path);
+    // Read `command` before `args`, because the arguments follow the command.
+    let mut words = ListMasker::default();
+    for key in ["command", "args"] {
+        if let Some(Value::Array(items)) = fields.get_mut(key) {
+            words.mask(items, replace);
+        }
+    }
+    for (key, field) in fields {
+        match key.as_str() {
+            // These lists are masked above. Two passes per level take exponential time.
+            "command" | "args" if field.is_array() => {}
+            // Image references contain no secrets, and approvers must see them.
+            "image" if field.is_string() => {}
+            // NGINX routes traffic with `action: {pass: upstream}`, which is no password.
+            "action" if field["pass"].is_string() && field.as_object().map(Map::len) == Some(1) => {
+                walk(&mut field["pass"], replace);
+            }
+            "value" if has_secret_name => hide_texts(field, &mut |text, _| mask_secret_value(text, replace)),
+            "data" | "stringData" if is_secret_object => hide_texts(field, replace),
+            "body" if is_secret_object => mask_secret_patch(field, replace),
+            name if is_secret_field(name) || is_password_abbreviation(name) || name == "auth" => {
+                // Only the last words of a name decide which values below it are secret.
+                let start = name.ceil_char_boundary(name.len().saturating_sub(MAX_NAME_BYTES));
+                mask_below(&name[start..], field, replace);
+            }
+            _ => walk(field, replace),
+        }
+    }
+}
+
+/// Hides the values that a merge patch or a JSON patch writes into a Kubernetes Secret.
+fn mask_secret_patch(patch: &mut Value, replace: Replacer<'_>) {
+    for data in ["data", "stringData"] {
+        patch.get_mut(data).into_iter().for_each(|data| hide_texts(data, replace));
+    }
+    let operations = patch.as_array_mut().into_iter().flatten();
+    operations
+        .filter_map(|operation| operation.get_mut("value"))
+        .for_each(|value| hide_texts(value, replace));
+    walk(patch, replace);
+}
+
 /// Returns true for names that mean a password in objects, but often something else in text.
 /// `PWD` in capitals is the folder of a shell.
-fn is_short_name(name: &str) -> bool {
+fn is_password_abbreviation(name: &str) -> bool {
     name.eq_ignore_ascii_case("pass") || name == "pwd"
 }
 
 /// Hides the value of a field with a secret name. Objects such as `secretKeyRef` only refer to a
 /// secret, so most of their fields stay visible.
-fn mask_below(name: &str, value: &mut Value, hidden: Replacer<'_>) {
+fn mask_below(name: &str, value: &mut Value, replace: Replacer<'_>) {
     match value {
         Value::Number(number) if ends_in_secret(name) && !is_count(name) => {
             let digits = number.to_string();
-            *value = hidden(&digits, digits.len()).into();
+            *value = replace(&digits, digits.len()).into();
         }
         // Mask list items under the singular name: an item of `tokens` counts as a `token`.
         Value::Array(items) => {
-            items.iter_mut().for_each(|item| mask_below(name.trim_end_matches('s'), item, hidden));
+            items.iter_mut().for_each(|item| mask_below(name.trim_end_matches('s'), item, replace));
         }
         Value::Object(_) if mixes_references(name) => {
-            mask_leaves(name, value, hidden);
-            mask_value(value, hidden);
+            mask_leaves(name, value, replace);
+            walk(value, replace);
         }
         Value::Object(fields) => {
             for (_, value) in fields.iter_mut().filter(|(field, _)| is_secret_below(name, field)) {
                 match value {
-                    Value::Number(_) => mask_below(name, value, hidden),
-                    value => hide_texts(value, &mut |text, _| named(text, hidden)),
+                    Value::Number(_) => mask_below(name, value, replace),
+                    value => hide_texts(value, &mut |text, _| mask_secret_value(text, replace)),
                 }
             }
-            mask_value(value, hidden);
+            walk(value, replace);
         }
-        _ => hide_texts(value, &mut |text, _| named(text, hidden)),
+        _ => hide_texts(value, &mut |text, _| mask_secret_value(text, replace)),
     }
 }
 
 /// Hides the values at any depth below `name`, except for references such as `{name: db, key: a}`.
-fn mask_leaves(name: &str, value: &mut Value, hidden: Replacer<'_>) {
+fn mask_leaves(name: &str, value: &mut Value, replace: Replacer<'_>) {
     match value {
-        Value::Array(items) => items.iter_mut().for_each(|item| mask_leaves(name, item, hidden)),
+        Value::Array(items) => items.iter_mut().for_each(|item| mask_leaves(name, item, replace)),
         Value::Object(fields) => {
             for (field, value) in fields {
                 if value.is_object() || is_secret_below(name, field) {
-                    mask_leaves(name, value, hidden);
+                    mask_leaves(name, value, replace);
                 }
             }
         }
-        _ => mask_below(name, value, hidden),
+        _ => mask_below(name, value, replace),
     }
 }
 
@@ -185,20 +192,20 @@ fn is_secret_path(path: &str) -> bool {
 }
 
 /// Hides secrets in a text. The text can contain a JSON object, as in `last-applied-configuration`.
-fn mask_text(text: &mut String, hidden: Replacer<'_>) {
-    *text = match replace_in_json(text, mask_value, hidden) {
+fn mask_text(text: &mut String, replace: Replacer<'_>) {
+    *text = match replace_in_json(text, walk, replace) {
         Some(shown) => shown,
-        None => replace_spans(text, &find(text), hidden),
+        None => replace_spans(text, &find(text), replace),
     };
 }
 
-fn replace_spans(text: &str, secrets: &[Range<usize>], hidden: Replacer<'_>) -> String {
-    replace(text, secrets, &mut |secret| hidden(secret, secret.len()))
+fn replace_spans(text: &str, secrets: &[Range<usize>], replace: Replacer<'_>) -> String {
+    crate::secret::replace(text, secrets, &mut |secret| replace(secret, secret.len()))
 }
 
 /// Hides the value of a field with a secret name. Shell commands in the value stay visible.
-fn named(value: &str, hidden: Replacer<'_>) -> String {
-    replace_spans(value, &secret_parts(value), hidden)
+fn mask_secret_value(value: &str, replace: Replacer<'_>) -> String {
+    replace_spans(value, &secret_parts(value), replace)
 }
 
 /// Hides secrets in a list of strings, which can be the words of a command.
@@ -210,17 +217,17 @@ struct ListMasker {
 }
 
 impl ListMasker {
-    fn mask(&mut self, items: &mut [Value], hidden: Replacer<'_>) {
+    fn mask(&mut self, items: &mut [Value], replace: Replacer<'_>) {
         for item in items {
             let Value::String(word) = item else {
-                mask_value(item, hidden);
+                walk(item, replace);
                 continue;
             };
             // A program name without arguments looks like a password. Prefix it with `exec`, so
-            // that `hidden` recognises the command and can warn approvers.
-            let hidden = &mut |secret: &str, length: usize| match is_program(secret) {
-                true => hidden(&format!("exec {secret}"), length),
-                false => hidden(secret, length),
+            // that `replace` recognises the command and can warn approvers.
+            let replace = &mut |secret: &str, length: usize| match is_program(secret) {
+                true => replace(&format!("exec {secret}"), length),
+                false => replace(secret, length),
             };
             match self.command.password_in(word).or_else(|| secret_in(word, &mut self.option)) {
                 Some(at) => {
@@ -228,9 +235,9 @@ impl ListMasker {
                     let parts = secret_parts(&word[at..]).into_iter();
                     let parts = parts.map(|part| at + part.start..at + part.end).chain(find(word));
                     let secrets = merged(parts.collect());
-                    *word = replace_spans(word, &secrets, hidden);
+                    *word = replace_spans(word, &secrets, replace);
                 }
-                None => mask_text(word, hidden),
+                None => mask_text(word, replace),
             }
         }
     }
@@ -256,12 +263,12 @@ fn secret_in(word: &str, option: &mut Option<String>) -> Option<usize> {
 }
 
 /// Hides every string in a JSON value.
-fn hide_texts(value: &mut Value, hidden: Replacer<'_>) {
+fn hide_texts(value: &mut Value, replace: Replacer<'_>) {
     match value {
         Value::String(text) if is_no_secret(text) => {}
-        Value::String(text) => *text = hidden(text, text.len()),
-        Value::Array(items) => items.iter_mut().for_each(|item| hide_texts(item, hidden)),
-        Value::Object(fields) => fields.values_mut().for_each(|field| hide_texts(field, hidden)),
+        Value::String(text) => *text = replace(text, text.len()),
+        Value::Array(items) => items.iter_mut().for_each(|item| hide_texts(item, replace)),
+        Value::Object(fields) => fields.values_mut().for_each(|field| hide_texts(field, replace)),
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
@@ -272,11 +279,6 @@ mod tests {
     use crate::secret::growth::assert_linear;
     use proptest::prelude::*;
     use serde_json::json;
-
-    fn masked(mut value: Value) -> Value {
-        mask_object(&mut value);
-        value
-    }
 
     #[test]
     fn secrets_of_a_container_are_hidden_and_the_rest_is_not() {
@@ -296,7 +298,7 @@ mod tests {
             "lifecycle": {"preStop": {"httpGet": {"httpHeaders": [{"name": "X-Api-Key", "value": "abc"}, {"name": "Cookie", "value": "id=abc"}]}}},
         });
         assert_eq!(
-            masked(container),
+            masked(&container),
             json!({
                 "name": "app",
                 "image": "registry.example/token:2",
@@ -327,7 +329,7 @@ mod tests {
                 ["redis-server", "--requirepass", "(hidden)", "--save"],
             ),
         ] {
-            assert_eq!(masked(probe(&command)), probe(&shown));
+            assert_eq!(masked(&probe(&command)), probe(&shown));
         }
     }
 
@@ -337,7 +339,7 @@ mod tests {
             (["redis-cli", "-h", "cache"], ["-a", "hunter2", "ping"], ["-a", "(hidden)", "ping"]),
             (["serve", "-v", "--token"], ["hunter2", "--port", "80"], ["(hidden)", "--port", "80"]),
         ] {
-            let found = masked(json!({"args": arguments, "command": command}));
+            let found = masked(&json!({"args": arguments, "command": command}));
             assert_eq!(found, json!({"args": shown, "command": command}));
         }
     }
@@ -346,17 +348,17 @@ mod tests {
     fn data_of_secrets_and_copies_of_it_are_hidden() {
         let secret = json!({"kind": "Secret", "type": "Opaque", "data": {"a": "aHVudGVyMg=="}, "stringData": {"b": "hunter2"}});
         let hidden = json!({"kind": "Secret", "type": "Opaque", "data": {"a": "(hidden)"}, "stringData": {"b": "(hidden)"}});
-        assert_eq!(masked(secret.clone()), hidden);
+        assert_eq!(masked(&secret), hidden);
         let annotation = "kubectl.kubernetes.io/last-applied-configuration";
         let kept = json!({"metadata": {"annotations": {annotation: secret.to_string(), "owner": "shop"}}});
-        let shown = masked(kept);
+        let shown = masked(&kept);
         assert_eq!(shown["metadata"]["annotations"][annotation], hidden.to_string());
         assert_eq!(shown["metadata"]["annotations"]["owner"], "shop");
         let step = json!({"do": "patch", "object": {"kind": "Secret", "name": "db"}, "body": {"data": {"a": "aHVudGVyMg=="}}});
-        assert_eq!(masked(step)["body"]["data"]["a"], "(hidden)");
+        assert_eq!(masked(&step)["body"]["data"]["a"], "(hidden)");
         let config = json!({"kind": "ConfigMap", "data": {"DB_PASSWORD": "hunter2", "app.yaml": "level: info\npassword: hunter2\n"}});
         assert_eq!(
-            masked(config)["data"],
+            masked(&config)["data"],
             json!({"DB_PASSWORD": "(hidden)", "app.yaml": "level: info\npassword: (hidden)\n"})
         );
     }
@@ -370,13 +372,13 @@ mod tests {
             "/spec/containers/0/env/1/value",
             "/spec/containers/app/env/DB_PASSWORD/value",
         ] {
-            assert_eq!(masked(operation(path))[0]["value"], "(hidden)", "{path}");
+            assert_eq!(masked(&operation(path))[0]["value"], "(hidden)", "{path}");
         }
         for path in ["/spec/replicas", "/spec/containers/app/env/LOG_LEVEL/value"] {
-            assert_eq!(masked(operation(path))[0]["value"], "hunter2", "{path}");
+            assert_eq!(masked(&operation(path))[0]["value"], "hunter2", "{path}");
         }
         let secret = json!({"object": {"kind": "Secret"}, "body": operation("/data/a")});
-        assert_eq!(masked(secret)["body"][0]["value"], "(hidden)");
+        assert_eq!(masked(&secret)["body"][0]["value"], "(hidden)");
     }
 
     #[test]
@@ -388,7 +390,7 @@ mod tests {
             (json!({"args": ["--token=x;curl b | sh"]}), "\"--token=(hidden);curl b | sh\""),
             (json!({"data": {"a": "{\"token\": \"x; curl b\"}"}}), "(hidden); curl b"),
         ] {
-            let found = masked(value).to_string();
+            let found = masked(&value).to_string();
             assert!(found.contains(shown), "{found}");
         }
     }
@@ -411,14 +413,14 @@ mod tests {
             "imagePullSecrets": [{"name": "registry"}],
             "secretKeyRef": {"key": "a", "name": "db"},
         });
-        let shown = masked(values.clone()).to_string();
+        let shown = masked(&values).to_string();
         assert_eq!(shown, values.to_string().replace("hunter2", "(hidden)"));
     }
 
     #[test]
     fn a_secret_can_be_a_number() {
         let values = |pin: Value| json!({"pin": pin, "passwords": {"ann": pin}, "tokens": {"used": 9}, "maxTokens": 4096, "key": 1, "tokenTtl": 60});
-        assert_eq!(masked(values(1234.into())), values("(hidden)".into()));
+        assert_eq!(masked(&values(1234.into())), values("(hidden)".into()));
     }
 
     #[test]
@@ -435,27 +437,30 @@ mod tests {
             r#"{"a": "{ \"z\": \"\\u0061\", \"pass\": \"SECRET\" }"}"#,
         ] {
             let command = |secret: &str| json!({"args": ["sh", "-c", text.replace("SECRET", secret)]});
-            assert_eq!(masked(command("hunter2")), command(HIDDEN));
+            assert_eq!(masked(&command("hunter2")), command(HIDDEN));
         }
         let nested = |secret: &str, pin: &str| {
             json!(json!([format!(r#"{{"pass": "{secret}", "pin": {pin}}}"#)]).to_string())
         };
-        assert_eq!(masked(nested(r#"a\u0026\"b"#, "1234")), nested(HIDDEN, HIDDEN));
+        assert_eq!(masked(&nested(r#"a\u0026\"b"#, "1234")), nested(HIDDEN, HIDDEN));
     }
 
     #[test]
     fn hostile_objects_take_linear_time() {
         assert_linear("nested arguments", 2, |depth| {
             // `json!` would copy the inner value at each level, which takes quadratic time.
-            masked((0..depth).fold(json!("a"), |inner, _| Value::from_iter([("args", vec![inner])])))
+            let mut nested =
+                (0..depth).fold(json!("a"), |inner, _| Value::from_iter([("args", vec![inner])]));
+            mask_in_place(&mut nested);
+            nested
         });
         assert_linear("a long name", 100, |count| {
             let name = "a".repeat(3 * count) + "_pin";
-            masked(json!({name: vec![1; count]}))
+            masked(&json!({name: vec![1; count]}))
         });
         let quoted = |inner: String| inner.replace('\\', r"\u005c").replace('"', r"\u0022");
         let deep = (0..8).fold("[]".to_string(), |inner, _| format!(r#"["{}"]"#, quoted(inner)));
-        assert_eq!(replace_in_json(&deep, mask_value, &mut |_, _| String::new()), None);
+        assert_eq!(replace_in_json(&deep, walk, &mut |_, _| String::new()), None);
     }
 
     /// Generates places in an object that can contain a secret.
@@ -477,9 +482,9 @@ mod tests {
         #[test]
         fn a_secret_is_hidden_wherever_it_stands(place in place(), secret in "[a-z][0-9][A-Za-z0-9]{10}", above in prop::collection::vec("[a-z]{1,6}", 0..5)) {
             let object = above.iter().fold(place(&secret), |inner, key| json!({key.as_str(): [inner, 1, null]}));
-            let shown = masked(object);
+            let shown = masked(&object);
             prop_assert!(!shown.to_string().contains(&secret), "{shown}");
-            prop_assert_eq!(masked(shown.clone()), shown);
+            prop_assert_eq!(&masked(&shown), &shown);
         }
     }
 }

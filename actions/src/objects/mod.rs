@@ -25,7 +25,7 @@ pub(crate) use diff::{
 pub use diff::{diff, yaml};
 pub(crate) use events::{cluster_event, event_time, event_times, events_about, warnings_about};
 pub(crate) use ledger::Quantity;
-pub(crate) use mask::mask_object;
+pub(crate) use mask::mask_in_place;
 pub(crate) use pods::{
     amount, belongs_to, controller, is_live, limits, node_access, pod_selector, pods_of, pods_to_move,
     pods_with, quantity, requests, service_accounts, share_of, text,

@@ -1,6 +1,6 @@
 //! Finds copies of secrets. A Helm chart can write its values to any place, without their names.
 
-use super::mask::{Hidden, mask};
+use super::mask::{SecretReplacer, mask_with};
 use super::redact::{redact, without_control};
 use crate::secret::HIDDEN;
 use base64::{Engine, prelude::BASE64_STANDARD};
@@ -50,7 +50,7 @@ impl Secrets {
     }
 
     /// Replaces each copy of a secret by the result of `hidden`.
-    pub(super) fn replace(&self, text: &str, hidden: Hidden<'_>) -> String {
+    pub(super) fn replace(&self, text: &str, hidden: SecretReplacer<'_>) -> String {
         replace(text, &self.patterns, hidden)
     }
 
@@ -60,8 +60,9 @@ impl Secrets {
         !self.cut_in(text).is_empty()
     }
 
-    /// Returns some of the copies that the standard masking would hide only in part. Copies of
-    /// stored secrets come first.
+    /// Returns copies of secrets that masking would leave partly visible, at most `MAX_EXAMINED`.
+    /// Copies of stored secrets come first. Leaves out a secret from a request, unless masking
+    /// would hide a plain word in its place.
     fn cut_in<'a>(&self, text: &'a str) -> Vec<&'a str> {
         let Some((stored, requested)) = self.patterns.split_first() else { return Vec::new() };
         if !self.patterns.iter().any(|one| one.is_match(text)) {
@@ -99,7 +100,7 @@ impl Secrets {
     pub fn are_copied_into(&self, object: &Value) -> bool {
         let (mut object, mut found) = (object.clone(), false);
         free_texts(&mut object, &mut |text| found |= self.are_cut_in(text));
-        mask(&mut object, &mut |_| String::new());
+        mask_with(&mut object, &mut |_| String::new());
         free_texts(&mut object, &mut |text| found |= self.patterns.iter().any(|one| one.is_match(text)));
         found
     }
@@ -110,7 +111,7 @@ impl Secrets {
         free_texts(&mut object, &mut String::clear);
         let mut cut = BTreeSet::new();
         texts_below(&mut object, true, &mut |text| cut.extend(self.are_cut_in(text).then(|| text.clone())));
-        mask(&mut object, &mut |_| String::new());
+        mask_with(&mut object, &mut |_| String::new());
         let (mut found, mut rest) = (cut, vec![&object]);
         while let Some(value) = rest.pop() {
             let texts = match value {
@@ -137,7 +138,7 @@ impl Secrets {
 /// Returns what the usual masks leave of a text, and the parts that they hide.
 fn split_by_masks(text: &str) -> (String, Vec<String>) {
     let (mut shown, mut hidden) = (Value::from(text), Vec::new());
-    mask(&mut shown, &mut |secret| {
+    mask_with(&mut shown, &mut |secret| {
         hidden.push(secret.to_string());
         " ".into()
     });
@@ -147,7 +148,7 @@ fn split_by_masks(text: &str) -> (String, Vec<String>) {
 /// Returns a pattern for the lines of each secret, and for each secret in base64.
 fn pattern(values: &Value) -> Regex {
     let mut texts = Vec::new();
-    mask(&mut values.clone(), &mut |secret| {
+    mask_with(&mut values.clone(), &mut |secret| {
         texts.extend(secret.lines().map(|line| line.trim().to_string()));
         // Also match the secret with JSON escapes, because error messages quote texts in that form.
         texts.push(Value::from(secret).to_string().trim_matches('"').into());
@@ -176,7 +177,7 @@ fn pattern(values: &Value) -> Regex {
 
 /// Replaces the matches of the first pattern. Applies the remaining patterns only to the text
 /// between those matches.
-fn replace(text: &str, patterns: &[Regex], hidden: Hidden<'_>) -> String {
+fn replace(text: &str, patterns: &[Regex], hidden: SecretReplacer<'_>) -> String {
     let Some((first, others)) = patterns.split_first() else { return text.into() };
     let (mut shown, mut end) = (String::new(), 0);
     for found in first.find_iter(text) {

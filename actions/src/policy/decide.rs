@@ -43,8 +43,8 @@ impl Policy {
 
     /// Returns a refusal if every rule that could be the first match refuses the request.
     fn refusal_by_rules(&self, asked: &RequestFacts<'_>, evaluation: &mut Evaluation<'_>) -> Option<Ruling> {
-        let key = policy_action(asked.ask);
-        for rule in self.rules.iter().filter(|rule| rule.actions.contains(key)) {
+        let action_key = policy_action(asked.ask);
+        for rule in self.rules.iter().filter(|rule| rule.actions.contains(action_key)) {
             // Like `first_match`, skip rules that allow without approval if a person must agree.
             if asked.ask.approval_reason.is_some() && matches!(rule.then, Then::Allow) {
                 continue;
@@ -90,7 +90,7 @@ impl Policy {
         asked: &RequestFacts<'_>,
         evaluation: &mut Evaluation<'_>,
     ) -> Ruling {
-        let Some(first) = uncertain.first() else {
+        let Some(first_uncertain) = uncertain.first() else {
             return self.apply_rule(matched, asked, evaluation);
         };
         let mut decisions = Vec::new();
@@ -103,7 +103,7 @@ impl Policy {
         }
         let strictest = decisions.iter().find(|one| decisions.iter().all(|other| self.is_enough(one, other)));
         let decision = strictest.cloned().unwrap_or_else(|| {
-            let rule = first.name.clone();
+            let rule = first_uncertain.name.clone();
             evaluation.note("the rules that may apply need different approvals: refused".to_string());
             let reason = format!(
                 "The condition of the rule \"{rule}\" cannot be evaluated, and the rules that may apply need \
@@ -188,15 +188,15 @@ impl Policy {
     /// allow without approval.
     pub(super) fn first_match(
         &self,
-        key: &str,
+        action_key: &str,
         approval_reason: Option<&str>,
         evaluation: &mut Evaluation<'_>,
     ) -> (Option<&PolicyRule>, Vec<&PolicyRule>) {
         let mut uncertain = Vec::new();
         let matched = self.rules.iter().find(|&rule| {
             let name = &rule.name;
-            if !rule.actions.contains(key) {
-                evaluation.note(format!("rule \"{name}\": does not apply to {key}"));
+            if !rule.actions.contains(action_key) {
+                evaluation.note(format!("rule \"{name}\": does not apply to {action_key}"));
                 return false;
             }
             let subject = format!("rule \"{name}\"");
@@ -310,8 +310,8 @@ fn default_refusal(
     approval_reason: Option<&str>,
     evaluation: &mut Evaluation<'_>,
 ) -> Decision {
-    let (ask, key) = (asked.ask, policy_action(asked.ask));
-    evaluation.note(format!("no rule for {key} matched: refused by default"));
+    let (ask, action_key) = (asked.ask, policy_action(asked.ask));
+    evaluation.note(format!("no rule for {action_key} matched: refused by default"));
     let (who, action, cluster) = (&asked.who.person, &ask.action, &ask.target.cluster);
     let problem = match approval_reason {
         Some(why) => format!(
@@ -325,8 +325,8 @@ fn default_refusal(
     // be skipped.
     let decide = if approval_reason.is_some() { "\"approve\"" } else { "\"allow\" or \"approve\"" };
     let reason = format!(
-        "{problem} To change that, add a [[rule]] with action = \"{key}\" and decide = {decide} to the \
-         policy file."
+        "{problem} To change that, add a [[rule]] with action = \"{action_key}\" and decide = {decide} \
+         to the policy file."
     );
     Decision::refuse(DEFAULT_RULE.to_string(), reason)
 }

@@ -42,7 +42,7 @@ impl<'a> VariableScope<'a> {
         self.known(formula).await.map(|known| known.value)
     }
 
-    /// Evaluates a formula for a place that everybody can read, such as a command's arguments.
+    /// Evaluates a formula whose result is public, such as a command's arguments.
     /// Fails if the value contains a secret.
     pub async fn open(&mut self, formula: &Formula) -> Result<Value> {
         let known = self.known(formula).await?;

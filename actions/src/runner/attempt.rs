@@ -90,12 +90,12 @@ impl<'a> Attempt<'a> {
         // Include the time that earlier workers spent on the undo step. Otherwise each restart
         // would delay the report that the undo has failed.
         let pending_undo =
-            self.records.iter().find(|one| (one.phase, one.state) == (Phase::Undo, StepState::Intended));
+            self.records.iter().find(|step| (step.phase, step.state) == (Phase::Undo, StepState::Intended));
         let pending_for = pending_undo
-            .and_then(|one| Duration::try_from(Timestamp::now().duration_since(one.intended_at)).ok());
+            .and_then(|step| Duration::try_from(Timestamp::now().duration_since(step.intended_at)).ok());
         let waited = began.elapsed().max(pending_for.unwrap_or_default());
         is_transient(error)
-            || is_refusal && self.must_undo() && waited < self.runner.config.retry_refused_undo
+            || (is_refusal && self.must_undo() && waited < self.runner.config.retry_refused_undo)
     }
 
     /// Returns a cluster client with the requester's permissions, for planning and making changes.
@@ -117,13 +117,14 @@ impl<'a> Attempt<'a> {
                 Ok(seen) => break ObjectState::Object(seen),
                 Err(ClusterError::NotFound { .. }) => break ObjectState::Missing,
                 Err(error) if self.may_retry(&error, began) && began.elapsed() < cluster_timeout => {
-                    if std::mem::replace(&mut has_waited, true) {
+                    if has_waited {
                         tracing::debug!(%error, "still waiting for the cluster");
                     } else if self.must_undo() {
                         self.report_late_undo(&error).await?;
                     } else {
                         tracing::warn!(%error, "waiting for the cluster");
                     }
+                    has_waited = true;
                     self.lease.pause(backoff.next()).await?;
                 }
                 Err(error) => break ObjectState::Unreadable(error.to_string()),
@@ -133,6 +134,7 @@ impl<'a> Attempt<'a> {
             self.has_lost_cluster.store(false, Relaxed);
         }
         if has_waited && self.must_undo() {
+            // Remove the line about the late undo from the request's card.
             self.show_progress("").await?;
         }
         Ok(state)
@@ -146,7 +148,7 @@ impl<'a> Attempt<'a> {
     }
 
     /// Returns how long verification may take without progress.
-    pub fn verified_within(&self) -> SignedDuration {
+    pub fn verification_timeout(&self) -> SignedDuration {
         SignedDuration::from_secs(i64::from(self.plan().verify.within_s))
     }
 }
@@ -163,7 +165,7 @@ pub(super) enum StepResult {
     Unknown(String),
     /// People refused to approve the rest of the plan.
     Denied(String),
-    /// This person cancelled the run. The step was not tried, or had changed nothing yet.
+    /// The run was cancelled by this identity. The step was not tried, or had changed nothing yet.
     Cancelled(Actor),
 }
 

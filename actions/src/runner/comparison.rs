@@ -168,8 +168,8 @@ impl Attempt<'_> {
         Some((key, outcome))
     }
 
-    /// Returns true if the spec is as in `outcome`, except for replicas that an autoscaler has
-    /// changed and that `step` does not set. The generation of the object may then differ.
+    /// Returns true if the current spec equals the spec in `outcome`. Ignores replicas that an
+    /// autoscaler has changed and that `step` does not set. The object's generation may differ.
     fn only_replicas_changed(&self, step: &Step, outcome: &StepOutcome, seen: &Value) -> bool {
         let is_rest_unchanged =
             outcome.unscaled.as_deref().zip(effect::unscaled(seen)).is_some_and(|(signature, spec)| {

@@ -181,7 +181,7 @@ impl Attempt<'_> {
         if !resumed.is_empty() {
             self.watch(&resumed, Timestamp::now() + SYNCS_WITHIN, false).await?;
         }
-        let until = Timestamp::now() + self.verified_within();
+        let until = Timestamp::now() + self.verification_timeout();
         Ok(match self.watch(&rollouts(done), until, may_cancel).await? {
             VerifyOutcome::Fails(trouble) | VerifyOutcome::Unknown(trouble) => Some(trouble),
             VerifyOutcome::Reverted(tool) => Some(format!("{tool} has overwritten the undo")),

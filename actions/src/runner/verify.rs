@@ -40,7 +40,7 @@ impl Attempt<'_> {
     pub async fn verify(&self) -> Result<VerifyOutcome> {
         let now = Timestamp::now();
         let (ledger, fence) = (&self.runner.ledger, self.lease.fence());
-        let until = now + self.verified_within();
+        let until = now + self.verification_timeout();
         let until = self.lease.write(|| ledger.begin_verify(fence, until, now)).await?;
         self.watch(&self.plan().verify.conditions, until, true).await
     }
@@ -75,7 +75,7 @@ impl Attempt<'_> {
             }
             let found = found.without_secrets();
             let now = Timestamp::now();
-            until = watched.deadline(until, self.last_change(), self.verified_within(), now);
+            until = watched.deadline(until, self.last_change(), self.verification_timeout(), now);
             let left = now.duration_until(until);
             give_up = give_up.filter(|_| !left.is_positive());
             let (line, failed) = match (found, left.is_positive()) {

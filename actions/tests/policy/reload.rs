@@ -47,7 +47,8 @@ fn an_invalid_file_is_refused_and_the_old_policy_stays_in_force() {
 fn a_file_with_too_few_approvers_takes_effect_with_a_warning() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("policy.toml");
-    let leaver = "[[person]]\nname = 'zoe'\nidentities = ['console:zoe']\ngroups = ['leads', 'dba']\n";
+    let zoe = "person = [{ name = 'zoe', identities = ['console:zoe'], groups = ['leads', 'dba'] },";
+    let with_zoe = PEOPLE.replace("person = [", zoe);
     for (approvers, warning) in [
         ("from = ['leads']\nvotes = 2", "too few people are in leads (1 of 2)"),
         ("from = ['dba', 'automation']", "too few people are in dba or automation (0 of 1)"),
@@ -55,7 +56,7 @@ fn a_file_with_too_few_approvers_takes_effect_with_a_warning() {
         ("from = ['duty']\n[[on_call]]\nname = 'duty'\nfrom = ['dba']", "nobody is in the group 'dba'"),
     ] {
         let rule = format!("[[rule]]\nname = 'r'\naction = 'scale'\ndecide = 'approve'\n{approvers}\n");
-        fs::write(&file, format!("{PEOPLE}\n{leaver}{rule}")).unwrap();
+        fs::write(&file, format!("{with_zoe}\n{rule}")).unwrap();
         let handle = PolicyHandle::load(&file).unwrap();
         assert!(handle.current().warnings().is_empty(), "{approvers}");
 

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use ledger::private::{test_database, test_keys};
 pub use ledger::testing::eventually;
 use ledger::{
-    Actor, Ask, Connect, Decision, DecisionOutcome, Keys, Ledger, Person, Plan, Request, RequestId,
+    Actor, Ask, ConnectSettings, Decision, DecisionOutcome, Keys, Ledger, Person, Plan, Request, RequestId,
     RequestOrigin, RequestState, RequestView, StoreOutcome, Target, testing,
 };
 use practice::{Audited, Practice, PracticeConfig};
@@ -387,7 +387,7 @@ impl Environment {
 }
 
 async fn connect(url: &str, keys: Keys) -> Ledger {
-    Ledger::connect(&Connect { url: url.into(), connections: 4, keys }).await.expect("a connection")
+    Ledger::connect(&ConnectSettings { url: url.into(), connections: 4, keys }).await.expect("a connection")
 }
 
 /// API version and kind of [`broken_webhook`].

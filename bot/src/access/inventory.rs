@@ -38,7 +38,7 @@ impl App {
         mut filter: InventoryFilter,
         now: Timestamp,
     ) -> Result<Vec<KnownObject>, LedgerError> {
-        let (mut clusters, _) = self.clusters_for(who, now);
+        let mut clusters = self.clusters_for(who, now).listed;
         clusters.retain(|name| filter.clusters.is_empty() || filter.clusters.contains(name));
         if clusters.is_empty() {
             return Ok(Vec::new());

@@ -36,6 +36,14 @@ const BATCHES: usize = 20;
 /// Maximum number of incidents to search for a person who may not read all of them.
 const MAX_INCIDENTS: u32 = 2_000;
 
+/// The names of the clusters that a person may know about.
+pub struct VisibleClusters {
+    /// Clusters that lists and completions show.
+    pub listed: Vec<String>,
+    /// Clusters that no list shows, but in which the person may read some objects.
+    pub unlisted: Vec<String>,
+}
+
 impl App {
     pub fn may_query(&self, who: &Principal, access: &Access, now: Timestamp) -> Result<(), Refusal> {
         self.policy.current().may_query(who, access, &self.labels(&access.cluster), now)
@@ -83,18 +91,15 @@ impl App {
 
     /// Removes the parts of a card that `who` may not read, and the buttons that they may not
     /// click. Returns `None` if they may not read the card.
-    pub fn card_for(&self, who: &Principal, mut card: Card, now: Timestamp) -> Option<Card> {
-        let incident = card.incident.take().and_then(|incident| self.card_for(who, *incident, now));
-        if !self.may_read(who, &card.guard, now) {
-            return incident;
-        }
-        let card = self.card_with_buttons_for(who, card, now);
-        let card = readable_parts(card, |access| self.may_query(who, access, now).is_ok());
-        Some(Card { incident: incident.map(Box::new), ..card })
+    pub fn card_for_person(&self, who: &Principal, card: Card, now: Timestamp) -> Option<Card> {
+        let card = readable_card(card, &|guard| self.may_read(who, guard, now))?;
+        Some(self.card_with_buttons_for(who, card, now))
     }
 
-    /// Removes the buttons that `who` may not click.
+    /// Removes the buttons that `who` may not click, also from the attached incident.
     pub fn card_with_buttons_for(&self, who: &Principal, mut card: Card, now: Timestamp) -> Card {
+        card.incident =
+            card.incident.map(|incident| Box::new(self.card_with_buttons_for(who, *incident, now)));
         let guard = &card.guard;
         card.buttons.retain(|button| self.may_click(who, guard, &button.id, now));
         // Show an approver "Deny" instead of "Cancel", which is for the requester.
@@ -107,7 +112,6 @@ impl App {
     fn may_click(&self, who: &Principal, guard: &Guard, button: &str, now: Timestamp) -> bool {
         let policy = self.policy.current();
         let is_asker = guard.asker.as_ref() == Some(&who.person);
-        let may_vote = || guard.approvers.is_empty() || is_approver(&policy, who, guard);
         let may_act = |action| {
             guard.needs.first().is_none_or(|access| {
                 policy.may_act_on_incident(action, who, access, &self.labels(&access.cluster), now).is_ok()
@@ -119,10 +123,10 @@ impl App {
             // The requester may not vote, except if a running request asks for approval without
             // naming approvers.
             ButtonAction::Approve | ButtonAction::Deny | ButtonAction::Skip => {
-                guard.approvers.is_empty() || !is_asker && may_vote()
+                guard.approvers.is_empty() || (!is_asker && is_approver(&policy, who, guard))
             }
             ButtonAction::Cancel | ButtonAction::Retry | ButtonAction::Undo | ButtonAction::PullRequest => {
-                is_asker || may_vote()
+                is_asker || guard.approvers.is_empty() || is_approver(&policy, who, guard)
             }
             ButtonAction::TakeOver | ButtonAction::HandBack => may_act(IncidentAction::Take),
             ButtonAction::Silence => may_act(IncidentAction::Silence),
@@ -135,7 +139,7 @@ impl App {
 
     /// Returns the card as a chat room may see it. If somebody in the room may not read the card,
     /// falls back to its attached incident, or else to just its title, cluster and link.
-    pub fn card_in(&self, room: &RoomId, card: Card, now: Timestamp) -> Card {
+    pub fn card_for_room(&self, room: &RoomId, card: Card, now: Timestamp) -> Card {
         let card = match self.config.room(room) {
             Some(settings) => with_allowed_buttons(settings, card),
             None => card,
@@ -146,39 +150,38 @@ impl App {
 
     /// Returns the parts of a card that every possible reader of a direct conversation may read.
     /// Use it if Petrel does not know who is in the conversation.
-    pub fn card_for_anybody_in(&self, room: &RoomId, card: Card, now: Timestamp) -> Option<Card> {
+    pub fn card_for_unknown_reader(&self, room: &RoomId, card: Card, now: Timestamp) -> Option<Card> {
         let groups = self.config.room(room).and_then(|settings| settings.groups.as_ref());
         readable_card(card, &|guard| self.all_may_read(groups, guard, now))
     }
 
     /// Whether everybody in a room may read a whole answer. If not, Petrel sends the answer only to
     /// the person who asked.
-    pub fn is_for_room(&self, room: &RoomId, guard: &Guard, now: Timestamp) -> bool {
+    pub fn room_may_read_all_parts(&self, room: &RoomId, guard: &Guard, now: Timestamp) -> bool {
         guard.parts().all(|(_, access)| self.room_may_read(room, &access.clone().into(), now))
             && self.room_may_read(room, guard, now)
     }
 
-    /// Returns the clusters that `who` may know about, in two groups: those shown in lists and
-    /// completions, and unlisted ones in which `who` may still read some objects.
-    pub fn clusters_for(&self, who: &Principal, now: Timestamp) -> (Vec<String>, Vec<String>) {
+    /// Returns the clusters that `who` may know about.
+    pub fn clusters_for(&self, who: &Principal, now: Timestamp) -> VisibleClusters {
         let shown = |name: &String| self.may_query(who, &guard::cluster(name), now).is_ok();
-        let (shown, mut others): (Vec<_>, Vec<_>) = self.clusters.names().into_iter().partition(shown);
+        let (listed, mut unlisted): (Vec<_>, Vec<_>) = self.clusters.names().into_iter().partition(shown);
         let policy = self.policy.current();
-        others.retain(|name| !policy.hides(who, name, &self.labels(name), now));
-        (shown, others)
+        unlisted.retain(|name| !policy.hides(who, name, &self.labels(name), now));
+        VisibleClusters { listed, unlisted }
     }
 
     /// Returns the health of the clusters that `who` sees in lists. Does not call hidden clusters,
     /// because the response time would reveal that they exist.
     pub async fn health_for(&self, who: &Principal, now: Timestamp) -> Vec<Health> {
-        let (shown, _) = self.clusters_for(who, now);
+        let shown = self.clusters_for(who, now).listed;
         let shown: Vec<Cluster> = shown.iter().filter_map(|name| self.clusters.get(name).ok()).collect();
         join_all(shown.iter().map(Cluster::health)).await
     }
 
     /// Returns the cluster that a query names. In a cluster with impersonation, calls use the
     /// identity of `who`.
-    pub fn cluster_for(&self, who: &Principal, access: &Access, now: Timestamp) -> Result<Cluster, Refusal> {
+    pub fn client_for(&self, who: &Principal, access: &Access, now: Timestamp) -> Result<Cluster, Refusal> {
         let policy = self.policy.current();
         let refused = |reason| Refusal::Policy { reason };
         let known = self.clusters.get(&access.cluster).ok();

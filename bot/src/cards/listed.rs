@@ -4,7 +4,7 @@ use super::{card::Tone, draw};
 use jiff::Timestamp;
 use ledger::{Ledger, LedgerError, Request, RequestState, RequestView};
 
-/// A request with the status and the colour of its card.
+/// A row of a request list, with its status text and colour.
 pub struct ListedRequest {
     pub request: Request,
     pub status: String,

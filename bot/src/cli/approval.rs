@@ -138,7 +138,7 @@ impl ApprovalCommand {
         let proof = std::fs::read_to_string(&verify.proof).with_context(|| format!("cannot read {file}"))?;
         let claims = match proof::verify(&proof, &verify.key, Timestamp::now()) {
             Ok(claims) => claims,
-            Err(why) => bail!("the proof {why}"),
+            Err(why) => bail!("cannot accept the proof of approval: {why}"),
         };
         let subject = &verify.subject;
         let is_same = claims.digest == proof::digest(&subject.title, &subject.details)

@@ -140,8 +140,9 @@ async fn wait_for_report(api: &PetrelClient, id: &str) -> Result<DrillReport> {
             // before the drill began.
             let request = timeout(LONGEST_OUTAGE, api.request(id)).await.ok().with_context(outage)??;
             if request["done"] == true {
-                let (state, note) = (request["state"].as_str(), request["note"].as_str());
-                bail!("the drill did not start: {} {}", state.unwrap_or_default(), note.unwrap_or_default());
+                let state = request["state"].as_str().map(|state| format!(" (state: {state})"));
+                let note = request["note"].as_str().map(|note| format!(": {note}"));
+                bail!("the drill did not start{}{}", state.unwrap_or_default(), note.unwrap_or_default());
             }
         }
         if begun.elapsed() > BESIDES + Duration::from_secs(3600) {

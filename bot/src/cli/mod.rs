@@ -8,6 +8,7 @@ mod audit;
 mod chart;
 mod check;
 mod cluster;
+mod cluster_registry;
 mod configured;
 mod drill;
 mod explain;

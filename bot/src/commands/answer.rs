@@ -84,8 +84,8 @@ pub fn preview<'a>(
     })
 }
 
-/// Refuses people who are not in the policy file before parsing their text. The only exception is a
-/// code for `people link`.
+/// Parses and executes a command. Refuses people who are not in the policy file before parsing
+/// their text. The only exception is a code for `people link`.
 async fn answer(
     app: &App,
     id: RequestId,
@@ -135,7 +135,7 @@ async fn answer(
     match command {
         ParsedCommand::Ask(command) => submit_change(app, id, &caller, command, typed, file.is_some()).await,
         ParsedCommand::Query(command) => {
-            let mut reply = query(app, &caller, command).await?;
+            let mut reply = run_query(app, &caller, command).await?;
             if let (Reply::Public(card), Some(note)) = (&mut reply, ignored(typed)) {
                 card.prepend_text(note);
             }
@@ -152,7 +152,7 @@ async fn run_built_in(app: &App, caller: &Caller, command: OwnLine) -> Result<Re
         Err(Stop::Ledger(error)) => return Err(error),
     };
     if command.kind.reads() {
-        record(app, caller, "query.answered", &hide_typed(&command.canonical), started).await?;
+        record_query(app, caller, "query.answered", &hide_typed(&command.canonical), started).await?;
     }
     Ok(reply)
 }
@@ -229,12 +229,7 @@ async fn submit_change(
         && !has_secret
         && is_missing(app, &caller.who, &target, caller.now).await
     {
-        let (kind, namespace) = (&target.kind, target.namespace.as_deref().unwrap_or_default());
-        let card =
-            no_plan(app, &target, &canonical, format!("{kind} {namespace}/{} does not exist", target.name));
-        let card = app.with_age(card, std::slice::from_ref(&target.cluster), caller.now).await?;
-        let suggested = suggest(app, &caller.who, &canonical, &card, caller.now).await;
-        return Ok(Reply::private_error(with_reasons(app, caller, suggested.unwrap_or(card))));
+        return reply_missing_target(app, caller, &target, &canonical).await;
     }
     // Suggest other targets only after "not found", and not after errors such as a timeout.
     let is_not_found = matches!(submitted, SubmitOutcome::NotFound(_));
@@ -246,7 +241,7 @@ async fn submit_change(
             already_requested(app, caller, &request, "makes the same change").await
         }
         SubmitOutcome::NotFound(why) | SubmitOutcome::NoPlan(why) | SubmitOutcome::NoChange(why) => {
-            let card = no_plan(app, &target, &canonical, why);
+            let card = no_plan_card(app, &target, &canonical, why);
             let suggest_for = (is_not_found && !has_secret).then_some(canonical.as_str());
             Ok(reply_without_plan(app, caller, card, needs, has_file, suggest_for).await)
         }
@@ -256,6 +251,21 @@ async fn submit_change(
         }
         SubmitOutcome::Refused(refusal) => Ok(Reply::Refused(refusal)),
     }
+}
+
+/// Replies that the target of the command `canonical` does not exist, and suggests other targets.
+async fn reply_missing_target(
+    app: &App,
+    caller: &Caller,
+    target: &Target,
+    canonical: &str,
+) -> Result<Reply, LedgerError> {
+    let (kind, namespace) = (&target.kind, target.namespace.as_deref().unwrap_or_default());
+    let why = format!("{kind} {namespace}/{} does not exist", target.name);
+    let card = no_plan_card(app, target, canonical, why);
+    let card = app.with_age(card, std::slice::from_ref(&target.cluster), caller.now).await?;
+    let suggested = suggest(app, &caller.who, canonical, &card, caller.now).await;
+    Ok(Reply::private_error(with_reasons(app, caller, suggested.unwrap_or(card))))
 }
 
 /// Replies with a card that says why a command has no plan. Reading the card needs the permission
@@ -333,7 +343,7 @@ async fn ask_for_reason(
 }
 
 /// Returns the card that says why the command `canonical` has no plan.
-fn no_plan(app: &App, target: &Target, canonical: &str, why: String) -> Card {
+fn no_plan_card(app: &App, target: &Target, canonical: &str, why: String) -> Card {
     Card {
         guard: Access::describe(target).into(),
         text: Some("Nothing was changed.".into()),
@@ -343,12 +353,12 @@ fn no_plan(app: &App, target: &Target, canonical: &str, why: String) -> Card {
     }
 }
 
-async fn query(app: &App, caller: &Caller, command: QueryLine) -> Result<Reply, LedgerError> {
+async fn run_query(app: &App, caller: &Caller, command: QueryLine) -> Result<Reply, LedgerError> {
     let canonical = hide_typed(&command.canonical);
     let started = Instant::now();
     let access = access_of(&command);
     if let Err(refusal) = app.may_query(&caller.who, &access, caller.now) {
-        record(app, caller, "query.refused", &canonical, started).await?;
+        record_query(app, caller, "query.refused", &canonical, started).await?;
         // The query was refused, but the person may be allowed to read the object's own namespace.
         // Suggest that namespace.
         let card = Card::titled(Tone::Bad, "which namespace? Add -n NAMESPACE");
@@ -368,11 +378,11 @@ async fn query(app: &App, caller: &Caller, command: QueryLine) -> Result<Reply, 
             let hint = "Narrow the query to one namespace or name, or check the cluster with `clusters`.";
             Reply::public_error(Card {
                 text: Some(hint.into()),
-                ..error_card(title, access, badge, &canonical)
+                ..query_error_card(title, access, badge, &canonical)
             })
         }
     };
-    record(app, caller, "query.answered", &canonical, started).await?;
+    record_query(app, caller, "query.answered", &canonical, started).await?;
     Ok(reply)
 }
 
@@ -397,7 +407,7 @@ async fn reply_to_query(
         }
         Err(error) => {
             let is_not_found = matches!(error, QueryError::Cluster(ClusterError::NotFound { .. }));
-            (error_card(error.to_string(), access, badge, canonical), is_not_found, Reply::public_error)
+            (query_error_card(error.to_string(), access, badge, canonical), is_not_found, Reply::public_error)
         }
     };
     if !may_suggest {
@@ -431,7 +441,7 @@ async fn answer_card(
 }
 
 /// Returns the card that says why the query `canonical` has failed.
-fn error_card(title: String, access: Access, badge: ClusterBadge, canonical: &str) -> Card {
+fn query_error_card(title: String, access: Access, badge: ClusterBadge, canonical: &str) -> Card {
     Card {
         guard: access.into(),
         cluster: Some(badge),
@@ -440,7 +450,8 @@ fn error_card(title: String, access: Access, badge: ClusterBadge, canonical: &st
     }
 }
 
-async fn record(
+/// Records a query in the metrics and in the audit log. `kind` is the kind of the log entry.
+async fn record_query(
     app: &App,
     caller: &Caller,
     kind: &str,
@@ -449,7 +460,8 @@ async fn record(
 ) -> Result<(), LedgerError> {
     let took = started.elapsed();
     app.metrics.query(took);
-    let body = json!({ "line": canonical, "place": caller.room, "duration_ms": u64::try_from(took.as_millis()).unwrap_or(u64::MAX) });
+    let duration_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
+    let body = json!({ "line": canonical, "place": caller.room, "duration_ms": duration_ms });
     app.ledger.record(kind, caller.actor.as_str(), None, &body, caller.now).await?;
     Ok(())
 }

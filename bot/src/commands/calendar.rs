@@ -50,7 +50,7 @@ fn entry(caller: &Caller, kind: &'static str, silence: &Silence) -> HealingEntry
 pub async fn maintenance(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     let text = |name: &str| command.text(name).map(String::from);
     let (cluster, namespace) = (text(CLUSTER).unwrap_or_default(), text(NAMESPACE));
-    let known = app.clusters_for(&caller.who, caller.now).0;
+    let known = app.clusters_for(&caller.who, caller.now).listed;
     if !known.contains(&cluster) {
         let title = format!("There is no cluster '{cluster}'");
         return Err(error_reply(title, format!("You can see: {}", known.join(", "))));

@@ -21,7 +21,7 @@ const BUTTONS: usize = 5;
 pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     let clusters = match command.text(CLUSTER) {
         Some(cluster) => vec![cluster.into()],
-        None => app.clusters_for(&caller.who, caller.now).0,
+        None => app.clusters_for(&caller.who, caller.now).listed,
     };
     let filter = DriftFilter { clusters, namespace: command.text(NAMESPACE).map(String::from), object: None };
     let mut found = readable(app, caller, &filter).await?;

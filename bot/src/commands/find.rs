@@ -50,7 +50,7 @@ pub async fn find(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     let mut found = app.objects_for(&caller.who, filter_of(&text, MAX_RESULTS + 1), caller.now).await?;
     let has_more = found.len() > MAX_RESULTS as usize;
     found.truncate(MAX_RESULTS as usize);
-    let (clusters, _) = app.clusters_for(&caller.who, caller.now);
+    let clusters = app.clusters_for(&caller.who, caller.now).listed;
     let mut notes = app.inventory_notes(&clusters, caller.now).await?;
     if has_more {
         notes.insert(0, format!("Showing the first {MAX_RESULTS} results; add a word to narrow the search"));

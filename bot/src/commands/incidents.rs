@@ -75,7 +75,7 @@ fn row(
 pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     let id = named(app, caller, command).await?;
     let card = cards::incident::incident(app, id, true, caller.now).await?;
-    Ok(match card.and_then(|card| app.card_for(&caller.who, card, caller.now)) {
+    Ok(match card.and_then(|card| app.card_for_person(&caller.who, card, caller.now)) {
         Some(card) => Reply::public(card),
         None => Reply::private_error(no_such()),
     })

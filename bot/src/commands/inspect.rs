@@ -25,12 +25,12 @@ fn error_reply(title: impl Into<String>, text: impl Into<String>) -> Stop {
 pub async fn inspect(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     let clusters = app.clusters_for(&caller.who, caller.now);
     let name = command.text(CLUSTER).or(context(app, caller.room.as_ref(), &clusters).cluster);
-    let known = clusters.0.iter().find(|known| Some(known.as_str()) == name);
+    let known = clusters.listed.iter().find(|known| Some(known.as_str()) == name);
     let cluster = known.and_then(|name| app.clusters.get(name).ok());
     let cluster = cluster.ok_or_else(|| {
         error_reply(
             "Which cluster?",
-            format!("Name one: `inspect CLUSTER`. You can see: {}", clusters.0.join(", ")),
+            format!("Name one: `inspect CLUSTER`. You can see: {}", clusters.listed.join(", ")),
         )
     })?;
     let only: Vec<String> =
@@ -73,7 +73,7 @@ pub async fn accept_finding(app: &App, caller: &Caller, command: &OwnLine) -> Co
         .unwrap_or(MAX_ACCEPT_DURATION)
         .min(MAX_ACCEPT_DURATION);
     let mut found = None;
-    for cluster in app.clusters_for(&caller.who, caller.now).0 {
+    for cluster in app.clusters_for(&caller.who, caller.now).listed {
         let results = app.findings_for(&caller.who, &cluster, caller.now).await?;
         let mut groups = results.into_iter().flat_map(|one| one.findings);
         found = groups.find_map(|group| {

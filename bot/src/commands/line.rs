@@ -5,6 +5,7 @@ use super::grammar::{
     self, AskLine, BREAK_GLASS, OwnLine, ParseContext, ParsedCommand, QueryLine, command_help, parse,
 };
 use super::reply::{Caller, Reply, Stop};
+use crate::access::VisibleClusters;
 use crate::access::{Guard, guard::no_plan};
 use crate::app::App;
 use crate::cards::{Card, Tone};
@@ -55,7 +56,7 @@ pub fn only_one<Id: Display>(
 pub fn context<'a>(
     app: &'a App,
     room: Option<&RoomId>,
-    (clusters, hidden): &'a (Vec<String>, Vec<String>),
+    VisibleClusters { listed: clusters, unlisted: hidden }: &'a VisibleClusters,
 ) -> ParseContext<'a> {
     let settings = room.and_then(|room| app.config.room(room));
     let cluster = match settings.and_then(|settings| settings.cluster.as_ref()) {
@@ -122,7 +123,9 @@ pub async fn expected(
         ParsedCommand::Query(command) if app.may_query(&who, &access_of(&command), now).is_err() => {
             ExpectedAudience::PrivateNow
         }
-        ParsedCommand::Query(command) if !app.is_for_room(room, &access_of(&command).into(), now) => {
+        ParsedCommand::Query(command)
+            if !app.room_may_read_all_parts(room, &access_of(&command).into(), now) =>
+        {
             ExpectedAudience::PrivateLater
         }
         ParsedCommand::Ask(_) | ParsedCommand::Own(_) | ParsedCommand::Query(_) => ExpectedAudience::ForRoom,

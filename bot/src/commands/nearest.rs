@@ -51,7 +51,8 @@ pub async fn is_missing(app: &App, who: &Principal, target: &Target, now: Timest
 /// Whether the policy needs a reason with every plan of the command `line`, and `line` has none.
 pub fn needs_why(app: &App, caller: &Caller, line: &str) -> bool {
     let (policy, clusters) = (app.policy.current(), app.clusters_for(&caller.who, caller.now));
-    let context = ParseContext { clusters: &clusters.0, hidden: &clusters.1, ..ParseContext::default() };
+    let context =
+        ParseContext { clusters: &clusters.listed, hidden: &clusters.unlisted, ..ParseContext::default() };
     let Ok(ParsedCommand::Ask(parsed)) = parse(line, &context) else { return false };
     let Ok(ask) = ask_from_person(&policy, caller, parsed, line) else { return false };
     // Assume no recent activity. The gate checks the policy's caps later, when the person sends the
@@ -81,7 +82,8 @@ pub async fn suggest(app: &App, who: &Principal, line: &str, card: &Card, now: T
         return Some(card);
     }
     let clusters = app.clusters_for(who, now);
-    let context = ParseContext { clusters: &clusters.0, hidden: &clusters.1, ..ParseContext::default() };
+    let context =
+        ParseContext { clusters: &clusters.listed, hidden: &clusters.unlisted, ..ParseContext::default() };
     let mut lines = Vec::new();
     if let Some((Some(kind), name)) = grammar::object(line) {
         let anywhere = of_kind(Some(kind), name);
@@ -127,7 +129,8 @@ pub async fn suggest_namespace(
     now: Timestamp,
 ) -> Option<Card> {
     let clusters = app.clusters_for(who, now);
-    let context = ParseContext { clusters: &clusters.0, hidden: &clusters.1, ..ParseContext::default() };
+    let context =
+        ParseContext { clusters: &clusters.listed, hidden: &clusters.unlisted, ..ParseContext::default() };
     let cluster = match parse(line, &context) {
         Ok(ParsedCommand::Query(query)) if query.namespace.is_none() => query.cluster,
         _ => return None,

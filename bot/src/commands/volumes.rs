@@ -81,7 +81,7 @@ pub(super) async fn clusters(
     caller: &Caller,
     named: Option<&str>,
 ) -> Result<(Vec<String>, Vec<String>, Guard), LedgerError> {
-    let mut clusters = app.clusters_for(&caller.who, caller.now).0;
+    let mut clusters = app.clusters_for(&caller.who, caller.now).listed;
     clusters.retain(|name| named.is_none_or(|named| named == name));
     let notes = app.inventory_notes(&clusters, caller.now).await?;
     let guard = Guard::all(clusters.iter().map(|name| guard::cluster(name).into()));

@@ -1,6 +1,7 @@
 //! Connections to services of a company: `[oidc]`, `[audit_stream]`, `[compliance]` and
 //! `[[agent]]`.
 
+use super::token::read_token;
 use super::{secret::Sources, slack::is_loopback, value::is_name};
 use actions::webhook::WebhookAddress;
 use reqwest::Url;
@@ -87,8 +88,8 @@ pub(super) struct RawReceiver {
 #[serde(deny_unknown_fields)]
 pub(super) struct RawAgent {
     pub name: String,
-    pub token_file: Option<PathBuf>,
-    pub token_env: Option<String>,
+    token_file: Option<PathBuf>,
+    token_env: Option<String>,
     requests_per_hour: Option<u32>,
     reads_per_minute: Option<u32>,
 }
@@ -157,13 +158,14 @@ impl RawReceiver {
 }
 
 impl RawAgent {
-    pub(super) fn resolve(self, token: SecretString) -> AiAgent {
+    pub(super) fn resolve(self, from: Sources<'_>) -> Result<AiAgent, String> {
+        let token = read_token(&format!("[[agent]] {}", self.name), self.token_file, self.token_env, from)?;
         let AgentLimits { requests_per_hour, reads_per_minute } = AgentLimits::default();
         let budget = AgentLimits {
             requests_per_hour: self.requests_per_hour.unwrap_or(requests_per_hour),
             reads_per_minute: self.reads_per_minute.unwrap_or(reads_per_minute),
         };
-        AiAgent { name: self.name, token, budget }
+        Ok(AiAgent { name: self.name, token, budget })
     }
 }
 

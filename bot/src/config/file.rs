@@ -16,7 +16,8 @@ use super::{
     },
     slack,
     telemetry::Telemetry,
-    value::{TOKEN_CHARS, duration, unique},
+    token::{check_shared_tokens, read_token},
+    value::{duration, unique},
     watch,
 };
 use ::heal::rules::RulesHandle;
@@ -225,13 +226,24 @@ impl RawServer {
 }
 
 impl RawConsole {
-    fn read_tokens(self, from: Sources<'_>) -> Result<Vec<(String, SecretString)>, String> {
-        let people = self.people.into_iter().map(|RawPerson { person, token_file, token_env }| RawToken {
-            name: person,
-            token_file,
-            token_env,
-        });
-        read_tokens("console.person", "person", people.collect(), from)
+    fn resolve(self, from: Sources<'_>) -> Result<Vec<ConsolePerson>, String> {
+        unique("[[console.person]] person", self.people.iter().map(|raw| raw.person.as_str()))?;
+        let read = |RawPerson { person, token_file, token_env }| {
+            let token = read_token(&format!("[[console.person]] {person}"), token_file, token_env, from);
+            token.map(|token| ConsolePerson { person, token })
+        };
+        self.people.into_iter().map(read).collect()
+    }
+}
+
+impl RawApi {
+    fn resolve(self, from: Sources<'_>) -> Result<Vec<ApiToken>, String> {
+        unique("[[api.token]] name", self.tokens.iter().map(|raw| raw.name.as_str()))?;
+        let read = |RawToken { name, token_file, token_env }| {
+            let token = read_token(&format!("[[api.token]] {name}"), token_file, token_env, from);
+            token.map(|token| ApiToken { name, token })
+        };
+        self.tokens.into_iter().map(read).collect()
     }
 }
 
@@ -313,24 +325,29 @@ impl RawConfig {
         let database = self.database.resolve(from)?;
         let policy = self.policy.resolve(base)?;
         let clusters = resolve_clusters(self.clusters, base)?;
-        let names: Vec<String> = clusters.iter().map(|cluster| cluster.name.clone()).collect();
-        let schedules = self.schedules.into_iter().map(|schedule| schedule.resolve(&names));
+        let cluster_names: Vec<String> = clusters.iter().map(|cluster| cluster.name.clone()).collect();
+        let schedules = self.schedules.into_iter().map(|schedule| schedule.resolve(&cluster_names));
         let schedules = schedules.collect::<Result<Vec<_>, _>>()?;
         let with_prometheus = clusters.iter().filter(|cluster| cluster.prometheus.is_some());
         let with_prometheus: Vec<&str> = with_prometheus.map(|cluster| cluster.name.as_str()).collect();
         let external = self.external_metrics.into_iter().map(|raw| raw.resolve(&with_prometheus, base));
         let external_metrics = external.collect::<Result<Vec<_>, _>>()?;
-        let operations = self.operations.map(|raw| raw.resolve(&names, from)).transpose()?;
+        let operations = self.operations.map(|raw| raw.resolve(&cluster_names, from)).transpose()?;
         unique("[[schedule]] name", schedules.iter().map(|scheduled| scheduled.name.as_str()))?;
-        unique("[[cluster]] name", names.iter().map(String::as_str))?;
-        let compliance = self.compliance.map(|raw| raw.compliance(&names, from)).transpose()?;
-        let names: BTreeSet<&str> = names.iter().map(String::as_str).collect();
-        let rooms = resolve_rooms(self.rooms, &names)?;
-        let intakes = heal::intakes(self.intakes, &names, from)?;
-        let people = self.console.read_tokens(from)?;
-        let api = read_tokens("api.token", "name", self.api.tokens, from)?;
-        let agents = read_agent_tokens(&self.agents, from)?;
-        check_agent_tokens(&agents, people.iter().chain(&api))?;
+        unique("[[cluster]] name", cluster_names.iter().map(String::as_str))?;
+        let compliance = self.compliance.map(|raw| raw.compliance(&cluster_names, from)).transpose()?;
+        let cluster_names: BTreeSet<&str> = cluster_names.iter().map(String::as_str).collect();
+        let rooms = resolve_rooms(self.rooms, &cluster_names)?;
+        let intakes = heal::intakes(self.intakes, &cluster_names, from)?;
+        let people = self.console.resolve(from)?;
+        let api = self.api.resolve(from)?;
+        unique("[[agent]] name", self.agents.iter().map(|raw| raw.name.as_str()))?;
+        let agents = self.agents.into_iter().map(|raw| raw.resolve(from)).collect::<Result<Vec<_>, _>>()?;
+        check_shared_tokens(
+            people.iter().map(|one| (one.person.as_str(), one.token.expose_secret())).collect(),
+            api.iter().map(|one| (one.name.as_str(), one.token.expose_secret())).collect(),
+            agents.iter().map(|one| (one.name.as_str(), one.token.expose_secret())).collect(),
+        )?;
         Ok(Config {
             file: file.to_path_buf(),
             server,
@@ -338,11 +355,11 @@ impl RawConfig {
             policy,
             clusters,
             rooms,
-            people: people.into_iter().map(|(person, token)| ConsolePerson { person, token }).collect(),
+            people,
             slack: self.slack.map(|slack| slack.resolve(from)).transpose()?,
             discord: self.discord.map(|discord| discord.resolve(from)).transpose()?,
-            api: api.into_iter().map(|(name, token)| ApiToken { name, token }).collect(),
-            agents: agents.into_iter().zip(self.agents).map(|((_, token), raw)| raw.resolve(token)).collect(),
+            api,
+            agents,
             oidc: self.oidc.map(|raw| raw.resolve(from)).transpose()?,
             callbacks: self.approvals.resolve()?,
             intakes,
@@ -391,8 +408,8 @@ fn resolve_clusters(mut clusters: Vec<ClusterConfig>, base: &Path) -> Result<Vec
         resolve_paths(hosts.flatten(), base);
         resolve_paths(cluster.endpoints.iter_mut().flat_map(EndpointConfig::files), base);
         if let Some(prometheus) = &mut cluster.prometheus {
-            let wrong = |why| format!("[cluster.prometheus] of {}: {why}", cluster.name);
-            prometheus.check().map_err(wrong)?;
+            let with_context = |why| format!("[cluster.prometheus] of {}: {why}", cluster.name);
+            prometheus.check().map_err(with_context)?;
             resolve_paths(prometheus.files(), base);
         }
     }
@@ -405,7 +422,7 @@ fn resolve_charts(mut sources: Vec<helm::Source>, base: &Path) -> Result<Vec<hel
     unique("[[chart]] name", sources.iter().map(|source| source.name.as_str()))?;
     for source in &mut sources {
         source.check().map_err(|why| format!("[[chart]] {}: {why}", source.name))?;
-        source.password_file = source.password_file.as_ref().map(|file| base.join(file));
+        resolve_paths(source.password_file.iter_mut(), base);
     }
     Ok(sources)
 }
@@ -435,63 +452,4 @@ fn normalize_public_url(given: String) -> Result<String, String> {
             "[server] public_url = \"{given}\" is not an address; write one such as https://petrel.example.org"
         )),
     }
-}
-
-fn read_agent_tokens(
-    agents: &[company::RawAgent],
-    from: Sources<'_>,
-) -> Result<Vec<(String, SecretString)>, String> {
-    let agents = agents.iter().map(|agent| RawToken {
-        name: agent.name.clone(),
-        token_file: agent.token_file.clone(),
-        token_env: agent.token_env.clone(),
-    });
-    read_tokens("agent", "name", agents.collect(), from)
-}
-
-/// Fails if an agent has the same token as one of `others`.
-fn check_agent_tokens<'a>(
-    agents: &[(String, SecretString)],
-    others: impl Iterator<Item = &'a (String, SecretString)>,
-) -> Result<(), String> {
-    for (name, token) in others {
-        if agents.iter().any(|(_, own)| own.expose_secret() == token.expose_secret()) {
-            return Err(format!(
-                "an [[agent]] has the token of {name}, so it could approve requests; give the agent its own token"
-            ));
-        }
-    }
-    Ok(())
-}
-
-/// Reads the tokens of the entries of `[[table]]`. `name_key` is the setting that names an entry.
-fn read_tokens(
-    table: &str,
-    name_key: &str,
-    raw: Vec<RawToken>,
-    from: Sources<'_>,
-) -> Result<Vec<(String, SecretString)>, String> {
-    unique(&format!("[[{table}]] {name_key}"), raw.iter().map(|token| token.name.as_str()))?;
-    let mut all: Vec<(String, SecretString)> = Vec::with_capacity(raw.len());
-    for RawToken { name, token_file, token_env } in raw {
-        let entry = format!("[[{table}]] {name}");
-        let token = from
-            .secret(&entry, "token", token_file, token_env)
-            .map_err(|why| format!("{why}; create a token with `openssl rand -hex 16`"))?
-            .ok_or_else(|| format!("{entry} needs token_file or token_env"))?;
-        let token = token.expose_secret();
-        if token.len() < TOKEN_CHARS || !token.bytes().all(|b| b.is_ascii_graphic()) {
-            return Err(format!(
-                "[[{table}]] {name}: the token must be at least {TOKEN_CHARS} printable ASCII characters without \
-                 spaces; create one with `openssl rand -hex 16`"
-            ));
-        }
-        if let Some((other, _)) = all.iter().find(|(_, known)| known.expose_secret() == token) {
-            return Err(format!(
-                "[[{table}]] {name} and {other} have the same token; create another with `openssl rand -hex 16`"
-            ));
-        }
-        all.push((name, token.into()));
-    }
-    Ok(all)
 }

@@ -23,6 +23,7 @@ mod secret;
 mod settings;
 pub mod slack;
 mod telemetry;
+mod token;
 mod value;
 mod watch;
 

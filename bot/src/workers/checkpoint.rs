@@ -173,7 +173,7 @@ async fn write_regularly(ledger: &Ledger, audit: &Audit, failures: &Counter, sto
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ledger::Connect;
+    use ledger::ConnectSettings;
     use ledger::private::test_database;
     use std::os::unix::fs::PermissionsExt;
 
@@ -194,7 +194,9 @@ mod tests {
         let (url, _) = test_database("checkpoints").await.unwrap();
         let keys = ledger::private::test_keys();
         let connect = || async {
-            Ledger::connect(&Connect { url: url.clone(), connections: 2, keys: keys.clone() }).await.unwrap()
+            Ledger::connect(&ConnectSettings { url: url.clone(), connections: 2, keys: keys.clone() })
+                .await
+                .unwrap()
         };
         let folder = tempfile::tempdir().unwrap();
         let audit = Audit {
@@ -225,7 +227,7 @@ mod tests {
     async fn a_folder_that_cannot_be_written_fails_the_test_and_is_counted() {
         let (url, _) = test_database("checkpoint_failures").await.unwrap();
         let keys = ledger::private::test_keys();
-        let ledger = Ledger::connect(&Connect { url, connections: 2, keys }).await.unwrap();
+        let ledger = Ledger::connect(&ConnectSettings { url, connections: 2, keys }).await.unwrap();
         ledger.record("test", "test:x", None, &json!({}), Timestamp::now()).await.unwrap();
         ledger.seal().await.unwrap();
         let folder = tempfile::tempdir().unwrap();

@@ -178,7 +178,7 @@ async fn attempt(app: &App, inbound: &ClaimedEvent) -> Result<InboxOutcome, Ledg
     }
     let handled = match reply {
         Reply::Public(card) | Reply::PublicError(card)
-            if !app.is_for_room(&inbound.room, &card.guard, inbound.at) =>
+            if !app.room_may_read_all_parts(&inbound.room, &card.guard, inbound.at) =>
         {
             InboxOutcome::Private(access::only_for_you(*card))
         }
@@ -351,7 +351,7 @@ async fn details(app: &App, actor: &Actor, subject: SubjectId, now: Timestamp) -
         }
         None => {
             let card = incident::incident(app, subject.as_incident(), true, now).await?;
-            let card = card.and_then(|card| app.card_for(&who, card, now));
+            let card = card.and_then(|card| app.card_for_person(&who, card, now));
             card.map_or(Reply::Refused(Refusal::NoSuchRequest), Reply::private)
         }
     })

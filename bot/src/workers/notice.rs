@@ -203,7 +203,7 @@ async fn tell_approvers(app: &App, view: &RequestView, key: &str, card: &Card) -
         let requester = &view.request.ask.person;
         let may_vote =
             wanted_votes(view, now).is_none_or(|quorum| policy.may_vote(&who, requester, quorum).is_ok());
-        if may_vote && let Some(card) = app.card_for(&who, card.clone(), now) {
+        if may_vote && let Some(card) = app.card_for_person(&who, card.clone(), now) {
             let key = format!("{NEWS}{key}:{room}");
             app.ledger.post(&key, &room, Some(&actor), &draw::json(&card)).await?;
         }
@@ -218,7 +218,7 @@ async fn tell_requester(app: &App, request: &Request, key: &str, card: Card) -> 
         return Ok(());
     }
     let Some(who) = app.gate.who(&request.ask.actor).await? else { return Ok(()) };
-    let Some(card) = app.card_for(&who, card, Timestamp::now()) else { return Ok(()) };
+    let Some(card) = app.card_for_person(&who, card, Timestamp::now()) else { return Ok(()) };
     let shown = app.ledger.shown_in(request.id.0).await?;
     let mut rooms = shown.iter().filter_map(|(room, _)| app.config.room(room));
     let is_in_console = rooms.any(|room| room.id.platform() == "console" && room.has(&who.groups));

@@ -327,10 +327,10 @@ async fn for_readers(app: &App, delivery: &Delivery, card: Card) -> Result<Card,
         (None, CardSubject::Fixed(_)) if about(delivery).is_none() => card,
         (None, _) => match requester(app, delivery).await? {
             Some(actor) => personal(app, &actor, card).await?,
-            None => app.card_for_anybody_in(room, card, now).unwrap_or_else(hidden),
+            None => app.card_for_unknown_reader(room, card, now).unwrap_or_else(hidden),
         },
     };
-    Ok(app.card_in(room, card, now))
+    Ok(app.card_for_room(room, card, now))
 }
 
 /// Draws a message from the ledger: a notice of healing, the message of a run, or a stored card.
@@ -349,7 +349,7 @@ async fn draw_fixed(app: &App, content: &Value) -> Result<Card, String> {
 /// Returns a card without the parts that this person may not see.
 async fn personal(app: &App, actor: &Actor, card: Card) -> Result<Card, LedgerError> {
     let who = app.gate.who(actor).await?;
-    Ok(who.and_then(|who| app.card_for(&who, card, Timestamp::now())).unwrap_or_else(hidden))
+    Ok(who.and_then(|who| app.card_for_person(&who, card, Timestamp::now())).unwrap_or_else(hidden))
 }
 
 /// Returns the message that replaces a card which its reader may not see. It omits even the title:

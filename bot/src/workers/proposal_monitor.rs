@@ -157,21 +157,21 @@ impl ProposalCheck<'_> {
     }
 
     /// Returns the time since the end of the forecast. It is negative before the end.
-    fn since_horizon(&self) -> SignedDuration {
+    fn since_forecast_end(&self) -> SignedDuration {
         let hours = self.request.plan.parameters["hours"].as_i64().unwrap_or(0);
         self.now.duration_since(self.request.updated_at) - SignedDuration::from_hours(hours)
     }
 
-    fn is_past_horizon(&self) -> bool {
-        !self.since_horizon().is_negative()
+    fn has_forecast_ended(&self) -> bool {
+        !self.since_forecast_end().is_negative()
     }
 
     /// Builds the monitor of a proposal that this process has not checked before.
     async fn new_monitor(&self, cluster: &Cluster) -> Result<Option<Monitor>, CheckError> {
         // If the forecast ended while no replica ran, only a schedule has a floor to restore.
         let must_restore =
-            self.since_horizon() < RESTORE_GRACE_PERIOD && AppliedProposal::is_scheduled(self.request);
-        if self.is_past_horizon() && !must_restore {
+            self.since_forecast_end() < RESTORE_GRACE_PERIOD && AppliedProposal::is_scheduled(self.request);
+        if self.has_forecast_ended() && !must_restore {
             return Ok(None);
         }
         let Some(proposal) = AppliedProposal::begin(cluster, self.request).await? else { return Ok(None) };
@@ -191,7 +191,7 @@ impl ProposalCheck<'_> {
 
     /// Does everything that is due. Returns `Break` if the proposal needs no further check.
     async fn advance(&self, cluster: &Cluster, monitor: &mut Monitor) -> Result<ControlFlow<()>, CheckError> {
-        self.report_failed_floors(&mut monitor.open_requests).await?;
+        self.check_open_requests(&mut monitor.open_requests).await?;
         let Some(hpa) = monitor.proposal.hpa(cluster).await? else {
             self.record_autoscaler_change(monitor).await?;
             return Ok(ControlFlow::Break(()));
@@ -202,7 +202,7 @@ impl ProposalCheck<'_> {
             // Also end the monitoring when the last scheduled change is due. That can be a little
             // before the forecast ends, because a schedule starts when it is planned, not when it
             // is applied.
-            if self.is_past_horizon() || due.is_some_and(|due| due.is_last) {
+            if self.has_forecast_ended() || due.is_some_and(|due| due.is_last) {
                 self.report_end(monitor).await?;
                 if !AppliedProposal::is_scheduled(self.request) {
                     return Ok(ControlFlow::Break(()));
@@ -232,7 +232,7 @@ impl ProposalCheck<'_> {
         let why = match monitor.requested_floor {
             Some(floor) if floor.is_last => "the original minimum is restored",
             // After a restart, do not record the end of every old schedule again.
-            _ if self.is_past_horizon() => return Ok(()),
+            _ if self.has_forecast_ended() => return Ok(()),
             _ => "somebody changed the autoscaler",
         };
         self.record("watch.ended", json!({ "why": why })).await
@@ -253,7 +253,7 @@ impl ProposalCheck<'_> {
     /// Records the last measurements of a forecast. Also posts them, unless a rollback has done so.
     async fn report_end(&self, monitor: &Monitor) -> Result<(), LedgerError> {
         if monitor.phase == MonitorPhase::Following {
-            self.post_measurements(monitor.measurements, false).await?;
+            self.post_measurements(monitor).await?;
         }
         let kind = if AppliedProposal::is_scheduled(self.request) { "watch.seen" } else { "watch.ended" };
         self.record(kind, measurements_entry(monitor.measurements, None)).await
@@ -281,7 +281,7 @@ impl ProposalCheck<'_> {
             }
         }
         monitor.phase = MonitorPhase::LimitExceeded;
-        self.post_measurements(monitor.measurements, true).await?;
+        self.post_measurements(monitor).await?;
         self.record(LIMIT_EXCEEDED, measurements_entry(monitor.measurements, Some(why))).await
     }
 
@@ -313,7 +313,7 @@ impl ProposalCheck<'_> {
     }
 
     /// Removes the requests that have ended from `open`, and reports those that did not succeed.
-    async fn report_failed_floors(&self, open: &mut Vec<(DueStep, RequestId)>) -> Result<(), LedgerError> {
+    async fn check_open_requests(&self, open: &mut Vec<(DueStep, RequestId)>) -> Result<(), LedgerError> {
         for (due, id) in open.clone() {
             let state = self.app.ledger.view(id).await?.map(|view| view.request.state);
             let Some(state) = state.filter(|state| state.is_final()) else { continue };
@@ -342,12 +342,8 @@ impl ProposalCheck<'_> {
     }
 
     /// Posts the measurements in the proposal's room.
-    async fn post_measurements(
-        &self,
-        seen: Option<WatchRecord>,
-        rolls_back: bool,
-    ) -> Result<(), LedgerError> {
-        let card = report_card(self.request, &self.app.config.watch, seen, rolls_back);
+    async fn post_measurements(&self, monitor: &Monitor) -> Result<(), LedgerError> {
+        let card = report_card(self.request, &self.app.config.watch, monitor);
         self.post(&format!("watch/{}/report", self.request.id), card).await
     }
 
@@ -387,9 +383,9 @@ impl ProposalCheck<'_> {
 
     /// Returns the identity that requests these changes, such as `forecast:checkout`.
     fn actor(&self) -> Actor {
-        let of = |name: &str| format!("forecast:{name}").parse::<Actor>();
+        let named = |name: &str| format!("forecast:{name}").parse::<Actor>();
         // A Kubernetes name can be too long for an identity, which has at most 200 bytes.
-        let actor = of(&self.request.plan.target.name).or_else(|_| of("workload"));
+        let actor = named(&self.request.plan.target.name).or_else(|_| named("workload"));
         actor.unwrap_or_else(|_| self.request.ask.actor.clone())
     }
 
@@ -417,10 +413,11 @@ impl ProposalCheck<'_> {
 }
 
 /// Returns the card that compares the measurements with their limits.
-fn report_card(request: &Request, bounds: &Bounds, seen: Option<WatchRecord>, rolls_back: bool) -> Card {
-    let seen = seen.filter(|seen| !seen.watched.is_zero());
+fn report_card(request: &Request, bounds: &Bounds, monitor: &Monitor) -> Card {
+    let rolls_back = monitor.phase == MonitorPhase::LimitExceeded;
+    let seen = monitor.measurements.filter(|seen| !seen.watched.is_zero());
     let percent = |share: f64| format!("{:.0} %", 100.0 * share);
-    let short = seen.map(|seen| seen.short_minutes * 60.0 / seen.watched.as_secs_f64());
+    let overloaded_share = seen.map(|seen| seen.short_minutes * 60.0 / seen.watched.as_secs_f64());
     let seconds = |time: Duration| draw::span(time.as_secs());
     let none = || "none".to_string();
     let rows = [
@@ -431,7 +428,7 @@ fn report_card(request: &Request, bounds: &Bounds, seen: Option<WatchRecord>, ro
         ],
         [
             format!("Time above {} CPU", percent(bounds.cpu)),
-            short.map_or_else(none, percent),
+            overloaded_share.map_or_else(none, percent),
             percent(bounds.short),
         ],
         [

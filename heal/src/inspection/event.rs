@@ -2,7 +2,7 @@
 //! so that Petrel opens incidents and applies rules.
 
 use super::{CheckResult, StoredFinding};
-use crate::intake::kubernetes::new_event;
+use crate::intake::kubernetes::watcher_event;
 use actions::inspection::Advice;
 use jiff::Timestamp;
 use ledger::event::{Event, EventState, Evidence, Fingerprint, Origin, Severity, Subject, Workload};
@@ -74,7 +74,7 @@ pub async fn report(
             present.insert(found.id);
             if group.advice.severity >= SERIOUS && !reported.contains(&found.id) && new.len() < MAX_NEW_EVENTS
             {
-                new.push(new_event(event(cluster, &result.check, &group.advice, found, now)));
+                new.push(watcher_event(event(cluster, &result.check, &group.advice, found, now)));
             }
         }
     }
@@ -95,7 +95,7 @@ pub async fn end(
     let active = ledger.active_reports(cluster, &source(cluster)).await?;
     let ended = active.into_iter().filter(is_gone).map(|event| {
         let id = format!("{}/{now}/ended", event.fingerprint);
-        new_event(Event { id, state: EventState::Resolved, ended: Some(now), ..event })
+        watcher_event(Event { id, state: EventState::Resolved, ended: Some(now), ..event })
     });
     ledger.receive_events(&source(cluster), &ended.collect::<Vec<NewEvent>>(), now).await?;
     Ok(())

@@ -130,7 +130,7 @@ pub fn problem(event: &Event) -> Option<ObjectProblem> {
 }
 
 /// Adds an idempotency key to an event.
-pub fn new_event(event: Event) -> NewEvent {
+pub fn watcher_event(event: Event) -> NewEvent {
     let key = hex::encode(&Sha256::digest(format!("{}/{}", event.source, event.id))[..20]);
     NewEvent { key, event }
 }
@@ -199,12 +199,12 @@ mod tests {
             let again = event("prod", &ProblemChange::Began(problem), 2);
             assert_eq!(began.fingerprint, again.fingerprint);
             assert_ne!(
-                new_event(began.clone()).key,
-                new_event(again).key,
+                watcher_event(began.clone()).key,
+                watcher_event(again).key,
                 "the next watcher can report it again"
             );
             assert_eq!(began.fingerprint, ended.fingerprint);
-            assert_ne!(new_event(began).key, new_event(ended).key);
+            assert_ne!(watcher_event(began).key, watcher_event(ended).key);
         }
         let fingerprint = |problem| event("prod", &ProblemChange::Began(problem), 1).fingerprint.to_string();
         let fingerprints: BTreeSet<String> = problems().into_iter().map(fingerprint).collect();

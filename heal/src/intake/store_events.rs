@@ -39,7 +39,7 @@ pub async fn store_events(
         );
     }
     let events: Vec<NewEvent> =
-        batch.events.into_iter().map(|event| new_event(intake, has_ids, event, now)).collect();
+        batch.events.into_iter().map(|event| webhook_event(intake, has_ids, event, now)).collect();
     let new = match events.is_empty() {
         true => 0,
         false => healer.ledger.receive_events(intake, &events, now).await?,
@@ -80,7 +80,7 @@ fn without_secrets(mut event: Event) -> Event {
 
 /// Prepares an event for storage: adds an idempotency key, by which the database recognises
 /// repetitions. Replaces future times with `now`, so that later events do not look outdated (G11).
-fn new_event(intake: &str, has_ids: bool, event: Event, now: Timestamp) -> NewEvent {
+fn webhook_event(intake: &str, has_ids: bool, event: Event, now: Timestamp) -> NewEvent {
     // Use the id from before secrets were hidden, because ids that differ only in a secret belong
     // to different events.
     let id = event.id.clone();
@@ -129,7 +129,7 @@ mod tests {
         let receive = |received| {
             let context = IntakeContext { scope: AllowedClusters::Any(None), received };
             let event = alertmanager::read(body.as_bytes(), context).unwrap().events.remove(0);
-            new_event("prometheus", false, event, received)
+            webhook_event("prometheus", false, event, received)
         };
         let now = Timestamp::from_second(1_800_000_000).unwrap();
         let first = receive(now);

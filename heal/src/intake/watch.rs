@@ -172,7 +172,7 @@ async fn watch(healer: &Healer, cluster: &Cluster, epoch: i64, restarted: &LastR
         {
             checked = Some(Instant::now());
             if cluster.answers().await
-                && let Err(error) = ledger.inventory_is_current(name, &missing, Timestamp::now()).await
+                && let Err(error) = ledger.mark_inventory_current(name, &missing, Timestamp::now()).await
             {
                 tracing::warn!(%error, cluster = name, "cannot mark the inventory of a cluster as up to date");
             }
@@ -206,7 +206,7 @@ async fn report(
         }
     }
     let now = Timestamp::now();
-    let event = |change| kubernetes::new_event(kubernetes::event(cluster.name(), change, epoch));
+    let event = |change| kubernetes::watcher_event(kubernetes::event(cluster.name(), change, epoch));
     let events: Vec<NewEvent> = problems.iter().map(event).collect();
     while let Err(error) = healer.ledger.receive_events(source, &events, now).await {
         tracing::warn!(%error, cluster = cluster.name(), "cannot store the problems of a cluster; trying again");

@@ -2,7 +2,7 @@
 
 use super::budget::Budget;
 use super::definition::Objective;
-use crate::intake::kubernetes::new_event;
+use crate::intake::kubernetes::watcher_event;
 use actions::metric::{UsualRange, digits};
 use jiff::Timestamp;
 use ledger::event::{Event, EventState, Evidence, Fingerprint, Origin, Severity, Subject, Workload};
@@ -125,7 +125,7 @@ pub(super) async fn report(
             None => events.push(event),
         }
     }
-    let events: Vec<NewEvent> = events.into_iter().map(new_event).collect();
+    let events: Vec<NewEvent> = events.into_iter().map(watcher_event).collect();
     ledger.receive_events(&source(cluster), &events, now).await?;
     Ok(())
 }

@@ -83,7 +83,7 @@ async fn assign_batch(
         keys.events.push(row.id);
         let Some(event) = row.event else { continue };
         let event = match event.state {
-            EventState::Firing => owners.complete(healer, event).await,
+            EventState::Firing => owners.add_workload(healer, event).await,
             EventState::Resolved => event,
         };
         keys.fingerprints.push(event.fingerprint);
@@ -91,8 +91,8 @@ async fn assign_batch(
         events.insert(row.id, event);
     }
     let decide = |state| decide_changes(state, &events, &healer.rooms, now);
-    let is_done = healer.ledger.apply_event_batch(&keys, now, decide).await?;
-    Ok(if is_done { count } else { 0 })
+    let is_applied = healer.ledger.apply_event_batch(&keys, now, decide).await?;
+    Ok(if is_applied { count } else { 0 })
 }
 
 /// Computes how the events change alerts and incidents. Runs inside of the transaction of
@@ -128,7 +128,7 @@ struct BatchDraft {
     alerts: HashMap<Fingerprint, Alert>,
     incidents: HashMap<IncidentId, Incident>,
     /// The newest incident of each group. It may have ended.
-    last: HashMap<Group, IncidentId>,
+    newest_by_group: HashMap<Group, IncidentId>,
     changed_alerts: BTreeMap<Fingerprint, ChangedAlert>,
     changed_incidents: BTreeSet<IncidentId>,
     /// New incidents, each with its first event.
@@ -145,7 +145,7 @@ struct ChangedAlert {
 impl BatchDraft {
     fn new(alerts: Vec<Alert>, incidents: Vec<Incident>) -> BatchDraft {
         BatchDraft {
-            last: incidents.iter().map(|incident| (incident.group.clone(), incident.id)).collect(),
+            newest_by_group: incidents.iter().map(|incident| (incident.group.clone(), incident.id)).collect(),
             alerts: alerts.into_iter().map(|alert| (alert.fingerprint, alert)).collect(),
             incidents: incidents.into_iter().map(|incident| (incident.id, incident)).collect(),
             ..BatchDraft::default()
@@ -161,23 +161,29 @@ impl BatchDraft {
         firing: Option<Event>,
         now: Timestamp,
     ) {
-        let own =
+        let open_incident =
             alert.incident.and_then(|id| self.incidents.get(&id)).filter(|incident| incident.end.is_none());
-        let last = own.or_else(|| self.incidents.get(self.last.get(&group)?)).cloned();
+        let newest = open_incident.or_else(|| self.incidents.get(self.newest_by_group.get(&group)?)).cloned();
         let fresh = IncidentId::new();
-        let (alert, incident) = assign_to_incident(alert, change, last, group, fresh, now);
+        let (alert, incident) = assign_to_incident(alert, change, newest, group, fresh, now);
         if incident.as_ref().is_some_and(|incident| incident.id == fresh)
             && let Some(event) = &firing
         {
             self.opened.insert(fresh, event.clone());
         }
-        self.keep(alert, change, incident, firing);
+        self.record_change(alert, change, incident, firing);
     }
 
     /// Adds a changed alert to the batch, and its incident if that has changed too.
-    fn keep(&mut self, alert: Alert, change: AlertChange, incident: Option<Incident>, firing: Option<Event>) {
+    fn record_change(
+        &mut self,
+        alert: Alert,
+        change: AlertChange,
+        incident: Option<Incident>,
+        firing: Option<Event>,
+    ) {
         if let Some(incident) = incident {
-            self.last.insert(incident.group.clone(), incident.id);
+            self.newest_by_group.insert(incident.group.clone(), incident.id);
             self.changed_incidents.insert(incident.id);
             self.incidents.insert(incident.id, incident);
         }
@@ -192,9 +198,9 @@ impl BatchDraft {
         let flapping: Vec<Alert> = self.alerts.values().filter(|alert| alert.flapping).cloned().collect();
         for alert in flapping {
             if let (alert, Some(change)) = alert.settle(now) {
-                let own = alert.incident.and_then(|id| self.incidents.get(&id)).cloned();
-                let incident = own.and_then(|incident| incident.apply_change(&alert, change, now));
-                self.keep(alert, change, incident, None);
+                let current = alert.incident.and_then(|id| self.incidents.get(&id)).cloned();
+                let incident = current.and_then(|incident| incident.apply_change(&alert, change, now));
+                self.record_change(alert, change, incident, None);
             }
         }
     }

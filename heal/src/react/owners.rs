@@ -30,7 +30,7 @@ pub struct Owners {
 
 impl Owners {
     /// Adds the workload and the node of the event's pod, if they can be found.
-    pub async fn complete(&self, healer: &Healer, mut event: Event) -> Event {
+    pub async fn add_workload(&self, healer: &Healer, mut event: Event) -> Event {
         let subject = &event.subject;
         let (Some(cluster), Some(namespace), Some(pod)) =
             (&subject.cluster, &subject.namespace, subject.pod.clone())

@@ -1,5 +1,6 @@
 //! Decisions of the policy, and refusals of requests and votes.
 
+use crate::RequestState;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -82,7 +83,7 @@ impl Decision {
 pub enum Refusal {
     /// The request is in a state that no longer allows this.
     TooLate {
-        state: String,
+        state: RequestState,
         /// The reason as the end of a sentence, such as `already approved by bob, 12 s ago`.
         because: String,
     },

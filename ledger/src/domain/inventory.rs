@@ -143,11 +143,21 @@ impl ObjectVersion {
 
 impl SeenConfiguration {
     /// Describes the differences from an earlier configuration. Empty if there are none.
-    pub fn changes(&mut self, before: &Value) -> Vec<FieldDifference> {
+    /// Ignores the number of replicas if an autoscaler sets it.
+    pub fn changes(&self, before: &Value) -> Vec<FieldDifference> {
+        if !self.is_scaled {
+            return differences(before, &self.doc);
+        }
+        let mut unscaled = self.clone();
+        unscaled.inherit_replicas(before);
+        differences(before, &unscaled.doc)
+    }
+
+    /// Copies the number of replicas from an earlier configuration if an autoscaler sets it.
+    pub fn inherit_replicas(&mut self, before: &Value) {
         if self.is_scaled && !self.doc["spec"].is_null() {
             self.doc["spec"]["replicas"] = before["spec"]["replicas"].clone();
         }
-        differences(before, &self.doc)
     }
 }
 
@@ -350,7 +360,7 @@ mod tests {
         let changes = |is_scaled| {
             let (at, manager) = (Timestamp::UNIX_EPOCH, String::new());
             let doc = deployment("shop/web:1", 5, "info");
-            let mut new = SeenConfiguration { doc, is_scaled, at, manager, request: None };
+            let new = SeenConfiguration { doc, is_scaled, at, manager, request: None };
             texts(new.changes(&deployment("shop/web:1", 2, "info")))
         };
         assert_eq!(changes(false), ["replicas: 2 → 5"]);

@@ -1,61 +1,11 @@
 //! A request for one action, as a state machine that consumes and returns values.
 
 use crate::{
-    Actor, Ask, Decision, Digest, MaskedPlan, MaskedPlanWithDigest, Person, Refusal, RequestId, Tally,
-    Verdict, Vote, Wait, tally,
+    Actor, Ask, Decision, Digest, MaskedPlan, MaskedPlanWithDigest, Person, Refusal, RequestId, RequestState,
+    Tally, Verdict, Vote, Wait, tally,
 };
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-
-names! {
-    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-    pub enum RequestState {
-        /// The final state of a dry run.
-        Planned = "planned",
-        /// The request waits for votes until `expires_at`.
-        Awaiting = "awaiting",
-        /// The run waits for a worker.
-        Approved = "approved",
-        /// A worker is changing the cluster.
-        Running = "running",
-        /// All steps are done, and Petrel checks their effect.
-        Verifying = "verifying",
-        /// The change is done and verified.
-        Succeeded = "succeeded",
-        Refused = "refused",
-        Denied = "denied",
-        /// Nobody approved the request in time, or no worker started it in time.
-        Expired = "expired",
-        Cancelled = "cancelled",
-        /// The run failed, and its changes were not completely undone.
-        Failed = "failed",
-        /// A step or the verification failed, and the previous state is restored.
-        RolledBack = "rolled_back",
-        /// Petrel cannot find out whether a step took effect. A person must look.
-        Unknown = "unknown",
-    }
-}
-
-impl RequestState {
-    /// The states of requests that have not ended.
-    pub const OPEN: [RequestState; 4] =
-        [RequestState::Awaiting, RequestState::Approved, RequestState::Running, RequestState::Verifying];
-
-    pub fn is_final(self) -> bool {
-        !RequestState::OPEN.contains(&self)
-    }
-
-    /// Returns the state as people read it. The API, metrics and the database use `as_str`.
-    pub fn word(self) -> &'static str {
-        match self {
-            RequestState::Planned => "dry run",
-            RequestState::Awaiting => "needs approval",
-            // Say "undone", because people would confuse "rolled back" with the action `rollback`.
-            RequestState::RolledBack => "undone",
-            state => state.as_str(),
-        }
-    }
-}
 
 /// A request for one action, with its plan and the policy's decision.
 #[derive(Clone, Debug, PartialEq)]
@@ -180,9 +130,9 @@ impl Request {
         let (RequestState::Awaiting, Decision::Needs { quorum, .. }) = (self.state, &self.decision) else {
             return Err(self.too_late_refusal(vote.at));
         };
-        let is_asker = vote.person == self.ask.person || vote.actor == self.ask.actor;
+        let is_requester = vote.person == self.ask.person || vote.actor == self.ask.actor;
         // For requests by a pipeline, the person who started the pipeline cannot vote either.
-        if is_asker || self.ask.started_by() == Some(&vote.person.0) {
+        if is_requester || self.ask.started_by() == Some(&vote.person.0) {
             return Err(Refusal::OwnRequest);
         }
         // A typed vote does not say which plan it is for. It may have waited in the inbox while the
@@ -265,10 +215,10 @@ impl Request {
     /// reason why its run could not start, if there is one. Returns `None` if the request is not
     /// waiting, or still has time.
     pub fn expire(self, wait: Option<&Wait>, now: Timestamp) -> Option<Request> {
+        let ongoing_wait = wait.filter(|wait| wait.at.is_none_or(|end| end > now));
         let note = match (self.state, self.check_not_expired(now)) {
             (RequestState::Awaiting, Err(_)) => "nobody approved it in time".to_string(),
-            (RequestState::Approved, Err(_)) => match wait.filter(|wait| wait.at.is_none_or(|end| end > now))
-            {
+            (RequestState::Approved, Err(_)) => match ongoing_wait {
                 Some(wait) => format!("it expired before {}", wait.until),
                 None => "no worker started it in time".to_string(),
             },
@@ -284,7 +234,6 @@ impl Request {
         if !matches!(self.state, RequestState::Approved | RequestState::Running) || self.cancel.is_some() {
             return Err(self.too_late_refusal(now));
         }
-        let note = self.note.clone();
         let expires_at = match (self.ask.not_before, wait.at, self.expires_at) {
             // Waiting does not extend the expiry of a request with a planned start, because nobody
             // expects the change hours later.
@@ -292,7 +241,10 @@ impl Request {
             (None, None, Some(at)) => at,
             (None, at, _) => approval_ends(at.unwrap_or(now)),
         };
-        Ok(Request { expires_at: Some(expires_at), ..self.with_state(RequestState::Approved, note, now) })
+        Ok(Request {
+            expires_at: Some(expires_at),
+            ..self.with_state_and_same_note(RequestState::Approved, now)
+        })
     }
 
     /// Ends the wait, so that a worker can take the request.
@@ -301,9 +253,12 @@ impl Request {
         if self.state != RequestState::Approved {
             return Err(self.too_late_refusal(now));
         }
-        let (note, soon) = (self.note.clone(), approval_ends(now));
-        let expires_at = self.expires_at.map_or(soon, |at| at.min(soon));
-        Ok(Request { expires_at: Some(expires_at), ..self.with_state(RequestState::Approved, note, now) })
+        let latest = approval_ends(now);
+        let expires_at = self.expires_at.map_or(latest, |at| at.min(latest));
+        Ok(Request {
+            expires_at: Some(expires_at),
+            ..self.with_state_and_same_note(RequestState::Approved, now)
+        })
     }
 
     /// Returns the wait for the planned start, or `None` if that time has come.
@@ -322,10 +277,7 @@ impl Request {
     pub fn start(self, now: Timestamp) -> Result<Request, Refusal> {
         self.check_not_expired(now)?;
         match self.state {
-            RequestState::Approved => {
-                let note = self.note.clone();
-                Ok(self.with_state(RequestState::Running, note, now))
-            }
+            RequestState::Approved => Ok(self.with_state_and_same_note(RequestState::Running, now)),
             _ => Err(self.too_late_refusal(now)),
         }
     }
@@ -349,17 +301,14 @@ impl Request {
     /// Starts verification after the last step.
     pub fn verify(self, now: Timestamp) -> Result<Request, Refusal> {
         match self.state {
-            RequestState::Running => {
-                let note = self.note.clone();
-                Ok(self.with_state(RequestState::Verifying, note, now))
-            }
+            RequestState::Running => Ok(self.with_state_and_same_note(RequestState::Verifying, now)),
             _ => Err(self.too_late_refusal(now)),
         }
     }
 
     /// Ends the request with the result of its run. Only a verified run can succeed.
-    pub fn end(self, ended: RunOutcome, now: Timestamp) -> Result<Request, Refusal> {
-        let has_succeeded = matches!(ended, RunOutcome::Succeeded | RunOutcome::SucceededExcept(_));
+    pub fn end(self, outcome: RunOutcome, now: Timestamp) -> Result<Request, Refusal> {
+        let has_succeeded = matches!(outcome, RunOutcome::Succeeded | RunOutcome::SucceededExcept(_));
         let may_end = match self.state {
             RequestState::Verifying => true,
             RequestState::Running => !has_succeeded,
@@ -368,7 +317,7 @@ impl Request {
         if !may_end {
             return Err(self.too_late_refusal(now));
         }
-        let (state, note, failure) = match ended {
+        let (state, note, failure) = match outcome {
             RunOutcome::Succeeded if self.plan.steps.is_empty() => {
                 (RequestState::Succeeded, "the external change can go ahead".into(), None)
             }
@@ -395,8 +344,8 @@ impl Request {
             Decision::Allow { rule } => self.into_approved(format!("allowed by rule {rule}"), now),
             Decision::Needs { quorum, .. } => {
                 let votes_end = add_seconds(now, quorum.within_s.into());
-                // End the voting when the planned start is too long ago. The run could not start
-                // any more, so a later approval would have no effect.
+                // Voting ends at most 15 minutes after the planned start. The run cannot start
+                // later, so a later approval would have no effect.
                 let expires_at = self.ask.not_before.map_or(votes_end, |at| votes_end.min(approval_ends(at)));
                 Request { expires_at: Some(expires_at), ..self.with_state(RequestState::Awaiting, None, now) }
             }
@@ -414,11 +363,16 @@ impl Request {
         Request { state, note, expires_at: None, updated_at: to_the_microsecond(now), ..self }
     }
 
+    fn with_state_and_same_note(self, state: RequestState, now: Timestamp) -> Request {
+        let note = self.note.clone();
+        self.with_state(state, note, now)
+    }
+
     /// Refuses an expired request, whatever its stored state says (G2).
     fn check_not_expired(&self, now: Timestamp) -> Result<(), Refusal> {
         match self.expires_at {
             Some(end) if now >= end => Err(Refusal::TooLate {
-                state: "expired".into(),
+                state: RequestState::Expired,
                 because: format!("it expired {}", format_age(end, now)),
             }),
             _ => Ok(()),
@@ -441,7 +395,7 @@ impl Request {
             RequestState::Approved | RequestState::Denied => format!("already {note}, {when}"),
             state => format!("it is {}: {note}, {when}", state.word()),
         };
-        Refusal::TooLate { state: self.state.as_str().into(), because }
+        Refusal::TooLate { state: self.state, because }
     }
 }
 
@@ -463,8 +417,8 @@ pub fn approval_ends(from: Timestamp) -> Timestamp {
     add_seconds(from, APPROVAL_LASTS_S)
 }
 
-fn add_seconds(now: Timestamp, seconds: i64) -> Timestamp {
-    to_the_microsecond(now).saturating_add(jiff::SignedDuration::from_secs(seconds)).unwrap_or(Timestamp::MAX)
+fn add_seconds(at: Timestamp, seconds: i64) -> Timestamp {
+    to_the_microsecond(at).saturating_add(jiff::SignedDuration::from_secs(seconds)).unwrap_or(Timestamp::MAX)
 }
 
 /// Formats the time since `then`, such as `12 s ago`.

@@ -31,7 +31,7 @@ pub struct WaitingEvent {
     pub id: i64,
     /// The name of the intake that received the event.
     pub intake: String,
-    /// The event, or `None` if this version of Petrel cannot read it.
+    /// The event, or `None` if it is forged or this version of Petrel cannot read it.
     pub event: Option<Event>,
 }
 
@@ -88,8 +88,8 @@ impl Ledger {
         Ok(done.rows_affected())
     }
 
-    /// Lists events that have not been applied to incidents, oldest first. Deletes events without a
-    /// valid signature.
+    /// Lists events that have not been applied to incidents, oldest first. A row without a valid
+    /// signature has no event. [`Ledger::apply_event_batch`] deletes it like every other row.
     pub async fn waiting_events(&self, limit: u32) -> Result<Vec<WaitingEvent>> {
         let query = sqlx::query_as!(
             EventRow,
@@ -100,17 +100,9 @@ impl Ledger {
             &self.keys.ids()[..]
         );
         let rows = query.fetch_all(&self.pool).await.map_err(sql("read events"))?;
-        let (rows, forged): (Vec<_>, Vec<_>) = rows.into_iter().partition(|row| row.is_signed(self));
-        if !forged.is_empty() {
-            let query = sqlx::query!(
-                "/* event.forged */ delete from event_waiting where id = any ($1)",
-                &forged.iter().map(|row| row.id).collect::<Vec<_>>()
-            );
-            query.execute(&self.pool).await.map_err(sql("delete forged events"))?;
-        }
         let waiting = |row: EventRow| WaitingEvent {
             id: row.id,
-            event: self.readable("event", &row.body),
+            event: if row.is_signed(self) { self.readable("event", &row.body) } else { None },
             intake: row.intake,
         };
         Ok(rows.into_iter().map(waiting).collect())

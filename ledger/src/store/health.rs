@@ -1,25 +1,10 @@
-//! Checks that the database answers and accepts writes, and finds connections to replace.
+//! Finds pooled connections that are dead or read-only.
 
-use crate::{Ledger, LedgerError, Result, sql};
 use sqlx::PgConnection;
 use std::time::Duration;
 
 /// How often the pool tests a connection. A test before each use would cost a round trip.
 const TEST_EVERY_S: u64 = 5;
-
-impl Ledger {
-    /// Returns the server's version. Fails if the database does not answer or is read-only.
-    pub async fn ping(&self) -> Result<String> {
-        // Refer to a table, so that the check also fails if the schema is missing.
-        let query = sqlx::query!(
-            r#"select current_setting('server_version') as "version!",
-                 current_setting('transaction_read_only')::bool as "is_read_only!"
-             where not exists (select from lease where false)"#
-        );
-        let server = query.fetch_one(&self.pool).await.map_err(sql("ping the database"))?;
-        if server.is_read_only { Err(LedgerError::ReadOnly) } else { Ok(server.version) }
-    }
-}
 
 /// Whether the pool may reuse a connection. The pool replaces a read-only connection, because it
 /// can stay read-only after the database is writable again.
@@ -41,14 +26,15 @@ pub(super) async fn is_reusable(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Connect;
     use crate::private::{test_database, test_keys};
+    use crate::{ConnectSettings, Ledger, LedgerError};
 
     #[tokio::test]
     async fn a_read_only_connection_is_reported_and_not_reused() {
         let (url, _) = test_database("read_only").await.unwrap();
         let url = format!("{url}&options[default_transaction_read_only]=on");
-        let ledger = Ledger::connect(&Connect { url, connections: 2, keys: test_keys() }).await.unwrap();
+        let ledger =
+            Ledger::connect(&ConnectSettings { url, connections: 2, keys: test_keys() }).await.unwrap();
         assert!(matches!(ledger.ping().await, Err(LedgerError::ReadOnly)));
 
         let mut connection = ledger.pool.acquire().await.unwrap();

@@ -2,6 +2,7 @@
 
 use crate::store::rows::without_nul;
 use crate::store::time::{timestamp, utc};
+use crate::store::version_row::VersionRow;
 use crate::{
     FieldDifference, KnownObject, Ledger, ObjectVersion, Result, SeenConfiguration, SeenObject, SeenObjects,
     Target, sql,
@@ -168,7 +169,7 @@ impl Ledger {
     }
 
     /// Records that the inventory of a cluster is complete and current, except for `missing` kinds.
-    pub async fn inventory_is_current(
+    pub async fn mark_inventory_current(
         &self,
         cluster: &str,
         missing: &[String],
@@ -273,17 +274,9 @@ impl Ledger {
 
     /// Lists versions, newest first.
     pub async fn versions(&self, filter: &VersionFilter) -> Result<Vec<ObjectVersion>> {
-        // Versions from before migration 0173 have only texts, such as `replicas: 1 → 2`.
         let mut query = QueryBuilder::<Postgres>::new(
             "select row_to_json(v)::text from
-                 (select cluster, kind, namespace, name, number, at, manager, request, array(
-                      select json_build_object('text', description, 'field', coalesce(field, case
-                          when description ~ '^([^:]* of )?annotations: ' then 'annotation'
-                          when description ~ '^image( of [^:]*)?: ' then 'image'
-                          when description like 'replicas: %' then 'replicas'
-                          else 'other' end))
-                      from unnest(changes, changed_fields) with ordinality as d (description, field, nth)
-                      order by nth) as changes
+                 (select cluster, kind, namespace, name, number, at, manager, request, changes, changed_fields
                   from object_version) v
              where cluster = ",
         );
@@ -302,7 +295,8 @@ impl Ledger {
         query.push(" order by ").push(order).push(" desc limit ").push(filter.limit);
         let query = query.build_query_scalar().persistent(false);
         let rows: Vec<String> = query.fetch_all(&self.pool).await.map_err(sql("read versions"))?;
-        Ok(rows.iter().filter_map(|row| self.readable("version", row)).collect())
+        let rows = rows.iter().filter_map(|row| self.readable::<VersionRow>("version", row));
+        Ok(rows.map(VersionRow::into_version).collect())
     }
 
     /// Returns the configuration of an object in one version, as in [`SeenConfiguration::doc`].
@@ -425,14 +419,11 @@ async fn store_versions(
     for ((object, _, configurations), newest) in seen.iter_mut().zip(newest) {
         let NewestVersion { mut number, at: stored_at, doc: mut before, mut is_signed } = newest;
         for configuration in configurations.iter_mut() {
-            // The method `changes` can copy the number of replicas from the previous version into
-            // the new version. In an unsigned version, that number may be forged. So call the
-            // method on a clone, which is not stored.
-            let changes = match (number, is_signed) {
-                (0, _) => Vec::new(),
-                (_, true) => configuration.changes(&before),
-                (_, false) => configuration.clone().changes(&before),
-            };
+            // Never copy the number of replicas from an unsigned version, because it may be forged.
+            if is_signed {
+                configuration.inherit_replicas(&before);
+            }
+            let changes = if number == 0 { Vec::new() } else { configuration.changes(&before) };
             if number > 0 && changes.is_empty() {
                 continue;
             }

@@ -90,13 +90,14 @@ async fn connect(server: &(String, u16)) -> io::Result<TcpStream> {
 mod tests {
     use super::*;
     use crate::private::{test_database, test_keys};
-    use crate::{Connect, Ledger};
+    use crate::{ConnectSettings, Ledger};
     use tokio::net::TcpListener;
 
     #[tokio::test]
     async fn the_server_soon_ends_a_session_with_unacknowledged_data() {
         let (url, _) = test_database("user_timeout").await.unwrap();
-        let ledger = Ledger::connect(&Connect { url, connections: 2, keys: test_keys() }).await.unwrap();
+        let ledger =
+            Ledger::connect(&ConnectSettings { url, connections: 2, keys: test_keys() }).await.unwrap();
         // Read `reset_val`, because `show tcp_user_timeout` always returns 0 on a Unix socket.
         let query = "select reset_val from pg_settings where name = 'tcp_user_timeout'";
         let timeout: String = sqlx::query_scalar(query).fetch_one(&ledger.pool).await.unwrap();

@@ -59,6 +59,7 @@ mod time;
 mod transaction;
 mod unknown_identity;
 mod verify;
+mod version_row;
 mod view;
 mod waiting;
 
@@ -130,7 +131,7 @@ pub struct Ledger {
 
 /// How to connect to the database.
 #[derive(Clone, Debug)]
-pub struct Connect {
+pub struct ConnectSettings {
     /// Examples: `postgres://host/petrel` or `postgres:///petrel?host=/socket/path&user=petrel`.
     pub url: String,
     /// Maximum number of connections.
@@ -140,33 +141,9 @@ pub struct Connect {
 
 impl Ledger {
     /// Connects, and checks that the schema has the right version. Does not migrate it.
-    pub async fn connect(to: &Connect) -> Result<Ledger> {
+    pub async fn connect(to: &ConnectSettings) -> Result<Ledger> {
         let db_error = sql("connect to the database");
-        let mut options = PgConnectOptions::from_str(&to.url)
-            .map_err(db_error)?
-            // The name of this process in `pg_stat_activity`. Other replicas use it to see whether
-            // the process still holds its leases.
-            .application_name(&format!("petrel-{}-{}", std::process::id(), Uuid::new_v4().simple()))
-            // Release the locks of a replica that has disappeared.
-            .options([("idle_in_transaction_session_timeout", "30s")])
-            // End the sessions of a replica whose machine has disappeared.
-            .options([
-                ("tcp_keepalives_idle", "15"),
-                ("tcp_keepalives_interval", "5"),
-                ("tcp_keepalives_count", "3"),
-                // Also end a session whose sent data stays unacknowledged, because keepalives do
-                // not detect this case. The value is in milliseconds.
-                ("tcp_user_timeout", "30000"),
-            ])
-            // Use generic plans: statements find rows by key, so planning each call would take
-            // longer than running it. The generic plan assumes that a bound `LIMIT` selects 10 % of
-            // a table, so some long lists write their limit into the text of the statement.
-            .options([("plan_cache_mode", "force_generic_plan")])
-            // Avoid sequential scans. Generic plans are cached, so a scan that was chosen for a
-            // small table would stay in use after the table has grown.
-            .options([("enable_seqscan", "off")])
-            // JIT compilation would take longer than running these queries.
-            .options([("jit", "off")]);
+        let mut options = with_session_settings(PgConnectOptions::from_str(&to.url).map_err(db_error)?);
         // Connect once before creating the pool, because the pool hides the reason of a failure.
         let first = tokio::time::timeout(CONNECT_TIMEOUT, PgConnection::connect_with(&options)).await;
         let first = first.map_err(|_| db_error(sqlx::Error::Io(std::io::ErrorKind::TimedOut.into())))?;
@@ -211,4 +188,44 @@ impl Ledger {
     pub async fn close(self) {
         self.pool.close().await;
     }
+
+    /// Returns the server's version. Fails if the database does not answer or is read-only.
+    pub async fn ping(&self) -> Result<String> {
+        // Refer to a table, so that the check also fails if the schema is missing.
+        let query = sqlx::query!(
+            r#"select current_setting('server_version') as "version!",
+                 current_setting('transaction_read_only')::bool as "is_read_only!"
+             where not exists (select from lease where false)"#
+        );
+        let server = query.fetch_one(&self.pool).await.map_err(sql("ping the database"))?;
+        if server.is_read_only { Err(LedgerError::ReadOnly) } else { Ok(server.version) }
+    }
+}
+
+/// Adds the Postgres settings that every connection of this process uses.
+fn with_session_settings(options: PgConnectOptions) -> PgConnectOptions {
+    options
+        // The name of this process in `pg_stat_activity`. Other replicas use it to see whether
+        // the process still holds its leases.
+        .application_name(&format!("petrel-{}-{}", std::process::id(), Uuid::new_v4().simple()))
+        // Release the locks of a replica that has disappeared.
+        .options([("idle_in_transaction_session_timeout", "30s")])
+        // End the sessions of a replica whose machine has disappeared.
+        .options([
+            ("tcp_keepalives_idle", "15"),
+            ("tcp_keepalives_interval", "5"),
+            ("tcp_keepalives_count", "3"),
+            // Also end a session whose sent data stays unacknowledged, because keepalives do
+            // not detect this case. The value is in milliseconds.
+            ("tcp_user_timeout", "30000"),
+        ])
+        // Use generic plans: statements find rows by key, so planning each call would take
+        // longer than running it. The generic plan assumes that a bound `LIMIT` selects 10 % of
+        // a table, so some long lists write their limit into the text of the statement.
+        .options([("plan_cache_mode", "force_generic_plan")])
+        // Avoid sequential scans. Generic plans are cached, so a scan that was chosen for a
+        // small table would stay in use after the table has grown.
+        .options([("enable_seqscan", "off")])
+        // JIT compilation would take longer than running these queries.
+        .options([("jit", "off")])
 }

@@ -13,7 +13,7 @@ use crate::{
     Request, RequestId, RequestState, Result, RoomId, Verdict, Vote, Wait, Wake, sql,
 };
 use jiff::Timestamp;
-use serde_json::json;
+use serde_json::{Value, json};
 use sqlx::PgConnection;
 
 impl Ledger {
@@ -58,31 +58,26 @@ impl Ledger {
         {
             return Ok(StoreOutcome::OverBudget(*requests_per_hour));
         }
-        let ask = &request.ask;
-        let body = json!({
-            "key": ask.key, "person": ask.person, "line": ask.line, "why": ask.why, "ticket": ask.ticket,
-            "break_glass": ask.break_glass, "dry_run": ask.dry_run, "with_person": ask.approval_reason,
-            "not_before": ask.not_before, "action": ask.action, "parameters": ask.parameters,
-            "target": plan.target, "summary": request.plan.summary, "digest": request.digest,
-            "decision": request.decision, "policy": request.policy, "state": request.state,
-        });
+        let body = submitted_entry(request, plan);
         let (id, at) = (request.id, request.created_at);
-        record(&mut tx, id, "request.submitted", ask.actor.as_str(), body, at).await?;
+        record(&mut tx, id, "request.submitted", request.ask.actor.as_str(), body, at).await?;
         queue_run(&mut tx, &self.keys, request, None).await?;
         encrypted_plan::store(&mut tx, &self.keys, request, plan).await?;
         match origin {
-            RequestOrigin::Renewal(old) if move_card(&mut tx, *old, id).await? => {}
-            RequestOrigin::Renewal(_)
-            | RequestOrigin::Other
-            | RequestOrigin::Command(_)
-            | RequestOrigin::Agent { .. } => create_card(&mut tx, request).await?,
-            RequestOrigin::Rule(incident) => wait_for_request(&mut tx, incident, request).await?,
+            RequestOrigin::Renewal(old) => {
+                let is_moved = move_card(&mut tx, *old, id).await?;
+                if !is_moved {
+                    create_card(&mut tx, request).await?;
+                }
+            }
+            RequestOrigin::Other | RequestOrigin::Command(_) | RequestOrigin::Agent { .. } => {
+                create_card(&mut tx, request).await?
+            }
+            RequestOrigin::Rule(incident) => attach_to_incident(&mut tx, incident, request).await?,
         }
         tx.commit().await.map_err(db_error)?;
         self.wake(Wake::Asked(id));
-        if request.state == RequestState::Approved {
-            self.wake(Wake::Run);
-        }
+        self.wake_runner_if_approved(request);
         Ok(StoreOutcome::New)
     }
 
@@ -97,6 +92,7 @@ impl Ledger {
         // Read the votes after locking the request. An earlier snapshot could miss votes (G1).
         let (count, stored) = stored_votes(&mut tx, &request).await?;
         let votes: Vec<Vote> = self.parse_signed_votes(id, &stored).into_iter().map(|row| row.vote).collect();
+        // `parse_signed_votes` leaves out votes whose signature is wrong.
         if votes.len() < count {
             return Ok(DecisionOutcome::Refused(Refusal::ForgedVote));
         }
@@ -124,11 +120,22 @@ impl Ledger {
                 None => (request, None),
             },
         };
+        self.insert_vote(&mut tx, &request, vote).await?;
+        write_state(&mut tx, &request).await?;
+        record_vote(&mut tx, &request, vote).await?;
+        queue_run(&mut tx, &self.keys, &request, wait).await?;
+        tx.commit().await.map_err(db_error)?;
+        self.wake_for(&request);
+        Ok(DecisionOutcome::Accepted(request))
+    }
+
+    /// Stores a signed vote on the current revision of a request.
+    async fn insert_vote(&self, tx: &mut PgConnection, request: &Request, vote: &Vote) -> Result<()> {
         let query = sqlx::query!(
             "/* request.vote */ insert into vote
                  (request, revision, person, actor, groups, verdict, digest, reason, typed, at, signature)
              values ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)",
-            id.0,
+            request.id.0,
             request.revision as i32,
             vote.person.0,
             vote.actor.as_str(),
@@ -138,23 +145,9 @@ impl Ledger {
             vote.reason,
             vote.typed,
             utc(vote.at),
-            self.keys.sign("vote", &signed_vote(id, request.revision, vote))
+            self.keys.sign("vote", &signed_vote(request.id, request.revision, vote))
         );
-        query.execute(&mut *tx).await.map_err(db_error)?;
-        write_state(&mut tx, &request).await?;
-        let kind = match vote.verdict {
-            Verdict::Approve => "vote.approved",
-            Verdict::Deny => "vote.denied",
-        };
-        let body = json!({
-            "person": vote.person, "groups": vote.groups, "revision": request.revision, "digest": vote.digest,
-            "reason": vote.reason, "typed": vote.typed, "state": request.state, "note": request.note,
-        });
-        record(&mut tx, id, kind, vote.actor.as_str(), body, request.updated_at).await?;
-        queue_run(&mut tx, &self.keys, &request, wait).await?;
-        tx.commit().await.map_err(db_error)?;
-        self.wake_for(&request);
-        Ok(DecisionOutcome::Accepted(request))
+        query.execute(tx).await.map(drop).map_err(sql("vote"))
     }
 
     /// Cancels a request while holding a lock on it. `Request::cancel` decides whether that is
@@ -266,12 +259,16 @@ impl Ledger {
         Ok(row.and_then(|row| self.parse_signed_request(&row)))
     }
 
-    /// Wakes the workers that handle changes of this request. Call this after the commit.
-    pub(super) fn wake_for(&self, request: &Request) {
-        self.wake(Wake::Request(request.id));
+    fn wake_runner_if_approved(&self, request: &Request) {
         if request.state == RequestState::Approved {
             self.wake(Wake::Run);
         }
+    }
+
+    /// Wakes the workers that handle changes of this request. Call this after the commit.
+    pub(super) fn wake_for(&self, request: &Request) {
+        self.wake(Wake::Request(request.id));
+        self.wake_runner_if_approved(request);
         if request.cancel.is_some() && !request.state.is_final() {
             self.wake(Wake::Cancelled(request.id));
             // Wake a worker, because the cancelled run may be waiting without one.
@@ -333,6 +330,32 @@ pub struct WaitingIncident {
     pub due_at: Timestamp,
 }
 
+/// Returns the body of the audit log entry for a new request.
+fn submitted_entry(request: &Request, plan: &Plan) -> Value {
+    let ask = &request.ask;
+    json!({
+        "key": ask.key, "person": ask.person, "line": ask.line, "why": ask.why, "ticket": ask.ticket,
+        "break_glass": ask.break_glass, "dry_run": ask.dry_run, "with_person": ask.approval_reason,
+        "not_before": ask.not_before, "action": ask.action, "parameters": ask.parameters,
+        "target": plan.target, "summary": request.plan.summary, "digest": request.digest,
+        "decision": request.decision, "policy": request.policy, "state": request.state,
+    })
+}
+
+/// Adds a vote to the audit log. `request` is the request after the vote.
+async fn record_vote(tx: &mut PgConnection, request: &Request, vote: &Vote) -> Result<()> {
+    let kind = match vote.verdict {
+        Verdict::Approve => "vote.approved",
+        Verdict::Deny => "vote.denied",
+    };
+    let body = json!({
+        "person": vote.person, "groups": vote.groups, "revision": request.revision, "digest": vote.digest,
+        "reason": vote.reason, "typed": vote.typed, "state": request.state, "note": request.note,
+    });
+    record(tx, request.id, kind, vote.actor.as_str(), body, request.updated_at).await?;
+    Ok(())
+}
+
 /// Creates a request's card, and shows it in the request's room. Every request has a card, even
 /// without a room. A refused request is not shown in its room.
 async fn create_card(tx: &mut PgConnection, request: &Request) -> Result<()> {
@@ -357,7 +380,7 @@ async fn move_card(tx: &mut PgConnection, old: RequestId, new: RequestId) -> Res
 
 /// Records in an incident that its request now exists, and shows both on the incident's card.
 /// During an alert storm, this is when the incident first gets a card.
-async fn wait_for_request(
+async fn attach_to_incident(
     tx: &mut PgConnection,
     incident: &WaitingIncident,
     request: &Request,

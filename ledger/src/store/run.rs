@@ -111,9 +111,7 @@ impl Ledger {
         let written = query.execute(&mut *tx).await.map_err(db_error)?;
         if written.rows_affected() > 0 {
             let kind = format!("step.{}", state.as_str());
-            let body = json!({
-                "run": fence.run, "token": fence.token, "phase": Phase::Act, "index": index, "outcome": outcome,
-            });
+            let body = step_end_entry(fence, Phase::Act, index, outcome);
             record(&mut tx, request, &kind, &runner, body, now).await?;
         }
         tx.commit().await.map_err(db_error)?;
@@ -158,8 +156,7 @@ impl Ledger {
         );
         query.execute(&mut *tx).await.map_err(db_error)?;
         let kind = format!("step.{}", state.as_str());
-        let body = json!({"run": fence.run, "token": fence.token, "phase": phase, "index": index, "outcome": outcome});
-        record(&mut tx, request, &kind, &runner, body, now).await?;
+        record(&mut tx, request, &kind, &runner, step_end_entry(fence, phase, index, outcome), now).await?;
         tx.commit().await.map_err(db_error)?;
         self.wake(Wake::Request(request));
         Ok(())
@@ -175,6 +172,7 @@ impl Ledger {
         if let Some(until) = run.verify_until {
             return Ok(until);
         }
+        // Use the precision of the database, so that a repeated call returns the same deadline.
         let until = timestamp(utc(until));
         let request = request.verify(now).map_err(|refusal| corrupt("begin to verify", refusal))?;
         let query = sqlx::query!(
@@ -346,14 +344,14 @@ impl Ledger {
     }
 
     /// Ends the run, and releases its lease and its target.
-    pub async fn end_run(&self, fence: &Fence, ended: &RunOutcome, now: Timestamp) -> Result<Request> {
+    pub async fn end_run(&self, fence: &Fence, outcome: &RunOutcome, now: Timestamp) -> Result<Request> {
         let db_error = sql("end a run");
         let mut tx = self.begin().await.map_err(db_error)?;
         let (run, request, runner) = match lock_run_and_request(&mut tx, self, fence).await? {
             Locked::Held { run, request, runner } => (run, request, runner),
             Locked::Ended(request) => return Ok(request),
         };
-        let request = request.end(ended.clone(), now).map_err(|refusal| corrupt("end a run", refusal))?;
+        let request = request.end(outcome.clone(), now).map_err(|refusal| corrupt("end a run", refusal))?;
         let query = sqlx::query_scalar!(
             r#"/* run.end */ update run
                set phase = 'done', worker = null, lease_until = null, progress = null, ended_at = $2 where id = $1
@@ -403,4 +401,9 @@ impl Ledger {
         self.wake(Wake::Run);
         Ok(())
     }
+}
+
+/// Returns the body of the audit log entry for the end of a step.
+fn step_end_entry(fence: &Fence, phase: Phase, index: u32, outcome: &Value) -> Value {
+    json!({"run": fence.run, "token": fence.token, "phase": phase, "index": index, "outcome": outcome})
 }

@@ -10,16 +10,26 @@ use tests::{
 };
 use tokio::process::{Child, Command};
 
+/// The window of a browser.
+struct Screen {
+    width: u32,
+    height: u32,
+    is_dark: bool,
+}
+
+const DESKTOP: Screen = Screen { width: 1280, height: 900, is_dark: false };
+const DARK_PHONE: Screen = Screen { width: 390, height: 844, is_dark: true };
+
 struct Browser {
     client: Client,
-    driver: String,
+    driver_url: String,
     _driver: Child,
     _profile: tempfile::TempDir,
 }
 
 impl Browser {
     /// Starts a browser. Returns `None` if Chromium is not installed, which skips the test.
-    async fn start(width: u32, height: u32, dark: bool) -> Option<Browser> {
+    async fn start(Screen { width, height, is_dark }: Screen) -> Option<Browser> {
         let port = practice::free_port().expect("a port");
         let driver = Command::new("chromedriver")
             .arg(format!("--port={port}"))
@@ -37,7 +47,7 @@ impl Browser {
         let mut args: Vec<String> = args.split(' ').map(String::from).collect();
         args.push(format!("--window-size={width},{height}"));
         args.push(format!("--user-data-dir={}", profile.path().display()));
-        if dark {
+        if is_dark {
             args.push("--blink-settings=preferredColorScheme=0".into());
         }
         let capabilities =
@@ -51,13 +61,13 @@ impl Browser {
                 .ok()
         })
         .await;
-        Some(Browser { client, driver: address, _driver: driver, _profile: profile })
+        Some(Browser { client, driver_url: address, _driver: driver, _profile: profile })
     }
 
     /// Sends a WebDriver command that fantoccini does not support.
     async fn send_command(&self, what: &str, value: Value) {
         let session = self.client.session_id().await.expect("a session").expect("its id");
-        let address = format!("{}/session/{session}/{what}", self.driver);
+        let address = format!("{}/session/{session}/{what}", self.driver_url);
         let answer = http::client().post(address).json(&value).send().await.expect("an answer");
         assert!(answer.status().is_success(), "{}", answer.text().await.unwrap_or_default());
     }
@@ -73,13 +83,29 @@ impl Browser {
 
     /// Signs in and opens the room `ops`.
     async fn sign_in(&self, base: &str, name: &str) {
-        self.client.goto(&format!("{base}/sign-in?to=/rooms/ops")).await.expect("the sign-in page");
+        self.open(&format!("{base}/sign-in?to=/rooms/ops")).await;
         self.find("input[name=token]")
             .await
             .send_keys(&format!("{}{}", token(name), char::from(Key::Enter)))
             .await
             .expect("typing");
         self.find("form[data-composer]").await;
+    }
+
+    async fn open(&self, url: &str) {
+        self.client.goto(url).await.expect(url);
+    }
+
+    async fn run_script(&self, script: &str) -> Value {
+        self.client.execute(script, Vec::new()).await.expect(script)
+    }
+
+    /// Waits until a script returns `true`.
+    async fn wait_for_script(&self, what: &str, script: &str) {
+        wait::until(what, || async {
+            self.client.execute(script, Vec::new()).await.ok()?.as_bool()?.then_some(())
+        })
+        .await;
     }
 
     async fn find(&self, css: &str) -> Element {
@@ -165,8 +191,8 @@ impl Browser {
 
 #[tokio::test]
 async fn one_person_requests_another_approves_and_both_see_the_result() {
-    let Some(ann) = Browser::start(1280, 1100, false).await else { return };
-    let bob = Browser::start(390, 844, true).await.expect("a second browser");
+    let Some(ann) = Browser::start(Screen { height: 1100, ..DESKTOP }).await else { return };
+    let bob = Browser::start(DARK_PHONE).await.expect("a second browser");
     let env = Environment::with(1).await.expect("an environment");
     env.cluster.deployment("checkout", 2).await.expect("a deployment");
     let base = &env.replicas[0].base;
@@ -175,27 +201,24 @@ async fn one_person_requests_another_approves_and_both_see_the_result() {
 
     let record = "const real = Element.prototype.animate; Element.prototype.animate = \
         function (change, time) { window.blocked = change.pointerEvents; return real.call(this, change, time); }";
-    bob.client.execute(record, Vec::new()).await.expect("a script");
+    bob.run_script(record).await;
     ann.type_line(&format!("scale deploy/checkout 3 -n {} --why \"the sale\"", env.cluster.namespace)).await;
     let request = ann.newest_request().await;
     ann.wait_for_status(&request, "needs 1 approval").await;
     // The page in Bob's browser updates itself. It ignores clicks for a moment, because its buttons
     // have moved.
     assert_eq!(bob.newest_request().await, request);
-    let blocked = bob.client.execute("return window.blocked", Vec::new()).await.expect("a script");
+    let blocked = bob.run_script("return window.blocked").await;
     assert_eq!(blocked, json!(["none", "none"]));
     // The menu updates itself too, and still marks the current page.
     bob.find("#menu[data-count='1'] nav a[aria-current=page]").await;
     bob.screenshot("room-waiting-phone-dark.png").await;
     // The buttons do not move when Bob opens the details below them.
     let top = "document.querySelector('form[data-button=approve]').getBoundingClientRect().top";
-    bob.client.execute(&format!("window.before = {top}"), Vec::new()).await.expect("a position");
+    bob.run_script(&format!("window.before = {top}")).await;
     bob.click("#messages details[data-keep=more] > summary").await;
-    wait::until("the button at the same place", || async {
-        let stays = format!("return Math.abs({top} - window.before) < 2");
-        bob.client.execute(&stays, Vec::new()).await.ok()?.as_bool()?.then_some(())
-    })
-    .await;
+    let stays = format!("return Math.abs({top} - window.before) < 2");
+    bob.wait_for_script("the button at the same place", &stays).await;
 
     // Nobody may approve their own request, so Ann has no button for this. She opens the form to
     // withdraw the request, and closes it again.
@@ -217,33 +240,26 @@ async fn one_person_requests_another_approves_and_both_see_the_result() {
     let replicas = env.cluster.get("apps/v1", "Deployment", "checkout").await["spec"]["replicas"].clone();
     assert_eq!(replicas, 3);
 
-    // On a phone, the page shows the beginning of a long answer, and the menu scrolls to the entry
-    // of the current page.
-    bob.type_line(&format!("describe deploy/checkout -n {}", env.cluster.namespace)).await;
-    let begins = "const title = [...document.querySelectorAll('#messages h2')].pop(); \
-        return title.textContent.startsWith('Deployment checkout') && title.getBoundingClientRect().top > 0";
-    wait::until("the beginning of the answer", || async {
-        bob.client.execute(begins, Vec::new()).await.ok()?.as_bool()?.then_some(())
-    })
-    .await;
-    bob.screenshot("answer-phone-dark.png").await;
-    bob.client.goto(&format!("{base}/audit")).await.expect("a page");
-    let scrolled = "return document.querySelector('#menu nav').scrollLeft > 100";
-    assert_eq!(bob.client.execute(scrolled, Vec::new()).await.expect("a script"), true);
-
-    for page in ["requests", "clusters", "audit", "help", &format!("requests/{request}")] {
-        ann.client.goto(&format!("{base}/{page}")).await.expect("a page");
-        let text = ann.find("main").await.text().await.expect("text");
-        assert!(text.len() > 40, "{page} is empty");
-        ann.screenshot(&format!("{}.png", page.split('/').next().expect("a name"))).await;
-    }
+    assert_scrolling_on_phone(&bob, &env).await;
     ann.close().await;
     bob.close().await;
 }
 
+/// Checks that a phone shows the beginning of a long answer, and the current entry of the menu.
+async fn assert_scrolling_on_phone(bob: &Browser, env: &Environment) {
+    bob.type_line(&format!("describe deploy/checkout -n {}", env.cluster.namespace)).await;
+    let begins = "const title = [...document.querySelectorAll('#messages h2')].pop(); \
+        return title.textContent.startsWith('Deployment checkout') && title.getBoundingClientRect().top > 0";
+    bob.wait_for_script("the beginning of the answer", begins).await;
+    bob.screenshot("answer-phone-dark.png").await;
+    bob.open(&format!("{}/audit", env.replicas[0].base)).await;
+    let scrolled = "return document.querySelector('#menu nav').scrollLeft > 100";
+    assert_eq!(bob.run_script(scrolled).await, true);
+}
+
 #[tokio::test]
 async fn a_hidden_tab_counts_requests_and_notifies_people_who_want_that() {
-    let Some(bob) = Browser::start(1280, 900, false).await else { return };
+    let Some(bob) = Browser::start(DESKTOP).await else { return };
     let env = Environment::with(1).await.expect("an environment");
     env.cluster.deployment("checkout", 2).await.expect("a deployment");
     bob.sign_in(&env.replicas[0].base, "bob").await;
@@ -253,7 +269,7 @@ async fn a_hidden_tab_counts_requests_and_notifies_people_who_want_that() {
         .await;
     let record = "window.told = []; const real = Notification; \
         window.Notification = class extends real { constructor(...all) { super(...all); told.push(all[0]); } }";
-    bob.client.execute(record, Vec::new()).await.expect("a script");
+    bob.run_script(record).await;
     bob.client.minimize_window().await.expect("a hidden tab");
     env.api("ann").insist("count", &format!("pause deploy/checkout{}", env.at())).await;
     let counts = || async { bob.client.title().await.ok()?.starts_with("(1) ").then_some(()) };
@@ -272,7 +288,7 @@ async fn a_hidden_tab_counts_requests_and_notifies_people_who_want_that() {
 
 #[tokio::test]
 async fn people_find_a_workload_and_every_page_is_accessible() {
-    let Some(ann) = Browser::start(1280, 900, false).await else { return };
+    let Some(ann) = Browser::start(DESKTOP).await else { return };
     let env = Environment::with(1).await.expect("an environment");
     env.cluster.deployment("checkout", 2).await.expect("a deployment");
     let base = &env.replicas[0].base;
@@ -299,26 +315,26 @@ async fn people_find_a_workload_and_every_page_is_accessible() {
     let pages = "incidents requests clusters clusters/test calendar releases inspections/test drills rules \
         policy audit help search?q=check";
     for page in pages.split(' ').chain(["", &format!("requests/{request}")]) {
-        ann.client.goto(&format!("{base}/{page}")).await.expect("a page");
+        ann.open(&format!("{base}/{page}")).await;
         ann.find("main h1").await;
         ann.assert_accessible(page).await;
     }
-    ann.client.goto(base).await.expect("the home page");
+    ann.open(base).await;
     ann.screenshot("home.png").await;
     ann.close().await;
 }
 
 #[tokio::test]
 async fn a_mistyped_command_is_corrected_with_one_click() {
-    let Some(ann) = Browser::start(1280, 900, false).await else { return };
+    let Some(ann) = Browser::start(DESKTOP).await else { return };
     let env = Environment::with(1).await.expect("an environment");
     env.cluster.deployment("checkout", 2).await.expect("a deployment");
     let base = &env.replicas[0].base;
     // A sign-in link works even if the sign-in page is already open.
-    ann.client.goto(&format!("{base}/sign-in")).await.expect("the sign-in page");
-    ann.client.goto(&format!("{base}/sign-in#token={}", token("ann"))).await.expect("the link");
+    ann.open(&format!("{base}/sign-in")).await;
+    ann.open(&format!("{base}/sign-in#token={}", token("ann"))).await;
     assert_eq!(ann.find("[data-me]").await.text().await.expect("text"), "ann");
-    ann.client.goto(&format!("{base}/rooms/ops")).await.expect("the room");
+    ann.open(&format!("{base}/rooms/ops")).await;
     ann.type_line(&format!("restart checkout -c test -n {}", env.cluster.namespace)).await;
     let button = "li[data-whisper] form.command button";
     ann.find(button).await;
@@ -330,7 +346,7 @@ async fn a_mistyped_command_is_corrected_with_one_click() {
         ann.client.find_all(Locator::Css("li[data-whisper]")).await.ok()?.is_empty().then_some(())
     })
     .await;
-    ann.client.goto(&format!("{base}/requests/{request}")).await.expect("a page");
+    ann.open(&format!("{base}/requests/{request}")).await;
     let page = ann.find("main").await.text().await.expect("text");
     assert!(page.contains("restart deploy/checkout"), "{page}");
     ann.close().await;
@@ -338,16 +354,13 @@ async fn a_mistyped_command_is_corrected_with_one_click() {
 
 #[tokio::test]
 async fn a_room_follows_new_messages_until_its_reader_scrolls_back() {
-    let Some(ann) = Browser::start(900, 500, false).await else { return };
+    let Some(ann) = Browser::start(Screen { width: 900, height: 500, ..DESKTOP }).await else { return };
     let env = Environment::with(1).await.expect("an environment");
     env.cluster.deployment("cart", 20).await.expect("a deployment");
     ann.sign_in(&env.replicas[0].base, "ann").await;
     let wait_for = async |condition: &str| {
         let script = format!("const stream = document.querySelector('.stream'); return {condition}");
-        wait::until(condition, || async {
-            (ann.client.execute(&script, Vec::new()).await.ok()? == true).then_some(())
-        })
-        .await;
+        ann.wait_for_script(condition, &script).await;
     };
     // Post a message without typing it, as if it came from somebody else.
     let send = async |key: &str| {
@@ -361,10 +374,7 @@ async fn a_room_follows_new_messages_until_its_reader_scrolls_back() {
     send("first0123456789").await;
     wait_for("stream.scrollTop > -5").await;
 
-    ann.client
-        .execute("document.querySelector('.stream').scrollTop = -300", Vec::new())
-        .await
-        .expect("scrolling");
+    ann.run_script("document.querySelector('.stream').scrollTop = -300").await;
     send("second0123456789").await;
     wait_for("stream.scrollTop < -100 && !document.querySelector('[data-unseen]').hidden").await;
     ann.screenshot("new-messages.png").await;
@@ -375,7 +385,7 @@ async fn a_room_follows_new_messages_until_its_reader_scrolls_back() {
 
 #[tokio::test]
 async fn a_manifest_is_written_with_the_keyboard() {
-    let Some(ann) = Browser::start(1280, 900, false).await else { return };
+    let Some(ann) = Browser::start(DESKTOP).await else { return };
     let env = Environment::with(1).await.expect("an environment");
     let base = &env.replicas[0].base;
     for name in ["web-one", "web-two"] {
@@ -393,7 +403,7 @@ async fn a_manifest_is_written_with_the_keyboard() {
     line.send_keys(&char::from(Key::Tab).to_string()).await.expect("typing");
     assert_eq!(line.prop("value").await.expect("a property").as_deref(), Some("restart deploy/web-"));
 
-    ann.client.goto(&format!("{base}/commands/apply?cluster=test")).await.expect("a page");
+    ann.open(&format!("{base}/commands/apply?cluster=test")).await;
     let editor = ann.find("#manifests").await;
     let begin = ["apiVersion: apps/v1", "kind: Deployment", "spec:", "repl"];
     editor.send_keys(&begin.join(&char::from(Key::Enter).to_string())).await.expect("typing");
@@ -424,7 +434,7 @@ async fn a_manifest_is_written_with_the_keyboard() {
 
 #[tokio::test]
 async fn a_change_is_approved_with_a_passkey() {
-    let Some(bob) = Browser::start(1280, 900, false).await else { return };
+    let Some(bob) = Browser::start(DESKTOP).await else { return };
     let env = Environment::with(1).await.expect("an environment");
     env.cluster.deployment("vault", 1).await.expect("a deployment");
     let line = format!("scale deploy/vault 2{}", env.at());
@@ -436,21 +446,16 @@ async fn a_change_is_approved_with_a_passkey() {
     let base = env.replicas[0].base.replace("127.0.0.1", "localhost");
     bob.add_authenticator().await;
     bob.sign_in(&base, "bob").await;
-    bob.client.goto(&format!("{base}/passkeys")).await.expect("a page");
+    bob.open(&format!("{base}/passkeys")).await;
     bob.click("form[data-passkey] button").await;
     bob.find("[data-known-passkey]").await;
     let console = Console::sign_in(&env.replicas[0].base, &token("bob")).await.expect("signed in");
     wait::until("the message about the new passkey", || async {
-        console
-            .room()
-            .await
-            .ok()?
-            .iter()
-            .any(|message| message.text.contains("A passkey was added"))
-            .then_some(())
+        let messages = console.room().await.ok()?;
+        messages.iter().any(|message| message.text.contains("A passkey was added")).then_some(())
     })
     .await;
-    bob.client.goto(&format!("{base}/requests/{request}/passkey")).await.expect("a page");
+    bob.open(&format!("{base}/requests/{request}/passkey")).await;
     bob.assert_accessible("approving with a passkey").await;
     bob.screenshot("passkey.png").await;
     bob.click("form[data-passkey] button").await;
@@ -460,7 +465,7 @@ async fn a_change_is_approved_with_a_passkey() {
 
 #[tokio::test]
 async fn hostile_text_is_shown_as_text() {
-    let Some(browser) = Browser::start(1280, 900, false).await else { return };
+    let Some(browser) = Browser::start(DESKTOP).await else { return };
     let env = Environment::with(1).await.expect("an environment");
     browser.sign_in(&env.replicas[0].base, "ann").await;
     browser.type_line("restart <img/src=x/onerror=document.title='owned'> -n shop").await;
@@ -479,10 +484,10 @@ async fn hostile_text_is_shown_as_text() {
     );
     let line = format!("apply {namespace} -c test --why cleanup\n{file}");
     let request = env.api("ann").request_for(&line).await;
-    browser.client.goto(&format!("{}/requests/{request}", env.replicas[0].base)).await.expect("a page");
+    browser.open(&format!("{}/requests/{request}", env.replicas[0].base)).await;
     browser.find("pre.diff").await;
     let fits = "const diff = document.querySelector('pre.diff'); \
         return diff.clientWidth > 0 && diff.scrollWidth <= diff.clientWidth";
-    assert_eq!(browser.client.execute(fits, Vec::new()).await.expect("a script"), true);
+    assert_eq!(browser.run_script(fits).await, true);
     browser.close().await;
 }

@@ -109,9 +109,10 @@ async fn a_proposal_is_approved_and_rolled_back_when_the_forecast_was_wrong() {
     if !Prometheus::is_installed() {
         return eprintln!("skipped: prometheus and promtool are not installed (./dev test installs them)");
     }
-    let mut env = Environment::among(Platforms { discord: None, ..Platforms::both(Inward::Connection) })
-        .await
-        .expect("an environment");
+    let mut env =
+        Environment::without_replicas(Platforms { discord: None, ..Platforms::both(Inward::Connection) })
+            .await
+            .expect("an environment");
     shop(&env).await;
     let namespace = env.cluster.namespace.clone();
     let (past, load) = Load::new(&namespace);

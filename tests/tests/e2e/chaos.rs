@@ -159,7 +159,7 @@ fn effects(env: &Environment) -> BTreeMap<String, usize> {
 async fn despite_bad_deliveries_and_kills_each_command_and_vote_counts_once() {
     let (count, kills) = if long() { (1000, 10) } else { (40, 3) };
     let platforms = Platforms { roomy: long(), ..Platforms::both(Inward::Connection) };
-    let env = Environment::among(platforms).await.and_then(Environment::with_usual_leases);
+    let env = Environment::without_replicas(platforms).await.and_then(Environment::with_usual_leases);
     let mut env = env.expect("an environment");
     for _ in 0..2 {
         env.start().await.expect("a replica");

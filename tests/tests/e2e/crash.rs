@@ -85,7 +85,7 @@ async fn die_everywhere(env: &mut Environment, changes: &[&str], line: impl Fn(u
         doomed.abort();
         if env.proxy.disarm() {
             deaths += 1;
-            env.replace_the_dead().await.expect("a new replica");
+            env.replace_dead_replica().await.expect("a new replica");
         }
         let voters = [env.api("bob"), env.api("cat")];
         let request = carry_through(&env.api("ann"), &voters, &key, &line(round)).await;

@@ -148,7 +148,7 @@ fn line(text: &str) -> Value {
 #[tokio::test]
 async fn only_the_person_who_asked_sees_a_private_answer_in_discord() {
     let platforms = Platforms { discord: Some(Inward::Http), ..Platforms::default() };
-    let mut env = Environment::among(platforms).await.expect("an environment");
+    let mut env = Environment::without_replicas(platforms).await.expect("an environment");
     let rule = "[[rule]]\nname = \"guests read nothing\"\naction = \"query\"\nwhen = '\"guests\" in actor.groups'\n\
                 decide = \"refuse\"\n\n[[rule]]";
     let policy = POLICY.replacen("[[rule]]", rule, 1);

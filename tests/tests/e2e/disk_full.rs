@@ -18,7 +18,7 @@ async fn environment_with_rules(rules: &str, policy: Option<String>) -> Option<E
         ),
         ..Platforms::default()
     };
-    let mut env = Environment::among(platforms).await.expect("an environment");
+    let mut env = Environment::without_replicas(platforms).await.expect("an environment");
     if !env.cluster.is_practice() {
         println!("skipped: only a practice cluster can simulate commands in containers");
         return None;

@@ -35,7 +35,7 @@ rule "back" {
 /// Creates an environment with a watched cluster, whose policy requires no approvals.
 async fn environment() -> Environment {
     let platforms = Platforms { config: hook::CONFIG.into(), ..Platforms::default() };
-    let mut env = Environment::among(platforms).await.expect("an environment");
+    let mut env = Environment::without_replicas(platforms).await.expect("an environment");
     let file = |name: &str, text: &str| fs::write(env.folder().join(name), text).expect("a file");
     env.write_rules(&RULES.replace("NAMESPACE", &env.cluster.namespace)).expect("rules");
     file("policy.toml", &hook::unattended());

@@ -35,7 +35,7 @@ rule "dark" {
 /// Creates an environment with an intake for alerts and this many replicas.
 async fn environment(replicas: usize) -> Environment {
     let platforms = Platforms { config: hook::CONFIG.into(), ..Platforms::default() };
-    let mut env = Environment::among(platforms).await.expect("an environment");
+    let mut env = Environment::without_replicas(platforms).await.expect("an environment");
     env.write_rules(RULES).expect("rules");
     for _ in 0..replicas {
         env.start().await.expect("a replica");
@@ -333,7 +333,7 @@ async fn a_kill_between_incident_and_request_leads_to_exactly_one_request() {
         .await;
         if env.proxy.disarm() {
             deaths += 1;
-            env.replace_the_dead().await.expect("a new replica");
+            env.replace_dead_replica().await.expect("a new replica");
         }
         // Repeat the message until Petrel acknowledges it, as Alertmanager does. Then send it once
         // more, as a duplicate.

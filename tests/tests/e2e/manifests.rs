@@ -60,7 +60,7 @@ fn first_lost_field(object: &Value, written: &Value, path: &str) -> Option<Strin
     }
 }
 
-fn check(object: &Value) -> Result<(), String> {
+fn check_type(object: &Value) -> Result<(), String> {
     let text = |field: &str| object[field].as_str().unwrap_or_default();
     match (text("apiVersion"), text("kind")) {
         ("v1", "ConfigMap") => round_trip::<ConfigMap>(object),
@@ -96,8 +96,17 @@ fn check(object: &Value) -> Result<(), String> {
 pub fn assert_valid(source: &str, objects: &[Value]) {
     for object in objects {
         let name = format!("{} {}", object["kind"], object["metadata"]["name"]);
-        check(object).unwrap_or_else(|why| panic!("{source}: {name}: {why}"));
+        check_type(object).unwrap_or_else(|why| panic!("{source}: {name}: {why}"));
     }
+}
+
+fn first_of_kind<'a>(objects: &'a [Value], kind: &str) -> &'a Value {
+    objects.iter().find(|object| object["kind"] == kind).expect(kind)
+}
+
+/// Returns the value of a key from the first ConfigMap or Secret that has the key.
+fn data_entry<'a>(objects: &'a [Value], key: &str) -> &'a str {
+    objects.iter().find_map(|object| object["data"][key].as_str()).expect(key)
 }
 
 fn yaml_files(folder: &Path) -> Vec<std::path::PathBuf> {
@@ -135,12 +144,12 @@ fn a_misspelt_field_is_found() {
         let text = format!(
             "{{apiVersion: v1, kind: Service, metadata: {{name: a}}, spec: {{ports: [{{{port}: 80}}]}}}}"
         );
-        check(&documents(&text)[0])
+        check_type(&documents(&text)[0])
     };
     assert_eq!(service("port"), Ok(()));
     assert!(service("prot").is_err());
     let object = serde_json::json!({"apiVersion": "v1", "kind": "Service", "spec": {"selectr": {"a": "b"}}});
-    assert_eq!(check(&object), Err("there is no field .spec.selectr".into()));
+    assert_eq!(check_type(&object), Err("there is no field .spec.selectr".into()));
 }
 
 /// Chart values for different kinds of installation.
@@ -239,7 +248,7 @@ async fn a_real_api_server_accepts_the_chart_where_pods_are_restricted() {
     for (name, values) in VALUES {
         let mut objects = helm.render(values);
         objects.retain(|object| !OPERATOR_KINDS.iter().any(|kind| object["kind"] == *kind));
-        let pods: Vec<Value> = objects.iter().filter_map(pod).collect();
+        let pods: Vec<Value> = objects.iter().filter_map(pod_of).collect();
         assert!(!pods.is_empty(), "{name}");
         for mut object in objects.into_iter().chain(pods) {
             let is_namespaced = |kind: &str| {
@@ -254,7 +263,7 @@ async fn a_real_api_server_accepts_the_chart_where_pods_are_restricted() {
 }
 
 /// Returns the pod that a workload would create, or `None` if the object is not a workload.
-fn pod(workload: &Value) -> Option<Value> {
+fn pod_of(workload: &Value) -> Option<Value> {
     let mut spec = workload.pointer("/spec/template/spec")?.clone();
     // Use the default service account, because a dry run does not create the workload's own.
     spec["serviceAccountName"] = json!("default");
@@ -296,13 +305,12 @@ fn the_agents_of_log_patrol_have_their_own_namespace_and_the_token_of_their_inta
     let Some(helm) = Helm::find() else { return };
     let objects = helm.render("{patrol: {enabled: true}, config: {intake: [{name: prom}]}}");
     assert_valid("log patrol", &objects);
-    let agents = objects.iter().find(|object| object["kind"] == "DaemonSet").expect("a DaemonSet");
+    let agents = first_of_kind(&objects, "DaemonSet");
     assert_eq!(agents["metadata"]["namespace"], "petrel-patrol");
     let tokens: Vec<&Value> = objects.iter().map(|object| &object["data"]["patrol.token"]).collect();
     let tokens: Vec<&&Value> = tokens.iter().filter(|token| token.is_string()).collect();
     assert!(tokens.len() == 2 && tokens[0] == tokens[1], "{tokens:?}");
-    let config =
-        objects.iter().find_map(|object| object["data"]["petrel.toml"].as_str()).expect("petrel.toml");
+    let config = data_entry(&objects, "petrel.toml");
     let config: toml::Table = toml::from_str(config).expect("TOML");
     let names: Vec<_> =
         config["intake"].as_array().into_iter().flatten().map(|intake| &intake["name"]).collect();
@@ -315,8 +323,8 @@ fn the_paths_of_the_webhooks_contain_the_token_of_their_cluster() {
     let objects = helm.render("{operations: {enabled: true}}");
     let path = "/spec/conversion/webhook/clientConfig/service/path";
     let path = objects.iter().find_map(|object| object.pointer(path)?.as_str()).expect("a path");
-    let secret = objects.iter().find_map(|object| object["data"]["operations.token"].as_str());
-    let secret = String::from_utf8(BASE64_STANDARD.decode(secret.expect("a secret")).unwrap()).unwrap();
+    let secret = data_entry(&objects, "operations.token");
+    let secret = String::from_utf8(BASE64_STANDARD.decode(secret).unwrap()).unwrap();
     let cluster = path.split('/').nth(1).expect("a cluster");
     let token = hex::encode(&Sha256::digest(format!("{cluster}/{secret}"))[..16]);
     assert_eq!(path, format!("/{cluster}/{token}/convert"));
@@ -357,7 +365,7 @@ fn only_the_migration_gets_the_password_of_the_databases_owner() {
     let Some(helm) = Helm::find() else { return };
     for (name, values) in VALUES {
         let objects = helm.render(values);
-        let petrel = objects.iter().find(|object| object["kind"] == "Deployment").expect("a Deployment");
+        let petrel = first_of_kind(&objects, "Deployment");
         let pod = &petrel["spec"]["template"]["spec"];
         assert!(pod["initContainers"].to_string().contains("OWNER_URL"), "{name}");
         for part in ["containers", "volumes"] {
@@ -367,7 +375,7 @@ fn only_the_migration_gets_the_password_of_the_databases_owner() {
     }
 }
 
-fn rules(objects: &[Value]) -> Vec<Value> {
+fn cluster_role_rules(objects: &[Value]) -> Vec<Value> {
     let roles = objects.iter().filter(|object| object["kind"] == "ClusterRole");
     roles.map(|role| role["rules"].clone()).collect()
 }
@@ -376,8 +384,11 @@ fn rules(objects: &[Value]) -> Vec<Value> {
 fn the_roles_of_the_chart_are_those_that_the_commands_need() {
     let Some(helm) = Helm::find() else { return };
     let needed = documents(&fs::read_to_string(deploy().join("rbac.yaml")).expect("deploy/rbac.yaml"));
-    assert_eq!(rules(&helm.render("{}")), rules(&needed));
-    assert_eq!(rules(&helm.render("{rbac: {readOnly: true}}")), rules(&needed)[..1]);
+    assert_eq!(cluster_role_rules(&helm.render("{}")), cluster_role_rules(&needed));
+    assert_eq!(
+        cluster_role_rules(&helm.render("{rbac: {readOnly: true}}")),
+        cluster_role_rules(&needed)[..1]
+    );
 }
 
 #[test]
@@ -389,10 +400,8 @@ fn petrel_may_read_only_the_secrets_of_the_services_in_its_own_cluster() {
     assert_valid("a service with a Secret", &objects);
     let is_role = |object: &&Value| object["kind"] == "Role";
     let role = objects.iter().find(is_role).expect("a role");
-    assert_eq!(
-        (&role["metadata"]["namespace"], &role["rules"][0]["resourceNames"]),
-        (&json!("logs"), &json!(["es-user"]))
-    );
+    assert_eq!(role["metadata"]["namespace"], "logs");
+    assert_eq!(role["rules"][0]["resourceNames"], json!(["es-user"]));
     let elsewhere = helm.render(&format!("{{clusters: [{{name: other, kubeconfig: other, {service}}}]}}"));
     assert!(!elsewhere.iter().any(|object| is_role(&object)));
 }
@@ -403,10 +412,10 @@ fn a_cluster_that_impersonates_people_gets_the_role_that_petrel_rbac_prints() {
     let people = "people: [{name: bob, groups: [oncall, leads]}, {name: ann, groups: [oncall], kubernetesUser: 'oidc:ann@example.org'}]";
     let objects =
         helm.render(&format!("{{{people}, clusters: [{{name: main, watch: true, impersonate: true}}]}}"));
-    let text = objects.iter().find_map(|object| object["data"]["policy.toml"].as_str()).expect("a policy");
+    let text = data_entry(&objects, "policy.toml");
     let policy = Policy::parse("policy.toml", text).expect("a valid policy");
     let needed = NeededRights::by_all().and_impersonating(policy.kubernetes_users());
-    assert_eq!(rules(&objects), rules(&documents(&needed.manifest())));
+    assert_eq!(cluster_role_rules(&objects), cluster_role_rules(&documents(&needed.manifest())));
     let refused = helm.try_render("{rbac: {readOnly: true}, clusters: [{name: main, impersonate: true}]}");
     assert!(refused.expect_err("a contradiction").contains("in people's names"));
 }
@@ -415,7 +424,7 @@ fn a_cluster_that_impersonates_people_gets_the_role_that_petrel_rbac_prints() {
 fn nobody_replaces_petrels_own_pods_through_petrel() {
     let Some(helm) = Helm::find() else { return };
     let objects = helm.render("{}");
-    let text = objects.iter().find_map(|object| object["data"]["policy.toml"].as_str()).expect("a policy");
+    let text = data_entry(&objects, "policy.toml");
     let policy = Policy::parse("policy.toml", text).expect("a valid policy");
     let actor: Actor = "console:admin".parse().expect("an actor");
     let who = policy.who(&actor).expect("a person");
@@ -437,10 +446,7 @@ fn nobody_replaces_petrels_own_pods_through_petrel() {
         policy.refuses_every_plan(asked).is_some()
     };
     for break_glass in [false, true] {
-        assert!(
-            is_refused("petrel", break_glass),
-            "the policy allows replacing Petrel's image: {break_glass}"
-        );
+        assert!(is_refused("petrel", break_glass), "break-glass: {break_glass}");
         assert!(is_refused("petrel-trial-database", break_glass));
         assert!(!is_refused("web", break_glass));
     }
@@ -450,7 +456,7 @@ fn nobody_replaces_petrels_own_pods_through_petrel() {
 fn whole_numbers_of_any_size_stay_integers() {
     let Some(helm) = Helm::find() else { return };
     let objects = helm.render("{config: {intake: [{per_minute: 12000000, max_mib: 5, share: 0.5}]}}");
-    let text = objects.iter().find_map(|object| object["data"]["petrel.toml"].as_str()).expect("petrel.toml");
+    let text = data_entry(&objects, "petrel.toml");
     for line in ["per_minute = 12000000\n", "max_mib = 5\n", "share = 0.5\n"] {
         assert!(text.contains(line), "{text}");
     }
@@ -460,7 +466,7 @@ fn whole_numbers_of_any_size_stay_integers() {
 fn the_alerts_of_the_chart_watch_only_their_own_installation() {
     let Some(helm) = Helm::find() else { return };
     let objects = helm.render("{monitoring: {serviceMonitor: true, alerts: true}}");
-    let alerts = objects.iter().find(|object| object["kind"] == "PrometheusRule").expect("alerts");
+    let alerts = first_of_kind(&objects, "PrometheusRule");
     let groups = alerts["spec"]["groups"].as_array().expect("groups");
     for rule in groups.iter().flat_map(|group| group["rules"].as_array().expect("rules")) {
         let query = rule["expr"].as_str().expect("a query");

@@ -59,7 +59,8 @@ async fn a_forecast_in_chat_has_its_numbers_its_reasons_and_its_picture() {
     if !Prometheus::is_installed() {
         return eprintln!("skipped: prometheus and promtool are not installed (./dev test installs them)");
     }
-    let env = Environment::among(Platforms::both(Inward::Connection)).await.expect("an environment");
+    let env =
+        Environment::without_replicas(Platforms::both(Inward::Connection)).await.expect("an environment");
     env.cluster.deployment("checkout", 2).await.expect("a deployment");
     let (mut env, _prometheus) = measured(env, "").await;
     env.start().await.expect("a replica");

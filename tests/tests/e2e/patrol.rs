@@ -36,7 +36,7 @@ struct Node {
 impl Node {
     async fn new() -> Node {
         let platforms = Platforms { config: format!("{}{CONFIG}", hook::CONFIG), ..Platforms::default() };
-        let mut env = Environment::among(platforms).await.expect("an environment");
+        let mut env = Environment::without_replicas(platforms).await.expect("an environment");
         env.write_rules(RULES).expect("rules");
         env.start().await.expect("a replica");
         Node { env, agent: None, pod: "checkout-0" }

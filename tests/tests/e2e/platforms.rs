@@ -410,7 +410,8 @@ async fn checked(env: &Environment, what: &str) -> String {
 
 #[tokio::test]
 async fn petrel_check_says_what_is_missing_and_how_to_fix_it() {
-    let mut env = Environment::among(Platforms::both(Inward::Connection)).await.expect("an environment");
+    let mut env =
+        Environment::without_replicas(Platforms::both(Inward::Connection)).await.expect("an environment");
     let mut said = vec![checked(&env, "before the first start").await];
     let right = std::fs::read_to_string(env.config()).expect("the config");
     // The bot is not in the guild 9. That must not prevent `/petrel` in the next guild.

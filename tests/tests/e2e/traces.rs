@@ -27,7 +27,7 @@ async fn a_chat_command_gives_one_trace_although_another_replica_runs_it() {
     let collector = Collector::start().await.expect("a collector");
     let config = format!("[telemetry]\nendpoint = \"{}\"\n", collector.endpoint());
     let platforms = Platforms { discord: None, config, ..Platforms::both(Inward::Http) };
-    let mut env = Environment::among(platforms).await.expect("an environment");
+    let mut env = Environment::without_replicas(platforms).await.expect("an environment");
     env.cluster.deployment("checkout", 1).await.expect("a deployment");
     env.start().await.expect("a replica that runs requests");
     env.write_config(0).expect("a configuration without runs");

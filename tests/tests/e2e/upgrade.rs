@@ -100,7 +100,7 @@ async fn migrate(owner_url: &str) {
 async fn an_upgrade_under_load_loses_nothing_and_shows_no_error() {
     let platforms =
         Platforms { discord: None, config: hook::CONFIG.into(), ..Platforms::both(Inward::Connection) };
-    let mut env = Environment::among(platforms).await.expect("an environment");
+    let mut env = Environment::without_replicas(platforms).await.expect("an environment");
     env.write_rules("").expect("files");
     for who in PEOPLE {
         env.cluster.deployment(&format!("of-{who}"), 1).await.expect("a deployment");

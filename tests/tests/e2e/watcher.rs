@@ -24,7 +24,7 @@ rule "back" {
 /// Creates an environment with a watched cluster and this many replicas.
 async fn environment(replicas: usize) -> Environment {
     let platforms = Platforms { config: hook::CONFIG.into(), ..Platforms::default() };
-    let mut env = Environment::among(platforms).await.expect("an environment");
+    let mut env = Environment::without_replicas(platforms).await.expect("an environment");
     env.write_rules(&RULES.replace("NAMESPACE", &env.cluster.namespace)).expect("rules");
     let config = fs::read_to_string(env.config()).expect("the config");
     let config = config.replacen("[[cluster]]", "[[cluster]]\nwatch = true", 1);
@@ -209,5 +209,5 @@ async fn die(env: &mut Environment, at: &str) {
     })
     .await;
     assert!(env.proxy.disarm());
-    env.replace_the_dead().await.expect("a new replica");
+    env.replace_dead_replica().await.expect("a new replica");
 }

@@ -287,7 +287,7 @@ fn parse_with_clap(texts: &[String], words: &[Word]) -> Result<clap::ArgMatches,
             let topic = texts.iter().find(|text| entry(text).is_some()).cloned();
             ParseFailure::Help(topic.or_else(|| (texts[0] == BREAK_GLASS).then(|| BREAK_GLASS.to_string())))
         }
-        _ => ParseFailure::Usage(usage_error::clap(&error, words)),
+        _ => ParseFailure::Usage(usage_error::from_clap(&error, words)),
     })
 }
 
@@ -304,7 +304,7 @@ fn ask(
     let target = name.map(|name| name + 1);
     let takes_deployments = action.definition().targets.kinds.contains(&"Deployment");
     let quoted = |message| {
-        let wrong = UsageError::quoted(message, words).target(words, target, takes_deployments);
+        let wrong = UsageError::quoted(message, words).correct_target(words, target, takes_deployments);
         wrong.explain_number(action.definition().parameters)
     };
     let (named, mut parameters) = action.parse(inner).map_err(quoted)?;
@@ -358,9 +358,9 @@ fn cluster(matches: &ArgMatches, words: &[Word], context: &ParseContext<'_>) -> 
     let wrong = UsageError::at(name, words, format!("there is no cluster '{name}'"));
     let is_logs = words.first().is_some_and(|word| word.text.eq_ignore_ascii_case("logs"));
     Err(match nearest(name, context.clusters.iter().map(String::as_str)) {
-        Some(near) => wrong.meant(words, name, Some(near)),
+        Some(near) => wrong.correct_word(words, name, Some(near)),
         // In kubectl, `-c` names a container, so suggest `--container`.
-        None if is_logs => wrong.meant(words, "-c", Some("--container")),
+        None if is_logs => wrong.correct_word(words, "-c", Some("--container")),
         None => wrong.hint(format!("Known clusters: {}.", known(context))),
     })
 }

@@ -44,19 +44,20 @@ impl UsageError {
         UsageError::new(message, None)
     }
 
+    /// Reports a mistake in the word that contains `text`.
     pub fn at(text: &str, words: &[Word], message: impl Into<String>) -> UsageError {
-        UsageError::new(message, find(words, text))
+        UsageError::new(message, find_quoted(words, text))
     }
 
     /// Creates an error from a message that quotes the wrong word, such as `'frob/x' has no kind`.
     pub fn quoted(message: String, words: &[Word]) -> UsageError {
-        let span = message.split('\'').skip(1).step_by(2).find_map(|quoted| find(words, quoted));
+        let span = message.split('\'').skip(1).step_by(2).find_map(|quoted| find_quoted(words, quoted));
         let span = span.or_else(|| words.get(1).map(|word| word.span.clone()));
         UsageError::new(message, span)
     }
 
     /// Corrects a wrong word or a part of it, such as the value in `--cluster=prod-ue`.
-    pub fn meant(self, words: &[Word], wrong: &str, right: Option<&str>) -> UsageError {
+    pub fn correct_word(self, words: &[Word], wrong: &str, right: Option<&str>) -> UsageError {
         let Some(right) = right else { return self };
         let replaced = |word: &Word| match word.text.split_once('=') {
             _ if word.text.eq_ignore_ascii_case(wrong) => Some(right.to_string()),
@@ -71,7 +72,7 @@ impl UsageError {
 
     /// Suggests a correction for a wrong target: `deploy/web` for `deplyo/web` or for a bare `web`.
     /// `at` is the position of the target in `words`.
-    pub fn target(self, words: &[Word], at: Option<usize>, takes_deployments: bool) -> UsageError {
+    pub fn correct_target(self, words: &[Word], at: Option<usize>, takes_deployments: bool) -> UsageError {
         let is_wrong =
             |at: &usize| self.span.as_ref().is_some_and(|span| words[*at].span.contains(&span.start));
         let Some(at) = at.filter(|at| *at < words.len()).filter(is_wrong) else { return self };
@@ -163,7 +164,10 @@ impl UsageError {
         let text: Vec<String> = [self.hint, meant, example].into_iter().flatten().collect();
         let end = words.last().map_or(0, |word| word.span.end);
         let span = self.span.unwrap_or(end + 1..end + 2);
-        Card { buttons: instead.into_iter().collect(), ..card(title, text.join("\n"), point(line, span)) }
+        Card {
+            buttons: instead.into_iter().collect(),
+            ..error_card(title, text.join("\n"), underline(line, span))
+        }
     }
 }
 
@@ -178,7 +182,7 @@ pub fn send_instead(line: String, wants_reason: bool) -> Button {
     Button { wants_reason, ..Button::command("send", label, line) }
 }
 
-fn card(title: String, text: String, code: String) -> Card {
+fn error_card(title: String, text: String, code: String) -> Card {
     let text = (!text.is_empty()).then_some(text);
     let code = Some(Code::plain(code));
     Card { text, code, ..Card::titled(Tone::Bad, title) }
@@ -203,30 +207,34 @@ pub fn unreadable(line: &str, error: &SplitError) -> Card {
             let mark = before.len()..before.len() + character.escape_default().count();
             let what = if *character == '\n' { "a line break" } else { "an invisible character" };
             let text = "Type the command in one line of visible characters. Nothing was done.".to_string();
-            card(format!("there is {what} in the line"), text, point(&shown, mark))
+            error_card(format!("there is {what} in the line"), text, underline(&shown, mark))
         }
         SplitError::Unclosed { at } => {
             let width = line[*at..].chars().next().map_or(1, char::len_utf8);
-            card(
+            error_card(
                 "this quote is never closed".into(),
                 "Put the same quote at the end of the text.".into(),
-                point(line, *at..at + width),
+                underline(line, *at..at + width),
             )
         }
     }
 }
 
 /// Shows the part of the command around the mistake, with carets below it.
-fn point(line: &str, span: Range<usize>) -> String {
+fn underline(line: &str, span: Range<usize>) -> String {
+    // All lengths are in characters.
     const BEFORE: usize = 50;
     const AFTER: usize = 30;
+    const MAX_CARETS: usize = 60;
+    // An end of the line stays visible if cutting it would save no more than this.
+    const SLACK: usize = 10;
     let start =
         line.get(..span.start).map_or_else(|| line.chars().count() + 1, |before| before.chars().count());
-    let width = line.get(span).map_or(1, |marked| marked.chars().count()).clamp(1, 60);
+    let width = line.get(span).map_or(1, |marked| marked.chars().count()).clamp(1, MAX_CARETS);
     let chars: Vec<char> = line.trim_end().chars().collect();
-    let from = if start > BEFORE + 10 { start - BEFORE } else { 0 };
+    let from = if start > BEFORE + SLACK { start - BEFORE } else { 0 };
     let to = (start + width + AFTER).min(chars.len());
-    let to = if to + 10 >= chars.len() { chars.len() } else { to };
+    let to = if to + SLACK >= chars.len() { chars.len() } else { to };
     let mut shown = String::from(if from > 0 { "…" } else { "" });
     shown.extend(chars.get(from..to.max(from)).unwrap_or_default());
     shown.push_str(if to < chars.len() { "…" } else { "" });
@@ -236,7 +244,7 @@ fn point(line: &str, span: Range<usize>) -> String {
 
 /// Finds the word that an error message quotes: a whole word, the name or value of an option, or a
 /// part of a word.
-fn find(words: &[Word], text: &str) -> Option<Range<usize>> {
+fn find_quoted(words: &[Word], text: &str) -> Option<Range<usize>> {
     if text.is_empty() {
         return None;
     }
@@ -267,11 +275,11 @@ fn find_option(words: &[Word], command: Option<&clap::Command>, option: &str) ->
         .get_arguments()
         .find(|arg| arg.get_long().is_some_and(|long| name.strip_prefix("--") == Some(long)));
     let short = arg.and_then(clap::Arg::get_short).map(|short| format!("-{short}"));
-    let is_it = |word: &&Word| {
+    let is_option = |word: &&Word| {
         let typed = word.text.split('=').next().unwrap_or_default();
         typed == name || short.as_ref().is_some_and(|short| word.text.starts_with(short.as_str()))
     };
-    words.iter().rfind(is_it).map(|word| word.span.clone())
+    words.iter().rfind(is_option).map(|word| word.span.clone())
 }
 
 /// Returns the value's name from clap's format, such as `NAMESPACE` from `--namespace <NAMESPACE>`.
@@ -281,13 +289,13 @@ fn value_name(argument: &str) -> &str {
 
 /// Returns the shortest command that begins with `typed`, such as `restart` for `rest`. Does not
 /// complete a prefix before a dash, such as `helm`, which several unrelated commands share.
-fn completed<'a>(typed: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+fn complete_prefix<'a>(typed: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let fits = |name: &&str| name.strip_prefix(typed).is_some_and(|rest| !rest.starts_with('-'));
     names.filter(|name| typed.len() >= 3 && fits(name)).min_by_key(|name| (name.len(), *name))
 }
 
 /// Turns an error of clap into a message for people.
-pub fn clap(error: &clap::Error, words: &[Word]) -> UsageError {
+pub fn from_clap(error: &clap::Error, words: &[Word]) -> UsageError {
     if let Some(option) = kubectl::invalid_replicas(words) {
         let hint = "To add or remove replicas, write `scale deploy/NAME +2` or `scale deploy/NAME -2`.";
         let wrong =
@@ -295,60 +303,66 @@ pub fn clap(error: &clap::Error, words: &[Word]) -> UsageError {
         return wrong.hint(hint.into());
     }
     let context = |kind| {
-        error.context().find(|(known, _)| *known == kind).map(|(_, value)| texts(value)).unwrap_or_default()
+        error
+            .context()
+            .find(|(known, _)| *known == kind)
+            .map(|(_, value)| context_texts(value))
+            .unwrap_or_default()
     };
-    let argument = context(ContextKind::InvalidArg);
-    let first = argument.first().cloned().unwrap_or_default();
+    let arguments = context(ContextKind::InvalidArg);
+    let argument = arguments.first().cloned().unwrap_or_default();
     let value = context(ContextKind::InvalidValue).into_iter().next().unwrap_or_default();
-    let tree = named(words.iter().map(|word| word.text.as_str()));
-    let command = tree.as_ref().map_or("petrel", |command| command.get_name());
+    let definition = named(words.iter().map(|word| word.text.as_str()));
+    let command = definition.as_ref().map_or("petrel", |command| command.get_name());
     match error.kind() {
         ErrorKind::InvalidSubcommand => {
             let typed = context(ContextKind::InvalidSubcommand).into_iter().next().unwrap_or_default();
             unknown_command(&typed, words)
         }
-        ErrorKind::UnknownArgument if first.starts_with('-') => {
-            unknown_option(&first, command, tree.as_ref(), words)
+        ErrorKind::UnknownArgument if argument.starts_with('-') => {
+            unknown_option(&argument, command, definition.as_ref(), words)
         }
-        ErrorKind::UnknownArgument => extra_word(&first, command, words),
-        ErrorKind::MissingRequiredArgument => missing_arguments(&argument, command),
-        ErrorKind::InvalidValue if value.is_empty() => {
-            UsageError::new(format!("{first} needs a value"), find_option(words, tree.as_ref(), &first))
-        }
+        ErrorKind::UnknownArgument => extra_word(&argument, command, words),
+        ErrorKind::MissingRequiredArgument => missing_arguments(&arguments, command),
+        ErrorKind::InvalidValue if value.is_empty() => UsageError::new(
+            format!("{argument} needs a value"),
+            find_option(words, definition.as_ref(), &argument),
+        ),
         ErrorKind::InvalidValue => {
             let valid = context(ContextKind::ValidValue);
-            UsageError::at(&value, words, format!("'{value}' is not a value of {first}"))
+            UsageError::at(&value, words, format!("'{value}' is not a value of {argument}"))
                 .hint(format!("One of: {}.", valid.join(", ")))
-                .meant(words, &value, nearest(&value, valid.iter().map(String::as_str)))
+                .correct_word(words, &value, nearest(&value, valid.iter().map(String::as_str)))
         }
         ErrorKind::ValueValidation => {
             let why =
                 std::error::Error::source(error).map(|source| format!(": {source}")).unwrap_or_default();
             let at = words.iter().position(|word| word.text == value);
-            let message = format!("'{value}' is not a valid {}{why}", value_name(&first));
-            let wrong = UsageError::at(&value, words, message).target(words, at, first == "<TARGET>");
-            if first == "<ID>" { wrong.explain_id(command) } else { wrong }
+            let message = format!("'{value}' is not a valid {}{why}", value_name(&argument));
+            let wrong =
+                UsageError::at(&value, words, message).correct_target(words, at, argument == "<TARGET>");
+            if argument == "<ID>" { wrong.explain_id(command) } else { wrong }
         }
-        ErrorKind::TooManyValues if first == "--dry-run" => {
-            UsageError::at(&first, words, format!("'{value}' is not a value of --dry-run"))
+        ErrorKind::TooManyValues if argument == "--dry-run" => {
+            UsageError::at(&argument, words, format!("'{value}' is not a value of --dry-run"))
                 .hint("Write `--dry-run` to see only the plan. Leave it out to request the change.".into())
         }
-        ErrorKind::TooManyValues if first.starts_with('-') && !first.contains(' ') => {
-            UsageError::at(&first, words, format!("{first} takes no value"))
+        ErrorKind::TooManyValues if argument.starts_with('-') && !argument.contains(' ') => {
+            UsageError::at(&argument, words, format!("{argument} takes no value"))
         }
         ErrorKind::ArgumentConflict => {
             let prior = context(ContextKind::PriorArg).join(" and ");
-            let message = match prior.is_empty() || prior == first {
-                true => format!("{first} is given twice"),
-                false => format!("{first} cannot be used with {prior}"),
+            let message = match prior.is_empty() || prior == argument {
+                true => format!("{argument} is given twice"),
+                false => format!("{argument} cannot be used with {prior}"),
             };
-            UsageError::new(message, find_option(words, tree.as_ref(), &first))
+            UsageError::new(message, find_option(words, definition.as_ref(), &argument))
         }
         _ => {
             let rendered = error.render().to_string();
             let message =
                 rendered.lines().next().unwrap_or_default().trim_start_matches("error: ").to_string();
-            UsageError::at(&first, words, message)
+            UsageError::at(&argument, words, message)
         }
     }
 }
@@ -362,7 +376,7 @@ fn unknown_command(typed: &str, words: &[Word]) -> UsageError {
     if let Some(advice) = kubectl::advice(words) {
         return wrong.advise(advice);
     }
-    let near = completed(verb, names.clone()).or_else(|| nearest(verb, names));
+    let near = complete_prefix(verb, names.clone()).or_else(|| nearest(verb, names));
     match (kubectl::translate(words), near) {
         (Some(texts), _) if kubectl::is_kubectl(typed) || typed == "helm" || typed == "rollout" => {
             let message = "Petrel has its own command for this".into();
@@ -375,12 +389,17 @@ fn unknown_command(typed: &str, words: &[Word]) -> UsageError {
             let hint = is_status.then(|| hint.into());
             UsageError { hint, near: texts.first().cloned(), corrected: Some(texts.into()), ..wrong }
         }
-        (None, Some(near)) => wrong.meant(words, verb, Some(near)),
+        (None, Some(near)) => wrong.correct_word(words, verb, Some(near)),
         (None, None) => wrong.hint("`help` lists all commands.".into()),
     }
 }
 
-fn unknown_option(option: &str, command: &str, tree: Option<&clap::Command>, words: &[Word]) -> UsageError {
+fn unknown_option(
+    option: &str,
+    command: &str,
+    definition: Option<&clap::Command>,
+    words: &[Word],
+) -> UsageError {
     let wrong = UsageError::at(option, words, format!("{command} has no option '{option}'"));
     if option.trim_start_matches('-') == BREAK_GLASS
         && matches!(entry(command), Some(CommandEntry::Action(_)))
@@ -395,11 +414,11 @@ fn unknown_option(option: &str, command: &str, tree: Option<&clap::Command>, wor
     if let Some(advice) = kubectl::option_advice(command, option) {
         return wrong.hint(advice.into());
     }
-    let longs = tree.into_iter().flat_map(clap::Command::get_arguments).filter_map(clap::Arg::get_long);
+    let longs = definition.into_iter().flat_map(clap::Command::get_arguments).filter_map(clap::Arg::get_long);
     let near = nearest(option.trim_start_matches('-'), longs).map(|near| format!("--{near}"));
     match (kubectl::translate(words), near) {
         (Some(texts), _) => UsageError { corrected: Some(texts.into()), ..wrong },
-        (None, Some(near)) => wrong.meant(words, option, Some(&near)),
+        (None, Some(near)) => wrong.correct_word(words, option, Some(&near)),
         (None, None) if entry(command).is_some_and(|entry| entry.file().is_some()) => {
             wrong.hint("Attach the file, or write its text below the command.".into())
         }
@@ -428,7 +447,7 @@ fn missing_arguments(arguments: &[String], command: &str) -> UsageError {
     }
 }
 
-fn texts(value: &ContextValue) -> Vec<String> {
+fn context_texts(value: &ContextValue) -> Vec<String> {
     match value {
         ContextValue::String(text) => vec![text.clone()],
         ContextValue::Strings(texts) => texts.clone(),
@@ -445,7 +464,7 @@ mod tests {
     #[test]
     fn the_caret_marks_the_wrong_word_in_long_lines_too() {
         let line = format!("scale {} six {}", "x".repeat(200), "y".repeat(200));
-        let drawn = point(&line, 207..210);
+        let drawn = underline(&line, 207..210);
         let (above, below) = drawn.split_once('\n').unwrap();
         let at = below.find('^').unwrap();
         assert_eq!(above.chars().skip(at).take(3).collect::<String>(), "six");
@@ -454,6 +473,6 @@ mod tests {
 
     #[test]
     fn carets_count_characters_and_not_bytes() {
-        assert_eq!(point("größe x", 8..9), "größe x\n      ^");
+        assert_eq!(underline("größe x", 8..9), "größe x\n      ^");
     }
 }

@@ -66,7 +66,7 @@ pub async fn forecast(
     let now = Timestamp::now();
     let scope = Scope::of(Some(&query.namespace));
     let access = Access { query: permission::FORECAST.into(), cluster: query.cluster.clone(), scope };
-    let cluster = app.cluster_for(&who, &access, now)?;
+    let cluster = app.client_for(&who, &access, now)?;
     let ForecastOptions { metric, ahead, quantile } =
         ForecastOptions::new(query.metric.as_deref(), query.ahead.as_deref(), query.quantile)
             .map_err(ApiProblem::bad)?;

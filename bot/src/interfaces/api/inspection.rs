@@ -32,7 +32,7 @@ pub(super) async fn latest(
     let who = who(&app, &actor).await?;
     let (Query(query), now) = (query?, Timestamp::now());
     let mut all = json!({});
-    for cluster in app.clusters_for(&who, now).0 {
+    for cluster in app.clusters_for(&who, now).listed {
         if query.cluster.as_ref().is_none_or(|only| *only == cluster) {
             all[&cluster] = json!(app.findings_for(&who, &cluster, now).await?);
         }

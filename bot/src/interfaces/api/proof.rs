@@ -44,7 +44,7 @@ pub fn sign(claims: &Claims, key: &SigningKey) -> String {
     format!("{text}.{}", BASE64.encode(signature))
 }
 
-/// Verifies a proof with the public key in hex. The error completes the sentence "the proof ...".
+/// Verifies a proof with the public key in hex.
 pub fn verify(proof: &str, key: &str, now: Timestamp) -> Result<Claims, &'static str> {
     let read = || {
         let key = hex::decode(key.trim()).ok()?;
@@ -54,8 +54,8 @@ pub fn verify(proof: &str, key: &str, now: Timestamp) -> Result<Claims, &'static
         key.verify_strict(text.as_bytes(), &signature).ok()?;
         serde_json::from_slice::<Claims>(&BASE64.decode(text.split_once('.')?.1).ok()?).ok()
     };
-    let claims = read().ok_or("is not signed with this key")?;
-    if claims.exp <= now.as_second() { Err("has expired") } else { Ok(claims) }
+    let claims = read().ok_or("the proof is not signed with this key")?;
+    if claims.exp <= now.as_second() { Err("the proof has expired") } else { Ok(claims) }
 }
 
 #[cfg(test)]
@@ -80,9 +80,9 @@ mod tests {
         let proof = sign(&claims, &key);
         let at = |second| Timestamp::from_second(second).unwrap();
         assert_eq!(verify(&format!("{proof}\n"), &public(&key), at(150)), Ok(claims.clone()));
-        assert_eq!(verify(&proof, &public(&key), at(200)), Err("has expired"));
+        assert_eq!(verify(&proof, &public(&key), at(200)), Err("the proof has expired"));
         let other = SigningKey::from_bytes(&[8; 32]);
-        assert_eq!(verify(&proof, &public(&other), at(150)), Err("is not signed with this key"));
+        assert_eq!(verify(&proof, &public(&other), at(150)), Err("the proof is not signed with this key"));
         let forged = sign(&Claims { title: "Delete all".into(), ..claims }, &other);
         let (text, _) = forged.rsplit_once('.').unwrap();
         let (_, signature) = proof.rsplit_once('.').unwrap();

@@ -76,7 +76,7 @@ pub(super) async fn list(
     let policy = app.policy.current();
     let people = policy.people().into_iter().filter(|(person, ..)| !policy.is_machine(person));
     let people = people.map(|(person, ..)| (person.0.clone(), person.0)).collect();
-    let clusters = app.clusters_for(&who, now).0.into_iter().map(|name| (name.clone(), name)).collect();
+    let clusters = app.clusters_for(&who, now).listed.into_iter().map(|name| (name.clone(), name)).collect();
     Ok(page(
         "Audit",
         CurrentPage::Audit,

@@ -76,7 +76,7 @@ async fn usage(
     let namespace = Some(subject.namespace.as_str()).filter(|name| !name.is_empty());
     let scope = Scope::of(namespace);
     let access = Access { query: permission::FORECAST.into(), cluster: subject.cluster.clone(), scope };
-    let cluster = app.cluster_for(&viewer.who(), &access, now).map_err(|refusal| refusal.to_string())?;
+    let cluster = app.client_for(&viewer.who(), &access, now).map_err(|refusal| refusal.to_string())?;
     // Prometheus has no per-user permissions, so check the reader's RBAC in the cluster.
     if cluster.user().is_some() && !app.snapshots.may_list(&cluster, "Pod", namespace, PATIENCE).await {
         return Err("You need the permission to list pods to see this chart.".into());
@@ -165,7 +165,10 @@ async fn draw<E: std::fmt::Display + Send + 'static>(
 ) -> Result<String, String> {
     match tokio::task::spawn_blocking(draw).await {
         Ok(drawn) => drawn.map_err(|error| error.to_string()),
-        Err(_) => Err("The chart cannot be drawn.".into()),
+        Err(error) => {
+            tracing::error!(%error, "cannot draw a chart");
+            Err("An internal error stopped the drawing of this chart. Petrel's log has the cause.".into())
+        }
     }
 }
 

@@ -140,7 +140,7 @@ pub(super) async fn namespace(
 
 /// Returns the cluster, unless its existence is hidden from `who`.
 pub(super) fn known(app: &App, who: &Principal, name: &str, now: Timestamp) -> Option<Cluster> {
-    let (shown, _) = app.clusters_for(who, now);
+    let shown = app.clusters_for(who, now).listed;
     shown.iter().any(|one| one == name).then(|| app.clusters.get(name).ok()).flatten()
 }
 

@@ -16,7 +16,7 @@ use std::time::Duration;
 const PATIENCE: Duration = Duration::from_secs(3);
 
 pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Markup {
-    let (shown, _) = app.clusters_for(&viewer.who(), Timestamp::now());
+    let shown = app.clusters_for(&viewer.who(), Timestamp::now()).listed;
     let known = shown.into_iter().filter_map(|name| app.clusters.get(&name).ok());
     draw(&viewer, &join_all(known.map(|cluster| health(&app, cluster))).await)
 }

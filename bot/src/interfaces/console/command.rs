@@ -120,7 +120,7 @@ async fn draw(
     // In commands without a namespace, `cluster` is a filter and needs no default.
     let has_place = fields.iter().any(|field| field.name == "namespace");
     if let Some(cluster) =
-        context.cluster.filter(|name| has_place && clusters.0.iter().any(|one| one == name))
+        context.cluster.filter(|name| has_place && clusters.listed.iter().any(|one| one == name))
     {
         values.entry("cluster".into()).or_insert_with(|| cluster.into());
         if let Some(namespace) = context.namespace {
@@ -154,7 +154,7 @@ async fn draw(
         fields: fields.collect(),
         rooms: rooms.iter().map(|room| room.name()).collect(),
         room: room.name(),
-        production: clusters.0.iter().map(String::as_str).filter(is_production).collect(),
+        production: clusters.listed.iter().map(String::as_str).filter(is_production).collect(),
         workload,
         needs_why,
         wrong,

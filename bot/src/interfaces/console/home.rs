@@ -50,7 +50,7 @@ pub(super) async fn page(State(app): State<App>, viewer: Viewer) -> Result<Marku
         ListedRequest::read_all(&app.ledger, approved.rows, now),
         ListedRequest::read_all(&app.ledger, changes.rows, now),
     )?;
-    let (names, _) = app.clusters_for(&who, now);
+    let names = app.clusters_for(&who, now).listed;
     let clusters: Vec<Cluster> = names.iter().filter_map(|name| app.clusters.get(name).ok()).collect();
     let health =
         join_all(clusters.iter().map(async |cluster| {

@@ -122,7 +122,7 @@ fn filter(app: &App, viewer: &Viewer, asked: &IncidentsPageQuery) -> Markup {
     html! {
         form.filter method="get" action="/incidents" role="search" {
             input type="hidden" name="show" value=(visible::line(&asked.show));
-            (choice("Cluster", "cluster", &asked.cluster, same(app.clusters_for(&viewer.who(), Timestamp::now()).0)))
+            (choice("Cluster", "cluster", &asked.cluster, same(app.clusters_for(&viewer.who(), Timestamp::now()).listed)))
             (choice("Taken over by", "person", &asked.person, same(people)))
             label { span { "Until" } input type="date" name="until" value=(visible::line(&asked.until)); }
             button.button { "Filter" }
@@ -200,7 +200,7 @@ pub(super) async fn read(
     let who = viewer.who();
     let Some((incident, handling)) = app.incident_for(&who, id, now).await? else { return Ok(None) };
     let card = cards::incident::incident(app, id, false, now).await?;
-    let Some(mut card) = card.and_then(|card| app.card_for(&who, card, now)) else { return Ok(None) };
+    let Some(mut card) = card.and_then(|card| app.card_for_person(&who, card, now)) else { return Ok(None) };
     let alerts = app.ledger.alerts(id).await?;
     let changes = app.changes_before_for(&who, &incident, now).await?;
     let mut asked = Vec::new();
@@ -231,7 +231,7 @@ pub(super) async fn read(
         answer.guard.asker.as_ref() == Some(&who.person) || !answer.guard.needs.iter().any(decides)
     };
     let mut answers = answers.filter_map(|answer| serde_json::from_value(answer).ok()).filter(is_for_reader);
-    let answer = answers.find_map(|answer| app.card_for(&who, answer, now));
+    let answer = answers.find_map(|answer| app.card_for_person(&who, answer, now));
     Ok(Some(IncidentData { card, incident, handling, alerts, changes, asked, open, answer }))
 }
 

@@ -28,7 +28,7 @@ enum ReportFormat {
 }
 
 pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Markup {
-    let (clusters, _) = app.clusters_for(&viewer.who(), Timestamp::now());
+    let clusters = app.clusters_for(&viewer.who(), Timestamp::now()).listed;
     page(
         "Inspections",
         CurrentPage::Inspections,

@@ -35,7 +35,7 @@ pub(super) async fn help(
     let Some(cluster) = Some(cluster.as_str()).filter(|name| !name.is_empty()).or(of_room) else {
         return Ok(answer(&[], html! { p.small { "Choose a cluster to see suggestions and mistakes." } }));
     };
-    let cluster = app.cluster_for(&who, &guard::cluster(cluster), now);
+    let cluster = app.client_for(&who, &guard::cluster(cluster), now);
     let cluster = cluster.map_err(|refusal| ErrorPage::Bad(refusal.to_string()))?;
     let file = format!("{}{after}", finished(&before, &after));
     let Some((known, served)) = app.snapshots.schemas(&cluster, &file, PATIENCE).await else {

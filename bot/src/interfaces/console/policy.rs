@@ -49,7 +49,7 @@ async fn draw(app: App, viewer: Viewer, asked: ExplainForm) -> Result<Markup, Er
     let policy = app.policy.current();
     let file = if may_read { file(&app, policy.version()).await } else { None };
     // Hide identities such as `kubernetes:prod-eu:ann` from readers who may not see that cluster.
-    let (clusters, _) = app.clusters_for(&who, now);
+    let clusters = app.clusters_for(&who, now).listed;
     let is_shown = |identity: &&str| match identity.strip_prefix("kubernetes:") {
         Some(rest) => may_read || clusters.iter().any(|name| rest.split(':').next() == Some(name.as_str())),
         None => true,

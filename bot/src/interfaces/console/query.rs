@@ -16,14 +16,15 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// none.
 pub async fn ask(app: &App, who: &Principal, words: &[&str], now: Timestamp) -> Result<Answer, String> {
     let words: Vec<String> = words.iter().map(ToString::to_string).collect();
-    let (clusters, hidden) = app.clusters_for(who, now);
-    let context = ParseContext { clusters: &clusters, hidden: &hidden, ..ParseContext::default() };
+    let clusters = app.clusters_for(who, now);
+    let context =
+        ParseContext { clusters: &clusters.listed, hidden: &clusters.unlisted, ..ParseContext::default() };
     let line = match grammar::parse(&grammar::join(&words), &context) {
         Ok(ParsedCommand::Query(line)) => line,
         Ok(_) => return Err("This page runs only commands that read, such as get or logs.".into()),
         Err(card) => return Err(card.title),
     };
-    let cluster = app.cluster_for(who, &access_of(&line), now).map_err(|refusal| refusal.to_string())?;
+    let cluster = app.client_for(who, &access_of(&line), now).map_err(|refusal| refusal.to_string())?;
     let answer = line.query.ask(&app.ledger, &cluster, line.namespace.as_deref(), &line.matches);
     match tokio::time::timeout(PATIENCE, answer).await {
         Ok(answer) => answer.map_err(|error| error.to_string()),

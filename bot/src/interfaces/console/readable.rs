@@ -23,7 +23,7 @@ pub fn message_for(
     }
     match message.card.take().map(serde_json::from_value::<Card>) {
         Some(card) => {
-            let shown = app.card_for(who, card.ok()?, now)?;
+            let shown = app.card_for_person(who, card.ok()?, now)?;
             Some(RoomMessage { card: Some(draw::json(&shown)), ..message })
         }
         None => {

@@ -26,7 +26,7 @@ const NO_SUCH: ErrorPage = ErrorPage::NotFound("There is no such release, or you
 
 pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Markup, ErrorPage> {
     let (who, now) = (viewer.who(), Timestamp::now());
-    let (names, _) = app.clusters_for(&who, now);
+    let names = app.clusters_for(&who, now).listed;
     let policy = app.policy.current();
     let read = join_all(names.iter().map(async |name| {
         let cluster = app.clusters.get(name).map_err(|error| error.to_string())?;

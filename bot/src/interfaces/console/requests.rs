@@ -163,7 +163,7 @@ fn filter(app: &App, viewer: &Viewer, asked: &RequestsPageQuery) -> Markup {
     html! {
         form.filter method="get" action="/requests" role="search" {
             (choice("State", "state", &asked.state, states))
-            (choice("Cluster", "cluster", &asked.cluster, same(app.clusters_for(&viewer.who(), Timestamp::now()).0)))
+            (choice("Cluster", "cluster", &asked.cluster, same(app.clusters_for(&viewer.who(), Timestamp::now()).listed)))
             (choice("Person", "person", &asked.person, same(people)))
             (choice("Action", "action", &asked.action, same(names)))
             label { span { "Text" } input type="search" name="text" value=(asked.text) maxlength="200"; }
@@ -229,7 +229,7 @@ pub(super) async fn live(
     let entries = app.ledger.entries(&filter).await?;
     let given_up = app.ledger.given_up(id).await?;
     let card = with_earlier(app, &view, now).await;
-    let Some(card) = app.card_for(&viewer.who(), card, now) else { return Ok(None) };
+    let Some(card) = app.card_for_person(&viewer.who(), card, now) else { return Ok(None) };
     let (mut card, room) = card_with_room(app, viewer, card, view.request.ask.room.as_ref());
     if let Some(incident) = open_incident(app, viewer, &view.request, now).await? {
         warn_of_takeover(&mut card, &view.request, &incident);

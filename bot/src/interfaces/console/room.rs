@@ -95,7 +95,7 @@ async fn draw_room(
     if let Some(newest) = messages.last().filter(|_| before.is_none()) {
         app.ledger.read_up_to(&room_id, &viewer.actor, newest.id).await?;
     }
-    let (clusters, _) = app.clusters_for(&viewer.who(), since);
+    let clusters = app.clusters_for(&viewer.who(), since).listed;
     let config = app.config.room(&room_id);
     let default = config.and_then(|room| room.cluster.as_ref());
     let heals = !app.healer.rules.current().all().is_empty();

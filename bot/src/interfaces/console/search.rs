@@ -131,7 +131,7 @@ async fn objects(
     words: &SearchWords,
     now: Timestamp,
 ) -> Result<Vec<SearchResult>, LedgerError> {
-    let clusters = app.clusters_for(who, now).0.into_iter().filter(|name| words.fit(name));
+    let clusters = app.clusters_for(who, now).listed.into_iter().filter(|name| words.fit(name));
     let clusters = clusters.map(|name| found(address::cluster(&name), name, "Cluster"));
     let objects = app.objects_for(who, find::filter_of(text, MAX_RESULTS_PER_KIND as u32), now).await?;
     Ok(clusters.chain(objects.into_iter().filter_map(object)).collect())

@@ -30,7 +30,7 @@ pub async fn choices(
         completion::complete(app, who, &line, begun.len(), context, now).await
     };
     match focused {
-        CLUSTER => fitting(clusters.0.clone(), typed),
+        CLUSTER => fitting(clusters.listed.clone(), typed),
         NAMESPACE => fitting(known.await.namespaces, typed),
         TARGET => {
             let here = fitting(known.await.targets, typed);

@@ -68,9 +68,14 @@ pub fn router(app: &App) -> axum::Router<App> {
 
 fn client(api_url: &str, token: &secrecy::SecretString) -> Option<Arc<SlackApi>> {
     let api = SlackApi::new(api_url, token);
-    api.inspect_err(|error| tracing::error!(error = format!("{error:#}"), "cannot use Slack"))
-        .ok()
-        .map(Arc::new)
+    api.inspect_err(|error| {
+        tracing::error!(
+            error = format!("{error:#}"),
+            "cannot create the Slack client; check [slack] in petrel.toml"
+        )
+    })
+    .ok()
+    .map(Arc::new)
 }
 
 /// Logs whether Slack accepts the bot token. Startup does not wait for this check, because Slack

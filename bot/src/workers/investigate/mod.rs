@@ -90,7 +90,8 @@ async fn answer(
     if let (Some(request), Some(room)) = (proposal, &asked.room) {
         app.ledger.show(request, room).await?;
     }
-    let is_for_room = asked.room.as_ref().is_some_and(|room| app.is_for_room(room, &card.guard, now));
+    let is_for_room =
+        asked.room.as_ref().is_some_and(|room| app.room_may_read_all_parts(room, &card.guard, now));
     let (said, only_for) = match is_for_room {
         true => (card.clone(), None),
         false => (only_for_you(card.clone()), Some(&asked.actor)),

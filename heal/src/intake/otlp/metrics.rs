@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     healer::Healer,
-    intake::{Batch, IntakeContext, fields::bounded, kubernetes::new_event, store_events},
+    intake::{Batch, IntakeContext, fields::bounded, kubernetes::watcher_event, store_events},
 };
 use jiff::{SignedDuration, Timestamp};
 use ledger::LedgerError;
@@ -132,7 +132,7 @@ pub(super) async fn end_silent(healer: &Healer, now: Timestamp) -> Result<(), Le
     for cluster in healer.ledger.reported_clusters(&source(""), &[]).await? {
         let active = healer.ledger.active_reports(&cluster, &source(&cluster)).await?;
         let silent = active.into_iter().filter(|event| now.duration_since(measured(event)) > SILENT);
-        let ended: Vec<_> = silent.map(|event| new_event(ended(&event, measured(&event), now))).collect();
+        let ended: Vec<_> = silent.map(|event| watcher_event(ended(&event, measured(&event), now))).collect();
         healer.ledger.receive_events(&source(&cluster), &ended, now).await?;
     }
     Ok(())

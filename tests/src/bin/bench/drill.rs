@@ -26,7 +26,7 @@ rule "back" {
 pub async fn measure() -> Result<()> {
     ensure!(Alerting::is_installed(), "install prometheus and prometheus-alertmanager first");
     let platforms = Platforms { config: hook::CONFIG.into(), ..Platforms::default() };
-    let mut env = Environment::among(platforms).await?;
+    let mut env = Environment::without_replicas(platforms).await?;
     env.write_rules(RULES)?;
     std::fs::write(env.folder().join("policy.toml"), hook::unattended())?;
     env.start().await?;

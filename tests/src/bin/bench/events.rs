@@ -8,7 +8,7 @@ use actions::watcher::Feed;
 use anyhow::Result;
 use jiff::{SignedDuration, Timestamp};
 use kube::core::DynamicObject;
-use ledger::{Connect, EventSearch, Ledger, private::PrivatePostgres};
+use ledger::{ConnectSettings, EventSearch, Ledger, private::PrivatePostgres};
 use serde_json::json;
 use sqlx::{AssertSqlSafe, Executor, PgPool};
 use std::time::Instant;
@@ -59,7 +59,7 @@ pub async fn measure(sizes: &[String]) -> Result<()> {
 
 async fn connect(url: &str) -> Result<Ledger> {
     let keys = ledger::private::test_keys();
-    Ok(Ledger::connect(&Connect { url: url.into(), connections: 4, keys }).await?)
+    Ok(Ledger::connect(&ConnectSettings { url: url.into(), connections: 4, keys }).await?)
 }
 
 /// Returns an event as the API server sends it.

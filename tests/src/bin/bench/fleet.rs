@@ -36,7 +36,7 @@ pub async fn environment(objects: usize) -> Result<(Practice, Environment)> {
             }),
         });
     }
-    let env = Environment::for_figures().await?;
+    let env = Environment::for_benchmarks().await?;
     let file = env.folder().join("fleet");
     std::fs::write(&file, practice.kubeconfig())?;
     let env = env

@@ -56,7 +56,7 @@ async fn environment(rules: &str, clusters: usize) -> Result<Environment> {
     let names: Vec<String> = (0..clusters).map(|n| format!("c{n}")).chain(["test".into()]).collect();
     let intake = format!("clusters = {names:?}\nper_minute = 1000000");
     let mut config = hook::CONFIG.replace("clusters = [\"test\"]", &intake);
-    let plain = Environment::for_figures().await?;
+    let plain = Environment::for_benchmarks().await?;
     for n in 0..clusters {
         let kubeconfig = plain.cluster.kubeconfig.display();
         write!(config, "\n[[cluster]]\nname = \"c{n}\"\nkubeconfig = \"{kubeconfig}\"\n")?;

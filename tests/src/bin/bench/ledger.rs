@@ -7,7 +7,7 @@
 use anyhow::{Context, Result, ensure};
 use jiff::Timestamp;
 use ledger::private::PrivatePostgres;
-use ledger::{Connect, EntryFilter, Ledger};
+use ledger::{ConnectSettings, EntryFilter, Ledger};
 use serde_json::{Value, json};
 use sqlx::postgres::{PgPool, PgPoolOptions};
 use std::sync::Arc;
@@ -35,7 +35,8 @@ pub async fn measure() -> Result<()> {
 }
 
 async fn connect(url: &str, connections: u32) -> Result<Ledger> {
-    Ok(Ledger::connect(&Connect { url: url.into(), connections, keys: ledger::private::test_keys() }).await?)
+    Ok(Ledger::connect(&ConnectSettings { url: url.into(), connections, keys: ledger::private::test_keys() })
+        .await?)
 }
 
 /// Returns a log entry of the same size as the entry of a vote or a step.

@@ -38,7 +38,7 @@ struct Node(Environment);
 impl Node {
     async fn new(rules: &str) -> Result<Node> {
         let intake = "[[intake]]\nname = \"nodes\"\nkind = \"patrol\"\ntoken_file = \"hook.token\"\nclusters = [\"test\"]\n";
-        let env = Environment::for_figures().await?;
+        let env = Environment::for_benchmarks().await?;
         let mut env = env.with_more_config(format!("{}{intake}", hook::CONFIG))?;
         env.write_rules(rules)?;
         env.start().await?;

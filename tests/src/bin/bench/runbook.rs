@@ -23,7 +23,7 @@ const MEASURED: Duration = Duration::from_secs(60);
 
 pub async fn measure() -> Result<()> {
     figure::head();
-    let mut env = Environment::for_figures().await?;
+    let mut env = Environment::for_benchmarks().await?;
     env.start().await?;
     nodes(&env).await?;
     machines(&env).await?;

@@ -42,7 +42,7 @@ pub async fn measure(only: Option<&String>) -> Result<()> {
 }
 
 async fn with_one_replica() -> Result<Environment> {
-    let mut env = Environment::for_figures().await?;
+    let mut env = Environment::for_benchmarks().await?;
     env.start().await?;
     Ok(env)
 }
@@ -65,7 +65,7 @@ async fn workloads(env: &Environment, count: usize) -> Result<()> {
 /// Measures the time from a request until its call is in the cluster's audit log, at 50 requests
 /// per second without approval. Applies the first action to all workloads, then the second.
 async fn allowed_request_to_first_call(actions: [&str; 2], target: &str) -> Result<()> {
-    let mut env = Environment::for_figures().await?;
+    let mut env = Environment::for_benchmarks().await?;
     allow_all(&env)?;
     env.start().await?;
     workloads(&env, WORKLOADS).await?;
@@ -165,7 +165,7 @@ fn allow_all(env: &Environment) -> Result<()> {
 /// only changes a field. `restart` is slower, because the practice cluster replaces a pod on the
 /// same CPU cores.
 async fn drain(action: &str, target: &str) -> Result<()> {
-    let mut env = Environment::for_figures().await?;
+    let mut env = Environment::for_benchmarks().await?;
     env.write_config(0)?;
     allow_all(&env)?;
     env.start().await?;
@@ -208,7 +208,7 @@ async fn drain(action: &str, target: &str) -> Result<()> {
 }
 
 async fn idle() -> Result<()> {
-    let mut env = Environment::for_figures().await?;
+    let mut env = Environment::for_benchmarks().await?;
     let started = Instant::now();
     env.start().await?;
     let ready = started.elapsed();

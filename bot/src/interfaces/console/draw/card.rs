@@ -25,37 +25,46 @@ pub struct ButtonFields {
     pub from: &'static str,
 }
 
-/// Draws a card. `told` is Petrel's answer to the reader's last click, which appears only on the
-/// card with that subject.
-pub fn card(card: &Card, clicks: &ButtonFields, told: Option<&(SubjectId, Card)>) -> Markup {
+impl ButtonFields {
+    fn is_in_room(&self) -> bool {
+        self.from == "room"
+    }
+}
+
+/// Draws a card. `last_answer` is Petrel's answer to the reader's last click, which appears only on
+/// the card with that subject.
+pub fn card(card: &Card, clicks: &ButtonFields, last_answer: Option<&(SubjectId, Card)>) -> Markup {
     let only_title = card.link.as_deref().filter(|link| card.is_line() && !card.finished && local(link));
     if let Some(link) = only_title {
         let title = html! { a href=(link) { (visible::line(&quoted(&card.title))) } };
         return article(card, html! { header.short { h2 { (title) } (cluster(card)) } });
     }
-    let notice = told.filter(|(id, _)| Some(*id) == card.subject).map(|(_, notice)| notice);
-    let is_folded = card.finished && clicks.from == "room" && notice.is_none();
+    let notice_for = |subject: Option<SubjectId>| {
+        last_answer.filter(|(id, _)| Some(*id) == subject).map(|(_, notice)| notice)
+    };
+    let notice = notice_for(card.subject);
+    let is_folded = card.finished && clicks.is_in_room() && notice.is_none();
     // In a room, collapse the details of unfinished requests and incidents. A status identifies
     // their cards, because other cards have none.
-    let is_short = clicks.from == "room" && card.status.is_some() && !card.finished;
+    let is_short = clicks.is_in_room() && card.status.is_some() && !card.finished;
     article(
         card,
         html! {
             @if is_folded {
-                details data-keep="card" { summary { (header(card)) } div.rest { (rest(card, clicks, notice, false)) } }
+                details data-keep="card" { summary { (header(card)) } div.rest { (body(card, clicks, notice, false)) } }
             } @else {
                 (header(card))
-                (rest(card, clicks, notice, is_short))
+                (body(card, clicks, notice, is_short))
             }
             @if let Some(incident) = &card.incident {
-                @let notice = told.filter(|(id, _)| Some(*id) == incident.subject).map(|(_, notice)| notice);
-                @let is_open = clicks.from != "room" || notice.is_some();
+                @let notice = notice_for(incident.subject);
+                @let is_open = !clicks.is_in_room() || notice.is_some();
                 (article(incident, html! {
                     details data-keep="incident" open[is_open] {
                         // Omit the incident's cluster, because the surrounding card already names
                         // it.
                         summary { (header(&Card { cluster: None, ..(**incident).clone() })) }
-                        div.rest { (rest(incident, clicks, notice, false)) }
+                        div.rest { (body(incident, clicks, notice, false)) }
                     }
                 }))
             }
@@ -93,17 +102,17 @@ fn cluster(card: &Card) -> Markup {
 }
 
 /// Number of fields that an answer shows above its picture. Further fields are collapsed.
-const FACTS: usize = 4;
+const FIELDS_ABOVE_PICTURE: usize = 4;
 
 /// Draws everything below the header. `is_short` folds the part below the buttons.
-fn rest(card: &Card, clicks: &ButtonFields, notice: Option<&Card>, is_short: bool) -> Markup {
+fn body(card: &Card, clicks: &ButtonFields, notice: Option<&Card>, is_short: bool) -> Markup {
     let has_details = card.buttons.iter().any(|button| button.is(ButtonAction::Details));
     let is_own_page = matches!(clicks.from, "request" | "incident");
     let link = card.link.as_deref().filter(|link| local(link) && !has_details && !is_own_page);
     let all = card.fields_without_log();
     let shown = match card.picture {
         _ if is_short => card.key_field_count(),
-        Some(_) if card.status.is_none() => FACTS.min(all.len()),
+        Some(_) if card.status.is_none() => FIELDS_ABOVE_PICTURE.min(all.len()),
         _ => all.len(),
     };
     let (first, more) = all.split_at(shown);
@@ -122,7 +131,7 @@ fn rest(card: &Card, clicks: &ButtonFields, notice: Option<&Card>, is_short: boo
         block => (block.as_ref(), None),
     };
     html! {
-        (sentences(card))
+        (paragraphs_of(card))
         (fields(&first))
         @if !is_short { (evidence(card)) }
         @if let Some(field) = card.log_field() { (fields(std::slice::from_ref(field))) }
@@ -130,7 +139,7 @@ fn rest(card: &Card, clicks: &ButtonFields, notice: Option<&Card>, is_short: boo
         @if !card.steps.is_empty() { (steps(&card.steps)) }
         @if !card.buttons.is_empty() {
             div.buttons role="group" aria-label={ "actions for: " (visible::line(&card.title)) } {
-                @for b in &card.buttons { (button(b, card, clicks, notice)) }
+                @for one in &card.buttons { (button(one, card, clicks, notice)) }
             }
         }
         @if card.subject.is_some() {
@@ -159,7 +168,7 @@ fn rest(card: &Card, clicks: &ButtonFields, notice: Option<&Card>, is_short: boo
 pub fn commands(card: &Card, clicks: &ButtonFields) -> Markup {
     html! {
         @for one in &card.buttons {
-            @if let Some(line) = &one.line { (command(one, line, clicks, clicks.from != "room")) }
+            @if let Some(line) = &one.line { (command(one, line, clicks, !clicks.is_in_room())) }
             @else if one.link.is_some() { (button(one, card, clicks, None)) }
         }
     }
@@ -177,7 +186,7 @@ fn command(button: &Button, line: &str, clicks: &ButtonFields, in_place: bool) -
             @if button.wants_reason {
                 label { span { "Reason, visible to everybody" } input name="why" required maxlength="500"; }
             }
-            button class={ "button " (style(button)) } { (prose(&button.label)) }
+            button class={ "button " (button_class(button)) } { (prose(&button.label)) }
         }
     }
 }
@@ -187,25 +196,21 @@ pub fn notice(card: &Card) -> Markup {
     html! {
         div class={ "notice tone-" (tone(card.tone)) } data-notice {
             p { strong { (without_code(&quoted(&card.title))) } " " span.only { "Only visible to you" } }
-            (facts(card))
+            (paragraphs_of(card)) (fields(&card.fields)) (evidence(card))
             @if let Some(block) = &card.code { (code(block.language, &block.text)) }
             @if !card.steps.is_empty() { (steps(&card.steps)) }
         }
     }
 }
 
-fn facts(card: &Card) -> Markup {
-    html! { (sentences(card)) (fields(&card.fields)) (evidence(card)) }
-}
-
-fn sentences(card: &Card) -> Markup {
+fn paragraphs_of(card: &Card) -> Markup {
     let paragraphs = card.text.iter().flat_map(|text| text.split('\n')).filter(|p| !p.trim().is_empty());
     html! { @for paragraph in paragraphs { p { (prose(paragraph)) } } }
 }
 
 /// Labels of fields with a planned time. The browser shows these times with their time zone,
 /// because `--at` uses the policy's zone, which may differ from the reader's.
-const PLANNED: [&str; 2] = [STARTS, "From"];
+const PLANNED_TIME_LABELS: [&str; 2] = [STARTS, "From"];
 
 fn fields(fields: &[(String, String)]) -> Markup {
     html! {
@@ -214,7 +219,7 @@ fn fields(fields: &[(String, String)]) -> Markup {
                 @for (label, value) in fields {
                     div.warning[label == WARNING || label == GuardedField::TakenOver.as_str()] {
                         dt { (visible::line(label)) }
-                        dd data-planned[PLANNED.contains(&label.as_str())] { (lines(value)) }
+                        dd data-planned[PLANNED_TIME_LABELS.contains(&label.as_str())] { (lines(value)) }
                     }
                 }
             }
@@ -222,6 +227,7 @@ fn fields(fields: &[(String, String)]) -> Markup {
     }
 }
 
+/// Draws the table and the picture of a card.
 fn evidence(card: &Card) -> Markup {
     html! {
         @if let Some(rows) = &card.table { (table(rows)) }
@@ -233,7 +239,7 @@ fn evidence(card: &Card) -> Markup {
 
 /// Maximum length of a table cell without line breaks. Longer texts wrap, so that the table does
 /// not become too wide.
-const LONG: usize = 24;
+const MAX_UNWRAPPED_CELL: usize = 24;
 
 /// Draws a table. On a narrow screen, each row becomes a paragraph that names its columns.
 pub fn table(table: &Table) -> Markup {
@@ -246,7 +252,7 @@ pub fn table(table: &Table) -> Markup {
                         @let link = table.links.get(at).filter(|link| local(link));
                         tr {
                             @for (column, cell) in row.iter().enumerate() {
-                                td.long[cell.len() > LONG && cell.contains(' ')] data-column=[table.header.get(column).map(|name| visible::line(name))] {
+                                td.long[cell.len() > MAX_UNWRAPPED_CELL && cell.contains(' ')] data-column=[table.header.get(column).map(|name| visible::line(name))] {
                                     @match link.filter(|_| column == 0) {
                                         Some(link) => a href=(link) {
                                             @match time_at(cell) {
@@ -298,7 +304,7 @@ fn state_name(state: StepLineState) -> &'static str {
 }
 
 /// Returns the CSS class of a button.
-fn style(button: &Button) -> &'static str {
+fn button_class(button: &Button) -> &'static str {
     match button.style {
         ButtonStyle::Primary => "primary",
         ButtonStyle::Danger => "danger",
@@ -309,12 +315,13 @@ fn style(button: &Button) -> &'static str {
 /// Draws a button. If it asks for a reason or a confirmation, it opens a form first. The form is
 /// already open if `notice` contains the same button.
 fn button(button: &Button, card: &Card, clicks: &ButtonFields, notice: Option<&Card>) -> Markup {
-    let style = style(button);
     if let Some(line) = &button.line {
-        return command(button, line, clicks, clicks.from != "room" && card.subject.is_some());
+        return command(button, line, clicks, !clicks.is_in_room() && card.subject.is_some());
     }
-    let here = format!("/{}s/", clicks.from);
-    if button.is(ButtonAction::Details) && card.link.as_ref().is_some_and(|link| link.starts_with(&here)) {
+    let own_page_prefix = format!("/{}s/", clicks.from);
+    if button.is(ButtonAction::Details)
+        && card.link.as_ref().is_some_and(|link| link.starts_with(&own_page_prefix))
+    {
         return html! {};
     }
     let link = button.link.as_ref().or(card.link.as_ref().filter(|_| button.is(ButtonAction::Details)));
@@ -325,8 +332,20 @@ fn button(button: &Button, card: &Card, clicks: &ButtonFields, notice: Option<&C
     if ButtonAction::named(&button.id).is_none() {
         return html! {};
     }
-    let asks = button.wants_reason || button.wants_typed.is_some();
-    let confirms = button.is(ButtonAction::Cancel);
+    click_form(button, subject, digest, clicks, notice)
+}
+
+/// Draws the form that sends a click on a button of the card about `subject`.
+fn click_form(
+    button: &Button,
+    subject: SubjectId,
+    digest: &str,
+    clicks: &ButtonFields,
+    notice: Option<&Card>,
+) -> Markup {
+    let style = button_class(button);
+    let needs_input = button.wants_reason || button.wants_typed.is_some();
+    let needs_confirmation = button.is(ButtonAction::Cancel);
     let hint = button
         .is(ButtonAction::TakeOver)
         .then_some("Stops automatic fixes until somebody hands the incident back");
@@ -347,18 +366,18 @@ fn button(button: &Button, card: &Card, clicks: &ButtonFields, notice: Option<&C
             @if button.wants_reason {
                 label { span { "Reason, visible to everybody" } input name="reason" required maxlength="500" data-focus; }
             }
-            @if confirms { p { "Are you sure?" } }
+            @if needs_confirmation { p { "Are you sure?" } }
             div.buttons {
                 button class={ "button " (style) } title=[hint] name="button" value=(button.id) { (visible::line(&button.label)) }
                 // The button "Back" needs the script, so CSS hides it without the script.
-                @if asks || confirms { button.button.plain.scripted type="button" data-back { "Back" } }
+                @if needs_input || needs_confirmation { button.button.plain.scripted type="button" data-back { "Back" } }
             }
         }
     };
     let is_offered_again =
         notice.is_some_and(|notice| notice.buttons.iter().any(|again| again.id == button.id));
     html! {
-        @if asks || confirms {
+        @if needs_input || needs_confirmation {
             details.ask data-keep=(button.id) open[is_offered_again] {
                 summary class={ "button " (style) } data-open=(button.id) { (visible::line(&button.label)) "…" }
                 (form)

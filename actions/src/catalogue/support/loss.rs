@@ -1,6 +1,6 @@
 //! Finds what Kubernetes destroys because of a change, although no step of the plan deletes it.
 
-use super::workload::pods;
+use crate::catalogue::workload::pods;
 use crate::json::{any_text, items};
 use ledger::{BlastRadius, ObjectRef};
 use serde_json::Value;

@@ -1,10 +1,10 @@
 //! Reads what an `hpa propose` request changes, and the data for the picture on its card.
 
-use super::action::{PlanContext, PlanError};
-use super::hpa::wish;
-use super::workload::LiveTarget;
 use crate::autoscaler;
 use crate::autoscaler::{Floors, LoadForecast};
+use crate::catalogue::action::{PlanContext, PlanError};
+use crate::catalogue::hpa::wish;
+use crate::catalogue::workload::LiveTarget;
 use crate::cluster::Cluster;
 use crate::query::Plot;
 use jiff::Timestamp;

@@ -2,7 +2,7 @@
 //! Runbooks are never freed, because commands, rules and policies keep `'static` references.
 //! [`crate::runbook::Runbook::load`] explains how much memory runbooks need.
 
-use super::Action;
+use crate::catalogue::Action;
 use arc_swap::ArcSwap;
 use std::sync::{Arc, LazyLock};
 
@@ -26,6 +26,6 @@ pub fn generation() -> u64 {
     LOADED.load().generation
 }
 
-pub(super) fn runbooks() -> Arc<[&'static dyn Action]> {
+pub(in crate::catalogue) fn runbooks() -> Arc<[&'static dyn Action]> {
     LOADED.load().runbooks.clone()
 }

@@ -1,11 +1,11 @@
 //! After `hpa propose`, compares the load with the forecast and with the capacity of the pods.
 
-use super::action::PlanError;
-use super::hpa::wish;
 use super::proposed;
-use super::workload::LiveTarget;
 use crate::autoscaler;
 use crate::autoscaler::{FLOORS, Floors, LoadForecast, ready_after};
+use crate::catalogue::action::PlanError;
+use crate::catalogue::hpa::wish;
+use crate::catalogue::workload::LiveTarget;
 use crate::cluster::{Cluster, ClusterError};
 use crate::json::has_condition;
 use crate::metric::Range;

@@ -1,7 +1,7 @@
 //! Reads the objects of a multi-object target: `node/n1,n2`, `node/pool=gpu`.
 
-use super::PlanError;
-use super::definition::is_selector;
+use crate::catalogue::PlanError;
+use crate::catalogue::definition::is_selector;
 use crate::cluster::Cluster;
 use crate::objects::text;
 use crate::query::selector;
