@@ -140,7 +140,7 @@ pub fn access_of(command: &QueryLine) -> Access {
 /// Returns the permissions to read a typed command and its planning errors. A command without a
 /// target can mention any object, so its readers need access to everything.
 pub fn guard(app: &App, room: &RoomId, text: &str) -> Guard {
-    let clusters = (app.clusters.names(), Vec::new());
+    let clusters = VisibleClusters { listed: app.clusters.names(), unlisted: Vec::new() };
     match parse(grammar::bare(text), &context(app, Some(room), &clusters)) {
         Ok(ParsedCommand::Query(command)) => access_of(&command).into(),
         Ok(ParsedCommand::Ask(command)) => no_plan(command.action, &command.target).into(),

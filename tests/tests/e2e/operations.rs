@@ -54,7 +54,7 @@ async fn kubectl_makes_a_request_and_waits_for_its_end() {
     kubectl("apply --server-side -f -", &manifest.stdout).await.expect("the kind and its webhook");
     // `kubectl wait` fails at once while a new definition has no conditions yet.
     let established = "wait --for=condition=Established crd/operations.petrel.dev";
-    tests::wait::until("the kind", || async { kubectl(established, b"").await.ok() }).await;
+    wait::until("the kind", || async { kubectl(established, b"").await.ok() }).await;
     env.start().await.expect("a replica");
     env.cluster.deployment("checkout", 1).await.expect("a deployment");
 
