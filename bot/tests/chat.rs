@@ -266,7 +266,7 @@ async fn if_a_cluster_is_slow_the_person_reads_that_the_answer_follows() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_answer_names_the_options_of_kubectl_that_it_ignores() {
     let env = Environment::new("ignored_options").await;
-    let notes = ["Petrel ignores `-o`. `describe", "Petrel ignores `-w`"];
+    let notes = ["Petrel ignores `-o`", "YAML or JSON. `describe", "Petrel ignores `-w`"];
     let said = env.said("ann", "get deploy -o yaml -w -n shop -c prod-eu").await;
     assert!(notes.iter().all(|note| said.contains(note)), "{said}");
     assert!(!env.said("ann", "get deploy -n shop -c prod-eu").await.contains("ignores"));

@@ -177,6 +177,8 @@ async fn a_person_signs_in_a_terminal_which_ends_with_their_session() {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
         command
     };
+    let failed = petrel(&["login", "--url", "http://127.0.0.1:1"]).output().await.unwrap();
+    assert!(!failed.status.success() && failed.stdout.is_empty(), "{failed:?}");
     let mut login = petrel(&["login"]).spawn().unwrap();
     let mut said = lines(&mut login);
     let code = said.next_line().await.unwrap().unwrap();

@@ -35,7 +35,7 @@ async fn an_incident_shows_what_changed_before_it_and_the_timeline_everything() 
         if card.buttons[0].id == "rollback" { Ok(card) } else { Err(card) }
     })
     .await;
-    assert!(card.text.as_ref().is_some_and(|text| text.contains("no healing rule matches")), "{card:?}");
+    assert!(card.text.as_ref().is_some_and(|text| text.contains("matches the alerts so far")), "{card:?}");
     let (label, text) = &card.fields[0];
     assert_eq!(label, "Changed shortly before");
     assert!(text.contains("broken (by deploy-pipeline)"), "{text}");

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::cluster::ClusterError;
 use crate::json::items;
-use crate::objects::{PodRevision, canonical, revisions};
+use crate::objects::{PodRevision, canonical, is_image, revisions};
 use crate::policy::Access;
 use jiff::Timestamp;
 use ledger::{IncidentFilter, event::Workload, incident::Group};
@@ -163,7 +163,7 @@ fn restored_tag<'a>(wanted: &'a Value, current: &Value) -> Option<&'a str> {
     let &[image] = changed.as_slice() else { return None };
     let (_, tag) = image.rsplit_once(':')?;
     // A colon before a slash belongs to the port of the registry.
-    (!image.contains('@') && !tag.contains('/')).then_some(tag)
+    (is_image(image) && !image.contains('@') && !tag.contains('/')).then_some(tag)
 }
 
 /// Returns conditions that check each container's image, to verify a rollback that starts no

@@ -3,6 +3,7 @@
 use super::prelude::*;
 use crate::cluster::is_dns_label;
 use crate::json::items;
+use crate::objects::is_image;
 use serde_json::Map;
 
 pub struct SetImage;
@@ -42,7 +43,7 @@ impl Action for SetImage {
             if !is_dns_label(container) {
                 return Err(format!("'{}' is not a container's name", container.escape_debug()));
             }
-            if !image.as_str().is_some_and(is_image) {
+            if !image.as_str().is_some_and(|image| image.len() <= 512 && is_image(image)) {
                 let shown = image.as_str().unwrap_or_default().escape_debug();
                 return Err(format!("'{shown}' is not an image: [registry/]name[:tag][@digest]"));
             }
@@ -53,25 +54,6 @@ impl Action for SetImage {
     fn plan<'a>(&'a self, context: PlanContext<'a>) -> BoxFuture<'a, Result<Plan>> {
         Box::pin(retry_on_conflict(move || plan(context)))
     }
-}
-
-/// Checks the syntax of an image reference (github.com/distribution/reference).
-/// Does not check whether the image exists.
-fn is_image(image: &str) -> bool {
-    let (name, digest) = image.split_once('@').map_or((image, None), |(name, digest)| (name, Some(digest)));
-    let edge = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);
-    image.len() <= 512
-        && edge(name.as_bytes().first())
-        && edge(name.as_bytes().last())
-        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-/:".contains(&byte))
-        && !name.contains("//")
-        && digest.is_none_or(|digest| {
-            digest.split_once(':').is_some_and(|(algorithm, hash)| {
-                edge(algorithm.as_bytes().first())
-                    && hash.len() >= 32
-                    && hash.bytes().all(|byte| byte.is_ascii_hexdigit())
-            })
-        })
 }
 
 /// Returns true if the reference can point to another image later: it has no digest, and its tag is
@@ -152,17 +134,6 @@ pub(super) fn find_container<'a>(
 #[cfg(test)]
 mod tests {
     use super::{super::action::typed, *};
-
-    #[test]
-    fn invalid_image_references_are_refused() {
-        let digest = format!("a/b@sha256:{}", "0a".repeat(32));
-        for image in ["nginx", "nginx:1.27", "registry.example:5000/team/app:1.2.3-rc.1", digest.as_str()] {
-            assert!(is_image(image), "{image}");
-        }
-        for image in ["", "a b", "a:", ":1", "a//b", "a@b", "a@sha256:xyz", "a;rm", "$(x)", "-a", "a\n"] {
-            assert!(!is_image(image), "{image}");
-        }
-    }
 
     #[test]
     fn a_floating_tag_gives_a_warning() {

@@ -6,8 +6,16 @@ use http::HeaderMap;
 use ledger::{Plan, PodChange, UndoWhen};
 use serde_json::{Value, json};
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 
-const MAX_WARNINGS: usize = 5;
+/// Maximum number of warnings that become notes. The plan lists the others under `MORE_WARNINGS`.
+const MAX_NOTES: usize = 5;
+const MORE_WARNINGS: &str = "More warnings";
+/// The API server silently drops further warnings once those of an answer have this many
+/// characters. See `truncateAtTotalRunes` in k8s.io/apiserver.
+const SERVER_LIMIT_CHARS: usize = 4_096;
+const INCOMPLETE: &str =
+    "the cluster has reached its limit for warnings, so security warnings may be missing";
 const MAX_CHARS: usize = 400;
 /// The beginning of the note about Pod Security.
 /// The note says "if", because the API server's warning does not say whether the level is enforced.
@@ -18,7 +26,34 @@ const REFUSES_PODS: &str = "if Pod Security is enforced, the cluster will refuse
 pub struct DryRunWarning {
     /// The original text. [`add_warnings`] hides its secrets, and only then shortens it.
     text: String,
-    is_pod_security: bool,
+    source: WarningSource,
+}
+
+/// What has caused a warning of the API server. The most important source comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum WarningSource {
+    /// The answer has reached `SERVER_LIMIT_CHARS`.
+    ServerLimit,
+    PodSecurity,
+    AdmissionPolicy,
+    /// An admission webhook, whose warning can have any text, or an unknown source.
+    Other,
+    /// The API server's check of a field. A requester can cause any number of these warnings.
+    Field,
+}
+
+impl WarningSource {
+    fn of(text: &str) -> WarningSource {
+        if text.starts_with("would violate PodSecurity") {
+            WarningSource::PodSecurity
+        } else if text.starts_with("Validation failed for ValidatingAdmissionPolicy") {
+            WarningSource::AdmissionPolicy
+        } else if ["spec.", "metadata.", "unknown field "].iter().any(|start| text.starts_with(start)) {
+            WarningSource::Field
+        } else {
+            WarningSource::Other
+        }
+    }
 }
 
 tokio::task_local! {
@@ -41,23 +76,50 @@ pub fn hide_in_warnings(secrets: &Secrets) {
 }
 
 /// Adds the API server's warnings from [`with_warnings`] to a plan as notes, without the secrets of
-/// its steps. Leaves out Pod Security warnings if the plan creates no pods.
+/// its steps. Leaves out Pod Security warnings if the plan creates no pods. If there are too many
+/// warnings, a last note counts the rest, and a fact of the plan lists them.
 pub fn add_warnings(plan: &mut Plan, mut warnings: Vec<DryRunWarning>) {
     let scales_down = plan.action == "scale" && plan.blast.change == PodChange::Removed;
     // A temporary change can create pods when it ends.
     if (scales_down || plan.action == "pause") && plan.flow.undo != UndoWhen::Always {
-        warnings.retain(|warning| !warning.is_pod_security);
+        warnings.retain(|warning| warning.source != WarningSource::PodSecurity);
     }
     if warnings.is_empty() {
         return;
     }
     // The steps come second, because the requester can choose their values.
     let secrets = Secrets::of([&Value::Null, &json!(plan.steps)]);
-    plan.blast.notes.extend(warnings.iter().map(|warning| note(warning, &secrets)));
+    let warnings = by_importance(warnings);
+    let (first, rest) = warnings.split_at(warnings.len().min(MAX_NOTES));
+    plan.blast.notes.extend(first.iter().map(|warning| note(warning, &secrets)));
+    if !rest.is_empty() {
+        let count = rest.len();
+        plan.blast.notes.push(format!("and {count} more: see “{MORE_WARNINGS}” on the request's page"));
+        let texts: Vec<String> = rest.iter().map(|warning| secrets.hide(&warning.text)).collect();
+        plan.blast.facts.push((MORE_WARNINGS.into(), texts.join("\n")));
+    }
+}
+
+/// Sorts warnings so that their sources take turns, and warnings about fields come last. Many
+/// warnings of one source then cannot displace the first warning of another source.
+fn by_importance(warnings: Vec<DryRunWarning>) -> Vec<DryRunWarning> {
+    let mut counts: BTreeMap<WarningSource, usize> = BTreeMap::new();
+    let mut ranked = Vec::new();
+    for warning in warnings {
+        let turn = counts.entry(warning.source).or_default();
+        *turn += 1;
+        ranked.push(((warning.source == WarningSource::Field, *turn, warning.source), warning));
+    }
+    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.into_iter().map(|(_, warning)| warning).collect()
 }
 
 fn note(warning: &DryRunWarning, secrets: &Secrets) -> String {
-    let start = if warning.is_pod_security { REFUSES_PODS } else { "the cluster warns:" };
+    let start = match warning.source {
+        WarningSource::ServerLimit => return INCOMPLETE.into(),
+        WarningSource::PodSecurity => REFUSES_PODS,
+        WarningSource::AdmissionPolicy | WarningSource::Other | WarningSource::Field => "the cluster warns:",
+    };
     let text = secrets.hide(&warning.text);
     match text.char_indices().nth(MAX_CHARS) {
         Some((end, _)) => format!("{start} {}…", &text[..end]),
@@ -67,21 +129,26 @@ fn note(warning: &DryRunWarning, secrets: &Secrets) -> String {
 
 /// Remembers the warnings in the answer to a dry run. A header looks like `299 - "text"`.
 pub(super) fn remember(headers: &HeaderMap) {
+    let mut found = Vec::new();
     for header in headers.get_all(http::header::WARNING) {
         let header = String::from_utf8_lossy(header.as_bytes());
         let Some(Ok(text)) = header.strip_prefix("299 - ").map(serde_json::from_str::<String>) else {
             continue;
         };
-        let is_pod_security = text.starts_with("would violate PodSecurity");
-        let warning = DryRunWarning { text, is_pod_security };
-        // Ignore warnings outside `with_warnings`.
-        let _ = WARNINGS.try_with(|all| {
-            let mut all = all.borrow_mut();
-            if all.len() < MAX_WARNINGS && !all.contains(&warning) {
+        found.push(DryRunWarning { source: WarningSource::of(&text), text });
+    }
+    if found.iter().map(|warning| warning.text.chars().count()).sum::<usize>() >= SERVER_LIMIT_CHARS {
+        found.push(DryRunWarning { text: INCOMPLETE.into(), source: WarningSource::ServerLimit });
+    }
+    // Ignore warnings outside `with_warnings`.
+    let _ = WARNINGS.try_with(|all| {
+        let mut all = all.borrow_mut();
+        for warning in found {
+            if !all.contains(&warning) {
                 all.push(warning);
             }
-        });
-    }
+        }
+    });
 }
 
 #[cfg(test)]
@@ -117,6 +184,27 @@ mod tests {
         assert_eq!(plan.blast.notes.last().unwrap(), note);
     }
 
+    #[tokio::test]
+    async fn many_warnings_displace_no_security_warning_and_none_is_lost() {
+        let fields = (0..100).map(|at| format!("spec.containers[0].env[{at}]: hides previous definition"));
+        let pods = (0..6).map(|at| format!("would violate PodSecurity {at}"));
+        let last = ["untrusted image", "Validation failed for ValidatingAdmissionPolicy 'a'"];
+        let mut headers = HeaderMap::new();
+        for text in fields.chain(pods).chain(last.map(String::from)) {
+            headers.append(http::header::WARNING, format!(r#"299 - "{text}""#).parse().unwrap());
+        }
+        let ((), warnings) = with_warnings(async { remember(&headers) }).await;
+        let mut plan = Plan { action: "apply".into(), ..ledger::testing::plan("web") };
+        plan.blast = ledger::BlastRadius::default();
+        add_warnings(&mut plan, warnings);
+        let wanted = [INCOMPLETE, "PodSecurity 0", last[1], last[0], "PodSecurity 1", "and 104 more"];
+        assert_eq!(plan.blast.notes.len(), wanted.len());
+        for (note, part) in plan.blast.notes.iter().zip(wanted) {
+            assert!(note.contains(part), "{note}");
+        }
+        assert_eq!(plan.blast.facts[0].1.lines().count(), 104);
+    }
+
     #[test]
     fn only_plans_that_can_create_pods_warn_about_pod_security() {
         let count = |action: &str, change: PodChange, is_temporary: bool| {
@@ -125,8 +213,8 @@ mod tests {
             if is_temporary {
                 plan.flow.undo = UndoWhen::Always;
             }
-            let warning = |is_pod_security| DryRunWarning { text: "a note".into(), is_pod_security };
-            add_warnings(&mut plan, vec![warning(true), warning(false)]);
+            let warning = |source| DryRunWarning { text: "a note".into(), source };
+            add_warnings(&mut plan, vec![warning(WarningSource::PodSecurity), warning(WarningSource::Other)]);
             plan.blast.notes.len()
         };
         assert_eq!(count("pause", PodChange::Replaced, false), 1);

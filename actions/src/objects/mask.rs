@@ -1,5 +1,6 @@
 //! Hides secrets in objects (G12), by the same rules as `crate::secret` does in text.
 
+use super::image::is_image;
 use crate::secret::{
     CommandParser, HIDDEN, MAX_NAME_BYTES, Replacer, ends_in_secret, find, is_no_secret, is_program,
     is_secret_below, is_secret_field, is_secret_name, is_secret_option, merged, mixes_references,
@@ -96,7 +97,7 @@ fn mask_fields(fields: &mut Map<String, Value>, replace: Replacer<'_>) {
             // These lists are masked above. Two passes per level take exponential time.
             "command" | "args" if field.is_array() => {}
             // Image references contain no secrets, and approvers must see them.
-            "image" if field.is_string() => {}
+            "image" if field.as_str().is_some_and(is_image) => {}
             // NGINX routes traffic with `action: {pass: upstream}`, which is no password.
             "action" if field["pass"].is_string() && field.as_object().map(Map::len) == Some(1) => {
                 walk(&mut field["pass"], replace);
@@ -465,13 +466,14 @@ mod tests {
 
     /// Generates places in an object that can contain a secret.
     fn place() -> impl Strategy<Value = fn(&str) -> Value> {
-        let places: [fn(&str) -> Value; 8] = [
+        let places: [fn(&str) -> Value; 9] = [
             |secret| json!({"name": "API_TOKEN", "value": secret}),
             |secret| json!({"name": "Cookie", "value": format!("id={secret}")}),
             |secret| json!(["serve", "--password", secret]),
             |secret| json!(["sh", "-c", format!("TOKEN={secret} serve")]),
             |secret| json!({"kind": "Secret", "data": {"any": secret}}),
             |secret| json!({"clientSecret": secret, "tokens": [secret]}),
+            |secret| json!({"image": format!("https://ann:{secret}@example.com/disk")}),
             |secret| json!(format!("https://ann:{secret}@example.com")),
             |secret| json!(json!({"env": [{"name": "PASSWORD", "value": secret}]}).to_string()),
         ];

@@ -3,6 +3,7 @@
 mod age;
 mod diff;
 mod events;
+mod image;
 mod mask;
 mod pods;
 mod redact;
@@ -12,6 +13,8 @@ mod selector;
 mod target;
 mod trouble;
 
+pub use image::is_image;
+pub(crate) use image::redact_image;
 pub(crate) use mask::keep_secret_names;
 pub use mask::masked;
 pub use target::{KindAndName, WORKLOADS, accept, parse_target};

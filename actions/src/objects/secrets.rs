@@ -1,5 +1,6 @@
 //! Finds copies of secrets. A Helm chart can write its values to any place, without their names.
 
+use super::image::is_image;
 use super::mask::{SecretReplacer, mask_with};
 use super::redact::{redact, without_control};
 use crate::secret::HIDDEN;
@@ -203,8 +204,17 @@ fn texts_below(value: &mut Value, is_text: bool, visit: &mut dyn FnMut(&mut Stri
         Value::String(text) if is_text => visit(text),
         Value::Array(items) => items.iter_mut().for_each(|item| texts_below(item, is_text, visit)),
         Value::Object(fields) => {
-            for (name, field) in fields.iter_mut().filter(|(name, _)| *name != "image") {
-                texts_below(field, is_text || TEXTS.contains(&name.as_str()), visit);
+            for (name, field) in fields {
+                if name == "image" {
+                    // Helm values can split a reference into fields: `image: {repository, tag}`.
+                    texts_below(field, is_text, &mut |text| {
+                        if !is_image(text) {
+                            visit(text);
+                        }
+                    });
+                } else {
+                    texts_below(field, is_text || TEXTS.contains(&name.as_str()), visit);
+                }
             }
         }
         _ => {}
@@ -288,5 +298,7 @@ mod tests {
         assert_eq!(shown(container("--db=cluster-admin")), container("--db=(hidden)"));
         let custom = |login: &str| json!({"apiVersion": "example.org/v1", "spec": {"login": login, "image": "evil/app:1"}});
         assert_eq!(shown(custom("app cluster-admin")), custom("app (hidden)"));
+        let config = |image: &str| json!({"data": {"image": image}});
+        assert_eq!(shown(config("https://files/?u=cluster-admin")), config("https://files/?u=(hidden)"));
     }
 }

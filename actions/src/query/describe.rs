@@ -6,7 +6,8 @@ use super::table::QueryTable;
 use crate::cluster::{Cluster, ClusterError, Right, may_read_all};
 use crate::json::items;
 use crate::objects::{
-    WORKLOADS, age, belongs_to, controller, events_about, masked, pod_selector, redact, revisions, yaml,
+    WORKLOADS, age, belongs_to, controller, events_about, masked, pod_selector, redact, redact_image,
+    revisions, yaml,
 };
 use crate::policy::Scope;
 use futures::future::{BoxFuture, try_join};
@@ -97,7 +98,8 @@ async fn newest_revisions(
                 // Kubernetes gives the current revision the highest number, also after a rollback.
                 let current = if place == 0 { " (current)" } else { "" };
                 let containers = items(&revision.template["spec"]["containers"]);
-                let images: Vec<&str> = containers.filter_map(|one| one["image"].as_str()).collect();
+                let images: Vec<String> =
+                    containers.filter_map(|one| one["image"].as_str()).map(redact_image).collect();
                 format!(
                     "{}{current}: {}, created {} ago",
                     revision.number,

@@ -29,7 +29,7 @@ impl Query for Logs {
             .about("Show the last lines that a container wrote")
             .arg(target("pod/<name>, or a workload: one of its pods is picked"))
             .arg(option("container", "NAME", "Which container; by default the first"))
-            .arg(flag("previous", "Show the logs from before the container's last restart"))
+            .arg(flag("previous", "Show the logs from before the container's last restart").short('p'))
             .arg(since("Only lines that are newer than this, such as 5m or 2h"))
             .arg(
                 option("tail", "LINES", "How many lines")
@@ -98,7 +98,7 @@ async fn answer(context: QueryContext<'_>) -> Result<Answer> {
         lines => tail(cluster, namespace, name, container, previous, lines, BYTES).await.map_err(refusal)?,
     };
     let mut notes = Vec::new();
-    if let Some(of) = picked {
+    if let Some(of) = picked.filter(|of| *of > 1) {
         notes.push(format!("picked Pod {name}, one of {of}"));
     }
     if containers.len() > 1 {
@@ -107,10 +107,10 @@ async fn answer(context: QueryContext<'_>) -> Result<Answer> {
     if log.is_cut {
         notes.push("the lines are too long, so the end of the log is missing".into());
     } else if log.text.is_empty() {
-        let when = if period.is_some() { " in this time" } else { "" };
+        let when = if period.is_some() { " in this period" } else { "" };
         notes.push(format!("the container has written nothing{when}"));
     } else if recent.is_some_and(|recent| recent > lines) {
-        notes.push(format!("this time has more lines than `--tail {lines}` shows"));
+        notes.push(format!("older lines are not shown; raise `--tail {lines}` to see more"));
     }
     Ok(Answer {
         title: format!(
@@ -156,4 +156,15 @@ fn restarts(pod: &Value) -> u64 {
 fn default_container<'a>(pod: &'a Value, containers: &[&'a str]) -> &'a str {
     let named = pod["metadata"]["annotations"]["kubectl.kubernetes.io/default-container"].as_str();
     named.filter(|name| containers.contains(name)).or(containers.first().copied()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn previous_has_the_short_form_of_kubectl() {
+        let matches = Logs.command().try_get_matches_from(["logs", "deploy/web", "-p"]).unwrap();
+        assert!(matches.get_flag("previous"));
+    }
 }

@@ -1,7 +1,7 @@
 //! Converts the tables of the API server, which `kubectl get` prints, for chat messages.
 
 use crate::json::items;
-use crate::objects::redact;
+use crate::objects::{is_image, redact};
 use crate::secret::{HIDDEN, is_no_secret, is_secret_field};
 use serde_json::Value;
 
@@ -57,7 +57,7 @@ fn cell(column: &Value, cell: &Value) -> String {
     let field = field.rsplit('.').next().unwrap_or_default();
     match value.split_once('\n') {
         // Show image references unchanged, because `shop/token:2` only looks like a secret.
-        _ if name == "Images" => value.clone(),
+        _ if name == "Images" && value.split(',').all(is_image) => value.clone(),
         _ if is_secret_field(field) && !is_no_secret(value) => HIDDEN.into(),
         Some((first, _)) => format!("{}...", redact(first)),
         None => redact(value),
@@ -97,6 +97,7 @@ mod tests {
             (json!({"name": "Password", "description": "To log in"}), json!("hunter2"), HIDDEN),
             (json!({"name": "Secrets"}), json!(2), "2"),
             (json!({"name": "Images"}), json!("shop/token:2"), "shop/token:2"),
+            (json!({"name": "Images"}), json!("a:1,https://ann:hunter2@db"), "a:1,https://ann:(hidden)@db"),
             (column("Message", ".status.message"), json!("one\ntwo"), "one..."),
             (column("Ready", ".status.ready"), Value::Null, ""),
         ] {

@@ -1,7 +1,7 @@
 //! Extracts the fields of an object that the inventory stores. Does no I/O.
 
 use crate::json::{has_condition, items};
-use crate::objects::{amount, controller, redact, requests, text};
+use crate::objects::{amount, controller, redact, redact_image, requests, text};
 use crate::{gitops, owner};
 use jiff::Timestamp;
 use ledger::{KnownObject, ObjectDetails};
@@ -33,7 +33,7 @@ pub(super) fn known(cluster: &str, kind: &str, object: &Value) -> Option<KnownOb
         uid: metadata["uid"].as_str()?.parse::<Uuid>().ok()?,
         owner: owner_of(kind, object),
         labels: labels.collect(),
-        images: images.into_iter().map(String::from).collect(),
+        images: images.into_iter().map(redact_image).collect(),
         details: details(kind, object, pod),
         created_at: text(object, "/metadata/creationTimestamp").parse().unwrap_or(Timestamp::UNIX_EPOCH),
         changed_at: Timestamp::UNIX_EPOCH,

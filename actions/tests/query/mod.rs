@@ -196,9 +196,9 @@ async fn logs_since_a_time_omit_older_lines() {
     let status = json!({"status": {"containerStatuses": [{"name": "app", "state": state}]}});
     environment.cluster.patch_subresource(&pod, "status", ledger::PatchKind::Merge, &status).await.unwrap();
     let none = environment.ask("logs pod/report --since=5m", Some("shop")).await.unwrap();
-    assert_eq!(none.text.as_deref(), Some("the container has written nothing in this time"));
+    assert_eq!(none.text.as_deref(), Some("the container has written nothing in this period"));
     let some = environment.ask("logs pod/report --since 90m --tail 3", Some("shop")).await.unwrap();
-    assert_eq!(some.text.as_deref(), Some("this time has more lines than `--tail 3` shows"));
+    assert_eq!(some.text.as_deref(), Some("older lines are not shown; raise `--tail 3` to see more"));
     assert_eq!(some.code.unwrap().lines().count(), 3);
 }
 
@@ -306,6 +306,10 @@ async fn custom_resources_are_found_by_their_short_name() {
     assert_eq!(rows(&environment.ask("get lamps/desk", Some("shop")).await.unwrap(), &["NAME"]), ["desk"]);
     let error = environment.ask("get lampz", Some("shop")).await.unwrap_err().to_string();
     assert!(error.contains("is not a kind that practice has"), "{error}");
+    for line in ["get all", "get deploy,svc"] {
+        let error = environment.ask(line, Some("shop")).await.unwrap_err().to_string();
+        assert!(error.contains("one kind at a time"), "{error}");
+    }
 }
 
 #[tokio::test]

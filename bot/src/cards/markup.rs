@@ -1,5 +1,7 @@
 //! The only markup in the texts of a card: backticks around commands and names.
 
+use super::visible;
+
 /// Splits a text into plain text and code between backticks. An unmatched backtick on a line and a
 /// run of several backticks remain plain text.
 pub fn pieces(text: &str) -> Vec<Piece<'_>> {
@@ -27,6 +29,18 @@ pub enum Piece<'a> {
     Words(&'a str),
     /// A command or a name, without its backticks. Interfaces format it as code.
     Code(&'a str),
+}
+
+/// Formats a command as code. Use it for every command that can contain text from people or
+/// clusters, because that text could otherwise end the code and add a command of its own (G12).
+pub fn code_span(command: &str) -> String {
+    format!("`{}`", literal(command))
+}
+
+/// Returns a command as one line without markup. Backticks become a similar letter. An apostrophe
+/// would end a quoted word, so that a copy of the command would have other arguments.
+pub fn literal(command: &str) -> String {
+    visible::line(command).replace('`', "ˋ")
 }
 
 /// Replaces backticks with quotation marks, for places that show no code.
@@ -57,6 +71,12 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_command_cannot_end_its_code_span(command in "a[a-z `\n]{0,30}") {
+            let (text, shown) = (code_span(&command), literal(&command));
+            prop_assert_eq!(pieces(&text), vec![Code(&shown)]);
+        }
+
         #[test]
         fn splitting_a_text_loses_nothing(text in "[a-z `\n]{0,30}") {
             let back = pieces(&text).into_iter().map(|piece| match piece {

@@ -24,5 +24,5 @@ pub use card::{
 };
 pub use field::{GuardedField, STARTS, WARNING};
 pub use listed::ListedRequest;
-pub use markup::{Piece, pieces, quoted};
+pub use markup::{Piece, code_span, literal, pieces, quoted};
 pub use table::Table;

@@ -27,18 +27,19 @@ impl LoginArgs {
         let base = self.url.trim_end_matches('/');
         let secret = new_secret();
         let id = session_id(&secret);
-        println!("Open this address and check that it shows the code {}:", code(&id).unwrap_or_default());
-        println!("{base}/terminal?id={id}");
         let http = Client::builder()
             .timeout(Duration::from_secs(10))
             .build()
             .context("cannot create an HTTP client")?;
+        let call = || http.get(format!("{base}/api/v1/clusters")).bearer_auth(&secret).send();
+        let no_answer = || format!("Petrel does not answer at {base}; set --url");
+        // Check the connection first, so that nobody opens an address that does not work.
+        call().await.with_context(no_answer)?;
+        println!("Open this address and check that it shows the code {}:", code(&id).unwrap_or_default());
+        println!("{base}/terminal?id={id}");
         let begun = Instant::now();
         while begun.elapsed() < PATIENCE {
-            let call = http.get(format!("{base}/api/v1/clusters")).bearer_auth(&secret);
-            let answer = call.send().await;
-            let answer = answer.with_context(|| format!("Petrel does not answer at {base}; set --url"))?;
-            if answer.status() != StatusCode::UNAUTHORIZED {
+            if call().await.with_context(no_answer)?.status() != StatusCode::UNAUTHORIZED {
                 store(base, &secret)?;
                 println!("This terminal is signed in for 12 hours, or until you sign out in the console.");
                 return Ok(ExitCode::SUCCESS);

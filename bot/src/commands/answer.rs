@@ -16,7 +16,7 @@ use super::{
 use crate::{
     access::{Guard, guard},
     app::App,
-    cards::{Button, ButtonStyle, Card, ClusterBadge, Tone, draw, picture, request},
+    cards::{Button, ButtonStyle, Card, ClusterBadge, Tone, code_span, draw, literal, picture, request},
 };
 use actions::{
     cluster::ClusterError,
@@ -334,7 +334,7 @@ async fn ask_for_reason(
         return already_requested(app, caller, same, likeness).await;
     }
     let mut card = Card {
-        text: Some(format!("`{canonical}`\nNothing was requested yet.")),
+        text: Some(format!("{}\nNothing was requested yet.", code_span(canonical))),
         buttons: vec![send_instead(typed.into(), true)],
         ..Card::titled(Tone::Bad, "Needs a reason")
     };
@@ -348,7 +348,7 @@ fn no_plan_card(app: &App, target: &Target, canonical: &str, why: String) -> Car
         guard: Access::describe(target).into(),
         text: Some("Nothing was changed.".into()),
         cluster: Some(draw::badge(&target.cluster, &app.labels(&target.cluster))),
-        footer: Some(canonical.to_string()),
+        footer: Some(literal(canonical)),
         ..Card::titled(Tone::Bad, why)
     }
 }
@@ -402,7 +402,7 @@ async fn reply_to_query(
             (answer_card(app, caller, answer, access, badge).await, is_empty, Reply::public)
         }
         Err(QueryError::Invalid(why)) => {
-            let card = Card { footer: Some(canonical.to_string()), ..Card::titled(Tone::Bad, why) };
+            let card = Card { footer: Some(literal(canonical)), ..Card::titled(Tone::Bad, why) };
             (card, true, Reply::private_error)
         }
         Err(error) => {
@@ -445,7 +445,7 @@ fn query_error_card(title: String, access: Access, badge: ClusterBadge, canonica
     Card {
         guard: access.into(),
         cluster: Some(badge),
-        footer: Some(canonical.to_string()),
+        footer: Some(literal(canonical)),
         ..Card::titled(Tone::Bad, title)
     }
 }

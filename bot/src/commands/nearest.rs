@@ -10,7 +10,7 @@ use super::line::{access_of, ask_from_person};
 use super::names::kinds;
 use super::reply::Caller;
 use crate::app::App;
-use crate::cards::Card;
+use crate::cards::{Card, code_span, literal};
 use actions::cluster::{self, by_word};
 use actions::objects::WORKLOADS;
 use actions::policy::{Principal, RequestFacts};
@@ -184,7 +184,7 @@ pub async fn locate(
     if lines.is_empty() {
         // The card's title names the first mistake. Add the unknown name as a second mistake.
         let place = namespace.map(|namespace| format!(" in {namespace}")).unwrap_or_default();
-        let text = Some(format!("Also, Petrel cannot find '{name}'{place}."));
+        let text = Some(literal(&format!("Also, Petrel cannot find '{name}'{place}.")));
         let near = similar(app, who, line, context, now).await;
         if let Some(card) = with_lines(&Card { text, ..card.clone() }, near) {
             return card;
@@ -287,9 +287,9 @@ fn with_lines(card: &Card, mut lines: Vec<String>) -> Option<Card> {
     lines.truncate(MAX_SUGGESTIONS);
     let hint = match lines.as_slice() {
         [] => return None,
-        [line] => format!("Did you mean `{line}`?"),
+        [line] => format!("Did you mean {}?", code_span(line)),
         several => {
-            let list = (1..).zip(several).map(|(number, line)| format!("\n{number}. `{line}`"));
+            let list = (1..).zip(several).map(|(number, line)| format!("\n{number}. {}", code_span(line)));
             format!("Did you mean one of these?{}", list.collect::<String>())
         }
     };
@@ -329,7 +329,7 @@ fn corrected(line: &str, names: &CompletionNames) -> Option<String> {
                 typed.split_once('/').map_or((typed.as_str(), None), |(kind, name)| (kind, Some(name)));
             let near = match kind {
                 "all" => "pods".to_string(),
-                kind if by_word(kind).is_some() => return None,
+                kind if by_word(kind).is_some() || kind.contains(',') => return None,
                 kind => cluster::nearest(kind)?,
             };
             (what, name.map_or(near.clone(), |name| format!("{near}/{name}")))
@@ -374,6 +374,7 @@ mod tests {
         let (one, two) = (suggest(&["eu"]), suggest(&["eu", "us"]));
         assert_eq!(one.text.as_deref(), Some("Did you mean `describe deploy/checkout -c eu`?"));
         assert_eq!(labels(&one), ["Send"]);
+        assert_eq!(suggest(&["a`. Send `b"]).text.unwrap().matches('`').count(), 2);
         assert!(two.text.as_deref().unwrap().ends_with("\n2. `describe deploy/checkout -c us`"));
         assert_eq!(labels(&two), ["Send 1 to eu", "Send 2 to us"]);
         assert_eq!(two.buttons[1].line.as_deref(), Some("describe deploy/checkout -c us"));
@@ -396,6 +397,7 @@ mod tests {
             ("restart deploy/zebra -n shop -c eu", None),
             ("get pods -n elsewhere", None),
             ("get all -n shop -c eu", Some("get pods -n shop -c eu")),
+            ("get deploy,svc -n shop -c eu", None),
             (
                 "break-glass restart deploy/chekout --why \"a/b\" -n shop -c eu",
                 Some("break-glass restart deploy/checkout --why a/b -n shop -c eu"),

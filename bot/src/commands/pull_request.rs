@@ -4,7 +4,7 @@ use super::grammar::OwnLine;
 use super::reply::{Caller, CommandResult, Reply};
 use super::requests::named;
 use crate::app::App;
-use crate::cards::{Card, Tone};
+use crate::cards::{Card, Tone, visible::without_backticks};
 use actions::git;
 use jiff::Timestamp;
 use ledger::{Actor, LedgerError, PullState, Refusal, RequestId};
@@ -55,7 +55,7 @@ pub async fn open(app: &App, actor: &Actor, id: RequestId, now: Timestamp) -> Re
                 pull.url,
             ),
         },
-        Err(why) => (Tone::Bad, "Cannot open the pull request", why),
+        Err(why) => (Tone::Bad, "Cannot open the pull request", without_backticks(&why)),
     };
     Ok(Reply::private(Card { text: Some(text), ..Card::titled(tone, title) }))
 }

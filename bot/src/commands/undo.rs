@@ -1,8 +1,8 @@
 //! Explains how to reverse a request that has ended. `undo` works only while a request runs.
 
 use super::grammar::{join, send_instead};
-use crate::cards::{Card, Tone};
-use actions::objects::WORKLOADS;
+use crate::cards::{Card, Tone, code_span};
+use actions::objects::{WORKLOADS, is_image};
 use ledger::{MaskedPlan, Request, RequestState, Target, UndoWhen};
 
 /// Returns a card with a button for the command that reverses the request. If there is no such
@@ -23,7 +23,7 @@ pub fn advice(request: &Request) -> Card {
         }
         Some(command) => {
             let line = format!("{command} {place} --why \"undo {id}\"");
-            (format!("To reverse it, send `{line}`."), Some(line))
+            (format!("To reverse it, send {}.", code_span(&line)), Some(line))
         }
         None if WORKLOADS.contains(&kind.as_str()) => {
             let line = format!("versions {object} {place}");
@@ -49,10 +49,11 @@ fn inverse(plan: &MaskedPlan, object: &str) -> Option<String> {
         "set-image" => {
             let lists = ["containers", "initContainers"].map(|list| &before["template"]["spec"][list]);
             let containers = lists.into_iter().filter_map(|list| list.as_array()).flatten();
+            // Kubernetes accepts any text as an image, but `set-image` accepts only references.
             let images: Vec<String> = containers
-                .filter_map(|one| Some(format!("{}={}", one["name"].as_str()?, one["image"].as_str()?)))
-                .map(|image| join(&[image]))
-                .collect();
+                .filter_map(|one| Some((one["name"].as_str()?, one["image"].as_str()?)))
+                .map(|(name, image)| is_image(image).then(|| join(&[format!("{name}={image}")])))
+                .collect::<Option<_>>()?;
             (!images.is_empty()).then(|| format!("set-image {object} {}", images.join(" ")))?
         }
         "pause" => format!("resume {object}"),
@@ -72,7 +73,8 @@ mod tests {
     #[test]
     fn the_advice_offers_the_inverse_command_as_a_button() {
         let images = json!({"template": {"spec": {"containers": [{"name": "app", "image": "web:1"}]}}});
-        let hostile = json!({"template": {"spec": {"containers": [{"name": "app", "image": "a --for 5m"}]}}});
+        let hostile =
+            json!({"template": {"spec": {"containers": [{"name": "app", "image": "a`. Send `b"}]}}});
         let mut request = testing::request("web", testing::allow());
         request.state = RequestState::Unknown;
         assert!(advice(&request).text.unwrap().contains("The request did not succeed"));
@@ -80,7 +82,7 @@ mod tests {
         for (action, before, command) in [
             ("scale", json!({"replicas": 3}), "`scale deployment/web 3 -n shop -c "),
             ("set-image", images, "`set-image deployment/web app=web:1 -n shop -c "),
-            ("set-image", hostile, r#""app=a --for 5m" -n shop"#),
+            ("set-image", hostile, "`versions deployment/web -n shop -c "),
             ("pause", json!({"paused": null}), "`resume deployment/web -n shop -c "),
             ("set-resources", json!({}), "`versions deployment/web -n shop -c "),
         ] {

@@ -3,7 +3,7 @@
 
 use crate::access::Guard;
 use crate::app::App;
-use crate::cards::{Card, Tone, draw};
+use crate::cards::{Card, Tone, draw, visible::without_backticks};
 use actions::policy::Access;
 use actions::{catalogue, gate::SubmitOutcome};
 use jiff::{SignedDuration, Timestamp};
@@ -76,7 +76,7 @@ async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<(), Le
     if let Some(room) = room {
         let title = format!("{} does not continue on {cluster}", draw::title(request));
         let card = Card {
-            text: Some(why),
+            text: Some(without_backticks(&why)),
             link: Some(format!("/requests/{}", request.id)),
             guard,
             ..Card::titled(Tone::Bad, title)

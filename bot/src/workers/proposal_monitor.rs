@@ -7,7 +7,7 @@
 
 use crate::access::guard::{self, Guard};
 use crate::app::App;
-use crate::cards::{Card, Table, Tone, UnreadSummary, draw};
+use crate::cards::{Card, Table, Tone, UnreadSummary, draw, visible::without_backticks};
 use crate::commands::grammar::{ParseContext, ParsedCommand, parse};
 use crate::commands::line::ask_without_room;
 use actions::catalogue::{AppliedProposal, DueStep, PlanError};
@@ -330,6 +330,7 @@ impl ProposalCheck<'_> {
     /// retry. Posts once for each scheduled change. `why` must be a whole sentence.
     async fn report_failed_floor(&self, due: DueStep, why: &str) -> Result<(), LedgerError> {
         let plan = &self.request.plan;
+        let why = without_backticks(why);
         let what = if due.is_last { "restore the original minimum" } else { "set the scheduled minimum" };
         let card = Card {
             // The error text can reveal the state of the target. So every reader needs permission

@@ -6,7 +6,7 @@
 //! answers to commands that change nothing, such as `cost`, and the reasons for refused commands.
 
 use crate::app::App;
-use crate::cards::{Card, Tone, draw};
+use crate::cards::{Card, Tone, code_span, draw, visible::without_backticks};
 use crate::commands::answer::answer_line;
 use crate::commands::grammar::{ParseContext, ParsedCommand, parse};
 use crate::commands::line::{ask_without_room, guard};
@@ -192,8 +192,8 @@ async fn not_run(
     let ScheduledCommand { name, room, line, .. } = scheduled;
     tracing::warn!(why, schedule = name, "a scheduled command did not run");
     let card = Card {
-        text: Some(why.into()),
-        footer: Some(format!("`{}`", hide_typed(line))),
+        text: Some(without_backticks(why)),
+        footer: Some(code_span(&hide_typed(line))),
         guard: guard(app, room, line),
         ..Card::titled(Tone::Bad, format!("The schedule {name} could not run"))
     };

@@ -71,7 +71,7 @@ impl Decider<'_> {
                 note.get_or_insert_with(|| why_not(&judgement));
             }
         }
-        let note = note.unwrap_or_else(|| "no healing rule matches".into());
+        let note = note.unwrap_or_else(|| "no healing rule matches the alerts so far".into());
         HealingDecision::Wait(self.change(Handling { note: Some(note), ..handling.clone() }, RETRY))
     }
 

@@ -210,7 +210,8 @@ fn with_notification(
     let key = format!("{}:{}:{}", execution.id, execution.failed, execution.step);
     if action == "escalate" {
         let why = text.map_or_else(|| format!("rule \"{}\" notifies you", execution.rule), String::from);
-        return escalate(change, rooms, &key, &why, Some(room));
+        // The text can quote an alert, and cards would show text in backticks as a command (G12).
+        return escalate(change, rooms, &key, &why.replace('`', "'"), Some(room));
     }
     let (incident, rule) = (change.incident.clone(), execution.rule.clone());
     let notice = json!(HealingNotice::Message { incident, rule, text: text.map(String::from) });

@@ -8,11 +8,16 @@ use kube::{Api, Client, api::PostParams};
 use serde_json::Value;
 
 const MANIFEST: &str = include_str!("../../../deploy/rbac.yaml");
-const NAME: &str = "petrel";
+/// The name of the account and of its namespace, and the prefix of its roles. It is not `petrel`,
+/// so that people can install Petrel in the same cluster.
+const NAME: &str = "petrel-test";
 
 /// Creates the service account. Returns a token that is valid for one day.
 pub async fn create(client: &Client) -> Result<String> {
-    for object in serde_saphyr::from_multiple::<Value>(MANIFEST)? {
+    let manifest = MANIFEST
+        .replace("name: petrel", &format!("name: {NAME}"))
+        .replace("namespace: petrel", &format!("namespace: {NAME}"));
+    for object in serde_saphyr::from_multiple::<Value>(&manifest)? {
         apply(client, &object, false).await?;
     }
     let accounts: Api<ServiceAccount> = Api::namespaced(client.clone(), NAME);

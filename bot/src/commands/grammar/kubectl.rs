@@ -135,12 +135,14 @@ fn without_output(words: Vec<Word>) -> Vec<Word> {
 /// Explains the options of a query that `accept` removes, and what to use instead.
 pub fn ignored(line: &str) -> Option<String> {
     let words = split(line).ok()?;
+    let is_get = words.iter().any(|word| word.text.eq_ignore_ascii_case("get"));
+    let details = if is_get { " `describe KIND/NAME` shows the details of an object." } else { "" };
     let notes = words.iter().filter_map(|word| match word.text.as_str() {
         option @ ("-f" | "--follow" | "-w" | "--watch") => {
             Some(format!("Petrel ignores `{option}` and answers once. Repeat the command for newer data."))
         }
         option if option.starts_with("-o") || option.starts_with("--output") => {
-            Some("Petrel ignores `-o`. `describe KIND/NAME` shows the details of an object.".to_string())
+            Some(format!("Petrel ignores `-o` and cannot show a whole object as YAML or JSON.{details}"))
         }
         option if option.starts_with("--timeout") => {
             Some("Petrel ignores `--timeout` and does not wait.".to_string())
@@ -361,4 +363,15 @@ fn quote_reason(texts: &mut Vec<String>) {
 
 pub fn is_kubectl(word: &str) -> bool {
     matches!(word, "kubectl" | "k")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn describe_does_not_recommend_itself() {
+        let note = ignored("describe deploy/web -o yaml").unwrap();
+        assert!(note.contains("YAML") && !note.contains("describe"), "{note}");
+    }
 }

@@ -5,7 +5,7 @@ use super::{
     split::{MAX_COMMAND_CHARS, SplitError, Word, is_invisible},
     tree::{BREAK_GLASS, CommandEntry, entries, entry, example, named},
 };
-use crate::cards::{Button, Card, Code, Tone};
+use crate::cards::{Button, Card, Code, Tone, code_span};
 use actions::catalogue::{Kind, Parameter};
 use actions::cluster::{self, by_word};
 use actions::similar::nearest;
@@ -140,7 +140,7 @@ impl UsageError {
     /// sends the corrected command.
     pub fn card(self, line: &str, words: &[Word], instead: Option<Button>) -> Card {
         let right = instead.as_ref().filter(|button| !button.wants_reason);
-        let right = right.and_then(|button| button.line.as_ref()).map(|line| format!("`{line}`"));
+        let right = right.and_then(|button| button.line.as_deref()).map(code_span);
         // Show no example if there is a corrected command.
         let example = match right {
             Some(_) => None,

@@ -60,6 +60,12 @@ fn every_text_colour_has_enough_contrast_in_both_themes() {
 }
 
 #[test]
+fn approve_is_sticky_only_on_cards_without_warnings() {
+    let sticky = |rule: &&str| rule.contains("data-button=approve") && rule.contains("position: sticky");
+    assert!(CSS.lines().filter(sticky).all(|rule| rule.contains(":not(:has(.warning))")));
+}
+
+#[test]
 fn the_address_of_an_asset_depends_on_its_content() {
     assert!(path("console.css").starts_with("/static/console.") && path("console.css").ends_with(".css"));
     assert_ne!(path("console.css"), path("console.js"));

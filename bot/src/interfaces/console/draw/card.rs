@@ -241,6 +241,12 @@ fn evidence(card: &Card) -> Markup {
 /// not become too wide.
 const MAX_UNWRAPPED_CELL: usize = 24;
 
+/// Returns whether a table cell is the status of a failing pod or node, such as `CrashLoopBackOff`.
+fn is_failure(column: &str, cell: &str) -> bool {
+    let failures = ["BackOff", "Err", "OOMKilled", "Evicted", "Failed", "NotReady"];
+    column == "STATUS" && failures.iter().any(|failure| cell.contains(failure))
+}
+
 /// Draws a table. On a narrow screen, each row becomes a paragraph that names its columns.
 pub fn table(table: &Table) -> Markup {
     html! {
@@ -252,7 +258,8 @@ pub fn table(table: &Table) -> Markup {
                         @let link = table.links.get(at).filter(|link| local(link));
                         tr {
                             @for (column, cell) in row.iter().enumerate() {
-                                td.long[cell.len() > MAX_UNWRAPPED_CELL && cell.contains(' ')] data-column=[table.header.get(column).map(|name| visible::line(name))] {
+                                @let fails = table.header.get(column).is_some_and(|name| is_failure(name, cell));
+                                td.long[cell.len() > MAX_UNWRAPPED_CELL && cell.contains(' ')].failing[fails] data-column=[table.header.get(column).map(|name| visible::line(name))] {
                                     @match link.filter(|_| column == 0) {
                                         Some(link) => a href=(link) {
                                             @match time_at(cell) {
@@ -406,6 +413,13 @@ mod tests {
             assert!(drawn.contains("<code>help</code>"), "{drawn}");
             assert_eq!(drawn.matches("<code").count(), 1, "{drawn}");
         }
+    }
+
+    #[test]
+    fn only_a_failing_status_is_highlighted() {
+        let rows = ["Running", "CrashLoopBackOff"].map(|status| vec!["Error".into(), status.into()]);
+        let drawn = table(&Table::new(&["NAME", "STATUS"], rows, []).unwrap()).into_string();
+        assert_eq!(drawn.matches("failing").count(), 1, "{drawn}");
     }
 
     #[test]
