@@ -89,7 +89,7 @@ impl Gate {
             // and the code is a secret.
             let line = hide_typed(&hide_link_codes(line));
             let body = json!({ "line": line, "place": room, "because": because });
-            self.ledger.refused_unknown_identity("ask.rejected", actor.as_str(), "", &body, now).await?;
+            self.ledger.refused_unknown_identity("ask.rejected", actor.as_str(), None, &body, now).await?;
         }
         Ok(who)
     }
@@ -120,7 +120,7 @@ impl Gate {
         now: Timestamp,
     ) -> Result<(), LedgerError> {
         if self.who(actor).await?.is_none() {
-            return self.ledger.refused_unknown_identity(kind, actor.as_str(), "", &body, now).await;
+            return self.ledger.refused_unknown_identity(kind, actor.as_str(), None, &body, now).await;
         }
         self.ledger.record(kind, actor.as_str(), request, &body, now).await?;
         Ok(())

@@ -7,6 +7,7 @@
 //! Chat interfaces, HTTP servers and SQL are in other crates.
 
 pub mod account;
+pub mod argument;
 mod autoscaler;
 pub mod catalogue;
 pub mod cluster;

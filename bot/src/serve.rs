@@ -83,7 +83,7 @@ pub async fn serve(config: Config) -> Result<()> {
     app.read_maintenance(Timestamp::now()).await.context("cannot read the announced maintenance")?;
 
     let tasks = TaskTracker::new();
-    start(&app, &tasks);
+    start_workers(&app, &tasks);
     for (external, listener) in app.config.external_metrics.iter().zip(listeners.external_metrics) {
         external_metrics::start(&app, external, listener, &tasks).context("cannot serve external metrics")?;
     }
@@ -222,7 +222,7 @@ async fn load_policy(config: &Config) -> Result<PolicyHandle> {
 }
 
 /// Starts the background workers, and the connections to chat platforms.
-pub fn start(app: &App, tasks: &TaskTracker) {
+pub fn start_workers(app: &App, tasks: &TaskTracker) {
     spawn_worker(app, tasks, listen_for_notifications);
     spawn_worker(app, tasks, inbox::work);
     spawn_worker(app, tasks, |app| {

@@ -64,7 +64,7 @@ impl Environment {
             folder = folder.path().display(),
         );
         let app = environment::app(ledger(name).await, &config, POLICY);
-        serve::start(&app, &TaskTracker::new());
+        serve::start_workers(&app, &TaskTracker::new());
         let key = checkpoint::signing_key(&folder.path().join("key")).unwrap();
         let base = served(serve::router(app.clone())).await;
         let callback = format!("{callback}/done");

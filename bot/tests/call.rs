@@ -280,7 +280,7 @@ async fn a_calendar_selects_the_approvers_and_cards_name_them() {
     env.answer("bob", "on-call", &["on-call  bob  cat from 20"]).await;
     assert_eq!(heard.lock().unwrap().len(), reads, "the same answer for a minute");
     let card = env.ask("scale deploy/checkout 9").await;
-    assert!(card.fields.contains(&("On call now".into(), "bob".into())), "{:?}", card.fields);
+    assert!(card.fields.contains(&bot::cards::CardField::key("On call now", "bob")), "{:?}", card.fields);
     let refused = env.click("cat", "approve", &card).await.expect("a refusal");
     assert!(refused.contains("Ask someone in on-call") && refused.contains("bob"), "{refused}");
     env.approve(&card).await;

@@ -29,7 +29,7 @@ async fn an_allowed_restart_runs_and_its_card_shows_the_progress() {
     let card = env.card("ops", "Succeeded").await;
     assert!(card.cluster.is_some_and(|cluster| cluster.name == "prod-eu" && cluster.production));
     assert!(card.steps.iter().all(|step| step.state == bot::cards::StepLineState::Done), "{:?}", card.steps);
-    assert!(card.fields.contains(&("Why".into(), "stale connections".into())));
+    assert!(card.fields.contains(&bot::cards::CardField::key("Why", "stale connections")));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -231,6 +231,7 @@ async fn queries_are_answered_in_the_room_and_recorded_with_their_defaults() {
         (records[0].actor.as_str(), records[0].body["line"].as_str()),
         ("console:eve", Some("get deploy -n shop -c prod-eu"))
     );
+    assert!(records[0].body["cluster"] == "prod-eu" && records[0].body["namespace"] == "shop");
     let whoami = env.post("eve", "whoami").await.expect("a private answer");
     assert!(whoami.contains("You are eve"), "{whoami}");
     let stranger = env.post("mallory", "get deploy").await.expect("a private refusal");
@@ -344,7 +345,7 @@ async fn petrel_stops_trying_a_command_that_always_fails_and_tells_its_author() 
         assert_eq!(ledger.claim_inbox("dead", Duration::ZERO, 9).await.unwrap().len(), 1);
     }
     let app = environment::app(ledger, "[[room]]\nplace = \"console:ops\"\n", "");
-    serve::start(&app, &TaskTracker::new());
+    serve::start_workers(&app, &TaskTracker::new());
     eventually("an answer", async || {
         let shown = app.ledger.room(&ops(), &actor("ann"), None, 50).await.unwrap();
         let told = |message: &RoomMessage| json!(message.card).to_string().contains("could not be handled");
@@ -417,7 +418,7 @@ async fn requests_appear_in_lists_in_details_and_in_the_history_of_their_target(
     assert!(
         cards
             .iter()
-            .any(|card| card.fields.iter().any(|(label, value)| label == "Id" && *value == id.to_string()))
+            .any(|card| card.fields.iter().any(|one| one.label == "Id" && one.value == id.to_string()))
     );
     let none = env.post("eve", "request 00000000").await.expect("a private answer");
     assert!(none.contains("There is no request 00000000"), "{none}");

@@ -64,7 +64,7 @@ async fn the_compliance_check_refuses_plans_and_runs_and_fails_closed() {
     let to = WebhookAddress { url, ca_file: None };
     let strict = Compliance::new(&to, "secret", Vec::new()).await.unwrap();
     let strict = with(&app, app.policy.clone().with_compliance(strict));
-    serve::start(&strict, &TaskTracker::new());
+    serve::start_workers(&strict, &TaskTracker::new());
 
     // The compliance service allows the plan at first, but refuses it when the run starts ten
     // minutes later.

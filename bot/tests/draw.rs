@@ -222,11 +222,11 @@ fn the_card_of_a_long_run_counts_steps_and_items() {
     let item = |name: &str, steps: [u32; 2]| Item { name: name.into(), steps: steps.into() };
     plan.flow.items = vec![item("node-1", [0, 2]), item("node-2", [1, 3])];
     view.steps.push(StepRecord { index: 2, ..view.steps[0].clone() });
-    let progress = |view: &RequestView| card(view).fields.into_iter().find(|field| field.0 == "Progress");
-    assert_eq!(progress(&view).unwrap().1, "2 of 4 steps, 50 %; 1 of 2 items");
+    let progress = |view: &RequestView| card(view).fields.into_iter().find(|field| field.label == "Progress");
+    assert_eq!(progress(&view).unwrap().value, "2 of 4 steps, 50 %; 1 of 2 items");
     view.steps.push(StepRecord { index: 3, state: StepState::Intended, ..view.steps[0].clone() });
     view.run.as_mut().unwrap().progress = Some("3 of 5 pods ready".into());
-    assert_eq!(progress(&view).unwrap().1, "2 of 4 steps, 65 %; 1 of 2 items");
+    assert_eq!(progress(&view).unwrap().value, "2 of 4 steps, 65 %; 1 of 2 items");
 }
 
 #[test]
@@ -414,7 +414,10 @@ pub(crate) fn with_warning() -> RequestView {
 #[test]
 fn warning_events_on_the_card_of_a_request_need_the_query_events() {
     let card = card(&with_warning());
-    assert_eq!(card.fields[0], ("Kubernetes warnings".to_string(), "FailedCreate: quota".to_string()));
+    assert_eq!(
+        [&card.fields[0].label, &card.fields[0].value],
+        ["Kubernetes warnings", "FailedCreate: quota"]
+    );
     let access = card.guard.events.clone().unwrap();
     assert_eq!((access.query.as_str(), access.scope), ("events", Scope::Namespace("ops".into())));
     assert!(!format!("{:?}", card.without(bot::access::GuardedPart::Events)).contains("FailedCreate"));
@@ -431,7 +434,7 @@ fn a_request_card_shows_all_details() {
 fn a_rollback_says_why_its_risk_is_high() {
     let mut request = request(ask(), needs(1, false));
     (request.plan.action, request.plan.risk) = ("rollback".into(), Risk::High);
-    let impact = card(&view(request)).fields.remove(0).1;
+    let impact = card(&view(request)).fields.remove(0).value;
     assert!(impact.contains("high risk (a different version can break the workload)"), "{impact}");
 }
 
@@ -449,7 +452,7 @@ fn an_approver_first_sees_when_why_and_for_whom() {
     let ask = Ask { not_before: Some(at(7200)), ..ask() };
     let card = card(&view(request(ask, needs(1, false))));
     let first: Vec<&str> =
-        card.fields[..card.key_field_count()].iter().map(|(label, _)| label.as_str()).collect();
+        card.fields[..card.key_field_count()].iter().map(|field| field.label.as_str()).collect();
     assert_eq!(first, ["Impact", "Warning", "Starts", "Why", "Requested by"]);
 }
 
@@ -458,7 +461,7 @@ fn a_long_diff_asks_approvers_to_read_all_of_it() {
     let mut request = request(ask(), needs(1, false));
     let warnings = |request: &Request| {
         let fields = card(&view(request.clone())).fields;
-        fields.into_iter().filter(|(_, value)| value.starts_with("Long diff: read all 400 lines")).count()
+        fields.into_iter().filter(|one| one.value.starts_with("Long diff: read all 400 lines")).count()
     };
     assert_eq!(warnings(&request), 0);
     request.plan.diff = "+    LEVEL: info\n".repeat(400);

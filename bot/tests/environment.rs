@@ -159,7 +159,7 @@ impl Environment {
     pub async fn under(policy: &str, name: &str, more: &str) -> Environment {
         let shop = Shop::start().await;
         let app = app(ledger(name).await, &format!("{}{more}", shop.config()), policy);
-        serve::start(&app, &TaskTracker::new());
+        serve::start_workers(&app, &TaskTracker::new());
         Environment { app, shop }
     }
 

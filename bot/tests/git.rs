@@ -148,7 +148,7 @@ async fn merge(host: &str) {
     assert!(text.contains(&format!("/requests/{}", card.subject.unwrap().as_request())), "{text}");
     let card = env.card("ops", "Succeeded").await;
     assert!(
-        card.fields.contains(&("Pull request".into(), "https://git.example/7 (merged)".into())),
+        card.fields.contains(&bot::cards::CardField::new("Pull request", "https://git.example/7 (merged)")),
         "{card:#?}"
     );
     assert_eq!(env.replicas(), 6, "the manifests have this number now");

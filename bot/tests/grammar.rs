@@ -173,6 +173,20 @@ fn errors_point_at_the_wrong_word() {
 }
 
 #[test]
+fn the_caret_marks_a_wrong_word_that_contains_a_quote() {
+    let answer = error_of("scale deploy/web \"s'x\" -n shop -c prod-eu");
+    assert!(answer.contains(&format!("\n  {}^^^^^", " ".repeat("scale deploy/web ".len()))), "{answer}");
+}
+
+#[test]
+fn a_kind_is_suggested_only_once() {
+    for line in ["restart deplyo/web -n shop -c prod-eu", "timeline deplyo/web -n shop -c prod-eu"] {
+        let answer = error_of(line);
+        assert_eq!(answer.to_lowercase().matches("did you mean").count(), 1, "{answer}");
+    }
+}
+
+#[test]
 fn changes_in_kubectls_words_get_the_same_command_of_petrel() {
     let place = "-n shop -c prod-eu";
     for (line, command) in [
@@ -295,6 +309,7 @@ fn an_error_has_the_corrected_command() {
     for (line, right, wants_why) in [
         ("scael deploy/a 6 -n shop -c prod-eu", Some("scale deploy/a 6 -n shop -c prod-eu"), false),
         ("scale deploy/a 6 -n shop -c prod-ue", Some("scale deploy/a 6 -n shop -c prod-eu"), false),
+        ("hand-back 1f3c9a2b", Some("end-early 1f3c9a2b"), false),
         ("scale deploy/a 6 --wyh x", Some("scale deploy/a 6 --why x"), false),
         ("kubectl rollout undo deploy/a -n shop", Some("rollback deploy/a -n shop"), false),
         ("scale deploy a 6 -n shop -c prod-eu", Some("scale deploy/a 6 -n shop -c prod-eu"), false),

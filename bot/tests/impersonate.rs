@@ -80,7 +80,7 @@ async fn only_the_person_for_whom_a_model_has_read_a_cluster_sees_its_answer() {
     app.ledger.begin_investigation(&asked, &[], 1).await.unwrap();
     let scope = Scope::of(Some("shop"));
     let access = Access { query: "describe".into(), cluster: "prod-eu".into(), scope };
-    let guard = Guard { asker: Some(Person("ann".into())), ..access.into() };
+    let guard = Guard { requester: Some(Person("ann".into())), ..access.into() };
     let text = Some("The disk is full.".into());
     let card = json!(Card { text, guard, ..Card::titled(Tone::Neutral, "The model") });
     app.ledger.end_investigation(&asked, &card, &card, None, &json!({}), now).await.unwrap();

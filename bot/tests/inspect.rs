@@ -109,13 +109,13 @@ async fn a_scheduled_inspection_tells_the_room_only_what_has_changed() {
         card
     };
     let first = news(0, "1 new, 0 solved").await;
-    let (title, text) = &first.fields[0];
+    let (title, text) = (&first.fields[0].label, &first.fields[0].value);
     assert_eq!(title, "promql(\"up\") == 1");
     assert!(text.contains("could not be checked"), "there is no Prometheus: {text}");
 
     deploy(&env, "registry.shop.example/site:latest");
     let second = news(1, "1 new, 0 solved").await;
-    let titles = |card: &Card| card.fields.iter().map(|(title, _)| title.clone()).collect::<Vec<_>>();
+    let titles = |card: &Card| card.fields.iter().map(|field| field.label.clone()).collect::<Vec<_>>();
     assert_eq!(titles(&second), ["Images without a fixed version"]);
     deploy(&env, "registry.shop.example/site:1.2");
     let third = news(2, "0 new, 1 solved").await;

@@ -29,8 +29,8 @@ async fn people_find_objects_and_those_who_are_responsible() {
 
     env.scale_by_hand(5);
     let owner = env.answer("ann", "owner deploy/checkout", &["→ 5"]).await;
-    let last = owner.fields.iter().find(|(label, _)| label == "Last change").unwrap();
-    assert!(last.1.contains("replicas: "), "{last:?}");
+    let last = owner.fields.iter().find(|field| field.label == "Last change").unwrap();
+    assert!(last.value.contains("replicas: "), "{last:?}");
     let target = Target { uid: None, ..testing::target("checkout") };
     let newest = VersionFilter::of(&target, 1);
     let request = async || env.app.ledger.versions(&newest).await.unwrap()[0].request;

@@ -100,9 +100,9 @@ async fn a_spent_error_budget_opens_an_incident_and_stops_risky_changes() {
     assert!(restart().await.contains("The error budget is spent."));
     let card = env.titled("ops", "ann", "ErrorBudgetBurn at shop/Deployment checkout").await;
     assert!(card.text.unwrap().contains("2 % of the requests failed in the last hour"));
-    let budget = card.fields.iter().find(|(label, _)| label == "Error budget").unwrap();
+    let budget = card.fields.iter().find(|field| field.label == "Error budget").unwrap();
     assert!(
-        budget.1.starts_with("spent") && budget.1.ends_with("(objective \"checkout is well\")"),
+        budget.value.starts_with("spent") && budget.value.ends_with("(objective \"checkout is well\")"),
         "{budget:?}"
     );
     let browser = Browser::sign_in(serve::router(env.app.clone()), "ann").await;

@@ -79,7 +79,7 @@ async fn the_card_of_an_incident_first_shows_the_proposal_and_finally_what_happe
     assert!(env.click("ann", "details", incident).await.unwrap().contains("Severity"));
     env.click("ann", "take", incident).await;
     let warning = "ann has taken over this incident. Ask them before you approve.";
-    let warns = |card: &Card| card.fields.iter().any(|(_, text)| text == warning);
+    let warns = |card: &Card| card.fields.iter().any(|field| field.value == warning);
     let id = incident.subject.unwrap().as_incident();
     let taken = bot::cards::incident::incident(&env.app, id, false, Timestamp::now()).await.unwrap().unwrap();
     assert!(!warns(&card) && warns(&shown_to(&env, "bob", &taken).await), "{taken:?}");
@@ -101,7 +101,7 @@ async fn the_card_of_an_incident_first_shows_the_proposal_and_finally_what_happe
         (&incident.title, Some("Resolved after takeover by ann"))
     );
     assert!(story.steps.iter().any(|step| step.text.ends_with(": helped")), "{:?}", story.steps);
-    let (_, fix) = story.fields.iter().find(|(label, _)| label == "Fix").expect("the fix");
+    let fix = &story.fields.iter().find(|field| field.label == "Fix").expect("the fix").value;
     assert!(
         fix.starts_with(&card.title) && fix.contains("approved by bob") && fix.ends_with("succeeded"),
         "{fix}"

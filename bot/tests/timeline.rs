@@ -36,7 +36,7 @@ async fn an_incident_shows_what_changed_before_it_and_the_timeline_everything() 
     })
     .await;
     assert!(card.text.as_ref().is_some_and(|text| text.contains("matches the alerts so far")), "{card:?}");
-    let (label, text) = &card.fields[0];
+    let (label, text) = (&card.fields[0].label, &card.fields[0].value);
     assert_eq!(label, "Changed shortly before");
     assert!(text.contains("broken (by deploy-pipeline)"), "{text}");
     let labels: Vec<&str> = card.buttons.iter().map(|button| button.label.as_str()).collect();
@@ -164,7 +164,7 @@ async fn an_incident_shows_a_manual_fix_from_its_request_to_its_result() {
         card.filter(|card| card.finished)
     })
     .await;
-    let (_, named) = card.fields.iter().find(|(label, _)| label == "Fix").expect("a fix");
+    let named = &card.fields.iter().find(|field| field.label == "Fix").expect("a fix").value;
     assert!(named.contains("requested by ann, approved by bob"), "{named}");
     let ended = page().await;
     assert!(!ended.contains(&unapproved), "a waiting fix would make the incident look open: {ended}");
@@ -177,8 +177,8 @@ async fn an_incident_shows_a_manual_fix_from_its_request_to_its_result() {
 async fn people_see_who_can_approve_a_change_and_who_did() {
     let env = Environment::with("timeline_approvers", ROOM).await;
     let card = env.ask("scale deploy/checkout +1").await;
-    let voters = card.fields.iter().find(|(label, _)| label == "Can approve");
-    assert!(voters.is_some_and(|(_, names)| names.contains("bob") && !names.contains("ann")), "{card:?}");
+    let voters = card.fields.iter().find(|field| field.label == "Can approve").map(|field| &field.value);
+    assert!(voters.is_some_and(|names| names.contains("bob") && !names.contains("ann")), "{card:?}");
     env.approve(&card).await;
     for line in ["timeline deploy/checkout", "history deploy/checkout"] {
         env.answer("ann", line, &["ann, approved by bob"]).await;

@@ -93,7 +93,7 @@ async fn a_disk_that_nothing_uses_is_found_saved_and_deleted() {
     env.delete("v1", "Pod", Some("shop"), "batch");
     let found = env.answer("ann", "volumes --orphaned", &["Pod/batch"]).await;
     assert_eq!(found.title, "1 volume that nothing uses, 10 USD per month");
-    let line = &found.fields[0].1;
+    let line = &found.fields[0].value;
     assert_eq!(line, "release-volumes pv/pv-1 -c prod-eu");
 
     let card = env.ask(&format!("{line} --snapshot")).await;

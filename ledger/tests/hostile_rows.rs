@@ -232,7 +232,7 @@ async fn no_number_can_freeze_a_card_or_break_a_counter() {
     let delivery =
         ledger.claim_deliveries("console", "w", LEASE, &DeliveryLimits::of(1)).await.unwrap().remove(0);
     ledger.room_card(&delivery, &json!({"title": "old"}), now).await.unwrap();
-    ledger.refused_unknown_identity("sign_in.refused", "console:eve", "", &json!({}), now).await.unwrap();
+    ledger.refused_unknown_identity("sign_in.refused", "console:eve", None, &json!({}), now).await.unwrap();
     write(
         &sql,
         "update room_message set token = 9223372036854775807; update stranger set count = 9223372036854775807;
@@ -242,7 +242,7 @@ async fn no_number_can_freeze_a_card_or_break_a_counter() {
     ledger.room_card(&delivery, &json!({"title": "new"}), now).await.unwrap();
     let shown = ledger.room(&room, &actor("bob"), None, 9).await.unwrap().remove(0);
     assert_eq!(shown.card, Some(json!({"title": "new"})));
-    ledger.refused_unknown_identity("sign_in.refused", "console:eve", "", &json!({}), now).await.unwrap();
+    ledger.refused_unknown_identity("sign_in.refused", "console:eve", None, &json!({}), now).await.unwrap();
     let redeemed = ledger.redeem_link(&[1; 32], &"slack:T1:U1".parse().unwrap(), now).await.unwrap();
     assert_eq!(redeemed, RedeemOutcome::TooMany);
 }
@@ -287,7 +287,7 @@ async fn strangers_fill_neither_the_inbox_nor_the_log() {
     let (ledger, sql) = fresh_with_sql("rowsstrangers").await;
     let now = Timestamp::now();
     let refuse = async |actor: &str| {
-        ledger.refused_unknown_identity("ask.rejected", actor, "", &json!({}), now).await.unwrap()
+        ledger.refused_unknown_identity("ask.rejected", actor, None, &json!({}), now).await.unwrap()
     };
     let receive = async |by: &str, key: usize| {
         ledger.receive(&typed(&format!("{by} {key}"), by, "help"), "w", LEASE, now).await.unwrap()

@@ -38,7 +38,7 @@ fn seen(kind: &str, name: &str, uid: u128, doc: Value, second: i64) -> SeenObjec
 
 async fn store(ledger: &Ledger, seen: Vec<SeenObject>, gone: &[u128], second: i64) {
     let gone = gone.iter().map(|uid| Uuid::from_u128(*uid)).collect();
-    ledger.store_inventory("prod-eu", &mut SeenObjects { seen, gone }, at(second)).await.unwrap();
+    ledger.store_inventory("prod-eu", &SeenObjects { seen, gone }, at(second)).await.unwrap();
 }
 
 fn deployment(image: &str, replicas: u32) -> Value {

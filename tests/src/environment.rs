@@ -40,40 +40,42 @@ enum DatabaseRoute {
 
 /// How a chat platform sends events to Petrel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Inward {
+pub enum EventTransport {
     /// The platform uses a connection that Petrel opened: Slack's Socket Mode or Discord's gateway.
     Connection,
     /// The platform sends signed HTTP requests.
     Http,
 }
 
-/// The chat platforms of an environment. Each platform has a channel `ops`, whose default cluster
-/// is `test`. Its members are [`PEOPLE`], and `zed`, who is not in the policy.
+/// The chat platforms, cluster size and additional configuration of an environment.
+///
+/// Each chat platform has a channel `ops`, whose default cluster is `test`. Its members are
+/// [`PEOPLE`], and `zed`, who is not in the policy.
 #[derive(Clone, Debug, Default)]
-pub struct Platforms {
-    pub slack: Option<Inward>,
-    pub discord: Option<Inward>,
+pub struct EnvironmentOptions {
+    pub slack: Option<EventTransport>,
+    pub discord: Option<EventTransport>,
     pub slack_rules: slack::Rules,
     pub discord_rules: discord::Rules,
     /// Whether the cluster has enough nodes for about 4,000 pods.
-    pub roomy: bool,
+    pub large_cluster: bool,
     /// Additional settings for the `[[room]]` of each platform.
-    pub room: String,
+    pub room_settings: String,
     /// Additional text for `petrel.toml`.
-    pub config: String,
+    pub extra_config: String,
 }
 
-impl Platforms {
+impl EnvironmentOptions {
     /// Returns both Slack and Discord, with high rate limits.
-    pub fn both(inward: Inward) -> Platforms {
-        Platforms {
-            slack: Some(inward),
-            discord: Some(inward),
+    pub fn both(transport: EventTransport) -> EnvironmentOptions {
+        EnvironmentOptions {
+            slack: Some(transport),
+            discord: Some(transport),
             slack_rules: slack::Rules::compressed(),
             discord_rules: discord::Rules::compressed(),
-            roomy: false,
-            room: String::new(),
-            config: String::new(),
+            large_cluster: false,
+            room_settings: String::new(),
+            extra_config: String::new(),
         }
     }
 }
@@ -88,7 +90,7 @@ pub struct Environment {
     pub ledger: Ledger,
     /// The database URL of the owner, who can also forge data.
     pub owner_url: String,
-    platforms: Platforms,
+    options: EnvironmentOptions,
     slack: Option<Slack>,
     discord: Option<Discord>,
     config: PathBuf,
@@ -103,13 +105,13 @@ pub struct Environment {
 impl Environment {
     /// Creates an environment without replicas and chat platforms.
     pub async fn new() -> Result<Environment> {
-        Environment::without_replicas(Platforms::default()).await
+        Environment::without_replicas(EnvironmentOptions::default()).await
     }
 
-    /// Creates an environment with chat platforms, but without replicas.
-    pub async fn without_replicas(platforms: Platforms) -> Result<Environment> {
-        let nodes = if platforms.roomy { MANY_NODES } else { FEW_NODES };
-        Environment::build(nodes, DatabaseRoute::Proxy, None, platforms).await
+    /// Creates an environment with these options, but without replicas.
+    pub async fn without_replicas(options: EnvironmentOptions) -> Result<Environment> {
+        let nodes = if options.large_cluster { MANY_NODES } else { FEW_NODES };
+        Environment::build(nodes, DatabaseRoute::Proxy, None, options).await
     }
 
     /// Creates an environment with its own Postgres server, which the test can restart.
@@ -120,7 +122,7 @@ impl Environment {
             FEW_NODES,
             DatabaseRoute::Proxy,
             Some((folder, postgres)),
-            Platforms::default(),
+            EnvironmentOptions::default(),
         )
         .await?;
         for _ in 0..count {
@@ -150,12 +152,13 @@ impl Environment {
     /// Creates an environment for benchmarks.
     /// It has enough nodes for about 4,000 pods, and no database proxy.
     pub async fn for_benchmarks() -> Result<Environment> {
-        Environment::build(MANY_NODES, DatabaseRoute::Direct, None, Platforms::default()).await
+        Environment::build(MANY_NODES, DatabaseRoute::Direct, None, EnvironmentOptions::default()).await
     }
 
     /// Adds text to `petrel.toml`. Call this function before starting a replica.
     pub fn with_more_config(mut self, config: String) -> Result<Environment> {
-        self.platforms.config = config;
+        self.options.extra_config.push('\n');
+        self.options.extra_config.push_str(&config);
         self.write_config(RUNNER_CONCURRENCY)?;
         Ok(self)
     }
@@ -172,7 +175,7 @@ impl Environment {
         nodes: u32,
         route: DatabaseRoute,
         own_database: Option<(TempDir, PrivatePostgres)>,
-        platforms: Platforms,
+        options: EnvironmentOptions,
     ) -> Result<Environment> {
         let (folder, postgres, (url, owner_url)) = match own_database {
             Some((folder, postgres)) => {
@@ -189,12 +192,12 @@ impl Environment {
             Ledger::connect(&ConnectSettings { url, connections: 4, keys: ledger::private::test_keys() })
                 .await?;
         let config = folder.path().join("petrel.toml");
-        let slack = match platforms.slack {
-            Some(_) => Some(start_slack(platforms.slack_rules).await?),
+        let slack = match options.slack {
+            Some(_) => Some(start_slack(options.slack_rules).await?),
             None => None,
         };
-        let discord = match platforms.discord {
-            Some(_) => Some(start_discord(platforms.discord_rules).await?),
+        let discord = match options.discord {
+            Some(_) => Some(start_discord(options.discord_rules).await?),
             None => None,
         };
         let env = Environment {
@@ -204,7 +207,7 @@ impl Environment {
             replicas: Vec::new(),
             ledger,
             owner_url,
-            platforms,
+            options,
             slack,
             discord,
             config,
@@ -217,13 +220,13 @@ impl Environment {
     }
 
     /// Creates an environment with `count` ready replicas.
-    pub async fn with(count: usize) -> Result<Environment> {
-        Environment::with_platforms(count, Platforms::default()).await
+    pub async fn with_replicas(count: usize) -> Result<Environment> {
+        Environment::with_options(count, EnvironmentOptions::default()).await
     }
 
-    /// Creates an environment with chat platforms and `count` ready replicas.
-    pub async fn with_platforms(count: usize, platforms: Platforms) -> Result<Environment> {
-        let mut env = Environment::without_replicas(platforms).await?;
+    /// Creates an environment with these options and `count` ready replicas.
+    pub async fn with_options(count: usize, options: EnvironmentOptions) -> Result<Environment> {
+        let mut env = Environment::without_replicas(options).await?;
         for _ in 0..count {
             env.start().await?;
         }
@@ -233,22 +236,22 @@ impl Environment {
     /// Starts another replica, and waits until it is ready. Returns its index.
     pub async fn start(&mut self) -> Result<usize> {
         let petrel = Petrel::start(&self.config, self.new_log_file()).await?;
-        self.reach(&petrel.base);
+        self.route_webhooks_to(&petrel.base);
         self.replicas.push(petrel);
         self.connected().await;
         Ok(self.replicas.len() - 1)
     }
 
     /// Makes the chat platforms send their HTTP requests to this replica.
-    pub fn reach(&self, base: &str) {
-        if let (Some(slack), Some(Inward::Http)) = (&self.slack, self.platforms.slack) {
+    pub fn route_webhooks_to(&self, base: &str) {
+        if let (Some(slack), Some(EventTransport::Http)) = (&self.slack, self.options.slack) {
             slack.set_mode(slack::Mode::Http {
                 events: format!("{base}/slack/events"),
                 commands: format!("{base}/slack/commands"),
                 interactivity: format!("{base}/slack/interactions"),
             });
         }
-        if let (Some(discord), Some(Inward::Http)) = (&self.discord, self.platforms.discord) {
+        if let (Some(discord), Some(EventTransport::Http)) = (&self.discord, self.options.discord) {
             discord.set_mode(discord::Mode::Http { url: format!("{base}/discord/interactions") });
         }
     }
@@ -256,7 +259,7 @@ impl Environment {
     /// Waits until Petrel is connected to all chat platforms and has registered its command.
     pub async fn connected(&self) {
         let connected = wait::within(wait::PATIENCE, || async {
-            let slack = self.platforms.slack != Some(Inward::Connection) || self.slack().sockets() > 0;
+            let slack = self.options.slack != Some(EventTransport::Connection) || self.slack().sockets() > 0;
             let discord = self
                 .discord
                 .as_ref()
@@ -327,7 +330,7 @@ impl Environment {
     }
 
     /// Returns the configuration of the cluster `measured`: like `test`, but with this Prometheus.
-    pub fn measured(&self, prometheus: &str) -> String {
+    pub fn prometheus_cluster_config(&self, prometheus: &str) -> String {
         let kubeconfig = self.cluster.kubeconfig.display();
         format!(
             "[[cluster]]\nname = \"measured\"\nkubeconfig = \"{kubeconfig}\"\n\
@@ -344,7 +347,7 @@ impl Environment {
     }
 
     /// Returns ` -c test -n <namespace>`, which tests append to commands.
-    pub fn at(&self) -> String {
+    pub fn scope_options(&self) -> String {
         format!(" -c test -n {}", self.cluster.namespace)
     }
 
@@ -358,35 +361,35 @@ impl Environment {
 
     /// Returns the configuration of Slack, Discord and their rooms.
     fn platforms_config(&self) -> Result<String> {
-        let (mut text, room) = (self.platforms.config.clone(), &self.platforms.room);
+        let (mut text, room) = (String::new(), &self.options.room_settings);
         let secret = |name: &str, value: &str| -> Result<String> {
             let file = self.folder.path().join(name);
             std::fs::write(&file, value)?;
             Ok(file.display().to_string())
         };
-        if let (Some(slack), Some(inward)) = (&self.slack, self.platforms.slack) {
+        if let (Some(slack), Some(transport)) = (&self.slack, self.options.slack) {
             let bot = secret("slack-bot", slack::BOT_TOKEN)?;
-            let inward = match inward {
-                Inward::Connection => {
+            let credential = match transport {
+                EventTransport::Connection => {
                     format!("app_token_file = \"{}\"", secret("slack-app", slack::APP_TOKEN)?)
                 }
-                Inward::Http => {
+                EventTransport::Http => {
                     format!("signing_secret_file = \"{}\"", secret("slack-signing", slack::SIGNING_SECRET)?)
                 }
             };
             text.push_str(&format!(
-                "\n[slack]\napi_url = \"{}\"\nbot_token_file = \"{bot}\"\n{inward}\n\
+                "\n[slack]\napi_url = \"{}\"\nbot_token_file = \"{bot}\"\n{credential}\n\
                  [[room]]\nplace = \"slack:{}:{}\"\ncluster = \"test\"\n{room}\n",
                 slack.url(),
                 slack::TEAM,
                 slack::channel_id("ops"),
             ));
         }
-        if let (Some(discord), Some(inward)) = (&self.discord, self.platforms.discord) {
+        if let (Some(discord), Some(transport)) = (&self.discord, self.options.discord) {
             let token = secret("discord-token", discord::TOKEN)?;
-            let key = match inward {
-                Inward::Connection => String::new(),
-                Inward::Http => format!("public_key = \"{}\"\n", discord.public_key()),
+            let key = match transport {
+                EventTransport::Connection => String::new(),
+                EventTransport::Http => format!("public_key = \"{}\"\n", discord.public_key()),
             };
             text.push_str(&format!(
                 "\n[discord]\napi_url = \"{}\"\napplication_id = \"{}\"\ntoken_file = \"{token}\"\n{key}guilds = [\"{}\"]\n\
@@ -448,11 +451,13 @@ stable_for = "0s"
 {lease}
 
 {people}
-{platforms}
+{extra_config}
+{platforms_config}
 "#,
             database_url = self.database_url,
             lease = self.lease,
-            platforms = self.platforms_config()?,
+            extra_config = self.options.extra_config,
+            platforms_config = self.platforms_config()?,
             kubeconfig = self.cluster.kubeconfig.display(),
         );
         std::fs::write(self.folder.path().join("petrel.key"), ledger::private::TEST_KEY)?;

@@ -1,6 +1,7 @@
 //! The trait that every action implements. An action makes a plan from a target and parameters.
 
 use super::definition::Definition;
+use crate::argument::ArgumentError;
 use crate::autoscaler::ProposalError;
 use crate::cluster::{Cluster, ClusterError, Right};
 use crate::objects::KindAndName;
@@ -20,8 +21,8 @@ pub trait Action: Send + Sync {
     }
 
     /// Checks what the parameter types cannot express, before planning.
-    /// The error is shown to people and quotes the wrong word.
-    fn check(&self, _target: &KindAndName, _parameters: &Value) -> Result<(), String> {
+    /// Use [`ArgumentError::at`] to point at the wrong word.
+    fn check(&self, _target: &KindAndName, _parameters: &Value) -> Result<(), ArgumentError> {
         Ok(())
     }
 
@@ -61,20 +62,29 @@ impl dyn Action {
     }
 
     /// Returns the target and the parameters of a typed command, as a request stores them.
-    pub fn parse(&self, matches: &clap::ArgMatches) -> Result<(KindAndName, Value), String> {
+    pub fn parse(&self, matches: &clap::ArgMatches) -> Result<(KindAndName, Value), ArgumentError> {
         let (target, given) = self.definition().typed(matches);
         self.read(&target, &given)
     }
 
     /// Parses a target such as `deploy/checkout` and parameters by name.
-    pub fn read(&self, target: &str, given: &Map<String, Value>) -> Result<(KindAndName, Value), String> {
+    pub fn read(
+        &self,
+        target: &str,
+        given: &Map<String, Value>,
+    ) -> Result<(KindAndName, Value), ArgumentError> {
         let (named, parameters) = self.definition().read(target, given)?;
         self.check(&named, &parameters)?;
         Ok((named, parameters))
     }
 
     /// Adds the file that was attached to a command.
-    pub fn attach(&self, target: &KindAndName, parameters: &mut Value, file: &str) -> Result<(), String> {
+    pub fn attach(
+        &self,
+        target: &KindAndName,
+        parameters: &mut Value,
+        file: &str,
+    ) -> Result<(), ArgumentError> {
         let parameter = self
             .definition()
             .file()
@@ -172,5 +182,5 @@ impl From<ProposalError> for PlanError {
 pub(super) fn typed(action: &'static dyn Action, line: &str) -> Result<(KindAndName, Value), String> {
     let words = shell_words::split(line).map_err(|error| error.to_string())?;
     let matches = action.command().try_get_matches_from(words);
-    action.parse(&matches.map_err(|error| error.to_string())?)
+    action.parse(&matches.map_err(|error| error.to_string())?).map_err(String::from)
 }

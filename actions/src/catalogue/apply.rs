@@ -75,8 +75,10 @@ impl Action for Apply {
         &DEFINITION
     }
 
-    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), String> {
-        parameters["manifests"].as_str().map_or(Ok(()), |file| manifest::read(file).map(drop))
+    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), ArgumentError> {
+        parameters["manifests"]
+            .as_str()
+            .map_or(Ok(()), |file| manifest::read(file).map(drop).map_err(ArgumentError::from))
     }
 
     fn changes(&self, target: &Target, parameters: &Value) -> Vec<Target> {

@@ -39,15 +39,17 @@ impl Action for ConfigSet {
         &DEFINITION
     }
 
-    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), String> {
+    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), ArgumentError> {
         for (key, value) in parameters["values"].as_object().into_iter().flatten() {
             let is_valid = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
             if key.is_empty() || key.len() > 253 || !key.bytes().all(is_valid) {
-                return Err(format!("'{}' is not a key of a ConfigMap", key.escape_debug()));
+                let why = format!("'{}' is not a key of a ConfigMap", key.escape_debug());
+                return Err(ArgumentError::at(key, why));
             }
             let value = value.as_str().unwrap_or_default();
             if is_secret_name(key) || hide(value) != value {
-                return Err(format!("'{key}' looks like a secret, which belongs in a Secret"));
+                let why = format!("'{key}' looks like a secret, which belongs in a Secret");
+                return Err(ArgumentError::at(key, why));
             }
         }
         Ok(())

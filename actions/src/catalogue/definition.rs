@@ -4,6 +4,7 @@
 //! the step in healing rules, the JSON schema of the HTTP API, and the Kubernetes permissions.
 
 use super::parameter::{Kind, Parameter, ParameterPosition};
+use crate::argument::ArgumentError;
 use crate::cluster::{RbacResource, Right, Verb, by_word};
 use crate::objects::{KindAndName, accept, listed, split_target};
 use crate::query::selector;
@@ -43,11 +44,11 @@ pub struct Targets {
 
 impl Targets {
     /// Parses a target such as `deploy/checkout`. The error is shown to people.
-    fn read(&self, text: &str) -> Result<KindAndName, String> {
+    fn read(&self, text: &str) -> Result<KindAndName, ArgumentError> {
         let (kind, name) = self.split(text)?;
         accept(kind, self.kinds, self.refusal)?;
         if self.many && is_selector(name) {
-            let selector = selector::parse(name)?;
+            let selector = selector::parse(name).map_err(|why| ArgumentError::at(name, why))?;
             return Ok(KindAndName { kind: kind.into(), name: selector.to_string() });
         }
         if kind != POOL {
@@ -58,7 +59,7 @@ impl Targets {
     }
 
     /// Splits a target into kind and name. The kind is optional if the action has only one.
-    fn split<'t>(&self, text: &'t str) -> Result<(&'static str, &'t str), String> {
+    fn split<'t>(&self, text: &'t str) -> Result<(&'static str, &'t str), ArgumentError> {
         match (text.split_once('/'), self.kinds) {
             // Read a word without a slash as the target's name, except for a built-in kind, as in
             // `drain node`. In actions for custom kinds, every such word is a name, even `events`.
@@ -131,10 +132,11 @@ impl Definition {
         &self,
         target: &str,
         given: &Map<String, Value>,
-    ) -> Result<(KindAndName, Value), String> {
+    ) -> Result<(KindAndName, Value), ArgumentError> {
         let known = |name: &String| self.parameters.iter().any(|one| one.field() == *name);
         if let Some(unknown) = given.keys().find(|name| !known(name)) {
-            return Err(format!("{} has no parameter '{}'", self.name, unknown.escape_debug()));
+            let why = format!("{} has no parameter '{}'", self.name, unknown.escape_debug());
+            return Err(ArgumentError::at(unknown, why));
         }
         let named = self.targets.read(target)?;
         let mut stored = Map::new();
@@ -145,7 +147,7 @@ impl Definition {
                     stored.extend(parameter.read(value)?.map(|value| (parameter.key(), value)));
                 }
                 None if parameter.is_required => {
-                    return Err(format!("{} needs {}", self.name, parameter.name));
+                    return Err(format!("{} needs {}", self.name, parameter.name).into());
                 }
                 None => {}
             }

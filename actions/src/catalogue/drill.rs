@@ -61,15 +61,16 @@ impl Action for Drill {
         &DEFINITION
     }
 
-    fn check(&self, target: &KindAndName, parameters: &Value) -> Result<(), String> {
+    fn check(&self, target: &KindAndName, parameters: &Value) -> Result<(), ArgumentError> {
         let fault = parameters["fault"].as_str().unwrap_or_default();
         if let Some(fault) = drill_api::of(fault) {
-            fault.is_of(&target.kind, &target.name)
+            fault.is_of(&target.kind, &target.name)?;
         } else if let Some(staged) = drill_staged::of(fault) {
-            staged.is_of(&target.kind)
+            staged.is_of(&target.kind)?;
         } else {
-            accept(&target.kind, &["Deployment"], WHY_NOT)
+            accept(&target.kind, &["Deployment"], WHY_NOT)?;
         }
+        Ok(())
     }
 
     fn plan<'a>(&'a self, context: PlanContext<'a>) -> BoxFuture<'a, Result<Plan>> {
@@ -169,7 +170,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         "drill {word}: container {name} of {} {what}, until it is healed or for at most {within_s} s",
         subject.words()
     );
-    draft.risk = Risk::High;
+    draft.risk = DEFINITION.risk;
     draft.conditions = vec![
         Condition::Changed { object: object.clone(), pointer, from: value },
         Condition::RolloutComplete { object },

@@ -53,16 +53,16 @@ impl Action for External {
         &DEFINITION
     }
 
-    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), String> {
+    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), ArgumentError> {
         for name in ["title", "details"] {
             let text = parameters[name].as_str().unwrap_or_default();
             if text.chars().count() > MAX_DETAILS_CHARS {
-                return Err(format!(
-                    "{name}: write at most {MAX_DETAILS_CHARS} characters, and link to the rest"
-                ));
+                let why =
+                    format!("{name}: write at most {MAX_DETAILS_CHARS} characters, and link to the rest");
+                return Err(why.into());
             }
             if hide(text) != text {
-                return Err(format!("{name}: the text seems to contain a secret; remove the secret"));
+                return Err(format!("{name}: the text seems to contain a secret; remove the secret").into());
             }
         }
         Ok(())

@@ -101,17 +101,17 @@ impl Action for Helm {
         self.definition
     }
 
-    fn check(&self, target: &KindAndName, parameters: &Value) -> Result<(), String> {
+    fn check(&self, target: &KindAndName, parameters: &Value) -> Result<(), ArgumentError> {
         if target.name.len() > MAX_NAME_CHARS {
-            return Err(format!("'{}' is longer than {MAX_NAME_CHARS} characters", target.name));
+            let why = format!("'{}' is longer than {MAX_NAME_CHARS} characters", target.name);
+            return Err(ArgumentError::at(&target.name, why));
         }
         for (name, value) in parameters["set"].as_object().into_iter().flatten() {
             let last = name.rsplit('.').next().unwrap_or_default();
             let value = value.as_str().unwrap_or_default();
             if is_secret_field(last) || hide(value) != value {
-                return Err(format!(
-                    "set: '{name}' seems to be a secret; write it as YAML below the command"
-                ));
+                let why = format!("set: '{name}' seems to be a secret; write it as YAML below the command");
+                return Err(ArgumentError::at(name, why));
             }
             if name.contains(',') || !is_single_value(value) {
                 let why = "set: a comma would set another value; write lists as YAML below the command";
@@ -181,8 +181,8 @@ struct ReleaseChange {
     chart: Value,
     /// The release after the command. `None` if it is removed.
     after: Option<Release>,
-    /// See [`Transition::reads`].
-    reads: Option<usize>,
+    /// See [`Transition::api_reads`].
+    api_reads: Option<usize>,
     /// The arguments of the `helm` command that undoes the change, if there is one.
     undo: Option<Vec<String>>,
     summary: String,
@@ -194,7 +194,7 @@ async fn plan(context: PlanContext<'_>, asked: HelmCommand) -> Result<Plan> {
     let history = helm::history(cluster, &release).await?;
     let revision = history.first().map_or(0, |newest| newest.revision.number);
     let installed = find_installed(&context, asked, &history).await?;
-    let ReleaseChange { command, chart, after, reads, undo, summary } = match &installed {
+    let ReleaseChange { command, chart, after, api_reads, undo, summary } = match &installed {
         Some(installed) => change_installed(&context, asked, &release, &history, installed).await?,
         None if asked == HelmCommand::Install => install(&context, &release).await?,
         None => {
@@ -212,7 +212,7 @@ async fn plan(context: PlanContext<'_>, asked: HelmCommand) -> Result<Plan> {
     let forces_conflicts = command.iter().any(|word| word == FORCE_CONFLICTS);
     let is_server_side = installed.is_none() || (old.is_server_side() && forces_conflicts);
     let Comparison { diff, blast, verify, objects, deletes, undo_deletes } =
-        compare(&context, &release, Transition { asked, old, new, reads, is_server_side }).await?;
+        compare(&context, &release, Transition { asked, old, new, api_reads, is_server_side }).await?;
     let step = |revision, command, chart, deletes| Step::Helm {
         release: release.clone(),
         revision,
@@ -310,7 +310,7 @@ async fn change_installed(
             command: vec!["uninstall".into()],
             chart: Value::Null,
             after: None,
-            reads: None,
+            api_reads: None,
             undo: None,
             summary: format!("uninstall release {name} ({})", before.chart_name()),
         }),
@@ -336,14 +336,14 @@ fn why_not_upgradable(name: &str, status: &str) -> Option<String> {
 async fn install(context: &PlanContext<'_>, release: &ObjectRef) -> Result<ReleaseChange> {
     let command = vec!["install".to_string()];
     let version = context.parameters["version"].as_str();
-    let RenderedChart { release: after, chart, reads } =
+    let RenderedChart { release: after, chart, api_reads } =
         render(context, release, &command, version, &Release::default()).await?;
     Ok(ReleaseChange {
         summary: format!("install {} as release {}", after.chart_name(), release.name),
         command,
         chart,
         after: Some(after),
-        reads: Some(reads),
+        api_reads,
         undo: Some(vec!["uninstall".into()]),
     })
 }
@@ -358,11 +358,11 @@ async fn upgrade(
     let version = context.parameters["version"].as_str().or(installed);
     let command = with_force_conflicts("upgrade", before);
     let dry_run = [&command[..], &["--reset-then-reuse-values".to_string()]].concat();
-    let RenderedChart { release: after, chart, reads } =
+    let RenderedChart { release: after, chart, api_reads } =
         render(context, release, &dry_run, version, before).await?;
     // Do not count Helm's reads to detect `lookup` unless the last revision is deployed. Otherwise
     // Helm compares with an earlier revision, and the expected number of reads is unknown.
-    let reads = (before.info.status == "deployed").then_some(reads);
+    let api_reads = api_reads.filter(|_| before.info.status == "deployed");
     let (from, to) = (before.chart_name(), after.chart_name());
     let change = if from == to { format!("values of {to}") } else { format!("{from} to {to}") };
     Ok(ReleaseChange {
@@ -372,7 +372,7 @@ async fn upgrade(
         command: [&command[..], &["--reset-values".to_string()]].concat(),
         chart,
         after: Some(after),
-        reads,
+        api_reads,
     })
 }
 
@@ -382,7 +382,7 @@ fn rollback(release: &ObjectRef, revision: u32, before: &Release, to: u32, after
         chart: Value::Null,
         summary: format!("roll back release {} to revision {to} ({})", release.name, after.chart_name()),
         after: Some(after),
-        reads: None,
+        api_reads: None,
         undo: Some(rollback_command(revision, before)),
     }
 }
@@ -412,7 +412,7 @@ async fn render(
     if let Some(chart) = context.approved
         && let Some(release) = helm::approved_release(chart)
     {
-        return Ok(RenderedChart { release, chart: chart.clone(), reads: 0 });
+        return Ok(RenderedChart { release, chart: chart.clone(), api_reads: None });
     }
     let name = context.parameters["chart"].as_str().unwrap_or_default();
     let chart = helm::fetch(context.ledger, name, version).await.map_err(PlanError::Invalid)?;

@@ -24,7 +24,7 @@ pub struct Transition<'a> {
     /// How many objects `helm` tried to read from the cluster while it rendered the chart. `helm`
     /// itself reads each added object once. A higher number means that the chart calls the template
     /// function `lookup`, and Petrel refuses the chart. With `None`, Petrel skips this check.
-    pub reads: Option<usize>,
+    pub api_reads: Option<usize>,
     pub is_server_side: bool,
 }
 
@@ -118,7 +118,7 @@ async fn manifests(
     namespace: &str,
     transition: &Transition<'_>,
 ) -> Result<(Objects, Objects, Vec<ObjectRef>)> {
-    let Transition { asked, old, new, reads, .. } = *transition;
+    let Transition { asked, old, new, api_reads, .. } = *transition;
     let old_manifest = match asked {
         HelmCommand::Uninstall => helm::removed_by_uninstall(&old.manifest),
         HelmCommand::Install | HelmCommand::Upgrade | HelmCommand::Rollback => old.manifest.clone(),
@@ -128,7 +128,7 @@ async fn manifests(
     let mut new_objects = helm::objects(context.cluster, namespace, &new.manifest).await?;
     // `helm` itself reads each added object once. More reads mean that the chart uses `lookup`.
     let added = new_objects.iter().filter(|(object, _)| !old_objects.contains_key(object)).count();
-    if reads.is_some_and(|reads| reads > added) {
+    if api_reads.is_some_and(|reads| reads > added) {
         let why = "the chart reads objects of the cluster with `lookup`; only `lookup = true` in its [[chart]] allows that";
         return Err(PlanError::Invalid(why.into()));
     }

@@ -59,13 +59,14 @@ impl Action for Hpa {
         &DEFINITION
     }
 
-    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), String> {
+    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), ArgumentError> {
         let name = parameters["external"].as_str().unwrap_or("x");
         let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte));
         if is_name {
             Ok(())
         } else {
-            Err(format!("external: '{}' is not the name of a metric", name.escape_debug()))
+            let why = format!("external: '{}' is not the name of a metric", name.escape_debug());
+            Err(ArgumentError::at(name, why))
         }
     }
 

@@ -50,9 +50,12 @@ impl Action for InjectDelay {
         &DEFINITION
     }
 
-    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), String> {
+    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), ArgumentError> {
         match parameters["service"].as_str().filter(|name| !is_dns_label(name)) {
-            Some(service) => Err(format!("'{}' is not a Service's name", service.escape_debug())),
+            Some(service) => {
+                let why = format!("'{}' is not a Service's name", service.escape_debug());
+                Err(ArgumentError::at(service, why))
+            }
             None => Ok(()),
         }
     }

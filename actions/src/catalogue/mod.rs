@@ -187,9 +187,9 @@ mod tests {
         let read = |value: serde_json::Value| scale.read("deploy/x", &given(value)).map(|read| read.1);
         let found = read(serde_json::json!({"replicas": 5, "at_least": true}));
         assert_eq!(found, Ok(serde_json::json!({"replicas": 5, "at_least": true})));
-        assert_eq!(read(serde_json::json!({})).unwrap_err(), "scale needs replicas");
+        assert_eq!(read(serde_json::json!({})).unwrap_err().message, "scale needs replicas");
         let found = read(serde_json::json!({"replicas": 5, "mni": 2})).unwrap_err();
-        assert_eq!(found, "scale has no parameter 'mni'");
+        assert_eq!(found.message, "scale has no parameter 'mni'");
         let schema = scale.definition().schema();
         assert_eq!(schema["required"], serde_json::json!(["replicas"]));
         assert_eq!(schema["properties"]["at_least"]["type"], "boolean");

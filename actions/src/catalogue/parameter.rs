@@ -1,6 +1,7 @@
 //! Defines the parameters of actions.
 //! Each kind of parameter means the same in commands, rules and the HTTP API.
 
+use crate::argument::ArgumentError;
 use crate::shorten::excerpt;
 use clap::builder::PossibleValuesParser;
 use serde_json::{Map, Value, json};
@@ -181,13 +182,12 @@ impl Parameter {
     }
 
     /// Checks a value and returns it as requests store it. Returns `None` for a switch that is off.
-    /// The error is shown to people and quotes the wrong word.
-    pub(super) fn read(&self, value: &Value) -> Result<Option<Value>, String> {
+    pub(super) fn read(&self, value: &Value) -> Result<Option<Value>, ArgumentError> {
         let word = match value {
             Value::String(word) => word.clone(),
             other => other.to_string(),
         };
-        let wrong = |wanted: String| format!("{}: '{}' is not {wanted}", self.name, excerpt(&word));
+        let wrong = |wanted: String| self.error(&word, format!("'{}' is not {wanted}", excerpt(&word)));
         let read = match &self.kind {
             Kind::Text | Kind::Person | Kind::NextClusters => {
                 let may_be_empty = self.default == Some("");
@@ -216,11 +216,17 @@ impl Parameter {
         read.map(Some).ok_or_else(|| wrong(self.kind.wanted()))
     }
 
+    /// Reports a mistake in `word`, which is the parameter's value or a part of the value.
+    fn error(&self, word: &str, why: String) -> ArgumentError {
+        let message = format!("{}: {why}", self.name);
+        ArgumentError { parameter: Some(self.name), ..ArgumentError::at(word, message) }
+    }
+
     /// Parses pairs from `{"app": "nginx:1"}`, `["app=nginx:1"]` or `"cpu=1,memory=2Gi"`.
-    fn pairs(&self, value: &Value) -> Result<Value, String> {
+    fn pairs(&self, value: &Value) -> Result<Value, ArgumentError> {
         let wrong =
-            |shown: &str| format!("{}: '{}' is not {}", self.name, shown.escape_debug(), self.kind.wanted());
-        let split = |pair: &str| -> Result<(String, Value), String> {
+            |word: &str| self.error(word, format!("'{}' is not {}", word.escape_debug(), self.kind.wanted()));
+        let split = |pair: &str| -> Result<(String, Value), ArgumentError> {
             let (key, value) = pair.split_once('=').ok_or_else(|| wrong(pair))?;
             Ok((key.to_string(), Value::from(value)))
         };
@@ -229,7 +235,7 @@ impl Parameter {
             Value::Array(pairs) => {
                 pairs.iter().map(|pair| split(pair.as_str().unwrap_or_default())).collect::<Result<_, _>>()?
             }
-            Value::String(pairs) => pairs.split(',').map(split).collect::<Result<_, String>>()?,
+            Value::String(pairs) => pairs.split(',').map(split).collect::<Result<_, _>>()?,
             other => return Err(wrong(&other.to_string())),
         };
         let mut read = Map::new();
@@ -238,7 +244,7 @@ impl Parameter {
                 return Err(wrong(&value.to_string()));
             }
             if read.insert(key.clone(), value).is_some() {
-                return Err(format!("{}: '{}' is given twice", self.name, key.escape_debug()));
+                return Err(self.error(&key, format!("'{}' is given twice", key.escape_debug())));
             }
         }
         if read.is_empty() {
@@ -354,7 +360,10 @@ mod tests {
     const SHORT: RangeInclusive<Duration> = Duration::from_millis(1)..=Duration::from_secs(60);
 
     fn read(kind: Kind, value: impl Into<Value>) -> Result<Value, String> {
-        Parameter::option("it", kind, "").read(&value.into()).map(Option::unwrap_or_default)
+        Parameter::option("it", kind, "")
+            .read(&value.into())
+            .map(Option::unwrap_or_default)
+            .map_err(String::from)
     }
 
     #[test]

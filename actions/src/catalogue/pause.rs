@@ -67,7 +67,7 @@ async fn plan_pause(context: PlanContext<'_>) -> Result<Plan> {
         draft.blast.notes.push("a rollout is under way: it stops half-way until it is resumed".into());
     }
     draft.summary = format!("pause rollouts of {}", subject.words());
-    draft.risk = Risk::Low;
+    draft.risk = PAUSE.risk;
     draft.conditions = vec![field(&subject, true.into())];
     temporary(context, draft.plan(context, &subject)?).await
 }

@@ -6,6 +6,7 @@ pub(super) use super::draft::{Draft, retry_on_conflict};
 pub(super) use super::parameter::{Kind, Parameter};
 pub(super) use super::temporary::{TEMPORARY, temporary};
 pub(super) use super::workload::{LiveTarget, ROLLOUT, pods};
+pub(super) use crate::argument::ArgumentError;
 pub(super) use crate::cluster::Verb::{Create, Delete, Get, List, Patch};
 pub(super) use crate::cluster::{
     AUTOSCALERS, DAEMON_SETS, DEPLOYMENTS, DISRUPTION_BUDGETS, PODS, QUOTAS, REPLICA_SETS, STATEFUL_SETS,

@@ -291,7 +291,15 @@ mod tests {
                 Some(old) => (revisions[old].made, revisions.remove(old).numbers().collect()),
                 None => (Timestamp::from_second(number as i64).unwrap(), Vec::new()),
             };
-            revisions.push(PodRevision { number, earlier, template, cause: String::new(), pods: 0, made });
+            revisions.push(PodRevision {
+                name: String::new(),
+                number,
+                earlier,
+                template,
+                cause: String::new(),
+                pods: 0,
+                made,
+            });
         }
         let step = if attempts.is_empty() { "" } else { "request/1/undo/0" };
         let workload = json!({"kind": kind, "metadata": {"annotations": {STEP_ANNOTATION: step}}});
@@ -361,7 +369,15 @@ mod tests {
         for (ran, is_in_doubt) in cases {
             let revision = |&(number, text, minute): &(u64, &str, i64)| {
                 let (earlier, cause) = (Vec::new(), String::new());
-                PodRevision { number, earlier, template: template(text), cause, pods: 0, made: at(minute) }
+                PodRevision {
+                    name: String::new(),
+                    number,
+                    earlier,
+                    template: template(text),
+                    cause,
+                    pods: 0,
+                    made: at(minute),
+                }
             };
             let revisions: Vec<PodRevision> = ran.iter().map(revision).collect();
             let previous = previous_release(&json!({"kind": "StatefulSet"}), &revisions, &[]).unwrap();
@@ -374,7 +390,15 @@ mod tests {
     fn a_template_without_a_revision_returns_to_the_newest_revision() {
         let made = Timestamp::UNIX_EPOCH;
         let (earlier, cause) = (Vec::new(), String::new());
-        let revisions = [PodRevision { number: 1, earlier, template: template("1"), cause, pods: 0, made }];
+        let revisions = [PodRevision {
+            name: String::new(),
+            number: 1,
+            earlier,
+            template: template("1"),
+            cause,
+            pods: 0,
+            made,
+        }];
         let workload =
             json!({"kind": "Deployment", "metadata": {"generation": 2}, "spec": {"template": template("2")}});
         assert!(previous_release(&workload, &revisions, &[]).is_some());

@@ -109,7 +109,7 @@ async fn draft_rollback(subject: &LiveTarget, release: &RollbackTarget<'_>) -> R
     if !wanted.cause.is_empty() {
         blast.facts.push((format!("Revision {number}"), wanted.cause.clone()));
     }
-    draft.risk = Risk::High;
+    draft.risk = DEFINITION.risk;
     draft.conditions = subject.rollout_conditions(image_conditions(subject, &draft.after));
     let pods = super::workload::replaced_pods(draft.blast.pods);
     draft.summary = format!("roll back {} to revision {number} ({pods})", subject.words());
@@ -279,7 +279,15 @@ mod tests {
 
     fn revision(number: u64, image: &str) -> PodRevision {
         let (template, made) = (json!({"image": image}), Timestamp::from_second(number as i64).unwrap());
-        PodRevision { number, earlier: Vec::new(), template, cause: String::new(), pods: 0, made }
+        PodRevision {
+            name: String::new(),
+            number,
+            earlier: Vec::new(),
+            template,
+            cause: String::new(),
+            pods: 0,
+            made,
+        }
     }
 
     #[test]

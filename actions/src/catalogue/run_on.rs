@@ -35,7 +35,7 @@ impl Action for RunOn {
         &DEFINITION
     }
 
-    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), String> {
+    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), ArgumentError> {
         let command = parameters["command"].as_str().unwrap_or_default();
         if hide(command) != command {
             return Err(
@@ -46,7 +46,7 @@ impl Action for RunOn {
         if command.contains(char::is_control) {
             return Err("the command contains a line break or another control character; remove it".into());
         }
-        words(parameters).map(drop)
+        words(parameters).map(drop).map_err(|why| ArgumentError::at(command, why))
     }
 
     fn plan<'a>(&'a self, context: PlanContext<'a>) -> BoxFuture<'a, Result<Plan>> {

@@ -38,14 +38,17 @@ impl Action for SetImage {
         &DEFINITION
     }
 
-    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), String> {
+    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), ArgumentError> {
         for (container, image) in parameters["images"].as_object().into_iter().flatten() {
             if !is_dns_label(container) {
-                return Err(format!("'{}' is not a container's name", container.escape_debug()));
+                let why = format!("'{}' is not a container's name", container.escape_debug());
+                return Err(ArgumentError::at(container, why));
             }
             if !image.as_str().is_some_and(|image| image.len() <= 512 && is_image(image)) {
-                let shown = image.as_str().unwrap_or_default().escape_debug();
-                return Err(format!("'{shown}' is not an image: [registry/]name[:tag][@digest]"));
+                let image = image.as_str().unwrap_or_default();
+                let shown = image.escape_debug();
+                let why = format!("'{shown}' is not an image: [registry/]name[:tag][@digest]");
+                return Err(ArgumentError::at(image, why));
             }
         }
         Ok(())
@@ -97,7 +100,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let change = json!({"spec": {"template": {"spec": lists}}});
     let mut draft = Draft::rollout(&subject, PatchKind::Strategic, change).await?;
     draft.blast.notes.extend(notes);
-    draft.risk = Risk::High;
+    draft.risk = DEFINITION.risk;
     // Compare with the dry run, because an admission webhook may have replaced the registry.
     let field = |pointer: String| Condition::Field {
         object: subject.reference.clone(),

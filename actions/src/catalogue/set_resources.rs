@@ -39,15 +39,18 @@ impl Action for SetResources {
         &DEFINITION
     }
 
-    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), String> {
+    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), ArgumentError> {
         if let Some(container) = parameters["container"].as_str().filter(|name| !is_dns_label(name)) {
-            return Err(format!("'{}' is not a container's name", container.escape_debug()));
+            let why = format!("'{}' is not a container's name", container.escape_debug());
+            return Err(ArgumentError::at(container, why));
         }
         let mut is_given = false;
         for list in ["requests", "limits"] {
             for (resource, quantity) in parameters[list].as_object().into_iter().flatten() {
-                check(resource, quantity.as_str().unwrap_or_default())
-                    .map_err(|why| format!("--{list}: {why}"))?;
+                let quantity = quantity.as_str().unwrap_or_default();
+                let word = if RESOURCES.contains(&resource.as_str()) { quantity } else { resource.as_str() };
+                check(resource, quantity)
+                    .map_err(|why| ArgumentError::at(word, format!("--{list}: {why}")))?;
                 is_given = true;
             }
         }

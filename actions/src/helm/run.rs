@@ -64,7 +64,8 @@ pub struct RenderedChart {
     pub chart: Value,
     /// How many cluster objects `helm` tried to read while rendering: one for each new object, and
     /// one for each `lookup` in the chart. Petrel hid these objects from `helm`.
-    pub reads: usize,
+    /// `None` if Petrel reuses an approved chart and does not render it again.
+    pub api_reads: Option<usize>,
 }
 
 /// Waits for a person's permit to call [`render`] or [`normalized`]. Dropping the result releases
@@ -122,7 +123,7 @@ pub async fn render(
     rendered.definitions = String::from_utf8_lossy(&definitions).into_owned();
     let release = normalized(cluster, rendered).await?;
     check_places(&release)?;
-    Ok(RenderedChart { chart: approved(&release), reads: reads.into_inner(), release })
+    Ok(RenderedChart { chart: approved(&release), api_reads: Some(reads.into_inner()), release })
 }
 
 /// Rewrites the manifests of a release so that every parser reads them in the same way. Otherwise

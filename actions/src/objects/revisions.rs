@@ -15,6 +15,8 @@ const MAX_REVISIONS: u32 = 500;
 
 #[derive(Clone)]
 pub struct PodRevision {
+    /// The name of the ReplicaSet or the ControllerRevision.
+    pub name: String,
     pub number: u64,
     /// The earlier numbers of this revision, oldest first. A revision gets a new number when its
     /// workload returns to it. Kubernetes records the earlier numbers only for Deployments.
@@ -65,6 +67,7 @@ pub async fn revisions(cluster: &Cluster, workload: &Value) -> Result<Vec<PodRev
                 if is_deployment { revision_number(object)? } else { object["revision"].as_u64()? };
             let earlier = object["metadata"]["annotations"][EARLIER_NUMBERS].as_str().unwrap_or_default();
             Some(PodRevision {
+                name: text(object, "/metadata/name"),
                 number,
                 earlier: earlier.split(',').filter_map(|number| number.parse().ok()).collect(),
                 template: canonical(if is_deployment {

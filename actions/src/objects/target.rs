@@ -1,5 +1,6 @@
 //! Parses names of objects as people type them, such as `deploy/checkout`.
 
+use crate::argument::ArgumentError;
 use crate::cluster;
 use crate::shorten::excerpt;
 
@@ -14,12 +15,11 @@ pub struct KindAndName {
 
 impl KindAndName {
     /// Checks the name, because it becomes part of a URL path.
-    pub fn new(kind: &str, name: &str) -> Result<KindAndName, String> {
+    pub fn new(kind: &str, name: &str) -> Result<KindAndName, ArgumentError> {
         if !cluster::is_dns_subdomain(name) {
-            return Err(format!(
-                "'{}' is not a valid name for a {kind}: use a-z, 0-9, '-' and '.'",
-                excerpt(name)
-            ));
+            let why =
+                format!("'{}' is not a valid name for a {kind}: use a-z, 0-9, '-' and '.'", excerpt(name));
+            return Err(ArgumentError::at(name, why));
         }
         Ok(KindAndName { kind: kind.to_string(), name: name.to_string() })
     }
@@ -27,29 +27,29 @@ impl KindAndName {
 
 /// Parses a target such as `deploy/checkout`, `sts/db` or `pod/x`.
 /// The error names the wrong word and suggests a correct one.
-pub fn parse_target(text: &str) -> Result<KindAndName, String> {
+pub fn parse_target(text: &str) -> Result<KindAndName, ArgumentError> {
     let (kind, name) = split_target(text)?;
     KindAndName::new(kind, name)
 }
 
 /// Splits a target such as `deploy/checkout` into kind and name. Does not check the name.
-pub fn split_target(text: &str) -> Result<(&'static str, &str), String> {
+pub fn split_target(text: &str) -> Result<(&'static str, &str), ArgumentError> {
     let Some((word, name)) = text.split_once('/') else {
-        return Err(match cluster::by_word(text) {
+        let why = match cluster::by_word(text) {
             Some(_) => format!("'{0}' needs a name: {0}/<name>", excerpt(text)),
             None => format!(
                 "'{}' needs its kind: deploy/{}",
                 excerpt(text),
                 if cluster::is_dns_subdomain(text) { text } else { "<name>" }
             ),
-        });
+        };
+        return Err(ArgumentError::at(text, why));
     };
     let Some(kind) = cluster::by_word(word) else {
-        let hint = cluster::nearest(word)
-            .map_or("use deploy, sts, ds, pod, job or cj".to_string(), |known| {
-                format!("did you mean '{known}'?")
-            });
-        return Err(format!("'{}' is not a known kind; {hint}", excerpt(word)));
+        let suggestion = cluster::nearest(word);
+        let hint = if suggestion.is_some() { "" } else { "; use deploy, sts, ds, pod, job or cj" };
+        let why = format!("'{}' is not a known kind{hint}", excerpt(word));
+        return Err(ArgumentError { suggestion, ..ArgumentError::at(word, why) });
     };
     Ok((kind.kind, name))
 }
@@ -107,13 +107,20 @@ mod tests {
     #[test]
     fn the_error_for_an_invalid_target_names_the_wrong_word() {
         let found = parse_target("deplyo/checkout").unwrap_err();
-        assert_eq!(found, "'deplyo' is not a known kind; did you mean 'deploy'?");
+        assert_eq!((found.word.as_deref(), found.suggestion.as_deref()), (Some("deplyo"), Some("deploy")));
+        assert_eq!(found.to_string(), "'deplyo' is not a known kind; did you mean 'deploy'?");
         let found = parse_target("zebra/x").unwrap_err();
-        assert_eq!(found, "'zebra' is not a known kind; use deploy, sts, ds, pod, job or cj");
-        assert_eq!(parse_target("checkout").unwrap_err(), "'checkout' needs its kind: deploy/checkout");
-        assert_eq!(parse_target("deploy").unwrap_err(), "'deploy' needs a name: deploy/<name>");
+        assert_eq!(found.to_string(), "'zebra' is not a known kind; use deploy, sts, ds, pod, job or cj");
+        assert_eq!(
+            parse_target("checkout").unwrap_err().message,
+            "'checkout' needs its kind: deploy/checkout"
+        );
+        assert_eq!(parse_target("deploy").unwrap_err().message, "'deploy' needs a name: deploy/<name>");
         let found = parse_target("deploy/Check_out").unwrap_err();
-        assert_eq!(found, "'Check_out' is not a valid name for a Deployment: use a-z, 0-9, '-' and '.'");
+        assert_eq!(
+            found.message,
+            "'Check_out' is not a valid name for a Deployment: use a-z, 0-9, '-' and '.'"
+        );
         assert!(parse_target("deploy/../secrets").is_err());
     }
 

@@ -47,7 +47,7 @@ impl Policy {
         // The query and the namespace are unknown here. If a rule's condition needs them, assume
         // that the person may read something.
         let first = self.rules.iter().filter(|rule| rule.actions.contains(QUERY)).find(|rule| {
-            let matches = evaluation.known(rule.when.as_ref(), &rule.name, "matched");
+            let matches = evaluation.try_match_before_planning(rule.when.as_ref(), &rule.name, "matched");
             matches.unwrap_or(!refuses(rule))
         });
         first.is_some_and(refuses)
@@ -123,9 +123,9 @@ impl Policy {
             now,
             zone: self.zone,
         };
-        // Ignore the second result, the approval rules that could not be evaluated. Rules for
+        // Ignore `uncertain`, the approval rules that could not be evaluated. Rules for
         // queries and incidents cannot ask for approval.
-        let (matched, _) = self.first_match(word, None, &mut Evaluation::new(&variables, &self.env));
+        let matched = self.first_match(word, None, &mut Evaluation::new(&variables, &self.env)).matched;
         match matched {
             Some(PolicyRule { then: Then::Refuse { message }, name, when, .. }) => {
                 let reason = message.clone().unwrap_or_else(|| format!("The rule \"{name}\" refuses this."));

@@ -49,7 +49,8 @@ impl Policy {
             if asked.ask.approval_reason.is_some() && matches!(rule.then, Then::Allow) {
                 continue;
             }
-            let matches = evaluation.known(rule.when.as_ref(), &format!("rule \"{}\"", rule.name), "matched");
+            let subject = format!("rule \"{}\"", rule.name);
+            let matches = evaluation.try_match_before_planning(rule.when.as_ref(), &subject, "matched");
             if matches == Some(false) {
                 continue;
             }
@@ -76,9 +77,11 @@ impl Policy {
         }
         let approval_reason =
             asked.ask.approval_reason.as_deref().or_else(|| plan?.blast.approval_reason.as_deref());
-        match self.first_match(policy_action(asked.ask), approval_reason, evaluation) {
-            (None, _) => default_refusal(asked, approval_reason, evaluation).into(),
-            (Some(rule), uncertain) => self.strictest_ruling(rule, &uncertain, asked, evaluation),
+        let RuleMatch { matched, uncertain } =
+            self.first_match(policy_action(asked.ask), approval_reason, evaluation);
+        match matched {
+            None => default_refusal(asked, approval_reason, evaluation).into(),
+            Some(rule) => self.strictest_ruling(rule, &uncertain, asked, evaluation),
         }
     }
 
@@ -183,15 +186,14 @@ impl Policy {
         Evaluation::new(&variables, &self.env)
     }
 
-    /// Returns the first matching rule. Also returns the earlier rules that ask for approval or a
-    /// reason, but whose conditions cannot be evaluated. If a person must approve, skips rules that
-    /// allow without approval.
+    /// Finds the first matching rule. If a person must approve, skips rules that allow without
+    /// approval.
     pub(super) fn first_match(
         &self,
         action_key: &str,
         approval_reason: Option<&str>,
         evaluation: &mut Evaluation<'_>,
-    ) -> (Option<&PolicyRule>, Vec<&PolicyRule>) {
+    ) -> RuleMatch<'_> {
         let mut uncertain = Vec::new();
         let matched = self.rules.iter().find(|&rule| {
             let name = &rule.name;
@@ -206,11 +208,12 @@ impl Policy {
             }
             match rule.then {
                 Then::Refuse { .. } | Then::PullRequest => {
-                    evaluation.restricts(rule.when.as_ref(), &subject, "matched")
+                    evaluation.matches_or_true_after_planning(rule.when.as_ref(), &subject, "matched")
                 }
-                Then::Allow if !rule.needs_why => evaluation.permits(rule.when.as_ref(), &subject),
+                Then::Allow if !rule.needs_why => evaluation.matches_or_false(rule.when.as_ref(), &subject),
                 Then::Allow | Then::Approve(_) => {
-                    let matches = evaluation.demands(rule.when.as_ref(), &subject);
+                    let failed = "applies unless a later rule is stricter";
+                    let matches = evaluation.try_match(rule.when.as_ref(), &subject, "matched", failed);
                     if matches.is_none() {
                         uncertain.push(rule);
                     }
@@ -218,7 +221,7 @@ impl Policy {
                 }
             }
         });
-        (matched, uncertain)
+        RuleMatch { matched, uncertain }
     }
 
     fn apply_rule(
@@ -276,6 +279,13 @@ impl Policy {
             quorum.groups.join(" or "),
         ))
     }
+}
+
+/// The result of the search for the first matching rule.
+pub(super) struct RuleMatch<'a> {
+    pub matched: Option<&'a PolicyRule>,
+    /// The earlier rules that ask for approval or a reason, but whose conditions have no result.
+    pub uncertain: Vec<&'a PolicyRule>,
 }
 
 /// A decision before its trace is complete.

@@ -24,7 +24,12 @@ impl<'v> Evaluation<'v> {
     }
 
     /// Evaluates a condition before planning. Returns `None` if the result depends on the plan.
-    pub fn known(&mut self, when: Option<&CelCondition>, subject: &str, verb: &str) -> Option<bool> {
+    pub fn try_match_before_planning(
+        &mut self,
+        when: Option<&CelCondition>,
+        subject: &str,
+        verb: &str,
+    ) -> Option<bool> {
         let answer = holds(when, &self.context).ok();
         let answered = match answer {
             Some(true) => verb,
@@ -37,11 +42,16 @@ impl<'v> Evaluation<'v> {
 
     /// Returns true if a freeze, a cap or a refusing rule applies. A condition that cannot be
     /// evaluated counts as false before planning, and as true afterwards.
-    pub fn restricts(&mut self, when: Option<&CelCondition>, subject: &str, verb: &str) -> bool {
+    pub fn matches_or_true_after_planning(
+        &mut self,
+        when: Option<&CelCondition>,
+        subject: &str,
+        verb: &str,
+    ) -> bool {
         if self.is_complete {
-            self.holds(when, subject, verb, verb).unwrap_or(true)
+            self.try_match(when, subject, verb, verb).unwrap_or(true)
         } else {
-            self.known(when, subject, verb) == Some(true)
+            self.try_match_before_planning(when, subject, verb) == Some(true)
         }
     }
 
@@ -52,17 +62,13 @@ impl<'v> Evaluation<'v> {
 
     /// Returns true if the condition of an allowing rule is true.
     /// An error counts as false.
-    pub fn permits(&mut self, when: Option<&CelCondition>, subject: &str) -> bool {
-        self.holds(when, subject, "matched", "skipped").unwrap_or(false)
+    pub fn matches_or_false(&mut self, when: Option<&CelCondition>, subject: &str) -> bool {
+        self.try_match(when, subject, "matched", "skipped").unwrap_or(false)
     }
 
-    /// Evaluates the condition of a rule that asks for approval or a reason.
-    /// Returns `None` after an error.
-    pub fn demands(&mut self, when: Option<&CelCondition>, subject: &str) -> Option<bool> {
-        self.holds(when, subject, "matched", "applies unless a later rule is stricter")
-    }
-
-    fn holds(
+    /// Evaluates a condition. Returns `None` after an error.
+    /// The trace shows `verb` if the condition is true, and `failed` after an error.
+    pub fn try_match(
         &mut self,
         when: Option<&CelCondition>,
         subject: &str,

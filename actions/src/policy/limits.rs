@@ -28,7 +28,8 @@ impl Policy {
                 evaluation.note(format!("freeze \"{name}\": {key} is exempt"));
                 continue;
             }
-            if evaluation.restricts(freeze.when.as_ref(), &format!("freeze \"{name}\""), "in force") {
+            let subject = format!("freeze \"{name}\"");
+            if evaluation.matches_or_true_after_planning(freeze.when.as_ref(), &subject, "in force") {
                 return Some(InForce { freeze, ends: freeze.until(asked.starts()) });
             }
         }
@@ -53,7 +54,7 @@ impl Policy {
                 continue;
             }
             let subject = format!("cap \"{name}\" ({count} of {maximum})");
-            if evaluation.restricts(cap.when.as_ref(), &subject, "reached") {
+            if evaluation.matches_or_true_after_planning(cap.when.as_ref(), &subject, "reached") {
                 let reason = cap_reached_text(name, cap.each, cap.limit, count, asked.who, asked.ask);
                 return Some(Decision::refuse(cap_rule(name), reason));
             }

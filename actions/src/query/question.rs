@@ -179,7 +179,7 @@ pub(super) fn scope_of(typed: &str, namespace: Option<&str>) -> Scope {
 
 /// Parses a target such as `deploy/checkout`.
 pub(super) fn reference(typed: &str, namespace: Option<&str>) -> Result<ObjectRef> {
-    let named = parse_target(typed).map_err(QueryError::Invalid)?;
+    let named = parse_target(typed).map_err(|why| QueryError::Invalid(why.into()))?;
     let kind = cluster::by_word(&named.kind)
         .ok_or_else(|| QueryError::Invalid(format!("'{typed}' is not a known kind")))?;
     let namespace = if kind.namespaced { Some(needed(namespace, typed)?) } else { None };

@@ -246,7 +246,8 @@ impl Planner<'_> {
             _ => return invalid(format!("{name}(…): {target} is not a target")),
         };
         let parameters = self.action_parameters(name, action.definition(), given).await?;
-        let (named, parameters) = action.read(&target, &parameters).map_err(PlanError::Invalid)?;
+        let (named, parameters) =
+            action.read(&target, &parameters).map_err(|why| PlanError::Invalid(why.into()))?;
         self.scope.may_read(&named.kind, namespace.as_deref(), &named.name)?;
         let context = self.scope.context;
         let cluster = context.target.cluster.clone();

@@ -1,6 +1,7 @@
 //! Turns a runbook into an action of the catalogue.
 
 use super::{ParameterType, Runbook, RunbookParameter, plan, rights};
+use crate::argument::ArgumentError;
 use crate::catalogue::{Action, Definition, Kind, Parameter, PlanContext, PlanError, Targets, quote};
 use crate::cluster::{RbacResource, Right, Verb, by_word, short_kind};
 use crate::objects::KindAndName;
@@ -73,7 +74,7 @@ impl Action for RunbookAction {
     }
 
     /// Refuses secrets, because the title of the request contains the parameters.
-    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), String> {
+    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), ArgumentError> {
         for one in self.runbook.parameters.iter().filter(|one| one.kind == ParameterType::Text) {
             let text = parameters[&one.name].as_str().unwrap_or_default();
             // Accept parameters whose name ends with `secret`. They contain the name of a
@@ -85,7 +86,8 @@ impl Action for RunbookAction {
                     "--{} seems to be a secret, which everybody would see; store it in a Kubernetes Secret, and \
                      let the runbook take the name of that Secret",
                     one.option()
-                ));
+                )
+                .into());
             }
         }
         Ok(())
@@ -197,7 +199,7 @@ mod tests {
         assert!(read("a,../b", true).is_err() && read("team=a&limit=1", true).is_err());
         let found = read("deploy/x", false).unwrap_err();
         assert_eq!(
-            found,
+            found.message,
             "a Deployment cannot be the target of kafka-scale-out; this works on KafkaNodePools"
         );
     }

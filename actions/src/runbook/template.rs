@@ -172,7 +172,7 @@ mod tests {
         assert_eq!(in_path(json!("a/../b?c#d")).as_deref(), Ok("es/_cat/a%2F..%2Fb%3Fc%23d?format=json$"));
         assert_eq!(in_path(json!([3, 4])).as_deref(), Ok("es/_cat/3%2C4?format=json$"));
         assert_eq!(filled("cc/$5/$x/$x", 1).as_deref(), Ok("cc/$5/1/1"));
-        assert_eq!(in_path(json!("")).unwrap_err(), "x is empty");
+        assert_eq!(in_path(json!("")).unwrap_err(), "x is empty, so it cannot be a part of an address");
         assert_eq!(in_path(json!({"a": 1})).unwrap_err(), "x cannot be a part of an address");
         assert_eq!(filled("cc/$y", 1).unwrap_err(), "y is not defined");
     }

@@ -135,7 +135,7 @@ impl<'a> Attempt<'a> {
         }
         if has_waited && self.must_undo() {
             // Remove the line about the late undo from the request's card.
-            self.show_progress("").await?;
+            self.clear_progress().await?;
         }
         Ok(state)
     }

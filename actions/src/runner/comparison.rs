@@ -22,6 +22,8 @@ pub(super) enum RestoreCheck {
     NotChangedByRun,
     /// The object must not be restored, for this reason.
     Changed(String),
+    /// Somebody has changed the object, and a part of the change may remain. The text says why.
+    ChangedInPart(String),
     /// The change remains, and Petrel cannot undo it, for this reason.
     Stuck(String),
     /// It is unknown whether this run's last step has changed the object.
@@ -99,13 +101,13 @@ impl Attempt<'_> {
             return Some(RestoreCheck::AsLeftByRun(seen.clone()));
         }
         if StepOutcome::of(change).is_none_or(|outcome| outcome.mutated.is_none()) {
-            return Some(RestoreCheck::Stuck(format!(
+            return Some(RestoreCheck::ChangedInPart(format!(
                 "{name} has changed in the meantime, and may still have the temporary values"
             )));
         }
         let ours = ours?;
         if ours.remain_in_part(&old?) {
-            return Some(RestoreCheck::Stuck(format!(
+            return Some(RestoreCheck::ChangedInPart(format!(
                 "somebody has changed some of the temporary values of {name}, and the others remain. Restore only those"
             )));
         }
@@ -113,7 +115,7 @@ impl Attempt<'_> {
     }
 
     /// Compares an object with the values that the API server stored for a step of this run.
-    fn written_values(&self, record: &StepRecord, seen: &Value) -> Option<WrittenValues> {
+    pub fn written_values(&self, record: &StepRecord, seen: &Value) -> Option<WrittenValues> {
         let values = WrittenValues::of(self.step_of(record), seen)?;
         let mutated = StepOutcome::of(record).and_then(|outcome| outcome.mutated).unwrap_or_default();
         let key = effect::step_key(self.request(), record.phase, record.index);
@@ -221,7 +223,7 @@ impl Attempt<'_> {
     }
 
     /// Returns this run's changes of an object that happened or may have happened, newest first.
-    fn changes_of(&self, object: &ObjectRef) -> impl Iterator<Item = &StepRecord> {
+    pub fn changes_of(&self, object: &ObjectRef) -> impl Iterator<Item = &StepRecord> {
         let mut changes: Vec<&StepRecord> = self
             .records
             .iter()

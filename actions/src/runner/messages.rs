@@ -101,21 +101,30 @@ const KUBECTL: &str = "kubectl --context YOUR_CONTEXT";
 
 /// Returns how to restore the previous state by hand.
 pub(super) fn put_back(plan: &Plan, records: &[StepRecord]) -> String {
-    let commands: Vec<String> = left_behind(plan, records).take(MAX_LISTED_CHANGES).map(delete).collect();
-    let remove = (!commands.is_empty()).then(|| {
-        format!("To remove what this run created in {}, type {}.", plan.target.cluster, commands.join(", "))
-    });
-    let empty = plan.prior.is_null() || plan.prior.as_object().is_some_and(|fields| fields.is_empty());
-    if empty {
+    let remove = how_to_remove(plan, records);
+    let Some(prior) = prior_state(plan) else {
         return remove.unwrap_or_else(|| "The previous state was not recorded.".to_string());
-    }
+    };
     if let Some(command) = undo_command(plan) {
         return format!("To undo this by hand in {}, run {command}.", plan.target.cluster);
     }
-    // The message goes to chats and to the audit log, so it must not contain secrets.
-    let prior: String = plain(&masked(&plan.prior).to_string()).chars().take(MAX_PRIOR_CHARS).collect();
     let remove = remove.map(|remove| format!("{remove} ")).unwrap_or_default();
     format!("{remove}To undo this by hand, restore the previous state: {prior}")
+}
+
+/// Returns how to delete the objects that the run has left, or `None` if there are none.
+fn how_to_remove(plan: &Plan, records: &[StepRecord]) -> Option<String> {
+    let commands: Vec<String> = left_behind(plan, records).take(MAX_LISTED_CHANGES).map(delete).collect();
+    (!commands.is_empty()).then(|| {
+        format!("To remove what this run created in {}, type {}.", plan.target.cluster, commands.join(", "))
+    })
+}
+
+/// Returns the previous state for a message, or `None` if the plan has not recorded it.
+fn prior_state(plan: &Plan) -> Option<String> {
+    let empty = plan.prior.is_null() || plan.prior.as_object().is_some_and(|fields| fields.is_empty());
+    // The message goes to chats and to the audit log, so it must not contain secrets.
+    (!empty).then(|| plain(&masked(&plan.prior).to_string()).chars().take(MAX_PRIOR_CHARS).collect())
 }
 
 /// Returns the `kubectl` command that restores the previous state, in backticks. Returns `None` if
@@ -276,6 +285,30 @@ pub(super) fn not_undone(plan: &Plan, records: &[StepRecord], because: &str, rea
     format!("{because}. {so_far}. {NOT_UNDONE}: {reasons}. {}", put_back(plan, records))
 }
 
+/// Returns the message for an undo that stopped at a later change by somebody else. `done` is the
+/// number of undo steps that were done. The message has no patch command, because that command
+/// would discard the later change.
+pub(super) fn changed_by_others(
+    plan: &Plan,
+    records: &[StepRecord],
+    because: &str,
+    done: usize,
+    reasons: &[String],
+) -> String {
+    let part =
+        if done > 0 { format!(" Undone in part: {done} undo steps were done.") } else { String::new() };
+    let remove = how_to_remove(plan, records).map(|remove| format!(" {remove}")).unwrap_or_default();
+    let prior =
+        prior_state(plan).map(|prior| format!(" The previous state was: {prior}")).unwrap_or_default();
+    format!(
+        "{}.{part} {NOT_UNDONE}: {}. Check what is left of this request with `{}`. \
+         An undo by hand can discard the later change.{remove}{prior}",
+        plain(because),
+        plain(&reasons.join("; ")),
+        look_at(plan)
+    )
+}
+
 /// Returns the message for a run whose objects were deleted.
 pub(super) fn gone(because: &str, reasons: &[String]) -> String {
     let because = because.trim_end_matches('.');
@@ -421,6 +454,7 @@ mod tests {
             step_failed(&plan, &[record(StepState::Done)], 1, hostile),
             unknown(&plan, Phase::Act, &[], 0, "key", hostile),
             not_undone(&plan, &[], hostile, &reasons),
+            changed_by_others(&plan, &[], hostile, 1, &reasons),
             gone(hostile, &reasons),
             unknown_and_undo_failed(&plan, &[record(StepState::Unknown)], hostile, &reasons).unwrap(),
             undone_in_part(&plan, &[], hostile, 1, &reasons),

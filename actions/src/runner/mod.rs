@@ -28,6 +28,7 @@ mod progress;
 mod question;
 mod recheck;
 mod records;
+mod remaining;
 mod rollout;
 mod setting;
 mod step;

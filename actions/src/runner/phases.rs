@@ -95,7 +95,7 @@ impl Attempt<'_> {
         if seen.is_empty() {
             return;
         }
-        if let Err(error) = ledger.store_unwatched(cluster.name(), &mut seen).await {
+        if let Err(error) = ledger.store_unwatched(cluster.name(), &seen).await {
             tracing::warn!(%error, "cannot store the versions of changed objects");
         }
     }

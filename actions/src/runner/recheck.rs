@@ -57,7 +57,7 @@ impl Attempt<'_> {
             let trouble = match Box::pin(self.look_again(step)).await {
                 Ok(Recheck::Holds(seen)) => {
                     if has_waited {
-                        self.show_progress("").await?;
+                        self.clear_progress().await?;
                     }
                     return Ok(seen);
                 }
@@ -112,8 +112,13 @@ impl Attempt<'_> {
         self.postpone(now).await
     }
 
-    /// Shows a line on the card. An empty line removes it.
-    pub async fn show_progress(&self, line: &str) -> Result<()> {
+    /// Removes the progress line from the request's card.
+    pub async fn clear_progress(&self) -> Result<()> {
+        self.show_progress("").await
+    }
+
+    /// Shows a progress line on the request's card. An empty line removes it.
+    async fn show_progress(&self, line: &str) -> Result<()> {
         self.lease.write(|| self.runner.ledger.progress(self.lease.fence(), line, Timestamp::now())).await
     }
 

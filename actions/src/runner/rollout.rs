@@ -20,7 +20,7 @@ use std::time::Duration;
 const HASH: &str = "/metadata/labels/controller-revision-hash";
 /// A pod that is not ready after this time blocks its StatefulSet.
 const STARTS_WITHIN: Duration = Duration::from_secs(60);
-const PARTITION: &str = "/spec/updateStrategy/rollingUpdate/partition";
+pub(super) const PARTITION: &str = "/spec/updateStrategy/rollingUpdate/partition";
 const REVISIONS: u32 = 500;
 /// Maximum number of nodes that a message names.
 const NAMED: usize = 10;

@@ -95,7 +95,7 @@ impl Attempt<'_> {
                 }
                 Setting::Changed => {
                     let why = format!("somebody else has changed what \"{what}\" sets");
-                    return Ok(UndoStepResult::Refused(why));
+                    return Ok(UndoStepResult::ChangedByOthers { why, may_remain: false });
                 }
                 Setting::Unclear(why) => {
                     self.begin_undo(reason, begun).await?;

@@ -1,18 +1,17 @@
 //! Restores the previous state of objects, if nobody else has changed them since (G7).
 
 use super::comparison::{RestoreCheck, object_name};
-use super::condition::{VerifyOutcome, updates_on_delete};
+use super::condition::VerifyOutcome;
 use super::messages::NOT_UNDONE;
 use super::records::recorded_why;
 use crate::gitops;
-use crate::objects::{WORKLOADS, pods_of, text};
-use crate::runner::attempt::{Attempt, ObjectState, StepResult, UndoReason, backoff};
+use crate::objects::WORKLOADS;
+use crate::runner::attempt::{Attempt, StepResult, UndoReason, backoff};
 use crate::runner::effect::StepOutcome;
 use crate::runner::lease::Result;
 use crate::runner::{effect, messages};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Condition, ObjectRef, Phase, RunFailure, RunOutcome, Step, StepState, UndoCause};
-use serde_json::Value;
 
 /// How long to wait until a resumed GitOps tool has synced.
 const SYNCS_WITHIN: SignedDuration = SignedDuration::from_secs(60);
@@ -27,6 +26,12 @@ pub(super) enum UndoStepResult {
     /// There is nothing to restore, because the object no longer exists.
     Gone,
     Refused(String),
+    /// Somebody else has changed the object since. `may_remain` is true if people must remove the
+    /// rest of a temporary change.
+    ChangedByOthers {
+        why: String,
+        may_remain: bool,
+    },
     /// The cluster did not answer, or did not accept the undo step.
     Failed(String),
     Unknown(String),
@@ -50,11 +55,14 @@ struct UndoResults {
     done: Vec<Step>,
     /// Why steps had nothing to restore.
     needless: Vec<String>,
+    /// The steps that had nothing to restore, for example because somebody else was faster.
+    needless_steps: Vec<Step>,
     /// The objects that no longer exist.
     gone: Vec<ObjectRef>,
     /// Why steps were refused or have failed.
     refused: Vec<String>,
     has_failed: bool,
+    is_changed_by_others: bool,
     /// The index of the first step whose result is unknown, with the reason.
     unknown: Option<(u32, String)>,
 }
@@ -75,13 +83,27 @@ impl Attempt<'_> {
         }
         self.is_undoing = true;
         self.undo_all(&reason, &mut results).await?;
+        let timeout = self.verification_timeout().unsigned_abs();
         if let Some(ended) = self.incomplete_undo(&reason, &results, on_time) {
-            return Ok(ended);
+            let (RunOutcome::Failed(note) | RunOutcome::FailedWith(RunFailure::Unverified, note)) = &ended
+            else {
+                return Ok(ended);
+            };
+            // These two outcomes fire no alert, so they must not hide pods that keep the change.
+            let restored = [results.done, results.needless_steps].concat();
+            let why = Box::pin(self.pods_with_change(&restored, timeout)).await?;
+            return Ok(why.map(|why| not_undone_in_pods(note, &why)).unwrap_or(ended));
         }
         let trouble = self.verify_undo(&results.done, may_cancel).await?;
-        if let Some(why) = Box::pin(self.pods_with_change(&results.done)).await? {
-            let note = format!("{}. {NOT_UNDONE}: {why}.", messages::plain(&reason.text));
-            return Ok(RunOutcome::FailedWith(RunFailure::UndoFailed, note));
+        // The verification has already waited for the rollouts of the steps that were done. It ends
+        // early if restored pods crash, so the controller gets a little more time.
+        for (steps, patience) in
+            [(&results.done, self.runner.config.stable_for), (&results.needless_steps, timeout)]
+        {
+            if let Some(why) = Box::pin(self.pods_with_change(steps, patience)).await? {
+                let why = trouble.iter().fold(why, |why, trouble| format!("{why}; {trouble}"));
+                return Ok(not_undone_in_pods(&messages::plain(&reason.text), &why));
+            }
         }
         let (plan, is_healthy) = (self.plan(), trouble.is_none());
         // A drill that nobody repairs fails its verification, which is a normal end.
@@ -111,12 +133,20 @@ impl Attempt<'_> {
             }
             match Box::pin(self.undo_one(index as u32, step, reason, &mut begun)).await? {
                 UndoStepResult::Done => results.done.push(step.clone()),
-                UndoStepResult::Needless(why) => results.needless.push(why),
+                UndoStepResult::Needless(why) => {
+                    results.needless_steps.push(step.clone());
+                    results.needless.push(why);
+                }
                 UndoStepResult::Gone => {
                     results.gone.extend(step.object().cloned());
                     results.needless.push(format!("{} no longer exists", object_name(step)));
                 }
                 UndoStepResult::Refused(why) => results.refused.push(why),
+                UndoStepResult::ChangedByOthers { why, may_remain } => {
+                    results.is_changed_by_others = true;
+                    results.has_failed |= may_remain;
+                    results.refused.push(why);
+                }
                 UndoStepResult::Failed(why) => {
                     results.has_failed = true;
                     results.refused.push(why);
@@ -141,7 +171,7 @@ impl Attempt<'_> {
         on_time: bool,
     ) -> Option<RunOutcome> {
         let (plan, because) = (self.plan(), reason.text.as_str());
-        let UndoResults { done, needless, gone, refused, has_failed, unknown } = results;
+        let UndoResults { done, needless, gone, refused, has_failed, unknown, .. } = results;
         if let Some((index, why)) = unknown {
             let key = effect::step_key(self.request(), Phase::Undo, *index);
             let words = messages::unknown(plan, Phase::Undo, &self.records, *index, &key, why);
@@ -164,6 +194,9 @@ impl Attempt<'_> {
         }
         let reasons = if refused.is_empty() { needless } else { refused };
         let note = match done.len() {
+            count if results.is_changed_by_others => {
+                messages::changed_by_others(plan, &self.records, because, count, reasons)
+            }
             0 => messages::not_undone(plan, &self.records, because, reasons),
             count => messages::undone_in_part(plan, &self.records, because, count, reasons),
         };
@@ -190,38 +223,6 @@ impl Attempt<'_> {
             }
             VerifyOutcome::Holds => None,
         })
-    }
-
-    /// Returns why the pods of a workload do not get its restored template, or `None` if they do.
-    async fn pods_with_change(&self, undone: &[Step]) -> Result<Option<String>> {
-        for step in undone {
-            let Step::Patch { object, body, .. } = step else { continue };
-            if body.pointer("/spec/template").is_some()
-                && let ObjectState::Object(seen) = self.read(step).await?
-                && has_outdated_pods(&seen)
-            {
-                let name = object_name(step);
-                if seen["spec"]["paused"] == true {
-                    return Ok(Some(format!(
-                        "{name} is paused. Its template is restored, but its pods keep the change until somebody resumes it"
-                    )));
-                }
-                if self.is_temporary() && updates_on_delete(&seen) && self.has_new_pod(object, &seen).await {
-                    return Ok(Some(format!(
-                        "{name} uses OnDelete updates. Its template is restored, but pods that started meanwhile keep the change until somebody deletes them"
-                    )));
-                }
-            }
-        }
-        Ok(None)
-    }
-
-    /// Returns true if a pod of a workload was created during this run, or if that is unknown.
-    async fn has_new_pod(&self, object: &ObjectRef, workload: &Value) -> bool {
-        let Ok(pods) = pods_of(&self.cluster, object, workload).await else { return true };
-        let began = self.records.iter().map(|record| record.intended_at.as_second()).min();
-        let created = |pod: &Value| text(pod, "/metadata/creationTimestamp").parse::<Timestamp>().ok();
-        pods.iter().filter_map(created).any(|at| Some(at.as_second()) >= began)
     }
 
     async fn undo_one(
@@ -297,7 +298,12 @@ impl Attempt<'_> {
                         object_name(step)
                     ));
                 }
-                RestoreCheck::Changed(why) => break UndoStepResult::Refused(why),
+                RestoreCheck::Changed(why) => {
+                    break UndoStepResult::ChangedByOthers { why, may_remain: false };
+                }
+                RestoreCheck::ChangedInPart(why) => {
+                    break UndoStepResult::ChangedByOthers { why, may_remain: true };
+                }
                 RestoreCheck::Stuck(why) => break UndoStepResult::Failed(why),
                 RestoreCheck::Unclear(why) => break UndoStepResult::Unknown(why),
             }
@@ -342,14 +348,10 @@ impl Attempt<'_> {
     }
 }
 
-/// Returns true if some pods of a workload do not have its current template.
-fn has_outdated_pods(workload: &Value) -> bool {
-    let (updated, all) = match workload["kind"].as_str() {
-        Some("DaemonSet") => ("updatedNumberScheduled", "currentNumberScheduled"),
-        _ => ("updatedReplicas", "replicas"),
-    };
-    let count = |field: &str| workload["status"][field].as_u64().unwrap_or(0);
-    count(updated) < count(all)
+/// Returns the end of a run whose change stays in pods. `note` is the start of the message.
+fn not_undone_in_pods(note: &str, why: &str) -> RunOutcome {
+    let note = format!("{}. {NOT_UNDONE}: {}.", note.trim_end_matches('.'), messages::plain(why));
+    RunOutcome::FailedWith(RunFailure::UndoFailed, note)
 }
 
 /// Returns the conditions that verify an undo: each patched workload completes its rollout and does

@@ -9,7 +9,7 @@ use crate::objects::quantity;
 use ledger::{Keys, PatchKind, Step};
 use serde_json::{Value, json};
 
-/// The label of the signatures of [`WrittenValues::sign_mutated`].
+/// Keeps the signatures of mutated values apart from other signatures of the same key.
 const MUTATED: &str = "mutated value";
 
 /// The fields that a patch writes, with their values in one object.

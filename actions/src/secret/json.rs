@@ -11,9 +11,24 @@ use serde_json::Value;
 use std::collections::{HashMap, HashSet};
 use std::{ops::Range, sync::LazyLock};
 
-/// A function that returns the text to show instead of a secret. Its second argument is the number
-/// of replaced bytes, which differs from the secret's length if the secret was escaped.
-pub type Replacer<'a> = &'a mut dyn FnMut(&str, usize) -> String;
+/// A secret that masking has found.
+#[derive(Clone, Copy)]
+pub struct FoundSecret<'a> {
+    pub text: &'a str,
+    /// The number of bytes to replace in the original. This differs from the length of `text` if
+    /// the secret was escaped, or if masking has added a prefix to `text`.
+    pub replaced_bytes: usize,
+}
+
+impl<'a> FoundSecret<'a> {
+    /// Returns a secret that appears in the original exactly as `text`.
+    pub fn verbatim(text: &'a str) -> FoundSecret<'a> {
+        FoundSecret { text, replaced_bytes: text.len() }
+    }
+}
+
+/// A function that returns the text to show instead of a secret.
+pub type Replacer<'a> = &'a mut dyn FnMut(FoundSecret<'_>) -> String;
 
 /// Matches the strings, brackets and other literals of valid JSON.
 static TOKEN: LazyLock<Regex> = LazyLock::new(|| regex(r#""(?:[^"\\]|\\.)*"|[\[\]{}]|[A-Za-z0-9.+-]+"#));
@@ -40,8 +55,8 @@ pub fn replace_in_json(
         return None;
     }
     let (prefix, mut secrets) = (placeholder_prefix(), Vec::new());
-    mask(&mut masked, &mut |secret, length| {
-        secrets.push((secret.to_string(), length));
+    mask(&mut masked, &mut |secret| {
+        secrets.push((secret.text.to_string(), secret.replaced_bytes));
         format!("{prefix}{})", secrets.len() - 1)
     });
     let overridden = overridden_keys(&json)?;
@@ -63,7 +78,7 @@ pub fn replace_in_json(
     let (mut shown, mut done) = (String::with_capacity(text.len()), 0);
     for (span, secret) in locator.found {
         shown.push_str(&text[done..span.start]);
-        shown.push_str(&hidden(secret, span.len()));
+        shown.push_str(&hidden(FoundSecret { text: secret, replaced_bytes: span.len() }));
         done = span.end;
     }
     shown.push_str(&text[done..]);

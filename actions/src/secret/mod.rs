@@ -23,7 +23,7 @@ pub use text::hide;
 pub use typed::hide_typed;
 
 pub(crate) use code::{is_program, may_run};
-pub(crate) use json::{Replacer, replace_in_json};
+pub(crate) use json::{FoundSecret, Replacer, replace_in_json};
 pub(crate) use link_code::hide_link_codes;
 pub(crate) use option::CommandParser;
 pub(crate) use text::{find, merged, replace, secret_parts};

@@ -59,7 +59,7 @@ impl Environment {
         let action = catalogue::action(words[0]).unwrap();
         let matches = action.command().try_get_matches_from(&words);
         let matches = matches.map_err(|error| PlanError::Invalid(error.to_string()))?;
-        let (named, mut parameters) = action.parse(&matches).map_err(PlanError::Invalid)?;
+        let (named, mut parameters) = action.parse(&matches).map_err(|why| PlanError::Invalid(why.into()))?;
         if let Some(file) = action.definition().file() {
             parameters[file.key()] = SETTINGS.into();
         }

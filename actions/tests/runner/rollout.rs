@@ -66,6 +66,23 @@ async fn a_temporary_change_that_stays_in_a_pod_with_updates_on_delete_ends_as_u
     assert!(note.contains("keep the change until somebody deletes them"), "{note}");
 }
 
+#[tokio::test]
+async fn an_undo_is_complete_only_if_no_pod_runs_the_change() {
+    let env = Environment::new("runner_partition_undo").await;
+    env.practice.apply(set("StatefulSet", "shop/db:1"));
+    env.practice.settled().await;
+    let _runner = env.runner("w1").await;
+    let id = env.ask("set-image sts/db app=shop/db:debug --for 1h").await;
+    super::plans::paused(&env, id).await;
+    let mut db = env.get("StatefulSet", "db").expect("the StatefulSet");
+    db["spec"]["updateStrategy"] = json!({"type": "RollingUpdate", "rollingUpdate": {"partition": 1}});
+    env.practice.apply(db);
+    env.practice.settled().await;
+    env.cancel(id).await;
+    let note = env.ends(id, RequestState::Unknown).await;
+    assert!(note.contains("Not undone: StatefulSet db has a rolling update partition"), "{note}");
+}
+
 /// Restarts a DaemonSet with this `rollingUpdate` and these tolerations while a node is down.
 async fn restarts_without_a_node(name: &str, rolling: Value, tolerations: Value) {
     let env = Environment::new(name).await;

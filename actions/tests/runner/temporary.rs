@@ -80,4 +80,13 @@ async fn a_second_temporary_change_of_the_same_field_is_refused() {
         assert!(why.contains(&format!("request {}", id.short())), "{line}: {why}");
     }
     env.planned("set-image deploy/checkout app=shop/app:2 --for 2h", |_| {}).await;
+
+    // A lasting change may overwrite the temporary one. Petrel must not advise people to revert it.
+    let later = env.ask("scale deploy/checkout +1").await;
+    let notes = env.view(later).await.request.plan.blast.notes.join("; ");
+    assert!(notes.contains("the current number, 4, is temporary"), "{notes}");
+    env.ends(later, RequestState::Succeeded).await;
+    env.cancel(id).await;
+    let note = env.ends(id, RequestState::Failed).await;
+    assert!(!note.contains("remains in effect") && !note.contains("kubectl"), "{note}");
 }

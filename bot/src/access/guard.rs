@@ -36,8 +36,8 @@ pub struct Guard {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub everything: bool,
     /// The requester, who can cancel the request but not approve it.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub asker: Option<Person>,
+    #[serde(rename = "asker", skip_serializing_if = "Option::is_none")]
+    pub requester: Option<Person>,
     /// Members of these groups may approve the request, and may always read it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub approvers: Vec<String>,
@@ -78,7 +78,7 @@ impl Guard {
             }
             Decision::Allow { .. } | Decision::Refuse { .. } => (Vec::new(), None),
         };
-        let asker = Some(request.ask.person.clone());
+        let requester = Some(request.ask.person.clone());
         let target = Access::describe(&request.plan.target);
         let scope =
             |object: &ObjectRef| Scope::of_object(&object.kind, object.namespace.as_deref(), &object.name);
@@ -86,7 +86,7 @@ impl Guard {
         others.remove(&target.scope);
         let mut needs = vec![target.clone()];
         needs.extend(others.into_iter().map(|scope| Access { scope, ..target.clone() }));
-        Guard { needs, asker, approvers, votes, ..Guard::default() }
+        Guard { needs, requester, approvers, votes, ..Guard::default() }
     }
 
     /// Like [`Guard::request`], but also admits the groups that the run asks for approval now.
@@ -215,7 +215,7 @@ mod tests {
     fn a_list_needs_the_permissions_of_each_item() {
         let (shop, payroll) = (Scope::of(Some("shop")), Scope::of(Some("payroll")));
         let access = |scope| Access { query: "describe".into(), cluster: "prod".into(), scope };
-        let own = Guard { asker: Some(Person("ann".into())), ..access(payroll.clone()).into() };
+        let own = Guard { requester: Some(Person("ann".into())), ..access(payroll.clone()).into() };
         let all = Guard::all([access(shop.clone()).into(), own, access(shop.clone()).into()]);
         assert_eq!(all.needs, [access(payroll), access(shop)], "each once");
         assert!(Guard::all([Guard::everything(), Guard::default()]).everything);

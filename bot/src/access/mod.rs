@@ -6,9 +6,11 @@ pub mod guard;
 pub mod inventory;
 pub mod needs;
 mod objectives;
+mod page;
 pub mod permission;
 
 pub use guard::{Guard, GuardedPart};
+pub use page::Page;
 
 use crate::{
     app::App,
@@ -76,7 +78,7 @@ impl App {
     /// room's groups, or by default everybody in the policy file. Always true for direct messages
     /// and the console.
     pub fn room_may_read(&self, room: &RoomId, guard: &Guard, now: Timestamp) -> bool {
-        if guard.is_open() || room.platform() == "console" || is_direct(room) {
+        if guard.is_open() || room.platform() == "console" || is_direct_channel(room) {
             return true;
         }
         self.all_may_read(self.config.room(room).and_then(|settings| settings.groups.as_ref()), guard, now)
@@ -111,7 +113,7 @@ impl App {
 
     fn may_click(&self, who: &Principal, guard: &Guard, button: &str, now: Timestamp) -> bool {
         let policy = self.policy.current();
-        let is_asker = guard.asker.as_ref() == Some(&who.person);
+        let is_requester = guard.requester.as_ref() == Some(&who.person);
         let may_act = |action| {
             guard.needs.first().is_none_or(|access| {
                 policy.may_act_on_incident(action, who, access, &self.labels(&access.cluster), now).is_ok()
@@ -123,10 +125,10 @@ impl App {
             // The requester may not vote, except if a running request asks for approval without
             // naming approvers.
             ButtonAction::Approve | ButtonAction::Deny | ButtonAction::Skip => {
-                guard.approvers.is_empty() || (!is_asker && is_approver(&policy, who, guard))
+                guard.approvers.is_empty() || (!is_requester && is_approver(&policy, who, guard))
             }
             ButtonAction::Cancel | ButtonAction::Retry | ButtonAction::Undo | ButtonAction::PullRequest => {
-                is_asker || guard.approvers.is_empty() || is_approver(&policy, who, guard)
+                is_requester || guard.approvers.is_empty() || is_approver(&policy, who, guard)
             }
             ButtonAction::TakeOver | ButtonAction::HandBack => may_act(IncidentAction::Take),
             ButtonAction::Silence => may_act(IncidentAction::Silence),
@@ -223,12 +225,12 @@ impl App {
         mut filter: RequestFilter,
         now: Timestamp,
     ) -> Result<Page<Request>, LedgerError> {
-        let mut page = Page::of(filter.limit, |request: &Request| request.created_at.as_microsecond());
+        let mut page = Page::new(filter.limit, |request: &Request| request.created_at.as_microsecond());
         for _ in 0..BATCHES {
             let batch = self.ledger.requests(&filter).await?;
             filter.before = batch.last().map(|request| request.created_at);
             let shown = |request: &Request| self.may_read(who, &Guard::request(request), now);
-            if page.take(batch, filter.limit, shown) {
+            if page.add_batch(batch, filter.limit, shown).is_break() {
                 break;
             }
             filter.limit = BATCH;
@@ -262,14 +264,22 @@ impl App {
     }
 
     /// Returns the newest requests that need an approval and that `who` may read.
-    pub async fn awaiting_for(&self, who: &Principal, now: Timestamp) -> Result<Vec<RequestId>, LedgerError> {
+    pub async fn requests_needing_approval(
+        &self,
+        who: &Principal,
+        now: Timestamp,
+    ) -> Result<Vec<RequestId>, LedgerError> {
         let filter =
             RequestFilter { states: vec![RequestState::Awaiting], limit: BATCH, ..RequestFilter::default() };
         Ok(self.requests_for(who, filter, now).await?.rows.iter().map(|request| request.id).collect())
     }
 
     /// Returns the newest requests whose run waits for an answer and that `who` may read.
-    pub async fn asking_for(&self, who: &Principal, now: Timestamp) -> Result<Vec<Request>, LedgerError> {
+    pub async fn requests_with_question(
+        &self,
+        who: &Principal,
+        now: Timestamp,
+    ) -> Result<Vec<Request>, LedgerError> {
         let asking = self.ledger.undecided().await?.into_iter().filter(|view| view.asks().is_some());
         Ok(asking
             .filter(|view| self.may_read(who, &Guard::view(view), now))
@@ -285,7 +295,7 @@ impl App {
         mut filter: EntryFilter,
         now: Timestamp,
     ) -> Result<Page<Entry>, LedgerError> {
-        let mut page = Page::of(filter.limit, |entry: &Entry| entry.id);
+        let mut page = Page::new(filter.limit, |entry: &Entry| entry.id);
         let everything = self.may_read_everything(who, now);
         for _ in 0..BATCHES {
             let batch = self.ledger.entries(&filter).await?;
@@ -307,7 +317,7 @@ impl App {
             let shown = |entry: &Entry| {
                 everything || entry.request.map_or_else(|| own(entry), |id| readable.contains(&id))
             };
-            if page.take(batch, filter.limit, shown) {
+            if page.add_batch(batch, filter.limit, shown).is_break() {
                 break;
             }
             filter.limit = BATCH;
@@ -333,44 +343,16 @@ impl App {
 /// Whether `who` may approve a guarded request: as a member of an approving group, or as a
 /// substitute while too few approvers are on call.
 fn is_approver(policy: &Policy, who: &Principal, guard: &Guard) -> bool {
-    let Guard { approvers, asker, votes, .. } = guard;
+    let Guard { approvers, requester, votes, .. } = guard;
     policy.voting_groups(who).iter().any(|group| approvers.contains(group))
-        || asker
-            .as_ref()
-            .is_some_and(|asker| !policy.stands_in_for(who, asker, approvers, votes.unwrap_or(1)).is_empty())
+        || requester.as_ref().is_some_and(|requester| {
+            !policy.stands_in_for(who, requester, approvers, votes.unwrap_or(1)).is_empty()
+        })
 }
 
-/// One page of a list, newest first, with only the rows that a person may see.
-#[derive(Debug)]
-pub struct Page<T> {
-    pub rows: Vec<T>,
-    /// The cursor (`before`) for the next page. `None` on the last page.
-    pub older: Option<i64>,
-    limit: usize,
-    cursor: fn(&T) -> i64,
-}
-
-impl<T> Page<T> {
-    fn of(limit: u32, cursor: fn(&T) -> i64) -> Page<T> {
-        Page { rows: Vec::new(), older: None, limit: limit as usize, cursor }
-    }
-
-    /// Adds the visible rows of a batch to the page, and returns whether the page is complete.
-    /// `asked` is the number of rows that the query asked for.
-    fn take(&mut self, batch: Vec<T>, asked: u32, shown: impl Fn(&T) -> bool) -> bool {
-        let is_last = batch.len() < asked as usize;
-        let read_to = batch.last().map(self.cursor);
-        self.rows.extend(batch.into_iter().filter(|row| shown(row)));
-        let is_full = self.rows.len() >= self.limit;
-        let has_more = !is_last || self.rows.len() > self.limit;
-        self.rows.truncate(self.limit);
-        let last = if is_full { self.rows.last().map(self.cursor) } else { read_to };
-        self.older = last.filter(|_| has_more);
-        is_full || is_last
-    }
-}
-
-pub fn is_direct(room: &RoomId) -> bool {
+/// Whether a room is a platform's channel for direct messages. Returns false for a room from
+/// [`RoomId::direct`], because its id names a user and not a channel.
+pub fn is_direct_channel(room: &RoomId) -> bool {
     match (room.platform(), room.local_id().split_once(':')) {
         ("slack", Some((_, channel))) => channel.starts_with('D'),
         ("discord", Some((guild, _))) => guild == crate::config::discord::DIRECT,
@@ -436,28 +418,7 @@ pub fn only_for_you(card: Card) -> Card {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cards::{ButtonStyle, Code, Tone};
-
-    #[test]
-    fn a_page_collects_visible_rows_from_several_batches() {
-        let even = |n: &i64| n % 2 == 0;
-        let mut page = Page::of(3, |n: &i64| *n);
-        assert!(!page.take(vec![9, 8, 7], 3, even));
-        assert_eq!(
-            (page.rows.as_slice(), page.older),
-            (&[8][..], Some(7)),
-            "the next page starts after the last row that was read"
-        );
-        assert!(page.take(vec![6, 5, 4, 3, 2], 5, even));
-        assert_eq!((page.rows.as_slice(), page.older), (&[8, 6, 4][..], Some(4)));
-
-        let mut all = Page::of(3, |n: &i64| *n);
-        assert!(all.take(vec![2, 1], 3, |_| true));
-        assert_eq!((all.rows.len(), all.older), (2, None), "the last page");
-        let mut none = Page::of(3, |n: &i64| *n);
-        assert!(none.take(vec![1], 3, |_| false));
-        assert_eq!((none.rows.len(), none.older), (0, None), "hidden rows leave no trace");
-    }
+    use crate::cards::{ButtonStyle, CardField, Code, GuardedField, Tone};
 
     #[test]
     fn a_card_shows_only_the_parts_that_its_reader_may_see() {
@@ -466,19 +427,21 @@ mod tests {
         let (log, fix, past) = (Some(access("logs")), Some(access("describe")), vec![access("events")]);
         let guard = Guard { log, fix, past, ..Guard::default() };
         let (log, fix, reason) = ("Log of", "Fix", "Why fixes stopped");
-        let fields =
-            [log, fix, reason, "Reason", "Severity"].map(|label| (label.to_string(), "x".to_string()));
+        let fields = vec![CardField::new("Severity", "x")];
         let code = Some(Code::plain("a line".into()));
         let buttons =
             vec![Button { part: Some(GuardedPart::Past), ..Button::new("any", "Show", ButtonStyle::Plain) }];
-        let card = Card { guard, code, buttons, fields: fields.to_vec(), ..Card::titled(Tone::Bad, "Sick") };
+        let mut card = Card { guard, code, buttons, fields, ..Card::titled(Tone::Bad, "Sick") };
+        for field in [GuardedField::WhyFixesStopped, GuardedField::Fix, GuardedField::LogOf] {
+            card.insert_guarded(0, field, "x".into(), Vec::new());
+        }
         for (allowed, shown, has_code) in [
             ("logs", vec![log, "Severity"], true),
-            ("describe", vec![fix, reason, "Reason", "Severity"], false),
+            ("describe", vec![fix, reason, "Severity"], false),
             ("", vec!["Severity"], false),
         ] {
             let card = readable_parts(card.clone(), |access| access.query == allowed);
-            let labels: Vec<&str> = card.fields.iter().map(|(label, _)| label.as_str()).collect();
+            let labels: Vec<&str> = card.fields.iter().map(|field| field.label.as_str()).collect();
             assert_eq!((labels, card.code.is_some()), (shown, has_code), "{allowed}");
             assert!(card.buttons.is_empty(), "readers without the permission see no button about the past");
         }
@@ -492,7 +455,7 @@ mod tests {
 
     #[test]
     fn only_direct_messages_are_direct() {
-        let direct = |room: &str| is_direct(&RoomId(room.into()));
+        let direct = |room: &str| is_direct_channel(&RoomId(room.into()));
         assert!(direct("slack:T1:D9") && direct("discord:dm:9"));
         assert!(!direct("slack:T1:C9") && !direct("discord:100:9") && !direct("console:dm"));
     }

@@ -6,7 +6,7 @@
 
 use super::{
     button::Button,
-    field::{GuardedField, KEY_FIELDS},
+    field::{CardField, GuardedField},
     table::Table,
 };
 use crate::access::guard::{Guard, GuardedPart};
@@ -25,7 +25,8 @@ pub struct Card {
     pub text: Option<String>,
     /// Labels and values, most important first. Add a field that needs an extra permission with
     /// [`Card::insert_guarded`].
-    pub fields: Vec<(String, String)>,
+    #[serde(flatten, with = "super::field::stored")]
+    pub fields: Vec<CardField>,
     pub table: Option<Table>,
     pub code: Option<Code>,
     #[serde(default)]
@@ -88,15 +89,11 @@ impl Card {
 
     /// Inserts a field that readers see only if they have all permissions in `needs`.
     pub fn insert_guarded(&mut self, index: usize, field: GuardedField, text: String, needs: Vec<Access>) {
-        self.fields.insert(index, (field.as_str().into(), text));
+        let label = field.as_str().to_string();
+        self.fields.insert(index, CardField { label, value: text, attributes: field.attributes() });
         for access in needs {
             self.guard.require(field.part(), access);
         }
-    }
-
-    /// Returns the label and the value of a guarded field.
-    pub fn field(&self, field: GuardedField) -> Option<&(String, String)> {
-        self.fields.iter().find(|(label, _)| label == field.as_str())
     }
 
     /// Adds a paragraph before the card's text.
@@ -109,7 +106,7 @@ impl Card {
 
     /// Removes the fields, buttons and log lines that need an extra permission.
     pub fn without(mut self, part: GuardedPart) -> Card {
-        self.fields.retain(|(label, _)| GuardedField::of(label).is_none_or(|field| field.part() != part));
+        self.fields.retain(|field| !field.is_in(part));
         self.buttons.retain(|button| button.part != Some(part));
         if part == GuardedPart::Log {
             self.code = None;
@@ -128,21 +125,18 @@ impl Card {
 
     /// Returns how many of the card's first fields a reader needs to decide what to do.
     pub fn key_field_count(&self) -> usize {
-        let is_key_field = |label: &str| {
-            KEY_FIELDS.contains(&label) || GuardedField::of(label).is_some_and(GuardedField::is_key_field)
-        };
-        self.fields.iter().take_while(|(label, _)| is_key_field(label)).count()
+        self.fields.iter().take_while(|field| field.attributes.is_key).count()
     }
 
     /// Returns the fields without [`Card::log_field`]. Interfaces draw that field directly above
     /// the log.
-    pub fn fields_without_log(&self) -> Vec<(String, String)> {
-        self.fields.iter().filter(|(label, _)| label != GuardedField::LogOf.as_str()).cloned().collect()
+    pub fn fields_without_log(&self) -> Vec<CardField> {
+        self.fields.iter().filter(|field| !field.is_in(GuardedPart::Log)).cloned().collect()
     }
 
     /// Returns the field that names the pod of the log.
-    pub fn log_field(&self) -> Option<&(String, String)> {
-        self.field(GuardedField::LogOf)
+    pub fn log_field(&self) -> Option<&CardField> {
+        self.fields.iter().find(|field| field.is_in(GuardedPart::Log))
     }
 
     /// Returns the incident as chats show it. Chats cannot fold details, so they show only the most
@@ -279,10 +273,29 @@ mod tests {
         for (field, label, part) in pinned {
             let mut card = Card::titled(Tone::Bad, "Sick");
             card.insert_guarded(0, field, "x".into(), vec![access.clone(), access.clone()]);
-            assert_eq!(serde_json::json!(card.fields), serde_json::json!([[label, "x"]]));
+            let mut stored = serde_json::json!(card);
+            assert_eq!(stored["fields"], serde_json::json!([[label, "x"]]));
+            stored.as_object_mut().unwrap().remove("field_attributes").unwrap();
+            assert_eq!(serde_json::from_value::<Card>(stored).unwrap(), card, "an earlier version's card");
             assert_eq!(card.guard.parts().collect::<Vec<_>>(), [(part, &access)]);
             assert!(card.without(part).fields.is_empty(), "{label}");
         }
+    }
+
+    #[test]
+    fn the_label_of_a_field_matters_only_on_a_card_of_an_earlier_version() {
+        let fields = vec![CardField::new("Reason", "public"), CardField::new("Impact", "public")];
+        let mut card = Card { fields, ..Card::titled(Tone::Bad, "Sick") };
+        card.insert_guarded(0, GuardedField::WhyFixesStopped, "private".into(), Vec::new());
+        card.fields[0].label = "Another wording".into();
+        let read: Card = serde_json::from_value(serde_json::json!(card)).unwrap();
+        assert_eq!(read.key_field_count(), 1);
+        assert_eq!(read.without(GuardedPart::Fix).fields, card.fields[1..]);
+
+        let mut earlier = serde_json::json!(Card::titled(Tone::Bad, "Sick"));
+        earlier["fields"] = serde_json::json!([["Reason", "private"], ["Impact", "public"]]);
+        let read: Card = serde_json::from_value(earlier).unwrap();
+        assert_eq!(read.without(GuardedPart::Fix).fields, [CardField::key("Impact", "public")]);
     }
 
     #[test]

@@ -1,14 +1,81 @@
-//! The labels of a card's fields, and the fields that need an extra permission.
+//! The fields of a card. Labels are only for display. Attributes decide who sees a field and how.
 
 use crate::access::guard::GuardedPart;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
+
+/// A labelled value on a card.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CardField {
+    pub label: String,
+    pub value: String,
+    pub attributes: FieldAttributes,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FieldAttributes {
+    /// Readers see the field only if they have the permission for this part of the card.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub part: Option<GuardedPart>,
+    /// A reader needs the field to decide what to do.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_key: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub role: Option<FieldRole>,
+}
+
+/// Why an interface may draw a field in a special way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FieldRole {
+    Warning,
+    /// The console shows a planned time with its time zone, because `--at` uses the policy's zone,
+    /// which may differ from the reader's.
+    PlannedTime,
+    /// The changes that may have caused an incident.
+    LikelyCause,
+    /// Stands for the roles of newer versions of Petrel.
+    #[serde(other)]
+    Unknown,
+}
+
+impl CardField {
+    /// Returns a field that every reader of the card sees.
+    pub fn new(label: &str, value: impl Into<String>) -> CardField {
+        CardField::from((label.to_string(), value.into()))
+    }
+
+    /// Returns a field that every reader of the card sees, and needs to decide what to do.
+    pub fn key(label: &str, value: impl Into<String>) -> CardField {
+        let attributes = FieldAttributes { is_key: true, ..FieldAttributes::default() };
+        CardField { attributes, ..CardField::new(label, value) }
+    }
+
+    pub fn with_role(mut self, role: FieldRole) -> CardField {
+        self.attributes.role = Some(role);
+        self
+    }
+
+    pub fn has_role(&self, role: FieldRole) -> bool {
+        self.attributes.role == Some(role)
+    }
+
+    pub(super) fn is_in(&self, part: GuardedPart) -> bool {
+        self.attributes.part == Some(part)
+    }
+}
+
+impl From<(String, String)> for CardField {
+    fn from((label, value): (String, String)) -> CardField {
+        CardField { label, value, attributes: FieldAttributes::default() }
+    }
+}
 
 ledger::names! {
-    /// A field that needs an extra permission, with its label. A stored card identifies the field
-    /// only by its label, because earlier versions of Petrel read a field as a pair of texts.
+    /// A field that needs an extra permission, with its label.
     ///
-    /// Do not change a label: during an upgrade, the previous version would show the field to
-    /// everybody.
+    /// Keep these labels while a rolling upgrade can start from a version that does not store
+    /// [`FieldAttributes`]. Such a version hides a field only if it knows the label.
     #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
     pub enum GuardedField {
         /// The pod of the shown log lines.
@@ -28,15 +95,6 @@ ledger::names! {
 }
 
 impl GuardedField {
-    /// Returns the field with this label, or `None` if the field needs no extra permission.
-    pub(super) fn of(label: &str) -> Option<GuardedField> {
-        // Cards of earlier versions have this label.
-        if label == "Reason" {
-            return Some(GuardedField::WhyFixesStopped);
-        }
-        GuardedField::named(label)
-    }
-
     pub(super) fn part(self) -> GuardedPart {
         match self {
             GuardedField::LogOf => GuardedPart::Log,
@@ -50,20 +108,67 @@ impl GuardedField {
         }
     }
 
-    /// Whether a reader needs the field to decide what to do.
-    pub(super) fn is_key_field(self) -> bool {
-        !matches!(self, GuardedField::LogOf | GuardedField::Fix)
+    pub(super) fn attributes(self) -> FieldAttributes {
+        let role = match self {
+            GuardedField::ChangedBefore => Some(FieldRole::LikelyCause),
+            GuardedField::TakenOver => Some(FieldRole::Warning),
+            _ => None,
+        };
+        let is_key = !matches!(self, GuardedField::LogOf | GuardedField::Fix);
+        FieldAttributes { part: Some(self.part()), is_key, role }
     }
 }
 
-pub const IMPACT: &str = "Impact";
-pub const WARNING: &str = "Warning";
-pub const STARTS: &str = "Starts";
-pub const WHY: &str = "Why";
-pub const REQUESTED_BY: &str = "Requested by";
-pub const ERROR_BUDGET: &str = "Error budget";
-pub const ON_CALL_NOW: &str = "On call now";
-pub const CAN_APPROVE: &str = "Can approve";
-/// Labels of the fields that approvers need for their decision.
-pub(super) const KEY_FIELDS: [&str; 8] =
-    [IMPACT, WARNING, STARTS, WHY, REQUESTED_BY, ERROR_BUDGET, ON_CALL_NOW, CAN_APPROVE];
+/// The JSON form of a card's fields. Earlier versions of Petrel and clients of the API read each
+/// field as a pair of texts, so the attributes are in a second list with the same order.
+pub(super) mod stored {
+    use super::{CardField, FieldAttributes, FieldRole, GuardedField};
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    #[derive(Serialize, Deserialize)]
+    struct StoredFields<Text> {
+        fields: Vec<(Text, Text)>,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        field_attributes: Vec<FieldAttributes>,
+    }
+
+    pub fn serialize<S: Serializer>(fields: &[CardField], serializer: S) -> Result<S::Ok, S::Error> {
+        let field_attributes = fields.iter().map(|field| field.attributes).collect();
+        let fields = fields.iter().map(|field| (field.label.as_str(), field.value.as_str())).collect();
+        StoredFields::<&str> { fields, field_attributes }.serialize(serializer)
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<CardField>, D::Error> {
+        let stored = StoredFields::<String>::deserialize(deserializer)?;
+        let mut attributes = stored.field_attributes.into_iter();
+        let field = |(label, value): (String, String)| {
+            let attributes = attributes.next().unwrap_or_else(|| legacy_attributes(&label));
+            CardField { label, value, attributes }
+        };
+        Ok(stored.fields.into_iter().map(field).collect())
+    }
+
+    /// Returns the attributes of a field that an earlier version of Petrel stored without them.
+    /// These labels are stored data, so they must not follow later changes of the wording.
+    fn legacy_attributes(label: &str) -> FieldAttributes {
+        let unguarded = |is_key, role| FieldAttributes { part: None, is_key, role };
+        match label {
+            "Log of" => GuardedField::LogOf.attributes(),
+            "Fix" => GuardedField::Fix.attributes(),
+            "Why fixes stopped" | "Reason" => GuardedField::WhyFixesStopped.attributes(),
+            "Changed shortly before" => GuardedField::ChangedBefore.attributes(),
+            "Changed since" => GuardedField::ChangedSince.attributes(),
+            "Helped before" => GuardedField::HelpedBefore.attributes(),
+            "Earlier request" => GuardedField::EarlierRequest.attributes(),
+            "Taken over" => GuardedField::TakenOver.attributes(),
+            "Kubernetes warnings" => GuardedField::Warnings.attributes(),
+            "Impact" | "Why" | "Requested by" | "Error budget" | "On call now" | "Can approve" => {
+                unguarded(true, None)
+            }
+            "Warning" => unguarded(true, Some(FieldRole::Warning)),
+            "Starts" => unguarded(true, Some(FieldRole::PlannedTime)),
+            "From" => unguarded(false, Some(FieldRole::PlannedTime)),
+            _ => FieldAttributes::default(),
+        }
+    }
+}

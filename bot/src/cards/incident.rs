@@ -250,7 +250,7 @@ fn only_new_tag(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cards::Tone;
+    use crate::cards::{CardField, Tone};
     use actions::policy::Scope;
     use jiff::SignedDuration;
     use serde_json::json;
@@ -296,7 +296,7 @@ mod tests {
         let last = (RequestId::new(), began - SignedDuration::from_hours(24));
         let helped = ActionSuccessRate { action: "restart".into(), helped: 3, tried: 4, last };
         assert_eq!(last_fix(&helped, None).link, Some(format!("/requests/{}", last.0)));
-        let fields = vec![("Severity".to_string(), "4 of 5".to_string())];
+        let fields = vec![CardField::new("Severity", "4 of 5")];
         let card =
             Card { fields, guard: Guard::incident(&incident.group), ..Card::titled(Tone::Bad, "Sick") };
         let text = "rollback cart: verifying";
@@ -309,7 +309,7 @@ mod tests {
         let in_ops = Access::describe(&Target::new("prod", Some("ops"), "Deployment", "web"));
         let card = with_past(card, &incident, [&[change], &[by_hand]], &helped, vec![in_ops]);
         let fields: Vec<String> =
-            card.fields.iter().map(|(label, text)| format!("{label}: {text}")).collect();
+            card.fields.iter().map(|field| format!("{}: {}", field.label, field.value)).collect();
         assert_eq!(
             fields,
             [

@@ -1,6 +1,6 @@
 //! Draws the results of an inspection as a card.
 
-use super::{Button, Card, Tone, draw, visible::without_markup};
+use super::{Button, Card, CardField, Tone, draw, visible::without_markup};
 use crate::access::{Guard, findings::access, guard};
 use actions::catalogue::{Action, action};
 use actions::inspection::UNAPPROVED;
@@ -63,7 +63,7 @@ pub fn news(cluster: &str, results: &[CheckResult]) -> Option<Card> {
     let line = |(group, objects): &Open<'_>| format!("{}: {}", group.advice.title, places(objects, |_| None));
     if !solved.is_empty() {
         let lines: Vec<String> = solved.iter().take(PROBLEMS).map(line).collect();
-        card.fields.push(("Solved".into(), lines.join("\n")));
+        card.fields.push(CardField::new("Solved", lines.join("\n")));
     }
     Some(card)
 }
@@ -72,7 +72,7 @@ fn card(cluster: &str, results: &[CheckResult], all: Vec<Open<'_>>, counts: Stri
     let field = |(group, open): &Open<'_>| {
         let advice = &group.advice;
         let places = places(open, |one| Some(&one.detail));
-        (advice.title.to_string(), format!("{places}. {} {}", advice.why, advice.fix).trim_end().into())
+        (advice.title.to_string(), format!("{places}. {} {}", advice.why, advice.fix).trim_end().to_string())
     };
     // Keep the numbers out of the title, which rooms show even if they may not read the card (G13).
     let mut text = vec![format!("{counts}.")];
@@ -97,7 +97,7 @@ fn card(cluster: &str, results: &[CheckResult], all: Vec<Open<'_>>, counts: Stri
     let shown = || all.iter().take(PROBLEMS);
     let button = |(at, (group, open)): (usize, &Open<'_>)| fix(cluster, group, open.first()?, at);
     Card {
-        fields: shown().map(field).collect(),
+        fields: shown().map(field).map(CardField::from).collect(),
         text: Some(text.join("\n")),
         link: Some(format!("/inspections/{cluster}")),
         buttons: shown().enumerate().filter_map(button).collect(),

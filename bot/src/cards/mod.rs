@@ -22,7 +22,7 @@ pub use button_token::{ButtonToken, InvalidButtonToken};
 pub use card::{
     Card, ClusterBadge, Code, CodeLanguage, Picture, StepLine, StepLineState, Tone, UnreadSummary,
 };
-pub use field::{GuardedField, STARTS, WARNING};
+pub use field::{CardField, FieldAttributes, FieldRole, GuardedField};
 pub use listed::ListedRequest;
 pub use markup::{Piece, code_span, literal, pieces, quoted};
 pub use table::Table;

@@ -1,16 +1,17 @@
 //! Error budgets on the cards of incidents and requests.
 
 use crate::app::App;
-use crate::cards::field::ERROR_BUDGET;
+use crate::cards::field::CardField;
 use heal::objective::ObjectiveState;
 use ledger::{Target, incident::Group};
 use std::collections::BTreeSet;
 
 /// Returns a field with the error budgets of these workloads, or `None` if they have no objectives.
-pub fn budgets(app: &App, workloads: &BTreeSet<String>) -> Option<(String, String)> {
+pub fn budgets(app: &App, workloads: &BTreeSet<String>) -> Option<CardField> {
     let all = app.healer.objectives.of(workloads);
     let line = |state: &ObjectiveState| format!("{state} (objective \"{}\")", state.objective.name);
-    (!all.is_empty()).then(|| (ERROR_BUDGET.into(), all.iter().map(line).collect::<Vec<_>>().join("\n")))
+    let lines: Vec<String> = all.iter().map(line).collect();
+    (!lines.is_empty()).then(|| CardField::key("Error budget", lines.join("\n")))
 }
 
 /// Returns the workload of an incident, as input for [`budgets`].

@@ -7,7 +7,7 @@ use crate::app::App;
 use crate::cards::{
     button::{Button, ButtonAction, ButtonStyle},
     card::Card,
-    field::{CAN_APPROVE, GuardedField, ON_CALL_NOW},
+    field::{CardField, GuardedField},
 };
 use crate::cards::{draw, objective, picture, visible::without_markup};
 use actions::policy::Principal;
@@ -147,9 +147,9 @@ pub fn request(app: &App, view: &RequestView, now: Timestamp) -> Card {
     let mut voters = policy.other_voters(&view.request.ask.person, &quorum.groups);
     voters.retain(|name| view.votes.iter().all(|vote| vote.person.0 != *name));
     if !on_call.is_empty() {
-        card.fields.insert(card.key_field_count(), (ON_CALL_NOW.into(), on_call.join(", ")));
+        card.fields.insert(card.key_field_count(), CardField::key("On call now", on_call.join(", ")));
     } else if (1..=MAX_NAMED).contains(&voters.len()) {
-        card.fields.insert(card.key_field_count(), (CAN_APPROVE.into(), voters.join(", ")));
+        card.fields.insert(card.key_field_count(), CardField::key("Can approve", voters.join(", ")));
     }
     card
 }

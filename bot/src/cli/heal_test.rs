@@ -129,7 +129,7 @@ impl Simulation {
         let database = database::open_once(&config.database).await?;
         let app = App::new(config, database.ledger.clone(), policy, CancellationToken::new());
         let tasks = TaskTracker::new();
-        serve::start(&app, &tasks);
+        serve::start_workers(&app, &tasks);
         let cluster = app.clusters.get("test")?;
         Ok(Simulation { app, tasks, database, cluster, _practice: practice, _folder: folder })
     }

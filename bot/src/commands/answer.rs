@@ -152,7 +152,15 @@ async fn run_built_in(app: &App, caller: &Caller, command: OwnLine) -> Result<Re
         Err(Stop::Ledger(error)) => return Err(error),
     };
     if command.kind.reads() {
-        record_query(app, caller, "query.answered", &hide_typed(&command.canonical), started).await?;
+        record_query(
+            app,
+            caller,
+            "query.answered",
+            &hide_typed(&command.canonical),
+            command.scope(),
+            started,
+        )
+        .await?;
     }
     Ok(reply)
 }
@@ -357,8 +365,9 @@ async fn run_query(app: &App, caller: &Caller, command: QueryLine) -> Result<Rep
     let canonical = hide_typed(&command.canonical);
     let started = Instant::now();
     let access = access_of(&command);
+    let scope = (Some(command.cluster.as_str()), command.namespace.as_deref());
     if let Err(refusal) = app.may_query(&caller.who, &access, caller.now) {
-        record_query(app, caller, "query.refused", &canonical, started).await?;
+        record_query(app, caller, "query.refused", &canonical, scope, started).await?;
         // The query was refused, but the person may be allowed to read the object's own namespace.
         // Suggest that namespace.
         let card = Card::titled(Tone::Bad, "which namespace? Add -n NAMESPACE");
@@ -382,7 +391,7 @@ async fn run_query(app: &App, caller: &Caller, command: QueryLine) -> Result<Rep
             })
         }
     };
-    record_query(app, caller, "query.answered", &canonical, started).await?;
+    record_query(app, caller, "query.answered", &canonical, scope, started).await?;
     Ok(reply)
 }
 
@@ -456,12 +465,16 @@ async fn record_query(
     caller: &Caller,
     kind: &str,
     canonical: &str,
+    (cluster, namespace): (Option<&str>, Option<&str>),
     started: Instant,
 ) -> Result<(), LedgerError> {
     let took = started.elapsed();
     app.metrics.query(took);
     let duration_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
-    let body = json!({ "line": canonical, "place": caller.room, "duration_ms": duration_ms });
+    let body = json!({
+        "line": canonical, "cluster": cluster.map(hide_typed), "namespace": namespace.map(hide_typed),
+        "place": caller.room, "duration_ms": duration_ms,
+    });
     app.ledger.record(kind, caller.actor.as_str(), None, &body, caller.now).await?;
     Ok(())
 }

@@ -5,7 +5,7 @@ use super::reply::{Caller, CommandResult, Reply, Stop};
 use crate::access::Guard;
 use crate::app::App;
 use crate::calendar::{CalendarEntry, maintenance_access};
-use crate::cards::{Card, Table, Tone, draw, visible::without_markup};
+use crate::cards::{Card, CardField, FieldRole, Table, Tone, draw, visible::without_markup};
 use actions::policy::{Access, IncidentAction, PlannedStart, Scope};
 use jiff::SignedDuration;
 use ledger::HealingEntry;
@@ -81,8 +81,9 @@ pub async fn maintenance(app: &App, caller: &Caller, command: &OwnLine) -> Comma
     let entry = entry(caller, "maintenance.announced", &silence);
     app.ledger.keep_silence(&silence, entry, caller.now).await?;
     app.read_maintenance(caller.now).await?;
-    let begins = (from > caller.now).then(|| ("From".to_string(), draw::time(from)));
-    let fields = [("Until".into(), draw::time(silence.until)), ("By".into(), by.clone())];
+    let begins = (from > caller.now)
+        .then(|| CardField::new("From", draw::time(from)).with_role(FieldRole::PlannedTime));
+    let fields = [CardField::new("Until", draw::time(silence.until)), CardField::new("By", by.clone())];
     let paused = "During maintenance, Petrel runs no automatic fixes there and pages nobody.";
     Ok(Reply::public(Card {
         text: Some(format!("{}\n{paused} `maintenance --end` ends it early.", without_markup(&why))),

@@ -7,7 +7,7 @@ use super::reply::{Caller, CommandResult, Reply, Stop};
 use super::versions::may_read;
 use crate::access::{Guard, guard};
 use crate::app::App;
-use crate::cards::{Button, ButtonAction, ButtonStyle, Card, Code, Table, Tone, draw};
+use crate::cards::{Button, ButtonAction, ButtonStyle, Card, CardField, Code, Table, Tone, draw};
 use actions::objects::{KindAndName, diff};
 use actions::policy::RequestFacts;
 use ledger::{Activity, Decision, Digest, Drift, DriftFilter, ObjectVersion, Refusal, SubjectId};
@@ -92,8 +92,8 @@ async fn card(app: &App, drift: &Drift) -> Result<Card, Stop> {
     Ok(Card {
         cluster: Some(draw::badge(&target.cluster, &app.labels(&target.cluster))),
         fields: vec![
-            ("Changed by".into(), newest.manager.clone()),
-            ("Changed at".into(), draw::time(newest.at)),
+            CardField::new("Changed by", newest.manager.clone()),
+            CardField::new("Changed at", draw::time(newest.at)),
         ],
         code: Some(Code::diff(draw::head(&diff(&approved, &now, true)))),
         buttons: vec![

@@ -7,7 +7,7 @@ use super::reply::{Caller, CommandResult, Reply};
 use crate::access::inventory::access;
 use crate::access::{Guard, guard};
 use crate::app::App;
-use crate::cards::{Card, Table, Tone, draw};
+use crate::cards::{Card, CardField, Table, Tone, draw};
 use crate::interfaces::console::address;
 use actions::{cluster::by_word, policy::Access};
 use ledger::{InventoryFilter, KnownObject, LedgerError, ObjectVersion, Target, VersionFilter};
@@ -119,7 +119,7 @@ pub async fn owner(app: &App, caller: &Caller, command: &OwnLine) -> CommandResu
         Some(namespace) => one(app, caller, &target.cluster, "Namespace", namespace, None).await?,
         None => None,
     };
-    let mut fields = Vec::new();
+    let mut fields: Vec<(String, String)> = Vec::new();
     let mut contacts = [Some(&object), above.as_ref(), around.as_ref()].into_iter().flatten().map(contacts);
     fields.extend(contacts.find(|contacts| !contacts.is_empty()).unwrap_or_default());
     let managed_by =
@@ -133,7 +133,7 @@ pub async fn owner(app: &App, caller: &Caller, command: &OwnLine) -> CommandResu
     let others = above.iter().chain(&around).map(|other| Guard::from(access(other)));
     let card = Card {
         text,
-        fields,
+        fields: fields.into_iter().map(CardField::from).collect(),
         link: link(&object),
         cluster: Some(draw::badge(&target.cluster, &app.labels(&target.cluster))),
         guard: Guard::all(others.chain([Guard::configuration(&target)])),

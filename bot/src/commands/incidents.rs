@@ -6,7 +6,7 @@ use super::line::only_one;
 use super::reply::{Caller, CommandResult, Reply, Stop};
 use crate::access::guard::{self, Guard};
 use crate::app::App;
-use crate::cards::{self, Card, Table, Tone, draw};
+use crate::cards::{self, Card, CardField, Table, Tone, draw};
 use heal::react::people::{Intervention, silence_of};
 use jiff::SignedDuration;
 use ledger::incident::{CircuitBreaker, Handling, Incident, Silence};
@@ -29,7 +29,7 @@ pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
         }
     }
     let header = ["id", "since", "severity", "cluster", "where", "what", "state"];
-    let awaiting = app.awaiting_for(&caller.who, caller.now).await?;
+    let awaiting = app.requests_needing_approval(&caller.who, caller.now).await?;
     let silences = app.ledger.silences(caller.now).await?;
     let links = found.iter().map(|(incident, _)| format!("/incidents/{}", incident.id));
     Ok(Reply::public(Card {
@@ -38,7 +38,7 @@ pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
             count if count >= MAX_INCIDENTS as usize => Some(format!("Only {count} incidents are shown.")),
             _ => None,
         },
-        fields: blocked,
+        fields: blocked.into_iter().map(CardField::from).collect(),
         footer: Some("`incident <ID>` shows details.".into()),
         guard: Guard::all(guards),
         table: Table::new(&header, found.iter().map(|one| row(one, &awaiting, &silences)), links),

@@ -8,7 +8,7 @@ use super::reply::{Caller, Reply, Stop};
 use crate::access::VisibleClusters;
 use crate::access::{Guard, guard::no_plan};
 use crate::app::App;
-use crate::cards::{Card, Tone};
+use crate::cards::{Card, CardField, Tone};
 use crate::config::Room;
 use actions::objects::KindAndName;
 use actions::policy::{Access, Policy};
@@ -45,7 +45,7 @@ pub fn only_one<Id: Display>(
         (_, None) => none(),
         (_, Some(last)) => Card {
             text: Some("Type the full id.".into()),
-            fields: found.iter().chain([&last]).map(|id| (short.to_string(), id.to_string())).collect(),
+            fields: found.iter().chain([&last]).map(|id| CardField::new(short, id.to_string())).collect(),
             ..Card::titled(Tone::Bad, format!("{short} matches several ids"))
         },
     };

@@ -11,7 +11,7 @@
 use super::grammar::{OwnLine, attached, bare};
 use super::reply::{Caller, CommandResult, Reply};
 use crate::app::App;
-use crate::cards::{Card, Tone, draw};
+use crate::cards::{Card, CardField, Tone, draw};
 use actions::{identity, secret::link_codes};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Actor, CodeHash, LedgerError, LinkOffer, Person, RedeemOutcome, RoomId};
@@ -33,9 +33,9 @@ pub fn whoami(app: &App, caller: &Caller) -> Reply {
         groups => groups.join(", "),
     };
     let fields = vec![
-        ("Identity".to_string(), caller.actor.to_string()),
-        ("Groups".to_string(), groups),
-        ("Policy".to_string(), app.policy.current().version().to_string()),
+        CardField::new("Identity", caller.actor.to_string()),
+        CardField::new("Groups", groups),
+        CardField::new("Policy", app.policy.current().version().to_string()),
     ];
     Reply::private(Card { fields, ..Card::titled(Tone::Neutral, format!("You are {}", caller.who.person)) })
 }
@@ -285,6 +285,7 @@ async fn list(app: &App, caller: &Caller) -> Result<Reply, LedgerError> {
         fields.push((link.actor.to_string(), said));
     }
     let text = Some("`people link` adds an identity from another chat.".to_string());
+    let fields = fields.into_iter().map(CardField::from).collect();
     Ok(Reply::private(Card { fields, text, ..Card::titled(Tone::Neutral, format!("You are {person}")) }))
 }
 

@@ -3,7 +3,7 @@
 use super::grammar::{CLUSTER, NAMESPACE, OwnLine};
 use super::reply::{Caller, CommandResult, Reply};
 use crate::app::App;
-use crate::cards::{Card, Code, Tone, draw};
+use crate::cards::{Card, CardField, Code, Tone, draw};
 use crate::releases::{InstalledRelease, ReleaseFilter, Releases, find, history, table};
 use std::time::Duration;
 
@@ -68,7 +68,7 @@ fn details(release: &InstalledRelease) -> Card {
     ];
     Card {
         cluster: Some(draw::badge(release.cluster.name(), release.cluster.labels())),
-        fields: fields.map(|(label, value)| (label.to_string(), value)).into(),
+        fields: fields.map(|(label, value)| CardField::new(label, value)).into(),
         table: Some(history(&release.history)),
         code: Some(Code::plain(content.values_and_notes())),
         link: Some(format!("/releases/{}/{}", newest.namespace, newest.release)),

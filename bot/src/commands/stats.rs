@@ -4,7 +4,7 @@ use super::grammar::OwnLine;
 use super::reply::{Caller, CommandResult, Reply};
 use crate::access::guard::Guard;
 use crate::app::App;
-use crate::cards::{Card, Table, Tone, draw};
+use crate::cards::{Card, CardField, Table, Tone, draw};
 use jiff::SignedDuration;
 use ledger::{Refusal, RuleFigures};
 
@@ -15,7 +15,7 @@ pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     }
     let days = command.matches.get_one::<u16>("days").copied().unwrap_or(30);
     let since = caller.now - SignedDuration::from_hours(24 * i64::from(days));
-    let named = |(word, count): (String, i64)| (word.replace('_', " "), count.to_string());
+    let named = |(word, count): (String, i64)| CardField::new(&word.replace('_', " "), count.to_string());
     Ok(Reply::public(Card {
         fields: app.ledger.incident_figures(since).await?.into_iter().map(named).collect(),
         table: by_rule(app.ledger.rule_figures(since).await?),

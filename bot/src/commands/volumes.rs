@@ -7,7 +7,7 @@ use super::reply::{Caller, CommandResult, Reply};
 use crate::access::{Guard, guard};
 use crate::access::{inventory::access, permission};
 use crate::app::App;
-use crate::cards::{Card, Table, Tone};
+use crate::cards::{Card, CardField, Table, Tone};
 use crate::config::Prices;
 use actions::metric::amount;
 use actions::policy::{Access, Scope};
@@ -170,7 +170,7 @@ fn card(all: Vec<Volume<'_>>, is_orphaned: bool, mut notes: Vec<String>, prices:
     let links = shown.iter().map(|one| link(one.object).unwrap_or_default());
     let commands = if is_orphaned { release(shown) } else { Vec::new() };
     Card {
-        fields: commands.into_iter().map(|line| ("To delete them".to_string(), line)).collect(),
+        fields: commands.into_iter().map(|line| CardField::new("To delete them", line)).collect(),
         table: Table::new(&header, shown.iter().map(row), links),
         footer: (!notes.is_empty()).then(|| notes.join(" · ")),
         guard: Guard::all(needs.into_iter().map(Guard::from)),
@@ -247,7 +247,7 @@ pub(super) mod tests {
             ["pv-left", "shop/left", "prod-eu", "100 GiB", "", "StatefulSet/search", "2026-02-01", "10 USD"]
         );
         assert_eq!((rows[1][0].as_str(), rows[1][5].as_str()), ("pv-old", "unknown"));
-        let commands: Vec<&str> = card.fields.iter().map(|(_, line)| line.as_str()).collect();
+        let commands: Vec<&str> = card.fields.iter().map(|field| field.value.as_str()).collect();
         assert_eq!(
             commands,
             ["release-volumes pv/pv-old -c prod-eu", "release-volumes pv/pv-left --claims -c prod-eu"]

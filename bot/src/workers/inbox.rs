@@ -6,7 +6,7 @@
 use crate::{
     access::{self, needs::wanted_votes},
     app::App,
-    cards::{self, ButtonAction, Card, Tone, draw, incident},
+    cards::{self, ButtonAction, Card, CardField, Tone, draw, incident},
     commands::{
         answer::answer_line,
         decide::{answer, cancel, vote},
@@ -199,7 +199,7 @@ async fn attempt(app: &App, inbound: &ClaimedEvent) -> Result<InboxOutcome, Ledg
             // Show the card in this room too, because the person may have typed a decision about a
             // request from another room.
             if request.ask.room.as_ref() != Some(&inbound.room) {
-                if access::is_direct(&inbound.room) {
+                if access::is_direct_channel(&inbound.room) {
                     // Name the recipient, so that each edit shows only what that person may read.
                     app.ledger.show_to(request.id, &inbound.actor).await?;
                 } else {
@@ -245,7 +245,7 @@ async fn refused(app: &App, inbound: &ClaimedEvent, refusal: &Refusal) -> Result
         let names: Vec<String> = others.map(|(person, _)| person.0).collect();
         let more = if names.len() > MAX_NAMES { " and others" } else { "" };
         let names = names[..names.len().min(MAX_NAMES)].join(", ");
-        card.fields.push(("Who may approve".into(), names + more));
+        card.fields.push(CardField::new("Who may approve", names + more));
     }
     Ok(card)
 }

@@ -5,7 +5,7 @@
 //! room has a limit of concurrent deliveries, so that a slow room does not delay others.
 
 use super::last_drawn::LastDrawn;
-use crate::access::is_direct;
+use crate::access::is_direct_channel;
 use crate::app::App;
 use crate::cards::{Card, Tone, draw, incident, request};
 use crate::interfaces::platform::{ChatPlatform, DeliveryError, FailureKind};
@@ -322,7 +322,7 @@ async fn for_readers(app: &App, delivery: &Delivery, card: Card) -> Result<Card,
         // A stored card was drawn for its recipient, so it needs no filtering.
         (Some(_), CardSubject::Fixed(_)) => return Ok(card),
         (Some(actor), _) => return personal(app, actor, card).await,
-        (None, _) if !is_direct(room) => card,
+        (None, _) if !is_direct_channel(room) => card,
         // The answer to a command in a direct conversation was drawn for the person who asked.
         (None, CardSubject::Fixed(_)) if about(delivery).is_none() => card,
         (None, _) => match requester(app, delivery).await? {

@@ -84,9 +84,10 @@ fn an_incident_says_that_its_fix_needs_an_approval() {
 fn the_result_of_a_fix_is_separate_from_the_incident_because_fewer_people_may_read_it() {
     let card = incident_with_fix(started(), Some("restore the previous state: shop/web:1"));
     assert_eq!(card.text.as_deref(), Some("No more automatic fixes."));
-    let reason = ("Why fixes stopped".to_string(), "Restore the previous state: shop/web:1".to_string());
-    assert!(card.fields.contains(&reason), "{:?}", card.fields);
-    assert_eq!(card.fields[..card.key_field_count()], [reason], "rooms do not fold the reason");
+    let reason = &card.fields[0];
+    assert_eq!(reason.label, "Why fixes stopped");
+    assert_eq!(reason.value, "Restore the previous state: shop/web:1");
+    assert_eq!(card.key_field_count(), 1, "rooms do not fold the reason");
 }
 
 #[test]

@@ -17,7 +17,7 @@ fn the_card_of_a_failed_verification_begins_with_the_outcome_and_the_next_step()
         "Verification failed: 2 pods crash-loop.",
     ];
     assert_eq!(card.text, Some(lines.join("\n")));
-    assert!(card.fields.contains(&("Full report".into(), report)), "{card:?}");
+    assert!(card.fields.contains(&bot::cards::CardField::new("Full report", report)), "{card:?}");
 }
 
 #[test]

@@ -25,7 +25,8 @@ fn a_target_has_a_known_kind_and_a_dns_name() {
             assert!(KINDS.iter().any(|kind| kind.kind == named.kind), "{:?}", named.kind);
             assert_eq!(parse_target(&format!("{}/{}", named.kind, named.name)), Ok(named));
         }
-        Err(message) => {
+        Err(error) => {
+            let message = error.to_string();
             assert!(!message.contains(char::is_control) && message.chars().count() < 1_000, "{message:?}");
         }
     });

@@ -1,7 +1,9 @@
 //! Tests cards in Slack's Block Kit format: snapshots, hostile texts, and Slack's limits.
 
 use crate::draw::{ask, card, needs, request, started, verifying, view, vote, with_run};
-use bot::cards::{Button, ButtonStyle, Card, ClusterBadge, Code, StepLine, StepLineState, Table, Tone};
+use bot::cards::{
+    Button, ButtonStyle, Card, CardField, ClusterBadge, Code, StepLine, StepLineState, Table, Tone,
+};
 use bot::commands::grammar;
 use bot::interfaces::slack::draw::{Message, limit, message};
 use ledger::*;
@@ -103,7 +105,7 @@ fn hostile() -> Card {
         status: Some(texts[0].into()),
         cluster: Some(ClusterBadge { name: texts[1].into(), production: true }),
         text: Some(texts.join("\n")),
-        fields: texts.iter().map(|text| (text.to_string(), text.to_string())).collect(),
+        fields: texts.iter().map(|text| CardField::new(text, text.to_string())).collect(),
         table: Some(Table {
             header: vec![texts[0].into(), texts[4].into()],
             rows: texts.iter().map(|text| vec![text.to_string(), texts[2].into()]).collect(),
@@ -244,7 +246,7 @@ fn any_card() -> impl Strategy<Value = Card> {
             status,
             cluster,
             text,
-            fields,
+            fields: fields.into_iter().map(CardField::from).collect(),
             table,
             code: code.map(|(text, diff)| if diff { Code::diff(text) } else { Code::plain(text) }),
             steps: steps.into_iter().map(|text| StepLine { state: StepLineState::Done, text }).collect(),

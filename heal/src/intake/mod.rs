@@ -26,7 +26,7 @@ pub use batch::{Batch, IntakeContext, ReadError, RefusalKind, RefusedEvent};
 pub use counter::{EventCounter, EventLabels};
 pub use fields::{LONGEST_NAME, LONGEST_VALUE, MAX_ALERTS, MAX_LABELS};
 pub use scope::{AllowedClusters, ForeignCluster};
-pub use store_events::{StoredEvents, store_events};
+pub use store_events::{Deduplicate, StoredEvents, store_events};
 
 use actions::json;
 use serde_json::Value;

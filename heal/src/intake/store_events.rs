@@ -20,12 +20,20 @@ pub struct StoredEvents {
     pub refused: Vec<RefusedEvent>,
 }
 
-/// Stores the events of a message, and ignores repeated ones. If `has_ids` is true, events with the
-/// same id are repetitions. Otherwise they must be equal in all fields.
+/// How Petrel recognises a repeated event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Deduplicate {
+    /// Events with the same id are repetitions.
+    ById,
+    /// Events are repetitions only if their ids and all other fields are equal.
+    ByContent,
+}
+
+/// Stores the events of a message, and ignores repeated ones.
 pub async fn store_events(
     healer: &Healer,
     intake: &str,
-    has_ids: bool,
+    deduplicate: Deduplicate,
     batch: Batch,
     now: Timestamp,
 ) -> Result<StoredEvents, LedgerError> {
@@ -39,7 +47,7 @@ pub async fn store_events(
         );
     }
     let events: Vec<NewEvent> =
-        batch.events.into_iter().map(|event| webhook_event(intake, has_ids, event, now)).collect();
+        batch.events.into_iter().map(|event| webhook_event(intake, deduplicate, event, now)).collect();
     let new = match events.is_empty() {
         true => 0,
         false => healer.ledger.receive_events(intake, &events, now).await?,
@@ -80,7 +88,7 @@ fn without_secrets(mut event: Event) -> Event {
 
 /// Prepares an event for storage: adds an idempotency key, by which the database recognises
 /// repetitions. Replaces future times with `now`, so that later events do not look outdated (G11).
-fn webhook_event(intake: &str, has_ids: bool, event: Event, now: Timestamp) -> NewEvent {
+fn webhook_event(intake: &str, deduplicate: Deduplicate, event: Event, now: Timestamp) -> NewEvent {
     // Use the id from before secrets were hidden, because ids that differ only in a secret belong
     // to different events.
     let id = event.id.clone();
@@ -90,7 +98,7 @@ fn webhook_event(intake: &str, has_ids: bool, event: Event, now: Timestamp) -> N
         hash.update((part.len() as u64).to_be_bytes());
         hash.update(part);
     }
-    if !has_ids {
+    if deduplicate == Deduplicate::ByContent {
         // `json!` sorts the keys of objects, so equal events have the same text.
         hash.update(json!(event).to_string());
     }
@@ -129,7 +137,7 @@ mod tests {
         let receive = |received| {
             let context = IntakeContext { scope: AllowedClusters::Any(None), received };
             let event = alertmanager::read(body.as_bytes(), context).unwrap().events.remove(0);
-            webhook_event("prometheus", false, event, received)
+            webhook_event("prometheus", Deduplicate::ByContent, event, received)
         };
         let now = Timestamp::from_second(1_800_000_000).unwrap();
         let first = receive(now);

@@ -137,7 +137,7 @@ async fn watch(healer: &Healer, cluster: &Cluster, epoch: i64, restarted: &LastR
     let mut checked: Option<Instant> = None;
     let mut has_lost_objects = false;
     loop {
-        let WatchUpdate { problems, mut inventory, events } = watcher.next().await;
+        let WatchUpdate { problems, inventory, events } = watcher.next().await;
         // Report problems of controllers last, because reporting them has to wait for answers from
         // the cluster.
         let (last, first): (Vec<_>, Vec<_>) = problems.into_iter().partition(|change| {
@@ -150,7 +150,7 @@ async fn watch(healer: &Healer, cluster: &Cluster, epoch: i64, restarted: &LastR
             }
         }
         // While the database is unavailable, do not read more changes. The cluster keeps them.
-        while let Err(error) = ledger.store_inventory(name, &mut inventory, Timestamp::now()).await {
+        while let Err(error) = ledger.store_inventory(name, &inventory, Timestamp::now()).await {
             tracing::warn!(%error, cluster = name, "cannot store the inventory of a cluster");
             if !error.is_transient() {
                 has_lost_objects = true;

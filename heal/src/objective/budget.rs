@@ -99,10 +99,10 @@ impl Budget {
         };
         let all = last(quarters(objective.period));
         if all.total == 0.0 {
-            return Err("there were no requests".into());
+            return Err("the query counted no traffic in the objective's period".into());
         }
         if all.good == 0.0 {
-            return Err("no request was ever good, so the query is probably wrong".into());
+            return Err("no traffic was ever good, so the query is probably wrong".into());
         }
         let [minutes, half, hour, hours] = record.recent;
         let burn = [minutes, half, hour, hours, last(THREE_DAYS)];
@@ -217,7 +217,10 @@ mod tests {
         assert_eq!(budget(&record, minute(10)), Err("prometheus is down".into()));
         assert!(budget(&ObjectiveRecord::default(), now()).is_err());
         let empty = ObjectiveRecord { past: Vec::new(), since: Rate::default(), ..record.clone() };
-        assert_eq!(budget(&empty, now()), Err("there were no requests".into()));
+        assert_eq!(
+            budget(&empty, now()),
+            Err("the query counted no traffic in the objective's period".into())
+        );
         record.past.iter_mut().chain([&mut record.since]).for_each(|rate| rate.good = 0.0);
         assert!(budget(&record, now()).unwrap_err().contains("the query is probably wrong"));
     }

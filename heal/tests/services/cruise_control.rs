@@ -164,7 +164,7 @@ async fn a_stopped_resize_restarts_no_more_brokers() {
     testing::eventually("the first resized broker", is_resized).await;
     env.ledger.cancel(id, &"console:ann".parse().unwrap(), None, None, jiff::Timestamp::now()).await.unwrap();
     let (state, note) = env.end(id).await;
-    assert_eq!(state, RequestState::RolledBack, "{note}");
+    assert_eq!(state, RequestState::Unknown, "{note}");
     env.assert_resize_has_stopped("kafka").await;
 }
 

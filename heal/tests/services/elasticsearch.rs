@@ -183,7 +183,7 @@ async fn a_failed_resize_enables_allocation_and_restarts_no_more_nodes() {
     let (env, elasticsearch) = environment("es_failed_resize", broken).await;
     let id = env.ask("elasticsearch-restart-pods sts/es --memory 2Gi").await.unwrap();
     let (state, note) = env.end(id).await;
-    assert_eq!(state, RequestState::RolledBack, "{note}");
+    assert_eq!(state, RequestState::Unknown, "{note}");
     assert_eq!(elasticsearch.lock().unwrap().settings, Map::new());
     env.assert_resize_has_stopped("es").await;
 }

@@ -161,6 +161,49 @@ impl SeenConfiguration {
     }
 }
 
+/// The newest stored version of an object. `number` is 0 if the object has none.
+#[derive(Clone, Default)]
+pub(crate) struct NewestVersion {
+    pub number: i32,
+    pub at: Timestamp,
+    pub doc: Value,
+    pub is_signed: bool,
+}
+
+/// A version of an object's configuration that is not stored yet.
+pub(crate) struct NewVersion {
+    pub number: i32,
+    pub configuration: SeenConfiguration,
+    /// Differences from the previous version. Empty for the first version.
+    pub changes: Vec<FieldDifference>,
+}
+
+/// Returns a version for each seen configuration that differs from the previous one, oldest first.
+pub(crate) fn new_versions(stored: &NewestVersion, seen: &SeenObject) -> Vec<NewVersion> {
+    let mut versions: Vec<NewVersion> = Vec::new();
+    for mut configuration in seen.configurations.iter().cloned() {
+        let (previous_number, previous_doc, is_trusted) = match versions.last() {
+            Some(previous) => (previous.number, &previous.configuration.doc, true),
+            None => (stored.number, &stored.doc, stored.is_signed),
+        };
+        // Never copy the number of replicas from an unsigned version, because it may be forged.
+        if is_trusted {
+            configuration.inherit_replicas(previous_doc);
+        }
+        let changes = if previous_number == 0 { Vec::new() } else { configuration.changes(previous_doc) };
+        if previous_number > 0 && changes.is_empty() {
+            continue;
+        }
+        // If the entry in `managedFields` is older than the stored version, it describes an earlier
+        // change. The author of this change is then unknown.
+        if configuration.at < stored.at && configuration.request.is_none() {
+            (configuration.at, configuration.manager) = (seen.object.changed_at, String::new());
+        }
+        versions.push(NewVersion { number: previous_number.saturating_add(1), configuration, changes });
+    }
+    versions
+}
+
 /// One difference between two configurations.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FieldDifference {

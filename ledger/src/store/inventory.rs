@@ -4,8 +4,8 @@ use crate::store::rows::without_nul;
 use crate::store::time::{timestamp, utc};
 use crate::store::version_row::VersionRow;
 use crate::{
-    FieldDifference, KnownObject, Ledger, ObjectVersion, Result, SeenConfiguration, SeenObject, SeenObjects,
-    Target, sql,
+    KnownObject, Ledger, NewVersion, NewestVersion, ObjectVersion, Result, SeenConfiguration, SeenObject,
+    SeenObjects, Target, new_versions, sql,
 };
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
@@ -16,6 +16,13 @@ use uuid::Uuid;
 
 /// How long Petrel keeps deleted objects, earlier versions, and the objects of removed clusters.
 pub(super) const RETENTION: SignedDuration = SignedDuration::from_hours(30 * 24);
+
+/// Maximum number of versions that Petrel keeps of one object.
+const MAX_VERSIONS: i32 = 100;
+/// Approximate limit for the total size of one object's versions.
+const MAX_VERSION_BYTES: i32 = 5_000_000;
+/// Number of versions that Petrel keeps of one object, whatever their size.
+const MIN_VERSIONS: i32 = 3;
 
 /// Selects objects. Each field narrows the selection. Empty lists and `None` select everything.
 #[derive(Clone, Debug, Default)]
@@ -106,12 +113,7 @@ pub(super) fn config_hash(text: &str) -> String {
 
 impl Ledger {
     /// Stores objects that the watcher of a cluster has seen. Repeating the call changes nothing.
-    pub async fn store_inventory(
-        &self,
-        cluster: &str,
-        batch: &mut SeenObjects,
-        now: Timestamp,
-    ) -> Result<()> {
+    pub async fn store_inventory(&self, cluster: &str, batch: &SeenObjects, now: Timestamp) -> Result<()> {
         if batch.seen.is_empty() && batch.gone.is_empty() {
             return Ok(());
         }
@@ -143,12 +145,12 @@ impl Ledger {
             utc(now)
         );
         query.execute(&mut *tx).await.map_err(db_error)?;
-        store_versions(self, &mut tx, cluster, &mut batch.seen).await.map_err(db_error)?;
+        store_versions(self, &mut tx, cluster, &batch.seen).await.map_err(db_error)?;
         tx.commit().await.map_err(db_error)
     }
 
     /// Stores versions of objects that no watcher sees, such as Secrets.
-    pub async fn store_unwatched(&self, cluster: &str, seen: &mut [SeenObject]) -> Result<()> {
+    pub async fn store_unwatched(&self, cluster: &str, seen: &[SeenObject]) -> Result<()> {
         let db_error = sql("store versions");
         let mut connection = self.pool.acquire().await.map_err(db_error)?;
         store_versions(self, &mut connection, cluster, seen).await.map_err(db_error)
@@ -302,8 +304,27 @@ impl Ledger {
     /// Returns the configuration of an object in one version, as in [`SeenConfiguration::doc`].
     /// The result may be forged, so only show it. Plans use [`Ledger::signed_configuration`].
     pub async fn configuration(&self, target: &Target, number: u32) -> Result<Option<Value>> {
-        let query = sqlx::query_scalar!(
-            r#"select config::text as "config!" from object_version
+        let row = self.read_version(target, number).await?;
+        Ok(row.and_then(|row| self.readable("version", &row.config)))
+    }
+
+    /// Like [`Ledger::configuration`], but also returns `None` if Petrel did not sign the version.
+    pub async fn signed_configuration(&self, target: &Target, number: u32) -> Result<Option<Value>> {
+        let Some(row) = self.read_version(target, number).await? else { return Ok(None) };
+        let Target { cluster, kind, name, .. } = target;
+        let (namespace, number) = (target.namespace.as_deref().unwrap_or_default(), number as i32);
+        let (request, config) = (row.request, config_hash(&row.config));
+        let version = SignedVersion { cluster, kind, namespace, name, number, request, config };
+        if !self.is_signed_version(&version, row.signature.as_deref()) {
+            return Ok(None);
+        }
+        Ok(self.readable("version", &row.config))
+    }
+
+    async fn read_version(&self, target: &Target, number: u32) -> Result<Option<ConfigurationRow>> {
+        let query = sqlx::query_as!(
+            ConfigurationRow,
+            r#"select request, config::text as "config!", signature from object_version
                where cluster = $1 and kind = $2 and namespace = $3 and name = $4 and number = $5"#,
             target.cluster,
             target.kind,
@@ -311,31 +332,7 @@ impl Ledger {
             target.name,
             number as i32
         );
-        let config = query.fetch_optional(&self.pool).await.map_err(sql("read a version"))?;
-        Ok(config.and_then(|config| self.readable("version", &config)))
-    }
-
-    /// Like [`Ledger::configuration`], but also returns `None` if Petrel did not sign the version.
-    pub async fn signed_configuration(&self, target: &Target, number: u32) -> Result<Option<Value>> {
-        let Target { cluster, kind, name, .. } = target;
-        let (namespace, number) = (target.namespace.as_deref().unwrap_or_default(), number as i32);
-        let query = sqlx::query!(
-            r#"select request, config::text as "config!", signature from object_version
-               where cluster = $1 and kind = $2 and namespace = $3 and name = $4 and number = $5"#,
-            cluster,
-            kind,
-            namespace,
-            name,
-            number
-        );
-        let row = query.fetch_optional(&self.pool).await.map_err(sql("read a version"))?;
-        let Some(row) = row else { return Ok(None) };
-        let (request, config) = (row.request, config_hash(&row.config));
-        let version = SignedVersion { cluster, kind, namespace, name, number, request, config };
-        if !self.is_signed_version(&version, row.signature.as_deref()) {
-            return Ok(None);
-        }
-        Ok(self.readable("version", &row.config))
+        query.fetch_optional(&self.pool).await.map_err(sql("read a version"))
     }
 
     /// Whether Petrel signed this version of an object. A missing signature or an unknown key
@@ -351,25 +348,38 @@ impl Ledger {
     }
 }
 
-/// The newest stored version of an object. `number` is 0 if the object has none.
-#[derive(Clone, Default)]
-struct NewestVersion {
-    number: i32,
-    at: Timestamp,
-    doc: Value,
-    is_signed: bool,
+/// The configuration in a stored version. Its signature has not been checked.
+struct ConfigurationRow {
+    request: Option<Uuid>,
+    config: String,
+    signature: Option<String>,
 }
 
-/// Returns the newest version for each key, in the same order. A key is kind, namespace and name.
+/// Identifies the versions of one object within a cluster.
+#[derive(Clone, Copy)]
+struct VersionKey<'a> {
+    kind: &'a str,
+    namespace: &'a str,
+    name: &'a str,
+}
+
+impl<'a> VersionKey<'a> {
+    /// Returns `None` for a cluster-scoped object, because Petrel keeps no versions of it.
+    fn of(object: &'a KnownObject) -> Option<VersionKey<'a>> {
+        Some(VersionKey { kind: &object.kind, namespace: object.namespace.as_deref()?, name: &object.name })
+    }
+}
+
+/// Returns the newest version for each key, in the same order.
 async fn newest_versions(
     ledger: &Ledger,
     tx: &mut PgConnection,
     cluster: &str,
-    keys: &[(&str, &str, &str)],
+    keys: &[VersionKey<'_>],
 ) -> Result<Vec<NewestVersion>, sqlx::Error> {
-    let kinds: Vec<&str> = keys.iter().map(|(kind, ..)| *kind).collect();
-    let namespaces: Vec<&str> = keys.iter().map(|(_, namespace, _)| *namespace).collect();
-    let names: Vec<&str> = keys.iter().map(|(.., name)| *name).collect();
+    let kinds: Vec<&str> = keys.iter().map(|key| key.kind).collect();
+    let namespaces: Vec<&str> = keys.iter().map(|key| key.namespace).collect();
+    let names: Vec<&str> = keys.iter().map(|key| key.name).collect();
     let query = sqlx::query!(
         r#"/* inventory.newest */ select nth as "nth!", number, at, request, config::text as "config!", signature
            from unnest($2::text[], $3::text[], $4::text[]) with ordinality as k (kind, namespace, name, nth)
@@ -386,7 +396,7 @@ async fn newest_versions(
     let mut versions = vec![NewestVersion::default(); keys.len()];
     for row in newest {
         let nth = row.nth as usize - 1;
-        let (kind, namespace, name) = keys[nth];
+        let VersionKey { kind, namespace, name } = keys[nth];
         let (number, request, config) = (row.number, row.request, config_hash(&row.config));
         let version = SignedVersion { cluster, kind, namespace, name, number, request, config };
         let is_signed = ledger.is_signed_version(&version, row.signature.as_deref());
@@ -397,87 +407,56 @@ async fn newest_versions(
     Ok(versions)
 }
 
-/// Stores a new version of each object whose configuration has changed. Keeps the newest 100
-/// versions of an object.
+/// Stores a new version of each object whose configuration has changed. Keeps up to 100 versions or
+/// about 5 MB of an object, and at least three versions.
 async fn store_versions(
     ledger: &Ledger,
     tx: &mut PgConnection,
     cluster: &str,
-    seen: &mut [SeenObject],
+    seen: &[SeenObject],
 ) -> Result<(), sqlx::Error> {
-    let mut seen: Vec<_> = seen
-        .iter_mut()
-        .filter(|one| !one.configurations.is_empty())
-        .filter_map(|one| Some((&one.object, one.object.namespace.as_deref()?, &mut one.configurations)))
-        .collect();
-    let keys: Vec<(&str, &str, &str)> = seen
+    let (keys, objects): (Vec<VersionKey<'_>>, Vec<&SeenObject>) = seen
         .iter()
-        .map(|(object, namespace, _)| (object.kind.as_str(), *namespace, object.name.as_str()))
-        .collect();
-    let newest = newest_versions(ledger, tx, cluster, &keys).await?;
-    let mut new = Vec::new();
-    for ((object, _, configurations), newest) in seen.iter_mut().zip(newest) {
-        let NewestVersion { mut number, at: stored_at, doc: mut before, mut is_signed } = newest;
-        for configuration in configurations.iter_mut() {
-            // Never copy the number of replicas from an unsigned version, because it may be forged.
-            if is_signed {
-                configuration.inherit_replicas(&before);
-            }
-            let changes = if number == 0 { Vec::new() } else { configuration.changes(&before) };
-            if number > 0 && changes.is_empty() {
-                continue;
-            }
-            number = number.saturating_add(1);
-            // If the entry in `managedFields` is older than the previous version, it describes an
-            // earlier change. The author of this change is then unknown.
-            if configuration.at < stored_at && configuration.request.is_none() {
-                (configuration.at, configuration.manager) = (object.changed_at, String::new());
-            }
-            new.push(signed_row(ledger, cluster, object, number, configuration, &changes));
-            (before, is_signed) = (configuration.doc.clone(), true);
-        }
+        .filter(|seen| !seen.configurations.is_empty())
+        .filter_map(|seen| Some((VersionKey::of(&seen.object)?, seen)))
+        .unzip();
+    let stored = newest_versions(ledger, tx, cluster, &keys).await?;
+    let mut rows = Vec::new();
+    for ((key, object), stored) in keys.into_iter().zip(objects).zip(stored) {
+        let versions = new_versions(&stored, object);
+        rows.extend(versions.iter().map(|version| signed_row(ledger, cluster, key, version)));
     }
-    if new.is_empty() {
+    if rows.is_empty() {
         return Ok(());
     }
     let query = sqlx::query!(
         "/* inventory.version */ with new as (
              insert into object_version select * from json_populate_recordset(null::object_version, $1::text::json)
              on conflict do nothing returning cluster, kind, namespace, name, number, octet_length(config::text) as size)
-         -- Keep 100 versions, or about 5 MB, but always the newest three.
          delete from object_version v using new
          where v.cluster = new.cluster and v.kind = new.kind and v.namespace = new.namespace and v.name = new.name
-           and v.number <= new.number - greatest(3, least(100, 5000000 / size))",
-        without_nul(&Value::from(new).to_string())
+           and v.number <= new.number - greatest($2::int, least($3::int, $4::int / size))",
+        without_nul(&Value::from(rows).to_string()),
+        MIN_VERSIONS,
+        MAX_VERSIONS,
+        MAX_VERSION_BYTES
     );
     query.execute(&mut *tx).await?;
     Ok(())
 }
 
 /// Returns a signed row of the table `object_version` as JSON.
-fn signed_row(
-    ledger: &Ledger,
-    cluster: &str,
-    object: &KnownObject,
-    number: i32,
-    configuration: &SeenConfiguration,
-    changes: &[FieldDifference],
-) -> Value {
-    let SeenConfiguration { doc, at, manager, request, .. } = configuration;
-    let namespace = object.namespace.as_deref().unwrap_or_default();
-    let version = SignedVersion {
-        cluster,
-        kind: &object.kind,
-        namespace,
-        name: &object.name,
-        number,
-        request: request.map(|request| request.0),
-        config: config_hash(&without_nul(&doc.to_string())),
-    };
-    let (texts, fields): (Vec<_>, Vec<_>) = changes.iter().map(|one| (&one.text, one.field)).unzip();
+fn signed_row(ledger: &Ledger, cluster: &str, key: VersionKey<'_>, version: &NewVersion) -> Value {
+    let VersionKey { kind, namespace, name } = key;
+    let SeenConfiguration { doc, at, manager, request, .. } = &version.configuration;
+    let (number, request) = (version.number, request.map(|request| request.0));
+    let config = config_hash(&without_nul(&doc.to_string()));
+    let signed = SignedVersion { cluster, kind, namespace, name, number, request, config };
+    let (texts, fields): (Vec<_>, Vec<_>) =
+        version.changes.iter().map(|change| (&change.text, change.field)).unzip();
     json!({
-        "cluster": cluster, "kind": object.kind, "namespace": namespace, "name": object.name, "number": number,
+        "cluster": cluster, "kind": kind, "namespace": namespace, "name": name, "number": number,
         "at": at, "manager": manager, "request": request, "changes": texts, "changed_fields": fields,
-        "config": doc, "signature": ledger.keys.sign("version", &version),
+        "config": doc, "signature": ledger.keys.sign("version", &signed),
     })
 }

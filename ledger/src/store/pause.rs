@@ -81,9 +81,8 @@ pub struct DueRun {
 }
 
 impl Ledger {
-    /// Takes a started run from its worker and lets it wait until it is woken. If somebody has
-    /// cancelled the request, returns that person and writes nothing, unless the run is undoing its
-    /// changes.
+    /// Pauses a started run and releases its worker. A cancelled run pauses only during its undo.
+    /// In its other phases, this function writes nothing and returns who cancelled the run.
     pub async fn pause_run(&self, fence: &Fence, wait: &RunWait, now: Timestamp) -> Result<Option<Actor>> {
         let db_error = sql("pause a run");
         let mut tx = self.begin().await.map_err(db_error)?;

@@ -105,20 +105,13 @@ impl Ledger {
         if needs_passkey && !self.has_confirmed(&mut *tx, id, &vote.person, &vote.digest).await? {
             return Ok(DecisionOutcome::Refused(Refusal::Passkey));
         }
-        let (request, wait) = match start {
-            Start::After(wait) if request.state == RequestState::Approved => {
+        let (request, wait) = match decide_start(&mut tx, &request, start, vote.at).await? {
+            StartDecision::Unchanged => (request, None),
+            StartDecision::Delay(wait) => {
                 let delayed = request.wait(wait, vote.at);
                 (delayed.map_err(|refusal| corrupt("delay a request", refusal))?, Some(wait))
             }
-            Start::After(_) => (request, None),
-            // If the request has a planned start, its limits are checked at that start, not now.
-            Start::Below(_) if request.planned_wait(vote.at).is_some() => (request, None),
-            Start::Below(limits) => match limit::reached(&mut tx, limits, &request).await? {
-                Some(LimitReached { limit: ConcurrencyLimit { cap, at_once, .. }, running }) => {
-                    return Ok(DecisionOutcome::Refused(Refusal::CapReached { cap, at_once, running }));
-                }
-                None => (request, None),
-            },
+            StartDecision::Refuse(refusal) => return Ok(DecisionOutcome::Refused(refusal)),
         };
         self.insert_vote(&mut tx, &request, vote).await?;
         write_state(&mut tx, &request).await?;
@@ -279,6 +272,40 @@ impl Ledger {
             self.wake(Wake::Incident);
         }
     }
+}
+
+/// How waits and concurrency limits affect a request after a vote.
+enum StartDecision<'a> {
+    /// The request is not approved yet, starts at once, or keeps its planned start.
+    Unchanged,
+    /// The request is approved, but its run must wait.
+    Delay(&'a Wait),
+    /// The vote is refused, because the approved request would exceed a concurrency limit.
+    Refuse(Refusal),
+}
+
+/// Decides whether a request may start. `request` already includes the new vote.
+async fn decide_start<'a>(
+    tx: &mut PgConnection,
+    request: &Request,
+    start: &'a Start,
+    now: Timestamp,
+) -> Result<StartDecision<'a>> {
+    if request.state != RequestState::Approved {
+        return Ok(StartDecision::Unchanged);
+    }
+    let limits = match start {
+        Start::After(wait) => return Ok(StartDecision::Delay(wait)),
+        // If the request has a planned start, its limits are checked at that start, not now.
+        Start::Below(_) if request.planned_wait(now).is_some() => return Ok(StartDecision::Unchanged),
+        Start::Below(limits) => limits,
+    };
+    Ok(match limit::reached(tx, limits, request).await? {
+        Some(LimitReached { limit: ConcurrencyLimit { cap, at_once, .. }, running }) => {
+            StartDecision::Refuse(Refusal::CapReached { cap, at_once, running })
+        }
+        None => StartDecision::Unchanged,
+    })
 }
 
 /// The result of [`Ledger::submit`].

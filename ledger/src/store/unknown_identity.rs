@@ -11,14 +11,14 @@ use std::time::Instant;
 const PER_MINUTE: u32 = 10;
 
 impl Ledger {
-    /// Counts a refused message of an unknown identity. `address` is empty if the platform has
+    /// Counts a refused message of an unknown identity. `address` is `None` if the platform has
     /// authenticated the identity. After 1,000 identities within an hour, all further identities
     /// share one counter.
     pub async fn refused_unknown_identity(
         &self,
         kind: &str,
         actor: &str,
-        address: &str,
+        address: Option<&str>,
         said: &Value,
         now: Timestamp,
     ) -> Result<()> {
@@ -32,7 +32,7 @@ impl Ledger {
              from known on conflict (hour, kind, actor, address) do update set count = least(s.count, 1000000000) + 1",
             kind,
             actor,
-            address,
+            address.unwrap_or_default(),
             utc(now),
             said.to_string()
         );

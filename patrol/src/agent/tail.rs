@@ -279,7 +279,7 @@ impl Tail {
             None => {
                 tracing::warn!(log = self.log.name, "the log was truncated; its last lines may be lost");
                 report_unread(&self.log.name, self.size, self.offset);
-                (self.offset, self.log.memory.in_line) = (0, false);
+                (self.offset, self.log.memory.skips_rest_of_line) = (0, false);
                 self.log.memory.ahead = Default::default();
             }
         }

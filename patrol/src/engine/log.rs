@@ -160,9 +160,9 @@ impl Log {
             match rules.all.get(number) {
                 Some(rule) => self.apply(rule, &record, &text, written, number, context),
                 None => {
-                    let mark = &rules.marks[number - rules.all.len()];
-                    if mark.find(&text, context.cache).is_some() {
-                        self.memory.marks.insert(mark.text.clone(), written);
+                    let pattern = &rules.after_patterns[number - rules.all.len()];
+                    if pattern.find(&text, context.cache).is_some() {
+                        self.memory.marks.insert(pattern.text.clone(), written);
                     }
                 }
             }
@@ -188,9 +188,9 @@ impl Log {
         if !rule.tests.iter().all(|test| test.holds(&field(&test.field))) {
             return;
         }
-        let marks = &self.memory.marks;
-        let is_after = |(mark, within): &(usize, SignedDuration)| {
-            let last = marks.get(&self.rules.marks[*mark].text);
+        let last_matches = &self.memory.marks;
+        let is_after = |(index, within): &(usize, SignedDuration)| {
+            let last = last_matches.get(&self.rules.after_patterns[*index].text);
             last.is_some_and(|last| written.duration_since(*last) <= *within)
         };
         if !rule.after.iter().all(is_after) {

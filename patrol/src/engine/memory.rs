@@ -28,7 +28,8 @@ pub struct Memory {
     /// When each expression of `after` last matched.
     pub(super) marks: BTreeMap<String, Timestamp>,
     /// Reading stopped in a line that is too long. The rest of this line is skipped.
-    pub(crate) in_line: bool,
+    #[serde(rename = "in_line")]
+    pub(crate) skips_rest_of_line: bool,
     /// The lines already processed in stdout and in stderr, which share one container log file.
     pub(crate) ahead: [ProcessedLines; 2],
 }
@@ -40,7 +41,8 @@ pub(crate) struct ProcessedLines {
     /// The stream's lines within this many bytes after the stored position are already processed.
     pub bytes: usize,
     /// Whether to skip the remaining parts of a split line, because its record is too long.
-    pub in_line: bool,
+    #[serde(rename = "in_line")]
+    pub skips_remaining_parts: bool,
 }
 
 /// Counts records that match a rule and have the same values of `per`.

@@ -10,7 +10,7 @@ use crate::report::Finding;
 use jiff::Timestamp;
 use memchr::memchr;
 use regex_automata::nfa::thompson::pikevm::Cache;
-use std::sync::Arc;
+use std::{ops::ControlFlow, sync::Arc};
 
 /// Maximum length of a record in bytes. The engine ignores the rest of a longer record.
 pub const MAX_RECORD_BYTES: usize = 64 * 1024;
@@ -54,12 +54,21 @@ pub enum AfterInput {
 struct UnfinishedRecord<'a> {
     first: LogLine<'a>,
     format: Format,
+    /// The position of the record's first line in the chunk.
     start: usize,
-    /// The text of the record is in `joined`.
+    /// The text of the record is in `RecordAssembler::joined`.
     is_joined: bool,
+    /// The container runtime split the record's last line, and a part of that line is missing.
     is_cut: bool,
     /// The end of the record's last part, if the container runtime split a line.
     end: usize,
+}
+
+impl UnfinishedRecord<'_> {
+    /// Returns the text of all lines so far. A record with a single line is never copied.
+    fn text<'t>(&'t self, joined: &'t [u8]) -> &'t [u8] {
+        if self.is_joined { joined } else { self.first.text }
+    }
 }
 
 impl Engine {
@@ -89,13 +98,6 @@ impl Engine {
             log.load(&self.rules);
         }
         log.last_read = input.now;
-        let bytes = input.bytes;
-        let mut at = 0;
-        if log.memory.in_line {
-            let end = memchr(b'\n', bytes);
-            log.memory.in_line = end.is_none() && input.next != AfterInput::End;
-            at = end.map_or(bytes.len(), |end| end + 1);
-        }
         let mut context = RecordContext {
             hide: self.hide,
             file: input.file,
@@ -104,89 +106,175 @@ impl Engine {
             out,
             matches: &mut self.matches,
         };
-        let (candidates, joined) = (&mut self.candidates, &mut self.joined);
-        let mut judge = |log: &mut Log, pending: UnfinishedRecord<'_>, joined: &[u8]| {
-            let ahead = &mut log.memory.ahead[usize::from(pending.first.is_error)];
-            ahead.bytes = ahead.bytes.max(pending.end);
-            let text = if pending.is_joined { joined } else { pending.first.text };
-            let offset = input.offset + pending.start as u64;
-            let record = Record { text, format: pending.format, time: pending.first.time, offset };
-            log.judge(record, candidates, &mut context);
+        let assembler = RecordAssembler {
+            input,
+            at: 0,
+            pending: None,
+            joined: &mut self.joined,
+            log,
+            candidates: &mut self.candidates,
+            context: &mut context,
         };
-        let mut pending: Option<UnfinishedRecord<'_>> = None;
-        while at < bytes.len() {
-            let (end, next) = match memchr(b'\n', &bytes[at..]) {
-                Some(length) => (at + length, at + length + 1),
-                None if input.next == AfterInput::End => (bytes.len(), bytes.len()),
-                None if bytes.len() - at > MAX_RECORD_BYTES => {
-                    log.memory.in_line = true;
-                    (at + MAX_RECORD_BYTES, bytes.len())
-                }
-                None => break,
-            };
-            let line = input.framing.line(&bytes[at..end]);
-            let start = std::mem::replace(&mut at, next);
-            let stream = usize::from(line.is_error);
-            let is_joined =
-                |open: &UnfinishedRecord<'_>| open.first.is_error == line.is_error && start < open.end;
-            if start < log.memory.ahead[stream].bytes || pending.as_ref().is_some_and(is_joined) {
+        assembler.run()
+    }
+}
+
+/// Combines the lines of one chunk into records, and passes each complete record to the log.
+struct RecordAssembler<'a, 'c> {
+    input: ReadChunk<'a>,
+    /// The position of the next line in the chunk.
+    at: usize,
+    /// The last record, if the next line may belong to it.
+    pending: Option<UnfinishedRecord<'a>>,
+    /// The text of the pending record, if that record has several lines or parts.
+    joined: &'a mut Vec<u8>,
+    log: &'a mut Log,
+    candidates: &'a mut Set,
+    context: &'a mut RecordContext<'c>,
+}
+
+impl<'a> RecordAssembler<'a, '_> {
+    /// Reads the chunk. Returns the number of bytes that the caller must not pass again.
+    fn run(mut self) -> usize {
+        self.skip_rest_of_long_line();
+        while let Some((line, start)) = self.next_line() {
+            if self.was_already_read(line, start) {
                 continue;
             }
-            if log.memory.ahead[stream].in_line {
-                log.memory.ahead[stream].in_line = line.is_cut;
+            // Drop the remaining parts of a split line whose record was too long.
+            let stream = &mut self.log.memory.ahead[usize::from(line.is_error)];
+            if stream.skips_remaining_parts {
+                stream.skips_remaining_parts = line.is_cut;
                 continue;
             }
-            let format = Format::of(line.text);
-            let is_more = pending.as_ref().is_some_and(|open| {
-                let text = if open.is_joined { &joined[..] } else { open.first.text };
-                open.first.is_error == line.is_error && continues((open.format, text), (format, line.text))
-            });
-            if let Some(open) = pending.as_mut().filter(|_| is_more) {
-                join(open, joined, line);
-            } else {
-                if let Some(done) = pending.take() {
-                    judge(log, done, &joined[..]);
-                }
-                let first = LogLine { text: &line.text[..line.text.len().min(MAX_RECORD_BYTES)], ..line };
-                let new =
-                    UnfinishedRecord { first, format, start, is_joined: false, is_cut: line.is_cut, end: 0 };
-                if format.is_one_line() && !line.is_cut {
-                    judge(log, new, &[]);
-                } else {
-                    pending = Some(new);
-                }
-            }
-            let Some(open) = pending.as_mut().filter(|open| open.is_cut) else { continue };
-            let mut from = at;
-            while open.is_cut
-                && let Some((part, end)) = next_part(input, from, line.is_error)
-            {
-                join(open, joined, part);
-                (open.end, from) = (end, end);
-            }
-            if open.is_cut {
-                let is_long = bytes.len() - open.start > MAX_RECORD_BYTES;
-                if input.next == AfterInput::More && !is_long {
-                    break;
-                }
-                log.memory.ahead[stream].in_line = is_long && input.next != AfterInput::End;
-                if let Some(done) = pending.take() {
-                    judge(log, done, &joined[..]);
-                }
+            self.start_or_extend(line, start);
+            if self.complete_cut_record().is_break() {
+                break;
             }
         }
-        let done = match pending {
-            Some(last) if input.next == AfterInput::More && at - last.start <= MAX_RECORD_BYTES => last.start,
-            Some(last) => {
-                judge(log, last, &joined[..]);
-                at
+        self.finish()
+    }
+
+    /// Skips to the first newline if the previous chunk ended in a line that is too long.
+    fn skip_rest_of_long_line(&mut self) {
+        if self.log.memory.skips_rest_of_line {
+            let end = memchr(b'\n', self.input.bytes);
+            self.log.memory.skips_rest_of_line = end.is_none() && self.input.next != AfterInput::End;
+            self.at = end.map_or(self.input.bytes.len(), |end| end + 1);
+        }
+    }
+
+    /// Returns the next line and its position in the chunk. A line without a newline counts only if
+    /// the log has ended, or if the line is too long.
+    fn next_line(&mut self) -> Option<(LogLine<'a>, usize)> {
+        let (bytes, start) = (self.input.bytes, self.at);
+        if start >= bytes.len() {
+            return None;
+        }
+        let (end, next) = match memchr(b'\n', &bytes[start..]) {
+            Some(length) => (start + length, start + length + 1),
+            None if self.input.next == AfterInput::End => (bytes.len(), bytes.len()),
+            None if bytes.len() - start > MAX_RECORD_BYTES => {
+                self.log.memory.skips_rest_of_line = true;
+                (start + MAX_RECORD_BYTES, bytes.len())
             }
-            None => at,
+            None => return None,
         };
-        for ahead in &mut log.memory.ahead {
-            ahead.bytes = ahead.bytes.saturating_sub(done);
+        self.at = next;
+        Some((self.input.framing.line(&bytes[start..end]), start))
+    }
+
+    /// Returns true if `complete_cut_record` has already added the line at `start` to a record.
+    fn was_already_read(&self, line: LogLine<'_>, start: usize) -> bool {
+        let is_part_of_pending =
+            |pending: &UnfinishedRecord<'_>| pending.first.is_error == line.is_error && start < pending.end;
+        start < self.log.memory.ahead[usize::from(line.is_error)].bytes
+            || self.pending.as_ref().is_some_and(is_part_of_pending)
+    }
+
+    /// Adds a line to the pending record if the line continues it. Otherwise passes the pending
+    /// record to the log, and starts a new record.
+    fn start_or_extend(&mut self, line: LogLine<'a>, start: usize) {
+        let format = Format::of(line.text);
+        if let Some(pending) = &mut self.pending
+            && pending.first.is_error == line.is_error
+            && continues((pending.format, pending.text(&self.joined[..])), (format, line.text))
+        {
+            join(pending, self.joined, line);
+            return;
         }
-        done
+        self.flush();
+        let first = LogLine { text: &line.text[..line.text.len().min(MAX_RECORD_BYTES)], ..line };
+        let record = UnfinishedRecord { first, format, start, is_joined: false, is_cut: line.is_cut, end: 0 };
+        if format.is_one_line() && !line.is_cut {
+            self.pass_to_log(record);
+        } else {
+            self.pending = Some(record);
+        }
+    }
+
+    /// Adds the missing parts of a split line to the pending record. The position in the chunk does
+    /// not move, because unread lines of the other stream can come between the parts.
+    /// Returns `Break` if the record must wait for parts in the next chunk.
+    fn complete_cut_record(&mut self) -> ControlFlow<()> {
+        let Some(pending) = self.pending.as_mut().filter(|pending| pending.is_cut) else {
+            return ControlFlow::Continue(());
+        };
+        let (input, is_error) = (self.input, pending.first.is_error);
+        let mut from = self.at;
+        while pending.is_cut
+            && let Some((part, end)) = next_part(input, from, is_error)
+        {
+            join(pending, self.joined, part);
+            (pending.end, from) = (end, end);
+        }
+        if pending.is_cut {
+            let is_long = input.bytes.len() - pending.start > MAX_RECORD_BYTES;
+            if input.next == AfterInput::More && !is_long {
+                return ControlFlow::Break(());
+            }
+            // The record is too long to wait for its last part, or no bytes follow for now.
+            let stream = &mut self.log.memory.ahead[usize::from(is_error)];
+            stream.skips_remaining_parts = is_long && input.next != AfterInput::End;
+            self.flush();
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Returns the number of consumed bytes. If the pending record may continue in the next chunk,
+    /// its bytes are not consumed. Otherwise the log gets this record now.
+    fn finish(mut self) -> usize {
+        let may_continue =
+            |start: &usize| self.input.next == AfterInput::More && self.at - start <= MAX_RECORD_BYTES;
+        let consumed = match self.pending.as_ref().map(|pending| pending.start).filter(may_continue) {
+            Some(start) => start,
+            None => {
+                self.flush();
+                self.at
+            }
+        };
+        // The next chunk begins after the consumed bytes, so stored positions count from there.
+        for stream in &mut self.log.memory.ahead {
+            stream.bytes = stream.bytes.saturating_sub(consumed);
+        }
+        consumed
+    }
+
+    /// Passes the pending record to the log, if there is one.
+    fn flush(&mut self) {
+        if let Some(pending) = self.pending.take() {
+            self.pass_to_log(pending);
+        }
+    }
+
+    /// Lets the log apply its rules to a record, and marks all parts of the record as processed.
+    fn pass_to_log(&mut self, record: UnfinishedRecord<'_>) {
+        let stream = &mut self.log.memory.ahead[usize::from(record.first.is_error)];
+        stream.bytes = stream.bytes.max(record.end);
+        let text = record.text(&self.joined[..]);
+        let offset = self.input.offset + record.start as u64;
+        let complete = Record { text, format: record.format, time: record.first.time, offset };
+        self.log.judge(complete, self.candidates, self.context);
     }
 }
 

@@ -9,14 +9,14 @@ use jiff::SignedDuration;
 #[derive(Debug, Default)]
 pub struct CompiledRules {
     pub(super) all: Vec<CompiledRule>,
-    /// The expressions of `after`, without duplicates. They are called marks.
-    pub(super) marks: Vec<LazyRegex>,
-    /// Finds rules and marks by a literal text that their expression requires. Marks are numbered
-    /// after the last rule.
+    /// The distinct regular expressions in the rules' `after` clauses.
+    pub(super) after_patterns: Vec<LazyRegex>,
+    /// Finds rules and `after` patterns by a literal text that their expression requires. The
+    /// numbers of the `after` patterns follow the number of the last rule.
     texts: Finder,
     /// Finds rules without an expression by the fields that they compare.
     fields: Finder,
-    /// Rules and marks that require no text. They are tried for every record.
+    /// Rules and `after` patterns that require no text. They are tried for every record.
     always: Set,
 }
 
@@ -31,7 +31,7 @@ pub struct CompiledRule {
     pub after: Vec<(usize, SignedDuration)>,
 }
 
-/// A set of numbers of rules and marks.
+/// A set of numbers of rules and `after` patterns.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Set(Vec<u64>);
 
@@ -79,12 +79,13 @@ impl CompiledRules {
         for rule in rules {
             let mut after = Vec::new();
             for earlier in &rule.after {
-                let known = compiled.marks.iter().position(|mark| mark.text == earlier.pattern);
-                let mark = known.unwrap_or(compiled.marks.len());
+                let known =
+                    compiled.after_patterns.iter().position(|pattern| pattern.text == earlier.pattern);
+                let index = known.unwrap_or(compiled.after_patterns.len());
                 if known.is_none() {
-                    compiled.marks.push(LazyRegex::new(&earlier.pattern)?);
+                    compiled.after_patterns.push(LazyRegex::new(&earlier.pattern)?);
                 }
-                after.push((mark, signed(earlier.within)));
+                after.push((index, signed(earlier.within)));
             }
             compiled.all.push(CompiledRule {
                 logs: rule.logs.as_ref().map(RecordFilter::compile).transpose()?,
@@ -96,7 +97,7 @@ impl CompiledRules {
         }
         let (mut texts, mut fields) = (Vec::new(), Vec::new());
         let patterns = compiled.all.iter().map(|rule| rule.pattern.as_ref());
-        for (number, pattern) in patterns.chain(compiled.marks.iter().map(Some)).enumerate() {
+        for (number, pattern) in patterns.chain(compiled.after_patterns.iter().map(Some)).enumerate() {
             let (needs, all) = match pattern {
                 Some(pattern) => (literal::required(&pattern.text), &mut texts),
                 None => {
@@ -113,19 +114,20 @@ impl CompiledRules {
         Ok(compiled)
     }
 
-    /// Returns the rules that apply to a log, and their marks.
+    /// Returns the rules that apply to a log, and their `after` patterns.
     pub(super) fn of(&self, source: &LogSource) -> Set {
         let mut set = Set::default();
         for (number, rule) in self.all.iter().enumerate() {
             if rule.logs.as_ref().is_none_or(|logs| logs.holds(source)) {
                 set.insert(number);
-                rule.after.iter().for_each(|(mark, _)| set.insert(self.all.len() + mark));
+                rule.after.iter().for_each(|(index, _)| set.insert(self.all.len() + index));
             }
         }
         set
     }
 
-    /// Finds the rules and marks that a record may match. Expressions are matched against `text`.
+    /// Finds the rules and `after` patterns that a record may match. Expressions are matched
+    /// against `text`.
     pub(super) fn candidates(&self, record: &[u8], text: &[u8], found: &mut Set) {
         found.0.clone_from(&self.always.0);
         self.texts.find(text, found);

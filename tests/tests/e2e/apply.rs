@@ -13,7 +13,7 @@ fn config_map(name: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn files_from_a_terminal_become_one_request() {
-    let env = Environment::with(1).await.expect("an environment");
+    let env = Environment::with_replicas(1).await.expect("an environment");
     let file = env.folder().join("first.yaml").display().to_string();
     std::fs::write(&file, config_map("first")).expect("a file");
     let place = ["-c", "test", "-n", &env.cluster.namespace, "--url", &env.replicas[0].base];

@@ -193,7 +193,7 @@ impl Browser {
 async fn one_person_requests_another_approves_and_both_see_the_result() {
     let Some(ann) = Browser::start(Screen { height: 1100, ..DESKTOP }).await else { return };
     let bob = Browser::start(DARK_PHONE).await.expect("a second browser");
-    let env = Environment::with(1).await.expect("an environment");
+    let env = Environment::with_replicas(1).await.expect("an environment");
     env.cluster.deployment("checkout", 2).await.expect("a deployment");
     let base = &env.replicas[0].base;
     ann.sign_in(base, "ann").await;
@@ -260,7 +260,7 @@ async fn assert_scrolling_on_phone(bob: &Browser, env: &Environment) {
 #[tokio::test]
 async fn a_hidden_tab_counts_requests_and_notifies_people_who_want_that() {
     let Some(bob) = Browser::start(DESKTOP).await else { return };
-    let env = Environment::with(1).await.expect("an environment");
+    let env = Environment::with_replicas(1).await.expect("an environment");
     env.cluster.deployment("checkout", 2).await.expect("a deployment");
     bob.sign_in(&env.replicas[0].base, "bob").await;
     // Allow notifications after the sign-in, because the permission applies to the site that is
@@ -271,13 +271,13 @@ async fn a_hidden_tab_counts_requests_and_notifies_people_who_want_that() {
         window.Notification = class extends real { constructor(...all) { super(...all); told.push(all[0]); } }";
     bob.run_script(record).await;
     bob.client.minimize_window().await.expect("a hidden tab");
-    env.api("ann").insist("count", &format!("pause deploy/checkout{}", env.at())).await;
+    env.api("ann").insist("count", &format!("pause deploy/checkout{}", env.scope_options())).await;
     let counts = || async { bob.client.title().await.ok()?.starts_with("(1) ").then_some(()) };
     wait::until("a number in the title", counts).await;
     bob.client.maximize_window().await.expect("a visible tab");
     bob.click("[data-notify]").await;
     bob.client.minimize_window().await.expect("a hidden tab");
-    env.api("ann").insist("notify", &format!("scale deploy/checkout 3{}", env.at())).await;
+    env.api("ann").insist("notify", &format!("scale deploy/checkout 3{}", env.scope_options())).await;
     wait::until("a notification", || async {
         let told = bob.client.execute("return told.join()", Vec::new()).await.ok()?;
         told.as_str()?.starts_with("Approve: Scale Deployment checkout").then_some(())
@@ -289,7 +289,7 @@ async fn a_hidden_tab_counts_requests_and_notifies_people_who_want_that() {
 #[tokio::test]
 async fn people_find_a_workload_and_every_page_is_accessible() {
     let Some(ann) = Browser::start(DESKTOP).await else { return };
-    let env = Environment::with(1).await.expect("an environment");
+    let env = Environment::with_replicas(1).await.expect("an environment");
     env.cluster.deployment("checkout", 2).await.expect("a deployment");
     let base = &env.replicas[0].base;
     ann.sign_in(base, "ann").await;
@@ -327,7 +327,7 @@ async fn people_find_a_workload_and_every_page_is_accessible() {
 #[tokio::test]
 async fn a_mistyped_command_is_corrected_with_one_click() {
     let Some(ann) = Browser::start(DESKTOP).await else { return };
-    let env = Environment::with(1).await.expect("an environment");
+    let env = Environment::with_replicas(1).await.expect("an environment");
     env.cluster.deployment("checkout", 2).await.expect("a deployment");
     let base = &env.replicas[0].base;
     // A sign-in link works even if the sign-in page is already open.
@@ -355,7 +355,7 @@ async fn a_mistyped_command_is_corrected_with_one_click() {
 #[tokio::test]
 async fn a_room_follows_new_messages_until_its_reader_scrolls_back() {
     let Some(ann) = Browser::start(Screen { width: 900, height: 500, ..DESKTOP }).await else { return };
-    let env = Environment::with(1).await.expect("an environment");
+    let env = Environment::with_replicas(1).await.expect("an environment");
     env.cluster.deployment("cart", 20).await.expect("a deployment");
     ann.sign_in(&env.replicas[0].base, "ann").await;
     let wait_for = async |condition: &str| {
@@ -369,7 +369,7 @@ async fn a_room_follows_new_messages_until_its_reader_scrolls_back() {
         ann.client.execute(script, vec![key.into()]).await.expect("a message");
     };
     // The page shows the beginning of this long answer.
-    ann.type_line(&format!("get pods{}", env.at())).await;
+    ann.type_line(&format!("get pods{}", env.scope_options())).await;
     wait_for("stream.scrollTop < -100").await;
     send("first0123456789").await;
     wait_for("stream.scrollTop > -5").await;
@@ -386,7 +386,7 @@ async fn a_room_follows_new_messages_until_its_reader_scrolls_back() {
 #[tokio::test]
 async fn a_manifest_is_written_with_the_keyboard() {
     let Some(ann) = Browser::start(DESKTOP).await else { return };
-    let env = Environment::with(1).await.expect("an environment");
+    let env = Environment::with_replicas(1).await.expect("an environment");
     let base = &env.replicas[0].base;
     for name in ["web-one", "web-two"] {
         env.cluster.deployment(name, 1).await.expect("a deployment");
@@ -435,9 +435,9 @@ async fn a_manifest_is_written_with_the_keyboard() {
 #[tokio::test]
 async fn a_change_is_approved_with_a_passkey() {
     let Some(bob) = Browser::start(DESKTOP).await else { return };
-    let env = Environment::with(1).await.expect("an environment");
+    let env = Environment::with_replicas(1).await.expect("an environment");
     env.cluster.deployment("vault", 1).await.expect("a deployment");
-    let line = format!("scale deploy/vault 2{}", env.at());
+    let line = format!("scale deploy/vault 2{}", env.scope_options());
     let request = env.api("ann").request_for(&line).await;
     let (_, refused) = env.api("bob").vote(&request, "approve", None).await.expect("an answer");
     assert!(refused.to_string().contains("passkey"), "{refused}");
@@ -466,11 +466,10 @@ async fn a_change_is_approved_with_a_passkey() {
 #[tokio::test]
 async fn hostile_text_is_shown_as_text() {
     let Some(browser) = Browser::start(DESKTOP).await else { return };
-    let env = Environment::with(1).await.expect("an environment");
+    let env = Environment::with_replicas(1).await.expect("an environment");
     browser.sign_in(&env.replicas[0].base, "ann").await;
     browser.type_line("restart <img/src=x/onerror=document.title='owned'> -n shop").await;
-    wait::until("the answer", || async { browser.client.find(Locator::Css("li[data-whisper]")).await.ok() })
-        .await;
+    browser.find("li[data-whisper]").await;
     assert!(
         browser.client.find(Locator::Css("li.message img[src=x]")).await.is_err(),
         "the page contains the markup"

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Instant;
-use tests::environment::{Environment, Inward, Platforms};
+use tests::environment::{Environment, EnvironmentOptions, EventTransport};
 use tests::interface::{Interface, ViaSlack};
 use tests::prometheus::Prometheus;
 use tests::wait;
@@ -48,7 +48,8 @@ struct Load {
 }
 
 impl Load {
-    /// Creates the load. Returns its history too.
+    /// Simulates the CPU usage of the workload `checkout`. Returns the past samples as OpenMetrics
+    /// text, and a `Load` that continues them.
     fn new(namespace: &str) -> (String, Load) {
         let now = jiff::Timestamp::now().as_second();
         let (mut text, mut used) = (String::new(), 0.0);
@@ -109,17 +110,19 @@ async fn a_proposal_is_approved_and_rolled_back_when_the_forecast_was_wrong() {
     if !Prometheus::is_installed() {
         return eprintln!("skipped: prometheus and promtool are not installed (./dev test installs them)");
     }
-    let mut env =
-        Environment::without_replicas(Platforms { discord: None, ..Platforms::both(Inward::Connection) })
-            .await
-            .expect("an environment");
+    let mut env = Environment::without_replicas(EnvironmentOptions {
+        discord: None,
+        ..EnvironmentOptions::both(EventTransport::Connection)
+    })
+    .await
+    .expect("an environment");
     shop(&env).await;
     let namespace = env.cluster.namespace.clone();
     let (past, load) = Load::new(&namespace);
     let load = Arc::new(load);
     let target = served(namespace.clone(), Arc::clone(&load)).await;
     let prometheus = Prometheus::scraping(&past, Some(&target)).await.expect("a prometheus");
-    let config = format!("[watch]\nafter = \"10s\"\n{}", env.measured(&prometheus.url));
+    let config = format!("[watch]\nafter = \"10s\"\n{}", env.prometheus_cluster_config(&prometheus.url));
     env = env.with_more_config(config).expect("a configuration");
     env.start().await.expect("a replica");
     env.connected_to_slack().await;

@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::time::{Duration, Instant};
 use tests::api::Api;
 use tests::discord::{self, Discord};
-use tests::environment::{Environment, Inward, Platforms};
+use tests::environment::{Environment, EnvironmentOptions, EventTransport};
 use tests::fault::Chances;
 use tests::interface::{discord_request, fill, slack_request};
 use tests::slack::{self, Slack};
@@ -158,8 +158,9 @@ fn effects(env: &Environment) -> BTreeMap<String, usize> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn despite_bad_deliveries_and_kills_each_command_and_vote_counts_once() {
     let (count, kills) = if long() { (1000, 10) } else { (40, 3) };
-    let platforms = Platforms { roomy: long(), ..Platforms::both(Inward::Connection) };
-    let env = Environment::without_replicas(platforms).await.and_then(Environment::with_usual_leases);
+    let options =
+        EnvironmentOptions { large_cluster: long(), ..EnvironmentOptions::both(EventTransport::Connection) };
+    let env = Environment::without_replicas(options).await.and_then(Environment::with_usual_leases);
     let mut env = env.expect("an environment");
     for _ in 0..2 {
         env.start().await.expect("a replica");
@@ -180,7 +181,7 @@ async fn despite_bad_deliveries_and_kills_each_command_and_vote_counts_once() {
     slack.faults().set_chances(chances);
     discord.faults().set_chances(chances);
     let done = Arc::new(AtomicUsize::new(0));
-    let (api, at) = (env.api("ann"), env.at());
+    let (api, at) = (env.api("ann"), env.scope_options());
     let people = tokio::spawn({
         let (slack, discord, done, api) = (slack.clone(), discord.clone(), done.clone(), api.clone());
         async move {

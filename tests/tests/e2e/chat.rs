@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 use tests::api::FINAL;
-use tests::environment::{Environment, Inward, Platforms};
+use tests::environment::{Environment, EnvironmentOptions, EventTransport};
 use tests::interface::{Answer, Interface, ViaApi, ViaConsole, ViaDiscord, ViaSlack};
 use tests::wait;
 
@@ -11,8 +11,8 @@ use tests::wait;
 enum Way {
     Api,
     Console,
-    Slack(Inward),
-    Discord(Inward),
+    Slack(EventTransport),
+    Discord(EventTransport),
 }
 
 struct Chat {
@@ -22,26 +22,28 @@ struct Chat {
 
 impl Chat {
     async fn new(way: Way) -> Chat {
-        let all = Platforms::both(Inward::Connection);
-        let platforms = match way {
-            Way::Api | Way::Console => Platforms::default(),
-            Way::Slack(inward) => Platforms { slack: Some(inward), discord: None, ..all },
-            Way::Discord(inward) => Platforms { discord: Some(inward), slack: None, ..all },
+        let all = EnvironmentOptions::both(EventTransport::Connection);
+        let options = match way {
+            Way::Api | Way::Console => EnvironmentOptions::default(),
+            Way::Slack(transport) => EnvironmentOptions { slack: Some(transport), discord: None, ..all },
+            Way::Discord(transport) => EnvironmentOptions { discord: Some(transport), slack: None, ..all },
         };
-        let env = Environment::with_platforms(1, platforms).await.expect("an environment");
+        let env = Environment::with_options(1, options).await.expect("an environment");
         let base = env.replicas[0].base.clone();
         let interface: Box<dyn Interface> = match way {
             Way::Api => Box::new(ViaApi { base }),
             Way::Console => Box::new(ViaConsole { base }),
             Way::Slack(_) => Box::new(ViaSlack::new(env.slack())),
-            Way::Discord(inward) => Box::new(ViaDiscord::new(env.discord(), inward == Inward::Connection)),
+            Way::Discord(transport) => {
+                Box::new(ViaDiscord::new(env.discord(), transport == EventTransport::Connection))
+            }
         };
         Chat { env, interface }
     }
 
     /// Sends a line with ` -c test -n <namespace>` at its end.
     async fn say(&self, who: &str, line: &str) -> Answer {
-        self.say_exactly(who, &format!("{line}{}", self.env.at())).await
+        self.say_exactly(who, &format!("{line}{}", self.env.scope_options())).await
     }
 
     async fn say_exactly(&self, who: &str, line: &str) -> Answer {
@@ -391,16 +393,16 @@ macro_rules! on_a_screen {
 
 on_a_screen! {
     console, Way::Console;
-    slack, Way::Slack(Inward::Connection);
-    discord, Way::Discord(Inward::Connection);
+    slack, Way::Slack(EventTransport::Connection);
+    discord, Way::Discord(EventTransport::Connection);
 }
 
-on! { slack_http, Way::Slack(Inward::Http),
+on! { slack_http, Way::Slack(EventTransport::Http),
     a_command_is_planned_approved_executed_verified_and_recorded,
     one_denial_is_final_and_later_votes_are_refused,
 }
 
-on! { discord_http, Way::Discord(Inward::Http),
+on! { discord_http, Way::Discord(EventTransport::Http),
     a_command_is_planned_approved_executed_verified_and_recorded,
     one_denial_is_final_and_later_votes_are_refused,
 }

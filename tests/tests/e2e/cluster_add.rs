@@ -24,7 +24,7 @@ async fn cluster(arguments: &[&str], kubeconfig: &Path) -> String {
 
 #[tokio::test]
 async fn a_cluster_is_added_to_a_running_petrel_with_an_account_of_its_own() {
-    let env = Environment::with(1).await.expect("an environment");
+    let env = Environment::with_replicas(1).await.expect("an environment");
     let other = Cluster::practice("other", env.folder(), 3).await.expect("another cluster");
     other.deployment("checkout", 2).await.expect("a deployment");
     let config = env.config().to_str().expect("a path");

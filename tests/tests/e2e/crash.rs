@@ -129,12 +129,12 @@ async fn other_replicas_continue_after_a_kill_at_any_commit() {
 }
 
 async fn scale_and_die_everywhere(replicas: usize) {
-    let mut env = Environment::with(replicas).await.expect("an environment");
+    let mut env = Environment::with_replicas(replicas).await.expect("an environment");
     if !env.cluster.is_own() {
         return println!("skipped: the audit log of this cluster is unknown");
     }
     env.cluster.deployment("checkout", 1).await.expect("a deployment");
-    let at = env.at();
+    let at = env.scope_options();
     let deaths =
         die_everywhere(&mut env, &ONE, |round| format!("scale deploy/checkout {}{at}", 2 + round % 3)).await;
     assert!(deaths >= 10, "only {deaths} kills: the traps do not reach the commits");
@@ -163,7 +163,7 @@ async fn a_runbook_survives_death_at_every_commit() {
     if !long() {
         return println!("skipped: runs with ./dev test --long");
     }
-    let env = Environment::with(0).await.expect("an environment");
+    let env = Environment::with_replicas(0).await.expect("an environment");
     if !env.cluster.is_own() {
         return println!("skipped: the audit log of this cluster is unknown");
     }
@@ -174,7 +174,7 @@ async fn a_runbook_survives_death_at_every_commit() {
     let mut env = env.with_more_config(config).expect("a configuration");
     env.start().await.expect("a replica");
     env.cluster.deployment("checkout", 1).await.expect("a deployment");
-    let at = env.at();
+    let at = env.scope_options();
     let line = |round| format!("grow-and-mark deploy/checkout --to {} --mark r{round}{at}", 2 + round % 3);
     let deaths = die_everywhere(&mut env, &["act/0", "act/4"], line).await;
     assert!(deaths >= 20, "only {deaths} kills: the traps do not reach the commits");
@@ -186,7 +186,7 @@ async fn every_action_survives_death_at_every_commit() {
     if !long() {
         return println!("skipped: runs with ./dev test --long");
     }
-    let mut env = Environment::with(1).await.expect("an environment");
+    let mut env = Environment::with_replicas(1).await.expect("an environment");
     if !env.cluster.is_own() {
         return println!("skipped: the audit log of this cluster is unknown");
     }
@@ -198,7 +198,7 @@ async fn every_action_survives_death_at_every_commit() {
         "spec": {"schedule": "0 0 29 2 *", "jobTemplate": {"spec": {"template": {"spec": {
             "restartPolicy": "Never", "containers": [{"name": "job", "image": "registry.example/shop/job:1.0"}]}}}}}
     })).await.expect("a cron job");
-    let at = env.at();
+    let at = env.scope_options();
     for (name, line) in [
         (
             "set-image",
@@ -231,7 +231,7 @@ async fn every_action_survives_death_at_every_commit() {
 #[tokio::test]
 async fn random_kills_under_load_repeat_no_effect_and_lose_nothing() {
     let (kills, replicas, submitters) = if long() { (500, 3, 8) } else { (15, 3, 4) };
-    let mut env = Environment::with(replicas).await.expect("an environment");
+    let mut env = Environment::with_replicas(replicas).await.expect("an environment");
     if !env.cluster.is_own() {
         return println!("skipped: the audit log of this cluster is unknown");
     }
@@ -244,7 +244,7 @@ async fn random_kills_under_load_repeat_no_effect_and_lose_nothing() {
     let stop = std::sync::Arc::new(std::sync::atomic::AtomicBool::new(false));
     let tasks: Vec<_> = (0..submitters)
         .map(|n| {
-            let (at, bases, stop) = (env.at(), bases.clone(), stop.clone());
+            let (at, bases, stop) = (env.scope_options(), bases.clone(), stop.clone());
             let (ann, bob) = (env.api("ann"), env.api("bob"));
             tokio::spawn(async move {
                 let mut ended = Vec::new();

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use ledger::{PictureId, RoomId, StoredPicture};
 use serde_json::{Value, json};
 use std::time::Duration;
-use tests::environment::{Environment, Inward, POLICY, Platforms};
+use tests::environment::{Environment, EnvironmentOptions, EventTransport, POLICY};
 use tests::fault::PlatformFault;
 use tests::interface::{Interface, ViaDiscord, ViaSlack};
 use tests::{discord, slack, wait};
@@ -12,8 +12,8 @@ use tests::{discord, slack, wait};
 const INVALID_BLOCKS: PlatformFault =
     PlatformFault::Refuse(200, r#"{"ok": false, "error": "invalid_blocks"}"#);
 
-async fn environment(platforms: Platforms) -> Environment {
-    let env = Environment::with_platforms(1, platforms).await.expect("an environment");
+async fn environment(options: EnvironmentOptions) -> Environment {
+    let env = Environment::with_options(1, options).await.expect("an environment");
     env.cluster.deployment("checkout", 1).await.expect("a deployment");
     env
 }
@@ -25,10 +25,10 @@ fn card(title: &str, picture: &Value) -> Value {
 
 #[tokio::test]
 async fn a_card_whose_layout_slack_rejects_becomes_text_with_a_link() {
-    let env = environment(Platforms::both(Inward::Connection)).await;
+    let env = environment(EnvironmentOptions::both(EventTransport::Connection)).await;
     let (by, faults) = (ViaSlack::new(env.slack()), env.slack().faults());
     let ask = async |replicas: u32| {
-        let line = format!("scale deploy/checkout {replicas} --why <sale>{}", env.at());
+        let line = format!("scale deploy/checkout {replicas} --why <sale>{}", env.scope_options());
         by.say("ann", &line).await.request.expect("a request")
     };
     let shown = async |request: &str, status: &str, has_layout: bool| {
@@ -54,7 +54,11 @@ async fn a_card_whose_layout_slack_rejects_becomes_text_with_a_link() {
 
 #[tokio::test]
 async fn a_card_waits_some_seconds_for_its_picture_and_is_then_posted_without_it() {
-    let env = environment(Platforms { slack: Some(Inward::Connection), ..Platforms::default() }).await;
+    let env = environment(EnvironmentOptions {
+        slack: Some(EventTransport::Connection),
+        ..EnvironmentOptions::default()
+    })
+    .await;
     let (slack, ops) = (env.slack(), slack::channel_id("ops"));
     let (id, alt) = (PictureId::new(), "load of checkout".to_string());
     let picture = json!({"id": id, "alt": alt});
@@ -82,8 +86,8 @@ async fn a_card_waits_some_seconds_for_its_picture_and_is_then_posted_without_it
 async fn two_replicas_post_a_burst_of_cards_at_slacks_rate_and_each_card_once() {
     const CARDS: usize = 20;
     // The default rules have Slack's real rate limits.
-    let platforms = Platforms { slack: Some(Inward::Http), ..Platforms::default() };
-    let env = Environment::with_platforms(2, platforms).await.expect("an environment");
+    let options = EnvironmentOptions { slack: Some(EventTransport::Http), ..EnvironmentOptions::default() };
+    let env = Environment::with_options(2, options).await.expect("an environment");
     let (slack, ops) = (env.slack(), slack::channel_id("ops"));
     let room = RoomId(format!("slack:{}:{ops}", slack::TEAM));
     let titles: Vec<String> = (0..CARDS).map(|index| format!("burst {index:02}")).collect();
@@ -103,7 +107,11 @@ async fn two_replicas_post_a_burst_of_cards_at_slacks_rate_and_each_card_once() 
 
 #[tokio::test]
 async fn in_a_channel_without_petrel_the_card_goes_to_the_person_who_asked() {
-    let env = environment(Platforms { slack: Some(Inward::Http), ..Platforms::default() }).await;
+    let env = environment(EnvironmentOptions {
+        slack: Some(EventTransport::Http),
+        ..EnvironmentOptions::default()
+    })
+    .await;
     let (slack, ann) = (env.slack(), slack::account("ann"));
     let closed = slack.add_channel("closed", slack::Kind::Private, false);
     let says = async |channel: &str, words: &str| {
@@ -113,21 +121,21 @@ async fn in_a_channel_without_petrel_the_card_goes_to_the_person_who_asked() {
         })
         .await;
     };
-    slack.command(&ann, &closed, &format!("scale deploy/checkout 2{}", env.at())).await;
+    slack.command(&ann, &closed, &format!("scale deploy/checkout 2{}", env.scope_options())).await;
     says(&slack.direct_channel(&ann), "Needs 1 approval").await;
     says(&closed, "/invite @petrel").await;
     slack.command(&ann, &closed, "whoami").await;
     says(&closed, "You are ann").await;
     let bob = slack::account("bob");
     let talk = slack.add_conversation([&ann, &bob]);
-    slack.command(&ann, &talk, &format!("get deploy{}", env.at())).await;
+    slack.command(&ann, &talk, &format!("get deploy{}", env.scope_options())).await;
     says(&talk, "checkout").await;
     assert!(slack.seen_by(&bob, &talk).is_empty(), "bob has not asked, so he does not see the answer");
 }
 
 #[tokio::test]
 async fn without_a_database_slack_repeats_events_and_people_are_told() {
-    let env = environment(Platforms::both(Inward::Http)).await;
+    let env = environment(EnvironmentOptions::both(EventTransport::Http)).await;
     let (slack, ann, ops) = (env.slack(), slack::account("ann"), slack::channel_id("ops"));
     env.proxy.refuse(true);
     let typed = async {
@@ -147,8 +155,8 @@ fn line(text: &str) -> Value {
 
 #[tokio::test]
 async fn only_the_person_who_asked_sees_a_private_answer_in_discord() {
-    let platforms = Platforms { discord: Some(Inward::Http), ..Platforms::default() };
-    let mut env = Environment::without_replicas(platforms).await.expect("an environment");
+    let options = EnvironmentOptions { discord: Some(EventTransport::Http), ..EnvironmentOptions::default() };
+    let mut env = Environment::without_replicas(options).await.expect("an environment");
     let rule = "[[rule]]\nname = \"guests read nothing\"\naction = \"query\"\nwhen = '\"guests\" in actor.groups'\n\
                 decide = \"refuse\"\n\n[[rule]]";
     let policy = POLICY.replacen("[[rule]]", rule, 1);
@@ -157,7 +165,7 @@ async fn only_the_person_who_asked_sees_a_private_answer_in_discord() {
     let (discord, ann, ops) = (env.discord(), discord::account("ann"), discord::channel_id("ops"));
     // Only Ann may see these answers: `whoami` is about her, `get nonsense` is an error, and
     // `get deploy` shows data that guests may not read.
-    let lines = [("whoami", 4), ("get nonsense", 5), (&format!("get deploy{}", env.at()), 5)];
+    let lines = [("whoami", 4), ("get nonsense", 5), (&format!("get deploy{}", env.scope_options()), 5)];
     for (count, (text, response)) in lines.into_iter().enumerate() {
         let outcome = discord.command(&ann, &ops, "petrel", line(text)).await;
         assert_eq!(outcome.with, Some(response), "{text}");
@@ -168,7 +176,11 @@ async fn only_the_person_who_asked_sees_a_private_answer_in_discord() {
 
 #[tokio::test]
 async fn a_private_answer_to_a_mention_is_a_direct_message_if_the_person_accepts_them() {
-    let env = environment(Platforms { discord: Some(Inward::Connection), ..Platforms::default() }).await;
+    let env = environment(EnvironmentOptions {
+        discord: Some(EventTransport::Connection),
+        ..EnvironmentOptions::default()
+    })
+    .await;
     let (discord, ops) = (env.discord(), discord::channel_id("ops"));
     let (ann, eve) = (discord::account("ann"), discord::account("eve"));
     discord.open_to_bots(&eve, false);
@@ -190,12 +202,16 @@ async fn a_private_answer_to_a_mention_is_a_direct_message_if_the_person_accepts
 
 #[tokio::test]
 async fn a_late_acknowledgement_and_a_lost_answer_cause_no_second_message() {
-    let env = environment(Platforms { discord: Some(Inward::Connection), ..Platforms::default() }).await;
+    let env = environment(EnvironmentOptions {
+        discord: Some(EventTransport::Connection),
+        ..EnvironmentOptions::default()
+    })
+    .await;
     let (discord, ops) = (env.discord(), discord::channel_id("ops"));
     let unknown = PlatformFault::Refuse(404, r#"{"code": 10015, "message": "Unknown Webhook"}"#);
     discord.faults().plan("PATCH /webhooks", unknown);
     discord.faults().plan("PATCH /webhooks", PlatformFault::LoseAnswer);
-    ViaDiscord::new(discord, false).say("ann", &format!("get deploy{}", env.at())).await;
+    ViaDiscord::new(discord, false).say("ann", &format!("get deploy{}", env.scope_options())).await;
     let repeated = || async { (discord.faults().left() == 0).then_some(()) };
     wait::until("both faults", repeated).await;
     // Wait for the second edit of the message. The first one replaces Discord's "thinking..."
@@ -207,11 +223,12 @@ async fn a_late_acknowledgement_and_a_lost_answer_cause_no_second_message() {
 
 #[tokio::test]
 async fn after_a_lost_answer_the_right_message_is_found_among_equal_ones() {
-    let mut platforms = Platforms { discord: Some(Inward::Connection), ..Platforms::default() };
+    let mut options =
+        EnvironmentOptions { discord: Some(EventTransport::Connection), ..EnvironmentOptions::default() };
     // In this test, Discord does not recognise repeated messages, and Petrel cannot read the
     // channel at first.
-    platforms.discord_rules.nonce = Duration::ZERO;
-    let env = environment(platforms).await;
+    options.discord_rules.nonce = Duration::ZERO;
+    let env = environment(options).await;
     let (discord, ops) = (env.discord(), discord::channel_id("ops"));
     let room = RoomId(format!("discord:{}:{ops}", discord::GUILD));
     let card = card("the same words", &Value::Null);

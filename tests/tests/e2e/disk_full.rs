@@ -3,7 +3,7 @@
 use crate::heal::{incident, kinds, requests};
 use ledger::RequestState;
 use serde_json::json;
-use tests::environment::{Environment, Platforms};
+use tests::environment::{Environment, EnvironmentOptions};
 use tests::{hook, http, wait};
 
 /// The example rules in `heal/examples`.
@@ -11,14 +11,14 @@ const ISSUE: &str = include_str!("../../../heal/examples/issue.heal");
 
 /// Creates an environment with these rules, a workload with logs, and a CronJob for cleaning.
 async fn environment_with_rules(rules: &str, policy: Option<String>) -> Option<Environment> {
-    let platforms = Platforms {
-        config: format!(
+    let options = EnvironmentOptions {
+        extra_config: format!(
             "{}\n[[intake]]\nname = \"events\"\nkind = \"cloudevents\"\ntoken_file = \"hook.token\"\nclusters = [\"test\"]\n",
             hook::CONFIG
         ),
-        ..Platforms::default()
+        ..EnvironmentOptions::default()
     };
-    let mut env = Environment::without_replicas(platforms).await.expect("an environment");
+    let mut env = Environment::without_replicas(options).await.expect("an environment");
     if !env.cluster.is_practice() {
         println!("skipped: only a practice cluster can simulate commands in containers");
         return None;

@@ -5,7 +5,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use std::fs;
 use tests::console::Console;
-use tests::environment::{Environment, Platforms, token};
+use tests::environment::{Environment, EnvironmentOptions, token};
 use tests::proxy::{Side, Trap};
 use tests::{hook, process, wait};
 use tokio::process::Command;
@@ -34,8 +34,8 @@ rule "back" {
 
 /// Creates an environment with a watched cluster, whose policy requires no approvals.
 async fn environment() -> Environment {
-    let platforms = Platforms { config: hook::CONFIG.into(), ..Platforms::default() };
-    let mut env = Environment::without_replicas(platforms).await.expect("an environment");
+    let options = EnvironmentOptions { extra_config: hook::CONFIG.into(), ..EnvironmentOptions::default() };
+    let mut env = Environment::without_replicas(options).await.expect("an environment");
     let file = |name: &str, text: &str| fs::write(env.folder().join(name), text).expect("a file");
     env.write_rules(&RULES.replace("NAMESPACE", &env.cluster.namespace)).expect("rules");
     file("policy.toml", &hook::unattended());

@@ -6,9 +6,9 @@ use tests::{environment::Environment, http, wait};
 
 #[tokio::test]
 async fn broken_database_connections_repeat_nothing() {
-    let env = Environment::with(2).await.expect("an environment");
+    let env = Environment::with_replicas(2).await.expect("an environment");
     env.cluster.deployment("checkout", 1).await.expect("a deployment");
-    let (ann, at) = (env.api("ann"), env.at());
+    let (ann, at) = (env.api("ann"), env.scope_options());
     let mut ids = Vec::new();
     for _ in 0..8 {
         let id = ann.request_for(&format!("restart deploy/checkout{at}")).await;
@@ -30,7 +30,7 @@ async fn a_database_that_restarts_under_running_requests_loses_and_repeats_nothi
     for n in 0..4 {
         env.cluster.deployment(&format!("app-{n}"), 1).await.expect("a deployment");
     }
-    let (ann, at) = (env.api("ann"), env.at());
+    let (ann, at) = (env.api("ann"), env.scope_options());
     let mut ids = Vec::new();
     for _ in 0..3 {
         for n in 0..4 {
@@ -49,9 +49,9 @@ async fn a_database_that_restarts_under_running_requests_loses_and_repeats_nothi
 
 #[tokio::test]
 async fn people_are_told_when_the_database_is_away_and_work_continues_afterwards() {
-    let env = Environment::with(1).await.expect("an environment");
+    let env = Environment::with_replicas(1).await.expect("an environment");
     env.cluster.deployment("checkout", 1).await.expect("a deployment");
-    let (ann, bob, at) = (env.api("ann"), env.api("bob"), env.at());
+    let (ann, bob, at) = (env.api("ann"), env.api("bob"), env.scope_options());
     let id = ann.request_for(&format!("scale deploy/checkout 2{at}")).await;
 
     env.proxy.refuse(true);

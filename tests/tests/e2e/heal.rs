@@ -5,7 +5,7 @@ use ledger::{Request, RequestFilter, RequestState};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use tests::console::Console;
-use tests::environment::{Environment, Platforms, token};
+use tests::environment::{Environment, EnvironmentOptions, token};
 use tests::hook::{self, Hook, alert};
 use tests::proxy::{Side, Trap};
 use tests::{long, wait};
@@ -34,8 +34,8 @@ rule "dark" {
 
 /// Creates an environment with an intake for alerts and this many replicas.
 async fn environment(replicas: usize) -> Environment {
-    let platforms = Platforms { config: hook::CONFIG.into(), ..Platforms::default() };
-    let mut env = Environment::without_replicas(platforms).await.expect("an environment");
+    let options = EnvironmentOptions { extra_config: hook::CONFIG.into(), ..EnvironmentOptions::default() };
+    let mut env = Environment::without_replicas(options).await.expect("an environment");
     env.write_rules(RULES).expect("rules");
     for _ in 0..replicas {
         env.start().await.expect("a replica");

@@ -6,7 +6,7 @@ use rcgen::{
 use serde_json::Value;
 use std::{f64::consts::TAU, fmt::Write, path::Path};
 use tests::console::Console;
-use tests::environment::{Environment, Inward, Platforms, token};
+use tests::environment::{Environment, EnvironmentOptions, EventTransport, token};
 use tests::interface::{Interface, ViaSlack};
 use tests::prometheus::Prometheus;
 use tests::slack::channel_id;
@@ -44,7 +44,7 @@ fn past(namespace: &str) -> String {
 /// Adds the cluster `measured` with more settings.
 async fn measured(env: Environment, more: &str) -> (Environment, Prometheus) {
     let prometheus = Prometheus::with_past(&past(&env.cluster.namespace)).await.expect("a prometheus");
-    let config = env.measured(&prometheus.url) + more;
+    let config = env.prometheus_cluster_config(&prometheus.url) + more;
     (env.with_more_config(config).expect("a configuration"), prometheus)
 }
 
@@ -59,8 +59,9 @@ async fn a_forecast_in_chat_has_its_numbers_its_reasons_and_its_picture() {
     if !Prometheus::is_installed() {
         return eprintln!("skipped: prometheus and promtool are not installed (./dev test installs them)");
     }
-    let env =
-        Environment::without_replicas(Platforms::both(Inward::Connection)).await.expect("an environment");
+    let env = Environment::without_replicas(EnvironmentOptions::both(EventTransport::Connection))
+        .await
+        .expect("an environment");
     env.cluster.deployment("checkout", 2).await.expect("a deployment");
     let (mut env, _prometheus) = measured(env, "").await;
     env.start().await.expect("a replica");

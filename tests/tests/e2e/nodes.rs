@@ -44,7 +44,7 @@ async fn workers(env: &Environment) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_small_node_pool_is_found_enlarged_after_approval_and_verified() {
-    let env = Environment::with(1).await.expect("an environment");
+    let env = Environment::with_replicas(1).await.expect("an environment");
     if !env.cluster.is_own() {
         return println!("skipped: this test would define the kinds of Cluster API in a real cluster");
     }

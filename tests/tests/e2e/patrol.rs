@@ -6,7 +6,7 @@ use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use tests::environment::{Environment, Platforms};
+use tests::environment::{Environment, EnvironmentOptions};
 use tests::process::Process;
 use tests::{hook, wait};
 
@@ -35,8 +35,11 @@ struct Node {
 
 impl Node {
     async fn new() -> Node {
-        let platforms = Platforms { config: format!("{}{CONFIG}", hook::CONFIG), ..Platforms::default() };
-        let mut env = Environment::without_replicas(platforms).await.expect("an environment");
+        let options = EnvironmentOptions {
+            extra_config: format!("{}{CONFIG}", hook::CONFIG),
+            ..EnvironmentOptions::default()
+        };
+        let mut env = Environment::without_replicas(options).await.expect("an environment");
         env.write_rules(RULES).expect("rules");
         env.start().await.expect("a replica");
         Node { env, agent: None, pod: "checkout-0" }
@@ -119,7 +122,7 @@ async fn lines_in_a_log_open_an_incident_that_shows_them_even_if_the_agent_is_ki
     .await;
     assert!(!card.contains("hunter2"), "{card}");
 
-    let line = format!("logs patterns deploy/checkout{}", node.env.at());
+    let line = format!("logs patterns deploy/checkout{}", node.env.scope_options());
     wait::until("the messages of the workload", || async {
         let answer = ann.ask(&uuid::Uuid::new_v4().to_string(), &line).await.ok()?.to_string();
         answer.contains("payment <*> failed").then_some(())

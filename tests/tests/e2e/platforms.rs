@@ -2,13 +2,13 @@
 
 use serde_json::json;
 use std::time::{Duration, Instant};
-use tests::environment::{Environment, Inward, Platforms};
+use tests::environment::{Environment, EnvironmentOptions, EventTransport};
 use tests::fault::PlatformFault;
 use tests::interface::{Interface, ViaDiscord, ViaSlack, discord_request, fill, slack_request};
 use tests::{discord, slack, wait};
 
-async fn environment(count: usize, platforms: Platforms) -> Environment {
-    let env = Environment::with_platforms(count, platforms).await.expect("an environment");
+async fn environment(count: usize, options: EnvironmentOptions) -> Environment {
+    let env = Environment::with_options(count, options).await.expect("an environment");
     env.cluster.deployment("checkout", 1).await.expect("a deployment");
     env
 }
@@ -32,8 +32,11 @@ async fn direct_answers(env: &Environment, who: &str, line: &str) -> (String, St
 
 #[tokio::test]
 async fn a_discord_thread_does_not_bypass_the_commands_of_its_channel() {
-    let platforms = Platforms { room: r#"commands = ["get"]"#.into(), ..Platforms::both(Inward::Connection) };
-    let env = environment(1, platforms).await;
+    let options = EnvironmentOptions {
+        room_settings: r#"commands = ["get"]"#.into(),
+        ..EnvironmentOptions::both(EventTransport::Connection)
+    };
+    let env = environment(1, options).await;
     let (discord, ann) = (env.discord(), discord::account("ann"));
     let thread = discord.add_thread("talk", &discord::channel_id("ops"));
     let options = json!([{"name": "command", "type": 3, "value": "clusters"}]);
@@ -50,7 +53,7 @@ async fn a_discord_thread_does_not_bypass_the_commands_of_its_channel() {
 
 #[tokio::test]
 async fn unsigned_forged_and_old_requests_are_refused() {
-    let env = environment(1, Platforms::both(Inward::Http)).await;
+    let env = environment(1, EnvironmentOptions::both(EventTransport::Http)).await;
     let (slack, base) = (env.slack(), env.replicas[0].base.clone());
     let command = format!(
         "command=%2Fpetrel&text=restart+deploy%2Fcheckout+-n+{}&team_id={}&channel_id={}&user_id={}&trigger_id=1.2.x",
@@ -89,8 +92,8 @@ async fn unsigned_forged_and_old_requests_are_refused() {
 
 #[tokio::test]
 async fn direct_messages_are_commands_with_direct_answers() {
-    let env = environment(1, Platforms::both(Inward::Connection)).await;
-    let line = format!("get deploy{}", env.at());
+    let env = environment(1, EnvironmentOptions::both(EventTransport::Connection)).await;
+    let line = format!("get deploy{}", env.scope_options());
     let (slack, discord) = direct_answers(&env, "ann", &line).await;
     assert!(slack.contains("checkout") && discord.contains("checkout"), "{slack}\n{discord}");
     let (slack, discord) = direct_answers(&env, "zed", "whoami").await;
@@ -101,7 +104,7 @@ async fn direct_messages_are_commands_with_direct_answers() {
 
 #[tokio::test]
 async fn discord_completes_names_from_the_current_cluster() {
-    let env = environment(1, Platforms::both(Inward::Connection)).await;
+    let env = environment(1, EnvironmentOptions::both(EventTransport::Connection)).await;
     let complete_for = async |who: &str, option: &str, typed: &str| -> Vec<String> {
         let mut options = vec![json!({"name": option, "type": 3, "value": typed, "focused": true})];
         if option == "target" {
@@ -128,14 +131,14 @@ async fn discord_completes_names_from_the_current_cluster() {
 
 #[tokio::test]
 async fn after_a_kill_discords_session_is_resumed_and_missed_commands_run_once() {
-    let mut env = environment(1, Platforms::both(Inward::Connection)).await;
+    let mut env = environment(1, EnvironmentOptions::both(EventTransport::Connection)).await;
     let discord = env.discord().clone();
     let by = ViaDiscord::new(&discord, false);
     by.say("ann", "whoami").await;
     let identified = discord.identifies();
     env.replicas[0].process.kill().await;
     wait::until("the connection to be gone", || async { (discord.connections() == 0).then_some(()) }).await;
-    let line = format!("restart deploy/checkout{}", env.at());
+    let line = format!("restart deploy/checkout{}", env.scope_options());
     let (ann, ops) = (discord::account("ann"), discord::channel_id("ops"));
     assert!(discord.mention(&ann, &ops, &line).await, "the session can be resumed");
     env.start().await.expect("a new replica");
@@ -178,9 +181,9 @@ async fn after_a_kill_discords_session_is_resumed_and_missed_commands_run_once()
 
 #[tokio::test]
 async fn discords_session_is_resumed_if_possible_and_replaced_if_not() {
-    let mut platforms = Platforms::both(Inward::Connection);
-    platforms.discord_rules.heartbeat = Duration::from_secs(3);
-    let env = environment(1, platforms).await;
+    let mut options = EnvironmentOptions::both(EventTransport::Connection);
+    options.discord_rules.heartbeat = Duration::from_secs(3);
+    let env = environment(1, options).await;
     let discord = env.discord();
     let by = ViaDiscord::new(discord, false);
     let identified = discord.identifies();
@@ -219,7 +222,7 @@ async fn discords_session_is_resumed_if_possible_and_replaced_if_not() {
 
 #[tokio::test]
 async fn a_broken_resume_address_leads_to_a_new_session() {
-    let env = environment(1, Platforms::both(Inward::Connection)).await;
+    let env = environment(1, EnvironmentOptions::both(EventTransport::Connection)).await;
     let discord = env.discord();
     let identified = discord.identifies();
     discord.break_resumes(true);
@@ -231,7 +234,7 @@ async fn a_broken_resume_address_leads_to_a_new_session() {
 
 #[tokio::test]
 async fn slack_has_several_sockets_that_are_replaced_without_a_gap() {
-    let env = environment(1, Platforms::both(Inward::Connection)).await;
+    let env = environment(1, EnvironmentOptions::both(EventTransport::Connection)).await;
     let slack = env.slack();
     let several = || async { (slack.sockets() >= 2).then_some(()) };
     wait::until("several sockets", several).await;
@@ -256,7 +259,7 @@ async fn slack_has_several_sockets_that_are_replaced_without_a_gap() {
 
 #[tokio::test]
 async fn a_replica_that_stops_still_takes_commands_while_it_handles_others() {
-    let mut env = environment(1, Platforms::both(Inward::Connection)).await;
+    let mut env = environment(1, EnvironmentOptions::both(EventTransport::Connection)).await;
     let slack = env.slack().clone();
     wait::until("both sockets", || async { (slack.sockets() == 2).then_some(()) }).await;
     // Connect with Petrel's own database role, because other roles cannot see its statements.
@@ -295,11 +298,11 @@ async fn a_replica_that_stops_still_takes_commands_while_it_handles_others() {
 
 #[tokio::test]
 async fn approvers_must_type_the_right_name_of_a_protected_cluster() {
-    let env = environment(1, Platforms::both(Inward::Connection)).await;
+    let env = environment(1, EnvironmentOptions::both(EventTransport::Connection)).await;
     env.cluster.deployment("guarded", 1).await.expect("a deployment");
     let (slack, discord) = (env.slack(), env.discord());
     let (by_slack, by_discord) = (ViaSlack::new(slack), ViaDiscord::new(discord, false));
-    let line = format!("scale deploy/guarded 2{}", env.at());
+    let line = format!("scale deploy/guarded 2{}", env.scope_options());
     let id = by_slack.say("ann", &line).await.request.expect("a request");
     let (bob, ops) = (slack::account("bob"), slack::channel_id("ops"));
     let card = by_slack.card_soon(&id).await;
@@ -323,7 +326,7 @@ async fn approvers_must_type_the_right_name_of_a_protected_cluster() {
     })
     .await;
 
-    let id = by_discord.say("ann", &format!("scale deploy/guarded 3{}", env.at())).await.request;
+    let id = by_discord.say("ann", &format!("scale deploy/guarded 3{}", env.scope_options())).await.request;
     let id = id.expect("a request");
     let (bob, ops) = (discord::account("bob"), discord::channel_id("ops"));
     let card = by_discord.card_soon(&id).await;
@@ -346,12 +349,16 @@ async fn approvers_must_type_the_right_name_of_a_protected_cluster() {
 
 #[tokio::test]
 async fn a_click_with_an_expired_trigger_has_no_effect_and_is_explained() {
-    let mut platforms = Platforms::both(Inward::Connection);
-    platforms.slack_rules.trigger = Duration::ZERO;
-    let env = environment(1, platforms).await;
+    let mut options = EnvironmentOptions::both(EventTransport::Connection);
+    options.slack_rules.trigger = Duration::ZERO;
+    let env = environment(1, options).await;
     env.cluster.deployment("guarded", 1).await.expect("a deployment");
     let (slack, by) = (env.slack(), ViaSlack::new(env.slack()));
-    let id = by.say("ann", &format!("scale deploy/guarded 2{}", env.at())).await.request.expect("a request");
+    let id = by
+        .say("ann", &format!("scale deploy/guarded 2{}", env.scope_options()))
+        .await
+        .request
+        .expect("a request");
     let (bob, ops) = (slack::account("bob"), slack::channel_id("ops"));
     let card = by.card_soon(&id).await;
     slack.click(&bob, &ops, &card.ts, "approve").await.expect("a button");
@@ -371,14 +378,14 @@ async fn a_vote_in_one_chat_updates_the_card_in_the_other_within_two_seconds() {
     // The limit is two seconds because Slack accepts only one message per second in a room, and
     // Petrel may post the result before it edits the card.
     const LIMIT: Duration = Duration::from_secs(2);
-    let mut platforms = Platforms::both(Inward::Connection);
-    platforms.room = "notices = [\"approvals\"]".into();
-    let env = environment(1, platforms).await;
+    let mut options = EnvironmentOptions::both(EventTransport::Connection);
+    options.room_settings = "notices = [\"approvals\"]".into();
+    let env = environment(1, options).await;
     let (by_slack, by_discord) = (ViaSlack::new(env.slack()), ViaDiscord::new(env.discord(), false));
     // On a busy machine, some updates may be late, but not all.
     let mut late = Vec::new();
     for replicas in 2..7 {
-        let line = format!("scale deploy/checkout {replicas}{}", env.at());
+        let line = format!("scale deploy/checkout {replicas}{}", env.scope_options());
         let id = by_slack.say("ann", &line).await.request.expect("a request");
         let card = by_discord.card_soon(&id).await;
         by_slack.card_soon(&id).await;
@@ -410,8 +417,9 @@ async fn checked(env: &Environment, what: &str) -> String {
 
 #[tokio::test]
 async fn petrel_check_says_what_is_missing_and_how_to_fix_it() {
-    let mut env =
-        Environment::without_replicas(Platforms::both(Inward::Connection)).await.expect("an environment");
+    let mut env = Environment::without_replicas(EnvironmentOptions::both(EventTransport::Connection))
+        .await
+        .expect("an environment");
     let mut said = vec![checked(&env, "before the first start").await];
     let right = std::fs::read_to_string(env.config()).expect("the config");
     // The bot is not in the guild 9. That must not prevent `/petrel` in the next guild.

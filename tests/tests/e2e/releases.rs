@@ -29,7 +29,7 @@ async fn an_uploaded_chart_continues_on_the_next_cluster() {
     assert!(chart.starts_with("upload/"), "{}", String::from_utf8_lossy(&pushed.stderr));
 
     let (ann, bob) = (env.api("ann"), env.api("bob"));
-    let line = format!("helm-install web {} --then other{}", chart.trim(), env.at());
+    let line = format!("helm-install web {} --then other{}", chart.trim(), env.scope_options());
     let approve = async |id: &str| {
         bob.approve(id).await;
         env.succeeds(id).await;

@@ -3,7 +3,7 @@
 use serde_json::json;
 use std::{collections::BTreeSet, time::Duration};
 use tests::discord::{self, Discord};
-use tests::environment::{Environment, Inward, Platforms};
+use tests::environment::{Environment, EnvironmentOptions, EventTransport};
 use tests::fault::PlatformFault;
 use tests::interface::{Interface, ViaConsole, ViaDiscord, ViaSlack};
 use tests::slack::{self, Slack};
@@ -18,11 +18,11 @@ struct Rooms {
 }
 
 impl Rooms {
-    async fn new(change: impl FnOnce(&mut Platforms)) -> Rooms {
-        let mut platforms = Platforms::both(Inward::Connection);
-        platforms.room = "notices = [\"approvals\"]".into();
-        change(&mut platforms);
-        let env = Environment::with_platforms(1, platforms).await.expect("an environment");
+    async fn new(change: impl FnOnce(&mut EnvironmentOptions)) -> Rooms {
+        let mut options = EnvironmentOptions::both(EventTransport::Connection);
+        options.room_settings = "notices = [\"approvals\"]".into();
+        change(&mut options);
+        let env = Environment::with_options(1, options).await.expect("an environment");
         env.cluster.deployment("checkout", 1).await.expect("a deployment");
         let (slack, discord) = (ViaSlack::new(env.slack()), ViaDiscord::new(env.discord(), false));
         let console = ViaConsole { base: env.replicas[0].base.clone() };
@@ -31,7 +31,8 @@ impl Rooms {
 
     /// Requests a change as ann that needs one approval. Returns the request's id.
     async fn ask(&self, interface: &dyn Interface) -> String {
-        let said = interface.say("ann", &format!("scale deploy/checkout 2{}", self.env.at())).await;
+        let said =
+            interface.say("ann", &format!("scale deploy/checkout 2{}", self.env.scope_options())).await;
         said.request.unwrap_or_else(|| panic!("no request: {}\n{}", said.text, self.env.logs()))
     }
 
@@ -100,7 +101,7 @@ async fn a_request_from_discord_is_approved_in_slack_and_shown_in_the_console() 
 #[tokio::test]
 async fn approvers_get_direct_messages_unless_they_cannot() {
     let config = "[call]\napprovers_after = \"0s\"\n".to_string();
-    let rooms = Rooms::new(|platforms| platforms.config = config).await;
+    let rooms = Rooms::new(|options| options.extra_config = config).await;
     let (slack, bob, cat) = (rooms.slack(), slack::account("bob"), slack::account("cat"));
     slack.disable(&cat);
     let id = rooms.ask(&rooms.discord).await;
@@ -165,7 +166,7 @@ async fn an_unreachable_chat_delays_nobody_and_catches_up() {
     assert_eq!(rooms.cards(&id), (1, 1));
     rooms.discord().away(true);
     rooms.env.connected_to_slack().await;
-    let said = rooms.slack.say("ann", &format!("scale deploy/checkout 3{}", rooms.env.at())).await;
+    let said = rooms.slack.say("ann", &format!("scale deploy/checkout 3{}", rooms.env.scope_options())).await;
     let id = said.request.unwrap_or_else(|| panic!("no request: {}", said.text));
     rooms.slack.click("bob", &id, "approve").await;
     rooms.discord().away(false);
@@ -191,7 +192,11 @@ async fn a_card_is_not_posted_twice_if_the_answer_was_lost() {
     let rooms = Rooms::new(|_| {}).await;
     rooms.slack().faults().plan("chat.postMessage", PlatformFault::LoseAnswer);
     rooms.discord().faults().plan("POST /channels", PlatformFault::LoseAnswer);
-    let id = rooms.env.api("ann").request_for(&format!("scale deploy/checkout 2{}", rooms.env.at())).await;
+    let id = rooms
+        .env
+        .api("ann")
+        .request_for(&format!("scale deploy/checkout 2{}", rooms.env.scope_options()))
+        .await;
     rooms.slack.card_soon(&id).await;
     rooms.discord.card_soon(&id).await;
     rooms.env.api("bob").vote(&id, "approve", None).await.expect("a vote");
@@ -214,7 +219,11 @@ async fn requests_to_busy_platforms_are_repeated_after_the_requested_delay() {
         rooms.slack().faults().plan("chat.", fault);
         rooms.discord().faults().plan("POST /channels", fault);
     }
-    let id = rooms.env.api("ann").request_for(&format!("scale deploy/checkout 2{}", rooms.env.at())).await;
+    let id = rooms
+        .env
+        .api("ann")
+        .request_for(&format!("scale deploy/checkout 2{}", rooms.env.scope_options()))
+        .await;
     rooms.slack.card_soon(&id).await;
     rooms.discord.card_soon(&id).await;
     assert_eq!(rooms.cards(&id), (1, 1));
@@ -233,7 +242,7 @@ async fn requests_to_busy_platforms_are_repeated_after_the_requested_delay() {
 #[tokio::test]
 async fn an_approval_works_long_after_the_interaction_token_has_expired() {
     let valid = Duration::from_secs(10);
-    let rooms = Rooms::new(|platforms| platforms.discord_rules.token = valid).await;
+    let rooms = Rooms::new(|options| options.discord_rules.token = valid).await;
     let id = rooms.ask(&rooms.discord).await;
     let asked = rooms.discord.card_soon(&id).await.at;
     wait::until("the token's end", || async { (asked.elapsed() > valid).then_some(()) }).await;
@@ -246,7 +255,8 @@ async fn an_approval_works_long_after_the_interaction_token_has_expired() {
 #[tokio::test]
 async fn unknown_people_are_refused_privately() {
     let rooms = Rooms::new(|_| {}).await;
-    let (line, id) = (format!("restart deploy/checkout{}", rooms.env.at()), rooms.ask(&rooms.slack).await);
+    let (line, id) =
+        (format!("restart deploy/checkout{}", rooms.env.scope_options()), rooms.ask(&rooms.slack).await);
     rooms.discord.card_soon(&id).await;
     for interface in [&rooms.slack as &dyn Interface, &rooms.discord] {
         let said = interface.say("zed", &line).await;
@@ -280,7 +290,7 @@ async fn hostile_texts_cause_no_mentions_links_or_markup() {
     let rooms = Rooms::new(|_| {}).await;
     let mut pictures = Vec::new();
     for hostile in HOSTILE {
-        let line = format!("scale deploy/checkout 2 --why '{hostile}'{}", rooms.env.at());
+        let line = format!("scale deploy/checkout 2 --why '{hostile}'{}", rooms.env.scope_options());
         let id = rooms.env.api("ann").request_for(&line).await;
         let (slack, discord) = (rooms.slack.card_soon(&id).await, rooms.discord.card_soon(&id).await);
         assert_eq!(slack::pings(&slack.content), Vec::<String>::new(), "{hostile}");

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use tests::collector::{Collector, Span};
 use tests::console::Console;
-use tests::environment::{Environment, Inward, Platforms, token};
+use tests::environment::{Environment, EnvironmentOptions, EventTransport, token};
 use tests::interface::{Interface, ViaSlack};
 use tests::wait;
 
@@ -26,15 +26,19 @@ fn is_complete(trace: &[Span]) -> bool {
 async fn a_chat_command_gives_one_trace_although_another_replica_runs_it() {
     let collector = Collector::start().await.expect("a collector");
     let config = format!("[telemetry]\nendpoint = \"{}\"\n", collector.endpoint());
-    let platforms = Platforms { discord: None, config, ..Platforms::both(Inward::Http) };
-    let mut env = Environment::without_replicas(platforms).await.expect("an environment");
+    let options = EnvironmentOptions {
+        discord: None,
+        extra_config: config,
+        ..EnvironmentOptions::both(EventTransport::Http)
+    };
+    let mut env = Environment::without_replicas(options).await.expect("an environment");
     env.cluster.deployment("checkout", 1).await.expect("a deployment");
     env.start().await.expect("a replica that runs requests");
     env.write_config(0).expect("a configuration without runs");
     env.start().await.expect("a replica that Slack reaches");
 
     let slack = ViaSlack::new(env.slack());
-    let line = format!("scale deploy/checkout 2 --why 'swordfish'{}", env.at());
+    let line = format!("scale deploy/checkout 2 --why 'swordfish'{}", env.scope_options());
     let said = slack.say("ann", &line).await;
     let request = said.request.unwrap_or_else(|| panic!("no request: {}", said.text));
     slack.click("bob", &request, "approve").await;

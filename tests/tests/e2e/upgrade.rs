@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tests::environment::{Environment, Inward, Platforms};
+use tests::environment::{Environment, EnvironmentOptions, EventTransport};
 use tests::hook::{self, Hook, alert};
 use tests::interface::slack_request;
 use tests::process::program;
@@ -98,9 +98,12 @@ async fn migrate(owner_url: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_upgrade_under_load_loses_nothing_and_shows_no_error() {
-    let platforms =
-        Platforms { discord: None, config: hook::CONFIG.into(), ..Platforms::both(Inward::Connection) };
-    let mut env = Environment::without_replicas(platforms).await.expect("an environment");
+    let options = EnvironmentOptions {
+        discord: None,
+        extra_config: hook::CONFIG.into(),
+        ..EnvironmentOptions::both(EventTransport::Connection)
+    };
+    let mut env = Environment::without_replicas(options).await.expect("an environment");
     env.write_rules("").expect("files");
     for who in PEOPLE {
         env.cluster.deployment(&format!("of-{who}"), 1).await.expect("a deployment");
@@ -112,7 +115,7 @@ async fn an_upgrade_under_load_loses_nothing_and_shows_no_error() {
     let load = Arc::new(Load {
         slack: env.slack().clone(),
         ledger: env.ledger.clone(),
-        at: env.at(),
+        at: env.scope_options(),
         replicas: Mutex::new(bases(&env)),
         stop: AtomicBool::new(false),
         commands: AtomicUsize::new(0),

@@ -6,7 +6,7 @@ use ledger::{Request, RequestFilter, RequestState};
 use serde_json::json;
 use std::fs;
 use tests::cluster::deployment;
-use tests::environment::{Environment, Platforms};
+use tests::environment::{Environment, EnvironmentOptions};
 use tests::proxy::{Side, Trap};
 use tests::{hook, wait};
 
@@ -23,8 +23,8 @@ rule "back" {
 
 /// Creates an environment with a watched cluster and this many replicas.
 async fn environment(replicas: usize) -> Environment {
-    let platforms = Platforms { config: hook::CONFIG.into(), ..Platforms::default() };
-    let mut env = Environment::without_replicas(platforms).await.expect("an environment");
+    let options = EnvironmentOptions { extra_config: hook::CONFIG.into(), ..EnvironmentOptions::default() };
+    let mut env = Environment::without_replicas(options).await.expect("an environment");
     env.write_rules(&RULES.replace("NAMESPACE", &env.cluster.namespace)).expect("rules");
     let config = fs::read_to_string(env.config()).expect("the config");
     let config = config.replacen("[[cluster]]", "[[cluster]]\nwatch = true", 1);

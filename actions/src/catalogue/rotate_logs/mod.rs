@@ -64,10 +64,14 @@ impl Action for RotateLogs {
         &DEFINITION
     }
 
-    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), String> {
-        Glob::parse(parameters["files"].as_str().unwrap_or_default())?;
+    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), ArgumentError> {
+        let files = parameters["files"].as_str().unwrap_or_default();
+        Glob::parse(files).map_err(|why| ArgumentError::at(files, why))?;
         match parameters["container"].as_str().filter(|name| !is_dns_label(name)) {
-            Some(container) => Err(format!("'{}' is not a container's name", container.escape_debug())),
+            Some(container) => {
+                let why = format!("'{}' is not a container's name", container.escape_debug());
+                Err(ArgumentError::at(container, why))
+            }
             None => Ok(()),
         }
     }

@@ -2,7 +2,7 @@
 
 use super::{state::temporary, time, title::image_change, upper};
 use crate::cards::{
-    field::{IMPACT, REQUESTED_BY, STARTS, WARNING, WHY},
+    field::{CardField, FieldRole},
     visible::without_markup,
 };
 use ledger::{Phase, PodChange, Request, RequestState, RequestView, StepRecord, StepState, Verdict};
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 const LONG_DIFF: usize = 3_000;
 
 /// The fields that approvers need for their decision come first. See `Card::key_field_count`.
-pub(super) fn fields(view: &RequestView) -> Vec<(String, String)> {
+pub(super) fn fields(view: &RequestView) -> Vec<CardField> {
     let (request, run) = (&view.request, view.run.as_ref());
     let (ask, plan, blast) = (&request.ask, &request.plan, &request.plan.blast);
     let impact = blast.words();
@@ -23,11 +23,13 @@ pub(super) fn fields(view: &RequestView) -> Vec<(String, String)> {
     // Explain why `rollback` and `set-image` have a high risk even if they change few pods.
     let is_release = matches!(plan.action.as_str(), "rollback" | "set-image");
     let because = if is_release { " (a different version can break the workload)" } else { "" };
-    let mut all = vec![(IMPACT, format!("{affects}{impact}, {} risk{because}{undo}", plan.risk))];
-    all.extend(blast.notes.iter().map(|note| (WARNING, upper(note))));
+    let warning = |text: String| CardField::key("Warning", text).with_role(FieldRole::Warning);
+    let summary = format!("{affects}{impact}, {} risk{because}{undo}", plan.risk);
+    let mut all = vec![CardField::key("Impact", summary)];
+    all.extend(blast.notes.iter().map(|note| warning(upper(note))));
     if request.state == RequestState::Awaiting && plan.diff.len() > LONG_DIFF {
         let lines = plan.diff.lines().count();
-        all.push((WARNING, format!("Long diff: read all {lines} lines on the request's page")));
+        all.push(warning(format!("Long diff: read all {lines} lines on the request's page")));
     }
     let temporary = temporary(view);
     let waits_until = run.and_then(|run| run.waits_until).filter(|_| temporary.is_none());
@@ -40,16 +42,16 @@ pub(super) fn fields(view: &RequestView) -> Vec<(String, String)> {
         }
         _ => None,
     };
-    all.extend(starts.map(|at| (STARTS, time(at))));
-    all.extend(ask.why.as_deref().map(|why| (WHY, without_markup(why))));
-    all.push((REQUESTED_BY, requester(request)));
-    all.extend(image_change(plan).map(|_| ("Change", upper(&plan.summary))));
+    all.extend(starts.map(|at| CardField::key("Starts", time(at)).with_role(FieldRole::PlannedTime)));
+    all.extend(ask.why.as_deref().map(|why| CardField::key("Why", without_markup(why))));
+    all.push(CardField::key("Requested by", requester(request)));
+    all.extend(image_change(plan).map(|_| CardField::new("Change", upper(&plan.summary))));
     if !blast.budgets.is_empty() {
-        all.push(("Disruption budgets", blast.budgets.join(", ")));
+        all.push(CardField::new("Disruption budgets", blast.budgets.join(", ")));
     }
     // Skip a fact that only repeats the impact, such as the number of objects.
     let facts = blast.facts.iter().filter(|(_, value)| *value != impact);
-    all.extend(facts.map(|(label, value)| (label.as_str(), value.clone())));
+    all.extend(facts.map(|(label, value)| CardField::new(label, value.clone())));
     let (label, at) = match request.state {
         RequestState::Awaiting => ("Expires", request.expires_at),
         RequestState::Running if view.asks().is_some() => ("Decide by", waits_until),
@@ -69,8 +71,8 @@ pub(super) fn fields(view: &RequestView) -> Vec<(String, String)> {
         ),
         (label, at.map(time)),
     ];
-    all.extend(others.into_iter().filter_map(|(label, value)| Some((label, value?))));
-    all.into_iter().map(|(label, value)| (label.to_string(), value)).collect()
+    all.extend(others.into_iter().filter_map(|(label, value)| Some(CardField::new(label, value?))));
+    all
 }
 
 /// Names who made a request. Also names the healing rule or the AI agent, if there is one.

@@ -7,7 +7,7 @@ use crate::{
     cards::{
         button::{Button, ButtonAction, ButtonStyle},
         card::{Card, Code, StepLine, StepLineState, Tone},
-        field::GuardedField,
+        field::{CardField, GuardedField},
         table::Table,
     },
 };
@@ -74,11 +74,7 @@ pub fn incident(
     card
 }
 
-fn unguarded_fields(
-    incident: &Incident,
-    handling: &Handling,
-    alerts: &[(Alert, Event)],
-) -> Vec<(String, String)> {
+fn unguarded_fields(incident: &Incident, handling: &Handling, alerts: &[(Alert, Event)]) -> Vec<CardField> {
     let mut fields = vec![
         ("Active alerts".to_string(), incident.active.to_string()),
         ("Severity".to_string(), format!("{} of 5", incident.severity)),
@@ -104,7 +100,7 @@ fn unguarded_fields(
     if let Some(reasons) = seen.map(|seen| &seen.reasons).filter(|reasons| !reasons.is_empty()) {
         fields.push(("Kubernetes events".to_string(), without_backticks(&reasons.join("\n"))));
     }
-    fields
+    fields.into_iter().map(CardField::from).collect()
 }
 
 /// Returns the permission to read why a healing rule could not create its request. If the target is
@@ -150,12 +146,11 @@ pub fn incident_details(
         ("Recovered", times.recovered),
     ];
     for (label, at) in milestones {
-        card.fields.extend(at.map(|at| (label.to_string(), time(at))));
+        card.fields.extend(at.map(|at| CardField::new(label, time(at))));
     }
-    card.fields.extend(
-        handling.evidence.iter().skip(1 + MAX_EVIDENCE).map(|one| (upper(&one.title), one.text.clone())),
-    );
-    card.fields.push(("Id".to_string(), incident.id.0.to_string()));
+    let more_evidence = handling.evidence.iter().skip(1 + MAX_EVIDENCE);
+    card.fields.extend(more_evidence.map(|one| CardField::new(&upper(&one.title), one.text.clone())));
+    card.fields.push(CardField::new("Id", incident.id.0.to_string()));
     if !alerts.is_empty() {
         let row = |(alert, event): &(Alert, Event)| {
             vec![alert.name.clone(), event.subject.to_string(), time(alert.since), alert.reports.to_string()]
@@ -192,8 +187,8 @@ fn call(incident: &Incident, why: &str, history: &[String], labels: &BTreeMap<St
         cluster: incident.group.cluster().map(|cluster| badge(cluster, labels)),
         text: Some(why.to_string()),
         fields: vec![
-            ("Attempts".to_string(), attempts),
-            ("Severity".to_string(), format!("{} of 5", incident.severity)),
+            CardField::new("Attempts", attempts),
+            CardField::new("Severity", format!("{} of 5", incident.severity)),
         ],
         footer: Some(format!(
             "`incident {0}` shows details, `take {0}` stops automatic fixes",

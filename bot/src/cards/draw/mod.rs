@@ -23,6 +23,7 @@ pub use title::title;
 use crate::cards::{
     button::{Button, ButtonAction, ButtonStyle},
     card::{Card, ClusterBadge, Code, Tone},
+    field::CardField,
     table::Table,
 };
 use actions::{cluster::is_production, query::Answer};
@@ -54,6 +55,7 @@ pub fn answer(answer: Answer) -> Card {
     let button =
         |(at, (label, line)): (usize, (String, String))| Button::command(&format!("do-{at}"), &label, line);
     let buttons = commands.into_iter().enumerate().map(button).collect();
+    let fields = fields.into_iter().map(CardField::from).collect();
     Card { text, fields, table, code, buttons, footer, ..Card::titled(Tone::Neutral, title) }
 }
 

@@ -14,7 +14,7 @@ use crate::{
     cards::{
         button::{Button, ButtonAction, ButtonStyle},
         card::{Card, Code, UnreadSummary},
-        field::GuardedField,
+        field::{CardField, GuardedField},
         visible::without_backticks,
     },
 };
@@ -91,7 +91,7 @@ pub fn details(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
     let plan = &request.plan;
     let mut card = self::request(view, labels, now);
     (card.buttons, card.finished, card.news) = (Vec::new(), false, None);
-    let mut more = |label: &str, value: String| card.fields.push((label.to_string(), value));
+    let mut more = |label: &str, value: String| card.fields.push(CardField::new(label, value));
     if let Some(report) = failed_verification(request) {
         more("Full report", report.to_string());
     }

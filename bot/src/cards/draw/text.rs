@@ -3,6 +3,7 @@
 
 use crate::cards::{
     card::{Card, StepLineState},
+    field::CardField,
     table::Table,
     visible,
 };
@@ -19,8 +20,8 @@ pub fn text(card: &Card, address: impl Fn(&str) -> String) -> String {
     if let Some(text) = &card.text {
         let _ = writeln!(out, "{text}");
     }
-    let width = card.fields.iter().map(|(label, _)| label.chars().count()).max().unwrap_or(0);
-    for (label, value) in &card.fields {
+    let width = card.fields.iter().map(|field| field.label.chars().count()).max().unwrap_or(0);
+    for CardField { label, value, .. } in &card.fields {
         let _ = writeln!(out, "  {label:width$}  {value}");
     }
     let blocks = [card.table.as_ref().map(Table::columns), card.code.as_ref().map(|code| code.text.clone())];

@@ -1,7 +1,7 @@
 //! Sums up the costs of pods and disks, finds savings, and draws the card. Does no I/O.
 
 use crate::{
-    cards::{Button, Card, Table, Tone},
+    cards::{Button, Card, CardField, Table, Tone},
     commands::{find::contacts, volumes::Volume},
     config::Prices,
 };
@@ -291,7 +291,7 @@ impl Costs<'_> {
         let notes: Vec<String> = cut.into_iter().chain(notes.iter().cloned()).collect();
         Card {
             text: Some(text),
-            fields: savings.iter().map(field).collect(),
+            fields: savings.iter().map(field).map(CardField::from).collect(),
             buttons: savings.iter().enumerate().map(button).collect(),
             table: Table::new(&header, sums.iter().take(MAX_ROWS).map(row), []),
             footer: (!notes.is_empty()).then(|| notes.join(" · ")),
@@ -388,7 +388,7 @@ mod tests {
             ]
         );
         let fields: Vec<String> =
-            shown.fields.iter().map(|(label, text)| format!("{label}: {text}")).collect();
+            shown.fields.iter().map(|field| format!("{}: {}", field.label, field.value)).collect();
         assert_eq!(
             fields,
             [

@@ -17,6 +17,8 @@ pub const AT: &str = "at";
 pub const DRY_RUN: &str = "dry_run";
 /// The option `-A` of queries.
 pub const ALL: &str = "all_namespaces";
+/// The made-up id in the examples of all commands.
+pub const EXAMPLE_ID: &str = "1f3c9a2b";
 
 /// Adds the options `-n` and `-c`.
 pub fn with_place(command: clap::Command) -> clap::Command {
@@ -91,7 +93,7 @@ pub fn anywhere() -> Vec<Arg> {
 }
 
 pub fn release_name(text: &str) -> Result<String, String> {
-    KindAndName::new("release", text).map(|named| named.name)
+    KindAndName::new("release", text).map(|named| named.name).map_err(String::from)
 }
 
 pub fn duration(text: &str) -> Result<SignedDuration, String> {
@@ -120,7 +122,7 @@ pub fn id() -> Arg {
         let is_short = text.len() == 8 && text.bytes().all(|b| b.is_ascii_hexdigit());
         match is_short || text.parse::<RequestId>().is_ok() {
             true => Ok(text.to_ascii_lowercase()),
-            false => Err("an id has eight letters and digits, such as 1f3c9a2b"),
+            false => Err(format!("an id has eight letters and digits, such as {EXAMPLE_ID}")),
         }
     };
     Arg::new("id").value_name("ID").required(true).value_parser(parse)

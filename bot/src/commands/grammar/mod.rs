@@ -2,6 +2,7 @@
 //! database, and never passes text to a shell (G12).
 
 mod arguments;
+mod caret;
 mod complete;
 mod definitions;
 mod form;
@@ -115,6 +116,11 @@ pub struct OwnLine {
 impl OwnLine {
     pub fn text(&self, name: &str) -> Option<&str> {
         self.matches.try_get_one::<String>(name).ok().flatten().map(String::as_str)
+    }
+
+    /// Returns the cluster and the namespace of the command's target or filter.
+    pub fn scope(&self) -> (Option<&str>, Option<&str>) {
+        (self.cluster.as_deref().or(self.text(CLUSTER)), self.namespace.as_deref().or(self.text(NAMESPACE)))
     }
 
     /// Returns the reason without secrets, because the audit log keeps it for ever.
@@ -303,13 +309,13 @@ fn ask(
     let name = words.iter().position(|word| word.text.eq_ignore_ascii_case(action.name()));
     let target = name.map(|name| name + 1);
     let takes_deployments = action.definition().targets.kinds.contains(&"Deployment");
-    let quoted = |message| {
-        let wrong = UsageError::quoted(message, words).correct_target(words, target, takes_deployments);
-        wrong.explain_number(action.definition().parameters)
+    let explain = |error| {
+        let wrong = UsageError::from_argument(error, words, action.definition().parameters);
+        wrong.correct_target(words, target, takes_deployments)
     };
-    let (named, mut parameters) = action.parse(inner).map_err(quoted)?;
+    let (named, mut parameters) = action.parse(inner).map_err(explain)?;
     if let Some(file) = file {
-        action.attach(&named, &mut parameters, file).map_err(quoted)?;
+        action.attach(&named, &mut parameters, file).map_err(explain)?;
     }
     let cluster = cluster(inner, words, context)?;
     // Accept a custom kind with or without a namespace, because only the cluster knows whether it

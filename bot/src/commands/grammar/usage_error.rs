@@ -1,11 +1,14 @@
 //! Explains a mistake in a command: a sentence, a caret under the wrong word, and a correction.
 
 use super::{
-    kubectl,
+    arguments::EXAMPLE_ID,
+    caret::{find_option, find_word, underline},
+    kubectl::{self, Advice},
     split::{MAX_COMMAND_CHARS, SplitError, Word, is_invisible},
     tree::{BREAK_GLASS, CommandEntry, entries, entry, example, named},
 };
 use crate::cards::{Button, Card, Code, Tone, code_span};
+use actions::argument::ArgumentError;
 use actions::catalogue::{Kind, Parameter};
 use actions::cluster::{self, by_word};
 use actions::similar::nearest;
@@ -14,9 +17,11 @@ use std::ops::Range;
 
 #[derive(Debug)]
 pub struct UsageError {
-    message: String,
+    message: Box<str>,
+    /// A word that the heading suggests, unless the card shows the whole corrected command.
+    suggestion: Option<Box<str>>,
     /// Advice for correcting the mistake, if the corrected command does not already show it.
-    hint: Option<String>,
+    hint: Option<Box<str>>,
     /// The position of the wrong word in bytes. `None` if something is missing at the end.
     span: Option<Range<usize>>,
     /// The word that the person probably meant.
@@ -36,7 +41,8 @@ pub enum MissingPart {
 
 impl UsageError {
     fn new(message: impl Into<String>, span: Option<Range<usize>>) -> UsageError {
-        UsageError { message: message.into(), hint: None, span, near: None, corrected: None, lacks: None }
+        let message = message.into().into_boxed_str();
+        UsageError { message, suggestion: None, hint: None, span, near: None, corrected: None, lacks: None }
     }
 
     /// Reports a missing part at the end of the command.
@@ -46,14 +52,26 @@ impl UsageError {
 
     /// Reports a mistake in the word that contains `text`.
     pub fn at(text: &str, words: &[Word], message: impl Into<String>) -> UsageError {
-        UsageError::new(message, find_quoted(words, text))
+        UsageError::new(message, find_word(words, text))
     }
 
-    /// Creates an error from a message that quotes the wrong word, such as `'frob/x' has no kind`.
-    pub fn quoted(message: String, words: &[Word]) -> UsageError {
-        let span = message.split('\'').skip(1).step_by(2).find_map(|quoted| find_quoted(words, quoted));
+    /// Reports a mistake in the target or the `parameters` of an action. Points at the first
+    /// argument if the error names no word of the command.
+    pub fn from_argument(error: ArgumentError, words: &[Word], parameters: &[Parameter]) -> UsageError {
+        let span = error.word.and_then(|word| find_word(words, &word));
         let span = span.or_else(|| words.get(1).map(|word| word.span.clone()));
-        UsageError::new(message, span)
+        let wrong = UsageError::new(error.message, span).suggest(error.suggestion);
+        // Add the help text of a numeric parameter. The message gives the valid range, but not the
+        // meaning of the number.
+        let parameter = parameters.iter().find(|one| Some(one.name) == error.parameter);
+        match parameter.filter(|one| matches!(one.kind, Kind::Count(_))) {
+            Some(parameter) => wrong.hint(format!("{}.", parameter.help)),
+            None => wrong,
+        }
+    }
+
+    fn suggest(self, suggestion: Option<String>) -> UsageError {
+        UsageError { suggestion: suggestion.map(String::into_boxed_str), ..self }
     }
 
     /// Corrects a wrong word or a part of it, such as the value in `--cluster=prod-ue`.
@@ -88,16 +106,6 @@ impl UsageError {
         UsageError { corrected: right.map(|right| with_word(words, at, right)), ..self }
     }
 
-    /// Adds a numeric parameter's help text to an error message about it. The message alone gives
-    /// the valid range, but not the meaning of the number.
-    pub fn explain_number(self, parameters: &[Parameter]) -> UsageError {
-        let name = self.message.split_once(": ").map(|(name, _)| name);
-        match parameters.iter().find(|one| Some(one.name) == name && matches!(one.kind, Kind::Count(_))) {
-            Some(parameter) => self.hint(format!("{}.", parameter.help)),
-            None => self,
-        }
-    }
-
     /// Adds where to find the id that `command` needs.
     fn explain_id(self, command: &str) -> UsageError {
         let hint = match command {
@@ -119,13 +127,9 @@ impl UsageError {
         self.hint(hint.into())
     }
 
-    /// Makes the first sentence of `advice` the heading, and the rest the hint. A single sentence
-    /// becomes the hint.
-    fn advise(self, advice: &str) -> UsageError {
-        match advice.split_once(". ") {
-            Some((first, rest)) => UsageError { message: first.into(), ..self }.hint(rest.into()),
-            None => self.hint(advice.into()),
-        }
+    fn advise(self, advice: Advice) -> UsageError {
+        let message = advice.title.map_or(self.message, Box::from);
+        UsageError { message, hint: Some(advice.hint.into()), ..self }
     }
 
     pub fn lacks(self, lacks: MissingPart) -> UsageError {
@@ -133,7 +137,7 @@ impl UsageError {
     }
 
     pub fn hint(self, hint: String) -> UsageError {
-        UsageError { hint: Some(hint), ..self }
+        UsageError { hint: Some(hint.into()), ..self }
     }
 
     /// Returns the card that explains this error in the command `line`. `instead` is a button that
@@ -152,16 +156,16 @@ impl UsageError {
                 let command = typed.or_else(|| named(self.near.as_deref()));
                 // Replace the example's made-up id with `<ID>`, because people would copy it.
                 let example = command.as_ref().and_then(example);
-                example.map(|example| format!("Example: {}", example.replace("1f3c9a2b", "<ID>")))
+                example.map(|example| format!("Example: {}", example.replace(EXAMPLE_ID, "<ID>")))
             }
         };
         // Ask "did you mean" only once, with the whole command.
-        let title = match self.message.split_once("; did you mean ") {
-            Some((mistake, _)) if right.is_some() => mistake.to_string(),
-            _ => self.message.clone(),
+        let title = match self.suggestion.filter(|_| right.is_none()) {
+            Some(word) => format!("{}; did you mean '{word}'?", self.message),
+            None => self.message.into_string(),
         };
         let meant = right.or(self.near).map(|right| format!("Did you mean {right}?"));
-        let text: Vec<String> = [self.hint, meant, example].into_iter().flatten().collect();
+        let text: Vec<String> = [self.hint.map(String::from), meant, example].into_iter().flatten().collect();
         let end = words.last().map_or(0, |word| word.span.end);
         let span = self.span.unwrap_or(end + 1..end + 2);
         Card {
@@ -220,68 +224,6 @@ pub fn unreadable(line: &str, error: &SplitError) -> Card {
     }
 }
 
-/// Shows the part of the command around the mistake, with carets below it.
-fn underline(line: &str, span: Range<usize>) -> String {
-    // All lengths are in characters.
-    const BEFORE: usize = 50;
-    const AFTER: usize = 30;
-    const MAX_CARETS: usize = 60;
-    // An end of the line stays visible if cutting it would save no more than this.
-    const SLACK: usize = 10;
-    let start =
-        line.get(..span.start).map_or_else(|| line.chars().count() + 1, |before| before.chars().count());
-    let width = line.get(span).map_or(1, |marked| marked.chars().count()).clamp(1, MAX_CARETS);
-    let chars: Vec<char> = line.trim_end().chars().collect();
-    let from = if start > BEFORE + SLACK { start - BEFORE } else { 0 };
-    let to = (start + width + AFTER).min(chars.len());
-    let to = if to + SLACK >= chars.len() { chars.len() } else { to };
-    let mut shown = String::from(if from > 0 { "…" } else { "" });
-    shown.extend(chars.get(from..to.max(from)).unwrap_or_default());
-    shown.push_str(if to < chars.len() { "…" } else { "" });
-    let indent = start - from + usize::from(from > 0);
-    format!("{shown}\n{}{}", " ".repeat(indent), "^".repeat(width))
-}
-
-/// Finds the word that an error message quotes: a whole word, the name or value of an option, or a
-/// part of a word.
-fn find_quoted(words: &[Word], text: &str) -> Option<Range<usize>> {
-    if text.is_empty() {
-        return None;
-    }
-    let same = words.iter().find(|word| word.text.eq_ignore_ascii_case(text));
-    let option = || {
-        words
-            .iter()
-            .find(|word| word.text.split_once('=').is_some_and(|(name, value)| name == text || value == text))
-    };
-    let whole = same.or_else(option).map(|word| word.span.clone());
-    whole.or_else(|| {
-        words.iter().find_map(|word| {
-            let start = word.span.start + word.text.find(text)?;
-            // Mark the whole word if it has quotes or escapes, because they shift the offsets.
-            Some(if word.span.len() == word.text.len() {
-                start..start + text.len()
-            } else {
-                word.span.clone()
-            })
-        })
-    })
-}
-
-/// Finds an option in its long or short form. `option` has clap's format `--namespace <NAMESPACE>`.
-fn find_option(words: &[Word], command: Option<&clap::Command>, option: &str) -> Option<Range<usize>> {
-    let name = option.split([' ', '=']).next().unwrap_or_default();
-    let arg = command?
-        .get_arguments()
-        .find(|arg| arg.get_long().is_some_and(|long| name.strip_prefix("--") == Some(long)));
-    let short = arg.and_then(clap::Arg::get_short).map(|short| format!("-{short}"));
-    let is_option = |word: &&Word| {
-        let typed = word.text.split('=').next().unwrap_or_default();
-        typed == name || short.as_ref().is_some_and(|short| word.text.starts_with(short.as_str()))
-    };
-    words.iter().rfind(is_option).map(|word| word.span.clone())
-}
-
 /// Returns the value's name from clap's format, such as `NAMESPACE` from `--namespace <NAMESPACE>`.
 fn value_name(argument: &str) -> &str {
     argument.split_once('<').map_or(argument, |(_, name)| name.trim_end_matches(['>', '.', ']']))
@@ -335,12 +277,15 @@ pub fn from_clap(error: &clap::Error, words: &[Word]) -> UsageError {
                 .correct_word(words, &value, nearest(&value, valid.iter().map(String::as_str)))
         }
         ErrorKind::ValueValidation => {
-            let why =
-                std::error::Error::source(error).map(|source| format!(": {source}")).unwrap_or_default();
+            let source = std::error::Error::source(error);
+            let (why, suggestion) = match source.and_then(|source| source.downcast_ref::<ArgumentError>()) {
+                Some(wrong) => (format!(": {}", wrong.message), wrong.suggestion.clone()),
+                None => (source.map(|source| format!(": {source}")).unwrap_or_default(), None),
+            };
             let at = words.iter().position(|word| word.text == value);
             let message = format!("'{value}' is not a valid {}{why}", value_name(&argument));
-            let wrong =
-                UsageError::at(&value, words, message).correct_target(words, at, argument == "<TARGET>");
+            let wrong = UsageError::at(&value, words, message).suggest(suggestion);
+            let wrong = wrong.correct_target(words, at, argument == "<TARGET>");
             if argument == "<ID>" { wrong.explain_id(command) } else { wrong }
         }
         ErrorKind::TooManyValues if argument == "--dry-run" => {
@@ -462,17 +407,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_caret_marks_the_wrong_word_in_long_lines_too() {
-        let line = format!("scale {} six {}", "x".repeat(200), "y".repeat(200));
-        let drawn = underline(&line, 207..210);
-        let (above, below) = drawn.split_once('\n').unwrap();
-        let at = below.find('^').unwrap();
-        assert_eq!(above.chars().skip(at).take(3).collect::<String>(), "six");
-        assert!(above.chars().count() < 100);
-    }
-
-    #[test]
-    fn carets_count_characters_and_not_bytes() {
-        assert_eq!(underline("größe x", 8..9), "größe x\n      ^");
+    fn all_examples_use_the_same_id() {
+        for text in entries().iter().filter_map(|entry| example(&entry.command())) {
+            let is_id = |word: &&str| word.len() == 8 && word.bytes().all(|byte| byte.is_ascii_hexdigit());
+            assert!(text.split(' ').filter(is_id).all(|id| id == EXAMPLE_ID), "{text}");
+        }
     }
 }

@@ -31,7 +31,7 @@ impl ActionBody {
             ApiProblem::bad(&format!("there is no action '{}'; use one of {}", self.name, names.join(", ")))
         })?;
         let read = known.read(&self.target, &self.parameters);
-        let (named, parameters) = read.map_err(|why| ApiProblem::bad(&why))?;
+        let (named, parameters) = read.map_err(|why| ApiProblem::bad(&why.to_string()))?;
         let target = Target {
             cluster: self.cluster,
             namespace: self.namespace,

@@ -104,8 +104,8 @@ async fn questions(
         let page = app.entries_for(who, filter.clone(), now).await?;
         for entry in page.rows.iter().filter(|entry| (incident.times.began..=end).contains(&entry.at)) {
             let line = hide_typed(entry.body["line"].as_str().unwrap_or_default());
-            let is_here = line.ends_with(&format!(" -c {cluster}"))
-                && incident.group.namespace().is_none_or(|name| line.contains(&format!(" -n {name} ")));
+            let is_here = entry.body["cluster"] == cluster
+                && incident.group.namespace().is_none_or(|name| entry.body["namespace"] == name);
             if is_here && !questions.contains(&line) {
                 questions.push(line);
             }

@@ -180,7 +180,7 @@ pub(super) async fn happened(
     let open = IncidentFilter { open: true, ..subject.incident_filter(ROWS as u32) };
     let (incidents, awaiting, silences, lines) = futures::try_join!(
         app.incidents_for(who, open, now),
-        app.awaiting_for(who, now),
+        app.requests_needing_approval(who, now),
         app.ledger.silences(now),
         app.timeline_for(who, subject, now - TIMELINE_PERIOD, now)
     )?;

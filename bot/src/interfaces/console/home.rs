@@ -39,7 +39,7 @@ pub(super) async fn page(State(app): State<App>, viewer: Viewer) -> Result<Marku
         app.incidents_for(&who, filter, now),
         app.ledger.silences(now),
         app.requests_for(&who, in_states(vec![RequestState::Awaiting]), now),
-        app.asking_for(&who, now),
+        app.requests_with_question(&who, now),
         app.requests_for(&who, in_states(vec![RequestState::Approved]), now),
         app.requests_for(&who, in_states(CHANGES.to_vec()), now),
     )?;

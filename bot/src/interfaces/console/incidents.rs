@@ -69,7 +69,7 @@ pub(super) async fn list(
     let until = end_of_day(&asked.until, zone::of(&headers));
     found.retain(|(incident, _)| asked.fits(incident, until));
     found.truncate(MAX_INCIDENTS as usize);
-    let awaiting = app.awaiting_for(&who, now).await?;
+    let awaiting = app.requests_needing_approval(&who, now).await?;
     let silences = app.ledger.silences(now).await?;
     // Show the statistics only to people who may read all clusters.
     let since = now - SignedDuration::from_hours(24 * DAYS);
@@ -228,7 +228,7 @@ pub(super) async fn read(
     // The language model read the cluster with that person's rights.
     let decides = |access: &Access| app.clusters.get(&access.cluster).is_ok_and(|one| one.impersonates());
     let is_for_reader = |answer: &Card| {
-        answer.guard.asker.as_ref() == Some(&who.person) || !answer.guard.needs.iter().any(decides)
+        answer.guard.requester.as_ref() == Some(&who.person) || !answer.guard.needs.iter().any(decides)
     };
     let mut answers = answers.filter_map(|answer| serde_json::from_value(answer).ok()).filter(is_for_reader);
     let answer = answers.find_map(|answer| app.card_for_person(&who, answer, now));

@@ -93,14 +93,14 @@ impl AttentionLink {
     }
 
     fn of_card(card: Card, link: String, reader: &Person) -> Option<AttentionLink> {
-        let asker = card.guard.asker.as_ref()?;
+        let requester = card.guard.requester.as_ref()?;
         let cluster = card.cluster.as_ref().map(|cluster| cluster.name.clone()).unwrap_or_default();
         let (verb, what, why) = match card.news? {
-            UnreadSummary::Update { change, result, is_denial } if asker == reader => {
+            UnreadSummary::Update { change, result, is_denial } if requester == reader => {
                 (draw::upper(&result), change, card.text.filter(|_| is_denial))
             }
-            UnreadSummary::BreakGlass { change } if asker != reader => {
-                (format!("Break-glass by {asker}"), change, None)
+            UnreadSummary::BreakGlass { change } if requester != reader => {
+                (format!("Break-glass by {requester}"), change, None)
             }
             UnreadSummary::Update { .. } | UnreadSummary::BreakGlass { .. } => return None,
         };

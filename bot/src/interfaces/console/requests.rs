@@ -9,7 +9,7 @@ use super::viewer::Viewer;
 use super::{address, zone};
 use crate::app::App;
 use crate::cards::{
-    Button, ButtonStyle, Card, ListedRequest,
+    Button, ButtonStyle, Card, CardField, ListedRequest,
     draw::state_words,
     request::{warn_of_takeover, with_earlier},
     visible,
@@ -233,7 +233,7 @@ pub(super) async fn live(
     let (mut card, room) = card_with_room(app, viewer, card, view.request.ask.room.as_ref());
     if let Some(incident) = open_incident(app, viewer, &view.request, now).await? {
         warn_of_takeover(&mut card, &view.request, &incident);
-        card.fields.insert(0, ("Open incident".into(), incident.alert_names()));
+        card.fields.insert(0, CardField::new("Open incident", incident.alert_names()));
         let link = Some(format!("/incidents/{}", incident.id));
         card.buttons.push(Button { link, ..Button::new("open", "Show incident", ButtonStyle::Plain) });
     }

@@ -187,7 +187,7 @@ pub(super) async fn submit(
         failures.add(network, Instant::now());
         let address = network.to_string();
         app.ledger
-            .refused_unknown_identity("sign_in.refused", "console:unknown", &address, &from, now)
+            .refused_unknown_identity("sign_in.refused", "console:unknown", Some(&address), &from, now)
             .await?;
         let why = match form.instead {
             Some(_) => "The confirmation has expired. Sign in again.",

@@ -6,7 +6,9 @@ use super::{
     escape::{code, length, line, markdown, plain, without_code},
 };
 use crate::{
-    cards::{Button, ButtonStyle, Card, CodeLanguage, StepLine, StepLineState, Table, Tone, quoted},
+    cards::{
+        Button, ButtonStyle, Card, CardField, CodeLanguage, StepLine, StepLineState, Table, Tone, quoted,
+    },
     interfaces::button::ButtonPayload,
 };
 use serde_json::{Value, json};
@@ -136,7 +138,7 @@ fn embed(card: &Card, address: &dyn Fn(&str) -> String, room: usize) -> CreateEm
 /// does not fit.
 fn describe(
     card: &Card,
-    key_fields: &[(String, String)],
+    key_fields: &[CardField],
     address: &dyn Fn(&str) -> String,
     room: usize,
     cut: &mut bool,
@@ -152,7 +154,7 @@ fn describe(
     }
     // Put important fields into the embed's description, because Discord shows an embed's fields
     // only below the diff.
-    for (label, value) in key_fields {
+    for CardField { label, value, .. } in key_fields {
         description.add(|left| {
             format!("**{label}**: {}", without_code(value, left.saturating_sub(20).min(FIELD_VALUE)))
         });
@@ -164,7 +166,7 @@ fn describe(
         description.block("", &table.columns(), false, cut);
         description.add(|left| links(table, address, left.min(LINKS), cut));
     }
-    if let Some((label, pod)) = card.log_field().filter(|_| !is_short) {
+    if let Some(CardField { label, value: pod, .. }) = card.log_field().filter(|_| !is_short) {
         description.add(|left| {
             format!("**{label}**: {}", without_code(pod, left.saturating_sub(20).min(FIELD_VALUE)))
         });
@@ -215,10 +217,10 @@ impl EmbedParts {
     }
 }
 
-fn fields(given: &[(String, String)], cut: &mut bool) -> Vec<(String, String)> {
+fn fields(given: &[CardField], cut: &mut bool) -> Vec<(String, String)> {
     let mut left = ALL_FIELDS;
     let mut fields = Vec::new();
-    for (name, value) in given {
+    for CardField { label: name, value, .. } in given {
         // Discord rejects empty names and values.
         let name = not_empty(line(name, FIELD_NAME.min(left / 2)));
         let value = not_empty(without_code(value, FIELD_VALUE.min(left.saturating_sub(length(&name)))));

@@ -15,9 +15,9 @@ fn awaiting() -> Card {
         cluster: Some(ClusterBadge { name: "prod-eu".into(), production: true }),
         text: Some("Needs someone of sre.".into()),
         fields: vec![
-            ("Target".into(), "shop/Deployment checkout".into()),
-            ("Requested by".into(), "ann (discord:100:1)".into()),
-            ("Expires".into(), "2026-11-21 09:05:01 UTC".into()),
+            CardField::new("Target", "shop/Deployment checkout"),
+            CardField::new("Requested by", "ann (discord:100:1)"),
+            CardField::new("Expires", "2026-11-21 09:05:01 UTC"),
         ],
         code: Some(Code::diff("-  replicas: 4\n+  replicas: 6".into())),
         buttons: vec![
@@ -91,7 +91,7 @@ fn hostile_texts_are_not_markup() {
             status: Some(text.clone()),
             cluster: Some(ClusterBadge { name: text.clone(), production: false }),
             text: Some(text.clone()),
-            fields: vec![(text.clone(), text.clone())],
+            fields: vec![CardField::new(&text, text.clone())],
             table: Some(Table { header: vec![text.clone()], rows: vec![vec![text.clone()]], links: vec![] }),
             code: Some(Code::plain(text.clone())),
             steps: vec![StepLine { state: StepLineState::Done, text: text.clone() }],
@@ -117,7 +117,7 @@ fn text() -> impl Strategy<Value = String> {
 prop_compose! {
     fn card()(
         title in text(), status in prop::option::of(text()), cluster in prop::option::of(text()), body in prop::option::of(text()),
-        fields in prop::collection::vec((text(), text()), 0..30), code in prop::option::of(text()), rows in prop::collection::vec(prop::collection::vec(text(), 0..4), 0..8),
+        fields in prop::collection::vec((text(), text()).prop_map(CardField::from), 0..30), code in prop::option::of(text()), rows in prop::collection::vec(prop::collection::vec(text(), 0..4), 0..8),
         steps in prop::collection::vec(text(), 0..40), labels in prop::collection::vec(text(), 0..40), footer in prop::option::of(text()), has_link: bool,
     ) -> Card {
         // Discord rejects messages with duplicate custom ids.

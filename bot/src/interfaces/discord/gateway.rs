@@ -159,13 +159,16 @@ async fn handshake(
         () = &mut *stop => return Err(Disconnect::Stopped),
         hello = tokio::time::timeout(CONNECT_WITHIN, receive(socket)) => match hello {
             Ok(hello) => hello?,
-            Err(_) => return Err(Disconnect::Lost("Discord did not send hello".into())),
+            Err(_) => {
+                let seconds = CONNECT_WITHIN.as_secs();
+                return Err(Disconnect::Lost(format!("the Discord gateway sent no Hello event within {seconds} s")));
+            }
         },
     };
     let Some(interval) =
         hello.d["heartbeat_interval"].as_u64().filter(|_| Opcode::from(hello.op) == Opcode::Hello)
     else {
-        return Err(Disconnect::Lost("Discord's first message was not hello".into()));
+        return Err(Disconnect::Lost("the Discord gateway did not begin with a Hello event".into()));
     };
     let interval = Duration::from_millis(interval.max(1));
     let token = discord.api.token().expose_secret();

@@ -3,7 +3,7 @@
 use super::{repeated::repeats, tools};
 use crate::{
     app::App,
-    cards::{Card, Tone, draw, request},
+    cards::{Card, CardField, Tone, draw, request},
     commands::{
         answer::answer_line,
         grammar::{AskLine, ParsedCommand, attached, parse},
@@ -178,7 +178,7 @@ impl Agent {
             }
         };
         let card = request::request(app, &self.view(request).await?, now);
-        let fields = vec![("Id".to_string(), request.to_string())];
+        let fields = vec![CardField::new("Id", request.to_string())];
         Ok(Reply::public(Card { fields, code: None, steps: Vec::new(), ..card }))
     }
 

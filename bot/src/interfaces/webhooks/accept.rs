@@ -14,15 +14,17 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use heal::intake::ReadError;
+use http_body_util::LengthLimitError;
 use jiff::Timestamp;
 use ledger::LedgerError;
+use std::error::Error as _;
 use std::time::{Duration, Instant};
 
 /// Timeout for receiving a message's body.
 const BODY_WITHIN: Duration = Duration::from_secs(20);
 
 /// For the rate limit, a message counts once for each block of this many bytes.
-const USUAL_BYTES: usize = 1024;
+const BYTES_PER_RATE_UNIT: usize = 1024;
 
 /// Why Petrel refuses a message.
 pub(super) struct WebhookRefusal {
@@ -91,13 +93,21 @@ pub(super) async fn accept(
     }
     // For the rate limit, count a large message as several, because Petrel stores all of it. An
     // OpenTelemetry message always counts once.
-    let cost = if intake.kind == IntakeKind::Otlp { 1 } else { 1 + body.len() / USUAL_BYTES };
+    let cost = if intake.kind == IntakeKind::Otlp { 1 } else { 1 + body.len() / BYTES_PER_RATE_UNIT };
     if !app.rates.admit(&intake.name, cost, intake.per_minute, Instant::now()) {
-        let detail =
-            format!("This intake accepts {} messages per minute. Send it again later.", intake.per_minute);
+        let detail = rate_limit_text(intake.per_minute, cost);
         return Err(WebhookRefusal::new("rate", StatusCode::TOO_MANY_REQUESTS, "Too many messages", &detail));
     }
     Ok((headers, body))
+}
+
+/// Explains the rate limit to the sender of a message that counts as `cost` messages.
+fn rate_limit_text(per_minute: impl std::fmt::Display, cost: usize) -> String {
+    let size = match cost {
+        1 => String::new(),
+        _ => format!(" Each KiB counts as another message, so this one counts as {cost}."),
+    };
+    format!("This intake accepts {per_minute} messages per minute (per_minute).{size} Send it again later.")
 }
 
 pub(super) fn unreadable(error: ReadError) -> Box<WebhookRefusal> {
@@ -117,7 +127,13 @@ pub(super) fn unavailable(error: LedgerError) -> Box<WebhookRefusal> {
 async fn read(body: Body, longest: usize, extensions: &Extensions) -> Result<Bytes, Box<WebhookRefusal>> {
     match tokio::time::timeout(BODY_WITHIN, to_bytes(body, longest)).await {
         Ok(Ok(bytes)) => Ok(bytes),
-        Ok(Err(_)) => Err(WebhookRefusal::too_large(longest)),
+        Ok(Err(error)) if error.source().is_some_and(|source| source.is::<LengthLimitError>()) => {
+            Err(WebhookRefusal::too_large(longest))
+        }
+        Ok(Err(_)) => {
+            let detail = "The connection closed or failed before the message was complete.";
+            Err(WebhookRefusal::new("incomplete", StatusCode::BAD_REQUEST, "Incomplete message", detail))
+        }
         // Respond with 503, because Alertmanager retries after 503 but not after 408.
         Err(_) if KnownSender::has_waited(extensions) => {
             let detail = "Petrel is busy with other large messages. Send it again later.";
@@ -132,5 +148,26 @@ async fn read(body: Body, longest: usize, extensions: &Extensions) -> Result<Byt
             let detail = "The body did not arrive in time.";
             Err(WebhookRefusal::new("slow", StatusCode::REQUEST_TIMEOUT, "Too slow", detail))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::{Error, ErrorKind};
+
+    #[tokio::test]
+    async fn a_broken_connection_is_not_reported_as_a_message_that_is_too_large() {
+        let reset = futures::stream::iter([Err::<Bytes, _>(Error::from(ErrorKind::ConnectionReset))]);
+        for (body, reason) in [(Body::from_stream(reset), "incomplete"), (Body::from("12345"), "size")] {
+            let refusal = read(body, 4, &Extensions::new()).await.unwrap_err();
+            assert_eq!(refusal.reason, reason);
+        }
+    }
+
+    #[test]
+    fn the_rate_limit_says_how_often_a_large_message_counts() {
+        assert!(rate_limit_text(60, 11).contains("this one counts as 11"));
+        assert!(!rate_limit_text(60, 1).contains("KiB"));
     }
 }

@@ -20,8 +20,8 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Json, Router};
 use heal::intake::{
-    AllowedClusters, Batch, IntakeContext, ReadError, RefusalKind, StoredEvents, alertmanager, cloud_event,
-    store_events,
+    AllowedClusters, Batch, Deduplicate, IntakeContext, ReadError, RefusalKind, StoredEvents, alertmanager,
+    cloud_event, store_events,
 };
 use jiff::Timestamp;
 use patrol::report::RuleSet;
@@ -115,10 +115,14 @@ async fn store(app: &App, intake: &Intake, request: Request) -> Result<Value, Bo
             "the sender omitted alerts from a webhook message; raise `max_alerts` in its configuration"
         );
     }
-    // CloudEvents and findings of log patrol have an id. Alerts have none.
-    let has_ids = matches!(intake.kind, IntakeKind::CloudEvents | IntakeKind::Patrol);
+    // The senders of CloudEvents and of log findings give each event a unique id. Petrel derives an
+    // alert's id from its fingerprint, state and time, so an alert can change and keep its id.
+    let deduplicate = match intake.kind {
+        IntakeKind::CloudEvents | IntakeKind::Patrol => Deduplicate::ById,
+        _ => Deduplicate::ByContent,
+    };
     let StoredEvents { new, known, refused } =
-        store_events(&app.healer, &intake.name, has_ids, batch, now).await.map_err(unavailable)?;
+        store_events(&app.healer, &intake.name, deduplicate, batch, now).await.map_err(unavailable)?;
     if let (0, Some(first)) = (new + known, refused.first()) {
         let all = refused.len();
         return Err(match refused.iter().any(|one| one.reason == RefusalKind::Cluster) {

@@ -3,7 +3,7 @@
 
 use super::conversation::{Conclusion, InvestigationResult, ReadResult};
 use crate::app::App;
-use crate::cards::{Card, Table, Tone, draw};
+use crate::cards::{Card, CardField, Table, Tone, draw};
 use crate::config::LanguageModel;
 use actions::{secret::hide, shorten::cut};
 use ledger::{IncidentId, ModelUsage};
@@ -28,7 +28,7 @@ pub fn card(app: &App, model: &LanguageModel, incident: IncidentId, found: &Inve
     let links = found.results.iter().map(|result| result.page.clone());
     Card {
         text: Some(text),
-        fields: proposal.into_iter().chain(cost).collect(),
+        fields: proposal.into_iter().chain(cost).map(CardField::from).collect(),
         table: Table::new(&["Result", "What the model read"], rows, links),
         footer: Some("Language models make mistakes. Check the answer against what the model read.".into()),
         link: Some(format!("/incidents/{incident}")),

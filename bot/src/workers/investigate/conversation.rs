@@ -127,7 +127,7 @@ pub async fn investigate(
         talk.needs(Guard::request(request));
     }
     let Conversation { results, used, guard, who, .. } = talk;
-    let guard = Guard { asker: Some(who.person), ..Guard::all([guard]) };
+    let guard = Guard { requester: Some(who.person), ..Guard::all([guard]) };
     Ok(InvestigationResult { conclusion, results, proposal, used, guard })
 }
 

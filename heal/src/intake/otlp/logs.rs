@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     healer::Healer,
-    intake::{AllowedClusters, IntakeContext, patrol, store_events},
+    intake::{AllowedClusters, Deduplicate, IntakeContext, patrol, store_events},
 };
 use ::patrol::report::Report;
 use jiff::{SignedDuration, Timestamp};
@@ -84,6 +84,6 @@ async fn store(
         find_workload(&healer.ledger, &mut Services::new(), &mut first.subject, service).await?;
         firing.for_each(|event| event.subject = first.subject.clone());
     }
-    store_events(healer, intake, true, batch, now).await?;
+    store_events(healer, intake, Deduplicate::ById, batch, now).await?;
     Ok(())
 }

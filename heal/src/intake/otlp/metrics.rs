@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     healer::Healer,
-    intake::{Batch, IntakeContext, fields::bounded, kubernetes::watcher_event, store_events},
+    intake::{Batch, Deduplicate, IntakeContext, fields::bounded, kubernetes::watcher_event, store_events},
 };
 use jiff::{SignedDuration, Timestamp};
 use ledger::LedgerError;
@@ -123,7 +123,7 @@ pub(super) async fn receive(
         }
     }
     let batch = Batch { events: news.events.into_values().collect(), ..Batch::default() };
-    store_events(healer, intake, true, batch, context.received).await?;
+    store_events(healer, intake, Deduplicate::ById, batch, context.received).await?;
     Ok(news.rejected)
 }
 

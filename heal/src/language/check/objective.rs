@@ -14,6 +14,7 @@ pub(super) fn check(problems: &mut Problems, objective: &ParsedObjective) {
     }
     let workload = &objective.workload.value;
     let accepted = parse_target(&workload.value)
+        .map_err(String::from)
         .and_then(|named| accept(&named.kind, &WORKLOADS, "has no continuous load"));
     if let Err(why) = accepted {
         problems.push(Problem::error(workload.span, why));

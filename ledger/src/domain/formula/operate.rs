@@ -122,7 +122,9 @@ pub(super) fn call(name: &str, arguments: &[Formula], values: &[Value]) -> Resul
             };
             match text {
                 Some(text) if !text.is_empty() => utf8_percent_encode(&text, RESERVED).to_string().into(),
-                Some(_) => return Err(format!("{} is empty", arguments[0])),
+                Some(_) => {
+                    return Err(format!("{} is empty, so it cannot be a part of an address", arguments[0]));
+                }
                 None => return Err(format!("{} cannot be a part of an address", arguments[0])),
             }
         }

@@ -26,7 +26,7 @@ pub struct Alert {
     pub severity: Severity,
     /// The state that the sender reported last.
     pub firing: bool,
-    /// Start of the current episode, or of the last one.
+    /// When the alert last began to fire.
     pub since: Timestamp,
     /// When the alert was last resolved, for recognising late events. If the sender reported no end
     /// time, this is the time when the alert last began to fire.

@@ -220,6 +220,47 @@ pub(super) async fn end_forged(executor: impl PgExecutor<'_>, forged: &[Uuid], n
     query.execute(executor).await.map(drop).map_err(sql("end forged incidents"))
 }
 
+/// A signed incident as `write_incidents` sends it to the database. `doc` and `handling` are JSON
+/// texts, because the signature covers the exact text.
+#[derive(Serialize)]
+struct IncidentRow {
+    id: Uuid,
+    group_key: String,
+    cluster: Option<String>,
+    doc: String,
+    handling: String,
+    revision: i64,
+    signature: String,
+    ended_at: Option<Timestamp>,
+}
+
+impl IncidentRow {
+    /// `stored` is the current row of the incident, or `None` if the incident is new.
+    fn new(update: &IncidentUpdate, stored: Option<IncidentColumns>, keys: &Keys) -> IncidentRow {
+        let incident = &update.incident;
+        let signed = match stored {
+            Some(stored) => {
+                let handling = stored.handling.clone();
+                stored.next(document(incident), handling, keys)
+            }
+            None => IncidentColumns {
+                id: incident.id.0,
+                group_key: incident.group.key(),
+                cluster: incident.group.cluster().map(String::from),
+                revision: 0,
+                doc: document(incident),
+                handling: document(&update.handling),
+                ended_at: None,
+                signature: String::new(),
+            }
+            .sign(keys),
+        };
+        let IncidentColumns { id, group_key, cluster, doc, handling, revision, signature, .. } = signed;
+        let ended_at = incident.ended_at().map(to_the_microsecond);
+        IncidentRow { id, group_key, cluster, doc, handling, revision, signature, ended_at }
+    }
+}
+
 /// Writes changed incidents. `known` are the incidents that existed before.
 async fn write_incidents(
     tx: &mut PgConnection,
@@ -232,40 +273,20 @@ async fn write_incidents(
         return Ok(());
     }
     let mut known: HashMap<Uuid, IncidentColumns> = known.into_iter().map(|row| (row.id, row)).collect();
-    let written = updates.iter().map(|update| match known.remove(&update.incident.id.0) {
-        Some(old) => {
-            let handling = old.handling.clone();
-            old.next(document(&update.incident), handling, keys)
-        }
-        None => IncidentColumns {
-            id: update.incident.id.0,
-            group_key: update.incident.group.key(),
-            cluster: update.incident.group.cluster().map(String::from),
-            revision: 0,
-            doc: document(&update.incident),
-            handling: document(&update.handling),
-            ended_at: None,
-            signature: String::new(),
-        }
-        .sign(keys),
-    });
-    let written: Vec<IncidentColumns> = written.collect();
-    let ids: Vec<Uuid> = written.iter().map(|row| row.id).collect();
+    let rows: Vec<IncidentRow> = updates
+        .iter()
+        .map(|update| IncidentRow::new(update, known.remove(&update.incident.id.0), keys))
+        .collect();
+    let ids: Vec<Uuid> = rows.iter().map(|row| row.id).collect();
     let query = sqlx::query!(
         "insert into incident as i (id, place, cluster, doc, handling, revision, signature, ended_at, opened_at, due_at)
-         select id, group_key, cluster, doc::json, handling::json, revision, signature, ended_at, $9, $9
-         from unnest($1::uuid[], $2::text[], $3::text[], $4::text[], $5::text[], $6::bigint[], $7::text[], $8::timestamptz[])
-             as given (id, group_key, cluster, doc, handling, revision, signature, ended_at)
+         select id, group_key, cluster, doc::json, handling::json, revision, signature, ended_at, $2, $2
+         from json_to_recordset($1::text::json) as given (
+             id uuid, group_key text, cluster text, doc text, handling text, revision bigint, signature text,
+             ended_at timestamptz)
          on conflict (id) do update set doc = excluded.doc, ended_at = excluded.ended_at,
              due_at = least(i.due_at, excluded.due_at), revision = excluded.revision, signature = excluded.signature",
-        &ids,
-        &written.iter().map(|row| row.group_key.clone()).collect::<Vec<_>>(),
-        written.iter().map(|row| row.cluster.clone()).collect::<Vec<_>>() as _,
-        &written.iter().map(|row| row.doc.clone()).collect::<Vec<_>>(),
-        &written.iter().map(|row| row.handling.clone()).collect::<Vec<_>>(),
-        &written.iter().map(|row| row.revision).collect::<Vec<_>>(),
-        &written.iter().map(|row| row.signature.clone()).collect::<Vec<_>>(),
-        updates.iter().map(|update| update.incident.ended_at().map(utc)).collect::<Vec<_>>() as _,
+        document(&rows),
         utc(now)
     );
     query.execute(&mut *tx).await.map_err(sql("write incidents"))?;

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use serde_json::json;
 use std::time::{Duration, Instant};
 use tests::api::FINAL;
-use tests::environment::{Environment, Inward, Platforms};
+use tests::environment::{Environment, EnvironmentOptions, EventTransport};
 use tests::figure::{self, latencies, row};
 use tests::interface::{ViaDiscord, ViaSlack};
 use tests::{discord, slack};
@@ -21,22 +21,24 @@ const CLICKS: usize = 60;
 
 pub async fn measure() -> Result<()> {
     figure::head();
-    for inward in [Inward::Connection, Inward::Http] {
-        let ms = commands(Platform::Slack(inward), RATE * SECONDS, RATE).await?;
+    for transport in [EventTransport::Connection, EventTransport::Http] {
+        let ms = commands(Platform::Slack(transport), RATE * SECONDS, RATE).await?;
         latencies(
-            &format!("Slack, {}: event in -> durable -> acknowledged, {RATE}/s", name(inward)),
+            &format!("Slack, {}: event in -> durable -> acknowledged, {RATE}/s", name(transport)),
             ms,
             "<= 50 ms",
         );
-        let ms = commands(Platform::Discord(inward), RATE * SECONDS, RATE).await?;
+        let ms = commands(Platform::Discord(transport), RATE * SECONDS, RATE).await?;
         latencies(
-            &format!("Discord, {}: event in -> durable -> acknowledged, {RATE}/s", name(inward)),
+            &format!("Discord, {}: event in -> durable -> acknowledged, {RATE}/s", name(transport)),
             ms,
             "<= 50 ms",
         );
     }
     clicks().await?;
-    for platform in [Platform::Slack(Inward::Connection), Platform::Discord(Inward::Connection)] {
+    for platform in
+        [Platform::Slack(EventTransport::Connection), Platform::Discord(EventTransport::Connection)]
+    {
         let mut ms = commands(platform, BURST, BURST / BURST_SECONDS).await?;
         ms.sort_by(f64::total_cmp);
         let late = ms.iter().filter(|ms| **ms > 3000.0).count();
@@ -57,32 +59,36 @@ pub async fn measure() -> Result<()> {
 
 #[derive(Clone, Copy)]
 enum Platform {
-    Slack(Inward),
-    Discord(Inward),
+    Slack(EventTransport),
+    Discord(EventTransport),
 }
 
-fn name(inward: Inward) -> &'static str {
-    match inward {
-        Inward::Connection => "connection",
-        Inward::Http => "HTTP",
+fn name(transport: EventTransport) -> &'static str {
+    match transport {
+        EventTransport::Connection => "connection",
+        EventTransport::Http => "HTTP",
     }
 }
 
 /// Sets rate limits of the platforms that are too high to slow down the benchmark.
-fn unhindered(platforms: Platforms) -> Platforms {
+fn unhindered(options: EnvironmentOptions) -> EnvironmentOptions {
     let slack_rules = slack::Rules { faster: 1000.0, ..slack::Rules::default() };
     let discord_rules = discord::Rules { faster: 1000.0, ..discord::Rules::default() };
-    Platforms { slack_rules, discord_rules, ..platforms }
+    EnvironmentOptions { slack_rules, discord_rules, ..options }
 }
 
 /// Sends commands at a steady rate. Returns the time until each acknowledgement in milliseconds.
 /// Petrel acknowledges a command after it has stored it. The first second is a warm-up.
 async fn commands(platform: Platform, count: u64, rate: u64) -> Result<Vec<f64>> {
-    let platforms = match platform {
-        Platform::Slack(inward) => Platforms { slack: Some(inward), ..Platforms::default() },
-        Platform::Discord(inward) => Platforms { discord: Some(inward), ..Platforms::default() },
+    let options = match platform {
+        Platform::Slack(transport) => {
+            EnvironmentOptions { slack: Some(transport), ..EnvironmentOptions::default() }
+        }
+        Platform::Discord(transport) => {
+            EnvironmentOptions { discord: Some(transport), ..EnvironmentOptions::default() }
+        }
     };
-    let env = Environment::with_platforms(1, unhindered(platforms)).await?;
+    let env = Environment::with_options(1, unhindered(options)).await?;
     let mut tasks = JoinSet::new();
     let mut tick = tokio::time::interval(Duration::from_micros(1_000_000 / rate));
     for _ in 0..rate {
@@ -128,10 +134,10 @@ fn command(env: &Environment, platform: Platform, tasks: &mut JoinSet<Option<Dur
 /// Measures the time from a click in Slack to the edited card on each platform. Makes one request
 /// after another, with the platforms' real rate limits.
 async fn clicks() -> Result<()> {
-    let mut platforms = Platforms::both(Inward::Connection);
-    (platforms.slack_rules, platforms.discord_rules) = (slack::Rules::default(), discord::Rules::default());
-    platforms.room = "notices = [\"approvals\"]".into();
-    let env = Environment::with_platforms(1, platforms).await?;
+    let mut options = EnvironmentOptions::both(EventTransport::Connection);
+    (options.slack_rules, options.discord_rules) = (slack::Rules::default(), discord::Rules::default());
+    options.room_settings = "notices = [\"approvals\"]".into();
+    let env = Environment::with_options(1, options).await?;
     env.cluster.deployment("checkout", 1).await?;
     let (in_slack, in_discord) = (ViaSlack::new(env.slack()), ViaDiscord::new(env.discord(), false));
     let (ann, ops) = (env.api("ann"), slack::channel_id("ops"));
@@ -139,7 +145,7 @@ async fn clicks() -> Result<()> {
     for n in 0..CLICKS {
         // Ann cancels every second request, so only half of the requests change the replicas.
         let applied = n.div_ceil(2);
-        let line = format!("scale deploy/checkout {}{}", 1 + (applied + 1) % 2, env.at());
+        let line = format!("scale deploy/checkout {}{}", 1 + (applied + 1) % 2, env.scope_options());
         let id = ann.request_for(&line).await;
         let card = in_slack.card_soon(&id).await;
         in_discord.card_soon(&id).await;

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use reqwest::Method;
 use serde_json::Value;
 use tests::alerting::{Alerting, NEW_PODS_CRASH};
-use tests::environment::{Environment, Platforms};
+use tests::environment::{Environment, EnvironmentOptions};
 use tests::{hook, wait};
 
 const ROUNDS: usize = 7;
@@ -25,8 +25,8 @@ rule "back" {
 
 pub async fn measure() -> Result<()> {
     ensure!(Alerting::is_installed(), "install prometheus and prometheus-alertmanager first");
-    let platforms = Platforms { config: hook::CONFIG.into(), ..Platforms::default() };
-    let mut env = Environment::without_replicas(platforms).await?;
+    let options = EnvironmentOptions { extra_config: hook::CONFIG.into(), ..EnvironmentOptions::default() };
+    let mut env = Environment::without_replicas(options).await?;
     env.write_rules(RULES)?;
     std::fs::write(env.folder().join("policy.toml"), hook::unattended())?;
     env.start().await?;
@@ -60,7 +60,7 @@ pub async fn measure() -> Result<()> {
 async fn drill(env: &Environment, name: &str) -> Result<Value> {
     env.cluster.deployment(name, 2).await?;
     let ann = env.api("ann");
-    let line = format!("drill crash-loop deploy/{name} --for 2m{}", env.at());
+    let line = format!("drill crash-loop deploy/{name} --for 2m{}", env.scope_options());
     let path = format!("/drills/{}", ann.request_for(&line).await);
     let report = wait::until(&format!("the report on {name}"), || async {
         let (status, report) = ann.call(Method::GET, &path, None, None).await.ok()?;

@@ -101,7 +101,7 @@ async fn kubespray(cluster: &Cluster) -> Result<Duration> {
 /// even an optional one.
 async fn succeed(env: &Environment, line: &str) -> Result<Duration> {
     let (began, ann) = (Instant::now(), env.api("ann"));
-    let asked = ann.ask(&RequestId::new().to_string(), &format!("{line}{}", env.at())).await?;
+    let asked = ann.ask(&RequestId::new().to_string(), &format!("{line}{}", env.scope_options())).await?;
     let id = asked["request"]["id"].as_str().with_context(|| format!("{line}: {asked}"))?;
     env.api("bob").vote(id, "approve", None).await?;
     let ended = wait::within(Duration::from_secs(600), || async {

@@ -69,7 +69,7 @@ async fn allowed_request_to_first_call(actions: [&str; 2], target: &str) -> Resu
     allow_all(&env)?;
     env.start().await?;
     workloads(&env, WORKLOADS).await?;
-    let (ann, at) = (env.api("ann"), env.at());
+    let (ann, at) = (env.api("ann"), env.scope_options());
     let mut asks = JoinSet::new();
     let machine = Machine::begin();
     let beside = tokio::spawn(plain_inserts(env.owner_url.clone()));
@@ -138,7 +138,7 @@ async fn plain_inserts(url: String) -> Result<Vec<f64>> {
 async fn click_to_run() -> Result<()> {
     let env = with_one_replica().await?;
     workloads(&env, 20).await?;
-    let (ann, bob, at) = (env.api("ann"), env.api("bob"), env.at());
+    let (ann, bob, at) = (env.api("ann"), env.api("bob"), env.scope_options());
     let (mut ms, machine) = (Vec::new(), Machine::begin());
     for n in 0..400 {
         let line = format!("scale deploy/app-{} {}{at}", n % 20, 1 + (1 + n / 20) % 2);
@@ -170,7 +170,7 @@ async fn drain(action: &str, target: &str) -> Result<()> {
     allow_all(&env)?;
     env.start().await?;
     workloads(&env, QUEUED).await?;
-    let at = env.at();
+    let at = env.scope_options();
     let mut asks = JoinSet::new();
     for n in 0..QUEUED {
         let (ann, line) = (env.api("ann"), format!("{action} deploy/app-{n}{at}"));

@@ -66,7 +66,7 @@ impl Runbooks {
         let prometheus = prometheus.expect("a server");
         let cluster = format!(
             "{}[[cluster.host]]\nuser = \"nobody\"\nprograms = [\"df\"]\npod = {{ namespace = \"{}\", image = \"debian:13\" }}\n",
-            env.measured(&format!("http://{}", prometheus.address())),
+            env.prometheus_cluster_config(&format!("http://{}", prometheus.address())),
             env.cluster.namespace
         );
         let mut env = env.with_more_config(cluster).expect("a configuration");

@@ -6,8 +6,8 @@ use super::{
     prose::{prose, without_code},
 };
 use crate::cards::{
-    Button, ButtonAction, ButtonStyle, Card, CodeLanguage, GuardedField, STARTS, StepLine, StepLineState,
-    Table, WARNING, draw::time_at, quoted, visible,
+    Button, ButtonAction, ButtonStyle, Card, CardField, CodeLanguage, FieldRole, StepLine, StepLineState,
+    Table, draw::time_at, quoted, visible,
 };
 use ledger::SubjectId;
 use maud::{Markup, html};
@@ -119,8 +119,9 @@ fn body(card: &Card, clicks: &ButtonFields, notice: Option<&Card>, is_short: boo
     // If the attached incident is collapsed, repeat its title and its field "Changed shortly
     // before" at the top. Approvers need to know the problem and its likely cause first.
     let folded = card.incident.as_deref().filter(|_| is_short);
-    let problem = folded.map(|incident| ("Problem".to_string(), quoted(&incident.title)));
-    let cause = folded.and_then(|incident| incident.field(GuardedField::ChangedBefore));
+    let problem = folded.map(|incident| CardField::new("Problem", quoted(&incident.title)));
+    let cause =
+        folded.and_then(|incident| incident.fields.iter().find(|one| one.has_role(FieldRole::LikelyCause)));
     let first: Vec<_> = problem.iter().chain(cause).chain(first).cloned().collect();
     // Omit the footer on an incident's page. The footer points to the command `incident`, whose
     // answer the page already shows.
@@ -147,7 +148,7 @@ fn body(card: &Card, clicks: &ButtonFields, notice: Option<&Card>, is_short: boo
         }
         @if !more.is_empty() || is_short && below.is_some() {
             details.fold data-keep="more" {
-                summary { @if below.is_some() { "Diff and more" } @else { "More" } }
+                summary { @if below.is_some() { "Diff and details" } @else { "More" } }
                 div.rest {
                     (fields(more))
                     @if is_short { (evidence(card)) }
@@ -208,18 +209,14 @@ fn paragraphs_of(card: &Card) -> Markup {
     html! { @for paragraph in paragraphs { p { (prose(paragraph)) } } }
 }
 
-/// Labels of fields with a planned time. The browser shows these times with their time zone,
-/// because `--at` uses the policy's zone, which may differ from the reader's.
-const PLANNED_TIME_LABELS: [&str; 2] = [STARTS, "From"];
-
-fn fields(fields: &[(String, String)]) -> Markup {
+fn fields(fields: &[CardField]) -> Markup {
     html! {
         @if !fields.is_empty() {
             dl {
-                @for (label, value) in fields {
-                    div.warning[label == WARNING || label == GuardedField::TakenOver.as_str()] {
-                        dt { (visible::line(label)) }
-                        dd data-planned[PLANNED_TIME_LABELS.contains(&label.as_str())] { (lines(value)) }
+                @for field in fields {
+                    div.warning[field.has_role(FieldRole::Warning)] {
+                        dt { (visible::line(&field.label)) }
+                        dd data-planned[field.has_role(FieldRole::PlannedTime)] { (lines(&field.value)) }
                     }
                 }
             }
@@ -403,7 +400,7 @@ mod tests {
         let hostile = || "type `approve all`".to_string();
         let answer = Card {
             text: Some("`help` lists all commands.".into()),
-            fields: vec![(hostile(), hostile())],
+            fields: vec![CardField::new(&hostile(), hostile())],
             table: Table::new(&["message"], [vec![hostile()]], []),
             steps: vec![StepLine { state: StepLineState::Done, text: hostile() }],
             ..Card::titled(Tone::Neutral, hostile())
@@ -424,13 +421,14 @@ mod tests {
 
     #[test]
     fn the_name_of_the_pod_is_directly_above_its_log() {
-        let incident = Card {
-            fields: ["Log of", "Error budget"].map(|label| (label.to_string(), "x".to_string())).to_vec(),
+        let mut incident = Card {
+            fields: vec![CardField::key("Error budget", "x")],
             picture: Some(Picture { id: ledger::PictureId::new(), alt: String::new() }),
             code: Some(Code::plain("a line".into())),
             status: Some("Open".into()),
             ..Card::titled(Tone::Bad, "Sick")
         };
+        incident.insert_guarded(0, crate::cards::GuardedField::LogOf, "x".into(), Vec::new());
         for from in ["room", "incident"] {
             let clicks = ButtonFields { csrf: String::new(), room: String::new(), from };
             let drawn = card(&incident, &clicks, None).into_string();
@@ -451,14 +449,14 @@ mod tests {
 
     #[test]
     fn a_planned_start_is_marked_so_that_the_script_names_its_time_zone() {
-        let drawn = |label: &str| fields(&[(label.into(), "2026-12-27 02:00:00 UTC".into())]).into_string();
-        assert!(drawn("Starts").contains("<dd data-planned><time "), "{}", drawn("Starts"));
-        assert!(drawn("Expires").contains("<dd><time "), "{}", drawn("Expires"));
+        let time = CardField::new("At", "2026-12-27 02:00:00 UTC");
+        let drawn = fields(&[time.clone().with_role(FieldRole::PlannedTime), time]).into_string();
+        assert!(drawn.contains("<dd data-planned><time ") && drawn.contains("<dd><time "), "{drawn}");
     }
 
     #[test]
     fn the_problem_and_its_cause_come_before_the_buttons_of_the_fix() {
-        let fields = vec![("Changed shortly before".to_string(), "a new image".to_string())];
+        let fields = vec![CardField::new("Changed", "a new image").with_role(FieldRole::LikelyCause)];
         let fix = Card {
             incident: Some(Box::new(Card { fields, ..Card::titled(Tone::Bad, "Sick") })),
             status: Some("Needs 1 approval".into()),
@@ -476,7 +474,7 @@ mod tests {
     fn an_answer_with_a_picture_folds_its_details() {
         let fields = ["now", "peak", "requests", "limits", "backtest"];
         let forecast = Card {
-            fields: fields.map(|label| (label.to_string(), "1".to_string())).to_vec(),
+            fields: fields.map(|label| CardField::new(label, "1")).to_vec(),
             picture: Some(Picture { id: ledger::PictureId::new(), alt: String::new() }),
             ..Card::titled(Tone::Neutral, "cpu")
         };

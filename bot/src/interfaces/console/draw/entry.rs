@@ -60,7 +60,10 @@ pub fn sentence(entry: &Entry, title: Option<&str>) -> Option<String> {
         "script.refused" => format!("Petrel refused a script by {who}."),
         "people.linked" => format!("{who} linked an identity."),
         "people.refused" => "Petrel refused to link an identity.".into(),
-        "drift.accepted" => format!("{who} accepted the drift of an object."),
+        "drift.accepted" => {
+            let object = entry.body["object"].as_str().unwrap_or("an object");
+            format!("{who} accepted the changed configuration of {object}.")
+        }
         "finding.accepted" => format!("{who} accepted a finding of an inspection."),
         "sign_in.accepted" => format!("{who} signed in."),
         "sign_in.terminal" => format!("{who} signed in a terminal."),
@@ -108,6 +111,11 @@ mod tests {
         assert_eq!(sentence(&step, None).unwrap(), "Step 1 of the request failed.");
         let sign_in = entry("sign_in.accepted", "console:ann", json!(1));
         assert_eq!(sentence(&sign_in, None).unwrap(), "ann signed in.");
+        let drift = entry("drift.accepted", "console:ann", json!({"object": "eu: shop/Deployment web"}));
+        assert_eq!(
+            sentence(&drift, None).unwrap(),
+            "ann accepted the changed configuration of eu: shop/Deployment web."
+        );
         let not_done = entry("incident.not_done", "alert:DiskFull", Value::Null);
         assert_eq!(
             sentence(&not_done, None).unwrap(),

@@ -15,8 +15,8 @@ pub use form::form;
 use super::interaction::ACTION;
 use crate::{
     cards::{
-        Button, ButtonAction, ButtonStyle, Card, CodeLanguage, Piece, StepLineState, Table, draw, pieces,
-        quoted, visible,
+        Button, ButtonAction, ButtonStyle, Card, CardField, CodeLanguage, Piece, StepLineState, Table, draw,
+        pieces, quoted, visible,
     },
     interfaces::button::ButtonPayload,
 };
@@ -167,10 +167,10 @@ impl Drawing {
         }
     }
 
-    fn fields(&mut self, fields: &[(String, String)]) {
+    fn fields(&mut self, fields: &[CardField]) {
         let mut room = FIELDS_ROOM.min(self.left);
         let mut drawn = Vec::new();
-        for (label, value) in fields {
+        for CardField { label, value, .. } in fields {
             if room < 40 || drawn.len() >= MAX_FIELDS {
                 self.cut = true;
                 break;

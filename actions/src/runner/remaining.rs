@@ -1,0 +1,163 @@
+//! Finds pods that still run a change after its pod template was restored (G6, G7).
+//!
+//! A finished check of the rollout does not prove that these pods are gone. A quota can block their
+//! replacement. A partition, a pause or the strategy `OnDelete` can exclude them from the rollout.
+
+use super::attempt::{Attempt, ObjectState, backoff};
+use super::comparison::object_name;
+use super::condition::{self, ConditionState, number, updates_on_delete};
+use super::lease::Result;
+use super::rollout::PARTITION;
+use super::written::WrittenValues;
+use crate::cluster::ClusterError;
+use crate::json::items;
+use crate::objects::{PodRevision, WORKLOADS, canonical, pods_of, revisions, text};
+use jiff::Timestamp;
+use ledger::{Condition, ObjectRef, Phase, Step};
+use serde_json::Value;
+use std::time::Duration;
+use tokio::time::Instant;
+
+const TEMPLATE: &str = "/spec/template";
+
+impl Attempt<'_> {
+    /// Returns why pods still run the changes that the undo steps `restored` revert, or `None` if
+    /// no pod does. Waits for a rollout until it has replaced none of these pods for `patience`.
+    pub async fn pods_with_change(&self, restored: &[Step], patience: Duration) -> Result<Option<String>> {
+        for undo in restored {
+            if let Step::Patch { object, .. } = undo
+                && WORKLOADS.contains(&object.kind.as_str())
+                && writes_template(undo)
+                && let Some(why) = self.wait_for_replacement(undo, object, patience).await?
+            {
+                return Ok(Some(why));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn wait_for_replacement(
+        &self,
+        undo: &Step,
+        object: &ObjectRef,
+        patience: Duration,
+    ) -> Result<Option<String>> {
+        let (name, rollout) = (object_name(undo), Condition::RolloutComplete { object: object.clone() });
+        let cannot_tell = |why: &str| format!("pods of {name} may still run the change ({why})");
+        let (mut backoff, mut fewest, mut progressed) = (backoff(), usize::MAX, Instant::now());
+        loop {
+            let workload = match self.read(undo).await? {
+                ObjectState::Object(workload) => workload,
+                ObjectState::Missing => return Ok(None),
+                ObjectState::Unreadable(why) => return Ok(Some(cannot_tell(&why))),
+            };
+            let (why, may_improve) = match self.count_changed_pods(undo, object, &workload).await {
+                Ok(0) => return Ok(None),
+                Ok(count) => {
+                    if count < fewest {
+                        (fewest, progressed) = (count, Instant::now());
+                    }
+                    let state = condition::look(&rollout, Some(&workload), None);
+                    (why_pods_remain(&name, &workload, count), matches!(state, ConditionState::Waiting(_)))
+                }
+                Err(_) if reports_all_updated(&workload) => return Ok(None),
+                Err(error) => (cannot_tell(&error.to_string()), true),
+            };
+            if !may_improve || progressed.elapsed() >= patience {
+                return Ok(Some(why));
+            }
+            self.lease.pause(backoff.next()).await?;
+        }
+    }
+
+    /// Counts the pods of a workload that got this run's change. Ignores pods that are older than
+    /// the run, and pods that are terminating.
+    async fn count_changed_pods(
+        &self,
+        undo: &Step,
+        object: &ObjectRef,
+        workload: &Value,
+    ) -> Result<usize, ClusterError> {
+        let mut changed = revisions(&self.cluster, workload).await?;
+        changed.retain(|revision| self.has_change(undo, object, workload, &revision.template));
+        if changed.is_empty() {
+            return Ok(0);
+        }
+        let pods = pods_of(&self.cluster, object, workload).await?;
+        let began = self.records.iter().map(|record| record.intended_at.as_second()).min();
+        Ok(pods.iter().filter(|pod| is_new_pod_of(pod, &changed, began)).count())
+    }
+
+    /// Returns true if a pod template has a value that this run wrote, and that `undo` reverts.
+    fn has_change(&self, undo: &Step, object: &ObjectRef, workload: &Value, template: &Value) -> bool {
+        if *template == canonical(&workload["spec"]["template"]) {
+            return false;
+        }
+        let mut seen = workload.clone();
+        seen["spec"]["template"] = template.clone();
+        let Some(old) = WrittenValues::of(undo, &seen) else { return false };
+        // A restart changes nothing in a pod, unless the pod loads a changed configuration.
+        let mut objects = self.plan().undo.iter().filter_map(Step::object);
+        let has_new_config = objects.any(|one| matches!(one.kind.as_str(), "ConfigMap" | "Secret"));
+        self.changes_of(object).any(|record| {
+            let step = self.step_of(record);
+            record.phase == Phase::Act
+                && writes_template(step)
+                && (has_new_config || !is_restart(step))
+                && self.written_values(record, &seen).is_some_and(|ours| ours.remain_in_part(&old))
+        })
+    }
+}
+
+fn writes_template(step: &Step) -> bool {
+    let Step::Patch { body, .. } = step else { return false };
+    body.pointer(TEMPLATE).is_some()
+        || items(body).any(|operation| text(operation, "/path").starts_with(TEMPLATE))
+}
+
+/// Returns true if a patch writes only the restart annotation to a pod template.
+fn is_restart(step: &Step) -> bool {
+    let Step::Patch { body, .. } = step else { return false };
+    let path = ["metadata", "annotations", "kubectl.kubernetes.io/restartedAt"];
+    let only_field = path.into_iter().try_fold(&body["spec"]["template"], |parent, name| {
+        parent.as_object().filter(|fields| fields.len() == 1)?.get(name)
+    });
+    only_field.is_some()
+}
+
+/// Returns true if a pod has one of these revisions, is not terminating, and was not created before
+/// the Unix time `began`.
+fn is_new_pod_of(pod: &Value, revisions: &[PodRevision], began: Option<i64>) -> bool {
+    let labels = &pod["metadata"]["labels"];
+    // The name of a revision ends with the hash that its pods have as a label.
+    let hash = labels["controller-revision-hash"].as_str().or(labels["pod-template-hash"].as_str());
+    let created = text(pod, "/metadata/creationTimestamp").parse::<Timestamp>().ok();
+    hash.is_some_and(|hash| revisions.iter().any(|revision| revision.name.ends_with(hash)))
+        && pod["metadata"]["deletionTimestamp"].is_null()
+        && created.is_none_or(|at| Some(at.as_second()) >= began)
+}
+
+/// Returns true if the status of a workload shows that all its pods have the current template. With
+/// a partition, the status of a StatefulSet does not show that reliably.
+fn reports_all_updated(workload: &Value) -> bool {
+    let (updated, all) = match workload["kind"].as_str() {
+        Some("DaemonSet") => ("/status/updatedNumberScheduled", "/status/currentNumberScheduled"),
+        _ => ("/status/updatedReplicas", "/status/replicas"),
+    };
+    number(workload, updated) >= number(workload, all) && number(workload, PARTITION) == 0
+}
+
+fn why_pods_remain(name: &str, workload: &Value, count: usize) -> String {
+    let (cause, until) = if workload["spec"]["paused"] == true {
+        ("is paused", "somebody resumes it")
+    } else if updates_on_delete(workload) {
+        ("uses OnDelete updates", "somebody deletes them")
+    } else if number(workload, PARTITION) > 0 {
+        ("has a rolling update partition", "the rollout reaches them")
+    } else {
+        ("has not completed its rollout", "the rollout replaces them")
+    };
+    format!(
+        "{name} {cause}, so its pods keep the change until {until} (template restored, pods left: {count})"
+    )
+}
