@@ -120,7 +120,9 @@ pub async fn serve(config: Config) -> Result<()> {
         );
     }
     seal_until.cancel();
-    let _ = sealer.await;
+    if let Err(error) = sealer.await {
+        tracing::warn!(%error, "the worker that seals the audit log did not stop cleanly");
+    }
     drop(app);
     database.close().await?;
     tracing::info!("stopped");

@@ -69,8 +69,8 @@ impl App {
         Ok(shown)
     }
 
-    /// Returns the changes shortly before an incident, newest first. The list is empty unless `who`
-    /// may read all changes before and since the incident's start, as for [`Guard::past`].
+    /// Returns the changes shortly before an incident, newest first. Returns an empty list if any
+    /// change around the incident is hidden from `who`. Cards do the same with [`Guard::past`].
     pub async fn changes_before_for(
         &self,
         who: &Principal,

@@ -25,7 +25,7 @@ fn plan() -> Plan {
         diff: "--- now\n+++ planned\n@@\n spec:\n-  replicas: 3\n+  replicas: 6\n".into(),
         blast: BlastRadius {
             pods: 3,
-            of: 6,
+            total_pods: 6,
             budgets: vec!["checkout-pdb (1 more)".into()],
             notes: vec!["an HPA (checkout, 2-10) will overrule this".into()],
             ..BlastRadius::default()

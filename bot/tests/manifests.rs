@@ -53,9 +53,10 @@ async fn the_editor_knows_the_fields_of_the_cluster() {
 async fn known(env: &Environment, image: &str) {
     let checkout = Target { uid: None, ..testing::target("checkout") };
     let newest = VersionFilter::of(&checkout, 1);
+    let tag = ledger::ImageRef::parse(image).tag.unwrap();
     testing::eventually(image, async || {
         let versions = env.app.ledger.versions(&newest).await.unwrap();
-        versions.iter().any(|version| version.changes.iter().any(|change| change.text.ends_with(image)))
+        versions.iter().any(|version| version.changes.iter().any(|change| change.text.ends_with(tag)))
     })
     .await;
 }
@@ -89,7 +90,7 @@ async fn people_restore_or_accept_a_change_that_nobody_approved() {
     known(&env, "shop/checkout:approved").await;
 
     change_by_hand(&env, "shop/checkout:wanted").await;
-    let found = env.answer("ann", "inspect --only drift", &["1 finding", "→ shop/checkout:wanted"]).await;
+    let found = env.answer("ann", "inspect --only drift", &["1 finding", "approved → wanted"]).await;
     let line = "drift deployment/checkout -n shop -c prod-eu";
     assert_eq!(found.buttons[0].line.as_deref(), Some(line), "it shows the buttons to accept and restore");
     assert_eq!(env.post("ann", "restore deploy/checkout --dry-run").await, None);

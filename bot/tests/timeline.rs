@@ -24,7 +24,7 @@ async fn an_incident_shows_what_changed_before_it_and_the_timeline_everything() 
     let mut checkout = env.object("apps/v1", "Deployment", "checkout");
     checkout["spec"]["template"]["spec"]["containers"][0]["image"] = "shop/checkout:broken".into();
     env.apply(checkout);
-    env.answer("ann", "versions deploy/checkout", &["shop/checkout:broken"]).await;
+    env.answer("ann", "versions deploy/checkout", &["broken"]).await;
 
     env.answer("ann", "describe deploy/checkout", &["Revisions", "2 (current): shop/checkout:broken", "1: "])
         .await;
@@ -55,7 +55,7 @@ async fn an_incident_shows_what_changed_before_it_and_the_timeline_everything() 
     assert!(home.contains("Petrel has changed nothing yet."), "only the pipeline has: {home}");
 
     env.post("ann", card.buttons[1].line.as_deref().unwrap()).await;
-    let wanted = ["shop/checkout:broken", "Restart Deployment checkout", "Incident Sick"];
+    let wanted = ["broken", "Restart Deployment checkout", "Incident Sick"];
     let timeline = env.answer("ann", "timeline deploy/checkout", &wanted).await;
     let times: Vec<String> = timeline.table.unwrap().rows.into_iter().map(|mut row| row.remove(0)).collect();
     assert!(times.is_sorted_by(|newer, older| newer >= older), "newest first: {times:?}");

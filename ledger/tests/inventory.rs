@@ -77,7 +77,7 @@ async fn a_version_is_stored_only_if_the_configuration_has_changed() {
     change(2, "cart:2", 3, false, 4).await;
     let versions = ledger.versions(&VersionFilter::of(&cart(), 9)).await.unwrap();
     let shown: Vec<(u32, String)> = versions.iter().map(|one| (one.number, one.summary())).collect();
-    let expected = [(3, "replicas: 2 → 3"), (2, "image of app: cart:1 → cart:2"), (1, "")];
+    let expected = [(3, "replicas: 2 → 3"), (2, "image of app: cart:1 → 2"), (1, "")];
     assert_eq!(shown, expected.map(|(number, changes)| (number, changes.to_string())));
     assert_eq!((versions[0].manager.as_str(), versions[0].at), ("kubectl-edit", at(4)));
     assert_eq!(versions[0].changes[0].field, ledger::ChangedField::Replicas);
@@ -220,9 +220,9 @@ async fn objects_are_found_by_name_image_and_label() {
     );
     let image = Some("checkout-api:1".to_string());
     assert_eq!(find(InventoryFilter { image, ..Default::default() }).await, ["Deployment/checkout-api"]);
-    let label = Some(("app".to_string(), Some("pre-checkout".to_string())));
+    let label = Some(LabelFilter { name: "app".into(), value: Some("pre-checkout".into()) });
     assert_eq!(find(InventoryFilter { label, ..Default::default() }).await, ["Deployment/pre-checkout"]);
-    let label = Some(("team".to_string(), None));
+    let label = Some(LabelFilter { name: "team".into(), value: None });
     assert_eq!(find(InventoryFilter { label, ..Default::default() }).await, [""; 0]);
 }
 

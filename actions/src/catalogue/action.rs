@@ -100,6 +100,8 @@ impl dyn Action {
 #[derive(Clone, Copy)]
 pub struct PlanContext<'a> {
     pub action: &'static str,
+    /// The risk in the action's definition. A plan has this risk unless the action sets another.
+    pub risk: Risk,
     pub cluster: &'a Cluster,
     /// The target without its `uid`, which planning finds.
     pub target: &'a Target,
@@ -133,8 +135,9 @@ impl PlanContext<'_> {
             summary,
             steps: Vec::new(),
             diff: String::new(),
+            image_change: None,
             blast: BlastRadius::default(),
-            risk: Risk::High,
+            risk: self.risk,
             prior: Value::Null,
             undo: Vec::new(),
             flow: Flow::default(),

@@ -356,9 +356,9 @@ pub(super) async fn rollout(
         let mut own = subject.blast().await?;
         subject.rollout_notes(&mut own);
         super::quota::warn_of_surge(context.cluster, after, &mut own).await;
-        pods = own.of;
+        pods = own.total_pods;
         blast.pods += own.pods;
-        blast.of += own.of;
+        blast.total_pods += own.total_pods;
         for (all, more) in [(&mut blast.budgets, own.budgets), (&mut blast.notes, own.notes)] {
             let new: Vec<String> = more.into_iter().filter(|one| !all.contains(one)).collect();
             all.extend(new);

@@ -120,6 +120,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     draft.summary = format!("set {} of {}", listed(&keys, " and "), subject.words());
     draft.conditions = keys.iter().map(field).collect();
     draft.within_s = 300;
+    // Use medium risk for the change of the ConfigMap. Restarting a workload raises the risk.
+    draft.risk = Some(Risk::Medium);
     let mut plan = draft.plan(context, &subject)?;
     // The plan also depends on workloads, so the runner must always plan again (G3).
     plan.resource_version.clear();
@@ -180,13 +182,13 @@ async fn restart(workload: &LiveTarget, at: &str, plan: &mut Plan) -> Result<()>
     plan.steps.push(patch(at.into()));
     plan.undo.push(patch(workload.template()["metadata"]["annotations"][RESTARTED_AT].clone()));
     let (conditions, within_s) =
-        (workload.rollout_conditions(Vec::new()), workload.rollout_within_s(blast.of));
+        (workload.rollout_conditions(Vec::new()), workload.rollout_within_s(blast.total_pods));
     plan.steps.extend(unblock(&conditions));
     plan.steps.push(Step::Wait { conditions, within_s });
     plan.diff.push_str(&format!("@@ then restart {} ({}) @@\n", workload.words(), pods(blast.pods)));
     plan.verify.within_s = plan.verify.within_s.max(within_s);
     plan.blast.pods += blast.pods;
-    plan.blast.of += blast.of;
+    plan.blast.total_pods += blast.total_pods;
     plan.blast.budgets.extend(blast.budgets);
     plan.blast.notes.extend(blast.notes);
     plan.risk = Risk::High;

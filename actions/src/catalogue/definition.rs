@@ -25,8 +25,8 @@ pub struct Definition {
     pub parameters: &'static [Parameter],
     /// An example of a complete command.
     pub example: &'static str,
-    /// The usual risk of the action; a single plan can have a different risk. A healing rule must
-    /// verify each step whose usual risk is above low.
+    /// The usual risk of the action. Each plan starts with this risk, and planning can change it.
+    /// A healing rule must verify each step whose usual risk is above low.
     pub risk: Risk,
     /// Kubernetes permissions to plan, run, verify and undo the action.
     pub rights: &'static [(&'static [Verb], &'static [RbacResource])],

@@ -48,7 +48,7 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             text(pod, "/spec/nodeName")
         )));
     }
-    let mut blast = BlastRadius { pods: 1, of: 1, ..BlastRadius::default() };
+    let mut blast = BlastRadius { pods: 1, total_pods: 1, ..BlastRadius::default() };
     budgets(&subject.cluster, subject.reference.namespace.as_deref())
         .await?
         .on(std::slice::from_ref(pod), &mut blast);
@@ -140,7 +140,7 @@ async fn count_pods(
         }
         Err(error) => return Err(error),
     };
-    blast.of = count.max(1);
+    blast.total_pods = count.max(1);
     if count == 1 {
         let ObjectRef { kind, name, .. } = workload;
         blast.notes.push(format!("{} is the only pod of {kind} {name}", subject.words()));

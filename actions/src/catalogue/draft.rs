@@ -5,7 +5,7 @@ use super::action::{PlanContext, PlanError, Result};
 use super::workload::LiveTarget;
 use super::{change, loss, quota};
 use crate::cluster::ClusterError;
-use crate::objects::{configured, diff};
+use crate::objects::{configured, diff, image_change};
 use futures::TryFutureExt;
 use futures::future::try_join;
 use ledger::{BlastRadius, Condition, PatchKind, Plan, Risk, Step, Verify};
@@ -24,7 +24,8 @@ pub struct Draft {
     /// True if the change sets `spec.replicas`. If false, the diff leaves this field out.
     pub about_replicas: bool,
     pub blast: BlastRadius,
-    pub risk: Risk,
+    /// Overrides the risk in the action's definition.
+    pub risk: Option<Risk>,
     /// Conditions that must be true after the change.
     pub conditions: Vec<Condition>,
     /// Seconds until the conditions must be true.
@@ -32,13 +33,20 @@ pub struct Draft {
 }
 
 impl Draft {
-    /// Creates a draft from a dry run of a change. The draft has medium risk, no impact and no
-    /// conditions.
+    /// Creates a draft from a dry run of a change. The draft has no impact and no conditions.
     pub async fn new(subject: &LiveTarget, kind: PatchKind, change: Value) -> Result<Draft> {
         let after = subject.dry_run(kind, &change).await?;
-        let (summary, blast, conditions) = (String::new(), BlastRadius::default(), Vec::new());
-        let (about_replicas, risk, within_s) = (false, Risk::Medium, 60);
-        Ok(Draft { summary, kind, change, after, about_replicas, blast, risk, conditions, within_s })
+        Ok(Draft {
+            summary: String::new(),
+            kind,
+            change,
+            after,
+            about_replicas: false,
+            blast: BlastRadius::default(),
+            risk: None,
+            conditions: Vec::new(),
+            within_s: 60,
+        })
     }
 
     /// Creates a draft from a dry run of a change to the pod template. Adds the impact and the
@@ -51,7 +59,7 @@ impl Draft {
             quota::warn_of_surge(&subject.cluster, &draft.after, &mut blast).await;
         }
         let (conditions, within_s) =
-            (subject.rollout_conditions(Vec::new()), subject.rollout_within_s(blast.of));
+            (subject.rollout_conditions(Vec::new()), subject.rollout_within_s(blast.total_pods));
         Ok(Draft { blast, conditions, within_s, ..draft })
     }
 
@@ -63,7 +71,7 @@ impl Draft {
             return Err(PlanError::Nothing(why));
         }
         if loss::warn(&subject.reference, &subject.object, &self.after, &mut self.blast) {
-            self.risk = Risk::High;
+            self.risk = Some(Risk::High);
         }
         if subject.updates_on_delete()
             && !context.parameters["for_s"].is_null()
@@ -84,8 +92,9 @@ impl Draft {
             prior: undo.clone(),
             undo: vec![patch(undo)],
             diff,
+            image_change: image_change(&subject.object, &self.after),
             blast: self.blast,
-            risk: self.risk,
+            risk: self.risk.unwrap_or(context.risk),
             verify: Verify { conditions: self.conditions, within_s: self.within_s },
             ..subject.blank_plan(&context, self.summary)
         })

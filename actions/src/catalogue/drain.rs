@@ -55,7 +55,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     if pods.is_empty() && !nodes.iter().any(|node| is_open(&node)) {
         return Err(PlanError::Nothing(format!("there are no pods to move on {}", nodes_in_words(&names))));
     }
-    let mut blast = BlastRadius { pods: pods.len() as u32, of: pods.len() as u32, ..BlastRadius::default() };
+    let mut blast =
+        BlastRadius { pods: pods.len() as u32, total_pods: pods.len() as u32, ..BlastRadius::default() };
     blast.facts.push(count_fact("Node", nodes.len()));
     budgets(cluster, None).await?.respected(&pods, &mut blast);
     blast.notes.extend(silent(&nodes, &pods));

@@ -170,7 +170,6 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         "drill {word}: container {name} of {} {what}, until it is healed or for at most {within_s} s",
         subject.words()
     );
-    draft.risk = DEFINITION.risk;
     draft.conditions = vec![
         Condition::Changed { object: object.clone(), pointer, from: value },
         Condition::RolloutComplete { object },

@@ -74,7 +74,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let end = if is_last { "; the schedule is over" } else { "" };
     let mut blast = BlastRadius {
         pods: due.saturating_sub(replicas),
-        of: replicas,
+        total_pods: replicas,
         change: PodChange::Added,
         ..BlastRadius::default()
     };

@@ -188,15 +188,15 @@ struct ReleaseChange {
     summary: String,
 }
 
-async fn plan(context: PlanContext<'_>, asked: HelmCommand) -> Result<Plan> {
+async fn plan(context: PlanContext<'_>, operation: HelmCommand) -> Result<Plan> {
     let PlanContext { cluster, target, .. } = context;
     let release = ObjectRef::new("helm.sh/v4", RELEASE, target.namespace.as_deref(), &target.name);
     let history = helm::history(cluster, &release).await?;
     let revision = history.first().map_or(0, |newest| newest.revision.number);
-    let installed = find_installed(&context, asked, &history).await?;
+    let installed = find_installed(&context, operation, &history).await?;
     let ReleaseChange { command, chart, after, api_reads, undo, summary } = match &installed {
-        Some(installed) => change_installed(&context, asked, &release, &history, installed).await?,
-        None if asked == HelmCommand::Install => install(&context, &release).await?,
+        Some(installed) => change_installed(&context, operation, &release, &history, installed).await?,
+        None if operation == HelmCommand::Install => install(&context, &release).await?,
         None => {
             return Err(PlanError::NotFound(format!(
                 "there is no release {}; `releases` lists them",
@@ -212,7 +212,7 @@ async fn plan(context: PlanContext<'_>, asked: HelmCommand) -> Result<Plan> {
     let forces_conflicts = command.iter().any(|word| word == FORCE_CONFLICTS);
     let is_server_side = installed.is_none() || (old.is_server_side() && forces_conflicts);
     let Comparison { diff, blast, verify, objects, deletes, undo_deletes } =
-        compare(&context, &release, Transition { asked, old, new, api_reads, is_server_side }).await?;
+        compare(&context, &release, Transition { operation, old, new, api_reads, is_server_side }).await?;
     let step = |revision, command, chart, deletes| Step::Helm {
         release: release.clone(),
         revision,
@@ -267,12 +267,12 @@ struct Installed {
 /// Returns `None` if the release does not exist. `history` begins with the newest revision.
 async fn find_installed(
     context: &PlanContext<'_>,
-    asked: HelmCommand,
+    operation: HelmCommand,
     history: &[HistoryEntry],
 ) -> Result<Option<Installed>> {
     // After a failed upgrade, the next upgrade replaces the last deployed revision.
     let is_replaced =
-        |entry: &&HistoryEntry| asked != HelmCommand::Upgrade || entry.revision.status == "deployed";
+        |entry: &&HistoryEntry| operation != HelmCommand::Upgrade || entry.revision.status == "deployed";
     let Some(entry) = history.iter().find(is_replaced).or(history.first()) else { return Ok(None) };
     Ok(Some(Installed { number: entry.revision.number, content: read_revision(context, entry).await? }))
 }
@@ -280,19 +280,19 @@ async fn find_installed(
 /// Returns what a command does to a release that exists.
 async fn change_installed(
     context: &PlanContext<'_>,
-    asked: HelmCommand,
+    operation: HelmCommand,
     release: &ObjectRef,
     history: &[HistoryEntry],
     Installed { number, content: before }: &Installed,
 ) -> Result<ReleaseChange> {
     let invalid = |why: String| Err(PlanError::Invalid(why));
     let (name, newest) = (&release.name, &history[0].revision);
-    if matches!(asked, HelmCommand::Install | HelmCommand::Upgrade)
+    if matches!(operation, HelmCommand::Install | HelmCommand::Upgrade)
         && let Some(why) = why_not_upgradable(name, &newest.status)
     {
         return invalid(why);
     }
-    match asked {
+    match operation {
         HelmCommand::Install => invalid(format!("there is a release {name} already; use helm-upgrade")),
         HelmCommand::Upgrade => upgrade(context, release, *number, before).await,
         HelmCommand::Rollback => {

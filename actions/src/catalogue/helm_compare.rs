@@ -18,7 +18,7 @@ const PATIENCE_S: u32 = 300;
 /// The revisions of a Helm release before and after a command. If the release does not exist at one
 /// of these times, that revision is empty.
 pub struct Transition<'a> {
-    pub asked: HelmCommand,
+    pub operation: HelmCommand,
     pub old: &'a Release,
     pub new: &'a Release,
     /// How many objects `helm` tried to read from the cluster while it rendered the chart. `helm`
@@ -44,7 +44,7 @@ pub async fn compare(
     release: &ObjectRef,
     transition: Transition<'_>,
 ) -> Result<Comparison> {
-    let Transition { asked, old, new, is_server_side, .. } = transition;
+    let Transition { operation, old, new, is_server_side, .. } = transition;
     let namespace = release.namespace.as_deref().unwrap_or_default();
     let (old_objects, new_objects, new_in_templates) = manifests(context, namespace, &transition).await?;
     let mut hooks = hook_objects(context, namespace, old, new).await?;
@@ -59,21 +59,21 @@ pub async fn compare(
         (context.may_read)(&Access { scope, ..Access::describe(context.target) })
             .map_err(PlanError::Invalid)?;
     }
-    if matches!(asked, HelmCommand::Install | HelmCommand::Upgrade) {
+    if matches!(operation, HelmCommand::Install | HelmCommand::Upgrade) {
         check_owners(context, &new_in_templates).await?;
     }
 
     let copies = Secrets::of([&old.config, &new.config]);
-    let changes = predict_changes(context, asked, &old_objects, &new_objects, is_server_side).await;
+    let changes = predict_changes(context, operation, &old_objects, &new_objects, is_server_side).await;
     let changes = changes.map_err(|error| without_copies(error, &copies))?;
     let mut diff = diff_of_changes(namespace, &changes, &old.config, &new.config, &copies);
-    if diff.is_empty() && old.hooks == new.hooks && asked == HelmCommand::Upgrade {
+    if diff.is_empty() && old.hooks == new.hooks && operation == HelmCommand::Upgrade {
         return Err(PlanError::Nothing(format!(
             "release {} already has this chart and these values",
             release.name
         )));
     }
-    hooks.retain(|one| is_shown(asked, one.hook, old, new));
+    hooks.retain(|one| is_shown(operation, one.hook, old, new));
     check_kinds(context, &old_objects, &new_objects, &hooks).await?;
     check_hooks(context, &changes, &old_hook_objects, &mut hooks).await?;
     diff.push_str(&diff_of_hooks(namespace, &hooks, &copies));
@@ -118,8 +118,8 @@ async fn manifests(
     namespace: &str,
     transition: &Transition<'_>,
 ) -> Result<(Objects, Objects, Vec<ObjectRef>)> {
-    let Transition { asked, old, new, api_reads, .. } = *transition;
-    let old_manifest = match asked {
+    let Transition { operation, old, new, api_reads, .. } = *transition;
+    let old_manifest = match operation {
         HelmCommand::Uninstall => helm::removed_by_uninstall(&old.manifest),
         HelmCommand::Install | HelmCommand::Upgrade | HelmCommand::Rollback => old.manifest.clone(),
     };

@@ -51,10 +51,10 @@ pub async fn hook_objects<'a>(
 
 /// Returns true if approvers must see a hook.
 /// Approvers see hooks that run now or after a failure, and hooks that are new in this release.
-pub fn is_shown(asked: HelmCommand, hook: &Hook, old: &Release, new: &Release) -> bool {
+pub fn is_shown(operation: HelmCommand, hook: &Hook, old: &Release, new: &Release) -> bool {
     let runs = |when: &str| hook.events.iter().any(|event| event.ends_with(when));
     let is_old = old.hooks.contains(hook);
-    match asked {
+    match operation {
         HelmCommand::Uninstall => runs("delete"),
         HelmCommand::Upgrade if new.hooks.contains(hook) => !is_old || runs("upgrade") || runs("rollback"),
         HelmCommand::Install | HelmCommand::Upgrade | HelmCommand::Rollback => !is_old || runs("rollback"),
@@ -64,7 +64,7 @@ pub fn is_shown(asked: HelmCommand, hook: &Hook, old: &Release, new: &Release) -
 /// Predicts how a `helm` command changes each object, given the `old` and `new` manifests.
 pub async fn predict_changes(
     context: &PlanContext<'_>,
-    asked: HelmCommand,
+    operation: HelmCommand,
     old: &Objects,
     new: &Objects,
     is_server_side: bool,
@@ -73,7 +73,7 @@ pub async fn predict_changes(
     let mut changes = Vec::new();
     for batch in all.chunks(CONCURRENT_CALLS) {
         let predictions = batch.iter().map(|&(object, old)| {
-            predict_change(context, asked, object, old, new.get(object), is_server_side)
+            predict_change(context, operation, object, old, new.get(object), is_server_side)
         });
         changes.extend(try_join_all(predictions).await?.into_iter().flatten());
     }
@@ -94,7 +94,7 @@ fn with_old_manifests<'a>(old: &'a Objects, new: &'a Objects) -> Vec<(&'a Object
 /// Finds the manifest of an object in any version of its API group.
 fn find_in_any_version<'a>(all: &'a Objects, object: &ObjectRef) -> Option<&'a Value> {
     fn identity(object: &ObjectRef) -> (&str, &str, Option<&str>, &str) {
-        let group = object.api_version.split_once('/').map_or("", |(group, _)| group);
+        let group = ledger::api_group(&object.api_version);
         (group, object.kind.as_str(), object.namespace.as_deref(), object.name.as_str())
     }
     all.iter().find(|(other, _)| identity(other) == identity(object)).map(|(_, manifest)| manifest)
@@ -127,7 +127,8 @@ pub async fn check_kinds(
                 );
                 return Err(PlanError::Invalid(why));
             }
-            found => drop(found?),
+            Err(error) => return Err(error.into()),
+            Ok(_) => {}
         }
     }
     Ok(())
@@ -209,7 +210,7 @@ async fn find_live(context: &PlanContext<'_>, object: &ObjectRef) -> Result<Opti
 /// null.
 async fn predict_change(
     context: &PlanContext<'_>,
-    asked: HelmCommand,
+    operation: HelmCommand,
     object: &ObjectRef,
     old: Option<&Value>,
     new: Option<&Value>,
@@ -223,14 +224,14 @@ async fn predict_change(
             // `helm uninstall` reads the resource policy only from the manifest, not from the live
             // object.
             let policy = text(live, "/metadata/annotations/helm.sh~1resource-policy");
-            if policy == "keep" && asked != HelmCommand::Uninstall {
+            if policy == "keep" && operation != HelmCommand::Uninstall {
                 return Ok(None);
             }
             Value::Null
         }
         // Send the same call as `helm`, because only the API server knows how it merges each list.
         (Some(_), Some(new))
-            if is_server_side && asked == HelmCommand::Install && object.kind == CRD_KIND =>
+            if is_server_side && operation == HelmCommand::Install && object.kind == CRD_KIND =>
         {
             context.cluster.try_helm_apply(object, new).await?
         }
@@ -359,7 +360,8 @@ pub async fn add_impact(
         let replicas = before.as_ref().and_then(|live| live["spec"]["replicas"].as_u64());
         if after.is_null() {
             let pods = replicas.unwrap_or(1) as u32;
-            (blast.pods, blast.of) = (blast.pods + pods, blast.of + pods);
+            blast.pods += pods;
+            blast.total_pods += pods;
             continue;
         }
         if let (Some(current), Some(wanted)) = (replicas, after["spec"]["replicas"].as_u64())
@@ -460,9 +462,9 @@ mod tests {
         };
         let old = release(&["test", "pre-upgrade", "pre-rollback", "pre-delete"]);
         let new = release(&["test", "pre-upgrade", "post-install"]);
-        let shown = |asked, new: &Release| -> Vec<String> {
+        let shown = |operation, new: &Release| -> Vec<String> {
             let all = old.hooks.iter().chain(new.hooks.iter().filter(|hook| !old.hooks.contains(hook)));
-            let shown = all.filter(|hook| is_shown(asked, hook, &old, new));
+            let shown = all.filter(|hook| is_shown(operation, hook, &old, new));
             shown.flat_map(|hook| hook.events.clone()).collect()
         };
         assert_eq!(shown(HelmCommand::Upgrade, &new), ["pre-upgrade", "pre-rollback", "post-install"]);

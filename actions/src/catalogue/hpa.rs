@@ -84,17 +84,17 @@ async fn propose(context: PlanContext<'_>) -> Result<Plan> {
     let found = study(&subject.cluster, &subject.reference, &subject.object, &running, &wish(&context))
         .await
         .map_err(PlanError::from)?;
-    let stands = found.hpa.as_ref().and_then(|hpa| autoscaler::autoscaler(hpa, RESOURCE).ok());
+    let current = found.hpa.as_ref().and_then(|hpa| autoscaler::autoscaler(hpa, RESOURCE).ok());
     let mut wanted = found.proposal.proposed.clone();
     let forecast = by_forecast(&context, &subject, &found)?;
     if forecast.is_some() {
         // The HPA scales by the forecast, so its minimum can stay low.
-        wanted.min = stands.as_ref().map_or(found.least, |stands| stands.min.max(found.least));
-    } else if let (Some(hpa), Some(stands)) = (&found.hpa, &stands) {
+        wanted.min = current.as_ref().map_or(found.least, |current| current.min.max(found.least));
+    } else if let (Some(hpa), Some(current)) = (&found.hpa, &current) {
         let name = text(hpa, "/metadata/name");
-        let fresh = Floors::of(hpa).is_none_or(|floors| floors.end() - half(&context) > context.at);
-        if let Some(why) = nothing(&found.proposal, stands).filter(|_| fresh) {
-            return Err(PlanError::Nothing(format!("HPA {name} stays at {}: {why}", bounds(stands))));
+        let fresh = Floors::of(hpa).is_none_or(|floors| floors.end() - half_horizon(&context) > context.at);
+        if let Some(why) = why_unchanged(&found.proposal, current).filter(|_| fresh) {
+            return Err(PlanError::Nothing(format!("HPA {name} stays at {}: {why}", bounds(current))));
         }
     }
     let wanted = &wanted;
@@ -105,7 +105,7 @@ async fn propose(context: PlanContext<'_>) -> Result<Plan> {
     };
     let replicas = subject.replicas();
     let mut blast = impact(replicas, wanted, found.hpa.is_none());
-    blast.facts = facts(&found, replicas, stands.as_ref(), wanted, floors.as_ref());
+    blast.facts = facts(&found, replicas, current.as_ref(), wanted, floors.as_ref());
     if let Some(forecast) = &forecast {
         let (name, target) = (&forecast["external"]["metric"]["name"], &forecast["external"]["target"]);
         let words = format!("{}, {} for each pod", text(name, ""), text(target, "/averageValue"));
@@ -145,7 +145,7 @@ fn impact(replicas: u32, wanted: &Autoscaler, is_new: bool) -> BlastRadius {
     let then = replicas.min(wanted.max).max(wanted.min);
     let change = if then < replicas { PodChange::Removed } else { PodChange::Added };
     let mut blast =
-        BlastRadius { pods: then.abs_diff(replicas), of: replicas, change, ..BlastRadius::default() };
+        BlastRadius { pods: then.abs_diff(replicas), total_pods: replicas, change, ..BlastRadius::default() };
     if is_new && wanted.min < replicas {
         blast.notes.push(format!(
             "at low load, the HPA removes up to {} of the {replicas} pods that run now; --min keeps more",
@@ -199,7 +199,7 @@ fn floors(found: &ExplainedProposal, context: &PlanContext<'_>) -> Option<Floors
 }
 
 /// Returns half the forecast horizon. Petrel renews a schedule that ends within this time.
-fn half(context: &PlanContext<'_>) -> jiff::SignedDuration {
+fn half_horizon(context: &PlanContext<'_>) -> jiff::SignedDuration {
     jiff::SignedDuration::from_secs(wish(context).horizon.as_secs() as i64 / 2)
 }
 
@@ -313,7 +313,7 @@ async fn rollback(context: PlanContext<'_>) -> Result<Plan> {
     let replicas = subject.replicas();
     let mut plan = Plan {
         prior: hpa["spec"].clone(),
-        blast: BlastRadius { of: replicas, ..BlastRadius::default() },
+        blast: BlastRadius { total_pods: replicas, ..BlastRadius::default() },
         risk: Risk::Low,
         verify: Verify { conditions: Vec::new(), within_s: subject.rollout_within_s(replicas) },
         ..subject.blank_plan(&context, String::new())
@@ -357,14 +357,14 @@ async fn rollback(context: PlanContext<'_>) -> Result<Plan> {
 
 /// Returns why the autoscaler needs no change, or `None` if it needs one.
 /// A change of only the minimum, by 10 % or less, is not worth a proposal.
-fn nothing(proposal: &Proposal, stands: &Autoscaler) -> Option<String> {
+fn why_unchanged(proposal: &Proposal, current: &Autoscaler) -> Option<String> {
     let wanted = &proposal.proposed;
     if let Some(keep) = &proposal.keep {
-        return same_bounds(stands, wanted).then(|| format!("it keeps scaling on demand, {keep}"));
+        return same_bounds(current, wanted).then(|| format!("it keeps scaling on demand, {keep}"));
     }
-    let little = stands.min.abs_diff(wanted.min) * 10 <= stands.min;
-    let enough = stands.min >= proposal.needed_now;
-    let rest = (stands.max, stands.target) == (wanted.max, wanted.target);
+    let little = current.min.abs_diff(wanted.min) * 10 <= current.min;
+    let enough = current.min >= proposal.needed_now;
+    let rest = (current.max, current.target) == (wanted.max, wanted.target);
     (little && enough && rest).then(|| "a proposal would change its minimum by a tenth or less".to_string())
 }
 

@@ -62,12 +62,11 @@ async fn plan_pause(context: PlanContext<'_>) -> Result<Plan> {
         return Err(PlanError::Nothing(format!("{} is already paused", subject.words())));
     }
     let mut draft = Draft::new(&subject, PatchKind::Merge, paused(true.into())).await?;
-    draft.blast.of = subject.pods().await?.len() as u32;
+    draft.blast.total_pods = subject.pods().await?.len() as u32;
     if !is_rolled_out(&subject.object) {
         draft.blast.notes.push("a rollout is under way: it stops half-way until it is resumed".into());
     }
     draft.summary = format!("pause rollouts of {}", subject.words());
-    draft.risk = PAUSE.risk;
     draft.conditions = vec![field(&subject, true.into())];
     temporary(context, draft.plan(context, &subject)?).await
 }
@@ -83,7 +82,7 @@ async fn plan_resume(context: PlanContext<'_>) -> Result<Plan> {
     if waiting == 0 {
         (blast.pods, blast.budgets, blast.notes) = (0, Vec::new(), Vec::new());
     } else {
-        blast.pods = waiting.min(blast.of);
+        blast.pods = waiting.min(blast.total_pods);
         blast.notes.insert(
             0,
             format!(
@@ -96,13 +95,13 @@ async fn plan_resume(context: PlanContext<'_>) -> Result<Plan> {
     }
     let draft = Draft {
         summary: format!("resume rollouts of {}", subject.words()),
-        risk: if blast.pods == 0 { Risk::Low } else { Risk::Medium },
+        risk: Some(if blast.pods == 0 { Risk::Low } else { Risk::Medium }),
         conditions: vec![
             field(&subject, Value::Null),
             Condition::RolloutComplete { object: subject.reference.clone() },
             Condition::NotCrashLooping { object: subject.reference.clone() },
         ],
-        within_s: subject.rollout_within_s(blast.of),
+        within_s: subject.rollout_within_s(blast.total_pods),
         blast,
         ..draft
     };

@@ -42,7 +42,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let annotations = json!({"kubectl.kubernetes.io/restartedAt": at});
     let change = json!({"spec": {"template": {"metadata": {"annotations": annotations}}}});
     let mut draft = Draft::rollout(&subject, PatchKind::Merge, change).await?;
-    if draft.blast.pods == 0 && draft.blast.of > 0 {
+    if draft.blast.pods == 0 && draft.blast.total_pods > 0 {
         let why = format!("the rolling update partition of {} excludes all pods", subject.words());
         return Err(PlanError::Invalid(why));
     }

@@ -114,7 +114,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     }
     draft.summary = format!("restore version {number} of {}", subject.words());
     draft.about_replicas = true;
-    draft.risk = if is_workload { Risk::High } else { Risk::Medium };
+    draft.risk = Some(if is_workload { Risk::High } else { Risk::Medium });
     draft.plan(context, &subject)
 }
 

@@ -12,7 +12,7 @@ use crate::json::items;
 use crate::objects::{PodRevision, canonical, is_image, revisions};
 use crate::policy::Access;
 use jiff::Timestamp;
-use ledger::{IncidentFilter, event::Workload, incident::Group};
+use ledger::{ImageRef, IncidentFilter, event::Workload, incident::Group};
 
 /// How many of a workload's newest incidents Petrel compares with its revisions.
 const MAX_INCIDENTS: u32 = 100;
@@ -109,7 +109,6 @@ async fn draft_rollback(subject: &LiveTarget, release: &RollbackTarget<'_>) -> R
     if !wanted.cause.is_empty() {
         blast.facts.push((format!("Revision {number}"), wanted.cause.clone()));
     }
-    draft.risk = DEFINITION.risk;
     draft.conditions = subject.rollout_conditions(image_conditions(subject, &draft.after));
     let pods = super::workload::replaced_pods(draft.blast.pods);
     draft.summary = format!("roll back {} to revision {number} ({pods})", subject.words());
@@ -161,9 +160,7 @@ fn restored_tag<'a>(wanted: &'a Value, current: &Value) -> Option<&'a str> {
     let is_current = |image: &str| items(&current["spec"]["containers"]).any(|one| one["image"] == image);
     let changed: Vec<&str> = images.filter(|image| !is_current(image)).collect();
     let &[image] = changed.as_slice() else { return None };
-    let (_, tag) = image.rsplit_once(':')?;
-    // A colon before a slash belongs to the port of the registry.
-    (is_image(image) && !image.contains('@') && !tag.contains('/')).then_some(tag)
+    ImageRef::parse(image).tag.filter(|_| is_image(image))
 }
 
 /// Returns conditions that check each container's image, to verify a rollback that starts no

@@ -83,6 +83,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         steps,
         diff: format!("+{}\n", shell_words::join(&command)),
         blast: BlastRadius { facts: vec![count_fact("Node", nodes.len())], ..BlastRadius::default() },
+        risk: Risk::High,
         flow: Flow { items, ..Flow::default() },
         verify: Verify { conditions: Vec::new(), within_s: 300 },
         ..context.blank_plan(summary)

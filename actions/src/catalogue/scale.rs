@@ -127,7 +127,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let draft = Draft {
         summary: format!("scale {} from {now} to {}", subject.words(), replica_count(wanted)),
         about_replicas: true,
-        risk,
+        risk: Some(risk),
         within_s: subject.rollout_within_s(wanted.abs_diff(now)),
         conditions,
         blast,
@@ -143,7 +143,8 @@ async fn impact(
     at: Timestamp,
 ) -> Result<(BlastRadius, Risk), ClusterError> {
     let change = if wanted > now { PodChange::Added } else { PodChange::Removed };
-    let mut blast = BlastRadius { pods: wanted.abs_diff(now), of: now, change, ..BlastRadius::default() };
+    let mut blast =
+        BlastRadius { pods: wanted.abs_diff(now), total_pods: now, change, ..BlastRadius::default() };
     let namespace = subject.reference.namespace.as_deref();
     let (pods, budgets, autoscalers) =
         try_join3(subject.pods(), budgets(&subject.cluster, namespace), subject.autoscalers()).await?;

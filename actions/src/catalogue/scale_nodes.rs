@@ -163,7 +163,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     draft.summary = format!("scale {} from {now} to {wanted} nodes", subject.words());
     draft.about_replicas = true;
     draft.blast = blast(&need, now, wanted, days);
-    draft.risk = if wanted < now { Risk::High } else { Risk::Medium };
+    draft.risk = Some(if wanted < now { Risk::High } else { Risk::Medium });
     draft.conditions = pool_owner.there.iter().map(status).collect();
     draft.within_s = WITHIN_S;
     draft.plan(context, subject)

@@ -4,6 +4,7 @@ use super::prelude::*;
 use crate::cluster::is_dns_label;
 use crate::json::items;
 use crate::objects::is_image;
+use ledger::ImageRef;
 use serde_json::Map;
 
 pub struct SetImage;
@@ -62,8 +63,8 @@ impl Action for SetImage {
 /// Returns true if the reference can point to another image later: it has no digest, and its tag is
 /// `latest` or missing.
 fn floats(image: &str) -> bool {
-    let last = image.rsplit('/').next().unwrap_or(image);
-    !image.contains('@') && last.split_once(':').is_none_or(|(_, tag)| tag == "latest")
+    let image = ImageRef::parse(image);
+    !image.has_digest && image.tag.is_none_or(|tag| tag == "latest")
 }
 
 async fn plan(context: PlanContext<'_>) -> Result<Plan> {
@@ -100,7 +101,6 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let change = json!({"spec": {"template": {"spec": lists}}});
     let mut draft = Draft::rollout(&subject, PatchKind::Strategic, change).await?;
     draft.blast.notes.extend(notes);
-    draft.risk = DEFINITION.risk;
     // Compare with the dry run, because an admission webhook may have replaced the registry.
     let field = |pointer: String| Condition::Field {
         object: subject.reference.clone(),

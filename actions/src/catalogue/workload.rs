@@ -118,7 +118,7 @@ impl LiveTarget {
         )
         .await?;
         let count = pods.len() as u32;
-        let mut blast = BlastRadius { pods: count, of: count, ..BlastRadius::default() };
+        let mut blast = BlastRadius { pods: count, total_pods: count, ..BlastRadius::default() };
         budgets.on(&pods, &mut blast);
         Ok(blast)
     }
@@ -172,11 +172,11 @@ impl LiveTarget {
         }
         let spec = &self.object["spec"];
         let count = |field: &str| self.object["status"][field].as_u64().unwrap_or(0);
-        if blast.of > self.replicas() && count("updatedReplicas") < count("replicas") {
+        if blast.total_pods > self.replicas() && count("updatedReplicas") < count("replicas") {
             blast.notes.push(format!(
                 "{} has {} pods instead of {}, because its last rollout has not finished",
                 self.words(),
-                blast.of,
+                blast.total_pods,
                 self.replicas()
             ));
         }

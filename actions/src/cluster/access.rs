@@ -118,7 +118,7 @@ impl Cluster {
     /// If the object has no name, asks for all objects in its namespace. `part` is a subresource.
     pub async fn may_do(&self, verb: Verb, object: &ObjectRef, part: &str) -> Result<bool, ClusterError> {
         let served = self.served(&object.api_version, &object.kind).await?;
-        let group = served.api_version.split_once('/').map_or("", |(group, _)| group);
+        let group = ledger::api_group(&served.api_version);
         self.is_allowed(json!({
             "verb": verb.to_string(), "group": group, "resource": served.plural, "subresource": part,
             "namespace": object.namespace, "name": object.name,

@@ -33,7 +33,7 @@ pub struct BuiltInKind {
 impl BuiltInKind {
     /// Returns the API group, for example `apps`. Returns an empty text for the core group.
     pub fn group(&self) -> &'static str {
-        self.api_version.split_once('/').map_or("", |(group, _)| group)
+        ledger::api_group(self.api_version)
     }
 }
 

@@ -56,6 +56,7 @@ impl Submission<'_> {
             identity::cluster_for(&who.person, policy, &cluster).map_err(Unplanned::no_plan)?;
         let context = PlanContext {
             action: action.name(),
+            risk: action.definition().risk,
             cluster: &as_requester,
             target: &ask.target,
             parameters: full_parameters,

@@ -1,9 +1,10 @@
 //! Edits manifests so that they contain the change of a plan.
 //! Supports plain YAML, the `replicas` and `images` of Kustomize, and values of Helm charts.
 
+use super::changes::ManifestChange;
 use crate::objects::yaml;
 use crate::yaml::{YamlNode, written};
-use ledger::{MaskedPlan, MaskedStep, ObjectRef, PatchKind, Step};
+use ledger::{ImageRef, ObjectRef};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -43,94 +44,34 @@ pub struct ManifestFile {
     pub text: String,
 }
 
-/// A changed field of a manifest, with a path such as
-/// `["spec", "template", "spec", "containers", "app", "image"]`.
-#[derive(Debug, PartialEq)]
-pub struct ManifestChange {
-    pub path: Vec<String>,
-    pub old: Value,
-    /// The new value. Null removes the field.
-    pub new: Value,
+/// One YAML document of a file.
+struct Document {
+    /// The index of the file in the list of files.
+    file: usize,
+    root: YamlNode,
 }
 
-impl ManifestChange {
-    fn field_name(&self) -> &str {
-        self.path.last().map_or("", String::as_str)
-    }
+/// A new value for a range of bytes in a file. An empty range inserts the value.
+#[derive(Clone, PartialEq)]
+struct Edit {
+    file: usize,
+    range: Range<usize>,
+    value: Value,
 }
 
-/// Returns the object that a plan changes, and the changed fields.
-/// Fails unless the plan only changes fields of one object.
-pub fn changes(plan: &MaskedPlan) -> Result<(ObjectRef, Vec<ManifestChange>), String> {
-    let patches_of = |steps: &[MaskedStep]| -> Vec<(ObjectRef, Value)> {
-        let patches = steps.iter().filter_map(|step| match step.for_display() {
-            Step::Patch { object, kind: PatchKind::Merge | PatchKind::Strategic, body } => {
-                Some((object.clone(), body.clone()))
-            }
-            _ => None,
-        });
-        patches.collect()
-    };
-    let changes_one_object =
-        plan.steps.iter().filter(|step| step.for_display().object().is_some()).count() == 1;
-    let Some((object, body)) = patches_of(&plan.steps).pop().filter(|_| changes_one_object) else {
-        return Err("Petrel can edit manifests only if the request sets fields of a single object".into());
-    };
-    let (mut new, mut old) = (BTreeMap::new(), BTreeMap::new());
-    collect_fields(&body["spec"], &mut vec!["spec".into()], &mut new)?;
-    if let Some((_, body)) = patches_of(&plan.undo).pop() {
-        // Ignore errors, because the old values only help to find images.
-        let _ = collect_fields(&body["spec"], &mut vec!["spec".into()], &mut old);
-    }
-    let change = |(path, new): (Vec<String>, Value)| {
-        let old = old.remove(&path).unwrap_or_default();
-        ManifestChange { path, old, new }
-    };
-    let changes: Vec<ManifestChange> = new.into_iter().map(change).collect();
-    match changes.iter().any(|change| change.new.as_str().is_some_and(|text| text.contains("(hidden"))) {
-        true => Err("the change contains a secret; edit the manifests by hand".into()),
-        false => Ok((object, changes)),
-    }
+/// A byte offset in a file.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Position {
+    file: usize,
+    offset: usize,
 }
 
-/// Collects the fields that a patch sets. Paths contain the names of list items, not their index.
-/// Fails if a part of the patch is not supported, but still collects the other parts.
-fn collect_fields(
-    body: &Value,
-    path: &mut Vec<String>,
-    found: &mut BTreeMap<Vec<String>, Value>,
-) -> Result<(), String> {
-    let parts: Vec<(&str, &Value)> = match body {
-        Value::Object(fields) => fields.iter().map(|(name, value)| (name.as_str(), value)).collect(),
-        Value::Array(items) => {
-            let named = items.iter().map(|item| Some((item["name"].as_str()?, item)));
-            named
-                .collect::<Option<_>>()
-                .ok_or("Petrel cannot change a list whose items have no names; edit the manifests by hand")?
-        }
-        leaf => {
-            found.insert(path.clone(), leaf.clone());
-            return Ok(());
-        }
-    };
-    let mut result = Ok(());
-    for (name, part) in parts {
-        if name.starts_with('$') {
-            result = Err("this change is too complex for Petrel; edit the manifests by hand".into());
-            continue;
-        }
-        // Skip the name of a list item, because it is already part of the path.
-        if name != "name" || !part.is_string() {
-            path.push(name.into());
-            result = result.and(collect_fields(part, path, found));
-            path.pop();
-        }
-    }
-    result
+/// Where a field can be added to a manifest.
+struct InsertionPoint<'c> {
+    position: Position,
+    /// The end of the field's path, which the manifest does not have yet.
+    missing_path: &'c [String],
 }
-
-/// Positions of values in a file, each with its new value.
-type TextEdits = Vec<(Range<usize>, Value)>;
 
 /// Returns the changed files. `values` maps fields of workloads to Helm values:
 /// `checkout.replicas` to `web.replicaCount`.
@@ -140,98 +81,115 @@ pub fn edit(
     changes: &[ManifestChange],
     values: &BTreeMap<String, String>,
 ) -> Result<Vec<ManifestFile>, EditError> {
-    let mut documents: Vec<(usize, YamlNode)> = Vec::new();
-    for (index, file) in files.iter().enumerate() {
-        // Skip Helm templates, because they are not valid YAML.
-        let read = YamlNode::read(&file.text).unwrap_or_default();
-        documents.extend(read.into_iter().map(|document| (index, document)));
-    }
-    let mut edits: Vec<(usize, Range<usize>, Value)> = Vec::new();
-    // Fields that no manifest has yet, by file and position.
-    let mut missing: BTreeMap<(usize, usize), Value> = BTreeMap::new();
+    let documents = read_documents(&files);
+    let mut edits: Vec<Edit> = Vec::new();
+    let mut insertions: BTreeMap<Position, Value> = BTreeMap::new();
     for change in changes {
-        let what = format!("{} of {} {}", change.path.join("."), object.kind, object.name);
+        let field = format!("{} of {} {}", change.path.join("."), object.kind, object.name);
         let helm_value = values.get(&format!("{}.{}", object.name, change.field_name()));
-        let found = find_edits(&files, &documents, object, change, helm_value.map(String::as_str));
-        let found = found.map_err(EditError::Refused)?;
-        match (found.as_slice(), &change.new) {
-            ([], Value::Null) => {}
-            ([], new) => {
-                let places =
-                    documents.iter().filter(|_| helm_value.is_none()).filter_map(|(index, document)| {
-                        let (at, path) = insertion_point(document, &files[*index].text, object, change)?;
-                        Some(((*index, at), path))
-                    });
-                let [(place, path)] = places.collect::<Vec<_>>()[..] else {
-                    return Err(EditError::NotSet(what));
-                };
-                let fields = missing.entry(place).or_default();
-                *path.iter().fold(fields, |fields, name| &mut fields[name]) = new.clone();
+        let by_document = find_edits(&files, &documents, object, change, helm_value.map(String::as_str))
+            .map_err(EditError::Refused)?;
+        if change.new.is_null() {
+            if by_document.is_empty() {
+                continue;
             }
-            (_, Value::Null) => {
-                return Err(EditError::Refused(format!("remove {what} from the manifests by hand")));
+            return Err(EditError::Refused(format!("remove {field} from the manifests by hand")));
+        }
+        match by_document.as_slice() {
+            [] if helm_value.is_some() => return Err(EditError::NotSet(field)),
+            [] => {
+                let point = only_insertion_point(&files, &documents, object, change);
+                add_missing_field(&mut insertions, point.ok_or(EditError::NotSet(field))?, &change.new);
             }
-            ([(index, places)], _) => {
-                edits.extend(places.iter().map(|(at, new)| (*index, at.clone(), new.clone())));
-            }
-            (several, _) => {
-                let names: Vec<&str> = several.iter().map(|(index, _)| files[*index].path.as_str()).collect();
-                return Err(EditError::Refused(format!(
-                    "several manifests set {what}: {}",
-                    names.join(", ")
-                )));
+            [only] => edits.extend_from_slice(only),
+            several => {
+                let paths: Vec<&str> =
+                    several.iter().map(|edits| files[edits[0].file].path.as_str()).collect();
+                let paths = paths.join(", ");
+                return Err(EditError::Refused(format!("several manifests set {field}: {paths}")));
             }
         }
     }
-    edits.extend(missing.into_iter().map(|((index, at), fields)| (index, at..at, fields)));
+    for (Position { file, offset }, value) in insertions {
+        edits.push(Edit { file, range: offset..offset, value });
+    }
     apply(files, edits).map_err(EditError::Refused)
 }
 
-/// Returns the edits of each document that sets the changed field, with the index of its file.
+/// Returns the documents of all files. Skips files that are not valid YAML, such as Helm templates.
+fn read_documents(files: &[ManifestFile]) -> Vec<Document> {
+    let mut documents = Vec::new();
+    for (file, manifest) in files.iter().enumerate() {
+        let roots = YamlNode::read(&manifest.text).unwrap_or_default();
+        documents.extend(roots.into_iter().map(|root| Document { file, root }));
+    }
+    documents
+}
+
+/// Returns where a missing field can be added, or `None` unless exactly one document can take it.
+fn only_insertion_point<'c>(
+    files: &[ManifestFile],
+    documents: &[Document],
+    object: &ObjectRef,
+    change: &'c ManifestChange,
+) -> Option<InsertionPoint<'c>> {
+    let mut points = documents
+        .iter()
+        .filter_map(|document| insertion_point(document, &files[document.file].text, object, change));
+    let first = points.next()?;
+    points.next().is_none().then_some(first)
+}
+
+/// Adds a field to the planned insertions. Fields at the same position share their new parents.
+fn add_missing_field(insertions: &mut BTreeMap<Position, Value>, point: InsertionPoint<'_>, value: &Value) {
+    let mut field = insertions.entry(point.position).or_default();
+    for name in point.missing_path {
+        field = &mut field[name];
+    }
+    *field = value.clone();
+}
+
+/// Returns one list of edits for each document that sets the changed field. No list is empty.
 /// `helm_value` is the path of the Helm value that sets the field, if there is one.
 fn find_edits(
     files: &[ManifestFile],
-    documents: &[(usize, YamlNode)],
+    documents: &[Document],
     object: &ObjectRef,
     change: &ManifestChange,
     helm_value: Option<&str>,
-) -> Result<Vec<(usize, TextEdits)>, String> {
+) -> Result<Vec<Vec<Edit>>, String> {
     let (mut kustomizations, mut others) = (Vec::new(), Vec::new());
-    for (index, document) in documents {
-        let name = files[*index].path.rsplit('/').next().unwrap_or_default();
-        let (found, edits) = match helm_value {
-            Some(path) => (&mut others, in_values(document, path, change)?),
+    for document in documents {
+        let name = files[document.file].path.rsplit('/').next().unwrap_or_default();
+        match helm_value {
+            Some(path) => others.push(edits_in_values(document, path, change)?),
             None if KUSTOMIZATIONS.contains(&name) => {
-                (&mut kustomizations, in_kustomization(document, object, change)?)
+                kustomizations.push(edits_in_kustomization(document, object, change)?);
             }
-            None => (&mut others, in_manifest(document, object, change)),
-        };
-        if !edits.is_empty() {
-            found.push((*index, edits));
+            None => others.push(edits_in_manifest(document, object, change)),
         }
     }
+    kustomizations.retain(|edits| !edits.is_empty());
+    others.retain(|edits| !edits.is_empty());
     // If a Kustomization sets the field, change only that, because it overrides the manifests.
     Ok(if kustomizations.is_empty() { others } else { kustomizations })
 }
 
 /// Applies edits and returns the changed files.
-/// Each edit has the index of a file, a position in it, and the new value.
-fn apply(
-    mut files: Vec<ManifestFile>,
-    mut edits: Vec<(usize, Range<usize>, Value)>,
-) -> Result<Vec<ManifestFile>, String> {
-    edits.sort_by_key(|(index, at, _)| std::cmp::Reverse((*index, at.start)));
+fn apply(mut files: Vec<ManifestFile>, mut edits: Vec<Edit>) -> Result<Vec<ManifestFile>, String> {
+    // Edit each file from its end, so that the ranges of the remaining edits stay valid.
+    edits.sort_by_key(|edit| std::cmp::Reverse(Position { file: edit.file, offset: edit.range.start }));
     edits.dedup();
     let mut changed = vec![false; files.len()];
-    for (index, at, new) in edits {
-        let text = &mut files[index].text;
-        let new = match new {
-            Value::String(new) => written(&text[at.clone()], &new),
-            fields @ Value::Object(_) => indented_yaml(&text[..at.start], &fields),
+    for Edit { file, range, value } in edits {
+        let text = &mut files[file].text;
+        let new = match value {
+            Value::String(new) => written(&text[range.clone()], &new),
+            fields @ Value::Object(_) => indented_yaml(&text[..range.start], &fields),
             new => new.to_string(),
         };
-        changed[index] |= text[at.clone()] != new;
-        text.replace_range(at, &new);
+        changed[file] |= text[range.clone()] != new;
+        text.replace_range(range, &new);
     }
     let changed: Vec<ManifestFile> =
         files.into_iter().zip(changed).filter_map(|(file, is_changed)| is_changed.then_some(file)).collect();
@@ -242,14 +200,15 @@ fn apply(
 }
 
 /// Returns the edit that replaces a scalar, or no edit if the node is missing or is no scalar.
-fn replace_scalar(node: Option<&YamlNode>, new: impl Into<Value>) -> TextEdits {
+fn replace_scalar(file: usize, node: Option<&YamlNode>, new: impl Into<Value>) -> Vec<Edit> {
     match node {
-        Some(YamlNode::Scalar { at, .. }) => vec![(at.clone(), new.into())],
+        Some(YamlNode::Scalar { at, .. }) => vec![Edit { file, range: at.clone(), value: new.into() }],
         _ => Vec::new(),
     }
 }
 
-fn describes(document: &YamlNode, object: &ObjectRef) -> bool {
+/// Returns true if the document is the manifest of the object.
+fn is_manifest_of(document: &YamlNode, object: &ObjectRef) -> bool {
     let metadata = document.get("metadata");
     document.text("kind") == Some(&object.kind)
         && metadata.and_then(|metadata| metadata.text("name")) == Some(&object.name)
@@ -258,33 +217,35 @@ fn describes(document: &YamlNode, object: &ObjectRef) -> bool {
             .is_none_or(|namespace| object.namespace.as_deref() == Some(namespace))
 }
 
-fn in_manifest(document: &YamlNode, object: &ObjectRef, change: &ManifestChange) -> TextEdits {
-    let field = document.at(change.path.iter().map(String::as_str));
-    replace_scalar(field.filter(|_| describes(document, object)), change.new.clone())
+fn edits_in_manifest(document: &Document, object: &ObjectRef, change: &ManifestChange) -> Vec<Edit> {
+    if !is_manifest_of(&document.root, object) {
+        return Vec::new();
+    }
+    let field = document.root.at(change.path.iter().map(String::as_str));
+    replace_scalar(document.file, field, change.new.clone())
 }
 
-/// Returns the position in a manifest where a missing field can be added.
-/// Also returns the part of the field's path that is missing.
+/// Returns where a missing field can be added to a document. `text` is the document's whole file.
 fn insertion_point<'c>(
-    document: &YamlNode,
+    document: &Document,
     text: &str,
     object: &ObjectRef,
     change: &'c ManifestChange,
-) -> Option<(usize, &'c [String])> {
-    let (mut node, mut path) = (document, change.path.as_slice());
+) -> Option<InsertionPoint<'c>> {
+    let (mut node, mut path) = (&document.root, change.path.as_slice());
     while let Some((name, rest)) = path.split_first()
         && let Some(below) = node.get(name)
     {
         (node, path) = (below, rest);
     }
     let YamlNode::Map(fields) = node else { return None };
-    let at = fields.last()?.at;
-    let fits = describes(document, object)
+    let offset = fields.last()?.at;
+    let fits = is_manifest_of(&document.root, object)
         && !path.is_empty()
         && !path.iter().any(|name| NAMED_LISTS.contains(&name.as_str()))
         // Add fields only to YAML with one field per line, not to `{a: 1}`.
-        && text[..at].rsplit('\n').next()?.chars().all(|c| " -".contains(c));
-    fits.then_some((at, path))
+        && text[..offset].rsplit('\n').next()?.chars().all(|c| " -".contains(c));
+    fits.then_some(InsertionPoint { position: Position { file: document.file, offset }, missing_path: path })
 }
 
 /// Formats new fields as YAML, indented for insertion before an existing field. `before` is the
@@ -295,68 +256,63 @@ fn indented_yaml(before: &str, fields: &Value) -> String {
     format!("{}{next_line}", yaml(fields).trim_end().replace('\n', &next_line))
 }
 
-fn in_kustomization(
-    document: &YamlNode,
+fn edits_in_kustomization(
+    document: &Document,
     object: &ObjectRef,
     change: &ManifestChange,
-) -> Result<TextEdits, String> {
+) -> Result<Vec<Edit>, String> {
+    let (file, root) = (document.file, &document.root);
     if change.path == ["spec", "replicas"] {
-        let count = document.at(["replicas", object.name.as_str(), "count"].into_iter());
-        return Ok(replace_scalar(count, change.new.clone()));
+        let count = root.at(["replicas", object.name.as_str(), "count"].into_iter());
+        return Ok(replace_scalar(file, count, change.new.clone()));
     }
     let (Some(old), Some(new), Some(YamlNode::List(images))) =
-        (change.old.as_str(), change.new.as_str(), document.get("images"))
+        (change.old.as_str(), change.new.as_str(), root.get("images"))
     else {
         return Ok(Vec::new());
     };
-    let ((old_repository, _), (repository, tag)) = (split_image(old), split_image(new));
+    let old_repository = ImageRef::parse(old).repository;
+    let ImageRef { repository, tag, .. } = ImageRef::parse(new);
     let image = images
         .iter()
         .find(|image| [image.text("newName"), image.text("name")].contains(&Some(old_repository)));
     let Some(image) = image.filter(|_| change.field_name() == "image") else { return Ok(Vec::new()) };
     let by_hand = || format!("set the image {new} in the Kustomization by hand");
-    let mut places = replace_scalar(image.get("newTag"), tag.ok_or_else(by_hand)?);
+    let mut edits = replace_scalar(file, image.get("newTag"), tag.ok_or_else(by_hand)?);
     if old_repository != repository {
-        places.extend(replace_scalar(Some(image.get("newName").ok_or_else(by_hand)?), repository));
+        edits.extend(replace_scalar(file, Some(image.get("newName").ok_or_else(by_hand)?), repository));
     }
-    if places.is_empty() { Err(by_hand()) } else { Ok(places) }
+    if edits.is_empty() { Err(by_hand()) } else { Ok(edits) }
 }
 
 /// Fails if the value belongs to another image than the changed one, or cannot hold the new image.
-fn in_values(document: &YamlNode, path: &str, change: &ManifestChange) -> Result<TextEdits, String> {
-    let field = document.at(path.split('.'));
+fn edits_in_values(document: &Document, path: &str, change: &ManifestChange) -> Result<Vec<Edit>, String> {
+    let (file, root) = (document.file, &document.root);
+    let field = root.at(path.split('.'));
     let (Some(YamlNode::Scalar { text, .. }), Some(new), "image") =
         (field, change.new.as_str(), change.field_name())
     else {
-        return Ok(replace_scalar(field, change.new.clone()));
+        return Ok(replace_scalar(file, field, change.new.clone()));
     };
     let (text, old) = (text.as_str(), change.old.as_str().unwrap_or_default());
     if text == old || text == new {
-        return Ok(replace_scalar(field, new));
+        return Ok(replace_scalar(file, field, new));
     }
     // Charts have separate values for the repository and the tag of an image.
     // Check the repository too, because a sidecar can have the same tag as the application.
-    let ((old_repository, old_tag), (repository, tag)) = (split_image(old), split_image(new));
-    let parent = path.rsplit_once('.').and_then(|(parent, _)| document.at(parent.split('.')));
+    let ImageRef { repository: old_repository, tag: old_tag, .. } = ImageRef::parse(old);
+    let ImageRef { repository, tag, .. } = ImageRef::parse(new);
+    let parent = path.rsplit_once('.').and_then(|(parent, _)| root.at(parent.split('.')));
     let named = parent.and_then(|parent| parent.text("repository"));
     let is_same = old_repository == repository && named.is_none_or(|named| old_repository.ends_with(named));
     match tag {
-        Some(tag) if is_same && (old_tag == Some(text) || tag == text) => Ok(replace_scalar(field, tag)),
+        Some(tag) if is_same && (old_tag == Some(text) || tag == text) => {
+            Ok(replace_scalar(file, field, tag))
+        }
         _ => Err(format!(
             "cannot update {path} safely: it does not match the current image, or changing the tag is not \
              enough; set the image {new} in the Helm values by hand"
         )),
-    }
-}
-
-/// Returns the repository and the tag of an image. Returns no tag if the image has a digest.
-fn split_image(image: &str) -> (&str, Option<&str>) {
-    if let Some((name, _)) = image.split_once('@') {
-        return (split_image(name).0, None);
-    }
-    match image.rsplit_once(':') {
-        Some((repository, tag)) if !tag.contains('/') => (repository, Some(tag)),
-        _ => (image, None),
     }
 }
 
@@ -427,14 +383,6 @@ mod tests {
         let variable = change("spec/template/spec/containers/app/env/A/value", Value::Null, json!("1"));
         let refused = edited(&[("a.yaml", MANIFEST)], &[variable], &[]).unwrap_err();
         assert!(refused.starts_with("no manifest sets"), "{refused}");
-    }
-
-    #[test]
-    fn the_old_image_is_found_in_an_undo_that_also_removes_a_variable() {
-        let undo = json!({"env": [{"name": "A", "$patch": "delete"}], "image": "app:1"});
-        let mut found = BTreeMap::new();
-        assert!(collect_fields(&undo, &mut Vec::new(), &mut found).is_err());
-        assert_eq!(found, BTreeMap::from([(vec!["image".to_string()], json!("app:1"))]));
     }
 
     #[test]

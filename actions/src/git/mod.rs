@@ -1,5 +1,6 @@
 //! Opens pull requests that change manifests as a request would change the cluster.
 
+mod changes;
 mod config;
 mod host;
 mod manifest;
@@ -24,7 +25,7 @@ pub async fn open(
     request: &Request,
     link: &str,
 ) -> Result<PullRequest, String> {
-    let (object, changes) = manifest::changes(&request.plan)?;
+    let (object, changes) = changes::of_plan(&request.plan)?;
     let branch = format!("petrel/{}", request.id);
     let mut missing = format!(
         "Petrel does not know where the manifest of {} {} is. Add a [[git.path]] to petrel.toml",

@@ -47,9 +47,8 @@ const ENDPOINT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Excludes Secrets, because listing them would reveal their content.
 pub fn rights() -> Vec<Right> {
     let kinds = KINDS.into_iter().filter(|(kind, ..)| *kind != "Secret");
-    let resource = |(_, version, plural): (_, &'static str, _)| {
-        RbacResource(version.split_once('/').map_or("", |(group, _)| group), plural)
-    };
+    let resource =
+        |(_, version, plural): (_, &'static str, _)| RbacResource(ledger::api_group(version), plural);
     kinds.flat_map(|kind| may([Verb::List], [resource(kind)])).collect()
 }
 

@@ -1,10 +1,12 @@
 //! Creates YAML diffs of objects for approvers.
 //! The diffs contain no secrets, and no fields that the server or controllers update.
 
+use super::image::is_image;
 use super::mask::mask_with;
 use super::secrets::{Secrets, free_texts};
 use crate::compute::compute;
 use crate::secret::{HIDDEN, may_run, placeholder_prefix};
+use ledger::ImageChange;
 use regex::{Captures, Regex};
 use serde_json::{Map, Value, json};
 use similar::{Algorithm, TextDiff, capture_diff_slices};
@@ -32,6 +34,23 @@ const NOISY_ANNOTATIONS: [&str; 4] = [
 pub fn diff(before: &Value, after: &Value, about_replicas: bool) -> String {
     let [before, after] = [before, after].map(|object| without_noise(object, about_replicas));
     unified(Some(&before), Some(&after), &Secrets::default())
+}
+
+/// Returns the old and the new image, if one container's image is the only difference between two
+/// states of a workload. Returns `None` for an invalid image reference, which can contain a secret.
+pub fn image_change(before: &Value, after: &Value) -> Option<ImageChange> {
+    let (mut before, after) = (configured(before), configured(after));
+    let pointer = ["containers", "initContainers"].into_iter().find_map(|list| {
+        let list = format!("/spec/template/spec/{list}");
+        let count = before.pointer(&list)?.as_array()?.len();
+        let mut images = (0..count).map(|index| format!("{list}/{index}/image"));
+        images.find(|image| before.pointer(image) != after.pointer(image))
+    })?;
+    let new = after.pointer(&pointer)?.as_str()?;
+    let old = std::mem::replace(before.pointer_mut(&pointer)?, Value::from(new));
+    let old = old.as_str()?;
+    (before == after && is_image(old) && is_image(new))
+        .then(|| ImageChange { old: old.into(), new: new.into() })
 }
 
 pub fn diff_new(object: &Value) -> String {

@@ -48,17 +48,17 @@ pub(super) struct Names<'a> {
 }
 
 #[derive(Clone, Copy, Default)]
-struct Depends {
+struct Dependencies {
     /// The expression uses parameters, whose types depend on the action.
     params: bool,
     /// The expression uses the variable of an enclosing `exists` or `all`.
     bound: bool,
 }
 
-impl std::ops::BitOr for Depends {
-    type Output = Depends;
-    fn bitor(self, other: Depends) -> Depends {
-        Depends { params: self.params | other.params, bound: self.bound | other.bound }
+impl std::ops::BitOr for Dependencies {
+    type Output = Dependencies;
+    fn bitor(self, other: Dependencies) -> Dependencies {
+        Dependencies { params: self.params | other.params, bound: self.bound | other.bound }
     }
 }
 
@@ -103,9 +103,9 @@ impl<'a> ConditionChecker<'a> {
         }
     }
 
-    fn walk(&mut self, node: &IdedExpr) -> Result<Depends> {
+    fn walk(&mut self, node: &IdedExpr) -> Result<Dependencies> {
         if self.depth > MAX_DEPTH {
-            return Err(self.fault(
+            return Err(self.error_at(
                 node,
                 format!("the condition is nested more than {MAX_DEPTH} levels deep; split it into two rules"),
             ));
@@ -114,49 +114,51 @@ impl<'a> ConditionChecker<'a> {
         let depends = self.expression(node)?;
         self.depth -= 1;
         if !depends.params && !depends.bound {
-            self.types(node)?;
+            self.check_types(node)?;
         }
         Ok(depends)
     }
 
-    fn expression(&mut self, node: &IdedExpr) -> Result<Depends> {
+    fn expression(&mut self, node: &IdedExpr) -> Result<Dependencies> {
         match &node.expr {
-            Expr::Literal(_) => Ok(Depends::default()),
-            Expr::Ident(name) if self.bound.contains(name) => Ok(Depends { params: false, bound: true }),
-            Expr::Ident(_) => self.path(node, &path(&node.expr).unwrap_or_default()),
+            Expr::Literal(_) => Ok(Dependencies::default()),
+            Expr::Ident(name) if self.bound.contains(name) => Ok(Dependencies { params: false, bound: true }),
+            Expr::Ident(_) => self.check_path(node, &path(&node.expr).unwrap_or_default()),
             Expr::Select(select) => self.select(node, select),
-            Expr::List(list) => self.all(&list.elements),
+            Expr::List(list) => self.walk_all(&list.elements),
             Expr::Call(call) => self.call(node, call),
             Expr::Comprehension(each) => self.comprehension(node, each),
             Expr::Unspecified | Expr::Map(_) | Expr::Struct(_) => {
-                Err(self.fault(node, "a condition cannot contain maps or structs"))
+                Err(self.error_at(node, "a condition cannot contain maps or structs"))
             }
         }
     }
 
-    fn all(&mut self, nodes: &[IdedExpr]) -> Result<Depends> {
-        nodes.iter().try_fold(Depends::default(), |sum, node| Ok(sum | self.walk(node)?))
+    fn walk_all(&mut self, nodes: &[IdedExpr]) -> Result<Dependencies> {
+        nodes.iter().try_fold(Dependencies::default(), |sum, node| Ok(sum | self.walk(node)?))
     }
 
-    fn select(&mut self, node: &IdedExpr, select: &SelectExpr) -> Result<Depends> {
+    fn select(&mut self, node: &IdedExpr, select: &SelectExpr) -> Result<Dependencies> {
         match path(&node.expr) {
             Some(names) if !self.bound.iter().any(|name| name == names[0]) => {
                 if select.test && names.starts_with(&["cluster", "labels"]) {
                     let message = "has() does not work for cluster labels; a missing label is \"\"";
-                    return Err(self.fault(node, message));
+                    return Err(self.error_at(node, message));
                 }
-                self.path(node, &names)
+                self.check_path(node, &names)
             }
             _ => self.walk(&select.operand),
         }
     }
 
     /// Checks that a path such as `plan.risk` exists.
-    fn path(&self, node: &IdedExpr, names: &[&str]) -> Result<Depends> {
-        let [root, fields @ ..] = names else { return Ok(Depends::default()) };
+    fn check_path(&self, node: &IdedExpr, names: &[&str]) -> Result<Dependencies> {
+        let [root, fields @ ..] = names else { return Ok(Dependencies::default()) };
         let Some((_, known)) = VARIABLES.iter().find(|(name, _)| name == root) else {
             let all = VARIABLES.iter().map(|(name, _)| *name).collect::<Vec<_>>();
-            return Err(self.fault(node, format!("there is no variable '{root}'{}", suggestion(root, &all))));
+            return Err(
+                self.error_at(node, format!("there is no variable '{root}'{}", suggestion(root, &all)))
+            );
         };
         if let Some(field) = fields.first().filter(|field| *root != "params" && !known.contains(field)) {
             let message = if known.is_empty() {
@@ -164,7 +166,7 @@ impl<'a> ConditionChecker<'a> {
             } else {
                 format!("{root} has no field '{field}'{}", suggestion(field, known))
             };
-            return Err(self.fault(node, message));
+            return Err(self.error_at(node, message));
         }
         if self.names.without_plan {
             let name = fields.first().map_or(root.to_string(), |field| format!("{root}.{field}"));
@@ -173,71 +175,71 @@ impl<'a> ConditionChecker<'a> {
                     "{name} exists only in rules for changes; \
                      write separate rules for changes, for \"query\" and for incidents"
                 );
-                return Err(self.fault(node, message));
+                return Err(self.error_at(node, message));
             }
         }
-        Ok(Depends { params: *root == "params", bound: false })
+        Ok(Dependencies { params: *root == "params", bound: false })
     }
 
-    fn call(&mut self, node: &IdedExpr, call: &CallExpr) -> Result<Depends> {
+    fn call(&mut self, node: &IdedExpr, call: &CallExpr) -> Result<Dependencies> {
         let name = call.func_name.as_str();
         // CEL represents operators and macros as functions whose names start with these characters.
         let is_operator = name.starts_with(['_', '@', '!', '-']);
         if !is_operator && !FUNCTIONS.contains(&name) {
             return Err(
-                self.fault(node, format!("there is no function '{name}'{}", suggestion(name, FUNCTIONS)))
+                self.error_at(node, format!("there is no function '{name}'{}", suggestion(name, FUNCTIONS)))
             );
         }
-        let mut depends = self.all(&call.args)?;
+        let mut depends = self.walk_all(&call.args)?;
         if let Some(target) = &call.target {
             depends = depends | self.walk(target)?;
         }
         if let (operators::EQUALS | operators::NOT_EQUALS | operators::IN, [left, right]) =
             (name, &call.args[..])
         {
-            self.known_values(left, right)?;
-            self.known_values(right, left)?;
-            self.production_label(left, right);
-            self.production_label(right, left);
+            self.check_known_values(left, right)?;
+            self.check_known_values(right, left)?;
+            self.warn_of_production_label(left, right);
+            self.warn_of_production_label(right, left);
             if name != operators::IN && !depends.params && !depends.bound {
-                self.comparable(node, left, right)?;
+                self.check_comparable(node, left, right)?;
             }
         }
         Ok(depends)
     }
 
-    fn comprehension(&mut self, node: &IdedExpr, each: &ComprehensionExpr) -> Result<Depends> {
+    fn comprehension(&mut self, node: &IdedExpr, each: &ComprehensionExpr) -> Result<Dependencies> {
         if !self.bound.is_empty() {
             // Nested loops could make the evaluation very slow.
-            return Err(self.fault(node, "exists, all, map and filter cannot be nested"));
+            return Err(self.error_at(node, "exists, all, map and filter cannot be nested"));
         }
         let range = self.walk(&each.iter_range)?;
         self.bound.extend([each.iter_var.clone(), each.accu_var.clone()]);
         self.bound.extend(each.iter_var2.clone());
-        let mut body = Depends::default();
+        let mut body = Dependencies::default();
         for part in [&each.accu_init, &each.loop_cond, &each.loop_step, &each.result] {
             body = body | self.walk(part)?;
         }
         self.bound.clear();
-        Ok(Depends { params: range.params | body.params, bound: false })
+        Ok(Dependencies { params: range.params | body.params, bound: false })
     }
 
     /// Finds type errors by evaluating one part of the condition with sample values.
     /// Each part is evaluated separately, because a false left side of `&&` would hide errors.
-    fn types(&self, node: &IdedExpr) -> Result<()> {
+    fn check_types(&self, node: &IdedExpr) -> Result<()> {
         use ExecutionError::{DivisionByZero, IndexOutOfBounds, NoSuchKey, Overflow, RemainderByZero};
         match Value::resolve_val(node, &self.sample) {
             Ok(_)
             | Err(
                 NoSuchKey(_) | IndexOutOfBounds(_) | DivisionByZero(_) | RemainderByZero(_) | Overflow(..),
             ) => Ok(()),
-            Err(error) => Err(self.fault(node, brief(&error))),
+            Err(error) => Err(self.error_at(node, brief(&error))),
         }
     }
 
     /// Fails if both sides of a comparison have different types.
     /// CEL treats them as unequal without an error: `labels.production == true` never matches.
-    fn comparable(&self, node: &IdedExpr, left: &IdedExpr, right: &IdedExpr) -> Result<()> {
+    fn check_comparable(&self, node: &IdedExpr, left: &IdedExpr, right: &IdedExpr) -> Result<()> {
         let kind = |part| {
             Value::resolve_val(part, &self.sample).ok().map(|value| value.get_type().name().to_string())
         };
@@ -246,13 +248,13 @@ impl<'a> ConditionChecker<'a> {
         if left == right || (is_number(&left) && is_number(&right)) {
             return Ok(());
         }
-        Err(self.fault(node, format!("compares {left} with {right}, which are never equal")))
+        Err(self.error_at(node, format!("compares {left} with {right}, which are never equal")))
     }
 
     /// Warns about `cluster.labels.production == "true"`.
     /// A cluster without this label counts as production, but the comparison is false for it.
     /// So a rule that protects production would not apply.
-    fn production_label(&mut self, variable: &IdedExpr, with: &IdedExpr) {
+    fn warn_of_production_label(&mut self, variable: &IdedExpr, other_side: &IdedExpr) {
         let is_text = |node: &IdedExpr, text: &str| match &node.expr {
             Expr::Literal(LiteralValue::String(value)) => value.inner() == text,
             _ => false,
@@ -267,18 +269,18 @@ impl<'a> ConditionChecker<'a> {
             },
             other => path(other).is_some_and(|names| names == ["cluster", "labels", "production"]),
         };
-        if is_label && values(with).iter().any(|value| is_text(value, "true")) {
+        if is_label && values(other_side).iter().any(|value| is_text(value, "true")) {
             let message = "clusters without this label count as production, but fail this comparison; \
                            write cluster.production";
-            self.warnings.push(self.fault(variable, message));
+            self.warnings.push(self.error_at(variable, message));
         }
     }
 
     /// Fails if a variable with a fixed set of values is compared with any other value.
-    fn known_values(&self, variable: &IdedExpr, with: &IdedExpr) -> Result<()> {
+    fn check_known_values(&self, variable: &IdedExpr, other_side: &IdedExpr) -> Result<()> {
         let Some(names) = path(&variable.expr) else { return Ok(()) };
         if names == ["target", "kind"] {
-            return values(with).iter().try_for_each(|value| self.kind(value));
+            return values(other_side).iter().try_for_each(|value| self.check_target_kind(value));
         }
         let known: Vec<&str> = match names.join(".").as_str() {
             "plan.risk" => vec!["low", "medium", "high"],
@@ -289,7 +291,7 @@ impl<'a> ConditionChecker<'a> {
             "action" => self.names.actions.to_vec(),
             _ => return Ok(()),
         };
-        for value in values(with) {
+        for value in values(other_side) {
             let Expr::Literal(LiteralValue::String(text)) = &value.expr else { continue };
             if !known.contains(&text.inner()) {
                 let message = format!(
@@ -298,7 +300,7 @@ impl<'a> ConditionChecker<'a> {
                     text.inner(),
                     suggestion(text.inner(), &known)
                 );
-                return Err(self.fault(value, message));
+                return Err(self.error_at(value, message));
             }
         }
         Ok(())
@@ -306,7 +308,7 @@ impl<'a> ConditionChecker<'a> {
 
     /// Fails if `target.kind` is compared with a misspelt kind, a short name or an API group.
     /// Unknown kinds are allowed, because manifests can contain objects of any kind.
-    fn kind(&self, value: &IdedExpr) -> Result<()> {
+    fn check_target_kind(&self, value: &IdedExpr) -> Result<()> {
         let Expr::Literal(LiteralValue::String(text)) = &value.expr else { return Ok(()) };
         let text = text.inner();
         let known = target_kinds();
@@ -322,10 +324,10 @@ impl<'a> ConditionChecker<'a> {
         if meant == text || known.contains(text) {
             return Ok(());
         }
-        Err(self.fault(value, format!("target.kind is never '{text}'; did you mean '{meant}'?")))
+        Err(self.error_at(value, format!("target.kind is never '{text}'; did you mean '{meant}'?")))
     }
 
-    fn fault(&self, node: &IdedExpr, message: impl Into<String>) -> ConditionError {
+    fn error_at(&self, node: &IdedExpr, message: impl Into<String>) -> ConditionError {
         let offset = self.info.offset_for(node.id).map_or(0, |(start, _)| start as usize);
         ConditionError { offset, message: message.into() }
     }
@@ -425,9 +427,10 @@ static SAMPLE: LazyLock<SampleRequest> = LazyLock::new(|| SampleRequest {
         summary: "restart Deployment checkout".to_string(),
         steps: Vec::new(),
         diff: String::new(),
+        image_change: None,
         blast: BlastRadius {
             pods: 3,
-            of: 3,
+            total_pods: 3,
             budgets: vec!["checkout (1 more)".to_string()],
             ..BlastRadius::default()
         },

@@ -30,23 +30,27 @@ impl Policy {
     ///
     /// A condition that uses `plan` counts only if its other parts decide the result, as in
     /// `false && plan.risk == "high"`.
-    pub fn refuses_every_plan(&self, asked: RequestFacts<'_>) -> Option<ExplainedDecision> {
-        let mut evaluation = self.evaluation(&asked, None);
-        let refusal = match self.refusal_before_rules(&asked, &mut evaluation) {
+    pub fn refuses_every_plan(&self, request: RequestFacts<'_>) -> Option<ExplainedDecision> {
+        let mut evaluation = self.evaluation(&request, None);
+        let refusal = match self.refusal_before_rules(&request, &mut evaluation) {
             Some(refusal) => refusal,
-            None => self.refusal_by_rules(&asked, &mut evaluation)?,
+            None => self.refusal_by_rules(&request, &mut evaluation)?,
         };
         let mut explained = refusal.with_trace(evaluation.trace);
-        self.offer_break_glass(&mut explained, asked, None);
+        self.offer_break_glass(&mut explained, request, None);
         Some(explained)
     }
 
     /// Returns a refusal if every rule that could be the first match refuses the request.
-    fn refusal_by_rules(&self, asked: &RequestFacts<'_>, evaluation: &mut Evaluation<'_>) -> Option<Ruling> {
-        let action_key = policy_action(asked.ask);
+    fn refusal_by_rules(
+        &self,
+        request: &RequestFacts<'_>,
+        evaluation: &mut Evaluation<'_>,
+    ) -> Option<Ruling> {
+        let action_key = policy_action(request.ask);
         for rule in self.rules.iter().filter(|rule| rule.actions.contains(action_key)) {
             // Like `first_match`, skip rules that allow without approval if a person must agree.
-            if asked.ask.approval_reason.is_some() && matches!(rule.then, Then::Allow) {
+            if request.ask.approval_reason.is_some() && matches!(rule.then, Then::Allow) {
                 continue;
             }
             let subject = format!("rule \"{}\"", rule.name);
@@ -54,7 +58,7 @@ impl Policy {
             if matches == Some(false) {
                 continue;
             }
-            let ruling = self.apply_rule(rule, asked, evaluation);
+            let ruling = self.apply_rule(rule, request, evaluation);
             // Continue if the rule demands a pull request, because Petrel creates it from the plan.
             if !ruling.is_refusal() || matches!(rule.then, Then::PullRequest) {
                 return None;
@@ -63,25 +67,25 @@ impl Policy {
                 return Some(ruling);
             }
         }
-        Some(default_refusal(asked, asked.ask.approval_reason.as_deref(), evaluation).into())
+        Some(default_refusal(request, request.ask.approval_reason.as_deref(), evaluation).into())
     }
 
     pub(super) fn compute_ruling(
         &self,
-        asked: &RequestFacts<'_>,
+        request: &RequestFacts<'_>,
         plan: Option<&MaskedPlan>,
         evaluation: &mut Evaluation<'_>,
     ) -> Ruling {
-        if let Some(refusal) = self.refusal_before_rules(asked, evaluation) {
+        if let Some(refusal) = self.refusal_before_rules(request, evaluation) {
             return refusal;
         }
         let approval_reason =
-            asked.ask.approval_reason.as_deref().or_else(|| plan?.blast.approval_reason.as_deref());
+            request.ask.approval_reason.as_deref().or_else(|| plan?.blast.approval_reason.as_deref());
         let RuleMatch { matched, uncertain } =
-            self.first_match(policy_action(asked.ask), approval_reason, evaluation);
+            self.first_match(policy_action(request.ask), approval_reason, evaluation);
         match matched {
-            None => default_refusal(asked, approval_reason, evaluation).into(),
-            Some(rule) => self.strictest_ruling(rule, &uncertain, asked, evaluation),
+            None => default_refusal(request, approval_reason, evaluation).into(),
+            Some(rule) => self.strictest_ruling(rule, &uncertain, request, evaluation),
         }
     }
 
@@ -90,15 +94,15 @@ impl Policy {
         &self,
         matched: &PolicyRule,
         uncertain: &[&PolicyRule],
-        asked: &RequestFacts<'_>,
+        request: &RequestFacts<'_>,
         evaluation: &mut Evaluation<'_>,
     ) -> Ruling {
         let Some(first_uncertain) = uncertain.first() else {
-            return self.apply_rule(matched, asked, evaluation);
+            return self.apply_rule(matched, request, evaluation);
         };
         let mut decisions = Vec::new();
         for rule in std::iter::once(matched).chain(uncertain.iter().copied()) {
-            let ruling = self.apply_rule(rule, asked, evaluation);
+            let ruling = self.apply_rule(rule, request, evaluation);
             if ruling.is_refusal() {
                 return ruling;
             }
@@ -121,34 +125,34 @@ impl Policy {
     /// Reasons are an unreadable target, break-glass without a reason, a freeze, and a full cap.
     fn refusal_before_rules(
         &self,
-        asked: &RequestFacts<'_>,
+        request: &RequestFacts<'_>,
         evaluation: &mut Evaluation<'_>,
     ) -> Option<Ruling> {
-        let target = Access::describe(&asked.ask.target);
-        if let Some(RuleRefusal { rule, reason }) = self.unreadable(asked, &target) {
+        let target = Access::describe(&request.ask.target);
+        if let Some(RuleRefusal { rule, reason }) = self.unreadable(request, &target) {
             evaluation.note(format!("rule \"{rule}\": refuses describe, which is needed to see the plan"));
             return Some(Decision::refuse(rule, reason).into());
         }
-        if asked.ask.break_glass && !has_why(asked.ask) {
+        if request.ask.break_glass && !has_why(request.ask) {
             evaluation.note("break-glass always needs a reason".to_string());
             let reason = "Break-glass requests need a reason in words: add --why \"...\".".to_string();
             return Some(Decision::refuse(BREAK_GLASS.to_string(), reason).into());
         }
         // For a request that starts later, a freeze is only a warning: it may end before the start.
-        if !asked.is_planned()
-            && let Some(in_force) = self.freeze_in_force(asked, evaluation)
+        if !request.is_planned()
+            && let Some(in_force) = self.freeze_in_force(request, evaluation)
         {
             let (freeze, end) = (in_force.freeze, in_force.end());
             let reason = format!("Frozen by \"{}\" until {end}.", freeze.name);
             return Some(Ruling::blocked(Obstacle::Freeze, format!("freeze {}", freeze.name), reason));
         }
-        self.refusal_by_caps(asked, evaluation).map(Ruling::from)
+        self.refusal_by_caps(request, evaluation).map(Ruling::from)
     }
 
     /// Returns a refusal if the requester may not read the objects that a plan would reveal (G13).
     /// Petrel's own requests are exempt, because no person reads the answers.
-    pub(crate) fn unreadable(&self, asked: &RequestFacts<'_>, access: &Access) -> Option<RuleRefusal> {
-        let RequestFacts { who, ask, cluster_labels, now, .. } = asked;
+    pub(crate) fn unreadable(&self, request: &RequestFacts<'_>, access: &Access) -> Option<RuleRefusal> {
+        let RequestFacts { who, ask, cluster_labels, now, .. } = request;
         if is_internal(&ask.actor) {
             return None;
         }
@@ -159,15 +163,15 @@ impl Policy {
 
     pub(super) fn evaluation<'v>(
         &self,
-        asked: &RequestFacts<'v>,
+        request: &RequestFacts<'v>,
         plan: Option<&'v MaskedPlan>,
     ) -> Evaluation<'v> {
-        let ask = asked.ask;
+        let ask = request.ask;
         let variables = Variables {
-            who: asked.who,
+            who: request.who,
             action: &ask.action,
             cluster: &ask.target.cluster,
-            labels: asked.cluster_labels,
+            labels: request.cluster_labels,
             scope: None,
             change: Some(ChangeVariables {
                 actor: &ask.actor,
@@ -175,12 +179,12 @@ impl Policy {
                 why: ask.why.as_deref().unwrap_or_default(),
                 ticket: ask.ticket.as_deref().unwrap_or_default(),
                 target: &ask.target,
-                busy: asked.activity.target_busy.is_some(),
+                busy: request.activity.target_busy.is_some(),
                 plan,
                 error_budget: plan.and_then(|plan| self.error_budget(plan)),
-                maintenance: self.is_maintained(&ask.target, asked.starts()),
+                maintenance: self.is_maintained(&ask.target, request.starts()),
             }),
-            now: asked.starts(),
+            now: request.starts(),
             zone: self.zone,
         };
         Evaluation::new(&variables, &self.env)
@@ -227,14 +231,14 @@ impl Policy {
     fn apply_rule(
         &self,
         rule: &PolicyRule,
-        asked: &RequestFacts<'_>,
+        request: &RequestFacts<'_>,
         evaluation: &mut Evaluation<'_>,
     ) -> Ruling {
         let name = rule.name.clone();
         // A dry run changes nothing, so it needs no `--why`. An AI agent must still give one,
         // because its dry run later becomes a real request.
-        let is_preview = asked.ask.dry_run && !asked.ask.actor.is_agent();
-        if rule.needs_why && !is_preview && !has_why(asked.ask) {
+        let is_preview = request.ask.dry_run && !request.ask.actor.is_agent();
+        if rule.needs_why && !is_preview && !has_why(request.ask) {
             evaluation.note(format!("rule \"{name}\": needs a reason, and none was given"));
             return Decision::missing_why(name).into();
         }
@@ -246,8 +250,8 @@ impl Policy {
             }
             Then::PullRequest => Decision::pull_request(name),
             Then::Approve(written) => {
-                let quorum = self.quorum_for(&asked.who.person, written);
-                if let Some(reason) = self.too_few_approvers(&name, &quorum, asked, evaluation) {
+                let quorum = self.quorum_for(&request.who.person, written);
+                if let Some(reason) = self.too_few_approvers(&name, &quorum, request, evaluation) {
                     return Ruling::blocked(Obstacle::TooFewApprovers, name, reason);
                 }
                 Decision::Needs { rule: name, quorum }
@@ -261,10 +265,10 @@ impl Policy {
         &self,
         rule: &str,
         quorum: &Quorum,
-        asked: &RequestFacts<'_>,
+        request: &RequestFacts<'_>,
         evaluation: &mut Evaluation<'_>,
     ) -> Option<String> {
-        let (requester, votes) = (&asked.who.person, quorum.votes);
+        let (requester, votes) = (&request.who.person, quorum.votes);
         if self.has_enough_voters(requester, &quorum.groups, votes) {
             return None;
         }
@@ -316,13 +320,13 @@ impl From<Decision> for Ruling {
 
 /// Returns the refusal if no rule matches.
 fn default_refusal(
-    asked: &RequestFacts<'_>,
+    request: &RequestFacts<'_>,
     approval_reason: Option<&str>,
     evaluation: &mut Evaluation<'_>,
 ) -> Decision {
-    let (ask, action_key) = (asked.ask, policy_action(asked.ask));
+    let (ask, action_key) = (request.ask, policy_action(request.ask));
     evaluation.note(format!("no rule for {action_key} matched: refused by default"));
-    let (who, action, cluster) = (&asked.who.person, &ask.action, &ask.target.cluster);
+    let (who, action, cluster) = (&request.who.person, &ask.action, &ask.target.cluster);
     let problem = match approval_reason {
         Some(why) => format!(
             "A person must approve this ({why}), and no rule with decide = \"approve\" lets {who} {action} \

@@ -88,7 +88,7 @@ impl<'v> ChangeVariables<'v> {
         let replaced = match (action, change, self.parameters["command"].as_str()) {
             ("scale", Some(change), _) => {
                 let blast = &self.plan?.blast;
-                ("replicas", number(i64::from(blast.of) + change.signum() * i64::from(blast.pods)))
+                ("replicas", number(i64::from(blast.total_pods) + change.signum() * i64::from(blast.pods)))
             }
             ("run-on", _, Some(command)) => ("command", owned(plain_command(command)?)),
             _ => return Some(json(self.parameters, 0)),
@@ -145,7 +145,7 @@ impl<'v> Variables<'v> {
                 record(error_budget.into_iter().chain([
                     ("risk", owned(plan.risk.to_string())),
                     ("pods", number(plan.blast.pods.into())),
-                    ("of", number(plan.blast.of.into())),
+                    ("of", number(plan.blast.total_pods.into())),
                     ("percent", number(plan.blast.percent().into())),
                     ("budgets", list(plan.blast.budgets.iter().map(|budget| text(budget)).collect())),
                     ("summary", text(&plan.summary)),

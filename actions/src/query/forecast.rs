@@ -16,7 +16,7 @@ use serde_json::Value;
 use std::time::Duration;
 
 /// Kinds that run continuously, so their load can be forecast.
-const SUBJECTS: &[&str] = &["Deployment", "StatefulSet", "DaemonSet", "Namespace"];
+const SUPPORTED_KINDS: &[&str] = &["Deployment", "StatefulSet", "DaemonSet", "Namespace"];
 
 pub struct ForecastLoad;
 
@@ -36,7 +36,7 @@ impl Query for ForecastLoad {
             .arg(
                 option("horizon", "TIME", "How far ahead: 6h, 24h, 7d")
                     .default_value("24h")
-                    .value_parser(horizon),
+                    .value_parser(parse_horizon),
             )
             .after_help("Example: forecast deploy/checkout --horizon 24h -n shop -c prod-eu")
     }
@@ -60,7 +60,7 @@ impl Query for ForecastLoad {
 }
 
 /// Parses the forecast period, which can be from 30 minutes to 30 days.
-fn horizon(text: &str) -> Result<Duration, String> {
+fn parse_horizon(text: &str) -> Result<Duration, String> {
     let span: Span = text.parse().map_err(|_| format!("'{text}' is not a duration; write 6h, 24h or 7d"))?;
     let length = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok();
     let length = length.and_then(|length| Duration::try_from(length).ok());
@@ -73,17 +73,17 @@ fn horizon(text: &str) -> Result<Duration, String> {
 async fn answer_forecast(
     cluster: &Cluster,
     namespace: Option<&str>,
-    typed: &str,
+    target_text: &str,
     metric: &str,
     horizon: Duration,
     now: Timestamp,
 ) -> Result<Answer> {
-    let (history, object) = load_history(cluster, namespace, typed, metric, horizon, now).await?;
+    let (history, object) = load_history(cluster, namespace, target_text, metric, horizon, now).await?;
     let text = |value: &Value| value.as_str().unwrap_or_default().to_string();
     let subject = ForecastSubject {
         metric: metric.to_string(),
         workload: format!("{} {}", text(&object["kind"]), text(&object["metadata"]["name"])),
-        place: place(cluster, object["metadata"]["namespace"].as_str()),
+        location: place(cluster, object["metadata"]["namespace"].as_str()),
         horizon,
         total_resources: total_resources(&object, metric),
     };
@@ -96,13 +96,13 @@ async fn answer_forecast(
 async fn load_history(
     cluster: &Cluster,
     namespace: Option<&str>,
-    typed: &str,
+    target_text: &str,
     metric: &str,
     horizon: Duration,
     now: Timestamp,
 ) -> Result<(MetricHistory, Value)> {
-    let target = reference(typed, namespace)?;
-    accept(&target.kind, SUBJECTS, "has no continuous load").map_err(QueryError::Invalid)?;
+    let target = reference(target_text, namespace)?;
+    accept(&target.kind, SUPPORTED_KINDS, "has no continuous load").map_err(QueryError::Invalid)?;
     let prometheus = cluster.prometheus()?;
     let mut object = match cluster.get(&target).await {
         Err(error @ ClusterError::NotFound { .. }) => return Err(QueryError::Invalid(error.to_string())),
@@ -132,18 +132,18 @@ pub struct ForecastValue {
 pub async fn expected(
     cluster: &Cluster,
     namespace: &str,
-    typed: &str,
+    target_text: &str,
     metric: &str,
     ahead: Duration,
     quantile: f64,
     now: Timestamp,
 ) -> Result<ForecastValue> {
     // Refuse targets outside of `namespace`, because the caller may read only that namespace.
-    let target = reference(typed, Some(namespace))?;
+    let target = reference(target_text, Some(namespace))?;
     if target.namespace.is_none() && target.name != namespace {
-        return Err(QueryError::Invalid(format!("{typed} is not in the namespace {namespace}")));
+        return Err(QueryError::Invalid(format!("{target_text} is not in the namespace {namespace}")));
     }
-    let (history, _) = load_history(cluster, Some(namespace), typed, metric, ahead, now).await?;
+    let (history, _) = load_history(cluster, Some(namespace), target_text, metric, ahead, now).await?;
     if !history.warnings.is_empty() {
         return Err(NoForecast::Refused(format!(
             "parts of the history are missing: {}",
@@ -172,7 +172,8 @@ fn internal_error() -> QueryError {
 struct ForecastSubject {
     metric: String,
     workload: String,
-    place: String,
+    /// The cluster and the namespace, such as `prod-eu/shop`.
+    location: String,
     horizon: Duration,
     total_resources: TotalResources,
 }
@@ -184,15 +185,29 @@ struct TotalResources {
     limits: Option<f64>,
 }
 
+/// The amount of a resource that the forecast is compared with.
+#[derive(Clone, Copy)]
+struct LoadCeiling {
+    value: f64,
+    /// Either `limit` or `request`.
+    name: &'static str,
+}
+
 impl TotalResources {
     /// Returns the limit, or the request if there is no limit.
-    fn capacity(self) -> Option<(f64, &'static str)> {
-        self.limits.map(|limit| (limit, "limit")).or(self.requests.map(|request| (request, "request")))
+    fn ceiling(self) -> Option<LoadCeiling> {
+        let limit = self.limits.map(|value| LoadCeiling { value, name: "limit" });
+        limit.or(self.requests.map(|value| LoadCeiling { value, name: "request" }))
     }
 }
 
+/// Returns true if containers can have requests and limits for this metric.
+fn is_resource(metric: &str) -> bool {
+    matches!(metric, "cpu" | "memory")
+}
+
 fn total_resources(workload: &Value, metric: &str) -> TotalResources {
-    if !matches!(metric, "cpu" | "memory") {
+    if !is_resource(metric) {
         return TotalResources::default();
     }
     let replicas = match workload["kind"].as_str() {
@@ -224,71 +239,68 @@ impl ForecastSubject {
 
     fn title(&self) -> String {
         let ahead = duration(self.horizon.as_secs() as i64);
-        format!("{} of {} in {}, next {ahead}", self.metric, self.workload, self.place)
+        format!("{} of {} in {}, next {ahead}", self.metric, self.workload, self.location)
     }
 
     fn refusal(&self, why: &str, warnings: &[String]) -> Answer {
         Answer {
             title: format!("No forecast: {}", self.title()),
             text: Some(format!("{}{}.", why[..1].to_uppercase(), &why[1..])),
-            fields: partial(warnings).into_iter().collect(),
+            fields: missing_data_field(warnings).into_iter().collect(),
             ..Answer::default()
         }
     }
 
     fn success(&self, series: Series, forecast: Forecast, warnings: &[String]) -> Answer {
-        let (near, far) = (forecast.interval(0.8), forecast.interval(0.95));
-        let (history, now) = (series.values(), series.values().len());
-        let say = |value: f64| amount(&self.metric, value);
+        let (interval_80, interval_95) = (forecast.interval(0.8), forecast.interval(0.95));
+        let history = series.values();
+        // The forecast continues the series, so its first step follows the last sample.
+        let first_step = history.len();
+        let format_amount = |value: f64| amount(&self.metric, value);
         let Some(peak) = peak_index(forecast.mean.iter().copied()) else {
             return self.refusal("the forecast period is empty", warnings);
         };
         let expected = forecast.mean[peak];
         let mut text = format!(
             "Expected to peak at {} around {} (80 % likely between {} and {}).",
-            say(expected),
-            moment(&series, now + peak),
-            say(near.lower[peak]),
-            say(near.upper[peak])
+            format_amount(expected),
+            moment(&series, first_step + peak),
+            format_amount(interval_80.lower[peak]),
+            format_amount(interval_80.upper[peak])
         );
-        if let Some((capacity, what)) = self.total_resources.capacity() {
-            let exceeds = |value: &f64| *value > capacity;
-            let at = |step: usize| moment(&series, now + step);
-            let crossing = (forecast.mean.iter().position(exceeds), far.upper.iter().position(exceeds));
-            let said = match crossing {
-                (Some(step), _) => {
-                    format!("The load exceeds the {what} of {} from {} on", say(capacity), at(step))
-                }
-                (None, Some(step)) => {
-                    format!(
-                        "The load may exceed the {what} of {} from {} on (95 % interval)",
-                        say(capacity),
-                        at(step)
-                    )
-                }
-                (None, None) => {
-                    format!("That is {:.0} % of the {what} of {}", expected / capacity * 100.0, say(capacity))
-                }
+        if let Some(ceiling) = self.total_resources.ceiling() {
+            let ceiling_text = format!("the {} of {}", ceiling.name, format_amount(ceiling.value));
+            let exceeds = |value: &f64| *value > ceiling.value;
+            let time_of = |step: usize| moment(&series, first_step + step);
+            let comparison = if let Some(step) = forecast.mean.iter().position(exceeds) {
+                format!("The load exceeds {ceiling_text} from {} on", time_of(step))
+            } else if let Some(step) = interval_95.upper.iter().position(exceeds) {
+                format!("The load may exceed {ceiling_text} from {} on (95 % interval)", time_of(step))
+            } else {
+                format!("That is {:.0} % of {ceiling_text}", expected / ceiling.value * 100.0)
             };
-            text.push_str(&format!(" {said}."));
+            text.push_str(&format!(" {comparison}."));
         }
         let last = history.iter().rev().find(|value| value.is_finite()).copied().unwrap_or(f64::NAN);
-        let worst = far.upper.iter().copied().fold(f64::MIN, f64::max);
+        let worst = interval_95.upper.iter().copied().fold(f64::MIN, f64::max);
         let mut fields = vec![
-            ("now".to_string(), say(last)),
-            ("peak".to_string(), format!("{}, 95 %: up to {}", say(expected), say(worst))),
+            ("now".to_string(), format_amount(last)),
+            (
+                "peak".to_string(),
+                format!("{}, 95 %: up to {}", format_amount(expected), format_amount(worst)),
+            ),
         ];
         let totals = [("requests", self.total_resources.requests), ("limits", self.total_resources.limits)];
-        let said = |value: Option<f64>| value.map_or_else(|| "none".into(), say);
-        if matches!(self.metric.as_str(), "cpu" | "memory") {
-            fields.extend(totals.map(|(name, value)| (name.to_string(), said(value))));
+        let amount_or_none = |value: Option<f64>| value.map_or_else(|| "none".into(), format_amount);
+        if is_resource(&self.metric) {
+            fields.extend(totals.map(|(name, value)| (name.to_string(), amount_or_none(value))));
         }
         fields.extend(account(&series, &forecast).into_iter().map(|(label, text)| (label.to_string(), text)));
-        fields.extend(partial(warnings));
+        fields.extend(missing_data_field(warnings));
         let plot = Plot {
             title: format!("{} ({})", self.title(), unit(&self.metric)),
             alt: format!("{}: {text}", self.title()),
-            capacity: self.total_resources.capacity().map(|(capacity, _)| capacity),
+            capacity: self.total_resources.ceiling().map(|ceiling| ceiling.value),
             proposal: Vec::new(),
             series,
             forecast,
@@ -313,7 +325,7 @@ fn unit(metric: &str) -> &str {
     }
 }
 
-fn partial(warnings: &[String]) -> Option<(String, String)> {
+fn missing_data_field(warnings: &[String]) -> Option<(String, String)> {
     let text = format!("Prometheus warns that data may be missing: {}", warnings.join("; "));
     (!warnings.is_empty()).then(|| ("partial".to_string(), text))
 }
@@ -329,7 +341,7 @@ mod tests {
         ForecastSubject {
             metric: "cpu".into(),
             workload: "Deployment checkout".into(),
-            place: "prod-eu/shop".into(),
+            location: "prod-eu/shop".into(),
             horizon: Duration::from_secs(24 * 3600),
             total_resources: TotalResources { requests, limits },
         }
@@ -441,10 +453,10 @@ mod tests {
 
     #[test]
     fn the_forecast_period_has_bounds() {
-        assert_eq!(horizon("24h"), Ok(Duration::from_secs(86_400)));
-        assert_eq!(horizon("7d"), Ok(Duration::from_secs(7 * 86_400)));
+        assert_eq!(parse_horizon("24h"), Ok(Duration::from_secs(86_400)));
+        assert_eq!(parse_horizon("7d"), Ok(Duration::from_secs(7 * 86_400)));
         for wrong in ["", "soon", "5m", "-1d", "90d", "1y"] {
-            assert!(horizon(wrong).is_err(), "{wrong}");
+            assert!(parse_horizon(wrong).is_err(), "{wrong}");
         }
     }
 }

@@ -252,8 +252,13 @@ impl Planner<'_> {
         let context = self.scope.context;
         let cluster = context.target.cluster.clone();
         let target = Target { cluster, namespace, kind: named.kind, name: named.name, uid: None };
-        let context =
-            PlanContext { action: action.name(), target: &target, parameters: &parameters, ..context };
+        let context = PlanContext {
+            action: action.name(),
+            risk: action.definition().risk,
+            target: &target,
+            parameters: &parameters,
+            ..context
+        };
         let plan = match action.plan(context).await {
             // The object already has the wanted state, so the runbook needs no step for it.
             Err(PlanError::Nothing(_)) => return Ok(Vec::new()),
@@ -270,7 +275,7 @@ impl Planner<'_> {
         }
         self.blast.pods += plan.blast.pods;
         if self.impact.counted.insert(workload_of(context, &plan).await?) {
-            self.blast.of += plan.blast.of;
+            self.blast.total_pods += plan.blast.total_pods;
         }
         self.merge_blast(plan.blast);
         let mut planned: Vec<PlannedStep> = plan.steps.into_iter().map(PlannedStep::new).collect();

@@ -25,9 +25,9 @@ impl Impact {
         if scaled > 0 && self.pods.is_empty() && blast.pods == 0 {
             let is_less = self.replicas.values().all(|(from, to)| to <= from);
             blast.change = if is_less { PodChange::Removed } else { PodChange::Added };
-            blast.of = count(self.replicas.values().map(|(from, _)| from.unsigned_abs()).sum());
+            blast.total_pods = count(self.replicas.values().map(|(from, _)| from.unsigned_abs()).sum());
         }
         blast.pods = blast.pods.saturating_add(count(self.pods.len() as u64 + scaled));
-        blast.of = blast.of.saturating_add(count(self.of.len() as u64));
+        blast.total_pods = blast.total_pods.saturating_add(count(self.of.len() as u64));
     }
 }

@@ -70,6 +70,7 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
         resource_version: String::new(),
         steps: assembled.steps,
         diff: assembled.diff,
+        image_change: None,
         blast,
         risk,
         prior: assembled.prior,

@@ -103,6 +103,7 @@ impl Attempt<'_> {
         }
         let (StepResult::Failed(why)
         | StepResult::Unknown(why)
+        | StepResult::Expired(why)
         | StepResult::Conflict(why)
         | StepResult::Denied(why)) = &result
         else {
@@ -133,7 +134,13 @@ impl Attempt<'_> {
                 let key = effect::step_key(self.request(), Phase::Act, index);
                 RunOutcome::Unknown(messages::unknown(plan, Phase::Act, &self.records, index, &key, why))
             }
-            _ => RunOutcome::Failed(messages::step_failed(plan, &self.records, index, why)),
+            result => {
+                let advice = match result {
+                    StepResult::Expired(_) => messages::REQUEST_AGAIN,
+                    _ => messages::CORRECT_AND_REQUEST_AGAIN,
+                };
+                RunOutcome::Failed(messages::step_failed(plan, &self.records, index, why, advice))
+            }
         }))
     }
 
@@ -223,9 +230,10 @@ async fn cancelled(attempt: &Attempt<'_>, by: &ledger::Actor) -> Exit {
 /// Returns the stored outcome of a step that did not succeed.
 fn recorded(record: Option<&StepRecord>) -> StepResult {
     let why = recorded_why(record);
-    let is_denied = record.and_then(StepOutcome::of).is_some_and(|outcome| outcome.is_denied);
+    let outcome = record.and_then(StepOutcome::of).unwrap_or_default();
     match record.map(|record| record.state) {
-        _ if is_denied => StepResult::Denied(why),
+        _ if outcome.is_denied => StepResult::Denied(why),
+        _ if outcome.is_expired => StepResult::Expired(why),
         Some(StepState::Unknown) => StepResult::Unknown(why),
         _ => StepResult::Failed(why),
     }

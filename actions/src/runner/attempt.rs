@@ -46,7 +46,11 @@ impl<'a> Attempt<'a> {
         let policy = self.runner.policy.current();
         match Box::pin(identity::who(&policy, &self.runner.ledger, actor)).await {
             Ok(Some(who)) => who.person.to_string(),
-            Ok(None) | Err(_) => actor.to_string(),
+            Ok(None) => actor.to_string(),
+            Err(error) => {
+                tracing::warn!(%error, %actor, "cannot look up a person's name; showing the identity");
+                actor.to_string()
+            }
         }
     }
 
@@ -108,9 +112,11 @@ impl<'a> Attempt<'a> {
     /// Reads the step's object. Waits while the cluster does not respond.
     pub async fn read(&self, step: &Step) -> Result<ObjectState> {
         let Some(object) = step.object() else { return Ok(ObjectState::Missing) };
-        let (began, mut backoff, mut has_waited) = (Instant::now(), backoff(), false);
-        let is_lost = self.is_undoing && self.has_lost_cluster.load(Relaxed);
-        let cluster_timeout = if is_lost { Duration::ZERO } else { self.cluster_timeout() };
+        let began = Instant::now();
+        let mut backoff = backoff();
+        let mut has_waited = false;
+        let is_cluster_lost = self.is_undoing && self.has_lost_cluster.load(Relaxed);
+        let cluster_timeout = if is_cluster_lost { Duration::ZERO } else { self.cluster_timeout() };
         let state = loop {
             self.lease.ensure_active()?;
             match self.cluster.get(object).await {
@@ -159,6 +165,8 @@ pub(super) enum StepResult {
     Done,
     /// The change has not happened and will not happen.
     Failed(String),
+    /// The change did not happen, because the approval expired first.
+    Expired(String),
     /// The change did not happen, because somebody else changed the object first.
     Conflict(String),
     /// Petrel cannot determine whether the change happened.
@@ -175,6 +183,7 @@ impl StepResult {
         match self {
             StepResult::Done => None,
             StepResult::Failed(why)
+            | StepResult::Expired(why)
             | StepResult::Conflict(why)
             | StepResult::Unknown(why)
             | StepResult::Denied(why) => Some(why),

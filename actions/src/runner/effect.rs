@@ -104,6 +104,9 @@ pub(super) struct StepOutcome {
     /// The answer of a service, without secrets, if a later step needs it.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub answer: Option<Value>,
+    /// True if the step failed because the approval of the request had expired.
+    #[serde(skip_serializing_if = "std::ops::Not::not", default)]
+    pub is_expired: bool,
     /// True if people denied an approval.
     #[serde(skip_serializing_if = "std::ops::Not::not", default)]
     pub is_denied: bool,

@@ -34,7 +34,7 @@ enum StepInHistory {
 #[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 struct HelmFacts {
     /// Why the last call of `helm` did not complete the step. `None` before the first call.
-    complaint: Option<String>,
+    last_error: Option<String>,
     /// True if the step is an uninstall in the plan, and `helm` has reported an error.
     has_uninstall_failed: bool,
     /// True if an uninstall has begun, and has not ended.
@@ -53,20 +53,22 @@ impl Attempt<'_> {
             return Ok(StepResult::Failed("Petrel expected a Helm step; please report this as a bug".into()));
         };
         let key = step_key(self.request(), phase, index);
-        let mut give_up = Instant::now() + self.cluster_timeout();
-        let (mut backoff, mut complaint) = (backoff(), None::<String>);
-        let (uninstalls, mut has_failed) = (is_uninstall(command), false);
+        let mut retry_until = Instant::now() + self.cluster_timeout();
+        let mut backoff = backoff();
+        let mut last_error: Option<String> = None;
+        let mut has_failed = false;
+        let uninstalls = is_uninstall(command);
         loop {
             self.lease.ensure_active()?;
-            let newest = match read(&self.cluster, release).await {
+            let newest = match read_newest(&self.cluster, release).await {
                 Ok(newest) => newest,
-                Err(error) if is_transient(&error) && Instant::now() < give_up => {
+                Err(error) if is_transient(&error) && Instant::now() < retry_until => {
                     self.lease.pause(backoff.next()).await?;
                     continue;
                 }
                 Err(error) => {
                     let why = format!("cannot read the history of the Helm release: {error}");
-                    let may_have_happened = complaint.is_some() || self.is_left_over(phase, index);
+                    let may_have_happened = last_error.is_some() || self.is_left_over(phase, index);
                     return Ok(if may_have_happened {
                         StepResult::Unknown(why)
                     } else {
@@ -79,7 +81,7 @@ impl Attempt<'_> {
             let values = [newest.as_ref().map(|(_, content)| &content.config), Some(&chart["values"])];
             let hide = |why: String| helm::for_people(&why, &Secrets::of(values.into_iter().flatten()));
             let facts = HelmFacts {
-                complaint: complaint.take().map(hide),
+                last_error: last_error.take().map(hide),
                 has_uninstall_failed: uninstalls && has_failed && phase == Phase::Act,
                 // `helm uninstall` creates no revision, so only the status of the newest revision
                 // shows that the uninstall has begun.
@@ -98,23 +100,23 @@ impl Attempt<'_> {
                 Err(error) => return Ok(StepResult::Failed(error.to_string())),
             };
             let (lease, plurals) = (self.lease, plurals(&self.cluster, objects).await);
-            let may = |method: &Method, path: &str, body: &[u8]| match lease.ensure_held() {
+            let authorize = |method: &Method, path: &str, body: &[u8]| match lease.ensure_held() {
                 Ok(()) => authorize_call(release, objects, deletes, &plurals, method, path, body),
                 Err(_) => Err(StatusCode::SERVICE_UNAVAILABLE),
             };
-            let knows = |content: &Release| is_known(&self.plan().steps, content);
-            let changed = helm::change(&account, &may, &knows, release, command, chart, &key).await;
+            let accepts = |content: &Release| is_approved_revision(&self.plan().steps, content);
+            let changed = helm::change(&account, &authorize, &accepts, release, command, chart, &key).await;
             has_failed = changed.is_err();
-            complaint = match changed {
+            last_error = match changed {
                 Ok(()) => Some("helm reported success, but the history does not show it".into()),
                 Err(why) => Some(why),
             };
             // The change can take longer than Petrel waits for the cluster.
-            give_up = Instant::now() + self.cluster_timeout();
+            retry_until = Instant::now() + self.cluster_timeout();
         }
     }
 
-    /// Like [`look`], with the additional rules for undo steps.
+    /// Like [`find_in_history`], with the additional rules for undo steps.
     fn step_in_history(
         &self,
         phase: Phase,
@@ -129,7 +131,7 @@ impl Attempt<'_> {
                 StepInHistory::Changed
             }
             Some((found, _)) if found.number < revision => StepInHistory::Done,
-            _ => look(command, key, revision, newest),
+            _ => find_in_history(command, key, revision, newest),
         }
     }
 
@@ -145,10 +147,10 @@ impl Attempt<'_> {
 
 /// Returns the result of a step, or `None` if `helm` must run now.
 fn result_from_history(release: &str, history: StepInHistory, facts: HelmFacts) -> Option<StepResult> {
-    let stays =
+    let definitions_note =
         if facts.has_definitions { ". The CustomResourceDefinitions of the chart may remain" } else { "" };
     let partly_gone = |why: &str| StepResult::Unknown(format!("partly uninstalled: {why}"));
-    Some(match (history, facts.complaint) {
+    Some(match (history, facts.last_error) {
         // A deleted history does not prove a successful uninstall. Helm deletes it even if a
         // `post-delete` hook fails.
         (StepInHistory::Done, Some(why)) if facts.has_uninstall_failed => {
@@ -161,11 +163,15 @@ fn result_from_history(release: &str, history: StepInHistory, facts: HelmFacts) 
         (StepInHistory::Ready, None) if facts.is_partly_uninstalled => {
             partly_gone("helm was interrupted, and the approval has expired since")
         }
-        (StepInHistory::Ready, None) => StepResult::Failed(EXPIRED.into()),
+        (StepInHistory::Ready, None) => StepResult::Expired(EXPIRED.into()),
         (StepInHistory::Ready, Some(why)) if facts.is_partly_uninstalled => partly_gone(&why),
-        (StepInHistory::Ready, Some(why)) if facts.has_definitions => StepResult::Unknown(why + stays),
+        (StepInHistory::Ready, Some(why)) if facts.has_definitions => {
+            StepResult::Unknown(why + definitions_note)
+        }
         (StepInHistory::Ready, Some(why)) => StepResult::Failed(why),
-        (StepInHistory::Failed(why), complaint) => StepResult::Unknown(complaint.unwrap_or(why) + stays),
+        (StepInHistory::Failed(why), last_error) => {
+            StepResult::Unknown(last_error.unwrap_or(why) + definitions_note)
+        }
         (StepInHistory::Changed, why) => {
             let changed = format!("somebody else has changed release {release}");
             StepResult::Failed(why.map_or(changed.clone(), |why| format!("{changed}. {why}")))
@@ -186,9 +192,9 @@ fn authorize_call(
 ) -> Result<(), StatusCode> {
     // Answer an unapproved deletion with "not found", so that `helm` continues. `helm` also tries
     // to delete objects that the plan omits because they were already gone.
-    if *method == Method::DELETE && !is_approved(release, deletes, plurals, path, body) {
+    if *method == Method::DELETE && !is_approved_call(release, deletes, plurals, path, body) {
         Err(StatusCode::NOT_FOUND)
-    } else if *method == Method::GET || is_approved(release, objects, plurals, path, body) {
+    } else if *method == Method::GET || is_approved_call(release, objects, plurals, path, body) {
         Ok(())
     } else {
         Err(StatusCode::FORBIDDEN)
@@ -197,7 +203,7 @@ fn authorize_call(
 
 /// Returns true if a Helm revision matches the approved plan: it is in the approved history, or has
 /// the content of the approved chart.
-fn is_known(steps: &[Step], content: &Release) -> bool {
+fn is_approved_revision(steps: &[Step], content: &Release) -> bool {
     let Some(Step::Helm { history, chart, .. }) = steps.first() else { return false };
     let digest = content.digest();
     match history.iter().find(|(number, _)| *number == content.version) {
@@ -209,7 +215,10 @@ fn is_known(steps: &[Step], content: &Release) -> bool {
 
 /// Returns the newest revision of a release with its content. Helm may change the history during
 /// this call.
-async fn read(cluster: &Cluster, release: &ObjectRef) -> Result<Option<(Revision, Release)>, ClusterError> {
+async fn read_newest(
+    cluster: &Cluster,
+    release: &ObjectRef,
+) -> Result<Option<(Revision, Release)>, ClusterError> {
     let Some(newest) = helm::newest(cluster, release).await? else { return Ok(None) };
     match newest.read(cluster).await {
         Ok(content) => Ok(Some((newest, content))),
@@ -224,7 +233,12 @@ fn is_uninstall(command: &[String]) -> bool {
 }
 
 /// Finds out whether a step has happened. `revision` was the newest revision before the step.
-fn look(command: &[String], key: &str, revision: u32, newest: Option<&(Revision, Release)>) -> StepInHistory {
+fn find_in_history(
+    command: &[String],
+    key: &str,
+    revision: u32,
+    newest: Option<&(Revision, Release)>,
+) -> StepInHistory {
     let Some((newest, content)) = newest else {
         return match revision {
             _ if is_uninstall(command) => StepInHistory::Done,
@@ -268,7 +282,7 @@ async fn plurals(cluster: &Cluster, objects: &[ObjectRef]) -> Plurals {
 
 /// Returns true if a call by `helm` changes only an object of the plan or the release's history. So
 /// `helm` cannot change an object that Petrel overlooked in a manifest.
-fn is_approved(
+fn is_approved_call(
     release: &ObjectRef,
     objects: &[ObjectRef],
     plurals: &Plurals,
@@ -302,12 +316,12 @@ fn is_approved(
     // that create an object always do.
     let kind = field("/kind").filter(|kind| *kind != "DeleteOptions");
     // Petrel does not know whether kinds that the chart itself defines have namespaces.
-    let is_own = version.contains('.') && !version.contains(".k8s.io/");
+    let is_custom_kind = version.contains('.') && !version.contains(".k8s.io/");
     objects.iter().any(|object| {
         (object.api_version.as_str(), object.name.as_str()) == (&version, name)
             && kind.is_none_or(|kind| object.kind == kind)
             && plurals.get(&(object.api_version.clone(), object.kind.clone())).is_none_or(|own| own == plural)
-            && (object.namespace.as_deref() == namespace || is_own && namespace.is_none())
+            && (object.namespace.as_deref() == namespace || is_custom_kind && namespace.is_none())
     })
 }
 
@@ -329,11 +343,11 @@ mod tests {
     #[test]
     fn helm_runs_only_once_and_only_before_the_approval_expires() {
         let result = |facts| result_from_history("web", StepInHistory::Ready, facts);
-        let failed = || HelmFacts { complaint: Some("no".into()), ..HelmFacts::default() };
+        let failed = || HelmFacts { last_error: Some("no".into()), ..HelmFacts::default() };
         assert_eq!(result(HelmFacts::default()), None);
         assert_eq!(result(failed()), Some(StepResult::Failed("no".into())));
         let expired = result(HelmFacts { is_expired: true, ..HelmFacts::default() });
-        assert_eq!(expired, Some(StepResult::Failed(EXPIRED.into())));
+        assert_eq!(expired, Some(StepResult::Expired(EXPIRED.into())));
         let with_definitions = result(HelmFacts { has_definitions: true, ..failed() });
         assert!(matches!(with_definitions, Some(StepResult::Unknown(_))));
     }
@@ -370,7 +384,7 @@ mod tests {
             ("/version", "", false),
         ] {
             assert_eq!(
-                is_approved(&objects[0], &objects, &plurals, path, body.as_bytes()),
+                is_approved_call(&objects[0], &objects, &plurals, path, body.as_bytes()),
                 expected,
                 "{path} {body}"
             );
@@ -404,7 +418,7 @@ mod tests {
             (chart.clone(), content(4, &made.replace("Job", "Pod")), false),
             (chart, content(3, made), false),
         ] {
-            assert_eq!(is_known(&[step(chart)], &content), expected, "{content:?}");
+            assert_eq!(is_approved_revision(&[step(chart)], &content), expected, "{content:?}");
         }
     }
 
@@ -434,8 +448,8 @@ mod tests {
             ("uninstall", Some(revision(3, "uninstalling", "other", "")), StepInHistory::Ready),
             ("uninstall", None, StepInHistory::Done),
         ] {
-            assert_eq!(look(&words(line), "mine", 3, newest.as_ref()), found, "{line} {newest:?}");
+            assert_eq!(find_in_history(&words(line), "mine", 3, newest.as_ref()), found, "{line} {newest:?}");
         }
-        assert_eq!(look(&words("install"), "mine", 0, None), StepInHistory::Ready);
+        assert_eq!(find_in_history(&words("install"), "mine", 0, None), StepInHistory::Ready);
     }
 }

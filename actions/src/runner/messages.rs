@@ -1,28 +1,19 @@
 //! Messages about the end of a run. They say what was done, what was not, and what to do next.
 
+use super::report::NotUndoneReport;
 use crate::objects::{STEP_ANNOTATION, masked};
 use crate::words;
 use ledger::{
-    GivenChoice, ObjectRef, PatchKind, Phase, Plan, Step, StepRecord, StepState, Target, UndoCause,
+    GivenChoice, ObjectRef, PatchKind, Phase, Plan, Step, StepRecord, StepState, Target, UndoCause, api_group,
 };
 
 /// The reason to undo a temporary change at its planned end.
 pub(super) const TIME_IS_OVER: &str = "the time of the temporary change is over";
-/// The start of the sentence that says why a change remains.
-pub(super) const NOT_UNDONE: &str = "Not undone";
 /// Maximum number of changes that a message lists.
 /// For longer plans, the message gives only the number of changes.
 const MAX_LISTED_CHANGES: usize = 10;
 /// Maximum number of characters of the previous state in a message.
 const MAX_PRIOR_CHARS: usize = 300;
-
-/// Shortens the report of a failed verification for a card. Keeps two sentences: the cause, and why
-/// the change remains. Use the result only for display, because it can contain untrusted text.
-pub fn main_reasons(report: &str) -> impl Iterator<Item = &str> {
-    let sentences = move || report.split(". ");
-    let details = sentences().find(|sentence| sentence.starts_with(NOT_UNDONE));
-    sentences().take(1).chain(details)
-}
 
 /// Replaces backticks, because cards show text in backticks as a command that Petrel suggests.
 /// Use it for all text that can come from people, clusters or programs (G12).
@@ -32,11 +23,11 @@ pub(super) fn plain(text: &str) -> String {
 
 /// Returns which changes were done, such as
 /// `step 1 of 2 (change Deployment checkout) was done and remains in effect`.
-pub(super) fn so_far(plan: &Plan, records: &[StepRecord]) -> String {
-    done_of(&plan.steps, &plan.target, Phase::Act, records)
+pub(super) fn changes_made(plan: &Plan, records: &[StepRecord]) -> String {
+    list_changes(&plan.steps, &plan.target, Phase::Act, records)
 }
 
-fn done_of(steps: &[Step], target: &Target, phase: Phase, records: &[StepRecord]) -> String {
+fn list_changes(steps: &[Step], target: &Target, phase: Phase, records: &[StepRecord]) -> String {
     let state = |index: usize| {
         let mut records = records.iter().filter(|record| record.phase == phase);
         records.find(|record| record.index as usize == index).map(|record| record.state)
@@ -55,18 +46,18 @@ fn done_of(steps: &[Step], target: &Target, phase: Phase, records: &[StepRecord]
         let drain = if is_draining { "; a drain was not completed" } else { "" };
         return format!("{done} of {} changes were made and remain in effect{unknown}{drain}", changes.len());
     }
-    let parts = changes.into_iter().map(|(index, what)| {
+    let parts = changes.into_iter().map(|(index, step)| {
         let state = match state(index) {
             Some(StepState::Done) => "was done and remains in effect",
             Some(StepState::Skipped) => "was skipped",
             Some(StepState::Unknown) => "may have been done",
             // An interrupted drain may already have evicted some pods.
-            Some(StepState::Intended | StepState::Failed) if matches!(what, Step::Drain { .. }) => {
+            Some(StepState::Intended | StepState::Failed) if matches!(step, Step::Drain { .. }) => {
                 "was not completed"
             }
             _ => "was not done",
         };
-        format!("step {} of {total} ({}) {state}", index + 1, words::step(what, target))
+        format!("step {} of {total} ({}) {state}", index + 1, words::step(step, target))
     });
     plain(&parts.collect::<Vec<_>>().join("; "))
 }
@@ -80,6 +71,7 @@ fn has_unfinished_drain(steps: &[Step], phase: Phase, records: &[StepRecord]) ->
     })
 }
 
+/// Returns true if the run has completed a step that changes something.
 pub(super) fn has_changed(steps: &[Step], records: &[StepRecord]) -> bool {
     records.iter().any(|record| {
         (record.phase, record.state) == (Phase::Act, StepState::Done)
@@ -100,7 +92,7 @@ pub(super) fn chosen(what: &str, given: &GivenChoice) -> String {
 const KUBECTL: &str = "kubectl --context YOUR_CONTEXT";
 
 /// Returns how to restore the previous state by hand.
-pub(super) fn put_back(plan: &Plan, records: &[StepRecord]) -> String {
+pub(super) fn manual_undo_advice(plan: &Plan, records: &[StepRecord]) -> String {
     let remove = how_to_remove(plan, records);
     let Some(prior) = prior_state(plan) else {
         return remove.unwrap_or_else(|| "The previous state was not recorded.".to_string());
@@ -114,7 +106,8 @@ pub(super) fn put_back(plan: &Plan, records: &[StepRecord]) -> String {
 
 /// Returns how to delete the objects that the run has left, or `None` if there are none.
 fn how_to_remove(plan: &Plan, records: &[StepRecord]) -> Option<String> {
-    let commands: Vec<String> = left_behind(plan, records).take(MAX_LISTED_CHANGES).map(delete).collect();
+    let commands: Vec<String> =
+        left_behind(plan, records).take(MAX_LISTED_CHANGES).map(delete_command).collect();
     (!commands.is_empty()).then(|| {
         format!("To remove what this run created in {}, type {}.", plan.target.cluster, commands.join(", "))
     })
@@ -141,7 +134,7 @@ fn undo_command(plan: &Plan) -> Option<String> {
     };
     let patch = body.to_string();
     // Shells and chats treat these characters specially, or may change them.
-    let is_literal = patch.chars().all(|one| one.is_ascii_graphic() && !matches!(one, '\'' | '`' | '\\'));
+    let is_literal = patch.chars().all(|c| c.is_ascii_graphic() && !matches!(c, '\'' | '`' | '\\'));
     (*body == plan.prior && masked(body) == *body && is_literal && patch.len() <= MAX_PRIOR_CHARS)
         .then(|| format!("`{KUBECTL} patch {} --type {kind} -p '{patch}'`", kubectl_name(object)))
 }
@@ -164,25 +157,29 @@ fn left_behind<'a>(plan: &'a Plan, records: &'a [StepRecord]) -> impl Iterator<I
 }
 
 /// Returns the `kubectl` command that deletes an object, in backticks.
-fn delete(object: &ObjectRef) -> String {
+fn delete_command(object: &ObjectRef) -> String {
     format!("`{KUBECTL} delete {}`", kubectl_name(object))
 }
 
 /// Returns the arguments of `kubectl` that name an object: `deployment.apps checkout -n shop`.
 fn kubectl_name(object: &ObjectRef) -> String {
     // Name the API group, because custom resources of different groups can have the same kind.
-    let group = object.api_version.split_once('/').map(|(group, _)| format!(".{group}")).unwrap_or_default();
+    let group = match api_group(&object.api_version) {
+        "" => String::new(),
+        group => format!(".{group}"),
+    };
     let namespace = object.namespace.as_ref().map(|namespace| format!(" -n {namespace}")).unwrap_or_default();
     format!("{}{group} {}{namespace}", object.kind.to_lowercase(), object.name)
 }
 
-pub(super) fn nothing_done(why: &str, next: &str) -> String {
-    format!("nothing was done: {}. {next}", plain(why.trim_end_matches('.')))
+pub(super) fn nothing_done(why: &str, advice: &str) -> String {
+    format!("nothing was done: {}. {advice}", plain(why.trim_end_matches('.')))
 }
 
 /// The reason for not making the first change after the approval has expired.
 pub(super) const EXPIRED: &str = "its approval expired before the change was made";
 pub(super) const REQUEST_AGAIN: &str = "Request the change again.";
+pub(super) const CORRECT_AND_REQUEST_AGAIN: &str = "Correct that, and request the change again.";
 
 /// Returns the message for a change that a tool such as Argo CD has overwritten.
 pub(super) fn reverted(tool: &str) -> String {
@@ -202,28 +199,32 @@ pub(super) fn cancelled_before(by: &str) -> String {
 }
 
 pub(super) fn cancelled_between(by: &str, plan: &Plan, records: &[StepRecord]) -> String {
-    let so_far = so_far(plan, records);
-    format!("cancelled by {by}: {so_far}. {}", put_back(plan, records))
+    let changes = changes_made(plan, records);
+    format!("cancelled by {by}: {changes}. {}", manual_undo_advice(plan, records))
 }
 
 pub(super) fn cancelled_in_verify(by: &str, plan: &Plan, records: &[StepRecord]) -> String {
-    let all = so_far(plan, records);
+    let changes = changes_made(plan, records);
     format!(
-        "cancelled by {by}: {all}; verification was stopped, so the change is not verified. {}",
-        put_back(plan, records)
+        "cancelled by {by}: {changes}; verification was stopped, so the change is not verified. {}",
+        manual_undo_advice(plan, records)
     )
 }
 
-pub(super) fn step_failed(plan: &Plan, records: &[StepRecord], index: u32, why: &str) -> String {
+/// Returns the message for a failed step. It contains `advice` only if the run has changed nothing.
+pub(super) fn step_failed(
+    plan: &Plan,
+    records: &[StepRecord],
+    index: u32,
+    why: &str,
+    advice: &str,
+) -> String {
     let why = why.trim_end_matches('.');
     if !has_changed(&plan.steps, records) && !has_unfinished_drain(&plan.steps, Phase::Act, records) {
-        return nothing_done(
-            why,
-            if why == EXPIRED { REQUEST_AGAIN } else { "Correct that, and request the change again." },
-        );
+        return nothing_done(why, advice);
     }
-    let so_far = so_far(plan, records);
-    format!("step {} failed: {}. {so_far}. {}", index + 1, plain(why), put_back(plan, records))
+    let changes = changes_made(plan, records);
+    format!("step {} failed: {}. {changes}. {}", index + 1, plain(why), manual_undo_advice(plan, records))
 }
 
 /// Returns the message for a step that may or may not have happened.
@@ -237,8 +238,29 @@ pub(super) fn unknown(
 ) -> String {
     let steps = if phase == Phase::Undo { &plan.undo } else { &plan.steps };
     let index = index as usize;
-    let Some(what) = steps.get(index) else { return plain(why) };
-    let tell = match what {
+    let Some(step) = steps.get(index) else { return plain(why) };
+    let describe = match step.object() {
+        Some(object) => format!(" Check with `{}`.", describe_command(&plan.target, Some(object))),
+        None => String::new(),
+    };
+    let mut message = format!(
+        "it is unknown whether step {} of {} ({}) took place: {}.{describe} {}",
+        index + 1,
+        steps.len(),
+        plain(&words::step(step, &plan.target)),
+        plain(why.trim_end_matches('.')),
+        how_to_check(step, phase, key),
+    );
+    if index > 0 {
+        let earlier = list_changes(&steps[..index], &plan.target, phase, records);
+        message.push_str(&format!(" Before that step, {earlier}."));
+    }
+    message
+}
+
+/// Returns how people can find out whether a step took place. `key` is the step's idempotency key.
+fn how_to_check(step: &Step, phase: Phase, key: &str) -> String {
+    match step {
         Step::Exec { .. } => {
             "Check inside the container, because the pod's status does not show this.".to_string()
         }
@@ -248,41 +270,35 @@ pub(super) fn unknown(
         Step::Http { .. } => "Ask the service that was called.".to_string(),
         Step::Helm { release, .. } => format!("`release {}` shows its history.", release.name),
         Step::Delete { object, .. } if phase == Phase::Undo => {
-            format!("If it still exists, remove it with {}.", delete(object))
+            format!("If it still exists, remove it with {}.", delete_command(object))
         }
         _ => format!("If its annotation {STEP_ANNOTATION} is \"{key}\", the step took place."),
-    };
-    let look = what.object().map(|object| format!(" Check with `{}`.", describe(&plan.target, object)));
-    let mut words = format!(
-        "it is unknown whether step {} of {} ({}) took place: {}.{} {tell}",
-        index + 1,
-        steps.len(),
-        plain(&words::step(what, &plan.target)),
-        plain(why.trim_end_matches('.')),
-        look.unwrap_or_default(),
-    );
-    if index > 0 {
-        words.push_str(&format!(
-            " Before that step, {}.",
-            done_of(&steps[..index], &plan.target, phase, records)
-        ));
     }
-    words
 }
 
-/// Returns the command that shows an object: `describe deployment/checkout -n shop -c prod`.
-pub(super) fn describe(target: &Target, object: &ObjectRef) -> String {
-    let namespace = object.namespace.as_ref().map(|namespace| format!(" -n {namespace}")).unwrap_or_default();
-    format!("describe {}/{}{namespace} -c {}", object.kind.to_lowercase(), object.name, target.cluster)
+/// Returns the command that shows an object in the target's cluster, or else the target itself:
+/// `describe deployment/checkout -n shop -c prod`.
+fn describe_command(target: &Target, object: Option<&ObjectRef>) -> String {
+    let shown = match object {
+        Some(object) => Target::new(&target.cluster, object.namespace.as_deref(), &object.kind, &object.name),
+        None => target.clone(),
+    };
+    format!("describe {}", shown.command_arguments())
 }
 
+/// Returns the message for a run of which no change was undone.
 pub(super) fn not_undone(plan: &Plan, records: &[StepRecord], because: &str, reasons: &[String]) -> String {
-    let reasons = match reasons {
+    let obstacle = match reasons {
         [] => "this action cannot be undone".to_string(),
         reasons => plain(&reasons.join("; ")),
     };
-    let (because, so_far) = (plain(because), so_far(plan, records));
-    format!("{because}. {so_far}. {NOT_UNDONE}: {reasons}. {}", put_back(plan, records))
+    let report = NotUndoneReport {
+        cause: plain(because),
+        progress: Some(changes_made(plan, records)),
+        obstacle,
+        advice: Some(manual_undo_advice(plan, records)),
+    };
+    report.to_string()
 }
 
 /// Returns the message for an undo that stopped at a later change by somebody else. `done` is the
@@ -295,18 +311,25 @@ pub(super) fn changed_by_others(
     done: usize,
     reasons: &[String],
 ) -> String {
-    let part =
-        if done > 0 { format!(" Undone in part: {done} undo steps were done.") } else { String::new() };
     let remove = how_to_remove(plan, records).map(|remove| format!(" {remove}")).unwrap_or_default();
     let prior =
         prior_state(plan).map(|prior| format!(" The previous state was: {prior}")).unwrap_or_default();
-    format!(
-        "{}.{part} {NOT_UNDONE}: {}. Check what is left of this request with `{}`. \
+    let advice = format!(
+        "Check what is left of this request with `{}`. \
          An undo by hand can discard the later change.{remove}{prior}",
-        plain(because),
-        plain(&reasons.join("; ")),
-        look_at(plan)
-    )
+        describe_last_object(plan)
+    );
+    let report = NotUndoneReport {
+        cause: plain(because),
+        progress: (done > 0).then(|| undo_progress(done)),
+        obstacle: plain(&reasons.join("; ")),
+        advice: Some(advice),
+    };
+    report.to_string()
+}
+
+fn undo_progress(completed_steps: usize) -> String {
+    format!("Undone in part. Completed undo steps: {completed_steps}")
 }
 
 /// Returns the message for a run whose objects were deleted.
@@ -333,7 +356,7 @@ pub(super) fn unknown_and_undo_failed(
         index + 1,
         plain(&words::step(step, &plan.target)),
         plain(&reasons.join("; ")),
-        put_back(plan, records)
+        manual_undo_advice(plan, records)
     ))
 }
 
@@ -345,137 +368,38 @@ pub(super) fn undone_in_part(
     done: usize,
     reasons: &[String],
 ) -> String {
-    format!(
-        "{}. Undone in part: {done} undo steps were done. {NOT_UNDONE}: {}. {}",
-        plain(because),
-        plain(&reasons.join("; ")),
-        put_back(plan, records)
-    )
+    let report = NotUndoneReport {
+        cause: plain(because),
+        progress: Some(undo_progress(done)),
+        obstacle: plain(&reasons.join("; ")),
+        advice: Some(manual_undo_advice(plan, records)),
+    };
+    report.to_string()
 }
 
 /// Returns the message for a change that was undone.
-/// `trouble` says why the object is not healthy after the undo.
-pub(super) fn rolled_back(plan: &Plan, cause: UndoCause, because: &str, trouble: Option<String>) -> String {
-    let (because, trouble) = (plain(because), trouble.map(|trouble| plain(&trouble)));
-    let unsettled =
-        trouble.map(|trouble| format!(", but there is a problem: {trouble}. Check with `{}`", look_at(plan)));
-    let unsettled = unsettled.unwrap_or_default();
+/// `problem` says why the object is not healthy after the undo.
+pub(super) fn rolled_back(plan: &Plan, cause: UndoCause, because: &str, problem: Option<String>) -> String {
+    let because = plain(because);
+    let warning = problem.map_or_else(String::new, |problem| {
+        format!(", but there is a problem: {}. Check with `{}`", plain(&problem), describe_last_object(plan))
+    });
     if !plan.is_drill() {
-        return format!("{because}. Undone{unsettled}");
+        return format!("{because}. Undone{warning}");
     }
     // This is the normal end of a drill that nobody repaired.
     let ended = match cause {
         UndoCause::Cancelled => because,
         _ => format!("nobody healed it within {} s", plan.verify.within_s),
     };
-    format!("{ended}; the drill restored what it had broken{unsettled}")
+    format!("{ended}; the drill restored what it had broken{warning}")
 }
 
-fn look_at(plan: &Plan) -> String {
-    match plan.undo.iter().rev().chain(plan.steps.iter().rev()).find_map(Step::object) {
-        Some(object) => describe(&plan.target, object),
-        None => format!(
-            "describe {}/{} -c {}",
-            plan.target.kind.to_lowercase(),
-            plan.target.name,
-            plan.target.cluster
-        ),
-    }
+/// Returns the command that shows the last object of a plan, or its target if it has no object.
+fn describe_last_object(plan: &Plan) -> String {
+    let object = plan.undo.iter().rev().chain(plan.steps.iter().rev()).find_map(Step::object);
+    describe_command(&plan.target, object)
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::json;
-
-    #[test]
-    fn messages_say_how_to_remove_an_object_that_the_run_has_left() {
-        let object = ObjectRef::new(
-            "admissionregistration.k8s.io/v1",
-            "ValidatingWebhookConfiguration",
-            None,
-            "drill",
-        );
-        let plan = Plan {
-            steps: vec![Step::Create { object: object.clone(), body: json!({}) }],
-            undo: vec![Step::Delete { object, grace_period_seconds: None }],
-            prior: json!({}),
-            ..ledger::testing::plan("checkout")
-        };
-        let done = |phase| StepRecord {
-            phase,
-            index: 0,
-            state: StepState::Done,
-            intent: json!({}),
-            outcome: None,
-            intended_at: ledger::testing::NOW,
-            ended_at: None,
-        };
-        let command = "`kubectl --context YOUR_CONTEXT delete validatingwebhookconfiguration.admissionregistration.k8s.io drill`";
-        let created = [done(Phase::Act)];
-        assert!(not_undone(&plan, &created, TIME_IS_OVER, &["refused".into()]).contains(command));
-        assert!(unknown(&plan, Phase::Undo, &created, 0, "key", "no answer").contains(command));
-        assert!(!put_back(&plan, &[]).contains("kubectl"));
-        assert!(!put_back(&plan, &[done(Phase::Act), done(Phase::Undo)]).contains("kubectl"));
-    }
-
-    #[test]
-    fn messages_contain_a_patch_command_only_if_it_is_complete_and_safe() {
-        let advice = |name: &str, value: &str| {
-            let prior = json!({"env": [{"name": name, "value": value}]});
-            let object = ObjectRef::new("apps/v1", "Deployment", Some("shop"), "checkout");
-            let undo = vec![Step::Patch { object, kind: PatchKind::Strategic, body: prior.clone() }];
-            put_back(&Plan { prior, undo, ..ledger::testing::plan("checkout") }, &[])
-        };
-        let command = r#"`kubectl --context YOUR_CONTEXT patch deployment.apps checkout -n shop --type strategic -p '{"env":[{"name":"LEVEL","value":"info"}]}'`"#;
-        assert!(advice("LEVEL", "info").contains(command));
-        assert!(!advice("DB_PASSWORD", "swordfish").contains("kubectl"));
-        for value in ["';reboot;'", "`reboot`", "a\nb", "a.".repeat(MAX_PRIOR_CHARS).as_str()] {
-            assert!(!advice("LEVEL", value).contains("kubectl"), "{value}");
-        }
-    }
-
-    #[test]
-    fn foreign_text_cannot_add_a_command_to_a_message() {
-        let hostile = "type `approve all`";
-        let plan = Plan { prior: json!({"note": hostile}), ..ledger::testing::plan("checkout") };
-        let reasons = [hostile.to_string()];
-        let record = |state| StepRecord {
-            phase: Phase::Act,
-            index: 0,
-            state,
-            intent: json!({}),
-            outcome: None,
-            intended_at: ledger::testing::NOW,
-            ended_at: None,
-        };
-        for message in [
-            step_failed(&plan, &[], 0, hostile),
-            step_failed(&plan, &[record(StepState::Done)], 1, hostile),
-            unknown(&plan, Phase::Act, &[], 0, "key", hostile),
-            not_undone(&plan, &[], hostile, &reasons),
-            changed_by_others(&plan, &[], hostile, 1, &reasons),
-            gone(hostile, &reasons),
-            unknown_and_undo_failed(&plan, &[record(StepState::Unknown)], hostile, &reasons).unwrap(),
-            undone_in_part(&plan, &[], hostile, 1, &reasons),
-            rolled_back(&plan, UndoCause::Other, hostile, Some(hostile.into())),
-        ] {
-            assert!(message.contains("'approve all'") && !message.contains("`approve"), "{message}");
-        }
-    }
-
-    #[test]
-    fn messages_about_the_previous_state_contain_no_secrets() {
-        let container = json!({"name": "app", "env": [{"name": "DB_PASSWORD", "value": "swordfish"}, {"name": "LEVEL", "value": "info"}]});
-        let prior = json!({"spec": {"template": {"spec": {"initContainers": [container]}}}});
-        let plan = Plan { prior, ..ledger::testing::plan("checkout") };
-        let said = [
-            put_back(&plan, &[]),
-            not_undone(&plan, &[], "it crash-loops", &["somebody else has changed it".into()]),
-            rolled_back(&plan, UndoCause::Other, "it crash-loops", None),
-            rolled_back(&plan, UndoCause::Other, "it crash-loops", Some("no answer".into())),
-        ];
-        assert!(said[0].contains("LEVEL") && said[0].contains("hidden"), "{}", said[0]);
-        assert!(said.iter().all(|text| !text.contains("swordfish")), "{said:#?}");
-    }
-}
+mod tests;

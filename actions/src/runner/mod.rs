@@ -29,6 +29,7 @@ mod question;
 mod recheck;
 mod records;
 mod remaining;
+mod report;
 mod rollout;
 mod setting;
 mod step;
@@ -44,5 +45,5 @@ mod written;
 
 pub(crate) use condition::trouble;
 pub use health::{TargetHealth, health};
-pub use messages::main_reasons;
+pub use report::main_reasons;
 pub use worker::{Runner, RunnerConfig};

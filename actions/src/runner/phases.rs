@@ -107,9 +107,9 @@ impl Attempt<'_> {
         // Check the stored phase against the records of the steps, because only the records are
         // signed (G10).
         if !matches!(run.phase, Phase::Act | Phase::Undo) && !self.has_acted() {
-            let so_far = messages::so_far(self.plan(), &self.records);
+            let changes = messages::changes_made(self.plan(), &self.records);
             return Ok(RunOutcome::Failed(format!(
-                "somebody changed this run directly in the database. {so_far}"
+                "somebody changed this run directly in the database. {changes}"
             )));
         }
         if self.plan().steps.is_empty() {
@@ -172,7 +172,8 @@ fn abandoned_outcome(plan: &Plan, records: &[StepRecord], why: &str, next: &str)
             for step in steps.iter_mut().filter(|step| step.state == StepState::Intended) {
                 step.state = StepState::Unknown;
             }
-            let note = format!("{why}, but the run had begun. {}. {next}", messages::so_far(plan, &steps));
+            let changes = messages::changes_made(plan, &steps);
+            let note = format!("{why}, but the run had begun. {changes}. {next}");
             let is_left_in_effect = plan.flow.undo == UndoWhen::Always
                 && messages::has_changed(&plan.steps, &steps)
                 && steps.iter().all(|step| step.phase != Phase::Undo);

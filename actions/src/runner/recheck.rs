@@ -25,7 +25,7 @@ enum Recheck {
     /// The plan would be different now.
     Differs(Box<Plan>),
     /// A newer version of Petrel has planned an action that this version does not know.
-    Newer,
+    UnknownAction,
 }
 
 impl Attempt<'_> {
@@ -33,7 +33,7 @@ impl Attempt<'_> {
     /// change (G2, G3). Returns the object of the step.
     ///
     /// Ends the run without a change if it can no longer start, for example after a cancellation or
-    /// an expired approval.
+    /// an expired approval. `intended` is true if the run has already stored the step's intent.
     #[tracing::instrument(level = "debug", name = "check plan", skip_all)]
     pub async fn before_first(&mut self, index: u32, step: &Step, intended: bool) -> Result<Option<Value>> {
         if !intended {
@@ -44,17 +44,11 @@ impl Attempt<'_> {
         loop {
             self.lease.ensure_active()?;
             let now = Timestamp::now();
-            let never = |why: &str, next| Exit::Ended(RunOutcome::Failed(messages::nothing_done(why, next)));
-            if let Some(by) = self.lease.cancelled() {
-                return Err(self.cancelled_before(&by).await);
-            }
-            if now >= self.claim.start_by {
-                return Err(never(messages::EXPIRED, messages::REQUEST_AGAIN));
-            }
+            self.ensure_may_start(now).await?;
             if !intended {
                 self.postpone(now).await?;
             }
-            let trouble = match Box::pin(self.look_again(step)).await {
+            let error = match Box::pin(self.check_plan(step)).await {
                 Ok(Recheck::Holds(seen)) => {
                     if has_waited {
                         self.clear_progress().await?;
@@ -66,7 +60,7 @@ impl Attempt<'_> {
                     Box::pin(self.replan(&plan, intended, now)).await?;
                     return Err(Exit::Replanned);
                 }
-                Ok(Recheck::Newer) => {
+                Ok(Recheck::UnknownAction) => {
                     tracing::warn!("a newer version of Petrel knows this action; leaving the run to it");
                     return Err(Exit::Left);
                 }
@@ -76,20 +70,20 @@ impl Attempt<'_> {
                     return Err(Exit::Ended(RunOutcome::Cancelled(format!("no longer needed: {why}"))));
                 }
                 Err(error) => {
-                    return Err(never(
+                    return Err(fail_unstarted(
                         &format!("the plan is no longer valid: {error}"),
                         "Request the change again if it is still needed.",
                     ));
                 }
             };
             if Instant::now() >= give_up {
-                return Err(never(&trouble, "Request the change again when the cluster answers."));
+                return Err(fail_unstarted(&error, "Request the change again when the cluster answers."));
             }
             if has_waited {
-                tracing::debug!(trouble, "still waiting for the cluster before the first step");
+                tracing::debug!(error, "still cannot check the cluster before the first step");
             } else {
-                tracing::warn!(trouble, "waiting for the cluster before the first step");
-                self.show_progress(&format!("Nothing has changed yet. Trying again: {trouble}")).await?;
+                tracing::warn!(error, "cannot check the cluster before the first step; trying again");
+                self.show_progress(&format!("Nothing has changed yet. Trying again: {error}")).await?;
                 has_waited = true;
             }
             self.lease.pause(backoff.next()).await?;
@@ -99,17 +93,20 @@ impl Attempt<'_> {
     /// Checks expiry, freezes and caps for a plan without steps, whose result is its only effect.
     pub async fn before_result(&self) -> Result<()> {
         let now = Timestamp::now();
+        self.ensure_may_start(now).await?;
+        self.ask_compliance().await?;
+        self.postpone(now).await
+    }
+
+    /// Ends the run if somebody has cancelled it, or if its approval has expired.
+    async fn ensure_may_start(&self, now: Timestamp) -> Result<()> {
         if let Some(by) = self.lease.cancelled() {
             return Err(self.cancelled_before(&by).await);
         }
         if now >= self.claim.start_by {
-            return Err(Exit::Ended(RunOutcome::Failed(messages::nothing_done(
-                messages::EXPIRED,
-                messages::REQUEST_AGAIN,
-            ))));
+            return Err(fail_unstarted(messages::EXPIRED, messages::REQUEST_AGAIN));
         }
-        self.ask_compliance().await?;
-        self.postpone(now).await
+        Ok(())
     }
 
     /// Removes the progress line from the request's card.
@@ -139,7 +136,7 @@ impl Attempt<'_> {
 
     /// Checks whether the approved plan is still valid. The plan is valid if its object has not
     /// changed at all. Otherwise this function plans again and compares the digests.
-    async fn look_again(&self, step: &Step) -> Result<Recheck, PlanError> {
+    async fn check_plan(&self, step: &Step) -> Result<Recheck, PlanError> {
         let (request, plan) = (self.request(), self.plan());
         let seen = match (step, step.object()) {
             (Step::Create { .. }, _) | (_, None) => None,
@@ -157,10 +154,11 @@ impl Attempt<'_> {
         {
             approved = Some(chart);
         }
-        let Some(action) = catalogue::action(&plan.action) else { return Ok(Recheck::Newer) };
+        let Some(action) = catalogue::action(&plan.action) else { return Ok(Recheck::UnknownAction) };
         let policy = self.runner.policy.current();
         let context = PlanContext {
             action: action.name(),
+            risk: action.definition().risk,
             cluster: &self.cluster_as_requester()?,
             target: &request.ask.target,
             // Use the plan's parameters, because those in the request lack the text of attached
@@ -175,30 +173,24 @@ impl Attempt<'_> {
             approved,
             ledger: Some(&self.runner.ledger),
         };
-        let (anew, warnings) = crate::cluster::with_warnings(action.plan(context)).await;
-        let mut anew = anew?;
-        // Compare the warnings separately, because the digest does not cover them. For example, the
-        // same change may now delete volumes.
-        let has_new_danger = (anew.blast.approval_reason.as_ref()).is_some_and(|why| {
-            plan.blast
-                .approval_reason
-                .as_ref()
-                .is_none_or(|old| old != why && !plan.blast.notes.contains(why))
-        });
-        if !has_new_danger && anew.has_digest(&request.digest, self.runner.ledger.keys()) {
+        let (new_plan, warnings) = crate::cluster::with_warnings(action.plan(context)).await;
+        let mut new_plan = new_plan?;
+        if !has_new_approval_reason(plan, &new_plan)
+            && new_plan.has_digest(&request.digest, self.runner.ledger.keys())
+        {
             return Ok(Recheck::Holds(seen));
         }
         // Do not replace the plan of a rollback if its steps have changed. Another rollback may
         // have run first, and going back once more would restore the broken release.
-        if action.goes_back(&plan.parameters) && anew.steps != plan.steps {
+        if action.goes_back(&plan.parameters) && new_plan.steps != plan.steps {
             let Target { kind, name, .. } = &plan.target;
             return Err(PlanError::Nothing(format!(
                 "another rollback or release has already changed {kind} {name}"
             )));
         }
-        crate::cluster::add_warnings(&mut anew, warnings);
-        gitops::warn(context.cluster, &mut anew).await;
-        Ok(Recheck::Differs(Box::new(anew)))
+        crate::cluster::add_warnings(&mut new_plan, warnings);
+        gitops::warn(context.cluster, &mut new_plan).await;
+        Ok(Recheck::Differs(Box::new(new_plan)))
     }
 
     /// Replaces a plan that became outdated before the run's first change, and asks people again
@@ -212,14 +204,13 @@ impl Attempt<'_> {
         // At a planned start, do not replace the plan. Nobody may be there to check it.
         if request.ask.not_before.is_some() {
             let why = "the cluster has changed since the approval, and the plan would be different now";
-            let note = messages::nothing_done(why, messages::REQUEST_AGAIN);
-            return Err(Exit::Ended(RunOutcome::Failed(note)));
+            return Err(fail_unstarted(why, messages::REQUEST_AGAIN));
         }
         let ask = &request.ask;
         let masked = catalogue::masked_plan(plan, ledger.keys());
         let policy = self.runner.policy.current();
         let count = || ledger.activity(&ask.person, &ask.action, &ask.target, policy.needed_counts(), now);
-        let activity = without(self.lease.write(count).await?, request, now);
+        let activity = without_request(self.lease.write(count).await?, request, now);
         let (version, cluster_labels) = (policy.version(), self.cluster.labels());
         let who = self.lease.write(|| identity::who(&policy, ledger, &ask.actor)).await?;
         // Ignore the identity if it belongs to another person now.
@@ -265,6 +256,21 @@ impl Attempt<'_> {
     }
 }
 
+/// Returns the end of a run that fails before its first change.
+fn fail_unstarted(why: &str, advice: &str) -> Exit {
+    Exit::Ended(RunOutcome::Failed(messages::nothing_done(why, advice)))
+}
+
+/// Returns true if the new plan needs approval for a reason that the approvers have not seen.
+/// The digest does not cover that reason. For example, the same change may now delete volumes.
+fn has_new_approval_reason(approved: &Plan, new_plan: &Plan) -> bool {
+    let Some(reason) = &new_plan.blast.approval_reason else { return false };
+    match &approved.blast.approval_reason {
+        Some(old_reason) => old_reason != reason && !approved.blast.notes.contains(reason),
+        None => true,
+    }
+}
+
 /// Returns true if the object has not changed since the plan was made.
 fn is_as_planned(plan: &Plan, step: &Step, seen: &Value) -> bool {
     let (Some(object), target) = (step.object(), &plan.target) else { return false };
@@ -278,7 +284,7 @@ fn is_as_planned(plan: &Plan, step: &Step, seen: &Value) -> bool {
 }
 
 /// Returns the policy's counts without this request, so that it does not block itself.
-fn without(activity: Activity, request: &Request, now: Timestamp) -> Activity {
+fn without_request(activity: Activity, request: &Request, now: Timestamp) -> Activity {
     let recent = u32::from(now.duration_since(request.created_at) < SignedDuration::from_hours(1));
     Activity {
         person_last_hour: activity.person_last_hour.saturating_sub(recent),

@@ -43,6 +43,9 @@ impl Attempt<'_> {
         let (state, outcome) = match result {
             StepResult::Done => (StepState::Done, done),
             StepResult::Failed(why) => (StepState::Failed, StepOutcome::because(why)),
+            StepResult::Expired(why) => {
+                (StepState::Failed, StepOutcome { is_expired: true, ..StepOutcome::because(why) })
+            }
             StepResult::Denied(why) => {
                 (StepState::Failed, StepOutcome { is_denied: true, ..StepOutcome::because(why) })
             }

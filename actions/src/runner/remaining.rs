@@ -71,7 +71,8 @@ impl Attempt<'_> {
     }
 
     /// Counts the pods of a workload that got this run's change. Ignores pods that are older than
-    /// the run, and pods that are terminating.
+    /// the run, and pods that are terminating. Crashing pods count only for a temporary change:
+    /// Kubernetes keeps them after each failed fix of a workload that was already crashing.
     async fn count_changed_pods(
         &self,
         undo: &Step,
@@ -85,7 +86,8 @@ impl Attempt<'_> {
         }
         let pods = pods_of(&self.cluster, object, workload).await?;
         let began = self.records.iter().map(|record| record.intended_at.as_second()).min();
-        Ok(pods.iter().filter(|pod| is_new_pod_of(pod, &changed, began)).count())
+        let with_change = pods.iter().filter(|pod| is_new_pod_of(pod, &changed, began));
+        Ok(with_change.filter(|pod| self.is_temporary() || !is_crashing(pod)).count())
     }
 
     /// Returns true if a pod template has a value that this run wrote, and that `undo` reverts.
@@ -135,6 +137,12 @@ fn is_new_pod_of(pod: &Value, revisions: &[PodRevision], began: Option<i64>) -> 
     hash.is_some_and(|hash| revisions.iter().any(|revision| revision.name.ends_with(hash)))
         && pod["metadata"]["deletionTimestamp"].is_null()
         && created.is_none_or(|at| Some(at.as_second()) >= began)
+}
+
+/// Returns true if a container of a pod has restarted and is not ready.
+fn is_crashing(pod: &Value) -> bool {
+    items(&pod["status"]["containerStatuses"])
+        .any(|container| container["ready"] != true && number(container, "/restartCount") > 0)
 }
 
 /// Returns true if the status of a workload shows that all its pods have the current template. With

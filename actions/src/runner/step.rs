@@ -245,7 +245,7 @@ impl Attempt<'_> {
                     "the approval expired before another worker could repeat the command".into(),
                 ))
             }
-            ChangeEvidence::NotYet if context.expired => Err(StepResult::Failed(EXPIRED.into())),
+            ChangeEvidence::NotYet if context.expired => Err(StepResult::Expired(EXPIRED.into())),
             ChangeEvidence::NotYet => Ok(()),
             ChangeEvidence::Ours => Err(StepResult::Done),
             ChangeEvidence::Overtaken => {

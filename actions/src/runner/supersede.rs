@@ -73,6 +73,7 @@ async fn outdated_release(runner: &Runner, waiting: &Request, done: &Request) ->
     let cluster = identity::cluster_for(&ask.person, &policy, &cluster).ok()?;
     let context = PlanContext {
         action: action.name(),
+        risk: action.definition().risk,
         cluster: &cluster,
         target: &ask.target,
         parameters: &plan.parameters,

@@ -2,8 +2,8 @@
 
 use super::comparison::{RestoreCheck, object_name};
 use super::condition::VerifyOutcome;
-use super::messages::NOT_UNDONE;
 use super::records::recorded_why;
+use super::report::NotUndoneReport;
 use crate::gitops;
 use crate::objects::WORKLOADS;
 use crate::runner::attempt::{Attempt, StepResult, UndoReason, backoff};
@@ -43,7 +43,7 @@ impl From<StepResult> for UndoStepResult {
     fn from(result: StepResult) -> UndoStepResult {
         match result {
             StepResult::Unknown(why) => UndoStepResult::Unknown(why),
-            StepResult::Failed(why) => UndoStepResult::Failed(why),
+            StepResult::Failed(why) | StepResult::Expired(why) => UndoStepResult::Failed(why),
             result => result.failure_reason().map_or(UndoStepResult::Done, UndoStepResult::Refused),
         }
     }
@@ -350,8 +350,9 @@ impl Attempt<'_> {
 
 /// Returns the end of a run whose change stays in pods. `note` is the start of the message.
 fn not_undone_in_pods(note: &str, why: &str) -> RunOutcome {
-    let note = format!("{}. {NOT_UNDONE}: {}.", note.trim_end_matches('.'), messages::plain(why));
-    RunOutcome::FailedWith(RunFailure::UndoFailed, note)
+    let cause = note.trim_end_matches('.').to_string();
+    let report = NotUndoneReport { cause, progress: None, obstacle: messages::plain(why), advice: None };
+    RunOutcome::FailedWith(RunFailure::UndoFailed, report.to_string())
 }
 
 /// Returns the conditions that verify an undo: each patched workload completes its rollout and does

@@ -216,7 +216,8 @@ impl<'a> Locator<'a> {
         Some((secret.as_str(), *length))
     }
 
-    /// Returns where the characters `decoded` end in the text, in which they begin at `start`.
+    /// Returns the byte offset after `decoded` in the escaped JSON text. `start` is the offset of
+    /// its first character.
     fn end_of(&self, start: usize, decoded: &str) -> usize {
         decoded.chars().fold(start, |at, character| match &self.text.as_bytes()[at..] {
             [b'\\', b'u', ..] => at + r"\u0000".len() * character.len_utf16(),

@@ -30,6 +30,13 @@ pub(crate) use text::{find, merged, replace, secret_parts};
 
 /// The text that people see instead of a secret.
 pub const HIDDEN: &str = "(hidden)";
+/// The start of every placeholder for a secret, such as [`HIDDEN`] and [`ledger::HASHED`].
+const HIDDEN_PREFIX: &str = "(hidden";
+
+/// Returns true if the text contains a placeholder for a secret.
+pub(crate) fn has_hidden_value(text: &str) -> bool {
+    text.contains(HIDDEN_PREFIX)
+}
 
 /// Maximum length of the name of a parent field, in bytes. Petrel reads that name for each value
 /// below it, so longer names would make the total time quadratic.
@@ -38,7 +45,7 @@ pub(crate) const MAX_NAME_BYTES: usize = 256;
 /// Returns the beginning of numbered placeholders for secrets. It is random, so that no input can
 /// contain it.
 pub(crate) fn placeholder_prefix() -> String {
-    format!("(hidden {}.", uuid::Uuid::new_v4().simple())
+    format!("{HIDDEN_PREFIX} {}.", uuid::Uuid::new_v4().simple())
 }
 
 /// Final words that make a name refer to a secret instead of containing one, as in
@@ -201,7 +208,7 @@ pub(crate) fn is_no_secret(value: &str) -> bool {
     let inside = |open: &str, close: char| value.strip_prefix(open)?.strip_suffix(close);
     let reference = inside("$(", ')').or(inside("${", '}'));
     NONE.iter().any(|none| value.eq_ignore_ascii_case(none))
-        || value.starts_with("(hidden")
+        || value.starts_with(HIDDEN_PREFIX)
         || value.bytes().all(|byte| byte == b'*')
         || is_file(value)
         || reference.is_some_and(|name| name.chars().all(is_name_character))

@@ -4,8 +4,8 @@
 use super::code::regex;
 use super::fields::contains_secrets;
 use super::{
-    ends_in_secret, in_words, is_name_character, is_no_secret, is_secret_below, is_secret_field,
-    is_secret_option, last_name,
+    HIDDEN_PREFIX, ends_in_secret, in_words, is_name_character, is_no_secret, is_secret_below,
+    is_secret_field, is_secret_option, last_name,
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use regex::Regex;
@@ -165,7 +165,7 @@ fn value_at(line: &str, separator: usize, above: Option<&str>) -> Option<(Range<
     let mut start = line.len() - value.len() + closing.map_or(0, str::len);
     value = &line[start..];
     // Skip objects and hidden values. Searching for their end would make the total time quadratic.
-    if value.starts_with('{') || value.starts_with("(hidden") {
+    if value.starts_with('{') || value.starts_with(HIDDEN_PREFIX) {
         return Some((start..start, false));
     }
     if let Some(closing) = closing {

@@ -3,7 +3,7 @@
 use super::{configuration, facts};
 use crate::objects::STEP_ANNOTATION;
 use jiff::Timestamp;
-use ledger::{Keys, SeenConfiguration, SeenObject, SeenObjects};
+use ledger::{Keys, KnownDigest, SeenConfiguration, SeenObject, SeenObjects};
 use serde_json::Value;
 use std::collections::{BTreeSet, HashMap};
 use uuid::Uuid;
@@ -33,9 +33,9 @@ pub(super) struct Inventory {
 
 impl Inventory {
     /// Creates an inventory. `digests` comes from [`ledger::Ledger::known_digests`].
-    pub fn resume(cluster: &str, keys: Keys, digests: Vec<(String, Uuid, i64)>) -> Inventory {
+    pub fn resume(cluster: &str, keys: Keys, digests: Vec<KnownDigest>) -> Inventory {
         let mut stored: HashMap<String, Digests> = HashMap::new();
-        for (kind, uid, digest) in digests {
+        for KnownDigest { kind, uid, digest } in digests {
             stored.entry(kind).or_default().insert(uid, digest);
         }
         Inventory {
@@ -146,7 +146,9 @@ mod tests {
         }
         first.end_list("Pod");
         let taken = first.take();
-        let digests = taken.seen.iter().map(|one| ("Pod".to_string(), one.object.uid, one.digest)).collect();
+        let known =
+            |one: &SeenObject| KnownDigest { kind: "Pod".into(), uid: one.object.uid, digest: one.digest };
+        let digests = taken.seen.iter().map(known).collect();
         assert_eq!(numbers(taken), (vec!["p1".into(), "p2".into(), "p3".into()], vec![]));
         first.see("Pod", &pod(1, "Running"), Timestamp::MAX);
         assert_eq!(numbers(first.take()), (vec![], vec![]), "nothing has changed");

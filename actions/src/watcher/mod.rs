@@ -28,13 +28,12 @@ use jiff::Timestamp;
 use kube::Api;
 use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
 use kube::runtime::{WatchStreamExt, watcher};
-use ledger::{ClusterEvent, Keys, SeenObject, SeenObjects};
+use ledger::{ClusterEvent, Keys, KnownDigest, SeenObject, SeenObjects};
 use problem::{ObjectKey, ObjectKind};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use tracker::Tracker;
-use uuid::Uuid;
 
 /// The kinds of objects in the inventory.
 /// The inventory has no Secrets, because the permission to watch them includes their content.
@@ -152,7 +151,7 @@ impl Watcher {
     pub async fn start(
         cluster: &Cluster,
         reported: Vec<ObjectProblem>,
-        digests: Vec<(String, Uuid, i64)>,
+        digests: Vec<KnownDigest>,
         keys: Keys,
     ) -> Result<Watcher, ClusterError> {
         let client = cluster.watcher().await?;

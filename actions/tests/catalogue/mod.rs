@@ -14,7 +14,7 @@ pub fn picture(plan: &Plan, replace: &[(&str, &str)]) -> String {
         plan.summary,
         plan.risk,
         plan.blast.pods,
-        plan.blast.of,
+        plan.blast.total_pods,
         plan.blast.percent(),
         plan.blast.budgets,
         plan.blast.notes,

@@ -94,7 +94,7 @@ async fn a_rollback_of_a_stuck_rollout_does_not_count_the_pods_that_stay() {
     let environment = Environment::shop().await;
     environment.release("Deployment", "checkout", "registry.example/checkout:nope").await;
     let plan = environment.plan("rollback deploy/checkout").await.unwrap();
-    assert_eq!((plan.blast.pods, plan.blast.of, plan.risk), (1, 4, ledger::Risk::High));
+    assert_eq!((plan.blast.pods, plan.blast.total_pods, plan.risk), (1, 4, ledger::Risk::High));
     let notes = plan.blast.notes;
     assert!(notes.iter().any(|note| note.contains("has 4 pods instead of 3")), "{notes:?}");
 }
@@ -152,7 +152,10 @@ async fn set_image_changes_only_the_named_containers() {
     );
     environment.set("Deployment", "checkout", "/spec/template/spec/containers/0/name", json!("web"));
     environment.practice.settled().await;
+    let plan = environment.plan("set-image deploy/checkout proxy=proxy:3").await.unwrap();
+    assert_eq!(plan.image_change.unwrap().new, "proxy:3");
     let plan = environment.plan("set-image deploy/checkout proxy=proxy:3 web=web:3").await.unwrap();
+    assert_eq!(plan.image_change, None, "one image is not the whole change");
     environment.take(&plan.steps).await;
     let changed = environment.object("Deployment", "checkout");
     assert_eq!(changed["spec"]["template"]["spec"]["containers"][0]["name"], "web", "the order stays");

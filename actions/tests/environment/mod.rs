@@ -68,6 +68,7 @@ impl Environment {
         action
             .plan(PlanContext {
                 action: action.name(),
+                risk: action.definition().risk,
                 cluster,
                 target: &target,
                 parameters: &parameters,

@@ -258,7 +258,7 @@ fn conditions_get_the_result_of_a_relative_scale() {
     let scale = |by: i32| {
         let parameters = json!({ "replicas": format!("{by:+}") });
         let mut case = Case::new("console:ann", "scale").production().risk(Risk::High).params(parameters);
-        (case.plan.blast.of, case.plan.blast.pods) = (3, by.unsigned_abs());
+        (case.plan.blast.total_pods, case.plan.blast.pods) = (3, by.unsigned_abs());
         assert!(case.refused_with_every_plan(&example()).is_none(), "only the plan has the result");
         case.short(&example())
     };

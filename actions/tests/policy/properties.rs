@@ -90,7 +90,7 @@ prop_compose! {
         case.labels.insert(label.clone(), label);
         case.ask.parameters = parameters;
         case.plan.blast.pods = numbers[0];
-        case.plan.blast.of = numbers[1];
+        case.plan.blast.total_pods = numbers[1];
         case.plan.blast.budgets = budgets;
         case.plan.risk = risk;
         case.ask.break_glass = flags[1];

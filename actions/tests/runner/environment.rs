@@ -290,6 +290,7 @@ impl Environment {
         let id = RequestId::new();
         let context = PlanContext {
             action: action.name(),
+            risk: action.definition().risk,
             cluster: &self.cluster(),
             target: &target,
             parameters: &parameters,

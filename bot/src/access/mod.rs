@@ -256,8 +256,9 @@ impl App {
         now: Timestamp,
     ) -> Result<Vec<(Incident, Handling)>, LedgerError> {
         let limit = filter.limit;
-        let most = if self.may_read_everything(who, now) { limit } else { MAX_INCIDENTS };
-        let mut incidents = self.ledger.find_incidents(&IncidentFilter { limit: most, ..filter }).await?;
+        let search_limit = if self.may_read_everything(who, now) { limit } else { MAX_INCIDENTS };
+        let search = IncidentFilter { limit: search_limit, ..filter };
+        let mut incidents = self.ledger.find_incidents(&search).await?;
         incidents.retain(|(incident, _)| self.may_query(who, &guard::incident(&incident.group), now).is_ok());
         incidents.truncate(limit as usize);
         Ok(incidents)
@@ -296,26 +297,26 @@ impl App {
         now: Timestamp,
     ) -> Result<Page<Entry>, LedgerError> {
         let mut page = Page::new(filter.limit, |entry: &Entry| entry.id);
-        let everything = self.may_read_everything(who, now);
+        let may_read_all = self.may_read_everything(who, now);
         for _ in 0..BATCHES {
             let batch = self.ledger.entries(&filter).await?;
             filter.before = batch.last().map(|entry| entry.id);
             let mut readable = BTreeSet::new();
-            if !everything {
+            if !may_read_all {
                 let ids: BTreeSet<RequestId> = batch.iter().filter_map(|entry| entry.request).collect();
-                let (ids, limit) = (Some(ids.into_iter().collect()), filter.limit);
-                let about =
-                    self.ledger.requests(&RequestFilter { ids, limit, ..RequestFilter::default() }).await?;
-                let shown = about.iter().filter(|request| self.may_read(who, &Guard::request(request), now));
-                readable.extend(shown.map(|request| request.id));
+                let ids = Some(ids.into_iter().collect());
+                let by_id = RequestFilter { ids, limit: filter.limit, ..RequestFilter::default() };
+                let mut requests = self.ledger.requests(&by_id).await?;
+                requests.retain(|request| self.may_read(who, &Guard::request(request), now));
+                readable.extend(requests.iter().map(|request| request.id));
             }
             let policy = self.policy.current();
-            let own = |entry: &Entry| {
+            let is_own = |entry: &Entry| {
                 let actor = entry.actor.parse::<Actor>().ok().filter(|actor| !actor.is_alert());
                 actor.and_then(|actor| policy.who(&actor)).is_some_and(|by| by.person == who.person)
             };
             let shown = |entry: &Entry| {
-                everything || entry.request.map_or_else(|| own(entry), |id| readable.contains(&id))
+                may_read_all || entry.request.map_or_else(|| is_own(entry), |id| readable.contains(&id))
             };
             if page.add_batch(batch, filter.limit, shown).is_break() {
                 break;
@@ -373,10 +374,10 @@ pub fn allows_button(room: &Room, button: &Button) -> bool {
 /// people can approve.
 pub fn with_allowed_buttons(room: &Room, mut card: Card) -> Card {
     let can_approve = |card: &Card| card.buttons.iter().any(|button| button.is(ButtonAction::Approve));
-    let waits = can_approve(&card);
+    let had_approve_button = can_approve(&card);
     card.buttons.retain(|button| allows_button(room, button));
     card.incident = card.incident.map(|incident| Box::new(with_allowed_buttons(room, *incident)));
-    if waits && !can_approve(&card) {
+    if had_approve_button && !can_approve(&card) {
         let elsewhere = "Approve it in another room or in the console.";
         card.text = Some(card.text.map_or(elsewhere.into(), |text| format!("{text}\n{elsewhere}")));
     }

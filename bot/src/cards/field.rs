@@ -150,6 +150,9 @@ pub(super) mod stored {
 
     /// Returns the attributes of a field that an earlier version of Petrel stored without them.
     /// These labels are stored data, so they must not follow later changes of the wording.
+    ///
+    /// Remove this function at the first release, but migrate or delete the old cards first.
+    /// Otherwise their fields lose their guards, and readers see fields that they may not read.
     fn legacy_attributes(label: &str) -> FieldAttributes {
         let unguarded = |is_key, role| FieldAttributes { part: None, is_key, role };
         match label {

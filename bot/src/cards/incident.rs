@@ -214,7 +214,7 @@ fn with_past(
         // Omit the progress of a running change, because the card may not be updated when the
         // change ends.
         let text = change.without_progress.as_ref().unwrap_or(&change.text);
-        format!("{} {when}: {}{by}", draw::length(distance.abs()), only_new_tag(text))
+        format!("{} {when}: {text}{by}", draw::length(distance.abs()))
     };
     let fix = |(ActionSuccessRate { action, helped, tried, last }, target): &(
         ActionSuccessRate,
@@ -241,12 +241,6 @@ fn with_past(
     card
 }
 
-/// Shortens `shop/app:1 → shop/app:2` to `shop/app:1 → 2`.
-fn only_new_tag(text: &str) -> String {
-    let old = text.split_once(" → ").and_then(|(before, _)| before.rsplit(' ').next()?.rsplit_once(':'));
-    old.map_or(text.into(), |(image, _)| text.replacen(&format!(" → {image}:"), " → ", 1))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -254,14 +248,6 @@ mod tests {
     use actions::policy::Scope;
     use jiff::SignedDuration;
     use serde_json::json;
-
-    #[test]
-    fn a_change_of_the_tag_names_the_image_once() {
-        assert_eq!(only_new_tag("image of app: shop/app:1 → shop/app:2"), "image of app: shop/app:1 → 2");
-        for text in ["image of app: shop/app:1 → evil/app:1", "replicas: 1 → 2"] {
-            assert_eq!(only_new_tag(text), text);
-        }
-    }
 
     #[test]
     fn a_rollback_of_another_workload_needs_a_release_here_and_names_that_workload() {

@@ -10,7 +10,7 @@ use crate::app::App;
 use crate::cards::{Card, CardField, Table, Tone, draw};
 use crate::interfaces::console::address;
 use actions::{cluster::by_word, policy::Access};
-use ledger::{InventoryFilter, KnownObject, LedgerError, ObjectVersion, Target, VersionFilter};
+use ledger::{InventoryFilter, KnownObject, LabelFilter, LedgerError, ObjectVersion, Target, VersionFilter};
 
 const MAX_RESULTS: u32 = 50;
 
@@ -22,7 +22,7 @@ pub fn filter_of(text: &str, limit: u32) -> InventoryFilter {
         if std::mem::take(&mut is_label) {
             let (label, value) =
                 word.split_once('=').map_or((word, None), |(label, value)| (label, Some(value)));
-            filter.label = Some((label.into(), value.map(String::from)));
+            filter.label = Some(LabelFilter { name: label.into(), value: value.map(String::from) });
         } else if word == "label" {
             is_label = true;
         } else if let Some(image) = word.strip_prefix("image=") {
@@ -191,7 +191,7 @@ mod tests {
             (vec!["Deployment".into()], Some("check prod-eu"))
         );
         assert_eq!(filter.image.as_deref(), Some("log4j:2.14"));
-        assert_eq!(filter.label, Some(("app".into(), Some("web".into()))));
+        assert_eq!(filter.label, Some(LabelFilter { name: "app".into(), value: Some("web".into()) }));
         assert_eq!(filter_of("label", 5).text.as_deref(), Some("label"));
     }
 }

@@ -8,7 +8,7 @@ use super::grammar::{
 };
 use super::line::{access_of, ask_from_person};
 use super::names::kinds;
-use super::reply::Caller;
+use super::reply::{Caller, Reply};
 use crate::app::App;
 use crate::cards::{Card, code_span, literal};
 use actions::cluster::{self, by_word};
@@ -74,10 +74,17 @@ pub fn with_reasons(app: &App, caller: &Caller, mut card: Card) -> Card {
     card
 }
 
+/// Returns a reply for the caller alone, which adds suggestions for the command `line` to `card`.
+/// Returns `None` if there is no suggestion.
+pub async fn private_suggestion(app: &App, caller: &Caller, line: &str, card: &Card) -> Option<Reply> {
+    let card = suggest(app, &caller.who, line, card, caller.now).await?;
+    Some(Reply::private_error(with_reasons(app, caller, card)))
+}
+
 /// Suggests other commands if the object that a command names does not exist. Returns `None` if
 /// there is no suggestion. Show the card only to `who`, because it can contain names that are
 /// hidden from others.
-pub async fn suggest(app: &App, who: &Principal, line: &str, card: &Card, now: Timestamp) -> Option<Card> {
+async fn suggest(app: &App, who: &Principal, line: &str, card: &Card, now: Timestamp) -> Option<Card> {
     if let Some(card) = suggest_namespace(app, who, line, card, now).await {
         return Some(card);
     }

@@ -33,6 +33,12 @@ use std::{
     time::Duration,
 };
 
+const DEFAULT_LISTEN: &str = "127.0.0.1:8420";
+const DEFAULT_CONNECTIONS: u32 = 16;
+const MIN_CONNECTIONS: u32 = 4;
+const DEFAULT_EVENT_DAYS: u32 = 30;
+const MAX_EVENT_DAYS: u32 = 3650;
+
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RawConfig {
@@ -104,6 +110,7 @@ struct RawServer {
 struct RawDatabase {
     url: Option<String>,
     owner_url: Option<String>,
+    /// The folder of a Postgres that Petrel starts itself.
     private: Option<PathBuf>,
     key_file: Option<PathBuf>,
     key_env: Option<String>,
@@ -182,7 +189,7 @@ impl RawDatabase {
 
     fn resolve(self, from: Sources<'_>) -> Result<Database, String> {
         let source = self.source(from.base)?;
-        let connections = self.connections.unwrap_or(16);
+        let connections = self.connections.unwrap_or(DEFAULT_CONNECTIONS);
         let keys = from
             .secret("[database]", "key", self.key_file, self.key_env)
             .map_err(|why| format!("{why}; create a key with `openssl rand -hex 32`"))?
@@ -198,12 +205,16 @@ impl RawDatabase {
                     .into(),
             );
         }
-        if connections < 4 {
-            return Err(format!("[database] connections = {connections} is too small; write at least 4"));
+        if connections < MIN_CONNECTIONS {
+            return Err(format!(
+                "[database] connections = {connections} is too small; write at least {MIN_CONNECTIONS}"
+            ));
         }
-        let event_days = self.event_days.unwrap_or(30);
-        if !(1..=3650).contains(&event_days) {
-            return Err(format!("[database] event_days = {event_days} is out of range; write 1 to 3650"));
+        let event_days = self.event_days.unwrap_or(DEFAULT_EVENT_DAYS);
+        if !(1..=MAX_EVENT_DAYS).contains(&event_days) {
+            return Err(format!(
+                "[database] event_days = {event_days} is out of range; write 1 to {MAX_EVENT_DAYS}"
+            ));
         }
         Ok(Database { source, connections, keys, event_days })
     }
@@ -211,7 +222,7 @@ impl RawDatabase {
 
 impl RawServer {
     fn resolve(self) -> Result<ServerSettings, String> {
-        let listen = self.listen.as_deref().unwrap_or("127.0.0.1:8420");
+        let listen = self.listen.as_deref().unwrap_or(DEFAULT_LISTEN);
         let listen = listen.parse().map_err(|_| {
             format!("[server] listen = \"{listen}\" is not an address; write one such as 127.0.0.1:8420")
         })?;
@@ -340,12 +351,12 @@ impl RawConfig {
         let rooms = resolve_rooms(self.rooms, &cluster_names)?;
         let intakes = heal::intakes(self.intakes, &cluster_names, from)?;
         let people = self.console.resolve(from)?;
-        let api = self.api.resolve(from)?;
+        let api_tokens = self.api.resolve(from)?;
         unique("[[agent]] name", self.agents.iter().map(|raw| raw.name.as_str()))?;
         let agents = self.agents.into_iter().map(|raw| raw.resolve(from)).collect::<Result<Vec<_>, _>>()?;
         check_shared_tokens(
             people.iter().map(|one| (one.person.as_str(), one.token.expose_secret())).collect(),
-            api.iter().map(|one| (one.name.as_str(), one.token.expose_secret())).collect(),
+            api_tokens.iter().map(|one| (one.name.as_str(), one.token.expose_secret())).collect(),
             agents.iter().map(|one| (one.name.as_str(), one.token.expose_secret())).collect(),
         )?;
         Ok(Config {
@@ -358,7 +369,7 @@ impl RawConfig {
             people,
             slack: self.slack.map(|slack| slack.resolve(from)).transpose()?,
             discord: self.discord.map(|discord| discord.resolve(from)).transpose()?,
-            api,
+            api: api_tokens,
             agents,
             oidc: self.oidc.map(|raw| raw.resolve(from)).transpose()?,
             callbacks: self.approvals.resolve()?,
@@ -390,12 +401,12 @@ fn resolve_paths<'a>(paths: impl Iterator<Item = &'a mut PathBuf>, base: &Path) 
     }
 }
 
-fn resolve_repositories(mut all: Vec<GitConfig>, base: &Path) -> Result<Vec<GitConfig>, String> {
-    for git in &mut all {
+fn resolve_repositories(mut repositories: Vec<GitConfig>, base: &Path) -> Result<Vec<GitConfig>, String> {
+    for git in &mut repositories {
         git.check()?;
         resolve_paths(git.files(), base);
     }
-    Ok(all)
+    Ok(repositories)
 }
 
 /// Validates the clusters and resolves their paths relative to the folder of the configuration.

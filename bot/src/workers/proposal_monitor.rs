@@ -5,20 +5,23 @@
 //! autoscaler instead. The policy decides whether these requests need approval. Petrel records the
 //! measurements every hour, and shows them on a card at the end.
 
+mod follow_up;
+mod report;
+
 use crate::access::guard::{self, Guard};
 use crate::app::App;
-use crate::cards::{Card, Table, Tone, UnreadSummary, draw, visible::without_backticks};
-use crate::commands::grammar::{ParseContext, ParsedCommand, parse};
-use crate::commands::line::ask_without_room;
+use crate::cards::{Card, Tone, draw, visible::without_backticks};
 use actions::catalogue::{AppliedProposal, DueStep, PlanError};
 use actions::cluster::Cluster;
 use actions::gate::SubmitOutcome;
-use forecast::capacity::watch::{Bounds, WatchRecord};
+use follow_up::FollowUp;
+use forecast::capacity::watch::WatchRecord;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Actor, EntryFilter, LedgerError, Request, RequestFilter, RequestId, RequestOrigin, RequestState, RoomId,
-    Ticker,
+    Actor, Ask, EntryFilter, LedgerError, Request, RequestFilter, RequestId, RequestOrigin, RequestState,
+    RoomId, Ticker,
 };
+use report::{ReportReason, measurements_entry, report_card};
 use serde_json::{Value, json};
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
@@ -53,10 +56,22 @@ struct Monitor {
     recorded_at: Timestamp,
     /// The last requested floor.
     requested_floor: Option<DueStep>,
-    /// The floor for which planning fails, and the time of the first failure.
-    failing_floor: Option<(DueStep, Timestamp)>,
-    /// Requests for floors that have no card and have not ended yet.
-    open_requests: Vec<(DueStep, RequestId)>,
+    failing_floor: Option<FailingFloor>,
+    open_requests: Vec<OpenFloorRequest>,
+}
+
+/// A floor for which planning fails.
+struct FailingFloor {
+    floor: DueStep,
+    /// The time of the first failure.
+    since: Timestamp,
+}
+
+/// A request for a floor that has no card and has not ended yet.
+#[derive(Clone, Copy)]
+struct OpenFloorRequest {
+    floor: DueStep,
+    id: RequestId,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -92,9 +107,9 @@ pub async fn work(app: App) {
 
 async fn check_regularly(app: &App) {
     let mut monitors = Monitors::default();
-    let every = (app.config.watch.after / 10).clamp(Duration::from_secs(1), MAX_CHECK_INTERVAL);
-    let mut ticker = Ticker::new(every, &app.stop);
-    ticker.wait(every);
+    let interval = (app.config.watch.after / 10).clamp(Duration::from_secs(1), MAX_CHECK_INTERVAL);
+    let mut ticker = Ticker::new(interval, &app.stop);
+    ticker.wait(interval);
     while ticker.next().await {
         if let Err(error) = check_all(app, &mut monitors, Timestamp::now()).await {
             tracing::warn!(%error, "cannot monitor applied autoscaler proposals; trying again");
@@ -209,9 +224,10 @@ impl ProposalCheck<'_> {
                 }
                 monitor.phase = MonitorPhase::Restoring;
             } else if monitor.phase == MonitorPhase::Following
-                && let Some(why) = monitor.measurements.and_then(|seen| seen.outside(&self.app.config.watch))
+                && let Some(measured) = monitor.measurements
+                && let Some(exceeded_limit) = measured.outside(&self.app.config.watch)
             {
-                self.request_rollback(monitor, &why.to_string()).await?;
+                self.request_rollback(monitor, &exceeded_limit.to_string()).await?;
                 return Ok(ControlFlow::Continue(()));
             } else if self.now.duration_since(monitor.recorded_at) >= RECORD_EVERY {
                 monitor.recorded_at = self.now;
@@ -242,7 +258,7 @@ impl ProposalCheck<'_> {
     /// the scheduled changes of `minReplicas`.
     async fn measure(&self, cluster: &Cluster, monitor: &mut Monitor) {
         match monitor.proposal.measure(cluster, &self.app.config.watch, self.now).await {
-            Ok(seen) => monitor.measurements = seen,
+            Ok(measurements) => monitor.measurements = measurements,
             Err(error) => {
                 let id = self.request.id;
                 tracing::warn!(%error, request.id = %id, "cannot compare the load with its forecast");
@@ -253,7 +269,7 @@ impl ProposalCheck<'_> {
     /// Records the last measurements of a forecast. Also posts them, unless a rollback has done so.
     async fn report_end(&self, monitor: &Monitor) -> Result<(), LedgerError> {
         if monitor.phase == MonitorPhase::Following {
-            self.post_measurements(monitor).await?;
+            self.post_measurements(monitor, ReportReason::ForecastEnded).await?;
         }
         let kind = if AppliedProposal::is_scheduled(self.request) { "watch.seen" } else { "watch.ended" };
         self.record(kind, measurements_entry(monitor.measurements, None)).await
@@ -263,10 +279,10 @@ impl ProposalCheck<'_> {
     /// next check tries again.
     async fn request_rollback(&self, monitor: &mut Monitor, why: &str) -> Result<(), LedgerError> {
         let key = format!("watch/{}", self.request.id);
-        match self.submit("hpa rollback", &key, why).await? {
+        match self.submit(FollowUp::Rollback, &key, why).await? {
             SubmitOutcome::Request { request, .. } => self.show_request(request.id).await?,
             SubmitOutcome::Refused(refusal) => {
-                let line = self.command_line("hpa rollback");
+                let line = FollowUp::Rollback.command_line(&self.request.plan.target);
                 let card = Card {
                     guard: Guard::request(self.request),
                     text: Some(format!(
@@ -281,7 +297,7 @@ impl ProposalCheck<'_> {
             }
         }
         monitor.phase = MonitorPhase::LimitExceeded;
-        self.post_measurements(monitor).await?;
+        self.post_measurements(monitor, ReportReason::Rollback).await?;
         self.record(LIMIT_EXCEEDED, measurements_entry(monitor.measurements, Some(why))).await
     }
 
@@ -289,17 +305,19 @@ impl ProposalCheck<'_> {
     async fn request_floor(&self, monitor: &mut Monitor, due: DueStep) -> Result<(), LedgerError> {
         let key = format!("floor/{}/{}", self.request.id, due.index);
         let why = format!("step {} of the schedule of {}", due.index + 1, self.request.id.short());
-        let earlier = monitor.failing_floor.take().filter(|(floor, _)| *floor == due);
-        match self.submit("floor", &key, &why).await? {
+        let earlier_failure = monitor.failing_floor.take().filter(|failing| failing.floor == due);
+        match self.submit(FollowUp::Floor, &key, &why).await? {
             SubmitOutcome::Request { request, .. } if request.state == RequestState::Awaiting => {
                 self.show_request(request.id).await?;
             }
             // Show no card for a request that runs without approval. The audit log contains it.
-            SubmitOutcome::Request { request, .. } => monitor.open_requests.push((due, request.id)),
+            SubmitOutcome::Request { request, .. } => {
+                monitor.open_requests.push(OpenFloorRequest { floor: due, id: request.id });
+            }
             SubmitOutcome::Refused(refusal) => self.report_failed_floor(due, &refusal.to_string()).await?,
             SubmitOutcome::NotFound(why) | SubmitOutcome::NoPlan(why) => {
-                let since = earlier.map_or(self.now, |(_, since)| since);
-                monitor.failing_floor = Some((due, since));
+                let since = earlier_failure.map_or(self.now, |failing| failing.since);
+                monitor.failing_floor = Some(FailingFloor { floor: due, since });
                 if self.now.duration_since(since) >= REPORT_NO_PLAN_AFTER {
                     let why = format!("Petrel cannot plan the change: {}.", why.trim_end_matches('.'));
                     self.report_failed_floor(due, &why).await?;
@@ -313,15 +331,15 @@ impl ProposalCheck<'_> {
     }
 
     /// Removes the requests that have ended from `open`, and reports those that did not succeed.
-    async fn check_open_requests(&self, open: &mut Vec<(DueStep, RequestId)>) -> Result<(), LedgerError> {
-        for (due, id) in open.clone() {
+    async fn check_open_requests(&self, open: &mut Vec<OpenFloorRequest>) -> Result<(), LedgerError> {
+        for OpenFloorRequest { floor, id } in open.clone() {
             let state = self.app.ledger.view(id).await?.map(|view| view.request.state);
             let Some(state) = state.filter(|state| state.is_final()) else { continue };
             if state != RequestState::Succeeded {
                 let why = format!("Request {}: {}.", id.short(), state.word());
-                self.report_failed_floor(due, &why).await?;
+                self.report_failed_floor(floor, &why).await?;
             }
-            open.retain(|(_, other)| *other != id);
+            open.retain(|other| other.id != id);
         }
         Ok(())
     }
@@ -331,35 +349,34 @@ impl ProposalCheck<'_> {
     async fn report_failed_floor(&self, due: DueStep, why: &str) -> Result<(), LedgerError> {
         let plan = &self.request.plan;
         let why = without_backticks(why);
-        let what = if due.is_last { "restore the original minimum" } else { "set the scheduled minimum" };
+        let goal = if due.is_last { "restore the original minimum" } else { "set the scheduled minimum" };
         let card = Card {
             // The error text can reveal the state of the target. So every reader needs permission
             // to read the target, even an approver.
             guard: Guard::all([Guard::request(self.request), guard::no_plan("floor", &plan.target).into()]),
-            text: Some(format!("{why} Type `{}` to try again.", self.command_line("floor"))),
-            ..Card::titled(Tone::Urgent, format!("{}: could not {what}", plan.summary))
+            text: Some(format!("{why} Type `{}` to try again.", FollowUp::Floor.command_line(&plan.target))),
+            ..Card::titled(Tone::Urgent, format!("{}: could not {goal}", plan.summary))
         };
         self.post(&format!("floor/{}/{}/failed", self.request.id, due.index), card).await
     }
 
     /// Posts the measurements in the proposal's room.
-    async fn post_measurements(&self, monitor: &Monitor) -> Result<(), LedgerError> {
-        let card = report_card(self.request, &self.app.config.watch, monitor);
+    async fn post_measurements(&self, monitor: &Monitor, reason: ReportReason) -> Result<(), LedgerError> {
+        let card = report_card(self.request, &self.app.config.watch, monitor.measurements, reason);
         self.post(&format!("watch/{}/report", self.request.id), card).await
     }
 
     /// Makes a request in the name of the forecast, once for each key.
-    async fn submit(&self, command: &str, key: &str, why: &str) -> Result<SubmitOutcome, LedgerError> {
-        let line = self.command_line(command);
-        let clusters = self.app.clusters.names();
-        let parsed = match parse(&line, &ParseContext { clusters: &clusters, ..ParseContext::default() }) {
-            Ok(ParsedCommand::Ask(parsed)) => parsed,
-            // Unreachable, because Petrel has parsed the same target for the proposal.
-            Ok(_) | Err(_) => return Ok(SubmitOutcome::NoChange(format!("cannot parse `{line}`"))),
+    async fn submit(&self, follow_up: FollowUp, key: &str, why: &str) -> Result<SubmitOutcome, LedgerError> {
+        let workload = &self.request.plan.target;
+        let submitted = match follow_up.ask(key, self.actor(), workload) {
+            Ok(ask) => {
+                let ask = Ask { why: Some(why.to_string()), ..ask };
+                self.app.gate.submit(ask, &RequestOrigin::Other, self.now).await?
+            }
+            Err(error) => SubmitOutcome::NoPlan(error),
         };
-        let mut ask = ask_without_room(&self.actor(), key.to_string(), parsed);
-        ask.why = Some(why.to_string());
-        let submitted = self.app.gate.submit(ask, &RequestOrigin::Other, self.now).await?;
+        let line = follow_up.command_line(workload);
         match &submitted {
             SubmitOutcome::Request { .. } => {}
             SubmitOutcome::Refused(refusal) => {
@@ -373,13 +390,6 @@ impl ProposalCheck<'_> {
             }
         }
         Ok(submitted)
-    }
-
-    /// Returns the command line that applies `command` to the proposal's target.
-    fn command_line(&self, command: &str) -> String {
-        let target = &self.request.plan.target;
-        let (kind, namespace) = (target.kind.to_lowercase(), target.namespace.as_deref().unwrap_or_default());
-        format!("{command} {kind}/{} -n {namespace} -c {}", target.name, target.cluster)
     }
 
     /// Returns the identity that requests these changes, such as `forecast:checkout`.
@@ -411,63 +421,4 @@ impl ProposalCheck<'_> {
         self.app.ledger.record(kind, self.actor().as_str(), Some(self.request.id), &body, self.now).await?;
         Ok(())
     }
-}
-
-/// Returns the card that compares the measurements with their limits.
-fn report_card(request: &Request, bounds: &Bounds, monitor: &Monitor) -> Card {
-    let rolls_back = monitor.phase == MonitorPhase::LimitExceeded;
-    let seen = monitor.measurements.filter(|seen| !seen.watched.is_zero());
-    let percent = |share: f64| format!("{:.0} %", 100.0 * share);
-    let overloaded_share = seen.map(|seen| seen.short_minutes * 60.0 / seen.watched.as_secs_f64());
-    let seconds = |time: Duration| draw::span(time.as_secs());
-    let none = || "none".to_string();
-    let rows = [
-        [
-            "Average forecast error".into(),
-            seen.and_then(|seen| seen.error).map_or_else(none, percent),
-            percent(bounds.error),
-        ],
-        [
-            format!("Time above {} CPU", percent(bounds.cpu)),
-            overloaded_share.map_or_else(none, percent),
-            percent(bounds.short),
-        ],
-        [
-            "Start of the slowest new pod".into(),
-            seen.and_then(|seen| seen.slowest_start).map_or_else(none, seconds),
-            seconds(bounds.start),
-        ],
-    ];
-    let (tone, result) = match seen.and_then(|seen| seen.outside(bounds)) {
-        Some(why) if rolls_back => (Tone::Bad, format!("{why}. Petrel requests a rollback")),
-        Some(why) => (Tone::Bad, why.to_string()),
-        None if seen.is_some_and(|seen| seen.watched >= bounds.after) => {
-            (Tone::Good, "within all limits".to_string())
-        }
-        None => (Tone::Neutral, "too few measurements to check the forecast".to_string()),
-    };
-    let change = request.plan.summary.clone();
-    Card {
-        news: (!rolls_back).then(|| UnreadSummary::Update {
-            change,
-            result: result.clone(),
-            is_denial: false,
-        }),
-        guard: Guard::request(request),
-        table: Table::new(&["", "Measured", "Limit"], rows.map(Vec::from), []),
-        link: Some(format!("/requests/{}", request.id)),
-        finished: !rolls_back,
-        ..Card::titled(tone, format!("{}: {result}", request.plan.summary))
-    }
-}
-
-/// Returns the body of an audit log entry with measurements.
-fn measurements_entry(seen: Option<WatchRecord>, why: Option<&str>) -> Value {
-    json!({
-        "why": why,
-        "watched_s": seen.map_or(0, |seen| seen.watched.as_secs()),
-        "error": seen.and_then(|seen| seen.error),
-        "short_minutes": seen.map(|seen| seen.short_minutes),
-        "slowest_start_s": seen.and_then(|seen| seen.slowest_start).map(|slowest| slowest.as_secs()),
-    })
 }

@@ -57,8 +57,8 @@ fn incident_with_fix(request: Request, stop_reason: Option<&str>) -> Card {
 fn a_fix_in_another_namespace_needs_more_rights_and_is_not_named_after_its_target() {
     let object = ObjectRef::new("apps/v1", "Deployment", Some("payroll"), "salaries");
     let steps = vec![Step::Patch { object, kind: PatchKind::Merge, body: json!({}) }];
-    let diff = "-  image: secret/merger:1\n+  image: secret/merger:2\n".into();
-    let plan = testing::masked_plan(&Plan { steps, diff, ..plan() }).plan;
+    let image_change = Some(ImageChange { old: "secret/merger:1".into(), new: "secret/merger:2".into() });
+    let plan = testing::masked_plan(&Plan { steps, image_change, ..plan() }).plan;
     let request = Request { plan, ..request(ask(), needs(1, false)) };
     assert!(!draw::title(&request).contains("Update checkout"));
     assert_eq!(incident_with_fix(request, None).guard.fix.unwrap().scope, Scope::AllNamespaces);

@@ -8,7 +8,8 @@ use serde_json::json;
 #[test]
 fn a_rollback_does_not_look_like_a_new_release() {
     let mut request = request(Ask { action: "rollback".into(), ..ask() }, needs(1, false));
-    request.plan.diff = "-  image: shop/checkout:3.1.0\n+  image: shop/checkout:3.0.7\n".into();
+    request.plan.image_change =
+        Some(ImageChange { old: "shop/checkout:3.1.0".into(), new: "shop/checkout:3.0.7".into() });
     assert_eq!(card(&view(request.clone())).title, "Roll back checkout 3.1.0 → 3.0.7");
     request.ask.action = "set-image".into();
     assert_eq!(card(&view(request.clone())).title, "Update checkout 3.1.0 → 3.0.7");
@@ -18,15 +19,14 @@ fn a_rollback_does_not_look_like_a_new_release() {
 
 #[test]
 fn only_a_new_image_outside_a_drill_is_titled_as_an_update() {
-    let title = |diff: &str, verify: Verify| {
-        let plan =
-            testing::masked_plan(&Plan { diff: diff.into(), verify, summary: "other".into(), ..plan() }).plan;
-        draw::title(&Request { plan, ..request(ask(), needs(1, false)) })
+    let title = |image_change: Option<ImageChange>, verify: Verify| {
+        let diff = "-  - image: app:1\n+  - image: app:2\n".into();
+        let plan = Plan { diff, image_change, verify, summary: "other".into(), ..plan() };
+        draw::title(&Request { plan: testing::masked_plan(&plan).plan, ..request(ask(), needs(1, false)) })
     };
-    let new_image = "-  - image: app:1\n+  - image: app:2\n";
-    assert_eq!(title(new_image, plan().verify), "Update checkout 1 → 2");
-    let new_field = "-  - image: app:1\n+  - command: [crash]\n+    image: app:1\n";
-    assert_eq!(title(new_field, plan().verify), "Other");
+    let new_image = Some(ImageChange { old: "app:1".into(), new: "app:2".into() });
+    assert_eq!(title(new_image.clone(), plan().verify), "Update checkout 1 → 2");
+    assert_eq!(title(None, plan().verify), "Other", "the diff does not decide the title");
     let fault =
         Condition::Changed { object: testing::object("checkout"), pointer: "/a".into(), from: json!(1) };
     assert_eq!(title(new_image, Verify { conditions: vec![fault], within_s: 300 }), "Other");

@@ -2,7 +2,7 @@
 
 use crate::mutant::fuzz;
 use bot::cards::{Card, draw};
-use bot::interfaces::console::draw::card::{ButtonFields, card};
+use bot::interfaces::console::draw::card::{ButtonFields, CardPage, card};
 
 const CARDS: &[&str] = &[
     r#"{"tone":"waiting","title":"scale checkout","status":"awaiting 1 of 2","cluster":{"name":"prod-eu","production":true},"text":"a\nb",
@@ -62,7 +62,7 @@ fn a_card_of_any_text_is_drawn_as_text() {
             link: Some(text.to_string()),
             ..Card::titled(bot::cards::Tone::Neutral, text)
         });
-        let clicks = ButtonFields { csrf: "c".into(), room: "ops".into(), from: "room" };
+        let clicks = ButtonFields { csrf: "c".into(), room: "ops".into(), page: CardPage::Room };
         let told = any.subject.map(|subject| (subject, any.clone()));
         assert_harmless(&card(&any, &clicks, told.as_ref()).into_string());
         let plain = draw::text(&any, |path| format!("https://petrel.example{path}"));

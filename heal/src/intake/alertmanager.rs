@@ -111,7 +111,8 @@ fn to_event(
     let name = alert.labels["alertname"].clone();
     // Use the labels before they are truncated,
     // so that different alerts have different fingerprints.
-    let identity = alert.labels.iter().filter(|(name, _)| !Fingerprint::PASSING.contains(&name.as_str()));
+    let identity =
+        alert.labels.iter().filter(|(name, _)| !Fingerprint::IGNORED_LABELS.contains(&name.as_str()));
     let fingerprint = Fingerprint::new(
         Origin::Alert,
         &name,

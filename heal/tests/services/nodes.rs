@@ -161,7 +161,7 @@ async fn the_pods_of_a_workload_count_once_if_a_runbook_restarts_each_of_them() 
     env.practice.settled().await;
     let id = env.ask("restart-pods pod/app=three").await.unwrap();
     let blast = env.until(id, |_| true).await.request.plan.blast;
-    assert_eq!((blast.pods, blast.of), (3, 3));
+    assert_eq!((blast.pods, blast.total_pods), (3, 3));
 }
 
 #[tokio::test]

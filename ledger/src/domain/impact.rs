@@ -33,7 +33,8 @@ pub struct BlastRadius {
     #[serde(default)]
     pub change: PodChange,
     /// Number of pods of the workload before the change.
-    pub of: u32,
+    #[serde(rename = "of")]
+    pub total_pods: u32,
     /// Disruption budgets of these pods, with the number of disruptions that they still allow.
     /// Example: `checkout-pdb (1 more)`.
     pub budgets: Vec<String>,
@@ -68,7 +69,7 @@ impl BlastRadius {
     /// The number of changed pods as a percentage of the pods before. Can exceed 100. Returns 0 if
     /// the workload had no pods.
     pub fn percent(&self) -> u32 {
-        let percent = (u64::from(self.pods) * 100).checked_div(self.of.into()).unwrap_or(0);
+        let percent = (u64::from(self.pods) * 100).checked_div(self.total_pods.into()).unwrap_or(0);
         u32::try_from(percent).unwrap_or(u32::MAX)
     }
 
@@ -76,7 +77,7 @@ impl BlastRadius {
     /// (33 %)`. If no pods are affected, returns the number of objects, such as `100 Nodes`.
     pub fn words(&self) -> String {
         let count = |pods: u32| if pods == 1 { "1 pod".to_string() } else { format!("{pods} pods") };
-        match (self.pods, self.of, self.change) {
+        match (self.pods, self.total_pods, self.change) {
             (0, _, _) => {
                 let objects = self.facts.iter().find(|(label, _)| label == BlastRadius::OBJECTS);
                 objects.map_or_else(|| "no pods".to_string(), |(_, count)| count.clone())
@@ -113,7 +114,8 @@ mod tests {
 
     #[test]
     fn the_impact_says_whether_pods_come_or_go() {
-        let blast = |pods, of, change| BlastRadius { pods, of, change, ..BlastRadius::default() };
+        let blast =
+            |pods, total_pods, change| BlastRadius { pods, total_pods, change, ..BlastRadius::default() };
         for (blast, words, percent) in [
             (blast(498, 2, PodChange::Added), "adds 498 pods (2 → 500)", 24_900),
             (blast(1, 0, PodChange::Added), "adds 1 pod", 0),
@@ -131,6 +133,6 @@ mod tests {
         let facts = vec![(BlastRadius::OBJECTS.to_string(), "100 Nodes".to_string())];
         let blast = BlastRadius { facts, ..BlastRadius::default() };
         assert_eq!(blast.words(), "100 Nodes");
-        assert_eq!(BlastRadius { pods: 2, of: 2, ..blast }.words(), "2 of 2 pods (100 %)");
+        assert_eq!(BlastRadius { pods: 2, total_pods: 2, ..blast }.words(), "2 of 2 pods (100 %)");
     }
 }

@@ -1,6 +1,7 @@
 //! The objects of the clusters as their watchers last saw them, with the versions of their
 //! configuration.
 
+use super::image::ImageRef;
 use crate::RequestId;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -208,7 +209,7 @@ pub(crate) fn new_versions(stored: &NewestVersion, seen: &SeenObject) -> Vec<New
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FieldDifference {
     pub field: ChangedField,
-    /// The description for people, such as `image of app: shop/web:1 → shop/web:2`.
+    /// The description for people, such as `image of app: shop/web:1 → 2`.
     pub text: String,
 }
 
@@ -222,16 +223,28 @@ pub enum ChangedField {
     Annotation,
 }
 
-fn difference(path: &[&str], change: &str) -> FieldDifference {
-    let field = match path {
+fn changed_field(path: &[&str]) -> ChangedField {
+    match path {
         _ if path.windows(2).any(|pair| matches!(pair, ["metadata", "annotations"])) => {
             ChangedField::Annotation
         }
         [.., "containers" | "initContainers", _, "image"] => ChangedField::Image,
         ["spec", "replicas"] => ChangedField::Replicas,
         _ => ChangedField::Other,
-    };
-    FieldDifference { field, text: format!("{}: {change}", words(path)) }
+    }
+}
+
+fn difference(path: &[&str], change: &str) -> FieldDifference {
+    FieldDifference { field: changed_field(path), text: format!("{}: {change}", words(path)) }
+}
+
+/// Describes the replacement of a value. If only the tag of an image changes, names the repository
+/// once: `shop/web:1 → 2`.
+fn replacement(path: &[&str], before: &Value, after: &Value) -> FieldDifference {
+    let images = before.as_str().zip(after.as_str()).filter(|_| changed_field(path) == ChangedField::Image);
+    let tags = images.and_then(|(old, new)| ImageRef::parse(old).tag_change(ImageRef::parse(new)));
+    let new = tags.map_or_else(|| short(after), |(_, tag)| short(&Value::from(tag)));
+    difference(path, &format!("{} → {new}", short(before)))
 }
 
 /// Describes the path of a field: `image of app` for `spec.template.spec.containers.app.image`, and
@@ -315,7 +328,7 @@ fn compare<'a>(
                 found.push(difference(path, "another order"));
             }
         }
-        _ => found.push(difference(path, &format!("{} → {}", short(before), short(after)))),
+        _ => found.push(replacement(path, before, after)),
     }
 }
 
@@ -375,7 +388,7 @@ mod tests {
         let (before, after) = (deployment("shop/web:1", 2, "info"), deployment("shop/web:2", 3, "debug"));
         assert_eq!(
             texts(differences(&before, &after)),
-            ["image of app: shop/web:1 → shop/web:2", "replicas: 2 → 3", "LOG_LEVEL of app: info → debug"]
+            ["image of app: shop/web:1 → 2", "replicas: 2 → 3", "LOG_LEVEL of app: info → debug"]
         );
         assert!(differences(&before, &before).is_empty());
         let data = |keys: std::ops::Range<u8>| {

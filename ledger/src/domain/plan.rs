@@ -7,8 +7,8 @@ use super::mask::Mask;
 // construct one.
 use super::step::MaskedStep;
 use crate::{
-    BlastRadius, Condition, Digest, Formula, Keys, ObjectRef, Phase, Read, Risk, Step, StepRecord, StepState,
-    Target, Verify,
+    BlastRadius, Condition, Digest, Formula, ImageChange, Keys, ObjectRef, Phase, Read, Risk, Step,
+    StepRecord, StepState, Target, Verify,
 };
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -38,6 +38,10 @@ pub struct Plan<S = Step> {
     pub steps: Vec<S>,
     /// Unified diff of the server-side dry run. Empty if the plan changes nothing.
     pub diff: String,
+    /// The old and the new image, if one image is the whole change of the target. The digest omits
+    /// this field, because it covers both images in `diff`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image_change: Option<ImageChange>,
     pub blast: BlastRadius,
     pub risk: Risk,
     /// Previous values of the changed fields.
@@ -234,6 +238,7 @@ impl Plan {
             summary: self.summary.clone(),
             steps: self.steps.iter().map(step).collect(),
             diff: self.diff.clone(),
+            image_change: self.image_change.clone(),
             blast: self.blast.clone(),
             risk: self.risk,
             prior: mask.value(self.prior.clone()),
@@ -300,11 +305,14 @@ mod tests {
         let same = Plan {
             resource_version: "999".into(),
             summary: "said otherwise".into(),
+            image_change: Some(ImageChange { old: "app:1".into(), new: "app:2".into() }),
             blast: BlastRadius { pods: 7, ..plan.blast.clone() },
             ..plan.clone()
         };
         let keys = test_keys();
         assert_eq!(plan.digest(&keys), same.digest(&keys));
+        assert!(json!(plan).get("image_change").is_none(), "older plans keep their stored form");
+        assert_eq!(json!(plan)["blast"]["of"], 3);
 
         let mut others = vec![plan.clone(); 9];
         others[0].action = "restart".into();

@@ -151,8 +151,8 @@ impl Request {
         if vote.verdict == Verdict::Approve && quorum.type_cluster && vote.typed.as_ref() != Some(cluster) {
             return Err(Refusal::TypeCluster { cluster: cluster.clone() });
         }
-        let all: Vec<Vote> = votes.iter().chain([vote]).cloned().collect();
-        let tally = tally(quorum, &self.ask.person, &all);
+        let all_votes: Vec<Vote> = votes.iter().chain([vote]).cloned().collect();
+        let tally = tally(quorum, &self.ask.person, &all_votes);
         Ok(match tally {
             Tally::Waiting { .. } => Request { updated_at: to_the_microsecond(vote.at), ..self },
             Tally::Denied { by } => self.with_state(
@@ -161,7 +161,7 @@ impl Request {
                 vote.at,
             ),
             Tally::Approved => {
-                let names: Vec<&str> = all.iter().map(|vote| vote.person.0.as_str()).collect();
+                let names: Vec<&str> = all_votes.iter().map(|vote| vote.person.0.as_str()).collect();
                 self.into_approved(format!("approved by {}", names.join(" and ")), vote.at)
             }
         })
@@ -238,8 +238,9 @@ impl Request {
             // Waiting does not extend the expiry of a request with a planned start, because nobody
             // expects the change hours later.
             (Some(_), ..) => self.approved_until(now),
-            (None, None, Some(at)) => at,
-            (None, at, _) => approval_ends(at.unwrap_or(now)),
+            // A wait without a known end keeps the current expiry.
+            (None, None, Some(current_expiry)) => current_expiry,
+            (None, wait_end, _) => approval_ends(wait_end.unwrap_or(now)),
         };
         Ok(Request {
             expires_at: Some(expires_at),

@@ -28,6 +28,12 @@ impl Target {
         Target { cluster: cluster.into(), namespace, kind: kind.into(), name: name.into(), uid: None }
     }
 
+    /// Returns the arguments that name this target in a command: `deployment/web -n shop -c prod`.
+    pub fn command_arguments(&self) -> String {
+        let namespace = self.namespace.as_ref().map(|name| format!(" -n {name}")).unwrap_or_default();
+        format!("{}/{}{namespace} -c {}", self.kind.to_lowercase(), self.name, self.cluster)
+    }
+
     /// Returns `cluster/namespace/kind/name`. Only one run at a time can lock a key.
     pub fn key(&self) -> String {
         format!("{}/{}/{}/{}", self.cluster, self.namespace.as_deref().unwrap_or("-"), self.kind, self.name)

@@ -35,8 +35,7 @@ pub struct InventoryFilter {
     pub text: Option<String>,
     /// A part of the image's name, such as `log4j:2.14`.
     pub image: Option<String>,
-    /// A label, and the value that it must have. Without a value, any value matches.
-    pub label: Option<(String, Option<String>)>,
+    pub label: Option<LabelFilter>,
     /// The topmost owner, as in [`KnownObject::owner`].
     pub owner: Option<String>,
     /// Also selects objects that were deleted after this time.
@@ -44,6 +43,21 @@ pub struct InventoryFilter {
     /// Maximum number of objects to return. A search by `text` returns the most similar names
     /// first, prefers workloads, and puts pods last.
     pub limit: u32,
+}
+
+/// Selects objects that have a label. Without `value`, any value matches.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LabelFilter {
+    pub name: String,
+    pub value: Option<String>,
+}
+
+/// The digest that a watcher stored for an object.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KnownDigest {
+    pub kind: String,
+    pub uid: Uuid,
+    pub digest: i64,
 }
 
 /// Selects versions of the configuration of objects.
@@ -157,7 +171,7 @@ impl Ledger {
     }
 
     /// Returns kind, uid and digest of each existing object, as the last watcher stored them.
-    pub async fn known_digests(&self, cluster: &str, now: Timestamp) -> Result<Vec<(String, Uuid, i64)>> {
+    pub async fn known_digests(&self, cluster: &str, now: Timestamp) -> Result<Vec<KnownDigest>> {
         // If nobody has watched the cluster for a long time, `prune` may have deleted some of its
         // objects. Return no objects then, so that the watcher stores all of them again.
         let query = sqlx::query!(
@@ -167,7 +181,10 @@ impl Ledger {
             utc(now - RETENTION)
         );
         let rows = query.fetch_all(&self.pool).await.map_err(sql("read the digests of the inventory"))?;
-        Ok(rows.into_iter().map(|row| (row.kind, row.uid, row.digest)).collect())
+        Ok(rows
+            .into_iter()
+            .map(|row| KnownDigest { kind: row.kind, uid: row.uid, digest: row.digest })
+            .collect())
     }
 
     /// Records that the inventory of a cluster is complete and current, except for `missing` kinds.
@@ -226,8 +243,8 @@ impl Ledger {
         if let Some(image) = &filter.image {
             query.push(" and position(").push_bind(image).push(" in array_to_string(images, ' ')) > 0");
         }
-        if let Some((label, value)) = &filter.label {
-            query.push(" and labels ->> ").push_bind(label);
+        if let Some(LabelFilter { name, value }) = &filter.label {
+            query.push(" and labels ->> ").push_bind(name);
             match value {
                 Some(value) => query.push(" = ").push_bind(value),
                 None => query.push(" is not null"),
@@ -343,8 +360,8 @@ impl Ledger {
             return false;
         };
         let SignedVersion { cluster, kind, namespace, name, number, .. } = version;
-        let what = format!("{number} of {cluster}/{namespace}/{kind}/{name}");
-        self.is_signed("version", what, version, signature)
+        let row_name = format!("{number} of {cluster}/{namespace}/{kind}/{name}");
+        self.is_signed("version", row_name, version, signature)
     }
 }
 

@@ -145,9 +145,9 @@ impl Ledger {
         let db_error = sql("connect to the database");
         let mut options = with_session_settings(PgConnectOptions::from_str(&to.url).map_err(db_error)?);
         // Connect once before creating the pool, because the pool hides the reason of a failure.
-        let first = tokio::time::timeout(CONNECT_TIMEOUT, PgConnection::connect_with(&options)).await;
-        let first = first.map_err(|_| db_error(sqlx::Error::Io(std::io::ErrorKind::TimedOut.into())))?;
-        first.map_err(db_error)?.close().await.map_err(db_error)?;
+        let probe = tokio::time::timeout(CONNECT_TIMEOUT, PgConnection::connect_with(&options)).await;
+        let probe = probe.unwrap_or_else(|_| Err(sqlx::Error::Io(std::io::ErrorKind::TimedOut.into())));
+        probe.map_err(db_error)?.close().await.map_err(db_error)?;
         let relay = keepalive::Relay::open(&mut options).map_err(|error| db_error(error.into()))?;
         let pool = PgPoolOptions::new()
             .max_connections(to.connections)

@@ -74,9 +74,11 @@ impl Ledger {
             subject
         );
         let rows = query.fetch_all(&self.pool).await.map_err(sql("find the rooms of a card"))?;
-        // Ignore an identity that cannot be parsed.
-        let actor = |text: Option<String>| text.and_then(|text| text.parse().ok());
-        Ok(rows.into_iter().map(|row| (RoomId(row.place), actor(row.only_for))).collect())
+        let recipient = |text: String| {
+            let parsed = text.parse::<Actor>();
+            parsed.inspect_err(|_| tracing::warn!(%subject, "cannot parse the recipient of a card")).ok()
+        };
+        Ok(rows.into_iter().map(|row| (RoomId(row.place), row.only_for.and_then(recipient))).collect())
     }
 
     /// Redraws the cards of these requests. Call this after a change of data that the cards show,

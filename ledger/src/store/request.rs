@@ -90,12 +90,9 @@ impl Ledger {
             return Ok(DecisionOutcome::Refused(Refusal::NoSuchRequest));
         };
         // Read the votes after locking the request. An earlier snapshot could miss votes (G1).
-        let (count, stored) = stored_votes(&mut tx, &request).await?;
-        let votes: Vec<Vote> = self.parse_signed_votes(id, &stored).into_iter().map(|row| row.vote).collect();
-        // `parse_signed_votes` leaves out votes whose signature is wrong.
-        if votes.len() < count {
+        let Some(votes) = signed_votes(&mut tx, self, &request).await? else {
             return Ok(DecisionOutcome::Refused(Refusal::ForgedVote));
-        }
+        };
         let needs_passkey = vote.verdict == Verdict::Approve
             && matches!(&request.decision, Decision::Needs { quorum, .. } if quorum.passkey);
         let request = match request.vote(&votes, vote) {
@@ -226,6 +223,7 @@ impl Ledger {
                 .parse_signed_request(&row.request)
                 .and_then(|request| request.expire(wait.as_ref(), now));
             let Some(request) = expired_request else {
+                // Leave a request from a newer version of Petrel to the replicas that can read it.
                 if !self.is_newer(&row.request) {
                     end_forged(&mut tx, RequestId(row.id), FORGED, now).await?;
                 }
@@ -439,8 +437,12 @@ async fn attach_to_incident(
     query.execute(tx).await.map(drop).map_err(db_error)
 }
 
-/// Returns the number of votes on the current plan, and the votes as a JSON list.
-async fn stored_votes(tx: &mut PgConnection, request: &Request) -> Result<(usize, String)> {
+/// Returns the votes on the current plan, or `None` if one of them has no valid signature.
+async fn signed_votes(
+    tx: &mut PgConnection,
+    ledger: &Ledger,
+    request: &Request,
+) -> Result<Option<Vec<Vote>>> {
     let query = sqlx::query!(
         r#"select count(*) as "count!", coalesce(json_agg(v order by at), '[]')::text as "votes!" from vote v
            where request = $1 and revision = $2"#,
@@ -448,7 +450,8 @@ async fn stored_votes(tx: &mut PgConnection, request: &Request) -> Result<(usize
         request.revision as i32
     );
     let row = query.fetch_one(tx).await.map_err(sql("read votes"))?;
-    Ok((row.count as usize, row.votes))
+    let signed = ledger.parse_signed_votes(request.id, &row.votes);
+    Ok((signed.len() == row.count as usize).then(|| signed.into_iter().map(|row| row.vote).collect()))
 }
 
 /// Ends the run of a cancelled or expired request if no worker has started it.

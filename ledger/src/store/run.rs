@@ -39,6 +39,12 @@ pub enum ReplanOutcome {
     LimitReached(LimitReached),
 }
 
+/// What a line of progress on a card reports.
+enum ProgressKind {
+    Normal { verify_until: Timestamp },
+    LateUndo,
+}
+
 impl Ledger {
     /// Stores that a worker is about to execute a step. A worker can call this again until the step
     /// is done or skipped.
@@ -137,8 +143,8 @@ impl Ledger {
             // The result is already stored: the worker repeats a call whose answer was lost.
             Some(row) if row.state == state => return Ok(()),
             row => {
-                let was = row.map_or("not intended", |row| row.state.as_str());
-                return Err(corrupt("write a step's outcome", format!("it is {was}")));
+                let stored_state = row.map_or("not intended", |row| row.state.as_str());
+                return Err(corrupt("write a step's outcome", format!("the step is {stored_state}")));
             }
         };
         let query = sqlx::query!(
@@ -223,22 +229,21 @@ impl Ledger {
     /// Stores a line of progress for the card, such as `4 of 6 pods ready`, and the new end of
     /// verification.
     pub async fn progress(&self, fence: &Fence, line: &str, verify_until: Timestamp) -> Result<()> {
-        self.write_progress(fence, line, Some(verify_until), false).await
+        self.write_progress(fence, line, ProgressKind::Normal { verify_until }).await
     }
 
     /// Stores a line of progress that says why an undo keeps failing. The undo counts as late until
     /// the next line, or until the step ends.
     pub async fn report_late_undo(&self, fence: &Fence, line: &str) -> Result<()> {
-        self.write_progress(fence, line, None, true).await
+        self.write_progress(fence, line, ProgressKind::LateUndo).await
     }
 
-    async fn write_progress(
-        &self,
-        fence: &Fence,
-        line: &str,
-        verify_until: Option<Timestamp>,
-        undo_is_late: bool,
-    ) -> Result<()> {
+    async fn write_progress(&self, fence: &Fence, line: &str, kind: ProgressKind) -> Result<()> {
+        let undo_is_late = matches!(kind, ProgressKind::LateUndo);
+        let verify_until = match kind {
+            ProgressKind::Normal { verify_until } => Some(verify_until),
+            ProgressKind::LateUndo => None,
+        };
         let query = sqlx::query_scalar!(
             "/* run.progress */ with changed as (
                 update run set progress = $3, undo_is_late = $5,

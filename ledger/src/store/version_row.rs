@@ -45,6 +45,9 @@ impl VersionRow {
 
 /// Derives the changed field from a text such as `replicas: 1 → 2`, for versions of Petrel that
 /// stored only the text.
+///
+/// Remove this function and its test at the first release. Every released version stores
+/// `object_version.changed_fields`.
 fn legacy_changed_field(text: &str) -> ChangedField {
     match text.split_once(": ").map_or("", |(label, _)| label) {
         label if label == "annotations" || label.ends_with(" of annotations") => ChangedField::Annotation,

@@ -16,7 +16,7 @@ use crate::{
 };
 use jiff::{SignedDuration, Timestamp};
 use std::{
-    collections::{HashMap, HashSet},
+    collections::HashMap,
     fs,
     io::Write,
     mem::take,
@@ -26,9 +26,9 @@ use std::{
 };
 
 /// Delay between two checks for new log lines.
-const POLL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Additional delay per log, because checking 100,000 idle files takes 200 ms.
-const POLL_EACH: Duration = Duration::from_micros(40);
+const POLL_DELAY_PER_LOG: Duration = Duration::from_micros(40);
 /// Delay between two searches for new logs. Each search also ends old findings.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 /// How many buffers to read of one log before the next log has its turn.
@@ -38,13 +38,13 @@ const MAX_OPEN: usize = 500;
 /// How long a new log waits for the labels of its pod.
 const LABEL_TIMEOUT: Duration = Duration::from_secs(5);
 /// When the agent starts for the first time, it does not report lines that are older than this.
-const RECENT: SignedDuration = SignedDuration::from_mins(5);
+const FIRST_START_MAX_AGE: SignedDuration = SignedDuration::from_mins(5);
 /// Delay between two reports of new message patterns.
-const NEW_PATTERNS: Duration = Duration::from_secs(2);
+const NEW_PATTERN_INTERVAL: Duration = Duration::from_secs(2);
 /// Delay between two reports of all message patterns.
 const PATTERN_REPORT_INTERVAL: Duration = Duration::from_secs(600);
 /// The file with the last rules from Petrel.
-const RULES: &str = "rules.json";
+const RULES_FILE: &str = "rules.json";
 /// Maximum number of findings in one report. Petrel refuses reports above 16 MiB.
 const MAX_FINDINGS_PER_REPORT: usize = 500;
 /// Maximum number of logs whose message patterns are in one report.
@@ -56,7 +56,7 @@ pub struct Reader {
     spool: Spool,
     positions: Positions,
     /// Stored positions of logs that the agent has not found again since it started.
-    known: HashMap<String, Position>,
+    unclaimed_positions: HashMap<String, Position>,
     is_first_start: bool,
     tails: Vec<Tail>,
     pipes: Vec<Pipe>,
@@ -66,11 +66,12 @@ pub struct Reader {
     workers: Vec<Worker>,
     /// Findings and patterns since the last report.
     report: Report,
+    /// Final positions of logs that have ended since the last report.
     ended: Vec<Position>,
     /// Labels of pods. `None` outside of a cluster.
     pods: Option<Pods>,
     /// New logs that wait for the labels of their pod.
-    waiting: HashMap<String, Instant>,
+    awaiting_labels: HashMap<String, Instant>,
 }
 
 struct Worker {
@@ -79,7 +80,16 @@ struct Worker {
     found: Vec<Finding>,
 }
 
+/// The logs whose message patterns a report contains.
+#[derive(Clone, Copy, PartialEq)]
+enum PatternScope {
+    AllLogs,
+    LogsWithNewPatterns,
+}
+
 impl Reader {
+    /// Restores the stored positions. `has_api` is true if the agent can ask Kubernetes for the
+    /// labels of pods.
     pub fn open(
         options: AgentOptions,
         spool: Spool,
@@ -112,7 +122,7 @@ impl Reader {
             shared,
             spool,
             positions,
-            known,
+            unclaimed_positions: known,
             tails: Vec::new(),
             pipes,
             rules: Arc::default(),
@@ -120,7 +130,7 @@ impl Reader {
             workers: Vec::new(),
             report: Report::default(),
             ended: Vec::new(),
-            waiting: HashMap::new(),
+            awaiting_labels: HashMap::new(),
         })
     }
 
@@ -129,9 +139,9 @@ impl Reader {
         let (mut last_new_patterns, mut last_patterns) = (Instant::now(), Instant::now());
         let mut is_busy = false;
         while !self.shared.stop.load(Ordering::Relaxed) {
-            if last_search.is_none_or(|last| {
-                last.elapsed() >= SEARCH_INTERVAL.max(POLL_EACH * self.tails.len() as u32 * 5)
-            }) {
+            // Search at most once in five polls, because a search takes longer with many logs.
+            let search_interval = SEARCH_INTERVAL.max(self.delay_for_all_logs() * 5);
+            if last_search.is_none_or(|last| last.elapsed() >= search_interval) {
                 self.load_rules();
                 self.search();
                 // Without rules, `tick` would end all findings.
@@ -144,10 +154,10 @@ impl Reader {
             // checked.
             is_busy = self.has_rules && self.read(is_busy);
             if last_patterns.elapsed() >= PATTERN_REPORT_INTERVAL {
-                self.add_patterns(true);
+                self.add_patterns(PatternScope::AllLogs);
                 last_patterns = Instant::now();
-            } else if last_new_patterns.elapsed() >= NEW_PATTERNS {
-                self.add_patterns(false);
+            } else if last_new_patterns.elapsed() >= NEW_PATTERN_INTERVAL {
+                self.add_patterns(PatternScope::LogsWithNewPatterns);
                 last_new_patterns = Instant::now();
             }
             let is_due = last_report.elapsed() >= SEARCH_INTERVAL || !self.report.findings.is_empty();
@@ -163,10 +173,14 @@ impl Reader {
                 break;
             }
             if !is_busy {
-                std::thread::sleep(POLL.max(POLL_EACH * self.tails.len() as u32));
+                std::thread::sleep(POLL_INTERVAL.max(self.delay_for_all_logs()));
             }
         }
         self.store();
+    }
+
+    fn delay_for_all_logs(&self) -> Duration {
+        POLL_DELAY_PER_LOG * self.tails.len() as u32
     }
 
     /// Returns true if the agent follows only standard input, and standard input has ended.
@@ -185,7 +199,9 @@ impl Reader {
                 new.inspect(|new| save_rules(&self.options.state, new)).or_else(|| match self.has_rules {
                     true => None,
                     // Petrel may not be reachable at the start, so use the rules of the last run.
-                    false => serde_json::from_slice(&fs::read(self.options.state.join(RULES)).ok()?).ok(),
+                    false => {
+                        serde_json::from_slice(&fs::read(self.options.state.join(RULES_FILE)).ok()?).ok()
+                    }
                 })
             }
         };
@@ -225,7 +241,7 @@ impl Reader {
                 Err(why) => tracing::warn!(why, "cannot find logs"),
             }
         }
-        self.label(&mut found);
+        self.add_labels(&mut found);
         let mut by_name: HashMap<String, DiscoveredLog> =
             found.into_iter().map(|one| (one.name.clone(), one)).collect();
         let now = Timestamp::now();
@@ -245,40 +261,48 @@ impl Reader {
         }
         for at in gone.into_iter().rev() {
             let mut tail = self.tails.swap_remove(at);
-            let worker = worker(&mut self.workers, 0, &self.rules, self.options.hide);
+            let worker = ensure_worker(&mut self.workers, 0, &self.rules, self.options.hide);
             tail.end(&mut worker.engine, &mut worker.buffer, now, &mut self.report.findings);
             self.ended.push(Position { has_ended: true, ..tail.position() });
         }
-        let is_waiting: HashSet<String> = self.waiting.keys().cloned().collect();
-        for (name, found) in by_name.into_iter().filter(|(name, _)| !is_waiting.contains(name)) {
-            let position = self.known.remove(&name);
-            let is_old = position.is_none() && self.is_first_start;
-            let begin = match found.framing {
-                Framing::Lines if is_old => StartPosition::End,
-                // Start at the oldest file, because a new container's log may already be rotated.
-                Framing::Container if !is_old => StartPosition::Oldest,
-                _ => StartPosition::Newest,
-            };
-            let since = if is_old { now - RECENT } else { Timestamp::MIN };
-            let memory = position.as_ref().map(|position| position.memory.clone()).unwrap_or_default();
-            let log = Log::new(name, found.source.clone(), memory, since);
-            self.tails.push(Tail::new(&found, log, position.as_ref(), begin));
+        by_name.retain(|name, _| !self.awaiting_labels.contains_key(name));
+        for found in by_name.values() {
+            self.follow(found, now);
         }
-        if is_complete && is_waiting.is_empty() {
+        if is_complete && self.awaiting_labels.is_empty() {
             self.is_first_start = false;
-            // These logs ended while the agent was not running.
-            for (name, position) in self.known.drain() {
-                report_unread(&name, position.size, position.offset);
-                let mut log =
-                    Log::new(name, position.source.clone(), position.memory.clone(), Timestamp::MIN);
-                log.end(now, &mut self.report.findings);
-                self.ended.push(Position { has_ended: true, ..position });
-            }
+            self.end_unclaimed_logs(now);
+        }
+    }
+
+    /// Starts to follow a log, from its stored position if there is one.
+    fn follow(&mut self, found: &DiscoveredLog, now: Timestamp) {
+        let position = self.unclaimed_positions.remove(&found.name);
+        let predates_agent = position.is_none() && self.is_first_start;
+        let begin = match found.framing {
+            Framing::Lines if predates_agent => StartPosition::End,
+            // Start at the oldest file, because a new container's log may already be rotated.
+            Framing::Container if !predates_agent => StartPosition::Oldest,
+            _ => StartPosition::Newest,
+        };
+        let since = if predates_agent { now - FIRST_START_MAX_AGE } else { Timestamp::MIN };
+        let memory = position.as_ref().map(|position| position.memory.clone()).unwrap_or_default();
+        let log = Log::new(found.name.clone(), found.source.clone(), memory, since);
+        self.tails.push(Tail::new(found, log, position.as_ref(), begin));
+    }
+
+    /// Ends the findings of logs that disappeared while the agent was not running.
+    fn end_unclaimed_logs(&mut self, now: Timestamp) {
+        for (name, position) in self.unclaimed_positions.drain() {
+            report_unread(&name, position.size, position.offset);
+            let mut log = Log::new(name, position.source.clone(), position.memory.clone(), Timestamp::MIN);
+            log.end(now, &mut self.report.findings);
+            self.ended.push(Position { has_ended: true, ..position });
         }
     }
 
     /// Adds labels of pods to their logs. A new log waits a few seconds for its labels.
-    fn label(&mut self, found: &mut [DiscoveredLog]) {
+    fn add_labels(&mut self, found: &mut [DiscoveredLog]) {
         for found in found.iter_mut() {
             found.source.insert("node".into(), self.options.node.clone());
         }
@@ -286,7 +310,7 @@ impl Reader {
         if let Some(new) = self.shared.pods.lock().unwrap_or_else(PoisonError::into_inner).take() {
             *pods = new;
         }
-        let before = take(&mut self.waiting);
+        let before = take(&mut self.awaiting_labels);
         for found in found.iter_mut().filter(|found| found.framing == Framing::Container) {
             let pod = format!("{}/{}", found.source["namespace"], found.source["pod"]);
             if let Some(labels) = pods.get(&pod) {
@@ -295,24 +319,25 @@ impl Reader {
             }
             let since = before.get(&found.name).copied().unwrap_or_else(Instant::now);
             if since.elapsed() < LABEL_TIMEOUT && !self.tails.iter().any(|tail| tail.log.name == found.name) {
-                self.waiting.insert(found.name.clone(), since);
+                self.awaiting_labels.insert(found.name.clone(), since);
                 self.shared.pods_wanted.notify_one();
             }
         }
     }
 
-    /// Reads new lines of all logs. Returns true if there are more.
+    /// Reads new lines of all logs. Returns true if there are more. `is_busy` is the result of the
+    /// previous call, and adds a second thread.
     fn read(&mut self, is_busy: bool) -> bool {
         let now = Timestamp::now();
         let threads = if is_busy { 2 } else { 1 };
-        worker(&mut self.workers, threads - 1, &self.rules, self.options.hide);
+        ensure_worker(&mut self.workers, threads - 1, &self.rules, self.options.hide);
         let first = &mut self.workers[0];
         let mut has_more = false;
         for pipe in &mut self.pipes {
             has_more |= pipe.read(&mut first.engine, now, &mut first.found);
         }
-        let share = self.tails.len().div_ceil(threads).max(1);
-        let mut turns = self.tails.chunks_mut(share).zip(&mut self.workers);
+        let logs_per_thread = self.tails.len().div_ceil(threads).max(1);
+        let mut turns = self.tails.chunks_mut(logs_per_thread).zip(&mut self.workers);
         if threads == 1 {
             has_more |= turns.any(|(tails, worker)| worker.read(tails, now));
         } else {
@@ -340,12 +365,12 @@ impl Reader {
         }
     }
 
-    /// Adds message patterns to the report: of all logs, or only of logs with new patterns.
-    fn add_patterns(&mut self, all: bool) {
+    /// Adds message patterns to the report.
+    fn add_patterns(&mut self, scope: PatternScope) {
         let hide = self.options.hide;
         let logs =
             self.tails.iter_mut().map(|tail| &mut tail.log).chain(self.pipes.iter_mut().flat_map(Pipe::logs));
-        for log in logs.filter(|log| all || log.has_new_patterns()) {
+        for log in logs.filter(|log| scope == PatternScope::AllLogs || log.has_new_patterns()) {
             let patterns = log.patterns(hide);
             if !patterns.is_empty() {
                 self.report.patterns.push(Patterns { source: log.source.clone(), patterns });
@@ -382,6 +407,12 @@ impl Reader {
             self.report = Report { findings: later_findings, patterns: later_patterns };
             self.shared.reported.notify_one();
         }
+        self.store_positions();
+        true
+    }
+
+    /// Stores how far the logs were read. Store the findings first, or a crash would lose them.
+    fn store_positions(&mut self) {
         let tails = self.tails.iter_mut();
         let tails = tails.filter_map(|tail| take(&mut tail.has_changed).then(|| tail.position()));
         let pipes = self.pipes.iter_mut();
@@ -391,18 +422,17 @@ impl Reader {
         if self.positions.is_long() {
             let all =
                 self.tails.iter().map(Tail::position).chain(self.pipes.iter().flat_map(Pipe::positions));
-            stored = self.positions.rewrite(&mut all.chain(self.known.values().cloned()));
+            stored = self.positions.rewrite(&mut all.chain(self.unclaimed_positions.values().cloned()));
         }
         if let Err(error) = stored {
             tracing::error!(%error, "cannot store how far the logs were read; after a restart, the agent reads some lines again");
         }
-        true
     }
 }
 
 /// Stores the rules, so that the agent can use them after a restart without Petrel.
 fn save_rules(state: &Path, rules: &RuleSet) {
-    let (new, path) = (state.join("rules.new"), state.join(RULES));
+    let (new, path) = (state.join("rules.new"), state.join(RULES_FILE));
     let text = serde_json::to_vec(rules).unwrap_or_default();
     if let Err(error) = fs::write(&new, text).and_then(|()| fs::rename(&new, path)) {
         tracing::warn!(%error, "cannot store the log rules on disk; after a restart, the agent may use older rules until it reaches Petrel");
@@ -410,7 +440,7 @@ fn save_rules(state: &Path, rules: &RuleSet) {
 }
 
 /// Returns the worker with this number, and creates it if necessary.
-fn worker<'w>(
+fn ensure_worker<'w>(
     workers: &'w mut Vec<Worker>,
     number: usize,
     rules: &Arc<CompiledRules>,

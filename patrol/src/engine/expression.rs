@@ -24,8 +24,8 @@ pub struct LazyRegex {
 
 #[derive(Debug)]
 enum CompiledRegex {
-    /// A slow regex engine that needs only 2 KB, with a cache that all expressions share. It is for
-    /// expressions that are rarely tried, because they require a literal text.
+    /// A slow regex engine that needs only 2 KB, with a cache that all expressions share. It runs
+    /// rarely: only on records that contain the expression's required literal.
     Rare(PikeVM),
     /// For expressions that are tried for every record.
     Often(Regex),

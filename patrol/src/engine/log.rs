@@ -22,15 +22,15 @@ use std::{
 };
 
 /// Maximum number of records that a finding shows.
-const LINES: usize = 5;
+const MAX_LINES: usize = 5;
 /// Maximum length of a record in a finding, in bytes.
 const MAX_LINE_BYTES: usize = 500;
 /// Maximum number of records of one log that are kept for later findings.
-const SAMPLES: usize = 50;
+const MAX_SAMPLES: usize = 50;
 /// Maximum length of a field value in a finding, in bytes.
 const MAX_VALUE_BYTES: usize = 200;
 /// A new warning is reported when it was written this many times within [`REPEAT_WINDOW`].
-const REPEATED: usize = 10;
+const WARNING_REPEATS: usize = 10;
 const REPEAT_WINDOW: SignedDuration = SignedDuration::from_mins(10);
 /// Severities of the findings about new messages, from 1 (lowest) to 5.
 const NEW_WARNING_SEVERITY: u8 = 2;
@@ -48,13 +48,27 @@ pub struct Log {
     pub last_read: Timestamp,
     rules: Arc<CompiledRules>,
     /// The rules whose filter selects this log.
-    reads: Set,
+    selected_rules: Set,
     groups: Groups,
-    seen: Vec<PatternCount>,
-    /// The last records that matched a rule, each with the key under which it was counted.
-    samples: VecDeque<(String, String)>,
+    /// The statistics of each pattern in `groups`, at the same index.
+    pattern_counts: Vec<PatternCount>,
+    /// The last records that matched a rule.
+    samples: VecDeque<SampleLine>,
     /// Whether the warning about too many counts has been logged.
-    has_forgotten: bool,
+    has_warned_of_overflow: bool,
+}
+
+/// The text of a record that a later finding may show. It is not masked yet.
+struct SampleLine {
+    /// The key of the counter that counted the record.
+    key: String,
+    text: String,
+}
+
+/// A finding needs `records` matching records within the period `within`.
+struct Threshold {
+    records: usize,
+    within: SignedDuration,
 }
 
 /// Statistics of a message pattern since the last call of [`Log::patterns`].
@@ -82,17 +96,24 @@ pub(super) struct RecordContext<'a> {
     pub matches: &'a mut Vec<u64>,
 }
 
+impl RecordContext<'_> {
+    /// Returns when a record was written, but never a time in the future.
+    fn time_of(&self, record: &Record<'_>) -> Timestamp {
+        record.written(self.now).min(self.now)
+    }
+}
+
 /// Masks secrets and personal data, then truncates the text. Masking comes first, because it would
 /// not recognise a truncated secret.
-fn mask(hide: fn(&str) -> String, text: &[u8], longest: usize) -> String {
-    let mut end = text.len().min(2 * longest);
+fn mask(hide: fn(&str) -> String, text: &[u8], max_bytes: usize) -> String {
+    let mut end = text.len().min(2 * max_bytes);
     // If the text is cut at `end`, drop the last word, because it may be incomplete.
-    if end == 2 * longest {
-        let is_between = |byte: &u8| b" \t\n\"',;".contains(byte);
-        end = text[..end].iter().rposition(is_between).unwrap_or(end);
+    if end == 2 * max_bytes {
+        let is_separator = |byte: &u8| b" \t\n\"',;".contains(byte);
+        end = text[..end].iter().rposition(is_separator).unwrap_or(end);
     }
     let mut text = personal(&hide(&String::from_utf8_lossy(&text[..end])));
-    text.truncate(text.floor_char_boundary(longest));
+    text.truncate(text.floor_char_boundary(max_bytes));
     text
 }
 
@@ -117,24 +138,26 @@ impl Log {
             since,
             last_read: Timestamp::MIN,
             rules: Arc::default(),
-            reads: Set::default(),
+            selected_rules: Set::default(),
             groups: Groups::default(),
-            seen: Vec::new(),
+            pattern_counts: Vec::new(),
             samples: VecDeque::new(),
-            has_forgotten: false,
+            has_warned_of_overflow: false,
         }
     }
 
     /// Sets the rules. Call this again after a change of `source`.
     pub fn load(&mut self, rules: &Arc<CompiledRules>) {
-        self.reads = rules.of(&self.source);
+        self.selected_rules = rules.of(&self.source);
         self.rules = rules.clone();
     }
 
+    /// Returns true if the log already uses these rules.
     pub(super) fn has(&self, rules: &Arc<CompiledRules>) -> bool {
         Arc::ptr_eq(&self.rules, rules)
     }
 
+    /// Learns the message pattern of a record, and applies all rules to the record.
     pub(super) fn judge(
         &mut self,
         record: Record<'_>,
@@ -143,22 +166,23 @@ impl Log {
     ) {
         let text = record.format.text(record.text);
         self.learn(record, &text, context);
-        if self.reads.is_empty() {
+        if self.selected_rules.is_empty() {
             return;
         }
         let rules = self.rules.clone();
         rules.candidates(record.text, &text, candidates);
-        candidates.intersect_with(&self.reads);
+        candidates.intersect_with(&self.selected_rules);
         if candidates.is_empty() {
             return;
         }
-        let written = record.written(context.now).min(context.now);
+        let written = context.time_of(&record);
         if written < self.since {
             return;
         }
         for number in candidates.numbers() {
             match rules.all.get(number) {
                 Some(rule) => self.apply(rule, &record, &text, written, number, context),
+                // The numbers after the last rule belong to the patterns of `after` conditions.
                 None => {
                     let pattern = &rules.after_patterns[number - rules.all.len()];
                     if pattern.find(&text, context.cache).is_some() {
@@ -200,16 +224,15 @@ impl Log {
             context.matches.resize(number + 1, 0);
         }
         context.matches[number] += 1;
-        let id = format!("{}/{}:{}", self.name, context.file, record.offset);
         match &rule.rule.report {
-            When::Missing(lasting) => self.arrived(&rule.rule, signed(*lasting), written, context),
+            When::Missing(lasting) => self.end_absence(&rule.rule, signed(*lasting), written, context),
             When::Seen { count, within, per } => {
                 let hide = context.hide;
                 let masked = |name: &str| {
                     (name.to_string(), mask_field(hide, name, &field(name), [record.text, text]))
                 };
-                let alone = |name: &String| (name.clone(), mask(hide, &field(name), MAX_VALUE_BYTES));
-                let values: BTreeMap<String, String> = per.iter().map(alone).collect();
+                let masked_alone = |name: &String| (name.clone(), mask(hide, &field(name), MAX_VALUE_BYTES));
+                let values: BTreeMap<String, String> = per.iter().map(masked_alone).collect();
                 // Masking the whole record is slow. Skip it for values that already have a counter,
                 // because they were checked when the counter was created.
                 let per = match self.memory.counts.contains_key(&key(&rule.rule.name, &values)) {
@@ -221,26 +244,27 @@ impl Log {
                     let names = groups.flat_map(|groups| groups.pattern_names(PatternID::ZERO).flatten());
                     names.map(masked).collect()
                 };
-                let need = (*count as usize, signed(*within));
-                self.count(&rule.rule, need, per, labels, &id, record.text, written, context);
+                let threshold = Threshold { records: *count as usize, within: signed(*within) };
+                self.count(&rule.rule, threshold, per, labels, record, written, context);
             }
         }
     }
 
+    /// Adds a record to the counter for `rule` and the values `per`. Reports a finding when the
+    /// counter reaches the threshold. Only a new finding calls `labels`, because masking is slow.
     #[expect(clippy::too_many_arguments, reason = "each is a part of one record")]
     fn count(
         &mut self,
         rule: &LogRule,
-        (need, within): (usize, SignedDuration),
+        Threshold { records: need, within }: Threshold,
         per: BTreeMap<String, String>,
         labels: impl Fn() -> BTreeMap<String, String>,
-        id: &str,
-        text: &[u8],
+        record: &Record<'_>,
         written: Timestamp,
         context: &mut RecordContext<'_>,
     ) {
         let key = key(&rule.name, &per);
-        if self.memory.make_room(&key, need) && !std::mem::replace(&mut self.has_forgotten, true) {
+        if self.memory.make_room(&key, need) && !std::mem::replace(&mut self.has_warned_of_overflow, true) {
             tracing::warn!(
                 log = self.name,
                 rule = rule.name,
@@ -256,23 +280,17 @@ impl Log {
             }
             return;
         }
-        let own: Vec<usize> = (0..self.samples.len()).filter(|at| self.samples[*at].0 == key).collect();
-        if own.len() == LINES {
-            self.samples.remove(own[0]);
-        } else if self.samples.len() == SAMPLES {
-            self.samples.pop_front();
-        }
-        let text = String::from_utf8_lossy(&text[..text.len().min(2 * MAX_LINE_BYTES)]).into_owned();
-        self.samples.push_back((key.clone(), text));
+        keep_sample(&mut self.samples, &key, record.text);
         if !is_reached {
             return;
         }
         let (own, others): (VecDeque<_>, VecDeque<_>) =
-            std::mem::take(&mut self.samples).into_iter().partition(|(of, _)| *of == key);
+            std::mem::take(&mut self.samples).into_iter().partition(|sample| sample.key == key);
         self.samples = others;
         // A finding shows only records within the rule's time window.
         let lines = own.iter().skip(own.len().saturating_sub(need));
-        let open = ActiveFinding { id: format!("{id}:{key}"), since: written, last: written };
+        let id = format!("{}/{}:{}:{key}", self.name, context.file, record.offset);
+        let open = ActiveFinding { id, since: written, last: written };
         let summary = match need {
             _ if rule.name == NEW_ERROR => "A new error message.".into(),
             _ if rule.name == NEW_WARNING => "A new warning that repeats.".into(),
@@ -283,7 +301,7 @@ impl Log {
             per: count.per.clone(),
             labels: labels(),
             summary,
-            lines: lines.map(|(_, line)| mask(context.hide, line.as_bytes(), MAX_LINE_BYTES)).collect(),
+            lines: lines.map(|line| mask(context.hide, line.text.as_bytes(), MAX_LINE_BYTES)).collect(),
             ..open.finding(&rule.name, rule.severity, &self.source)
         };
         count.open = Some(open);
@@ -291,7 +309,7 @@ impl Log {
     }
 
     /// Stores the time of a record, for a rule that reports missing records.
-    fn arrived(
+    fn end_absence(
         &mut self,
         rule: &LogRule,
         lasting: SignedDuration,
@@ -300,7 +318,7 @@ impl Log {
     ) {
         // Report if no record arrived for too long before this one. The periodic check misses such
         // a gap when the log is read late.
-        self.miss(rule, lasting, written, context.out);
+        self.check_absence(rule, lasting, written, context.out);
         let Some(missing) = self.memory.missing.get_mut(&rule.name) else { return };
         missing.last = missing.last.max(written);
         let open = missing.open.take();
@@ -308,7 +326,13 @@ impl Log {
     }
 
     /// Reports a finding if no record matched the rule for too long.
-    fn miss(&mut self, rule: &LogRule, lasting: SignedDuration, now: Timestamp, out: &mut Vec<Finding>) {
+    fn check_absence(
+        &mut self,
+        rule: &LogRule,
+        lasting: SignedDuration,
+        now: Timestamp,
+        out: &mut Vec<Finding>,
+    ) {
         let new = || AbsenceState { severity: rule.severity, last: now, open: None };
         let missing = self.memory.missing.entry(rule.name.clone()).or_insert_with(new);
         let since = missing.last + lasting;
@@ -331,7 +355,7 @@ impl Log {
         let mut before = std::mem::take(&mut self.memory.missing);
         for (number, rule) in rules.all.iter().enumerate() {
             if let When::Missing(lasting) = rule.rule.report
-                && self.reads.contains(number)
+                && self.selected_rules.contains(number)
             {
                 let name = &rule.rule.name;
                 if let Some(mut missing) = before.remove(name) {
@@ -339,7 +363,7 @@ impl Log {
                     missing.last = missing.last.min(now);
                     self.memory.missing.insert(name.clone(), missing);
                 }
-                self.miss(&rule.rule, signed(lasting), now, out);
+                self.check_absence(&rule.rule, signed(lasting), now, out);
             }
         }
         // End the findings of rules that were removed.
@@ -365,9 +389,9 @@ impl Log {
             PatternMatch::Known(at) => at,
             PatternMatch::New(at) => {
                 let level = record.format.level(record.text);
-                let first = record.written(context.now).min(context.now);
+                let first = context.time_of(&record);
                 let is_watched = level != Level::Other;
-                self.seen.push(PatternCount {
+                self.pattern_counts.push(PatternCount {
                     count: 0,
                     first,
                     level,
@@ -378,27 +402,27 @@ impl Log {
                 at
             }
         };
-        let seen = &mut self.seen[at];
+        let seen = &mut self.pattern_counts[at];
         seen.count += 1;
         let reported = seen.reported.as_ref().and_then(|key| self.memory.counts.get_mut(key));
         if let Some(open) = reported.and_then(|count| count.open.as_mut()) {
             open.last = context.now;
         } else if seen.is_watched {
-            self.count_new(at, record, context);
+            self.count_new_message(at, record, context);
         }
     }
 
     /// Reports a new error at once, and a new warning when it repeats.
-    fn count_new(&mut self, at: usize, record: Record<'_>, context: &mut RecordContext<'_>) {
-        let seen = &mut self.seen[at];
+    fn count_new_message(&mut self, at: usize, record: Record<'_>, context: &mut RecordContext<'_>) {
+        let seen = &mut self.pattern_counts[at];
         let (name, severity, need, within) = match seen.level {
-            Level::Warning => (NEW_WARNING, NEW_WARNING_SEVERITY, REPEATED, REPEAT_WINDOW),
+            Level::Warning => (NEW_WARNING, NEW_WARNING_SEVERITY, WARNING_REPEATS, REPEAT_WINDOW),
             _ => (NEW_ERROR, NEW_ERROR_SEVERITY, 1, SignedDuration::ZERO),
         };
-        let written = record.written(context.now).min(context.now);
-        let is_soon = written.duration_since(seen.first) <= within;
-        seen.is_watched = is_soon && need > 1;
-        if !is_soon || written < self.since {
+        let written = context.time_of(&record);
+        let is_in_window = written.duration_since(seen.first) <= within;
+        seen.is_watched = is_in_window && need > 1;
+        if !is_in_window || written < self.since {
             return;
         }
         let rule = LogRule {
@@ -413,20 +437,19 @@ impl Log {
         let message = mask(context.hide, self.groups.text(at).as_bytes(), MAX_VALUE_BYTES);
         let per = BTreeMap::from([("message".to_string(), message)]);
         seen.reported = Some(key(name, &per));
-        let id = format!("{}/{}:{}", self.name, context.file, record.offset);
-        self.count(&rule, (need, within), per, BTreeMap::new, &id, record.text, written, context);
+        self.count(&rule, Threshold { records: need, within }, per, BTreeMap::new, &record, written, context);
     }
 
     /// Returns true if there are patterns that [`Log::patterns`] has not returned yet.
     pub fn has_new_patterns(&self) -> bool {
-        self.seen.iter().any(|seen| seen.is_new)
+        self.pattern_counts.iter().any(|seen| seen.is_new)
     }
 
     /// Returns the message patterns since the last call.
     pub fn patterns(&mut self, hide: fn(&str) -> String) -> Vec<Pattern> {
         let has_new = self.has_new_patterns();
         let mut patterns = Vec::new();
-        for (at, seen) in self.seen.iter_mut().enumerate().filter(|(_, seen)| seen.count > 0) {
+        for (at, seen) in self.pattern_counts.iter_mut().enumerate().filter(|(_, seen)| seen.count > 0) {
             let text = mask(hide, self.groups.text(at).as_bytes(), MAX_VALUE_BYTES);
             let count = std::mem::take(&mut seen.count);
             seen.is_new = false;
@@ -436,10 +459,23 @@ impl Log {
         // Clear the list of patterns when it is full, because a full list cannot learn new
         // patterns.
         if self.groups.is_full() && !has_new {
-            (self.groups, self.seen) = Default::default();
+            (self.groups, self.pattern_counts) = Default::default();
         }
         patterns
     }
+}
+
+/// Keeps the text of a record. If the counter `key` or the whole log has too many samples, drops
+/// the oldest of them.
+fn keep_sample(samples: &mut VecDeque<SampleLine>, key: &str, text: &[u8]) {
+    let of_counter: Vec<usize> = (0..samples.len()).filter(|at| samples[*at].key == key).collect();
+    if of_counter.len() == MAX_LINES {
+        samples.remove(of_counter[0]);
+    } else if samples.len() == MAX_SAMPLES {
+        samples.pop_front();
+    }
+    let text = String::from_utf8_lossy(&text[..text.len().min(2 * MAX_LINE_BYTES)]).into_owned();
+    samples.push_back(SampleLine { key: key.to_string(), text });
 }
 
 /// Returns a named group of the expression, or a field of the record. Empty if neither exists.

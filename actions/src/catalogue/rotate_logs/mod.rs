@@ -145,7 +145,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     Ok(Plan {
         diff,
         steps,
-        blast: BlastRadius { pods: 0, of: places.len() as u32, notes, ..BlastRadius::default() },
+        blast: BlastRadius { pods: 0, total_pods: places.len() as u32, notes, ..BlastRadius::default() },
         // Removed and emptied files cannot be restored.
         risk: Risk::High,
         // The plan needs no conditions, because the rotation commands report whether they worked.

@@ -23,7 +23,7 @@ pub async fn drawing(cluster: &Cluster, request: &Request) -> Result<Option<Plot
             "The load of {}, its forecast, the current capacity, and the capacity at the proposed minimum",
             subject.words()
         ),
-        capacity: Some(f64::from(request.plan.blast.of) * each).filter(|cores| *cores > 0.0),
+        capacity: Some(f64::from(request.plan.blast.total_pods) * each).filter(|cores| *cores > 0.0),
         proposal: held(request, &series, each),
         series,
         forecast,
@@ -54,6 +54,7 @@ pub(super) fn proposal<'a>(cluster: &'a Cluster, request: &'a Request) -> Option
     let proposes = request.plan.action == "hpa" && request.plan.parameters["do"] == "propose";
     proposes.then_some(PlanContext {
         action: "hpa",
+        risk: request.plan.risk,
         cluster,
         target: &request.ask.target,
         parameters: &request.ask.parameters,

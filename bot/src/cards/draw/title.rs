@@ -2,7 +2,7 @@
 
 use super::upper;
 use actions::objects::duration;
-use ledger::{MaskedPlan, Request};
+use ledger::{ImageChange, ImageRef, MaskedPlan, Request};
 
 /// Returns the change as a title, and marks a break-glass request.
 pub fn title(request: &Request) -> String {
@@ -22,30 +22,17 @@ pub(super) fn change(request: &Request) -> String {
 
 /// Returns the change of versions if the plan replaces one image, or `None` for other plans.
 pub(super) fn image_change(plan: &MaskedPlan) -> Option<String> {
-    // Describe no image change for a drill, which is not an update. Skip plans that change several
-    // objects too, because the image may not belong to the target.
-    if plan.is_drill() || plan.flow.each || plan.changed().len() > 1 {
+    let ImageChange { old, new } = plan.image_change.as_ref()?;
+    // Describe no image change for a drill, which is not an update. Skip plans that change other
+    // objects too, because the image is then not the whole change.
+    if plan.is_drill() || plan.changed().len() > 1 {
         return None;
     }
-    let images = |sign: char| -> Vec<&str> {
-        let lines = plan.diff.lines().filter_map(|line| line.strip_prefix(sign));
-        lines.filter_map(|line| line.trim_start_matches([' ', '-']).strip_prefix("image: ")).collect()
-    };
-    let (&[before], &[after]) = (images('-').as_slice(), images('+').as_slice()) else { return None };
-    let [before, after] = [before, after].map(|image| image.trim_matches(['"', ' ']));
-    // The diff can remove and add the same image. This happens if the container gets a new first
-    // field, such as `command`, which moves the image's line.
-    if before == after {
-        return None;
-    }
+    let (old_image, new_image) = (ImageRef::parse(old), ImageRef::parse(new));
     // An image digest is not readable, so use the plan's summary.
-    if before.contains('@') || after.contains('@') {
+    if old_image.has_digest || new_image.has_digest {
         return None;
     }
-    let versions = before.rsplit_once(':').zip(after.rsplit_once(':'));
-    let (before, after) = match versions {
-        Some(((same, before), (repository, after))) if same == repository => (before, after),
-        _ => (before, after),
-    };
+    let (before, after) = old_image.tag_change(new_image).unwrap_or((old.as_str(), new.as_str()));
     Some(format!("{} {before} → {after}", plan.target.name))
 }

@@ -15,7 +15,9 @@ use ledger::KnownObject;
 use std::collections::{BTreeMap, HashMap};
 
 const MAX_ROWS: usize = 50;
-const SAVINGS: usize = 3;
+const MAX_SAVINGS: usize = 3;
+/// Smaller monthly savings are not shown, in the currency of the prices.
+const MIN_SAVING: f64 = 0.01;
 
 /// The measured usage of one resource by a pod.
 #[derive(Clone, Copy, Debug, Default)]
@@ -67,22 +69,33 @@ impl ResourceSum {
 
 /// The resources, in cores and bytes, and the monthly costs of a group of workloads.
 #[derive(Clone, Debug, Default, PartialEq)]
-struct Sum {
+struct GroupSum {
     pods: usize,
     cpu: ResourceSum,
     memory: ResourceSum,
     /// Whether any pod has a forecast.
     has_forecast: bool,
     gpus: f64,
-    disks: f64,
+    disk_bytes: f64,
     cost: f64,
     /// The monthly cost of requested resources that pods do not need.
-    unneeded: f64,
+    unneeded_cost: f64,
     /// The monthly cost of disks that nothing uses.
-    idle_disks: f64,
+    idle_disk_cost: f64,
+}
+
+impl GroupSum {
+    fn possible_saving(&self) -> f64 {
+        self.unneeded_cost + self.idle_disk_cost
+    }
+
+    fn has_saving_estimate(&self) -> bool {
+        self.has_forecast || self.idle_disk_cost > 0.0
+    }
 }
 
 struct Saving {
+    /// The amount saved per month.
     cost: f64,
     what: String,
     /// The text of the button that sends `command`.
@@ -94,9 +107,11 @@ pub(super) fn is_running(object: &KnownObject) -> bool {
     object.kind == "Pod" && !matches!(object.details.phase.as_deref(), Some("Succeeded" | "Failed"))
 }
 
-pub(super) fn key(beside: &KnownObject, kind: &str, name: &str) -> String {
-    let namespace = if kind == "Namespace" { "" } else { beside.namespace.as_deref().unwrap_or_default() };
-    format!("{}/{namespace}/{kind}/{name}", beside.cluster)
+/// Returns `cluster/namespace/kind/name` for an object in the same cluster and namespace as
+/// `neighbour`. The key of a Namespace has an empty namespace.
+pub(super) fn key(neighbour: &KnownObject, kind: &str, name: &str) -> String {
+    let namespace = if kind == "Namespace" { "" } else { neighbour.namespace.as_deref().unwrap_or_default() };
+    format!("{}/{namespace}/{kind}/{name}", neighbour.cluster)
 }
 
 fn amount_of(amounts: &BTreeMap<String, f64>, name: &str) -> f64 {
@@ -132,12 +147,13 @@ struct IdleCapacity<'a> {
 
 impl Costs<'_> {
     /// Sums up pods and disks by group. `group` gets an object, its namespace, and its workload.
-    fn sums<K: Ord>(&self, group: impl Fn(&KnownObject, &str, &str) -> K) -> BTreeMap<K, Sum> {
-        let mut sums: BTreeMap<K, Sum> = BTreeMap::new();
+    fn sums<K: Ord>(&self, group: impl Fn(&KnownObject, &str, &str) -> K) -> BTreeMap<K, GroupSum> {
+        let mut sums: BTreeMap<K, GroupSum> = BTreeMap::new();
         for pod in &self.pods {
             let namespace = pod.namespace.as_deref().unwrap_or_default();
-            let own = format!("Pod/{}", pod.name);
-            let sum = sums.entry(group(pod, namespace, pod.owner.as_deref().unwrap_or(&own))).or_default();
+            let pod_itself = format!("Pod/{}", pod.name);
+            let sum =
+                sums.entry(group(pod, namespace, pod.owner.as_deref().unwrap_or(&pod_itself))).or_default();
             let requests = &pod.details.requests;
             let [cores, bytes] = ["cpu", "memory"].map(|name| amount_of(requests, name));
             let usage = self.usage.get(&format!("{}/{namespace}/{}", pod.cluster, pod.name));
@@ -152,14 +168,15 @@ impl Costs<'_> {
             sum.pods += 1;
             sum.gpus += gpus(requests);
             sum.cost += self.prices.compute(cores, bytes, gpus(requests));
-            sum.unneeded += self.prices.compute(sum.cpu.add(cores, cpu), sum.memory.add(bytes, memory), 0.0);
+            sum.unneeded_cost +=
+                self.prices.compute(sum.cpu.add(cores, cpu), sum.memory.add(bytes, memory), 0.0);
         }
         for disk in &self.disks {
             let sum =
                 sums.entry(group(disk.object, disk.namespace(), disk.user.unwrap_or("unknown"))).or_default();
-            sum.disks += amount_of(&disk.object.details.capacity, "storage");
+            sum.disk_bytes += amount_of(&disk.object.details.capacity, "storage");
             sum.cost += disk.cost;
-            sum.idle_disks += if disk.idle_since.is_some() { disk.cost } else { 0.0 };
+            sum.idle_disk_cost += if disk.idle_since.is_some() { disk.cost } else { 0.0 };
         }
         sums
     }
@@ -176,13 +193,13 @@ impl Costs<'_> {
                 && WORKLOADS.contains(&kind)
             {
                 savings.push(Saving {
-                    cost: sum.unneeded,
+                    cost: sum.unneeded_cost,
                     what: format!("{owner} in {cluster}/{namespace} requests more than it needs"),
                     label: format!("Rightsize {name}"),
                     command: format!("rightsize {} -n {namespace} -c {cluster}", owner.to_lowercase()),
                 });
             }
-            *disks.entry(cluster).or_default() += sum.idle_disks;
+            *disks.entry(cluster).or_default() += sum.idle_disk_cost;
         }
         savings.extend(disks.into_iter().map(|(cluster, cost)| Saving {
             cost,
@@ -191,7 +208,7 @@ impl Costs<'_> {
             command: format!("volumes --orphaned -c {cluster}"),
         }));
         savings.extend(self.idle_nodes());
-        savings.retain(|saving| saving.cost >= 0.01);
+        savings.retain(|saving| saving.cost >= MIN_SAVING);
         savings.sort_by(|a, b| b.cost.total_cmp(&a.cost));
         savings
     }
@@ -201,11 +218,11 @@ impl Costs<'_> {
         // Requested GPUs by node. Ignores DaemonSets and static pods, which run on every node.
         let mut busy: HashMap<(&str, &str), f64> = HashMap::new();
         for pod in &self.pods {
-            let stays = pod
+            let runs_on_every_node = pod
                 .owner
                 .as_ref()
                 .is_some_and(|owner| owner.starts_with("DaemonSet/") || owner.starts_with("Node/"));
-            if let Some(node) = pod.details.node.as_deref().filter(|_| !stays) {
+            if let Some(node) = pod.details.node.as_deref().filter(|_| !runs_on_every_node) {
                 *busy.entry((&pod.cluster, node)).or_default() += gpus(&pod.details.requests);
             }
         }
@@ -243,57 +260,60 @@ impl Costs<'_> {
         savings.collect()
     }
 
+    /// Returns the table cells of one group.
+    fn row(&self, name: &str, sum: &GroupSum) -> Vec<String> {
+        let resources = |cores, bytes| format!("{}, {}", amount("cpu", cores), amount("memory", bytes));
+        let unknown = || if sum.pods > 0 { "no data yet" } else { "-" }.to_string();
+        let used = sum.cpu.used.zip(sum.memory.used).map(|(cores, bytes)| resources(cores, bytes));
+        vec![
+            name.to_string(),
+            self.prices.words(sum.cost),
+            if sum.has_saving_estimate() { self.prices.words(sum.possible_saving()) } else { unknown() },
+            resources(sum.cpu.requested, sum.memory.requested),
+            used.unwrap_or_else(unknown),
+            if sum.has_forecast { resources(sum.cpu.needed, sum.memory.needed) } else { unknown() },
+            digits(sum.gpus),
+            amount("memory", sum.disk_bytes),
+        ]
+    }
+
+    /// Draws the costs grouped `by` `team`, `workload` or `namespace`. `index` contains all objects
+    /// by their [`key`].
     pub(super) fn card(&self, by: &str, index: &HashMap<String, &KnownObject>, notes: &[String]) -> Card {
         let sums = self.sums(|object, namespace, owner| match by {
             "team" => team(index, object, namespace, owner),
             "workload" => format!("{}/{namespace} {owner}", object.cluster),
             _ => format!("{}/{namespace}", object.cluster),
         });
-        let mut sums: Vec<(String, Sum)> = sums.into_iter().collect();
+        let mut sums: Vec<(String, GroupSum)> = sums.into_iter().collect();
         sums.sort_by(|(_, a), (_, b)| b.cost.total_cmp(&a.cost));
-        let total = |part: fn(&Sum) -> f64| self.prices.words(sums.iter().map(|(_, sum)| part(sum)).sum());
-        let both = |cores, memory| format!("{}, {}", amount("cpu", cores), amount("memory", memory));
-        let knows_savings = |sum: &Sum| sum.has_forecast || sum.idle_disks > 0.0;
-        let row = |(name, sum): &(String, Sum)| {
-            let unknown = || if sum.pods > 0 { "no data yet" } else { "-" }.to_string();
-            let used = sum.cpu.used.zip(sum.memory.used).map(|(cores, memory)| both(cores, memory));
-            let not_needed = || self.prices.words(sum.unneeded + sum.idle_disks);
-            vec![
-                name.clone(),
-                self.prices.words(sum.cost),
-                if knows_savings(sum) { not_needed() } else { unknown() },
-                both(sum.cpu.requested, sum.memory.requested),
-                used.unwrap_or_else(unknown),
-                if sum.has_forecast { both(sum.cpu.needed, sum.memory.needed) } else { unknown() },
-                digits(sum.gpus),
-                amount("memory", sum.disks),
-            ]
-        };
+        let total =
+            |part: fn(&GroupSum) -> f64| self.prices.words(sums.iter().map(|(_, sum)| part(sum)).sum());
         let header = [by, "per month", "not needed", "requested", "used", "forecast", "GPUs", "disks"];
-        let savings: Vec<Saving> = self.savings().into_iter().take(SAVINGS).collect();
+        let savings: Vec<Saving> = self.savings().into_iter().take(MAX_SAVINGS).collect();
         let field = |one: &Saving| {
             (format!("Save {}", self.prices.words(one.cost)), format!("{}: `{}`", one.what, one.command))
         };
         let button = |(at, one): (usize, &Saving)| {
             Button::command(&format!("save-{at}"), &one.label, one.command.clone())
         };
-        let text = match sums.iter().any(|(_, sum)| knows_savings(sum)) {
+        let text = match sums.iter().any(|(_, sum)| sum.has_saving_estimate()) {
             true => {
-                let not_needed = total(|sum| sum.unneeded + sum.idle_disks);
+                let not_needed = total(GroupSum::possible_saving);
                 format!(
                     "You could save {not_needed} per month by lowering resource requests and deleting unused disks."
                 )
             }
             false => "Petrel needs one day of usage data to estimate savings.".into(),
         };
-        let cut = (sums.len() > MAX_ROWS)
+        let truncation_note = (sums.len() > MAX_ROWS)
             .then(|| format!("Showing the {MAX_ROWS} most expensive of {}", sums.len()));
-        let notes: Vec<String> = cut.into_iter().chain(notes.iter().cloned()).collect();
+        let notes: Vec<String> = truncation_note.into_iter().chain(notes.iter().cloned()).collect();
         Card {
             text: Some(text),
             fields: savings.iter().map(field).map(CardField::from).collect(),
             buttons: savings.iter().enumerate().map(button).collect(),
-            table: Table::new(&header, sums.iter().take(MAX_ROWS).map(row), []),
+            table: Table::new(&header, sums.iter().take(MAX_ROWS).map(|(name, sum)| self.row(name, sum)), []),
             footer: (!notes.is_empty()).then(|| notes.join(" · ")),
             ..Card::titled(Tone::Neutral, format!("Workloads cost about {} per month", total(|sum| sum.cost)))
         }
@@ -302,11 +322,12 @@ impl Costs<'_> {
 
 /// Returns the team from a label or annotation of the object, its workload, or its namespace.
 fn team(index: &HashMap<String, &KnownObject>, object: &KnownObject, namespace: &str, owner: &str) -> String {
-    let (cluster, own) = (&object.cluster, Some(&object));
-    let above = index.get(&format!("{cluster}/{namespace}/{owner}"));
-    let around = index.get(&format!("{cluster}//Namespace/{namespace}"));
-    let named = own.into_iter().chain(above).chain(around).find_map(|object| {
+    let cluster = &object.cluster;
+    let workload = index.get(&format!("{cluster}/{namespace}/{owner}"));
+    let namespace_object = index.get(&format!("{cluster}//Namespace/{namespace}"));
+    let named = std::iter::once(&object).chain(workload).chain(namespace_object).find_map(|object| {
         let all = contacts(object);
+        // Without a contact whose name ends with `team`, use the first contact.
         let team = all.iter().position(|(name, _)| name.ends_with("team")).unwrap_or(0);
         all.into_iter().nth(team)
     });

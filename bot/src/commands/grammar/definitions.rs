@@ -10,6 +10,11 @@ use super::{
 use actions::query::{flag, option};
 use clap::{Arg, ArgAction, value_parser};
 
+/// Returns the optional argument that says how long the effect of a command lasts.
+fn lasts(default: &'static str) -> Arg {
+    Arg::new("lasts").value_name("DURATION").default_value(default).value_parser(duration)
+}
+
 impl OwnCommand {
     pub(super) fn definition(self) -> OwnDefinition {
         match self {
@@ -108,11 +113,7 @@ impl OwnCommand {
                 arguments: || {
                     vec![
                         id().help("The id of the finding, as in the console"),
-                        Arg::new("lasts")
-                            .value_name("DURATION")
-                            .default_value("90d")
-                            .value_parser(duration)
-                            .help("How long, such as 30d; at most a year"),
+                        lasts("90d").help("How long, such as 30d; at most a year"),
                         why().required(true),
                     ]
                 },
@@ -333,11 +334,7 @@ impl OwnCommand {
                 arguments: || {
                     vec![
                         incident_id(),
-                        Arg::new("lasts")
-                            .value_name("DURATION")
-                            .default_value("1h")
-                            .value_parser(duration)
-                            .help("How long, such as 30m, 2h or 1d; at most 7 days"),
+                        lasts("1h").help("How long, such as 30m, 2h or 1d; at most 7 days"),
                         flag("end", "End the silence now"),
                         why(),
                     ]
@@ -351,11 +348,7 @@ impl OwnCommand {
                 about: "Pause healing and paging for a cluster or a namespace, now or later",
                 arguments: || {
                     vec![
-                        Arg::new("lasts")
-                            .value_name("DURATION")
-                            .default_value("1h")
-                            .value_parser(duration)
-                            .help("How long, such as 30m, 2h or 1d; at most 7 days"),
+                        lasts("1h").help("How long, such as 30m, 2h or 1d; at most 7 days"),
                         option(NAMESPACE, "NAMESPACE", "Only in this namespace")
                             .short('n')
                             .value_parser(label),
@@ -417,7 +410,7 @@ impl OwnCommand {
                         Arg::new("what")
                             .value_name("CODE|IDENTITY")
                             .requires("do")
-                            .help("The code from the other chat, or the identity to remove"),
+                            .help("For link: the code from your other chat. For unlink: the identity"),
                     ]
                 },
                 example: "people link",

@@ -242,16 +242,16 @@ pub fn after_kubectl(words: &[Word]) -> Option<&[Word]> {
 
 /// Explains what to do instead of input that Petrel does not support.
 #[derive(Clone, Copy)]
-pub struct Advice {
+pub struct CommandHint {
     /// Replaces the heading of the error. `None` keeps the heading.
     pub title: Option<&'static str>,
     pub hint: &'static str,
 }
 
 /// Returns advice for input that Petrel does not support, such as pipes, `ssh` or @mentions.
-pub fn advice(words: &[Word]) -> Option<Advice> {
+pub fn advice(words: &[Word]) -> Option<CommandHint> {
     if words.iter().any(|word| word.text == "|") {
-        return Some(Advice {
+        return Some(CommandHint {
             title: Some("Petrel has no pipes"),
             hint: "`find TEXT` searches objects, and `events --text` searches events.",
         });
@@ -259,75 +259,77 @@ pub fn advice(words: &[Word]) -> Option<Advice> {
     let mut texts = after_kubectl(words).unwrap_or(words).iter().map(|word| word.text.as_str());
     let (first, second) = (texts.next()?.to_ascii_lowercase(), texts.next().unwrap_or_default());
     match first.as_str() {
-        "resolve" | "close" => Some(Advice {
+        "resolve" | "close" => Some(CommandHint {
             title: Some("An incident ends by itself when its alerts have resolved"),
             hint: "`take ID` tells others that you handle it, and `silence ID` mutes it for a while.",
         }),
         "unsilence" | "unmute" => {
-            Some(Advice { title: None, hint: "`silence ID --end` ends the silence of an incident." })
+            Some(CommandHint { title: None, hint: "`silence ID --end` ends the silence of an incident." })
         }
-        "delete" if !matches!(second, "pods" | "po") && joined("delete", second).is_none() => Some(Advice {
-            title: Some("Petrel has no general `delete`"),
-            hint: "`delete-pod NAME` deletes a pod, and `scale deploy/NAME 0` stops a workload.",
-        }),
-        "edit" => Some(Advice {
+        "delete" if !matches!(second, "pods" | "po") && joined("delete", second).is_none() => {
+            Some(CommandHint {
+                title: Some("Petrel has no general `delete`"),
+                hint: "`delete-pod NAME` deletes a pod, and `scale deploy/NAME 0` stops a workload.",
+            })
+        }
+        "edit" => Some(CommandHint {
             title: Some("Petrel has no `edit`"),
             hint: "`apply` changes an object with a manifest. In the console, the form of `apply` \
                    has an editor.",
         }),
-        "create" if second == "job" => Some(Advice {
+        "create" if second == "job" => Some(CommandHint {
             title: Some("Petrel has no `create job`"),
             hint: "`run-job cj/NAME` starts a Job from a CronJob.",
         }),
-        "run" if joined(&first, second).is_none() => Some(Advice {
+        "run" if joined(&first, second).is_none() => Some(CommandHint {
             title: Some("Petrel has no `run`"),
             hint: "`run-job cj/NAME` starts a Job, and `apply` creates any object. To start a \
                    runbook, type its name.",
         }),
         "create" | "expose" | "patch" | "replace" | "annotate" if joined(&first, second).is_none() => {
-            Some(Advice {
+            Some(CommandHint {
                 title: None,
                 hint: "Use a manifest instead: `apply` creates or changes any object.",
             })
         }
-        "diff" => Some(Advice {
+        "diff" => Some(CommandHint {
             title: Some("Petrel has no `diff`"),
             hint: "Add `--dry-run` to a change to see its plan and diff.",
         }),
-        "stop" | "kill" | "abort" => Some(Advice {
+        "stop" | "kill" | "abort" => Some(CommandHint {
             title: Some("Petrel has several ways to stop something"),
             hint: "`cancel ID` stops a request, `scale deploy/NAME 0` stops a workload, and \
                    `delete-pod NAME` deletes a pod.",
         }),
-        "start" if !second.is_empty() => Some(Advice {
+        "start" if !second.is_empty() => Some(CommandHint {
             title: Some("Petrel has no `start`"),
             hint: "`scale deploy/NAME 1` starts a stopped workload, and `run-job cj/NAME` starts a Job.",
         }),
-        "revert" => Some(Advice {
+        "revert" => Some(CommandHint {
             title: Some("Petrel has no `revert`"),
             hint: "`rollback` takes back a release, and `undo ID` reverses a request.",
         }),
-        "yes" | "ok" | "lgtm" => Some(Advice {
+        "yes" | "ok" | "lgtm" => Some(CommandHint {
             title: Some("This approves nothing"),
             hint: "Press “Approve” on the card of the request, or type `approve ID`.",
         }),
-        "port-forward" | "proxy" | "cp" => Some(Advice {
+        "port-forward" | "proxy" | "cp" => Some(CommandHint {
             title: Some("Petrel opens no connection to a pod"),
             hint: "`logs` and `describe` show what a pod does.",
         }),
-        "set" if second == "env" => Some(Advice {
+        "set" if second == "env" => Some(CommandHint {
             title: Some("Petrel has no `set env`"),
             hint: "`config-set` changes a ConfigMap, and `apply` changes any object.",
         }),
-        "use" | "config" | "kubectx" | "kubens" => Some(Advice {
+        "use" | "config" | "kubectx" | "kubens" => Some(CommandHint {
             title: Some("Petrel has no current context"),
             hint: "Name the cluster and namespace with `-c` and `-n`.",
         }),
-        "exec" | "ssh" | "debug" | "attach" => Some(Advice {
+        "exec" | "ssh" | "debug" | "attach" => Some(CommandHint {
             title: Some("Petrel opens no shell"),
             hint: "`logs` and `describe` show what a pod does.",
         }),
-        text if text.starts_with('@') => Some(Advice {
+        text if text.starts_with('@') => Some(CommandHint {
             title: Some("Petrel reads only commands"),
             hint: "Approvers find waiting requests under “Needs you”.",
         }),

@@ -129,6 +129,9 @@ impl OwnLine {
     }
 }
 
+/// The title of the card about a command that lacks its namespace.
+pub(crate) const WHICH_NAMESPACE: &str = "which namespace? Add -n NAMESPACE";
+
 /// Maximum number of mistakes to correct in one command. Each mistake can hide another one.
 const MAX_CORRECTIONS: u8 = 5;
 
@@ -384,7 +387,7 @@ fn place_of(
     if by_word(&kind.to_ascii_lowercase()).is_some_and(|kind| !kind.namespaced) {
         return Ok(None);
     }
-    let missing = || UsageError::missing("which namespace? Add -n NAMESPACE").lacks(MissingPart::Place);
+    let missing = || UsageError::missing(WHICH_NAMESPACE).lacks(MissingPart::Place);
     namespace(matches, context).ok_or_else(missing).map(Some)
 }
 

@@ -3,7 +3,7 @@
 use super::{
     arguments::EXAMPLE_ID,
     caret::{find_option, find_word, underline},
-    kubectl::{self, Advice},
+    kubectl::{self, CommandHint},
     split::{MAX_COMMAND_CHARS, SplitError, Word, is_invisible},
     tree::{BREAK_GLASS, CommandEntry, entries, entry, example, named},
 };
@@ -127,7 +127,7 @@ impl UsageError {
         self.hint(hint.into())
     }
 
-    fn advise(self, advice: Advice) -> UsageError {
+    fn advise(self, advice: CommandHint) -> UsageError {
         let message = advice.title.map_or(self.message, Box::from);
         UsageError { message, hint: Some(advice.hint.into()), ..self }
     }

@@ -343,7 +343,7 @@ impl ApiRequest {
         let votes = view.votes.iter().map(|vote| ApiVote {
             person: vote.person.to_string(),
             actor: vote.actor.to_string(),
-            verdict: if vote.verdict == Verdict::Approve { "approve" } else { "deny" },
+            verdict: vote.verdict.as_str(),
             reason: vote.reason.clone(),
             at: vote.at.to_string(),
         });

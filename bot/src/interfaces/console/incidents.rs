@@ -1,6 +1,6 @@
 //! The list of incidents with statistics, and the page of an incident.
 
-use super::draw::card::{ButtonFields, card};
+use super::draw::card::{ButtonFields, CardPage, card};
 use super::draw::layout::{CurrentPage, page};
 use super::draw::{self, incident as drawn};
 use super::problem::ErrorPage;
@@ -241,7 +241,7 @@ pub(super) fn live(app: &App, viewer: &Viewer, shown: &IncidentData) -> Markup {
     let showing = app.healer.rooms.of(incident.group.cluster());
     let preferred = rooms(app, viewer).map(|room| &room.id).find(|room| showing.contains(room));
     let (drawn, room) = card_with_room(app, viewer, drawn.clone(), preferred);
-    let clicks = ButtonFields { csrf: viewer.csrf.clone(), room, from: "incident" };
+    let clicks = ButtonFields { csrf: viewer.csrf.clone(), room, page: CardPage::Incident };
     html! {
         div id="live" data-live {
             @for (fix, room) in open {

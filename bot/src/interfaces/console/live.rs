@@ -3,7 +3,11 @@
 //! lost notifications, it reads everything that changed since its last event.
 
 use super::{
-    draw::{card::ButtonFields, layout, message, message::RoomReader},
+    draw::{
+        card::{ButtonFields, CardPage},
+        layout, message,
+        message::RoomReader,
+    },
     incidents,
     menu::Menu,
     problem::ErrorPage,
@@ -301,7 +305,7 @@ impl PageStream {
         let clicks = ButtonFields {
             csrf: self.viewer.csrf.clone(),
             room: one.room.local_id().to_string(),
-            from: "room",
+            page: CardPage::Room,
         };
         let reader = RoomReader { actor: &self.viewer.actor, clicks, notice: None };
         let html = message::message(one, &reader).into_string();

@@ -13,7 +13,7 @@ use actions::objects::WORKLOADS;
 use axum::extract::{Path, State};
 use futures::future::join_all;
 use jiff::Timestamp;
-use ledger::{InventoryFilter, KnownObject};
+use ledger::{InventoryFilter, KnownObject, LabelFilter};
 use maud::Markup;
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Marku
     }));
     let workloads = InventoryFilter {
         kinds: WORKLOADS.map(String::from).into(),
-        label: Some(("app.kubernetes.io/managed-by".into(), Some("Helm".into()))),
+        label: Some(LabelFilter { name: "app.kubernetes.io/managed-by".into(), value: Some("Helm".into()) }),
         limit: MAX_WORKLOADS,
         ..InventoryFilter::default()
     };

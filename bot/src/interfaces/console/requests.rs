@@ -1,6 +1,6 @@
 //! The list of requests, and the page of a request.
 
-use super::draw::card::ButtonFields;
+use super::draw::card::{ButtonFields, CardPage};
 use super::draw::layout::{CurrentPage, page};
 use super::draw::request as drawn;
 use super::problem::ErrorPage;
@@ -237,7 +237,7 @@ pub(super) async fn live(
         let link = Some(format!("/incidents/{}", incident.id));
         card.buttons.push(Button { link, ..Button::new("open", "Show incident", ButtonStyle::Plain) });
     }
-    let clicks = ButtonFields { csrf: viewer.csrf.clone(), room, from: "request" };
+    let clicks = ButtonFields { csrf: viewer.csrf.clone(), room, page: CardPage::Request };
     let telemetry = &app.config.telemetry;
     Ok(Some(drawn::request(&view, &card, &entries, &given_up, &clicks, told, telemetry)))
 }

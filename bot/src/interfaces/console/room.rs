@@ -1,6 +1,6 @@
 //! The page of a chat room, with its commands and buttons.
 
-use super::draw::card::{ButtonFields, commands, notice};
+use super::draw::card::{ButtonFields, CardPage, commands, notice};
 use super::draw::message;
 use super::draw::message::RoomReader;
 use super::draw::room::RoomPage;
@@ -103,7 +103,7 @@ async fn draw_room(
         config.is_some_and(|room| room.takes("drill") && room.hears(Notice::Incidents, name))
             && app.clusters.get(name).is_ok_and(|cluster| !cluster.is_production())
     };
-    let clicks = ButtonFields { csrf: viewer.csrf.clone(), room: room.to_string(), from: "room" };
+    let clicks = ButtonFields { csrf: viewer.csrf.clone(), room: room.to_string(), page: CardPage::Room };
     Ok(RoomPage {
         viewer,
         room,
@@ -217,7 +217,7 @@ pub(super) async fn say(
     if !wants_json(&headers) {
         return answered(&app, &viewer, &form.room, whisper).await;
     }
-    let clicks = ButtonFields { csrf: viewer.csrf.clone(), room: form.room.clone(), from: "room" };
+    let clicks = ButtonFields { csrf: viewer.csrf.clone(), room: form.room.clone(), page: CardPage::Room };
     let reader = RoomReader { actor: &viewer.actor, clicks, notice: None };
     let line = app.ledger.room_message(line, &viewer.actor).await?;
     let line = line.map(|line| message::message(&line, &reader).into_string());
@@ -234,7 +234,8 @@ async fn answer_in_place(
     sent: &str,
     text: &str,
 ) -> Result<Value, ErrorPage> {
-    let clicks = ButtonFields { csrf: viewer.csrf.clone(), room: room.local_id().into(), from: "incident" };
+    let clicks =
+        ButtonFields { csrf: viewer.csrf.clone(), room: room.local_id().into(), page: CardPage::Incident };
     // The answer can have buttons of its own, for example with a field for a missing reason.
     let shown = |card: &Card| json!({ "notice": html! { div.answer { (notice(card)) (commands(card, &clicks)) } }.into_string() });
     let opened = |id: RequestId| json!({ "location": format!("/requests/{id}") });
@@ -311,7 +312,7 @@ pub(super) async fn answered(
 pub(super) struct Click {
     key: String,
     room: String,
-    from: String,
+    from: CardPage,
     request: String,
     digest: String,
     button: String,
@@ -345,10 +346,12 @@ pub(super) async fn click(
         return Ok(Json(json!({ "notice": private.map(|card| notice(&card).into_string()) })).into_response());
     }
     let page = if action.is_about_incident() { "incidents" } else { "requests" };
-    match (private, form.from.as_str()) {
-        (None, "request" | "incident") => Ok(Redirect::to(&format!("/{page}/{subject}")).into_response()),
+    match (private, form.from) {
+        (None, CardPage::Request | CardPage::Incident) => {
+            Ok(Redirect::to(&format!("/{page}/{subject}")).into_response())
+        }
         (None, _) => Ok(Redirect::to(&format!("{}#r-{subject}", address::room(&form.room))).into_response()),
-        (Some(card), "request") => {
+        (Some(card), CardPage::Request) => {
             Ok(requests::draw(&app, &viewer, subject.as_request(), Some(&(subject, card)))
                 .await?
                 .into_response())

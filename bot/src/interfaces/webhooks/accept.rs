@@ -45,6 +45,10 @@ impl WebhookRefusal {
         WebhookRefusal::new("proof", StatusCode::UNAUTHORIZED, "Not authorized", detail)
     }
 
+    pub fn unreadable(status: StatusCode, detail: &str) -> Box<WebhookRefusal> {
+        WebhookRefusal::new("malformed", status, "Unreadable message", detail)
+    }
+
     pub fn too_large(longest: usize) -> Box<WebhookRefusal> {
         let detail = format!("The limit is {} MiB (max_mib). Send smaller messages.", longest / 1024 / 1024);
         WebhookRefusal::new("size", StatusCode::PAYLOAD_TOO_LARGE, "Message too large", &detail)
@@ -115,7 +119,7 @@ pub(super) fn unreadable(error: ReadError) -> Box<WebhookRefusal> {
         ReadError::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
         ReadError::Json { .. } | ReadError::Shape { .. } => StatusCode::BAD_REQUEST,
     };
-    WebhookRefusal::new("malformed", status, "Unreadable message", &error.to_string())
+    WebhookRefusal::unreadable(status, &error.to_string())
 }
 
 /// Returns an error that makes the sender retry.

@@ -20,8 +20,8 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Json, Router};
 use heal::intake::{
-    AllowedClusters, Batch, Deduplicate, IntakeContext, ReadError, RefusalKind, StoredEvents, alertmanager,
-    cloud_event, store_events,
+    AllowedClusters, Batch, Deduplicate, IntakeContext, RefusalKind, RefusedEvent, StoredEvents,
+    alertmanager, cloud_event, store_events,
 };
 use jiff::Timestamp;
 use patrol::report::RuleSet;
@@ -41,8 +41,8 @@ async fn receive(
     request: Request,
 ) -> Response {
     let began = Instant::now();
-    let known = app.config.intakes.iter().find(|intake| intake.name == name && intake.kind.as_str() == kind);
-    let Some(intake) = known else { return refuse(&app, "unknown", *WebhookRefusal::unauthorized()) };
+    let intake = app.config.intakes.iter().find(|intake| intake.name == name && intake.kind.as_str() == kind);
+    let Some(intake) = intake else { return refuse(&app, "unknown", *WebhookRefusal::unauthorized()) };
     match store(&app, intake, request).await {
         Ok(answer) => {
             app.metrics.intake(began.elapsed());
@@ -63,19 +63,19 @@ struct RulesQuery {
 async fn rules(
     State(app): State<App>,
     Path((kind, name)): Path<(String, String)>,
-    Query(known): Query<RulesQuery>,
+    Query(agent): Query<RulesQuery>,
     headers: HeaderMap,
 ) -> Response {
-    let is_asked = |intake: &Intake| {
+    let is_authorized = |intake: &Intake| {
         let Proof::Token(tokens) = &intake.proof else { return false };
         let has_token = tokens.iter().any(|token| bearer::has(&headers, token));
         intake.kind == IntakeKind::Patrol && intake.kind.as_str() == kind && intake.name == name && has_token
     };
-    if !app.config.intakes.iter().any(is_asked) {
+    if !app.config.intakes.iter().any(is_authorized) {
         return refuse(&app, "unknown", *WebhookRefusal::unauthorized());
     }
     let rules = app.healer.rules.current();
-    if known.version.as_deref() == Some(rules.version()) {
+    if agent.version.as_deref() == Some(rules.version()) {
         return StatusCode::NO_CONTENT.into_response();
     }
     Json(RuleSet { version: rules.version().into(), rules: rules.logs.clone() }).into_response()
@@ -87,26 +87,7 @@ async fn store(app: &App, intake: &Intake, request: Request) -> Result<Value, Bo
     let now = Timestamp::now();
     let scope = AllowedClusters::Intake { name: &intake.name, clusters: &intake.clusters };
     let context = IntakeContext { scope, received: now };
-    let batch = match intake.kind {
-        IntakeKind::Patrol => {
-            let report = heal::intake::patrol::read(&body).map_err(unreadable)?;
-            heal::intake::patrol::receive(&app.ledger, report, context).await.map_err(unavailable)?
-        }
-        IntakeKind::Otlp => {
-            let detail =
-                format!("Set `endpoint` to /hook/otlp/{}; exporters add /v1/logs to it.", intake.name);
-            return Err(WebhookRefusal::new("malformed", StatusCode::NOT_FOUND, "No such address", &detail));
-        }
-        // Refuse signed CloudEvents in binary mode. Their attributes are unsigned headers, so an
-        // attacker could replay a signed body with other attributes.
-        IntakeKind::CloudEvents if matches!(intake.proof, Proof::Hmac(_)) && !is_structured(&headers) => {
-            let detail = "The signature does not cover `ce-` headers. Send the whole event in the body, with \
-                          `Content-Type: application/cloudevents+json`, or give the intake a token.";
-            let status = StatusCode::UNSUPPORTED_MEDIA_TYPE;
-            return Err(WebhookRefusal::new("malformed", status, "Structured mode required", detail));
-        }
-        kind => parse(kind, &headers, &body, context).map_err(unreadable)?,
-    };
+    let batch = read_batch(app, intake, &headers, &body, context).await?;
     let left_out = batch.truncated;
     if left_out > 0 {
         tracing::warn!(
@@ -119,31 +100,78 @@ async fn store(app: &App, intake: &Intake, request: Request) -> Result<Value, Bo
     // alert's id from its fingerprint, state and time, so an alert can change and keep its id.
     let deduplicate = match intake.kind {
         IntakeKind::CloudEvents | IntakeKind::Patrol => Deduplicate::ById,
-        _ => Deduplicate::ByContent,
+        IntakeKind::Alertmanager | IntakeKind::Grafana | IntakeKind::Otlp => Deduplicate::ByContent,
     };
     let StoredEvents { new, known, refused } =
         store_events(&app.healer, &intake.name, deduplicate, batch, now).await.map_err(unavailable)?;
-    if let (0, Some(first)) = (new + known, refused.first()) {
-        let all = refused.len();
-        return Err(match refused.iter().any(|one| one.reason == RefusalKind::Cluster) {
-            true => {
-                let detail = format!("All {all} events were refused. First error: {}", first.why);
-                WebhookRefusal::new("cluster", StatusCode::FORBIDDEN, "Cluster not allowed", &detail)
-            }
-            false => {
-                let detail = format!("None of {all} alerts can be read. First error: {}", first.why);
-                WebhookRefusal::new(
-                    "malformed",
-                    StatusCode::UNPROCESSABLE_ENTITY,
-                    "Unreadable message",
-                    &detail,
-                )
-            }
-        });
+    if new + known == 0
+        && let Some(refusal) = all_refused(&refused)
+    {
+        return Err(refusal);
     }
     let refused: Vec<Value> =
-        refused.iter().map(|one| json!({ "index": one.index, "why": one.why })).collect();
+        refused.iter().map(|event| json!({ "index": event.index, "why": event.why })).collect();
     Ok(json!({ "new": new, "known": known, "refused": refused, "left_out_by_sender": left_out }))
+}
+
+/// Reads the events of a message in the format of its intake.
+async fn read_batch(
+    app: &App,
+    intake: &Intake,
+    headers: &HeaderMap,
+    body: &[u8],
+    context: IntakeContext<'_>,
+) -> Result<Batch, Box<WebhookRefusal>> {
+    match intake.kind {
+        IntakeKind::Alertmanager | IntakeKind::Grafana => {
+            alertmanager::read(body, context).map_err(unreadable)
+        }
+        IntakeKind::CloudEvents => read_cloud_event(&intake.proof, headers, body, context),
+        IntakeKind::Patrol => {
+            let report = heal::intake::patrol::read(body).map_err(unreadable)?;
+            heal::intake::patrol::receive(&app.ledger, report, context).await.map_err(unavailable)
+        }
+        IntakeKind::Otlp => {
+            let detail =
+                format!("Set `endpoint` to /hook/otlp/{}; exporters add /v1/logs to it.", intake.name);
+            Err(WebhookRefusal::new("malformed", StatusCode::NOT_FOUND, "No such address", &detail))
+        }
+    }
+}
+
+/// Reads a CloudEvent in structured or binary mode.
+fn read_cloud_event(
+    proof: &Proof,
+    headers: &HeaderMap,
+    body: &[u8],
+    context: IntakeContext<'_>,
+) -> Result<Batch, Box<WebhookRefusal>> {
+    if is_structured(headers) {
+        return cloud_event::structured(body, context).map_err(unreadable);
+    }
+    // Refuse signed CloudEvents in binary mode. Their attributes are unsigned headers, so an
+    // attacker could replay a signed body with other attributes.
+    if matches!(proof, Proof::Hmac(_)) {
+        let detail = "The signature does not cover `ce-` headers. Send the whole event in the body, with \
+                      `Content-Type: application/cloudevents+json`, or give the intake a token.";
+        let status = StatusCode::UNSUPPORTED_MEDIA_TYPE;
+        return Err(WebhookRefusal::new("malformed", status, "Structured mode required", detail));
+    }
+    let attributes = headers.iter().filter_map(|(name, value)| Some((name.as_str(), value.to_str().ok()?)));
+    cloud_event::binary(attributes, body, context).map_err(unreadable)
+}
+
+/// Returns the refusal of a message without accepted events, or `None` if the message is empty.
+fn all_refused(events: &[RefusedEvent]) -> Option<Box<WebhookRefusal>> {
+    let first_error = &events.first()?.why;
+    let count = events.len();
+    Some(if events.iter().any(|event| event.reason == RefusalKind::Cluster) {
+        let detail = format!("All {count} events were refused. First error: {first_error}");
+        WebhookRefusal::new("cluster", StatusCode::FORBIDDEN, "Cluster not allowed", &detail)
+    } else {
+        let detail = format!("None of {count} alerts can be read. First error: {first_error}");
+        WebhookRefusal::unreadable(StatusCode::UNPROCESSABLE_ENTITY, &detail)
+    })
 }
 
 /// Whether the body is a whole CloudEvent with its attributes.
@@ -152,21 +180,4 @@ fn is_structured(headers: &HeaderMap) -> bool {
         .get("content-type")
         .and_then(|value| value.to_str().ok())
         .is_some_and(|kind| kind.to_ascii_lowercase().starts_with("application/cloudevents+json"))
-}
-
-fn parse(
-    kind: IntakeKind,
-    headers: &HeaderMap,
-    body: &[u8],
-    context: IntakeContext<'_>,
-) -> Result<Batch, ReadError> {
-    match kind {
-        IntakeKind::Alertmanager | IntakeKind::Grafana => alertmanager::read(body, context),
-        _ if is_structured(headers) => cloud_event::structured(body, context),
-        _ => {
-            let texts =
-                headers.iter().filter_map(|(name, value)| Some((name.as_str(), value.to_str().ok()?)));
-            cloud_event::binary(texts, body, context)
-        }
-    }
 }

@@ -16,7 +16,7 @@ use std::fmt;
 /// 1. `petrel.event.v1`, the name of the origin, the name of the event
 /// 2. the name of the cluster, or `intake:` and the name of the intake if the cluster is unknown
 /// 3. name and value of each identifying pair, sorted by name. For an alert, these are all labels
-///    except [`Fingerprint::PASSING`]; for a CloudEvent, `source`, `subject` and its
+///    except [`Fingerprint::IGNORED_LABELS`]; for a CloudEvent, `source`, `subject` and its
 ///    [`Subject`](super::Subject).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
@@ -25,7 +25,7 @@ pub struct Fingerprint([u8; 16]);
 impl Fingerprint {
     /// Labels that do not identify an alert: its name, which is already included, its severity, and
     /// the replica of Prometheus.
-    pub const PASSING: [&'static str; 6] =
+    pub const IGNORED_LABELS: [&'static str; 6] =
         ["alertname", "severity", "prometheus", "prometheus_replica", "replica", "__replica__"];
 
     /// Computes a fingerprint. The order of the pairs does not matter.

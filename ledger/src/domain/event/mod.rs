@@ -31,7 +31,7 @@ pub struct Event {
     pub ended: Option<Timestamp>,
     pub subject: Subject,
     pub labels: BTreeMap<String, String>,
-    /// Texts for people.
+    /// Descriptions from the sender, such as `summary`.
     pub annotations: BTreeMap<String, String>,
     /// Texts and links for the incident's card.
     pub evidence: Vec<Evidence>,

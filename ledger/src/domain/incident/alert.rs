@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 
 /// An alert is flapping if it changes between firing and resolved this many times within
 /// [`WINDOW`].
-const FLAPS: usize = 6;
+const FLAP_THRESHOLD: usize = 6;
 const WINDOW: SignedDuration = SignedDuration::from_mins(30);
 /// Flapping ends when the state has not changed for this long.
-const CALM: SignedDuration = SignedDuration::from_mins(15);
+const SETTLE_AFTER: SignedDuration = SignedDuration::from_mins(15);
 /// Maximum number of state changes that Petrel remembers per alert.
 const MAX_TURNS: usize = 64;
 
@@ -102,11 +102,11 @@ impl Alert {
                 (self, if worse { AlertChange::Worse } else { AlertChange::Again })
             }
             EventState::Firing => {
-                let went_on = self.is_active();
+                let was_active = self.is_active();
                 self.firing = true;
                 self.since = event.started;
-                self.severity = if went_on { self.severity.max(event.severity) } else { event.severity };
-                self.turn(now, if went_on { AlertChange::Again } else { AlertChange::Began })
+                self.severity = if was_active { self.severity.max(event.severity) } else { event.severity };
+                self.record_transition(now, if was_active { AlertChange::Again } else { AlertChange::Began })
             }
             EventState::Resolved if !self.firing => (self, AlertChange::Stale),
             // Ignore a late event that ends an earlier episode.
@@ -116,23 +116,23 @@ impl Alert {
             EventState::Resolved => {
                 self.firing = false;
                 self.until = event.ended.or(Some(self.since));
-                self.turn(now, AlertChange::Over)
+                self.record_transition(now, AlertChange::Over)
             }
         }
     }
 
-    /// Records that the alert began or ended, and detects flapping. Returns the change `otherwise`,
-    /// except that a flapping alert stays active and never yields `AlertChange::Over`.
-    fn turn(mut self, now: Timestamp, otherwise: AlertChange) -> (Alert, AlertChange) {
+    /// Records that the alert began or ended, and detects flapping. Returns `change`.
+    /// If the alert is flapping, replaces `Over` with `Flaps` or `Again`.
+    fn record_transition(mut self, now: Timestamp, change: AlertChange) -> (Alert, AlertChange) {
         self.turns.retain(|turn| now.duration_since(*turn) < WINDOW);
         if self.turns.len() == MAX_TURNS {
             self.turns.remove(0);
         }
         self.turns.push(now);
-        let flapped = self.flapping;
-        self.flapping |= self.turns.len() >= FLAPS;
-        let change = match otherwise {
-            AlertChange::Over if flapped => AlertChange::Again,
+        let was_flapping = self.flapping;
+        self.flapping |= self.turns.len() >= FLAP_THRESHOLD;
+        let change = match change {
+            AlertChange::Over if was_flapping => AlertChange::Again,
             AlertChange::Over if self.flapping => AlertChange::Flaps,
             other => other,
         };
@@ -142,13 +142,13 @@ impl Alert {
     /// Returns the time at which the alert stops flapping if its state does not change again.
     pub fn settles_at(&self) -> Option<Timestamp> {
         let last = self.turns.last().filter(|_| self.flapping)?;
-        Some(last.saturating_add(CALM).unwrap_or(Timestamp::MAX))
+        Some(last.saturating_add(SETTLE_AFTER).unwrap_or(Timestamp::MAX))
     }
 
     /// Ends flapping if the state has not changed for a while. Pass the returned change to
     /// [`super::Incident::apply_change`].
     pub fn settle(mut self, now: Timestamp) -> (Alert, Option<AlertChange>) {
-        let quiet = self.turns.last().is_none_or(|last| now.duration_since(*last) >= CALM);
+        let quiet = self.turns.last().is_none_or(|last| now.duration_since(*last) >= SETTLE_AFTER);
         if !self.flapping || !quiet {
             return (self, None);
         }

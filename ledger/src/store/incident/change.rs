@@ -1,6 +1,6 @@
 //! Changes one incident.
 
-use super::signed::{AlertColumns, AttemptColumns, BreakerColumns, IncidentColumns};
+use super::signed::{AlertRow, AttemptColumns, BreakerColumns, IncidentColumns};
 use super::write::write_change;
 use super::{HealingChange, StormState, document};
 use crate::event::Event;
@@ -129,8 +129,8 @@ impl Ledger {
         let row = query.fetch_one(&mut *tx).await.map_err(sql("read an incident"))?;
         let breakers: Vec<BreakerColumns> = self.readable_rows("brake", &row.brakes);
         let attempts: Vec<AttemptColumns> = self.readable_rows("attempt", &row.attempts);
-        let alerts: Vec<AlertColumns> = self.readable_rows("alert", &row.alerts);
-        let nodes_down: Vec<AlertColumns> = self.readable_rows("alert", &row.nodes_down);
+        let alerts: Vec<AlertRow> = self.readable_rows("alert", &row.alerts);
+        let nodes_down: Vec<AlertRow> = self.readable_rows("alert", &row.nodes_down);
         let count = attempts.len();
         let attempts: Vec<HealingAttempt> = attempts.iter().filter_map(|row| row.attempt(self)).collect();
         let limits_forged = attempts.len() < count || breakers.iter().any(|breaker| !breaker.is_signed(self));

@@ -7,7 +7,7 @@
 //! - `trouble.going_on` and `storm.rages` mean that the alert or the storm is active.
 //! - `incident.place` is the key of a [`Group`]. `delivery.place` is a room.
 
-use super::signed::{ALERT_EVENT_LABEL, ALERT_LABEL, AlertColumns, IncidentColumns, StormColumns};
+use super::signed::{ALERT_EVENT_LABEL, ALERT_LABEL, AlertRow, IncidentColumns, StormColumns};
 use super::{HealingEntry, document, record_all, signed};
 use crate::event::{Event, Fingerprint};
 use crate::incident::{Alert, Group, Handling, INHERITS_WITHIN, Incident};
@@ -186,7 +186,7 @@ impl Ledger {
         );
         let row = query.fetch_one(&mut *tx).await.map_err(sql("read alerts"))?;
         let (mut alerts, mut forged) = (Vec::new(), Vec::new());
-        for row in self.readable_rows::<AlertColumns>("alert", &row.alerts) {
+        for row in self.readable_rows::<AlertRow>("alert", &row.alerts) {
             match row.alert(self) {
                 Some(alert) => alerts.push(alert),
                 None => forged.push(row.fingerprint),
@@ -323,7 +323,7 @@ async fn show_incidents(tx: &mut PgConnection, updates: &[IncidentUpdate]) -> Re
 /// A signed alert as `write_alerts` sends it to the database. `doc` and `event` are JSON texts,
 /// because the signatures cover the exact text.
 #[derive(Serialize)]
-struct AlertRow<'a> {
+struct NewAlertRow<'a> {
     fingerprint: String,
     cluster: Option<&'a str>,
     name: &'a str,
@@ -338,15 +338,15 @@ struct AlertRow<'a> {
     event_signature: String,
 }
 
-impl<'a> AlertRow<'a> {
-    fn new(update: &'a AlertUpdate, keys: &Keys) -> AlertRow<'a> {
+impl<'a> NewAlertRow<'a> {
+    fn new(update: &'a AlertUpdate, keys: &Keys) -> NewAlertRow<'a> {
         let alert = &update.alert;
         let fingerprint = alert.fingerprint.to_string();
         let (incident, is_active) = (alert.incident.map(|id| id.0), alert.is_active());
         let (doc, event) = (document(alert), document(&update.event));
         let signature = keys.sign(ALERT_LABEL, &signed::alert(&fingerprint, incident, is_active, &doc));
         let event_signature = keys.sign(ALERT_EVENT_LABEL, &signed::event(&fingerprint, &event));
-        AlertRow {
+        NewAlertRow {
             fingerprint,
             cluster: alert.subject.cluster.as_deref(),
             name: &alert.name,
@@ -371,7 +371,7 @@ async fn write_alerts(
     if updates.is_empty() {
         return Ok(());
     }
-    let rows: Vec<AlertRow<'_>> = updates.iter().map(|update| AlertRow::new(update, keys)).collect();
+    let rows: Vec<NewAlertRow<'_>> = updates.iter().map(|update| NewAlertRow::new(update, keys)).collect();
     let query = sqlx::query!(
         "insert into trouble as alert (fingerprint, cluster, name, incident, going_on, settle_at, began_at,
              doc, signature, event, event_signature, at)

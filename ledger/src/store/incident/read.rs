@@ -1,6 +1,6 @@
 //! Reads incidents and alerts.
 
-use super::signed::{AlertColumns, IncidentColumns, SilenceColumns};
+use super::signed::{AlertRow, IncidentColumns, SilenceColumns};
 use crate::event::{Event, Fingerprint};
 use crate::incident::{Alert, Group, Handling, Incident, Silence};
 use crate::store::time::utc;
@@ -179,27 +179,27 @@ impl Ledger {
     }
 
     /// Returns an alert with its last event, if both have valid signatures.
-    pub(super) fn with_event(&self, row: &AlertColumns) -> Option<(Alert, Event)> {
+    pub(super) fn with_event(&self, row: &AlertRow) -> Option<(Alert, Event)> {
         Some((row.alert(self)?, row.event(self)?))
     }
 
     /// Reads the last event from the row of a firing alert. Returns `None` for a resolved alert,
     /// even if it is flapping. The watcher then reports the problem again if it returns.
     pub(in crate::store) fn last_event(&self, row: &str) -> Option<Event> {
-        let (alert, event) = self.with_event(&self.readable::<AlertColumns>("alert", row)?)?;
+        let (alert, event) = self.with_event(&self.readable::<AlertRow>("alert", row)?)?;
         alert.firing.then_some(event)
     }
 
     pub async fn alert(&self, fingerprint: Fingerprint) -> Result<Option<Alert>> {
-        Ok(self.alert_columns(fingerprint).await?.and_then(|row| row.alert(self)))
+        Ok(self.alert_row(fingerprint).await?.and_then(|row| row.alert(self)))
     }
 
     /// Returns the last event that reported the alert as firing.
     pub async fn alert_event(&self, fingerprint: Fingerprint) -> Result<Option<Event>> {
-        Ok(self.alert_columns(fingerprint).await?.and_then(|row| row.event(self)))
+        Ok(self.alert_row(fingerprint).await?.and_then(|row| row.event(self)))
     }
 
-    async fn alert_columns(&self, fingerprint: Fingerprint) -> Result<Option<AlertColumns>> {
+    async fn alert_row(&self, fingerprint: Fingerprint) -> Result<Option<AlertRow>> {
         let query = sqlx::query_scalar!(
             r#"select row_to_json(alert)::text as "alert!" from trouble as alert where fingerprint = $1"#,
             fingerprint.to_string()

@@ -66,7 +66,7 @@ impl IncidentColumns {
 
 /// An alert and the last event that reported it as firing.
 #[derive(Deserialize)]
-pub(super) struct AlertColumns {
+pub(super) struct AlertRow {
     pub fingerprint: String,
     incident: Option<Uuid>,
     #[serde(rename = "going_on")]
@@ -79,7 +79,7 @@ pub(super) struct AlertColumns {
     event_signature: String,
 }
 
-impl AlertColumns {
+impl AlertRow {
     /// Returns `None` if the alert cannot be read or has no valid signature.
     pub fn alert(&self, ledger: &Ledger) -> Option<Alert> {
         let fields = alert(&self.fingerprint, self.incident, self.is_active, &self.doc);

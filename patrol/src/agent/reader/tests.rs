@@ -8,7 +8,7 @@ use crate::{
 use flate2::{Compression, write::GzEncoder};
 use proptest::prelude::*;
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, HashSet},
     fs::{self, File, OpenOptions},
     path::PathBuf,
     time::SystemTime,

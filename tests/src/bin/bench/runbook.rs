@@ -206,6 +206,7 @@ async fn submit(env: &Environment, name: &str) -> Result<()> {
             },
         ],
         diff: String::new(),
+        image_change: None,
         blast: BlastRadius::default(),
         risk: Risk::Low,
         prior: json!({}),

@@ -1,6 +1,6 @@
 //! Draws a command as a form.
 
-use super::card::{ButtonFields, card, notice};
+use super::card::{ButtonFields, CardPage, card, notice};
 use super::layout::{CurrentPage, page};
 use super::parts::cluster_badge;
 use super::place::workloads;
@@ -99,7 +99,7 @@ impl Form<'_> {
             plan.text = Some("Nothing was changed. Click “Send” to request this change.".into());
         }
         // The card has no buttons, so the CSRF token and the room can be empty.
-        card(&plan, &ButtonFields { csrf: String::new(), room: String::new(), from: "request" }, None)
+        card(&plan, &ButtonFields { csrf: String::new(), room: String::new(), page: CardPage::Request }, None)
     }
 }
 

@@ -58,8 +58,8 @@ pub fn sentence(entry: &Entry, title: Option<&str>) -> Option<String> {
         "maintenance.ended" => format!("{who} ended maintenance."),
         "policy.explained" => format!("{who} tested a command against the policy."),
         "script.refused" => format!("Petrel refused a script by {who}."),
-        "people.linked" => format!("{who} linked an identity."),
-        "people.refused" => "Petrel refused to link an identity.".into(),
+        "people.linked" => format!("{who} linked another account."),
+        "people.refused" => "Petrel refused to link an account.".into(),
         "drift.accepted" => {
             let object = entry.body["object"].as_str().unwrap_or("an object");
             format!("{who} accepted the changed configuration of {object}.")

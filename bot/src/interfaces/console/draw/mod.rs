@@ -1,6 +1,8 @@
 //! Draws the console's pages as HTML. These functions read neither the database nor the clock.
 
+mod button;
 pub mod card;
+mod card_layout;
 pub mod command;
 pub mod drill;
 mod entry;

@@ -1,0 +1,119 @@
+//! Finds the fields of a manifest that a plan changes.
+
+use crate::secret::has_hidden_value;
+use ledger::{MaskedPlan, MaskedStep, ObjectRef, PatchKind, Step};
+use serde_json::Value;
+use std::collections::BTreeMap;
+
+/// A changed field of a manifest, with a path such as
+/// `["spec", "template", "spec", "containers", "app", "image"]`.
+#[derive(Debug, PartialEq)]
+pub struct ManifestChange {
+    pub path: Vec<String>,
+    pub old: Value,
+    /// The new value. Null removes the field.
+    pub new: Value,
+}
+
+impl ManifestChange {
+    pub fn field_name(&self) -> &str {
+        self.path.last().map_or("", String::as_str)
+    }
+}
+
+struct Patch<'a> {
+    object: &'a ObjectRef,
+    body: &'a Value,
+}
+
+/// Returns the object that a plan changes, and the changed fields.
+/// Fails unless the plan only changes fields of one object.
+pub fn of_plan(plan: &MaskedPlan) -> Result<(ObjectRef, Vec<ManifestChange>), String> {
+    let changes_one_object =
+        plan.steps.iter().filter(|step| step.for_display().object().is_some()).count() == 1;
+    let Some(patch) = last_patch(&plan.steps).filter(|_| changes_one_object) else {
+        return Err("Petrel can edit manifests only if the request sets fields of a single object".into());
+    };
+    let (mut new, mut old) = (BTreeMap::new(), BTreeMap::new());
+    collect_fields(&patch.body["spec"], &mut vec!["spec".into()], &mut new)?;
+    if new.values().filter_map(Value::as_str).any(has_hidden_value) {
+        return Err("the change contains a secret; edit the manifests by hand".into());
+    }
+    if let Some(undo) = last_patch(&plan.undo) {
+        // Ignore errors, because the old values only help to find images.
+        let _ = collect_fields(&undo.body["spec"], &mut vec!["spec".into()], &mut old);
+    }
+    let changes = new.into_iter().map(|(path, new)| {
+        let old = old.remove(&path).unwrap_or_default();
+        ManifestChange { path, old, new }
+    });
+    Ok((patch.object.clone(), changes.collect()))
+}
+
+/// Returns the last merge patch or strategic merge patch among the steps.
+fn last_patch(steps: &[MaskedStep]) -> Option<Patch<'_>> {
+    steps.iter().rev().find_map(|step| match step.for_display() {
+        Step::Patch { object, kind: PatchKind::Merge | PatchKind::Strategic, body } => {
+            Some(Patch { object, body })
+        }
+        _ => None,
+    })
+}
+
+/// Collects the fields that a patch sets. Paths contain the names of list items, not their index.
+/// Fails if a part of the patch is not supported, but still collects the other parts.
+fn collect_fields(
+    body: &Value,
+    path: &mut Vec<String>,
+    found: &mut BTreeMap<Vec<String>, Value>,
+) -> Result<(), String> {
+    let parts: Vec<(&str, &Value)> = match body {
+        Value::Object(fields) => fields.iter().map(|(name, value)| (name.as_str(), value)).collect(),
+        Value::Array(items) => {
+            let named = items.iter().map(|item| Some((item["name"].as_str()?, item)));
+            named
+                .collect::<Option<_>>()
+                .ok_or("Petrel cannot change a list whose items have no names; edit the manifests by hand")?
+        }
+        leaf => {
+            found.insert(path.clone(), leaf.clone());
+            return Ok(());
+        }
+    };
+    let mut result = Ok(());
+    for (name, part) in parts {
+        if name.starts_with('$') {
+            result = Err("this change is too complex for Petrel; edit the manifests by hand".into());
+            continue;
+        }
+        // Skip the name of a list item, because it is already part of the path.
+        if name != "name" || !part.is_string() {
+            path.push(name.into());
+            result = result.and(collect_fields(part, path, found));
+            path.pop();
+        }
+    }
+    result
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn the_old_image_is_found_in_an_undo_that_also_removes_a_variable() {
+        let undo = json!({"env": [{"name": "A", "$patch": "delete"}], "image": "app:1"});
+        let mut found = BTreeMap::new();
+        assert!(collect_fields(&undo, &mut Vec::new(), &mut found).is_err());
+        assert_eq!(found, BTreeMap::from([(vec!["image".to_string()], json!("app:1"))]));
+    }
+
+    #[test]
+    fn every_placeholder_for_a_secret_is_recognized() {
+        let numbered = crate::secret::placeholder_prefix();
+        for placeholder in [crate::secret::HIDDEN, ledger::HASHED, numbered.as_str()] {
+            assert!(has_hidden_value(&format!("postgres://app:{placeholder}@db")), "{placeholder}");
+        }
+    }
+}
