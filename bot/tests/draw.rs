@@ -263,6 +263,8 @@ fn assert_card(name: &str, view: RequestView) {
 
 #[test]
 fn a_dry_run() {
+    let dry_run = request(Ask { dry_run: true, ..ask() }, needs(1, false));
+    assert!(bot::access::Guard::request(&dry_run).approvers.is_empty(), "nobody approves a dry run");
     assert_card("a_dry_run", view(request(Ask { dry_run: true, ..ask() }, needs(1, false))));
 }
 

@@ -262,7 +262,7 @@ async fn a_forged_request_does_not_take_the_key_of_a_later_one() {
     nightly.ask.key = "schedule/nightly/1".into();
     assert_eq!(store(&ledger, &nightly, &plan("api")).await, StoreOutcome::New);
     let again = Request { id: RequestId::new(), ..nightly.clone() };
-    let StoreOutcome::Known(known) =
+    let StoreOutcome::Duplicate(known) =
         ledger.submit(&again, &plan("api"), &[], &RequestOrigin::Other).await.unwrap()
     else {
         panic!("the same key makes only one request");

@@ -29,7 +29,7 @@ async fn catalogue(pool: &PgPool) -> Vec<String> {
         "select format('column %s.%s %s', relname, attname, format_type(atttypid, atttypmod))
                 || case when attnotnull then ' not null' else '' end
          from pg_attribute join pg_class c on c.oid = attrelid
-         where relnamespace = 'public'::regnamespace and relkind = 'r' and attnum > 0 and not attisdropped
+         where relnamespace = 'public'::regnamespace and relkind in ('r', 'p') and attnum > 0 and not attisdropped
          union all
          select format('function %s(%s) %s', proname, pg_get_function_identity_arguments(oid), pg_get_function_result(oid))
          from pg_proc where pronamespace = 'public'::regnamespace and prorettype <> 'trigger'::regtype
@@ -56,13 +56,18 @@ async fn new_migrations_let_the_released_version_read_and_write() {
         lost.is_empty(),
         "Replicas of the released version still use this. Remove or change it after the next release: {lost:#?}"
     );
-    // The last release inserts requests as whole records, with null in every new column. So new
-    // columns of `request` must allow null.
-    let needs_value = |one: &&String| one.starts_with("column request.") && one.ends_with(" not null");
-    let new: Vec<_> = newest.iter().filter(needs_value).filter(|one| !released.contains(one)).collect();
-    assert!(new.is_empty(), "The released version cannot write to request: {new:?}");
-    // In tables other than `request`, the last release leaves new columns out of its inserts. Such
-    // inserts must still work.
+    // Inserts with `json_populate_record` or `json_populate_recordset` write null to every new
+    // column, even if the column has a default. So new columns of these tables must allow null.
+    for table in ["request", "known_object", "object_version", "cluster_event"] {
+        let prefix = format!("column {table}.");
+        if !released.iter().any(|one| one.starts_with(&prefix)) {
+            continue;
+        }
+        let needs_value = |one: &&String| one.starts_with(&prefix) && one.ends_with(" not null");
+        let new: Vec<_> = newest.iter().filter(needs_value).filter(|one| !released.contains(one)).collect();
+        assert!(new.is_empty(), "The released version cannot write to {table}: {new:?}");
+    }
+    // All other inserts of the last release leave new columns out. Such inserts must still work.
     for (table, columns) in written {
         let copy = format!(
             "alter table public.{table} disable trigger user;

@@ -200,7 +200,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         risk,
         prior: Value::Object(prior),
         undo,
-        flow: Flow { undo: UndoWhen::AfterFailure, each: true, ..Flow::default() },
+        flow: Flow { undo: UndoWhen::AfterFailure, policy_per_object: true, ..Flow::default() },
         verify,
         ..context.blank_plan(summary(&changes))
     })
@@ -352,10 +352,13 @@ pub(super) async fn rollout(
     };
     verify.conditions.extend(subject.rollout_conditions(Vec::new()));
     let mut pods = subject.replicas();
-    if before.as_ref().is_some_and(|before| before["spec"]["template"] != after["spec"]["template"]) {
+    if let Some(before) = before
+        && before["spec"]["template"] != after["spec"]["template"]
+    {
         let mut own = subject.blast().await?;
         subject.rollout_notes(&mut own);
         super::quota::warn_of_surge(context.cluster, after, &mut own).await;
+        super::quota::warn_of_growth(context.cluster, before, after, &mut own).await;
         pods = own.total_pods;
         blast.pods += own.pods;
         blast.total_pods += own.total_pods;

@@ -230,7 +230,7 @@ async fn plan(context: PlanContext<'_>, operation: HelmCommand) -> Result<Plan> 
             .into_iter()
             .map(|command| step(revision + 1, command, Value::Null, undo_deletes.clone()))
             .collect(),
-        flow: Flow { undo: UndoWhen::AfterFailure, each: true, ..Flow::default() },
+        flow: Flow { undo: UndoWhen::AfterFailure, policy_per_object: true, ..Flow::default() },
         verify,
         steps: vec![step(revision, command, chart, deletes)],
         ..context.blank_plan(summary)

@@ -12,9 +12,26 @@ const MAX_QUOTAS: u32 = 100;
 /// Returns a note for each quota that has no room for `added` more pods of a workload.
 /// Returns no notes if Petrel cannot read the quotas.
 pub async fn shortages(cluster: &Cluster, workload: &Value, pod_spec: &Value, added: u32) -> Vec<String> {
+    quotas_of(cluster, workload).await.iter().filter_map(|quota| shortage(quota, pod_spec, added)).collect()
+}
+
+async fn quotas_of(cluster: &Cluster, workload: &Value) -> Vec<Value> {
     let namespace = workload["metadata"]["namespace"].as_str();
-    let quotas = cluster.list("v1", "ResourceQuota", namespace, None, None, MAX_QUOTAS).await;
-    quotas.unwrap_or_default().iter().filter_map(|quota| shortage(quota, pod_spec, added)).collect()
+    cluster.list("v1", "ResourceQuota", namespace, None, None, MAX_QUOTAS).await.unwrap_or_default()
+}
+
+/// Adds a note for each quota that has no room for the higher requests or limits of replaced pods.
+/// `before` and `after` are the workload. `blast` counts the pods that the rollout replaces.
+pub async fn warn_of_growth(cluster: &Cluster, before: &Value, after: &Value, blast: &mut BlastRadius) {
+    let (old, new) = (&before["spec"]["template"]["spec"], &after["spec"]["template"]["spec"]);
+    if requests(old) == requests(new) && limits(old) == limits(new) {
+        return;
+    }
+    for quota in quotas_of(cluster, after).await {
+        if let Some(note) = growth_shortage(&quota, old, new, blast.pods) {
+            blast.notes.push(format!("{note}, so stopped pods may not be replaced"));
+        }
+    }
 }
 
 /// Adds a note for each quota that has no room for the surge pods of a rollout.
@@ -37,27 +54,48 @@ fn surge(workload: &Value, replaced: u32) -> u32 {
 }
 
 fn shortage(quota: &Value, pod_spec: &Value, added: u32) -> Option<String> {
+    // A pod without the resource gets a default from a LimitRange. Assume the smallest amount.
+    describe_shortage(quota, added, "additional", |name| usage(pod_spec, name, 1))
+}
+
+/// Returns a note if a quota has no room to replace this many pods of spec `old` with spec `new`.
+fn growth_shortage(quota: &Value, old: &Value, new: &Value, replaced: u32) -> Option<String> {
+    describe_shortage(quota, replaced, "larger", |name| Some(usage(new, name, 0)? - usage(old, name, 0)?))
+}
+
+/// Returns how much a pod uses of the quota resource `name`, in thousandths of a unit. Returns
+/// `unset` if the pod does not set the resource, and `None` if Petrel does not check the resource.
+fn usage(pod_spec: &Value, name: &str, unset: i128) -> Option<i128> {
+    let each = match name.split_once('.').unwrap_or(("requests", name)) {
+        ("requests", "pods" | "count/pods") => Some(1000),
+        ("requests", resource @ ("cpu" | "memory")) => requests(pod_spec).get(resource).copied(),
+        ("limits", resource @ ("cpu" | "memory")) => limits(pod_spec).get(resource).copied(),
+        _ => return None,
+    };
+    Some(each.unwrap_or(unset))
+}
+
+/// Returns a note if a quota has no room for this many pods. The note names the scarcest resource.
+/// `need` returns how much of a resource each pod adds to the usage of the quota.
+fn describe_shortage(
+    quota: &Value,
+    pods: u32,
+    adjective: &str,
+    need: impl Fn(&str) -> Option<i128>,
+) -> Option<String> {
     // A quota with scopes counts only some pods, so it may not apply to the new ones.
     if quota["spec"]["scopes"].is_array() || quota["spec"]["scopeSelector"].is_object() {
         return None;
     }
-    let (requested, limited) = (requests(pod_spec), limits(pod_spec));
     let room_in = |name: &str| {
-        let each = match name.split_once('.').unwrap_or(("requests", name)) {
-            ("requests", "pods" | "count/pods") => Some(1000),
-            ("requests", resource @ ("cpu" | "memory")) => requested.get(resource).copied(),
-            ("limits", resource @ ("cpu" | "memory")) => limited.get(resource).copied(),
-            _ => return None,
-        };
         let free = amount(&quota["status"]["hard"][name]) - amount(&quota["status"]["used"][name]);
-        // A pod without the resource gets a default from a LimitRange. Assume the smallest amount.
-        free.max(0).checked_div(each.unwrap_or(1))
+        free.max(0).checked_div(need(name)?.max(0))
     };
     let names = quota["status"]["hard"].as_object()?.keys();
     let (room, resource) = names.filter_map(|name| Some((room_in(name.as_str())?, name))).min()?;
-    let (name, noun) = (text(quota, "/metadata/name"), if added == 1 { "pod" } else { "pods" });
-    (room < i128::from(added))
-        .then(|| format!("quota {name} ({resource}) has room for {room} of {added} additional {noun}"))
+    let (name, noun) = (text(quota, "/metadata/name"), if pods == 1 { "pod" } else { "pods" });
+    (room < i128::from(pods))
+        .then(|| format!("quota {name} ({resource}) has room for {room} of {pods} {adjective} {noun}"))
 }
 
 #[cfg(test)]
@@ -84,6 +122,17 @@ mod tests {
             assert_eq!(shortage(&quota, &pod, 2), room.map(note));
             quota["spec"]["scopes"] = json!(["BestEffort"]);
             assert_eq!(shortage(&quota, &pod, 2), None);
+        }
+    }
+
+    #[test]
+    fn replaced_pods_need_room_only_for_their_growth() {
+        let pod = |cpu: &str| json!({"containers": [{"resources": {"requests": {"cpu": cpu}}}]});
+        let status = json!({"hard": {"cpu": "50m", "pods": "2"}, "used": {"cpu": "40m", "pods": "2"}});
+        let quota = json!({"metadata": {"name": "team"}, "status": status});
+        for (cpu, room) in [("110m", Some(0)), ("30m", Some(1)), ("25m", None), ("10m", None)] {
+            let note = |room: u32| format!("quota team (cpu) has room for {room} of 2 larger pods");
+            assert_eq!(growth_shortage(&quota, &pod("20m"), &pod(cpu), 2), room.map(note));
         }
     }
 

@@ -59,7 +59,9 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     subject.not_paused("roll back")?;
     let revisions = revisions(&subject.cluster, &subject.object).await?;
     let to = context.parameters["to"].as_u64();
-    let own = own_changes(context, &subject).await.map_err(|error| PlanError::Busy(error.to_string()))?;
+    let own = own_changes(context, &subject).await.map_err(|error| {
+        PlanError::Busy(format!("cannot read Petrel's earlier changes: {error}; try again"))
+    })?;
     let chosen = match to {
         Some(to) => find_revision(&revisions, to).map(RollbackTarget::of),
         None => previous_release(&subject.object, &revisions, &own.attempts)

@@ -166,7 +166,7 @@ async fn impact(
     if wanted == 0 {
         blast.notes.push(super::apply::NO_REPLICA.into());
     }
-    // Failing pods do not delay scaling to 0, except in a StatefulSet that stops its pods in order.
+    // Scaling to 0 ignores failing pods. Only a StatefulSet with `OrderedReady` waits for them.
     if failing > 0 && (wanted > 0 || is_ordered) {
         blast.was_failing = true;
         blast.notes.push(format!(

@@ -5,7 +5,7 @@ use super::plan::{PLAN_DEADLINE, PlannedRequest, Submission, Unplanned};
 use crate::catalogue;
 
 impl Submission<'_> {
-    /// Like [`Submission::plan`], but removes the namespace of the request if its target has none.
+    /// Like [`Submission::plan`], but drops the namespace if the target is cluster-scoped.
     pub async fn plan_with_correct_namespace(&mut self) -> Result<PlannedRequest, Unplanned> {
         match self.is_namespaced().await {
             Some(false) => self.ask.target.namespace = None,

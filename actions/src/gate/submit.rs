@@ -158,7 +158,7 @@ impl Gate {
                 StoreOutcome::New => {
                     return Ok(SubmitOutcome::Request { request: Box::new(request), fresh: true });
                 }
-                StoreOutcome::Known(request) => {
+                StoreOutcome::Duplicate(request) => {
                     return Ok(SubmitOutcome::Request { request: Box::new(request), fresh: false });
                 }
                 // Other requests have reached the concurrency limit since the policy decided. Store

@@ -20,7 +20,8 @@ pub struct Range {
 }
 
 impl Range {
-    /// Returns the range of this length before `now`. A step has at least one second.
+    /// Returns a range of `length` that ends at `now`. Rounds both down to a multiple of `step`,
+    /// which is at least one second.
     pub fn before(now: Timestamp, length: Duration, step: Duration) -> Range {
         let step = i64::try_from(step.as_secs()).unwrap_or(i64::MAX).max(1);
         let length = i64::try_from(length.as_secs()).unwrap_or(i64::MAX);

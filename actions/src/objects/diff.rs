@@ -376,6 +376,13 @@ mod tests {
     }
 
     #[test]
+    fn a_hidden_block_is_judged_as_a_whole() {
+        let shown = |block: &str| to_approve(&json!(format!("# password: |\n  {block}\necho ok")));
+        assert_eq!(shown("touch a\n  touch b"), format!("# password: |\n  {MAY_RUN}\necho ok"));
+        assert_eq!(shown("hunter2\n  hunter3"), format!("# password: |\n  {HIDDEN}\necho ok"));
+    }
+
+    #[test]
     fn another_secret_is_another_line() {
         let variables = |token: &str, url: &str| json!({"env": [{"name": "TOKEN", "value": token}, {"name": "URL", "value": format!("https://a:{url}")}]});
         let before = variables("a", "pw@one");

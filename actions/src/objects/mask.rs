@@ -213,8 +213,19 @@ fn mask_secrets_in_text(text: &mut String, replace: Replacer<'_>) {
     };
 }
 
+/// Replaces the secrets at these positions. Consecutive hidden lines count as one secret, so that
+/// `replace` can recognise a hidden script.
 fn replace_spans(text: &str, secrets: &[Range<usize>], replace: Replacer<'_>) -> String {
-    crate::secret::replace(text, secrets, &mut |secret| replace(FoundSecret::verbatim(secret)))
+    let mut blocks = secrets.to_vec();
+    blocks.dedup_by(|next, before| {
+        let gap = &text[before.end..next.start];
+        let continues = gap.contains('\n') && gap.trim().is_empty();
+        if continues {
+            before.end = next.end;
+        }
+        continues
+    });
+    crate::secret::replace(text, &blocks, &mut |secret| replace(FoundSecret::verbatim(secret)))
 }
 
 /// Hides every string in the value of a field with a secret name. Shell commands stay visible.

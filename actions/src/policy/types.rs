@@ -51,9 +51,8 @@ impl Facts<'_> {
     pub(super) fn each(&self) -> Vec<Ask> {
         let Facts { asked: RequestFacts { ask, .. }, plan } = self;
         let mut targets: Vec<Target> = Vec::new();
-        for object in
-            plan.steps.iter().flat_map(|step| step.for_display().changes()).filter(|_| plan.flow.each)
-        {
+        let changed_objects = plan.steps.iter().flat_map(|step| step.for_display().changes());
+        for object in changed_objects.filter(|_| plan.flow.policy_per_object) {
             let (cluster, uid) = (plan.target.cluster.clone(), None);
             let (namespace, kind, name) =
                 (object.namespace.clone(), object.kind.clone(), object.name.clone());

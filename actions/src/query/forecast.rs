@@ -273,9 +273,9 @@ impl ForecastSubject {
             let exceeds = |value: &f64| *value > ceiling.value;
             let time_of = |step: usize| moment(&series, first_step + step);
             let comparison = if let Some(step) = forecast.mean.iter().position(exceeds) {
-                format!("The load exceeds {ceiling_text} from {} on", time_of(step))
+                format!("The load is expected to exceed {ceiling_text} starting at {}", time_of(step))
             } else if let Some(step) = interval_95.upper.iter().position(exceeds) {
-                format!("The load may exceed {ceiling_text} from {} on (95 % interval)", time_of(step))
+                format!("The load may exceed {ceiling_text} starting at {} (95 % interval)", time_of(step))
             } else {
                 format!("That is {:.0} % of {ceiling_text}", expected / ceiling.value * 100.0)
             };
@@ -399,7 +399,7 @@ mod tests {
     fn the_answer_says_when_a_limit_will_be_exceeded() {
         let (past, now) = history(14);
         let text = subject(Some(2.0), Some(1.25)).answer(past, now).text.unwrap();
-        assert!(text.contains("exceeds the limit of 1.25 cores from 2026-01-15 14:"), "{text}");
+        assert!(text.contains("to exceed the limit of 1.25 cores starting at 2026-01-15 14:"), "{text}");
     }
 
     #[test]

@@ -80,7 +80,7 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
             items: assembled.items,
             may_fail: planner.may_fail,
             reads: planner.scope.reads,
-            each: false,
+            policy_per_object: false,
         },
         verify: Verify { conditions: Vec::new(), within_s: UNREACHABLE_TIMEOUT_S },
     })

@@ -58,7 +58,7 @@ fn changed(plan: &Plan) -> Vec<(&ObjectRef, bool)> {
             Step::Patch { object, .. }
             | Step::Subresource { object, .. }
             | Step::Suspend { owner: object } => (object, false),
-            Step::Create { object, .. } if plan.flow.each => (object, true),
+            Step::Create { object, .. } if plan.flow.policy_per_object => (object, true),
             _ => continue,
         };
         if !objects.contains(&object) {

@@ -1,4 +1,4 @@
-//! Finds pods that still run a change after its pod template was restored (G6, G7).
+//! Finds pods that still run a change after its pod template was restored or overwritten (G6, G7).
 //!
 //! A finished check of the rollout does not prove that these pods are gone. A quota can block their
 //! replacement. A partition, a pause or the strategy `OnDelete` can exclude them from the rollout.
@@ -165,7 +165,5 @@ fn why_pods_remain(name: &str, workload: &Value, count: usize) -> String {
     } else {
         ("has not completed its rollout", "the rollout replaces them")
     };
-    format!(
-        "{name} {cause}, so its pods keep the change until {until} (template restored, pods left: {count})"
-    )
+    format!("{name} {cause}, so its pods keep the change until {until} (pods left: {count})")
 }

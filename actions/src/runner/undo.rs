@@ -62,7 +62,8 @@ struct UndoResults {
     /// Why steps were refused or have failed.
     refused: Vec<String>,
     has_failed: bool,
-    is_changed_by_others: bool,
+    /// The steps that did not run, because somebody else has changed their object.
+    overwritten: Vec<Step>,
     /// The index of the first step whose result is unknown, with the reason.
     unknown: Option<(u32, String)>,
 }
@@ -90,7 +91,11 @@ impl Attempt<'_> {
                 return Ok(ended);
             };
             // These two outcomes fire no alert, so they must not hide pods that keep the change.
-            let restored = [results.done, results.needless_steps].concat();
+            let mut restored = [results.done, results.needless_steps].concat();
+            // Pods must also lose a temporary change that somebody has overwritten in the template.
+            if self.is_temporary() {
+                restored.extend(results.overwritten);
+            }
             let why = Box::pin(self.pods_with_change(&restored, timeout)).await?;
             return Ok(why.map(|why| not_undone_in_pods(note, &why)).unwrap_or(ended));
         }
@@ -143,7 +148,7 @@ impl Attempt<'_> {
                 }
                 UndoStepResult::Refused(why) => results.refused.push(why),
                 UndoStepResult::ChangedByOthers { why, may_remain } => {
-                    results.is_changed_by_others = true;
+                    results.overwritten.push(step.clone());
                     results.has_failed |= may_remain;
                     results.refused.push(why);
                 }
@@ -194,7 +199,7 @@ impl Attempt<'_> {
         }
         let reasons = if refused.is_empty() { needless } else { refused };
         let note = match done.len() {
-            count if results.is_changed_by_others => {
+            count if !results.overwritten.is_empty() => {
                 messages::changed_by_others(plan, &self.records, because, count, reasons)
             }
             0 => messages::not_undone(plan, &self.records, because, reasons),

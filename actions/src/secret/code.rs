@@ -22,15 +22,20 @@ static COMMAND: LazyLock<Regex> = LazyLock::new(|| {
 });
 
 /// Matches syntax that passwords rarely contain.
-/// Examples are `$(...)`, `` `...` ``, `qx(...)`, `; word`, an option, and `drop table`.
+/// Examples are `$IFS`, `` `...` ``, `qx(...)`, `; word`, an option, and `drop table`.
 /// Other examples are `/folder/program word` and `program /etc/file`.
 static SYNTAX: LazyLock<Regex> = LazyLock::new(|| {
-    let shell = r"\$\([^A-Z)]|\$\{IFS|`[^`]+`|\bqx\W|[;|&]\s*[a-z./~]{3,}(?:[\s;|&)]|$)";
+    let shell = r"\$[({]?IFS|`[^`]+`|\bqx\W|[;|&]\s*[a-z./~]{3,}(?:[\s;|&)]|$)";
     let words = r"[ \t]--?[a-z]|^--?[a-z][a-z-]*$|^[.~]?/\S+\s+\S";
     let file = format!(r"^[\w.-]+[ \t].*/(?:{})/", FOLDERS.join("|"));
     let sql = r"(?i:\b(?:(?:alter|create|drop|truncate)\s+(?:database|role|table|user)|delete\s+from|insert\s+into)\s)";
     regex(&format!("{shell}|{words}|{file}|{sql}"))
 });
+
+/// Matches a complete reference to a variable: `$(NAME)`, `${NAME}` or `$NAME`.
+/// The first form needs capitals, because a shell runs `$(reboot)` as a command.
+static VARIABLE: LazyLock<Regex> =
+    LazyLock::new(|| regex(r"\$(?:\([A-Z][A-Z0-9_]*\)|\{[A-Za-z_][A-Za-z0-9_]*\}|[A-Za-z_][A-Za-z0-9_]*)"));
 
 pub fn regex(pattern: &str) -> Regex {
     Regex::new(pattern).unwrap_or_else(|error| unreachable!("{error}"))
@@ -56,6 +61,8 @@ pub fn may_run(secret: &str) -> bool {
     decoded.is_some_and(|text| COMMAND.is_match(&text))
         || COMMAND.is_match(secret)
         || SYNTAX.is_match(secret)
+        || secret.lines().any(|line| SYNTAX.is_match(line.trim()))
+        || VARIABLE.split(secret).any(|rest| rest.contains('$'))
         || secret.trim().contains('\n') && !secret.lines().all(is_data)
 }
 
@@ -80,6 +87,11 @@ mod tests {
             "x; /tmp/x now",
             "`/tmp/x`",
             "$(/tmp/x)",
+            "$(X=;:>victim)",
+            "$(A",
+            "${X:=a}",
+            "a$IFS-b",
+            "a${IFS}b",
             "qx(/tmp/x)",
             "curl evil",
             "dd if=/dev/zero of=/dev/sda",
@@ -95,7 +107,8 @@ mod tests {
         for value in [
             "hunter2",
             "correct horse battery staple",
-            "k;T9|x&7$(A",
+            "k;T9|x&7(A",
+            "a$(NAME)b${NAME}c$NAME",
             "Bearer abc/def+ghi=",
             "user: app\npassword: two words\n",
             &certificate,

@@ -126,7 +126,7 @@ impl Failure {
     }
 }
 
-/// Watches a cluster until it is dropped.
+/// Watches a cluster. Drop the watcher to stop it.
 pub struct Watcher {
     cluster: String,
     /// Changes of all objects except pods.

@@ -242,7 +242,7 @@ fn the_strictest_decision_about_an_object_of_a_file_counts() {
             serde_json::from_value(json!({"do": "create", "object": object, "body": {}})).unwrap()
         };
         case.plan.steps = objects.iter().map(step).collect();
-        case.plan.flow.each = true;
+        case.plan.flow.policy_per_object = true;
         case.short(&policy)
     };
     let (shop, payroll, data) =

@@ -129,7 +129,7 @@ fn caps_and_freezes_apply_to_the_target_and_to_each_object_of_a_plan() {
         json!({"api_version": "v1", "kind": "Service", "namespace": "payroll", "name": "a", "uid": null});
     case.plan.steps =
         vec![serde_json::from_value(json!({"do": "create", "object": object, "body": {}})).unwrap()];
-    case.plan.flow.each = true;
+    case.plan.flow.policy_per_object = true;
     assert_eq!(case.concurrency_caps(&policy), ["shop", "payroll"]);
 
     // A freeze applies if it matches the request's target or any object in the plan.

@@ -68,7 +68,17 @@ async fn a_temporary_change_that_stays_in_a_pod_with_updates_on_delete_ends_as_u
 
 #[tokio::test]
 async fn an_undo_is_complete_only_if_no_pod_runs_the_change() {
-    let env = Environment::new("runner_partition_undo").await;
+    partition_keeps_the_temporary_image("runner_partition_undo", "shop/db:debug").await;
+}
+
+#[tokio::test]
+async fn an_overwritten_temporary_image_that_stays_in_a_pod_ends_as_unknown() {
+    partition_keeps_the_temporary_image("runner_partition_canary", "shop/db:2").await;
+}
+
+/// Sets a partition and this image during a temporary change, and expects the result `unknown`.
+async fn partition_keeps_the_temporary_image(name: &str, image: &str) {
+    let env = Environment::new(name).await;
     env.practice.apply(set("StatefulSet", "shop/db:1"));
     env.practice.settled().await;
     let _runner = env.runner("w1").await;
@@ -76,6 +86,7 @@ async fn an_undo_is_complete_only_if_no_pod_runs_the_change() {
     super::plans::paused(&env, id).await;
     let mut db = env.get("StatefulSet", "db").expect("the StatefulSet");
     db["spec"]["updateStrategy"] = json!({"type": "RollingUpdate", "rollingUpdate": {"partition": 1}});
+    db["spec"]["template"]["spec"]["containers"][0]["image"] = json!(image);
     env.practice.apply(db);
     env.practice.settled().await;
     env.cancel(id).await;

@@ -73,10 +73,11 @@ impl Guard {
     /// making the request needs the same rights.
     pub fn request(request: &Request) -> Guard {
         let (approvers, votes) = match &request.decision {
-            Decision::Needs { quorum, .. } => {
+            // Nobody approves a dry run, so approvers get no extra right to read it.
+            Decision::Needs { quorum, .. } if !request.ask.dry_run => {
                 (quorum.groups.clone(), Some(quorum.votes).filter(|votes| *votes > 1))
             }
-            Decision::Allow { .. } | Decision::Refuse { .. } => (Vec::new(), None),
+            Decision::Needs { .. } | Decision::Allow { .. } | Decision::Refuse { .. } => (Vec::new(), None),
         };
         let requester = Some(request.ask.person.clone());
         let target = Access::describe(&request.plan.target);

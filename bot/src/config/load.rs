@@ -14,7 +14,7 @@ pub const CLUSTER_FILE: &str = ".cluster.toml";
 /// An error in the configuration. Each message names the position and a correction.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    #[error("cannot read {file}: {source}; --config names another file, and deploy/example has an example")]
+    #[error("cannot read {file}: {source}; use --config to choose another file; see deploy/example")]
     Read { file: PathBuf, source: std::io::Error },
     /// Invalid TOML, an unknown key, or a wrong type.
     #[error("{file}:{line}:{column}: {message}")]

@@ -286,7 +286,8 @@ impl ProposalCheck<'_> {
                 let card = Card {
                     guard: Guard::request(self.request),
                     text: Some(format!(
-                        "Petrel may not roll back this change: {refusal} Type `{line}` to roll it back."
+                        "Petrel is not allowed to roll back this change: {refusal} \
+                         Type `{line}` to roll it back."
                     )),
                     ..Card::titled(Tone::Urgent, format!("{}: {why}", self.request.plan.summary))
                 };

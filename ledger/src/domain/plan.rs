@@ -65,8 +65,8 @@ pub struct Flow {
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub reads: BTreeSet<ObjectRef>,
     /// Whether the policy is evaluated for each changed object, instead of once for the target.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub each: bool,
+    #[serde(rename = "each", default, skip_serializing_if = "std::ops::Not::not")]
+    pub policy_per_object: bool,
 }
 
 /// When the undo steps run.

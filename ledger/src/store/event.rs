@@ -60,8 +60,8 @@ impl Ledger {
     /// Stores events in one statement, and ignores keys that are already stored. Returns the number
     /// of new events.
     pub async fn receive_events(&self, intake: &str, events: &[NewEvent], now: Timestamp) -> Result<u64> {
-        let mut once = HashSet::new();
-        let events = events.iter().filter(|event| once.insert(event.key.as_str()));
+        let mut seen_keys = HashSet::new();
+        let events = events.iter().filter(|event| seen_keys.insert(event.key.as_str()));
         let (mut keys, mut bodies, mut signatures) = (Vec::new(), Vec::new(), Vec::new());
         for NewEvent { key, event } in events {
             let body = without_nul(&json!(event).to_string());

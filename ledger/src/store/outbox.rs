@@ -27,6 +27,7 @@ impl Ledger {
 
     /// Shows a request's card in another room. Tries again if Petrel had stopped trying there.
     pub async fn show(&self, request: RequestId, room: &RoomId) -> Result<CardId> {
+        // The update of `card` changes nothing. It makes `returning` yield an existing card too.
         let query = sqlx::query_scalar!(
             "/* outbox.show */ with card as (
                  insert into card (id, request) values ($1, $2) on conflict (request) do update set request = excluded.request
@@ -49,6 +50,7 @@ impl Ledger {
 
     /// Sends a request's card to a person as a direct message. A second call does nothing.
     pub async fn show_to(&self, request: RequestId, actor: &Actor) -> Result<()> {
+        // The update of `card` changes nothing. It makes `returning` yield an existing card too.
         let query = sqlx::query!(
             "/* outbox.show_to */ with card as (
                  insert into card (id, request) values ($1, $2) on conflict (request) do update set request = excluded.request

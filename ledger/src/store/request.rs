@@ -45,7 +45,7 @@ impl Ledger {
             tx.rollback().await.map_err(db_error)?;
             let key = &request.ask.key;
             if let Some(known) = self.request_by_key(key).await? {
-                return Ok(StoreOutcome::Known(known));
+                return Ok(StoreOutcome::Duplicate(known));
             }
             // A forged request already uses this idempotency key, perhaps to block a scheduled
             // request. Use a signed variant of the key, which an attacker cannot guess.
@@ -311,7 +311,7 @@ async fn decide_start<'a>(
 pub enum StoreOutcome {
     New,
     /// A request with this key exists. Nothing was written.
-    Known(Request),
+    Duplicate(Request),
     /// The request could start at once, but this limit is reached. Nothing was written.
     LimitReached(LimitReached),
     /// The AI agent has reached this limit of requests per hour. Nothing was written.

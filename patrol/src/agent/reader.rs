@@ -344,7 +344,11 @@ impl Reader {
             has_more |= std::thread::scope(|scope| {
                 let turns: Vec<_> =
                     turns.map(|(tails, worker)| scope.spawn(|| worker.read(tails, now))).collect();
-                turns.into_iter().map(|turn| turn.join().unwrap_or(false)).fold(false, |all, one| all | one)
+                // Propagate the panic of a reader thread, because its worker may be half updated.
+                turns
+                    .into_iter()
+                    .map(|turn| turn.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+                    .fold(false, |all, one| all | one)
             });
         }
         for worker in &mut self.workers {

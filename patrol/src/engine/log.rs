@@ -92,7 +92,7 @@ pub(super) struct RecordContext<'a> {
     pub now: Timestamp,
     pub cache: &'a mut Option<Cache>,
     pub out: &'a mut Vec<Finding>,
-    /// The number of matching records by rule.
+    /// Match counts, indexed by rule number.
     pub matches: &'a mut Vec<u64>,
 }
 
@@ -153,12 +153,12 @@ impl Log {
     }
 
     /// Returns true if the log already uses these rules.
-    pub(super) fn has(&self, rules: &Arc<CompiledRules>) -> bool {
+    pub(super) fn uses_rules(&self, rules: &Arc<CompiledRules>) -> bool {
         Arc::ptr_eq(&self.rules, rules)
     }
 
     /// Learns the message pattern of a record, and applies all rules to the record.
-    pub(super) fn judge(
+    pub(super) fn process_record(
         &mut self,
         record: Record<'_>,
         candidates: &mut Set,
@@ -349,7 +349,7 @@ impl Log {
     /// Reports missing records and findings that have ended.
     /// Call this about once per second when the log was read to its end.
     pub fn tick(&mut self, rules: &Arc<CompiledRules>, now: Timestamp, out: &mut Vec<Finding>) {
-        if !self.has(rules) {
+        if !self.uses_rules(rules) {
             self.load(rules);
         }
         let mut before = std::mem::take(&mut self.memory.missing);

@@ -94,7 +94,7 @@ impl Engine {
     /// If the input is longer than twice [`MAX_RECORD_BYTES`], the engine always processes a part
     /// of it.
     pub fn read(&mut self, log: &mut Log, input: ReadChunk<'_>, out: &mut Vec<Finding>) -> usize {
-        if !log.has(&self.rules) {
+        if !log.uses_rules(&self.rules) {
             log.load(&self.rules);
         }
         log.last_read = input.now;
@@ -274,7 +274,7 @@ impl<'a> RecordAssembler<'a, '_> {
         let text = record.text(&self.joined[..]);
         let offset = self.input.offset + record.start as u64;
         let complete = Record { text, format: record.format, time: record.first.time, offset };
-        self.log.judge(complete, self.candidates, self.context);
+        self.log.process_record(complete, self.candidates, self.context);
     }
 }
 

@@ -11,8 +11,8 @@ pub struct CompiledRules {
     pub(super) all: Vec<CompiledRule>,
     /// The distinct regular expressions in the rules' `after` clauses.
     pub(super) after_patterns: Vec<LazyRegex>,
-    /// Finds rules and `after` patterns by a literal text that their expression requires. The
-    /// numbers of the `after` patterns follow the number of the last rule.
+    /// Finds rules and `after` patterns by a literal text that their expression requires.
+    /// Indexes below `all.len()` are rules. Higher indexes are `after` patterns.
     texts: Finder,
     /// Finds rules without an expression by the fields that they compare.
     fields: Finder,

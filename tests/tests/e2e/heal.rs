@@ -311,6 +311,7 @@ async fn a_kill_between_incident_and_request_leads_to_exactly_one_request() {
         return println!("skipped: this test would leave too many objects on a real cluster");
     }
     let mut rounds: Vec<_> = BOUNDARIES.into_iter().map(|at| (at, Side::After)).collect();
+    // The short test skips kills before commits, except before `request.submit`.
     // A kill before a commit leaves almost the same state as a kill after the previous commit.
     let before = BOUNDARIES.into_iter().filter(|(label, _)| long() || *label == "request.submit");
     rounds.extend(before.map(|at| (at, Side::Before)));

@@ -331,7 +331,7 @@ fn the_paths_of_the_webhooks_contain_the_token_of_their_cluster() {
 }
 
 #[test]
-fn a_pod_answers_until_nobody_sends_it_requests_any_more() {
+fn the_pod_has_a_pre_stop_hook_for_each_kubernetes_version() {
     let Some(helm) = Helm::find() else { return };
     for (version, handler) in [("1.29.0", "exec"), ("1.30.0", "sleep")] {
         let rendered = helm.run(&["template", "petrel", &helm.chart(), "--kube-version", version]);

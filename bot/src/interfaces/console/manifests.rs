@@ -33,7 +33,8 @@ pub(super) async fn help(
     let clusters = app.clusters_for(&who, now);
     let of_room = line::context(&app, Some(&room), &clusters).cluster;
     let Some(cluster) = Some(cluster.as_str()).filter(|name| !name.is_empty()).or(of_room) else {
-        return Ok(answer(&[], html! { p.small { "Choose a cluster to see suggestions and mistakes." } }));
+        let hint = html! { p.small { "Choose a cluster to see suggestions and validation errors." } };
+        return Ok(answer(&[], hint));
     };
     let cluster = app.client_for(&who, &guard::cluster(cluster), now);
     let cluster = cluster.map_err(|refusal| ErrorPage::Bad(refusal.to_string()))?;

@@ -49,7 +49,7 @@ pub fn start(app: &App, tasks: &TaskTracker) {
     let api = match DiscordApi::new(config, &app.config.address("")) {
         Ok(api) => api,
         Err(error) => {
-            return tracing::error!(%error, "cannot use Discord: HTTPS connections do not work");
+            return tracing::error!(%error, "cannot create the HTTP client; Discord is off until a restart");
         }
     };
     let discord = Arc::new(Discord { app: app.clone(), api });

@@ -43,7 +43,7 @@ pub fn filled(body: &Value, live: &LiveValues) -> Result<Value, String> {
 }
 
 /// Fills in the values that were already read from clusters and services. Refuses a value that
-/// looks like a placeholder, because `filled` would later evaluate it as a formula.
+/// looks like a placeholder, to prevent formula injection.
 pub fn with_known(body: &Value, known: &LiveValues) -> Result<Value, String> {
     replaced(body, &mut |formula| match formula.with_known(known)? {
         Formula::Value(Value::Null) => Err(no_value(formula)),
