@@ -218,7 +218,7 @@ fn mask_secrets_in_text(text: &mut String, replace: Replacer<'_>) {
 fn replace_spans(text: &str, secrets: &[Range<usize>], replace: Replacer<'_>) -> String {
     let mut blocks = secrets.to_vec();
     blocks.dedup_by(|next, before| {
-        let gap = &text[before.end..next.start];
+        let gap = text.get(before.end..next.start).unwrap_or_default();
         let continues = gap.contains('\n') && gap.trim().is_empty();
         if continues {
             before.end = next.end;
