@@ -126,9 +126,9 @@ impl LimitedBody {
         LimitedBody { body, over, within, received: 0, places, queue: None, sender }
     }
 
-    /// Whether the server may read more of the body now. Takes a permit from [`BodyPermits`] if the body
-    /// needs one. If none is free, returns false and wakes the task later. A body of unknown length
-    /// counts as medium until more than `MEDIUM` bytes have arrived.
+    /// Whether the server may read more of the body now. Takes a permit from [`BodyPermits`] if the
+    /// body needs one. If none is free, returns false and wakes the task later. A body of unknown
+    /// length counts as medium until more than `MEDIUM` bytes have arrived.
     fn has_place(&mut self, context: &mut Context<'_>) -> bool {
         let sender = &self.sender.0;
         let rest = self.body.size_hint();

@@ -92,8 +92,8 @@ impl SlackApi {
         self.call("auth.test", &serde_json::json!({}), CALL_WITHIN).await
     }
 
-    /// Posts a message (`chat.postMessage`). Its metadata names the card, so that [`SlackApi::find`]
-    /// finds the message.
+    /// Posts a message (`chat.postMessage`). Its metadata names the card, so that
+    /// [`SlackApi::find`] finds the message.
     pub async fn post(
         &self,
         channel: &str,
