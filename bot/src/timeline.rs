@@ -70,7 +70,7 @@ impl App {
     }
 
     /// Returns the changes shortly before an incident, newest first. Returns an empty list if any
-    /// change around the incident is hidden from `who`. Cards do the same with [`Guard::past`].
+    /// change around the incident is hidden from `who`. Cards do the same with `Guard::past`.
     pub async fn changes_before_for(
         &self,
         who: &Principal,
