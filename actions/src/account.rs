@@ -2,7 +2,8 @@
 //! An administrator's credentials create the account. After that, Petrel uses the account's token.
 
 use crate::cluster::{
-    Cluster, ClusterConfig, ClusterError, Clusters, KubernetesUser, Result, chain, cluster_of,
+    Cluster, ClusterConfig, ClusterError, Clusters, KubernetesUser, Result, WriteMode, cluster_of,
+    error_chain,
 };
 use crate::rights::NeededRights;
 use base64::Engine;
@@ -32,7 +33,7 @@ pub fn file_with(context: &str, files: &Path) -> Result<PathBuf, String> {
             Ok(config) if config.contexts.iter().any(|known| known.name == context) => return Ok(file),
             Ok(config) => known.extend(config.contexts.into_iter().map(|context| context.name)),
             Err(error) => {
-                return Err(format!("cannot read kubeconfig {}: {}", file.display(), chain(&error)));
+                return Err(format!("cannot read kubeconfig {}: {}", file.display(), error_chain(&error)));
             }
         }
     }
@@ -100,7 +101,7 @@ pub async fn create(admin: &ClusterConfig, roles: Roles) -> Result<Account> {
     let is_wanted =
         |object: &&Value| !unwanted.iter().chain(kept).any(|role| object["metadata"]["name"] == **role);
     for object in objects.iter().filter(is_wanted).chain([&token]) {
-        cluster.patch(&ObjectRef::of(object), PatchKind::Apply, object, false).await?;
+        cluster.patch(&ObjectRef::of(object), PatchKind::Apply, object, WriteMode::Real).await?;
     }
     let mut deleted_bindings = Vec::new();
     for role in unwanted {
@@ -155,7 +156,7 @@ async fn delete(cluster: &Cluster, mut object: ObjectRef) -> Result<bool> {
     match cluster.get(&object).await {
         Ok(found) => {
             object.uid = found["metadata"]["uid"].as_str().map(String::from);
-            cluster.delete(&object, None, false).await.map(|()| true)
+            cluster.delete(&object, None, WriteMode::Real).await.map(|()| true)
         }
         Err(ClusterError::NotFound { .. }) => Ok(false),
         Err(error) => Err(error),
@@ -176,7 +177,7 @@ pub async fn add_to_secret(
     let object = ObjectRef::of(&secret);
     match patch_data(&cluster, &object, &secret["data"]).await {
         Err(ClusterError::NotFound { .. }) => {
-            cluster.patch(&object, PatchKind::Apply, &secret, false).await.map(drop)
+            cluster.patch(&object, PatchKind::Apply, &secret, WriteMode::Real).await.map(drop)
         }
         patched => patched,
     }
@@ -230,7 +231,7 @@ pub async fn secret_keys(cluster: &ClusterConfig, namespace: &str, name: &str) -
 }
 
 async fn patch_data(cluster: &Cluster, object: &ObjectRef, data: &Value) -> Result<()> {
-    cluster.patch(object, PatchKind::Merge, &json!({ "data": data }), false).await.map(drop)
+    cluster.patch(object, PatchKind::Merge, &json!({ "data": data }), WriteMode::Real).await.map(drop)
 }
 
 /// Returns a self-contained kubeconfig with the administrator's cluster and Petrel's token.

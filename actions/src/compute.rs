@@ -46,7 +46,7 @@ mod tests {
         let file = json!({"manifests": format!("{{apiVersion: v1, kind: Pod, metadata: {{name: {text}}}}}")});
         let target = Target::new("prod", None, "Namespace", "shop");
         let parsed = tokio::spawn(async move { action("apply").unwrap().changes(&target, &file) });
-        let compared = tokio::spawn(async move { diff(&json!({"a": text}), &json!({}), true) });
+        let compared = tokio::spawn(async move { diff(&json!({"a": text}), &json!({})) });
         tokio::spawn(async {}).await.unwrap();
         assert!(!parsed.is_finished() && !compared.is_finished());
         finish.send(()).unwrap();

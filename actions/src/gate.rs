@@ -13,6 +13,7 @@ mod submit;
 mod temporary;
 mod vote;
 
+pub use answer::RunAnswer;
 pub use explain::Explanation;
 pub(crate) use stored::{may_read, start};
 pub use vote::Ballot;
@@ -136,11 +137,12 @@ fn refuse_long_text(text: Option<&str>) -> Option<Refusal> {
 }
 
 fn unknown_identity(policy: &Policy, actor: &Actor) -> Refusal {
-    let whom = policy.contact().unwrap_or("the people who maintain the policy file");
+    let contact = policy.contact().unwrap_or("the people who maintain the policy file");
     Refusal::Policy {
         reason: format!(
-            "Petrel does not know {actor}. Ask {whom} to add this identity to somebody in the policy file. If Petrel knows you in \
-             another chat, type `people link` there, and then type the command from the reply here."
+            "Petrel does not know {actor}. Ask {contact} to add this identity to somebody in the policy \
+             file. If Petrel knows you in another chat, type `people link` there, and then type the \
+             command from the reply here."
         ),
     }
 }

@@ -1,6 +1,6 @@
 //! Sends signed messages to other services. The signature has the format of GitHub webhooks.
 
-use crate::{cluster::chain, endpoint::Login, outside, secret::hide};
+use crate::{cluster::error_chain, endpoint::Login, outside, secret::hide};
 use ring::hmac;
 use std::{path::PathBuf, time::Duration};
 
@@ -52,7 +52,7 @@ impl Webhook {
 /// Fails if the status code is not a success.
 /// The error never contains the URL, which can be secret.
 pub async fn send(request: reqwest::RequestBuilder) -> Result<Vec<u8>, String> {
-    let failed = |error: reqwest::Error| chain(&error.without_url());
+    let failed = |error: reqwest::Error| error_chain(&error.without_url());
     let mut response = request.timeout(WITHIN).send().await.map_err(failed)?;
     let answer = outside::body(&mut response, MAX_RESPONSE_BYTES).await.map_err(failed)?;
     let answer =

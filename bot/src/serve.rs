@@ -11,7 +11,8 @@ use crate::interfaces::{
 };
 use crate::workers::{
     self, audit_stream, call, callback, checkpoint, clusters, drill, expiry, inbox, inspect, investigate,
-    maintenance, notice, on_call, outbox, proposal_monitor, prune, refused, schedule,
+    maintenance, next_cluster, notice, on_call, outbox, proposal_monitor, prune, pull_request, refused,
+    schedule,
 };
 use actions::policy::{Compliance, PolicyHandle};
 use actions::runner::{Runner, RunnerConfig};
@@ -23,7 +24,8 @@ use axum::response::{IntoResponse, Response};
 use jiff::Timestamp;
 use ledger::{Ticker, supervise};
 use secrecy::ExposeSecret;
-use std::{net::SocketAddr, os::fd::AsFd, sync::Arc, time::Duration, time::Instant};
+use std::time::{Duration, Instant};
+use std::{net::SocketAddr, os::fd::AsFd, sync::Arc};
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::JoinHandle;
@@ -36,12 +38,16 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(25);
 const DATABASE_GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// Delay between attempts to listen for database notifications.
 const LISTEN_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// How long the runner retries a refused undo, so that an operator has time to replace the
+/// cluster's token.
+const RETRY_REFUSED_UNDO_FOR: Duration = Duration::from_secs(600);
+/// The exit code after a second signal. Shells use it for a process that SIGINT has ended.
+const EXIT_INTERRUPTED: i32 = 130;
 /// How many connections can wait until Petrel accepts them. If the queue is full, the kernel drops
 /// new ones, including health checks. Linux limits the value to `net.core.somaxconn`.
 const BACKLOG: u32 = 65_535;
 
 pub fn router(app: App) -> axum::Router {
-    let log = TraceLayer::new_for_http();
     let mut router = console::router().merge(api::router()).merge(mcp::router()).merge(webhooks::router());
     if app.config.metrics.listen.is_none() {
         router = router.merge(metrics::router());
@@ -52,81 +58,76 @@ pub fn router(app: App) -> axum::Router {
     if app.config.discord.is_some() {
         router = router.merge(discord::router());
     }
-    router.with_state(app).layer(middleware::from_fn(reject_nul)).layer(log).layer(CatchPanicLayer::new())
+    router
+        .with_state(app)
+        .layer(middleware::from_fn(reject_nul))
+        .layer(TraceLayer::new_for_http())
+        .layer(CatchPanicLayer::new())
 }
 
 /// Refuses URLs with a null character, which the database cannot store.
 async fn reject_nul(request: Request, next: Next) -> Response {
-    match request.uri().to_string().contains("%00") {
-        true => (StatusCode::BAD_REQUEST, "the address contains the character NUL").into_response(),
-        false => next.run(request).await,
+    if request.uri().to_string().contains("%00") {
+        return (StatusCode::BAD_REQUEST, "the address contains the character NUL").into_response();
     }
+    next.run(request).await
 }
 
 /// Runs Petrel until it receives SIGINT or SIGTERM.
 pub async fn serve(config: Config) -> Result<()> {
-    let begun = Instant::now();
+    let started = Instant::now();
     let stop = CancellationToken::new();
     watch_signals(stop.clone())?;
     // Check everything that needs no database first, so that people see errors immediately.
     let policy = load_policy(&config).await?;
-    let listeners = bind_listeners(&config)?;
+    let listener = bind(config.server.listen, "[server]")?;
+    let extra_listeners = ExtraListeners::bind(&config)?;
     let signing_key =
         config.audit.as_ref().map(|audit| checkpoint::signing_key(&audit.signing_key_file)).transpose()?;
-    let Some(database) = open_database(&config, &listeners.server, &stop).await? else { return Ok(()) };
+    let Some(database) = open_database(&config, &listener, &stop).await? else { return Ok(()) };
     let app = App::new(config, database.ledger.clone(), policy, stop.clone());
     app.metrics.count_panics();
-    app.healer.rules.reload().context("cannot use the healing rules")?;
-    // Read service level objectives and maintenance before the first request, because policy
-    // conditions can depend on them.
-    heal::objective::read(&app.healer).await;
-    app.read_maintenance(Timestamp::now()).await.context("cannot read the announced maintenance")?;
+    load_rules_and_conditions(&app).await?;
 
     let tasks = TaskTracker::new();
     start_workers(&app, &tasks);
-    for (external, listener) in app.config.external_metrics.iter().zip(listeners.external_metrics) {
-        external_metrics::start(&app, external, listener, &tasks).context("cannot serve external metrics")?;
-    }
-    if let Some((operations, listener)) = app.config.operations.as_ref().zip(listeners.operations) {
-        operations::start(&app, operations, listener, &tasks)
-            .context("cannot serve the webhooks of [operations]")?;
-    }
-    if let Some(listener) = listeners.metrics {
-        tasks.spawn(metrics::serve(app.clone(), listener));
-    }
+    extra_listeners.serve(&app, &tasks)?;
     if let Some(key) = signing_key {
         tracing::info!(public_key = checkpoint::public_key(&key), "checkpoints of the audit log are signed");
     }
     start_checkpoints(&app, &tasks);
-    // Stop sealing the audit log last, to include the entries that other tasks write while they
-    // stop.
-    let seal_until = CancellationToken::new();
-    let sealer = start_sealer(&app, &seal_until);
-
+    let sealer = Sealer::start(&app);
     let address = app.config.address("/");
-    tracing::info!(address, worker = app.worker, took_ms = begun.elapsed().as_millis(), "ready");
-    tasks.spawn(server::serve(
-        listeners.server,
-        server_limits(&app.config),
-        router(app.clone()),
-        stop.clone(),
-    ));
+    tracing::info!(address, worker = app.worker, took_ms = started.elapsed().as_millis(), "ready");
+    tasks.spawn(server::serve(listener, server_limits(&app.config), router(app.clone()), stop.clone()));
 
     stop.cancelled().await;
+    wait_for_tasks(&tasks).await;
+    // Stop the sealer last, to include the entries that other tasks write while they stop.
+    sealer.stop().await;
+    drop(app);
+    database.close().await?;
+    tracing::info!("stopped");
+    Ok(())
+}
+
+/// Loads the healing rules, and the data that policy conditions need before the first request:
+/// service level objectives and maintenance.
+async fn load_rules_and_conditions(app: &App) -> Result<()> {
+    app.healer.rules.reload().context("cannot use the healing rules")?;
+    heal::objective::read(&app.healer).await;
+    app.read_maintenance(Timestamp::now()).await.context("cannot read the announced maintenance")?;
+    Ok(())
+}
+
+/// Waits until all tasks have stopped, for at most [`SHUTDOWN_TIMEOUT`].
+async fn wait_for_tasks(tasks: &TaskTracker) {
     tasks.close();
     if tokio::time::timeout(SHUTDOWN_TIMEOUT, tasks.wait()).await.is_err() {
         tracing::warn!(
             "some tasks did not stop in time; other replicas take over their work when their leases expire"
         );
     }
-    seal_until.cancel();
-    if let Err(error) = sealer.await {
-        tracing::warn!(%error, "the worker that seals the audit log did not stop cleanly");
-    }
-    drop(app);
-    database.close().await?;
-    tracing::info!("stopped");
-    Ok(())
 }
 
 /// Starts the worker that writes checkpoints of the audit log, or warns that it is not configured.
@@ -143,11 +144,27 @@ fn start_checkpoints(app: &App, tasks: &TaskTracker) {
     }));
 }
 
-/// Starts the worker that seals the audit log until `until` is cancelled.
-fn start_sealer(app: &App, until: &CancellationToken) -> JoinHandle<()> {
-    tokio::spawn(supervise((app.ledger.clone(), until.clone()), |(ledger, until)| async move {
-        ledger.keep_sealed(until.cancelled()).await;
-    }))
+/// The worker that seals the audit log. It ignores the signal that stops the other workers.
+struct Sealer {
+    stop: CancellationToken,
+    task: JoinHandle<()>,
+}
+
+impl Sealer {
+    fn start(app: &App) -> Sealer {
+        let stop = CancellationToken::new();
+        let task = tokio::spawn(supervise((app.ledger.clone(), stop.clone()), |(ledger, stop)| async move {
+            ledger.keep_sealed(stop.cancelled()).await;
+        }));
+        Sealer { stop, task }
+    }
+
+    async fn stop(self) {
+        self.stop.cancel();
+        if let Err(error) = self.task.await {
+            tracing::warn!(%error, "the worker that seals the audit log did not stop cleanly");
+        }
+    }
 }
 
 fn server_limits(config: &Config) -> server::ServerLimits {
@@ -176,31 +193,44 @@ async fn open_database(
     open.await
 }
 
-/// The sockets of a replica, named like their tables in `petrel.toml`.
-struct Listeners {
-    server: TcpListener,
+/// The sockets beside the one of `[server]`, named like their tables in `petrel.toml`.
+struct ExtraListeners {
     metrics: Option<TcpListener>,
     external_metrics: Vec<TcpListener>,
     operations: Option<TcpListener>,
 }
 
-/// Listens on all configured addresses, and checks their TLS files.
-fn bind_listeners(config: &Config) -> Result<Listeners> {
-    let server = bind(config.server.listen, "[server]")?;
-    let metrics = config.metrics.listen.map(|listen| bind(listen, "[metrics]")).transpose()?;
-    let mut external_metrics = Vec::new();
-    for external in &config.external_metrics {
-        tls(&external.tls).context("cannot serve external metrics")?;
-        external_metrics.push(bind(external.listen, "[[external_metrics]]")?);
-    }
-    let operations = match &config.operations {
-        None => None,
-        Some(operations) => {
-            tls(&operations.tls).context("cannot serve the webhooks of [operations]")?;
-            Some(bind(operations.listen, "[operations]")?)
+impl ExtraListeners {
+    const EXTERNAL_METRICS_ERROR: &'static str = "cannot serve external metrics";
+    const OPERATIONS_ERROR: &'static str = "cannot serve the webhooks of [operations]";
+
+    /// Listens on the configured addresses, and checks their TLS files.
+    fn bind(config: &Config) -> Result<ExtraListeners> {
+        let metrics = config.metrics.listen.map(|listen| bind(listen, "[metrics]")).transpose()?;
+        let mut external_metrics = Vec::new();
+        for external in &config.external_metrics {
+            tls(&external.tls).context(Self::EXTERNAL_METRICS_ERROR)?;
+            external_metrics.push(bind(external.listen, "[[external_metrics]]")?);
         }
-    };
-    Ok(Listeners { server, metrics, external_metrics, operations })
+        let operations = config.operations.as_ref().map(|operations| {
+            tls(&operations.tls).context(Self::OPERATIONS_ERROR)?;
+            bind(operations.listen, "[operations]")
+        });
+        Ok(ExtraListeners { metrics, external_metrics, operations: operations.transpose()? })
+    }
+
+    fn serve(self, app: &App, tasks: &TaskTracker) -> Result<()> {
+        for (external, listener) in app.config.external_metrics.iter().zip(self.external_metrics) {
+            external_metrics::start(app, external, listener, tasks).context(Self::EXTERNAL_METRICS_ERROR)?;
+        }
+        if let Some((operations, listener)) = app.config.operations.as_ref().zip(self.operations) {
+            operations::start(app, operations, listener, tasks).context(Self::OPERATIONS_ERROR)?;
+        }
+        if let Some(listener) = self.metrics {
+            tasks.spawn(metrics::serve(app.clone(), listener));
+        }
+        Ok(())
+    }
 }
 
 /// Listens on an address. An error names `table`, the section of `petrel.toml` that sets the
@@ -226,6 +256,14 @@ async fn load_policy(config: &Config) -> Result<PolicyHandle> {
 /// Starts the background workers, and the connections to chat platforms.
 pub fn start_workers(app: &App, tasks: &TaskTracker) {
     spawn_worker(app, tasks, listen_for_notifications);
+    start_messaging(app, tasks);
+    start_cluster_workers(app, tasks);
+    start_request_workers(app, tasks);
+    start_housekeeping(app, tasks);
+}
+
+/// Starts the workers that receive commands, and those that tell people and other systems.
+fn start_messaging(app: &App, tasks: &TaskTracker) {
     spawn_worker(app, tasks, inbox::work);
     spawn_worker(app, tasks, |app| {
         let rooms = ConsoleRooms(app.ledger.clone());
@@ -235,37 +273,49 @@ pub fn start_workers(app: &App, tasks: &TaskTracker) {
     spawn_worker(app, tasks, call::work);
     spawn_worker(app, tasks, callback::work);
     spawn_worker(app, tasks, on_call::work);
-    spawn_worker(app, tasks, maintenance::work);
-    spawn_worker(app, tasks, prune::work);
-    spawn_worker(app, tasks, audit_stream::work);
-    heal::start(&app.healer, tasks);
-    spawn_worker(app, tasks, drill::work);
-    spawn_worker(app, tasks, clusters::work);
-    spawn_worker(app, tasks, clusters::count_unreachable);
-    spawn_worker(app, tasks, schedule::work);
-    spawn_worker(app, tasks, workers::next_cluster::work);
-    spawn_worker(app, tasks, inspect::work);
-    spawn_worker(app, tasks, investigate::work);
-    for cluster in app.config.operations.iter().flat_map(|operations| &operations.clusters) {
-        let state = (app.clone(), cluster.clone());
-        tasks.spawn(supervise(state, |(app, cluster)| workers::operations::work(app, cluster)));
-    }
-    spawn_worker(app, tasks, proposal_monitor::work);
     if app.config.slack.is_some() {
         slack::start(app, tasks);
     }
     if app.config.discord.is_some() {
         discord::start(app, tasks);
     }
+}
+
+/// Starts the workers that watch, inspect and heal clusters.
+fn start_cluster_workers(app: &App, tasks: &TaskTracker) {
+    spawn_worker(app, tasks, maintenance::work);
+    heal::start(&app.healer, tasks);
+    spawn_worker(app, tasks, drill::work);
+    spawn_worker(app, tasks, clusters::work);
+    spawn_worker(app, tasks, clusters::count_unreachable);
+    spawn_worker(app, tasks, inspect::work);
+    spawn_worker(app, tasks, investigate::work);
+}
+
+/// Starts the workers that create, execute and follow up requests.
+fn start_request_workers(app: &App, tasks: &TaskTracker) {
+    spawn_worker(app, tasks, schedule::work);
+    spawn_worker(app, tasks, next_cluster::work);
+    for cluster in app.config.operations.iter().flat_map(|operations| &operations.clusters) {
+        let state = (app.clone(), cluster.clone());
+        tasks.spawn(supervise(state, |(app, cluster)| workers::operations::work(app, cluster)));
+    }
+    spawn_worker(app, tasks, proposal_monitor::work);
     spawn_worker(app, tasks, expiry::work);
     if !app.config.git.is_empty() {
-        spawn_worker(app, tasks, workers::pull_request::work);
+        spawn_worker(app, tasks, pull_request::work);
     }
-    spawn_worker(app, tasks, |app| async move { app.policy.watch(app.stop.clone()).await });
-    spawn_worker(app, tasks, refused::work);
     if app.config.runner.concurrency > 0 {
         start_runner(app, tasks);
     }
+}
+
+/// Starts the workers that look after Petrel's own data and files.
+fn start_housekeeping(app: &App, tasks: &TaskTracker) {
+    spawn_worker(app, tasks, prune::work);
+    spawn_worker(app, tasks, audit_stream::work);
+    spawn_worker(app, tasks, |app| async move { app.policy.watch(app.stop.clone()).await });
+    spawn_worker(app, tasks, refused::work);
 }
 
 fn start_runner(app: &App, tasks: &TaskTracker) {
@@ -274,9 +324,7 @@ fn start_runner(app: &App, tasks: &TaskTracker) {
         concurrency: app.config.runner.concurrency,
         lease: app.config.runner.lease,
         stable_for: app.config.runner.stable_for,
-        // Retry a refused undo for ten minutes, so that an operator has time to replace the
-        // cluster's token.
-        retry_refused_undo: Duration::from_secs(600),
+        retry_refused_undo: RETRY_REFUSED_UNDO_FOR,
     };
     let runner = Runner {
         ledger: app.ledger.clone(),
@@ -323,7 +371,7 @@ fn watch_signals(stop: CancellationToken) -> Result<()> {
         stop.cancel();
         next_signal(&mut terminate, &mut interrupt).await;
         tracing::warn!("stopped at once; other replicas take over unfinished work when its leases expire");
-        std::process::exit(130);
+        std::process::exit(EXIT_INTERRUPTED);
     });
     Ok(())
 }

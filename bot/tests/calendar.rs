@@ -25,13 +25,13 @@ rule = [
 
 const CONFIG: &str = r#"
 [[room]]
-place = "console:ops"
+id = "console:ops"
 cluster = "prod-eu"
 namespace = "shop"
 [[schedule]]
 name = "nightly"
 at = "0 0 HOUR * * *"
-place = "console:ops"
+room = "console:ops"
 line = "restart deploy/cart -n shop -c prod-eu"
 [console]
 person = [

@@ -12,7 +12,8 @@ use heal::react::{
 };
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Actor, Ask, CardSubject, Delivery, DeliveryLimits, Person, Request, RequestId, RequestOrigin, RoomId,
+    Actor, Ask, CardDestination, CardSubject, Delivery, DeliveryLimits, Person, Request, RequestId,
+    RequestOrigin, RoomId,
     testing::{self, eventually},
 };
 use serde_json::{Value, json};
@@ -103,7 +104,7 @@ async fn page_and_resolve(database: &str, path: &str, forged_key: Option<&str>) 
     std::fs::write(folder.path().join("pager"), format!("{address}/{path}")).unwrap();
     let config = format!(
         "[[cluster]]\nname = \"dead\"\nserver = \"http://127.0.0.1:9\"\ntimeout_s = 1\n\
-         [[room]]\nplace = \"console:alerts\"\nnotices = [\"incidents\"]\n\
+         [[room]]\nid = \"console:alerts\"\nnotices = [\"incidents\"]\n\
          [call]\nincidents_after = \"0s\"\nwebhook_file = \"{}/pager\"\n",
         folder.path().display()
     );
@@ -145,7 +146,7 @@ async fn page_and_resolve(database: &str, path: &str, forged_key: Option<&str>) 
     assert!(heard[0]["summary"].as_str().unwrap().starts_with("Sick at dead: shop/Deployment checkout"));
     let ended = async || {
         let shown = app.ledger.shown_in(id.0).await.unwrap();
-        assert_eq!(shown, [(RoomId("console:alerts".into()), None)]);
+        assert_eq!(shown, [CardDestination { room: RoomId("console:alerts".into()), only_for: None }]);
         app.ledger.due_calls().await.unwrap().is_empty()
     };
     eventually("the line about its end", ended).await;
@@ -155,7 +156,7 @@ async fn page_and_resolve(database: &str, path: &str, forged_key: Option<&str>) 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_recovery_is_reported_if_the_problem_has_returned() {
     let config = "[[cluster]]\nname = \"dead\"\nserver = \"http://127.0.0.1:9\"\ntimeout_s = 1\n\
-        [[room]]\nplace = \"console:alerts\"\nnotices = [\"incidents\"]\n";
+        [[room]]\nid = \"console:alerts\"\nnotices = [\"incidents\"]\n";
     let app = app(ledger("call_returned").await, config, POLICY);
     let (actor, bob) = (testing::actor("bob"), Person("bob".into()));
     let began = Timestamp::now() - SignedDuration::from_mins(20);
@@ -188,7 +189,7 @@ async fn people_are_paged_at_once_if_healing_gives_up() {
     std::fs::write(folder.path().join("a.heal"), rule).unwrap();
     let config = format!(
         "[[cluster]]\nname = \"dead\"\nserver = \"http://127.0.0.1:9\"\ntimeout_s = 1\n\
-         [[room]]\nplace = \"console:ops\"\n[heal]\nrules = \"{0}\"\nrooms = {{ \"#ops\" = \"console:ops\" }}\n\
+         [[room]]\nid = \"console:ops\"\n[heal]\nrules = \"{0}\"\nrooms = {{ \"#ops\" = \"console:ops\" }}\n\
          [call]\nwebhook_file = \"{0}/pager\"\n",
         folder.path().display()
     );
@@ -248,7 +249,7 @@ async fn approvers_get_direct_messages_about_every_cluster() {
     let bob: Actor = "slack:T1:UBOB".parse().unwrap();
     eventually("a direct message", async || {
         let shown = app.ledger.shown_in(request.id.0).await.unwrap();
-        shown.iter().any(|(_, only_for)| only_for.as_ref() == Some(&bob))
+        shown.iter().any(|destination| destination.only_for.as_ref() == Some(&bob))
     })
     .await;
     app.stop.cancel();

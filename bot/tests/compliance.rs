@@ -9,7 +9,10 @@ use actions::{
 use axum::{Json, Router, extract::State, routing::post};
 use bot::{
     app::App,
-    commands::{answer::answer_line, reply::Reply},
+    commands::{
+        answer::{IncomingCommand, answer_line},
+        reply::Reply,
+    },
     serve,
 };
 use jiff::{SignedDuration, Timestamp};
@@ -41,7 +44,9 @@ async fn answer(State(left): State<Arc<AtomicI32>>, Json(asked): Json<Value>) ->
 async fn restart(app: &App, at: Timestamp) -> Request {
     let (id, key) = (RequestId::new(), RequestId::new().to_string());
     let line = "restart deploy/checkout -n shop -c prod-eu";
-    match answer_line(app, id, &actor("ann"), Some(&ops()), &key, line, at).await.unwrap() {
+    let incoming =
+        IncomingCommand { id, actor: &actor("ann"), room: Some(&ops()), key: &key, text: line, now: at };
+    match answer_line(app, incoming).await.unwrap() {
         Reply::Request(request) => *request,
         _ => panic!("no request"),
     }

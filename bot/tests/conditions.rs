@@ -72,7 +72,7 @@ impl Environment {
             "[heal]\nrules = \"{}\"\n\
              rooms = {{ \"#ops\" = \"console:ops\" }}\n\
              [[cluster]]\nname = \"live\"\nkubeconfig = \"{}\"\nprometheus = {{ url = \"{}\" }}\n\
-             [[room]]\nplace = \"console:ops\"\n",
+             [[room]]\nid = \"console:ops\"\n",
             folder.path().join("rules").display(),
             kubeconfig.display(),
             prometheus().await,

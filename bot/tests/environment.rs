@@ -5,7 +5,10 @@ use axum::Router;
 use bot::{
     app::App,
     cards::{Card, draw},
-    commands::{answer::answer_line, reply::Reply},
+    commands::{
+        answer::{IncomingCommand, answer_line},
+        reply::Reply,
+    },
     config::Config,
     serve,
     workers::{inbox, inbox::InboxOutcome},
@@ -25,7 +28,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 pub const WITHIN: Duration = Duration::from_secs(30);
 
 /// Configuration of the room `ops`, where commands need neither cluster nor namespace.
-pub const ROOM: &str = "[[room]]\nplace = \"console:ops\"\ncluster = \"prod-eu\"\nnamespace = \"shop\"\n";
+pub const ROOM: &str = "[[room]]\nid = \"console:ops\"\ncluster = \"prod-eu\"\nnamespace = \"shop\"\n";
 
 pub const POLICY: &str = r#"
 person = [
@@ -148,7 +151,7 @@ pub fn ops() -> RoomId {
 
 impl Environment {
     pub async fn new(name: &str) -> Environment {
-        Environment::with(name, &format!("{ROOM}[[room]]\nplace = \"console:lobby\"\n")).await
+        Environment::with(name, &format!("{ROOM}[[room]]\nid = \"console:lobby\"\n")).await
     }
 
     /// Creates an environment. `more` is the rest of the configuration, including the rooms.
@@ -229,7 +232,15 @@ impl Environment {
     /// Returns the reply to a command in the room `ops` without delivering cards.
     pub async fn reply(&self, person: &str, line: &str) -> Reply {
         let (id, now) = (RequestId::new(), Timestamp::now());
-        answer_line(&self.app, id, &actor(person), Some(&ops()), &id.to_string(), line, now).await.unwrap()
+        let incoming = IncomingCommand {
+            id,
+            actor: &actor(person),
+            room: Some(&ops()),
+            key: &id.to_string(),
+            text: line,
+            now,
+        };
+        answer_line(&self.app, incoming).await.unwrap()
     }
 
     pub async fn said(&self, person: &str, line: &str) -> String {

@@ -3,7 +3,10 @@
 use crate::environment::{Environment, ROOM, actor};
 use actions::policy::Principal;
 use bot::cards::Card;
-use bot::commands::{answer::answer_line, reply::Reply};
+use bot::commands::{
+    answer::{IncomingCommand, answer_line},
+    reply::Reply,
+};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{RequestId, Target, VersionFilter, testing};
 use practice::{Practice, PracticeConfig};
@@ -48,8 +51,15 @@ async fn people_find_objects_and_those_who_are_responsible() {
     assert_eq!(notes, ["The data of prod-eu is 5 min old"]);
     for command in ["owner", "versions", "timeline", "drift"] {
         let line = format!("{command} deploy/checkout -n shop -c prod-eu");
-        let answer =
-            answer_line(&env.app, RequestId::new(), &actor("ann"), None, command, &line, later).await;
+        let incoming = IncomingCommand {
+            id: RequestId::new(),
+            actor: &actor("ann"),
+            room: None,
+            key: command,
+            text: &line,
+            now: later,
+        };
+        let answer = answer_line(&env.app, incoming).await;
         let Ok(Reply::Public(card)) = answer else { panic!("no answer to {line}") };
         assert!(card.text.is_some_and(|text| text.starts_with("The data of prod-eu is")), "{line}");
     }

@@ -25,7 +25,7 @@ rule = [
 
 const CONFIG: &str = r#"
 [[room]]
-place = "console:ops"
+id = "console:ops"
 [[agent]]
 name = "claude"
 token_env = "CLAUDE"

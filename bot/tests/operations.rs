@@ -2,6 +2,7 @@
 //! stores an object. `tests::e2e::operations` uses a real API server.
 
 use crate::environment::{Environment, actor, token};
+use actions::cluster::WriteMode;
 use actions::gate::Ballot;
 use axum::{
     body::Body,
@@ -204,7 +205,7 @@ async fn deleting_an_operation_cancels_its_request() {
     let object = cluster.reaches("more", "awaiting").await;
     let reference =
         ObjectRef { uid: object["metadata"]["uid"].as_str().map(String::from), ..reference("more") };
-    cluster.0.app.clusters.get("prod-eu").unwrap().delete(&reference, None, false).await.unwrap();
+    cluster.0.app.clusters.get("prod-eu").unwrap().delete(&reference, None, WriteMode::Real).await.unwrap();
     eventually("the end of the object", async || cluster.find("more").await.is_none()).await;
     assert_eq!(cluster.requests().await[0].state, RequestState::Cancelled);
 }

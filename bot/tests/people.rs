@@ -4,7 +4,12 @@
 use crate::browser::Browser;
 use crate::environment::{Environment, ROOM, app, ledger};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use bot::{cards::draw, commands::answer::answer_line, serve, workers::inbox};
+use bot::{
+    cards::draw,
+    commands::answer::{IncomingCommand, answer_line},
+    serve,
+    workers::inbox,
+};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Actor, Arrival, ChatEvent, DeliveryLimits, LinkOffer, Passkey, Person, RedeemOutcome, RequestFilter,
@@ -202,13 +207,21 @@ async fn tokens_and_machines_cannot_link_and_cannot_be_linked() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_person_is_notified_of_a_new_identity_in_every_chat_where_petrel_knows_them() {
-    let config = "[[room]]\nplace = \"console:ops\"\n[discord]\napplication_id = \"900\"\ntoken_env = \"DISCORD\"\n\
+    let config = "[[room]]\nid = \"console:ops\"\n[discord]\napplication_id = \"900\"\ntoken_env = \"DISCORD\"\n\
          [slack]\nbot_token_env = \"SLACK_BOT\"\nsigning_secret_env = \"SLACK\"\n";
     let app = app(ledger("people_told").await, config, SEVERAL_CHATS);
     let say = async |who: &str, line: &str| {
         let (id, room) = (RequestId::new(), RoomId(format!("{}:ops", who.split(':').next().unwrap())));
         let actor = who.parse().unwrap();
-        let reply = answer_line(&app, id, &actor, Some(&room), &id.to_string(), line, Timestamp::now()).await;
+        let incoming = IncomingCommand {
+            id,
+            actor: &actor,
+            room: Some(&room),
+            key: &id.to_string(),
+            text: line,
+            now: Timestamp::now(),
+        };
+        let reply = answer_line(&app, incoming).await;
         format!("{:?}", reply.unwrap())
     };
     let offered = say("console:bob", "people link").await;
@@ -227,12 +240,20 @@ async fn a_person_is_notified_of_a_new_identity_in_every_chat_where_petrel_knows
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replayed_message_cannot_use_an_expired_code() {
-    let app = app(ledger("people_replayed").await, "[[room]]\nplace = \"console:ops\"\n", SEVERAL_CHATS);
+    let app = app(ledger("people_replayed").await, "[[room]]\nid = \"console:ops\"\n", SEVERAL_CHATS);
     // Date the messages back to a time when the link code was still valid.
     let then = Timestamp::now() - SignedDuration::from_mins(11);
     let say = async |who: &str, line: &str| {
         let (id, room, actor) = (RequestId::new(), RoomId("console:ops".into()), who.parse().unwrap());
-        let reply = answer_line(&app, id, &actor, Some(&room), &id.to_string(), line, then).await;
+        let incoming = IncomingCommand {
+            id,
+            actor: &actor,
+            room: Some(&room),
+            key: &id.to_string(),
+            text: line,
+            now: then,
+        };
+        let reply = answer_line(&app, incoming).await;
         format!("{:?}", reply.unwrap())
     };
     let offered = say("console:bob", "people link").await;
@@ -256,7 +277,7 @@ async fn a_person_is_notified_of_every_new_passkey() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_of_the_confirmation_of_a_new_passkey_adds_no_other_one() {
-    let config = "[server]\npublic_url = \"http://localhost\"\n[[room]]\nplace = \"console:ops\"\n\
+    let config = "[server]\npublic_url = \"http://localhost\"\n[[room]]\nid = \"console:ops\"\n\
         [console]\nperson = [{ person = \"bob\", token_env = \"bob\" }]\n";
     let app = app(ledger("people_copied").await, config, SEVERAL_CHATS);
     let (random, algorithm) = (SystemRandom::new(), &ECDSA_P256_SHA256_ASN1_SIGNING);

@@ -13,20 +13,20 @@ use std::time::{Duration, Instant};
 
 const ROOMS: &str = r#"
 [[room]]
-place = "console:ops"
+id = "console:ops"
 cluster = "prod-eu"
 namespace = "shop"
 [[room]]
-place = "slack:T1:C1"
+id = "slack:T1:C1"
 cluster = "prod-eu"
 namespace = "shop"
 notices = ["approvals", "break-glass", "unknown"]
 [[room]]
-place = "slack:T1:C2"
+id = "slack:T1:C2"
 commands = ["get"]
 notices = []
 [[room]]
-place = "discord:G1:C7"
+id = "discord:G1:C7"
 notices = ["approvals"]
 notice_clusters = ["prod-eu"]
 "#;

@@ -103,7 +103,7 @@ async fn one_page_shows_a_release_on_all_clusters_and_upgrades_production_last()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_readers_of_the_next_cluster_see_why_a_change_does_not_continue_there() {
-    let app = app(ledger("releases_then").await, "[[room]]\nplace = \"console:ops\"\n", POLICY);
+    let app = app(ledger("releases_then").await, "[[room]]\nid = \"console:ops\"\n", POLICY);
     let (store, plan, now) = (&app.ledger, testing::plan("web"), Timestamp::now());
     let parameters = json!({"chart": "shop/web", "then": "prod-us"});
     let ask = Ask { action: "helm-upgrade".into(), parameters, ..testing::ask("web") };

@@ -54,7 +54,7 @@ async fn under(policy: &str, name: &str) -> (Environment, tempfile::TempDir) {
     fs::write(folder.path().join("ask.heal"), ASK).unwrap();
     fs::write(folder.path().join("tell.heal"), TELL).unwrap();
     let config = format!(
-        "{ROOM}[[room]]\nplace = \"console:lobby\"\n[heal]\nrules = \"{}\"\n[sandbox.limits]\nmemory = 1_000_000_000\n{CONSOLE}",
+        "{ROOM}[[room]]\nid = \"console:lobby\"\n[heal]\nrules = \"{}\"\n[sandbox.limits]\nmemory = 1_000_000_000\n{CONSOLE}",
         folder.path().display()
     );
     let env = Environment::under(policy, name, &config).await;

@@ -7,8 +7,8 @@ use jiff::Timestamp;
 use ledger::{RequestFilter, RequestState, testing::eventually};
 
 /// A schedule that never starts automatically, and a room that gets notices about approvals.
-const NIGHTLY: &str = "[[room]]\nplace = \"console:ops\"\ncluster = \"prod-eu\"\nnamespace = \"shop\"\n\
-    notices = [\"approvals\"]\n[[schedule]]\nname = \"nightly\"\nat = \"0 0 3 1 1 * 2090\"\nplace = \"console:ops\"\n\
+const NIGHTLY: &str = "[[room]]\nid = \"console:ops\"\ncluster = \"prod-eu\"\nnamespace = \"shop\"\n\
+    notices = [\"approvals\"]\n[[schedule]]\nname = \"nightly\"\nat = \"0 0 3 1 1 * 2090\"\nroom = \"console:ops\"\n\
     line = \"scale deploy/checkout 9 -n shop -c prod-eu\"\n";
 
 #[tokio::test(flavor = "multi_thread")]

@@ -43,7 +43,7 @@ async fn the_card_of_an_incident_first_shows_the_proposal_and_finally_what_happe
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("a.heal"), RULE).unwrap();
     let config = format!(
-        "[heal]\nrules = \"{}\"\n[[room]]\nplace = \"console:ops\"\nnotices = [\"approvals\", \"incidents\"]\n",
+        "[heal]\nrules = \"{}\"\n[[room]]\nid = \"console:ops\"\nnotices = [\"approvals\", \"incidents\"]\n",
         folder.path().display()
     );
     let env = Environment::under(POLICY, "shared_card", &config).await;
@@ -113,7 +113,7 @@ async fn a_denial_outlasts_a_short_end_of_the_problem() {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("a.heal"), RULE).unwrap();
     let config = format!(
-        "[heal]\nrules = \"{}\"\n[[room]]\nplace = \"console:ops\"\nnotices = [\"approvals\", \"incidents\"]\n",
+        "[heal]\nrules = \"{}\"\n[[room]]\nid = \"console:ops\"\nnotices = [\"approvals\", \"incidents\"]\n",
         folder.path().display()
     );
     let env = Environment::under(POLICY, "inherited_denial", &config).await;

@@ -4,7 +4,10 @@ use crate::environment::{Environment, ROOM, actor, ops, served};
 use axum::{Json, Router, routing::get};
 use bot::{
     cards::Card,
-    commands::{answer::answer_line, reply::Reply},
+    commands::{
+        answer::{IncomingCommand, answer_line},
+        reply::Reply,
+    },
 };
 use jiff::{SignedDuration, Timestamp};
 use ledger::{ObjectRef, RequestId, testing::eventually};
@@ -134,7 +137,9 @@ async fn cost_compares_what_a_pod_requests_with_what_it_needs() {
     // Advance the time by 25 hours, so that the pod is old enough for a cost report.
     let (key, now) = (RequestId::new(), Timestamp::now() + SignedDuration::from_hours(25));
     let line = "cost --by workload -n shop -c prod-eu";
-    let answer = answer_line(&env.app, key, &actor("ann"), Some(&ops()), "cost", line, now).await;
+    let incoming =
+        IncomingCommand { id: key, actor: &actor("ann"), room: Some(&ops()), key: "cost", text: line, now };
+    let answer = answer_line(&env.app, incoming).await;
     let Reply::Public(card) = answer.unwrap() else { panic!("no answer") };
 
     let rows = card.table.unwrap().rows;

@@ -58,7 +58,7 @@ clusters:
 
 # The chat rooms: the [[room]] tables of petrel.toml.
 rooms:
-  - place: console:ops
+  - id: console:ops
     cluster: main
     notices: [approvals, incidents, inspections, break-glass, unknown]
 

@@ -12,10 +12,30 @@ use std::time::Duration;
 
 /// A lease that does not expire during a test.
 const LONG_LEASE: Duration = Duration::from_secs(600);
+/// A limit that is higher than the number of rows in any of these tests.
+const ALL: u32 = 9;
 
-/// Runs a statement as the serving role. Returns the error message of the database.
-pub async fn refused(pool: &PgPool, statement: &'static str) -> String {
-    raw_sql(statement).execute(pool).await.expect_err(statement).to_string()
+/// Asserts that the constraint or trigger whose error contains `reason` refuses a statement.
+async fn assert_refused(pool: &PgPool, statement: &'static str, reason: &str) {
+    let error = refused(pool, statement).await;
+    assert!(error.contains(reason), "{statement}: {error}");
+}
+
+async fn assert_not_permitted(pool: &PgPool, statement: &'static str) {
+    assert_eq!(error_code(pool, statement).await, INSUFFICIENT_PRIVILEGE, "{statement}");
+}
+
+/// Stores a message whose worker dies at once, so that another worker can claim it.
+async fn receive_and_abandon(ledger: &Ledger, arrival: &Arrival) -> ClaimedEvent {
+    ledger.receive(arrival, "dies", Duration::ZERO, Timestamp::now()).await.unwrap().unwrap()
+}
+
+async fn claim_inbox(ledger: &Ledger) -> Vec<ClaimedEvent> {
+    ledger.claim_inbox("w", LONG_LEASE, ALL).await.unwrap()
+}
+
+async fn claim_slack_deliveries(ledger: &Ledger) -> Vec<Delivery> {
+    ledger.claim_deliveries("slack", "w", LONG_LEASE, &DeliveryLimits::of(ALL)).await.unwrap()
 }
 
 #[tokio::test]
@@ -26,34 +46,31 @@ async fn the_serving_role_can_write_no_seal_and_choose_no_position() {
     for statement in [
         "insert into seal (last_seq, first_seq, prev_seq, prev_hash, entry_id, hash, since, snapshot, floor)
          values (4, 4, 3, sha256(''), '{9}', sha256(''), '1:1:', '999999999:999999999:', 999999999)",
-        "insert into entry (id, at, kind, actor, body) overriding system value values (999999999, now(), 'x', 'x:y', '1')",
+        "insert into entry (id, at, kind, actor, body) overriding system value
+         values (999999999, now(), 'x', 'x:y', '1')",
         "insert into entry (xid, at, kind, actor, body) values ('1', now(), 'x', 'x:y', '1')",
         "select setval(pg_get_serial_sequence('entry', 'id'), 9000000000000000000)",
         "create function unseen(pg_snapshot) returns text language sql as 'select 1::text'",
     ] {
-        let error = refused(&pool, statement).await;
-        assert!(error.contains("permission denied"), "{statement}: {error}");
+        assert_not_permitted(&pool, statement).await;
     }
-    let error =
-        refused(&pool, "insert into entry (at, kind, actor, body) values ('infinity', 'x', 'x:y', '1')")
-            .await;
-    assert!(error.contains("entry_times"), "{error}");
+    let infinite_time = "insert into entry (at, kind, actor, body) values ('infinity', 'x', 'x:y', '1')";
+    assert_refused(&pool, infinite_time, "entry_times").await;
     assert_eq!(ledger.rights_on_record().await.unwrap(), Vec::<String>::new());
     record(&ledger, 1).await;
     assert_eq!(ledger.seal().await.unwrap(), 1, "sealing goes on");
-    assert_eq!((verify(&ledger).await.faults, verify(&ledger).await.seq), (vec![], 4));
+    let audit = verify(&ledger).await;
+    assert_eq!((audit.faults, audit.seq), (vec![], 4));
 }
 
 #[tokio::test]
 async fn a_forged_seal_does_not_exclude_an_entry_from_the_chain() {
     let (ledger, pool) = fresh_with_sql("hostilehide").await;
     record(&ledger, 1).await;
-    let error = refused(
-        &pool,
-        "begin; insert into entry (at, kind, actor, body) values (now(), 'x', 'x:y', '1'); select seal_entries()",
-    )
-    .await;
-    assert!(error.contains("before its transaction writes"), "{error}");
+    let write_then_seal = "begin;
+        insert into entry (at, kind, actor, body) values (now(), 'x', 'x:y', '1');
+        select seal_entries()";
+    assert_refused(&pool, write_then_seal, "before its transaction writes").await;
     // This entry is written after sealing, in the same transaction. The next seal contains it.
     let mut tx = pool.begin().await.unwrap();
     let query = raw_sql(
@@ -62,18 +79,8 @@ async fn a_forged_seal_does_not_exclude_an_entry_from_the_chain() {
     query.execute(&mut *tx).await.unwrap();
     tx.commit().await.unwrap();
     assert_eq!(ledger.seal().await.unwrap(), 1);
-    let found = verify(&ledger).await;
-    assert_eq!((found.seq, found.unsealed_total), (2, 0));
-}
-
-/// Runs a statement as the serving role, which must succeed.
-pub async fn write(pool: &PgPool, statement: &str) {
-    let query = raw_sql(sqlx::AssertSqlSafe(statement));
-    query.execute(pool).await.unwrap_or_else(|error| panic!("{statement}: {error}"));
-}
-
-async fn state(ledger: &Ledger, request: &Request) -> RequestState {
-    ledger.view(request.id).await.unwrap().expect("Petrel made it").request.state
+    let audit = verify(&ledger).await;
+    assert_eq!((audit.seq, audit.unsealed_total), (2, 0));
 }
 
 #[tokio::test]
@@ -88,21 +95,22 @@ async fn a_forged_click_is_never_handled() {
     let insert = |signature: &str| {
         format!(
             "insert into inbox (id, key, actor, place, event, at, worker, due_at, signature)
-             select gen_random_uuid(), gen_random_uuid(), 'console:bob', 'console:ops', '{click}', now(), 'w', now(), {signature}"
+             select gen_random_uuid(), gen_random_uuid(), 'console:bob', 'console:ops', '{click}',
+                 now(), 'w', now(), {signature}"
         )
     };
     write(&pool, &insert("''")).await;
     // Copy the signature of a real message by bob.
     let arrival = typed("k", "bob", "help");
-    let received = ledger.receive(&arrival, "w", Duration::ZERO, Timestamp::now()).await.unwrap().unwrap();
+    let received = receive_and_abandon(&ledger, &arrival).await;
     write(&pool, &insert("(select signature from inbox where key = 'k')")).await;
-    let claimed = ledger.claim_inbox("w", LONG_LEASE, 9).await.unwrap();
+    let claimed = claim_inbox(&ledger).await;
     let claimed: Vec<_> = claimed.iter().map(|message| message.id).collect();
     assert_eq!(claimed, [received.id], "the command of bob, but no forged click");
     assert_eq!(ledger.forged_rows(), 2);
-    let left = ledger.claim_inbox("w", Duration::ZERO, 9).await.unwrap();
-    assert_eq!(left, [], "forged events are never claimed again");
-    assert_eq!(state(&ledger, &request).await, RequestState::Awaiting);
+    let remaining = ledger.claim_inbox("w", Duration::ZERO, ALL).await.unwrap();
+    assert_eq!(remaining, [], "forged events are never claimed again");
+    assert_eq!(view_of(&ledger, request.id).await.request.state, RequestState::Awaiting);
 }
 
 #[tokio::test]
@@ -111,13 +119,12 @@ async fn a_handled_event_cannot_be_replayed() {
     let arrival = |key: &str| typed(key, "bob", "restart deploy/web");
     let received = ledger.receive(&arrival("new"), "w", LONG_LEASE, Timestamp::now()).await.unwrap().unwrap();
     ledger.handled(&received).await.unwrap();
-    for again in ["update inbox set handled_at = null", "delete from inbox"] {
-        let error = refused(&pool, again).await;
-        assert!(error.contains("could be handled again"), "{again}: {error}");
+    for statement in ["update inbox set handled_at = null", "delete from inbox"] {
+        assert_refused(&pool, statement, "could be handled again").await;
     }
     // Petrel rejects messages that are old enough to be deleted, which prevents replays.
-    let week = Timestamp::now() - SignedDuration::from_hours(7 * 24);
-    ledger.receive(&arrival("old"), "w", Duration::ZERO, week).await.unwrap().unwrap();
+    let a_week_ago = Timestamp::now() - SignedDuration::from_hours(7 * 24);
+    ledger.receive(&arrival("old"), "w", Duration::ZERO, a_week_ago).await.unwrap().unwrap();
     write(
         &pool,
         "create temp table copy as select * from inbox where key = 'old'; delete from inbox where key = 'old';
@@ -125,7 +132,7 @@ async fn a_handled_event_cannot_be_replayed() {
          select id, key, actor, place, event, at, worker, now(), signature from copy",
     )
     .await;
-    assert_eq!(ledger.claim_inbox("w", LONG_LEASE, 9).await.unwrap(), []);
+    assert_eq!(claim_inbox(&ledger).await, []);
 }
 
 #[tokio::test]
@@ -140,15 +147,15 @@ async fn a_forged_vote_approves_nothing_and_stops_the_request() {
     .await;
     let second = cast(&ledger, request.id, &vote(&request, "cat")).await;
     assert_eq!(second, Err(Refusal::ForgedVote), "cat's vote is the second only if bob's counts");
-    assert_eq!(ledger.view(request.id).await.unwrap().unwrap().votes, []);
-    assert_eq!(ledger.claim_runs("w", LONG_LEASE, 9, at(2)).await.unwrap(), []);
+    assert_eq!(view_of(&ledger, request.id).await.votes, []);
+    assert_eq!(ledger.claim_runs("w", LONG_LEASE, 1, at(2)).await.unwrap(), []);
 }
 
 #[tokio::test]
 async fn a_removed_link_cannot_make_room_for_its_copy() {
     let (_, pool) = fresh_with_sql("hostilerelink").await;
     for statement in ["update identity set actor = 'old:x'", "update link_offer set person = 'old'"] {
-        assert!(refused(&pool, statement).await.contains("permission denied"), "{statement}");
+        assert_not_permitted(&pool, statement).await;
     }
 }
 
@@ -160,18 +167,19 @@ async fn a_forged_request_cannot_be_seen_approved_or_run() {
     write(
         &pool,
         "create temp table copy as select * from request;
-         update copy set id = '00000000-0000-7000-8000-000000000001', key = 'forged', name = 'database', expires_at = now() + interval '1 h';
+         update copy set id = '00000000-0000-7000-8000-000000000001', key = 'forged', name = 'database',
+             expires_at = now() + interval '1 h';
          insert into request select * from copy",
     )
     .await;
     let forged = RequestId("00000000-0000-7000-8000-000000000001".parse().unwrap());
     assert_eq!(ledger.view(forged).await.unwrap(), None);
     assert_eq!(cast(&ledger, forged, &vote(&honest, "bob")).await, Err(Refusal::NoSuchRequest));
-    let listed = ledger.requests(&RequestFilter { limit: 9, ..RequestFilter::default() }).await.unwrap();
+    let listed = ledger.requests(&RequestFilter { limit: ALL, ..RequestFilter::default() }).await.unwrap();
     assert_eq!(listed.iter().map(|request| request.id).collect::<Vec<_>>(), [honest.id]);
     let later = Timestamp::now().max(NOW) + SignedDuration::from_hours(2);
-    assert_eq!(ledger.expire(later, 9).await.unwrap(), 1, "the honest one");
-    assert_eq!(ledger.expire(later, 9).await.unwrap(), 0, "nothing is left to expire");
+    assert_eq!(ledger.expire(later, ALL).await.unwrap(), 1, "the honest one");
+    assert_eq!(ledger.expire(later, ALL).await.unwrap(), 0, "nothing is left to expire");
 }
 
 #[tokio::test]
@@ -200,12 +208,12 @@ async fn forged_and_deleted_links_have_no_effect() {
     assert!(matches!(ledger.redeem_link(&[7; 32], &mallory, now).await.unwrap(), RedeemOutcome::Linked(_)));
     let later = now + SignedDuration::from_secs(1);
     assert!(ledger.unlink(&offer.person, &mallory, &offer.actor, later).await.unwrap());
-    for again in [
+    for statement in [
         "update identity set unlinked_at = null",
         "update identity set unlinked_at = '2000-01-01'",
         "update link_offer set used_by = null, used_at = null",
     ] {
-        refused(&pool, again).await;
+        refused(&pool, statement).await;
     }
     assert_eq!(ledger.person_of(&mallory).await.unwrap(), None);
 }
@@ -214,12 +222,12 @@ async fn forged_and_deleted_links_have_no_effect() {
 async fn a_forged_alert_is_ignored_and_no_alert_counts_twice() {
     let (ledger, pool) = fresh_with_sql("hostilealert").await;
     let reported = NewEvent { key: "k".into(), event: firing("web") };
-    let found =
+    let new_events =
         ledger.receive_events("prom", std::slice::from_ref(&reported), Timestamp::now()).await.unwrap();
-    assert_eq!(found, 1);
-    let again = "insert into event_waiting (source, body, at, key, signature) select source, body, at, key, signature from event_waiting";
-    let error = refused(&pool, again).await;
-    assert!(error.contains("cannot wait again"), "{error}");
+    assert_eq!(new_events, 1);
+    let replay = "insert into event_waiting (source, body, at, key, signature)
+                  select source, body, at, key, signature from event_waiting";
+    assert_refused(&pool, replay, "cannot wait again").await;
     write(
         &pool,
         "begin; insert into event (key, at) values ('forged', now());
@@ -227,11 +235,10 @@ async fn a_forged_alert_is_ignored_and_no_alert_counts_twice() {
          select source, body, at, 'forged', signature from event_waiting; commit",
     )
     .await;
-    let waiting = ledger.waiting_events(9).await.unwrap();
+    let waiting = ledger.waiting_events(ALL).await.unwrap();
     let events: Vec<_> = waiting.into_iter().map(|row| row.event).collect();
     assert_eq!(events, [Some(reported.event), None], "the forged row has no event");
-    let error = refused(&pool, "delete from event").await;
-    assert!(error.contains("could be handled again"), "{error}");
+    assert_refused(&pool, "delete from event", "could be handled again").await;
 }
 
 #[tokio::test]
@@ -284,7 +291,7 @@ async fn verification_names_forged_votes_approvals_and_entries_of_votes() {
 
 #[tokio::test]
 async fn an_unknown_person_causes_one_log_entry_per_hour() {
-    let (ledger, _) = fresh_with_sql("strangers").await;
+    let (ledger, _) = fresh("strangers").await;
     for (address, minute) in [("10.0.0.1", 0), ("10.0.0.1", 1), ("10.0.0.2", 1), ("10.0.0.1", 60)] {
         let now = "2026-12-17T09:05:00Z".parse::<Timestamp>().unwrap() + SignedDuration::from_mins(minute);
         let body = json!({});
@@ -293,19 +300,12 @@ async fn an_unknown_person_causes_one_log_entry_per_hour() {
             .await
             .unwrap();
     }
-    let after = |time: &str| time.parse::<Timestamp>().unwrap();
-    assert_eq!(
-        ledger.record_unknown_identities(after("2026-12-17T09:59:00Z")).await.unwrap(),
-        0,
-        "the hour has not ended yet"
-    );
-    assert_eq!(
-        ledger.record_unknown_identities(after("2026-12-17T10:01:00Z")).await.unwrap(),
-        2,
-        "two addresses"
-    );
-    assert_eq!(ledger.record_unknown_identities(after("2026-12-17T11:01:00Z")).await.unwrap(), 1);
-    let filter = EntryFilter { limit: 9, ..EntryFilter::default() };
+    let new_entries_at =
+        async |time: &str| ledger.record_unknown_identities(time.parse().unwrap()).await.unwrap();
+    assert_eq!(new_entries_at("2026-12-17T09:59:00Z").await, 0, "the hour has not ended yet");
+    assert_eq!(new_entries_at("2026-12-17T10:01:00Z").await, 2, "two addresses");
+    assert_eq!(new_entries_at("2026-12-17T11:01:00Z").await, 1);
+    let filter = EntryFilter { limit: ALL, ..EntryFilter::default() };
     let entries = ledger.entries(&filter).await.unwrap();
     let counts: Vec<i64> = entries.iter().map(|entry| entry.body["count"].as_i64().unwrap()).collect();
     assert_eq!(counts.iter().sum::<i64>(), 4);
@@ -333,8 +333,8 @@ async fn a_reply_address_cannot_be_read_forged_or_copied() {
     let (ledger, pool) = fresh_with_sql("hostilereply").await;
     let (room, url) = (RoomId("slack:T1:C1".into()), "https://hooks.example/secret");
     let arrival = Arrival { room: room.clone(), reply_to: Some(url.into()), ..typed("k", "ann", "help") };
-    let received = ledger.receive(&arrival, "dies", Duration::ZERO, Timestamp::now()).await.unwrap().unwrap();
-    assert_eq!(ledger.claim_inbox("w", LONG_LEASE, 9).await.unwrap()[0].reply_to.as_deref(), Some(url));
+    let received = receive_and_abandon(&ledger, &arrival).await;
+    assert_eq!(claim_inbox(&ledger).await[0].reply_to.as_deref(), Some(url));
     let stored: String = sqlx::query_scalar("select reply_to from inbox").fetch_one(&pool).await.unwrap();
     assert!(!stored.contains("secret"), "{stored}");
 
@@ -350,7 +350,7 @@ async fn a_reply_address_cannot_be_read_forged_or_copied() {
     for id in [received.id.0, forged, copied] {
         ledger.post(&format!("inbox:{id}"), &room, Some(&actor("ann")), &json!({})).await.unwrap();
     }
-    let due = ledger.claim_deliveries("slack", "w", LONG_LEASE, &DeliveryLimits::of(9)).await.unwrap();
+    let due = claim_slack_deliveries(&ledger).await;
     assert_eq!(due.len(), 3, "no answer is lost");
     let replies = due.iter().filter_map(|delivery| delivery.reply.as_ref());
     let replies: Vec<_> = replies.map(|reply| (reply.event, reply.to.as_str())).collect();
@@ -365,8 +365,8 @@ async fn a_link_code_cannot_be_read_or_redirected_in_the_database() {
     for key in ["first", "second", "third"] {
         ledger.post(key, &room, Some(&bob), &card).await.unwrap();
     }
-    let typed = typed("k", "ann", "people link K7QF-M2XD-9TRA");
-    ledger.receive(&typed, "dies", Duration::ZERO, Timestamp::now()).await.unwrap().unwrap();
+    let arrival = typed("k", "ann", "people link K7QF-M2XD-9TRA");
+    receive_and_abandon(&ledger, &arrival).await;
     let query = sqlx::query_scalar(
         "select to_json(card)::text from card union all select to_json(delivery)::text from delivery
          union all select to_json(inbox)::text from inbox union all select to_json(entry)::text from entry",
@@ -380,11 +380,11 @@ async fn a_link_code_cannot_be_read_or_redirected_in_the_database() {
          update delivery set message = 'a public one' where card = (select id from card where key = 'second')",
     )
     .await;
-    let due = ledger.claim_deliveries("slack", "w", LONG_LEASE, &DeliveryLimits::of(9)).await.unwrap();
+    let due = claim_slack_deliveries(&ledger).await;
     let subjects: Vec<_> = due.iter().map(|delivery| (delivery.key.as_deref(), &delivery.subject)).collect();
     assert_eq!(subjects, [(Some("third"), &CardSubject::Fixed(card))], "Petrel itself reads it");
-    let received = ledger.claim_inbox("w", LONG_LEASE, 9).await.unwrap();
-    assert_eq!(received.iter().map(|message| &message.event).collect::<Vec<_>>(), [&typed.event]);
+    let received = claim_inbox(&ledger).await;
+    assert_eq!(received.iter().map(|message| &message.event).collect::<Vec<_>>(), [&arrival.event]);
 }
 
 #[tokio::test]
@@ -394,12 +394,14 @@ async fn forged_messages_are_not_sent_to_slack_or_discord() {
     ledger.post("true", &room, None, &json!({ "title": "true" })).await.unwrap();
     write(
         &pool,
-        "insert into card (id, said, key) values ('00000000-0000-7000-8000-000000000001', '{\"title\": \"false\"}', 'false');
-         insert into card (id, said, key) select '00000000-0000-7000-8000-000000000002', said, 'again' from card where key = 'true';
+        "insert into card (id, said, key)
+         values ('00000000-0000-7000-8000-000000000001', '{\"title\": \"false\"}', 'false');
+         insert into card (id, said, key)
+         select '00000000-0000-7000-8000-000000000002', said, 'again' from card where key = 'true';
          insert into delivery (card, place, wanted) select id, 'slack:T1:C1', 1 from card where key <> 'true'",
     )
     .await;
-    let due = ledger.claim_deliveries("slack", "w", LONG_LEASE, &DeliveryLimits::of(9)).await.unwrap();
+    let due = claim_slack_deliveries(&ledger).await;
     let subjects: Vec<_> = due.iter().map(|delivery| &delivery.subject).collect();
     assert_eq!(subjects, [&CardSubject::Fixed(json!({ "title": "true" }))]);
 }
@@ -413,12 +415,12 @@ async fn forged_messages_are_not_shown_in_the_console() {
     let delivery =
         ledger.claim_deliveries("console", "w", LONG_LEASE, &DeliveryLimits::of(1)).await.unwrap().remove(0);
     ledger.room_card(&delivery, &json!({ "title": "true" }), NOW).await.unwrap();
-    let read = async || ledger.room(&room, &actor("bob"), None, 9).await.unwrap();
+    let read = async || ledger.room(&room, &actor("bob"), None, ALL).await.unwrap();
     assert_eq!(read().await.len(), 2);
 
-    let unsigned = "insert into room_message (key, place, author, text, at) values ('x', 'console:ops', 'console:bob', 'help', now())";
-    let error = refused(&pool, unsigned).await;
-    assert!(error.contains("room_message_signed"), "{error}");
+    let unsigned = "insert into room_message (key, place, author, text, at)
+                    values ('x', 'console:ops', 'console:bob', 'help', now())";
+    assert_refused(&pool, unsigned, "room_message_signed").await;
     write(
         &pool,
         "insert into room_message (key, place, author, text, guard, at, signature)
@@ -436,8 +438,8 @@ async fn a_forged_picture_is_not_shown_and_does_not_block_the_real_one() {
     let (ledger, pool) = fresh_with_sql("hostilepicture").await;
     let (id, alt) = (PictureId::new(), "load".to_string());
     let picture = StoredPicture { id, alt, svg: "<svg/>".into(), png: vec![1], guard: json!({}) };
-    // The first forgery removes the signature. It raises no alarm, because the previous version of
-    // Petrel did not sign pictures.
+    // The first forgery removes the signature. It raises no alarm, because pictures from before
+    // migration 0168 have none.
     for (column, value, alarms) in [
         ("signature", "null", 0),
         ("alt", "'approve this'", 1),

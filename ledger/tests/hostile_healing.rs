@@ -1,6 +1,5 @@
 //! Attacks on incidents and limits of healing, with the password of the serving role.
 
-use crate::hostile::{refused, write};
 use crate::sealing::verify;
 use crate::support::*;
 use jiff::{SignedDuration, Timestamp};

@@ -1,7 +1,6 @@
 //! An attacker with the password of the serving role can forge neither sessions, passkeys nor the
 //! position of the audit stream.
 
-use crate::hostile::{refused, write};
 use crate::support::*;
 use jiff::{SignedDuration, Timestamp};
 use ledger::*;

@@ -1,11 +1,10 @@
 //! Forged rows that cannot be read, or that make statements fail, must not stop any worker.
 
-use crate::hostile::{refused, write};
 use crate::hostile_healing::store_batch;
 use crate::sealing::{record, verify};
 use crate::support::{
-    LEASE, actor, allow, at, claimed, fresh, fresh_with_sql, needs, opened, owner, plan, request, store,
-    submitted, typed,
+    LEASE, actor, allow, at, claimed, fresh, fresh_with_sql, needs, opened, owner, plan, refused, request,
+    store, submitted, typed, write,
 };
 use crate::waiting::frozen;
 use jiff::{SignedDuration, Timestamp};

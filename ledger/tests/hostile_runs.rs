@@ -1,6 +1,5 @@
 //! Attacks on runs and their steps with the password of the serving role.
 
-use crate::hostile::{refused, write};
 use crate::sealing::verify;
 use crate::support::*;
 use jiff::{SignedDuration, Timestamp};
@@ -47,7 +46,7 @@ async fn a_forged_run_that_waits_gets_no_approval() {
     )
     .await;
     for request in [forged, extended] {
-        ledger.reconsider(request.id, &Start::Below(Vec::new()), at(2)).await.unwrap();
+        ledger.reconsider(request.id, &Start::immediately(), at(2)).await.unwrap();
         let note = ledger.view(request.id).await.unwrap().unwrap().request.note;
         assert!(note.unwrap().contains("directly into the database"));
     }
@@ -142,7 +141,8 @@ async fn verification_names_forged_steps_and_successes_and_only_counts_old_ones(
     let now = new.created_at;
     let fence = ledger.claim_runs("w", LEASE, 1, now).await.unwrap().remove(0).fence;
     ledger.intend_step(&fence, Phase::Act, 0, &json!({}), now).await.unwrap();
-    ledger.finish_step(&fence, Phase::Act, 0, StepState::Done, &json!({}), now).await.unwrap();
+    let ending = StepEnding { state: StepState::Done, outcome: &json!({}), at: now };
+    ledger.finish_step(&fence, Phase::Act, 0, ending).await.unwrap();
     ledger.begin_verify(&fence, now, now).await.unwrap();
     ledger.end_run(&fence, &RunOutcome::Succeeded, now).await.unwrap();
     let found = verify(&ledger).await;

@@ -1,6 +1,6 @@
 //! Tests that only a person can accept a finding, and that forged database rows cannot.
 
-use crate::{hostile::write, support::*};
+use crate::support::*;
 use ledger::event::{Fingerprint, Origin};
 use ledger::*;
 use serde_json::json;

@@ -1,7 +1,6 @@
 //! Tests of the inventory and of the versions of configurations.
 
-use crate::hostile::write;
-use crate::support::{LEASE, NOW, allow, at, claimed, fresh, fresh_with_sql, submitted};
+use crate::support::{LEASE, NOW, allow, at, claimed, fresh, fresh_with_sql, submitted, write};
 use jiff::SignedDuration;
 use ledger::*;
 use serde_json::{Value, json};
@@ -129,10 +128,10 @@ async fn only_signed_versions_are_approved_or_can_be_restored() {
 
     change("cart:1 \"ü\"\n\0", Some(request), 0).await;
     change("cart:2", None, 1).await;
-    // A replica of the previous release stores only the texts of differences.
+    // Rows from before migration 0173 contain only the texts of differences.
     forge(2, "changed_fields = null").await;
     let newest = ledger.versions(&VersionFilter::of(&cart(), 1)).await.unwrap();
-    assert_eq!(newest[0].changes[0].field, ChangedField::Image);
+    assert_eq!(newest[0].changes[0].field, ChangedField::Other);
     assert_eq!(signed(1).await, Some(deployment("cart:1 \"ü\"\n\u{fffd}", 2)));
     assert_eq!(approved().await, Some(1));
 

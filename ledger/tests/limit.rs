@@ -20,7 +20,7 @@ async fn simultaneous_requests_and_votes_do_not_exceed_a_limit() {
     for n in 0..8 {
         waiting.push(submitted(&ledger, &format!("waiting{n}"), needs(1)).await);
     }
-    let start = Start::Below(limits.to_vec());
+    let start = Start::WithinLimits(limits.to_vec());
     let votes = waiting.iter().map(async |request| {
         match ledger.vote(request.id, &vote(request, "bob"), &start).await.unwrap() {
             DecisionOutcome::Accepted(request) => {
@@ -121,7 +121,7 @@ async fn a_run_that_has_waited_comes_after_the_running_ones() {
 async fn only_approved_requests_count_for_limits() {
     let (ledger, _) = fresh("ceilingroom").await;
     let none = [limit(ConcurrencyScope::Cluster, 0)];
-    let start = Start::Below(none.to_vec());
+    let start = Start::WithinLimits(none.to_vec());
     let waiting = request("checkout", needs(2));
     let stored = ledger.submit(&waiting, &plan("checkout"), &none, &RequestOrigin::Other).await.unwrap();
     assert_eq!(stored, StoreOutcome::New);

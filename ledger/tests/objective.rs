@@ -1,6 +1,6 @@
 //! Tests of measured objectives, which influence the policy.
 
-use crate::{hostile::write, support::*};
+use crate::support::*;
 use ledger::*;
 use serde_json::json;
 

@@ -349,7 +349,20 @@ async fn a_person_gets_the_card_of_a_request_once() {
     assert_eq!(sent.len(), 1);
     assert_eq!((&sent[0].only_for, &sent[0].room), (&Some(bob.clone()), &RoomId::direct(&bob)));
     let shown = ledger.shown_in(waits.id.0).await.unwrap();
-    assert_eq!(shown, [(RoomId("console:ops".into()), None), (RoomId::direct(&bob), Some(bob))]);
+    let room = CardDestination { room: RoomId("console:ops".into()), only_for: None };
+    assert_eq!(shown, [room, CardDestination { room: RoomId::direct(&bob), only_for: Some(bob) }]);
     let undecided = ledger.undecided().await.unwrap();
     assert_eq!(undecided.iter().map(|view| view.request.id).collect::<Vec<_>>(), [waits.id]);
+}
+
+#[tokio::test]
+async fn a_direct_message_with_an_invalid_recipient_does_not_count_as_a_room() {
+    let (ledger, sql) = fresh_with_sql("invalid_recipient").await;
+    let waits = submitted(&ledger, "waits", needs(1)).await;
+    let insert = "insert into delivery (card, place, only_for, wanted)
+                  select id, 'slack:T1:U2', 'not an identity', version from card where request = $1";
+    let inserted = sqlx::query(insert).bind(waits.id.0).execute(&sql).await.unwrap();
+    assert_eq!(inserted.rows_affected(), 1);
+    let shown = ledger.shown_in(waits.id.0).await.unwrap();
+    assert_eq!(shown, [CardDestination { room: RoomId("console:ops".into()), only_for: None }]);
 }

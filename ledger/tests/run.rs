@@ -2,66 +2,60 @@
 
 use crate::support::*;
 use futures::future::join_all;
+use jiff::Timestamp;
 use ledger::*;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::HashSet;
-use std::sync::Mutex;
+use std::sync::{LazyLock, Mutex};
 use std::time::Duration;
 
 /// A lease with this length expires at once, like that of a dead worker.
 const NO_LEASE: Duration = Duration::ZERO;
+static EMPTY_OUTCOME: LazyLock<Value> = LazyLock::new(|| json!({}));
+
+fn ending(state: StepState, second: i64) -> StepEnding<'static> {
+    StepEnding { state, outcome: &EMPTY_OUTCOME, at: at(second) }
+}
+
+fn failed() -> RunOutcome {
+    RunOutcome::Failed("a test".into())
+}
+
+/// Claims the next run, if one is free.
+async fn try_claim(ledger: &Ledger, worker: &str, now: Timestamp) -> Option<Claim> {
+    ledger.claim_runs(worker, LEASE, 1, now).await.unwrap().pop()
+}
 
 fn fenced<T: std::fmt::Debug>(result: Result<T, LedgerError>) {
     assert!(matches!(result, Err(LedgerError::Fenced(_))), "{result:?}");
 }
 
+/// Executes one step, fails its verification, and undoes it. Returns the ended request.
+async fn act_and_roll_back(ledger: &Ledger, fence: &Fence) -> Request {
+    ledger.intend_step(fence, Phase::Act, 0, &json!({"resourceVersion": "41"}), at(3)).await.unwrap();
+    let done = StepEnding { state: StepState::Done, outcome: &json!({"resourceVersion": "42"}), at: at(4) };
+    ledger.finish_step(fence, Phase::Act, 0, done).await.unwrap();
+    assert_eq!(ledger.begin_verify(fence, at(300), at(5)).await.unwrap(), at(300));
+    ledger.progress(fence, "4 of 6 pods ready", at(99)).await.unwrap();
+    ledger.begin_undo(fence, UndoCause::VerificationFailed, "pods crash", at(6)).await.unwrap();
+    ledger.intend_step(fence, Phase::Undo, 0, &json!({}), at(7)).await.unwrap();
+    ledger.finish_step(fence, Phase::Undo, 0, ending(StepState::Done, 8)).await.unwrap();
+    let outcome =
+        RunOutcome::FailedWith(RunFailure::UnverifiedUndone, "pods crash; back to 3 replicas".into());
+    ledger.end_run(fence, &outcome, at(9)).await.unwrap()
+}
+
 #[tokio::test]
 async fn every_change_of_a_run_is_logged() {
-    let (ledger, sql) = fresh_with_sql("life").await;
+    let (ledger, pool) = fresh_with_sql("life").await;
     let request = submitted(&ledger, "checkout", needs(1)).await;
     cast(&ledger, request.id, &vote(&request, "bob")).await.unwrap();
-
-    let Claim { fence, run, request: started, steps, .. } = claimed(&ledger, "w1", LEASE).await;
-    assert_eq!((run.attempt, run.phase, run.started_at), (1, Phase::Act, Some(at(2))));
-    assert_eq!((started.state, started.expires_at, steps), (RequestState::Running, None, vec![]));
-    assert_eq!(ledger.view(request.id).await.unwrap().unwrap().request, started);
-    assert_eq!(ledger.queue_depth().await.unwrap(), (0, 1));
-
-    ledger.intend_step(&fence, Phase::Act, 0, &json!({"resourceVersion": "41"}), at(3)).await.unwrap();
-    let outcome = json!({"resourceVersion": "42"});
-    ledger.finish_step(&fence, Phase::Act, 0, StepState::Done, &outcome, at(4)).await.unwrap();
-    assert_eq!(ledger.begin_verify(&fence, at(300), at(5)).await.unwrap(), at(300));
-    ledger.progress(&fence, "4 of 6 pods ready", at(99)).await.unwrap();
-    ledger.report_late_undo(&fence, "the cluster does not answer").await.unwrap();
-    ledger.begin_undo(&fence, UndoCause::VerificationFailed, "pods crash", at(6)).await.unwrap();
-    assert_eq!(ledger.gauges().await.unwrap().overdue_undos, 0);
-    ledger.intend_step(&fence, Phase::Undo, 0, &json!({}), at(7)).await.unwrap();
-    ledger.report_late_undo(&fence, "the cluster refuses").await.unwrap();
-    assert_eq!(ledger.gauges().await.unwrap().overdue_undos, 1);
-    ledger.finish_step(&fence, Phase::Undo, 0, StepState::Done, &json!({}), at(8)).await.unwrap();
-    assert_eq!(ledger.gauges().await.unwrap().overdue_undos, 0);
-    let ended = RunOutcome::FailedWith(RunFailure::UnverifiedUndone, "pods crash; back to 3 replicas".into());
-    let ended = ledger.end_run(&fence, &ended, at(9)).await.unwrap();
-
-    let view = ledger.view(request.id).await.unwrap().unwrap();
-    assert_eq!((view.request.state, &view.request), (RequestState::RolledBack, &ended));
-    let run = view.run.unwrap();
-    let found = (run.phase, run.ended_at, run.undo_because.as_deref());
-    assert_eq!(found, (Phase::Done, Some(at(9)), Some("pods crash")));
-    assert_eq!(run.undo_cause, Some(UndoCause::VerificationFailed));
-    assert_eq!(view.request.failure, Some(RunFailure::UnverifiedUndone));
-    let steps: Vec<_> =
-        view.steps.iter().map(|step| (step.phase, step.index, step.state, step.ended_at)).collect();
-    assert_eq!(
-        steps,
-        [(Phase::Act, 0, StepState::Done, Some(at(4))), (Phase::Undo, 0, StepState::Done, Some(at(8)))]
-    );
-    assert_eq!(view.steps[0].outcome, Some(json!({"resourceVersion": "42"})));
-    assert_eq!(ledger.queue_depth().await.unwrap(), (0, 0));
+    let Claim { fence, .. } = claimed(&ledger, "w1", LEASE).await;
+    act_and_roll_back(&ledger, &fence).await;
 
     let query =
         sqlx::query_scalar("select kind from entry where request = $1 order by id").bind(request.id.0);
-    let kinds: Vec<String> = query.fetch_all(&sql).await.unwrap();
+    let kinds: Vec<String> = query.fetch_all(&pool).await.unwrap();
     assert_eq!(
         kinds,
         [
@@ -80,6 +74,52 @@ async fn every_change_of_a_run_is_logged() {
 }
 
 #[tokio::test]
+async fn the_view_of_a_request_follows_its_run() {
+    let (ledger, _) = fresh("runview").await;
+    let request = submitted(&ledger, "checkout", allow()).await;
+
+    let Claim { fence, run, request: started, steps, .. } = claimed(&ledger, "w1", LEASE).await;
+    assert_eq!((run.attempt, run.phase, run.started_at), (1, Phase::Act, Some(at(2))));
+    assert_eq!((started.state, started.expires_at, steps), (RequestState::Running, None, vec![]));
+    assert_eq!(view_of(&ledger, request.id).await.request, started);
+    assert_eq!(ledger.queue_depth().await.unwrap(), (0, 1));
+
+    let ended = act_and_roll_back(&ledger, &fence).await;
+    let view = view_of(&ledger, request.id).await;
+    assert_eq!((view.request.state, &view.request), (RequestState::RolledBack, &ended));
+    let run = view.run.unwrap();
+    let found = (run.phase, run.ended_at, run.undo_because.as_deref());
+    assert_eq!(found, (Phase::Done, Some(at(9)), Some("pods crash")));
+    assert_eq!(run.undo_cause, Some(UndoCause::VerificationFailed));
+    assert_eq!(view.request.failure, Some(RunFailure::UnverifiedUndone));
+    let steps: Vec<_> =
+        view.steps.iter().map(|step| (step.phase, step.index, step.state, step.ended_at)).collect();
+    assert_eq!(
+        steps,
+        [(Phase::Act, 0, StepState::Done, Some(at(4))), (Phase::Undo, 0, StepState::Done, Some(at(8)))]
+    );
+    assert_eq!(view.steps[0].outcome, Some(json!({"resourceVersion": "42"})));
+    assert_eq!(ledger.queue_depth().await.unwrap(), (0, 0));
+}
+
+#[tokio::test]
+async fn an_undo_is_overdue_from_its_report_until_its_step_ends() {
+    let (ledger, _) = fresh("lateundo").await;
+    submitted(&ledger, "checkout", allow()).await;
+    let Claim { fence, .. } = claimed(&ledger, "w1", LEASE).await;
+    let overdue_undos = async || ledger.gauges().await.unwrap().overdue_undos;
+    ledger.begin_verify(&fence, at(300), at(5)).await.unwrap();
+    ledger.report_late_undo(&fence, "the cluster does not answer").await.unwrap();
+    ledger.begin_undo(&fence, UndoCause::VerificationFailed, "pods crash", at(6)).await.unwrap();
+    assert_eq!(overdue_undos().await, 0, "a report from before the undo does not count");
+    ledger.intend_step(&fence, Phase::Undo, 0, &json!({}), at(7)).await.unwrap();
+    ledger.report_late_undo(&fence, "the cluster refuses").await.unwrap();
+    assert_eq!(overdue_undos().await, 1);
+    ledger.finish_step(&fence, Phase::Undo, 0, ending(StepState::Done, 8)).await.unwrap();
+    assert_eq!(overdue_undos().await, 0);
+}
+
+#[tokio::test]
 async fn many_workers_claim_each_run_once() {
     let (ledger, _) = fresh("manyworkers").await;
     for n in 0..30 {
@@ -88,12 +128,11 @@ async fn many_workers_claim_each_run_once() {
     let workers = (0..10).map(|n| {
         let ledger = ledger.clone();
         async move {
-            let mut mine = Vec::new();
-            while let Some(claim) = ledger.claim_runs(&format!("w{n}"), LEASE, 1, at(2)).await.unwrap().pop()
-            {
-                mine.push(claim.run.id);
+            let mut runs = Vec::new();
+            while let Some(claim) = try_claim(&ledger, &format!("w{n}"), at(2)).await {
+                runs.push(claim.run.id);
             }
-            mine
+            runs
         }
     });
     let claims: Vec<RunId> = join_all(workers).await.into_iter().flatten().collect();
@@ -125,25 +164,25 @@ async fn a_request_that_is_approved_during_a_claim_is_claimed_next() {
         }
     }));
     let both = async { tokio::join!(voting, claiming) };
-    let over = tokio::time::timeout(PATIENCE, both).await;
-    assert!(over.is_ok(), "{} of 200 were claimed", claimed.lock().unwrap().len());
+    let finished = tokio::time::timeout(PATIENCE, both).await;
+    assert!(finished.is_ok(), "{} of 200 were claimed", claimed.lock().unwrap().len());
 }
 
 #[tokio::test]
 async fn a_target_has_one_live_run_at_a_time() {
-    let (ledger, sql) = fresh_with_sql("onetarget").await;
+    let (ledger, pool) = fresh_with_sql("onetarget").await;
     for _ in 0..5 {
         submitted(&ledger, "checkout", allow()).await;
     }
-    for left in (0..5).rev() {
-        let tries = (0..5).map(|n| {
+    for queued in (0..5).rev() {
+        let attempts = (0..5).map(|n| {
             let ledger = ledger.clone();
-            async move { ledger.claim_runs(&format!("w{n}"), LEASE, 1, at(2)).await.unwrap().pop() }
+            async move { try_claim(&ledger, &format!("w{n}"), at(2)).await }
         });
-        let claims: Vec<Claim> = join_all(tries).await.into_iter().flatten().collect();
+        let claims: Vec<Claim> = join_all(attempts).await.into_iter().flatten().collect();
         assert_eq!(claims.len(), 1);
-        assert_eq!(ledger.queue_depth().await.unwrap(), (left, 1));
-        ledger.end_run(&claims[0].fence, &RunOutcome::Failed("no".into()), at(3)).await.unwrap();
+        assert_eq!(ledger.queue_depth().await.unwrap(), (queued, 1));
+        ledger.end_run(&claims[0].fence, &failed(), at(3)).await.unwrap();
     }
 
     submitted(&ledger, "checkout", allow()).await;
@@ -152,7 +191,7 @@ async fn a_target_has_one_live_run_at_a_time() {
     let second = sqlx::query(
         "update run set started_at = now(), attempt = 1 where started_at is null and ended_at is null",
     );
-    assert!(second.execute(&sql).await.is_err(), "the database refuses a second active run");
+    assert!(second.execute(&pool).await.is_err(), "the database refuses a second active run");
 }
 
 #[tokio::test]
@@ -164,14 +203,15 @@ async fn break_glass_requests_come_first() {
     urgent.ask.break_glass = true;
     store(&ledger, &urgent, &plan("checkout")).await;
     let mut order = Vec::new();
-    while let Some(claim) = ledger.claim_runs("w1", LEASE, 1, at(2)).await.unwrap().pop() {
-        ledger.end_run(&claim.fence, &RunOutcome::Failed("a test".into()), at(3)).await.unwrap();
+    while let Some(claim) = try_claim(&ledger, "w1", at(2)).await {
+        ledger.end_run(&claim.fence, &failed(), at(3)).await.unwrap();
         order.push(claim.request.id);
     }
     assert_eq!(order, [urgent.id, ordinary.id, other.id]);
 }
 
-async fn drain(ledger: &Ledger, target: &str, nodes: &[&str]) -> RequestId {
+/// Submits an approved request that drains `nodes`. `target` is the text that selects them.
+async fn submit_drain(ledger: &Ledger, target: &str, nodes: &[&str]) -> RequestId {
     let node = |name: &str| ObjectRef::new("v1", "Node", None, name);
     let mut plan = plan("checkout");
     (plan.target.kind, plan.target.name, plan.target.namespace) = ("Node".into(), target.into(), None);
@@ -185,7 +225,7 @@ async fn drain(ledger: &Ledger, target: &str, nodes: &[&str]) -> RequestId {
 #[tokio::test]
 async fn runs_on_the_same_node_exclude_each_other_however_their_targets_are_written() {
     let (ledger, _) = fresh("several").await;
-    let drain = async |target: &str, nodes: &[&str]| drain(&ledger, target, nodes).await;
+    let drain = async |target: &str, nodes: &[&str]| submit_drain(&ledger, target, nodes).await;
     let first = drain("a,b", &["a", "b"]).await;
     let (single, selector) = (drain("a", &["a"]).await, drain("pool=gpu", &["b", "c"]).await);
     let free = drain("d", &["d"]).await;
@@ -193,25 +233,26 @@ async fn runs_on_the_same_node_exclude_each_other_however_their_targets_are_writ
     let ids = |claims: &[Claim]| claims.iter().map(|claim| claim.request.id).collect::<Vec<_>>();
     let claims = claim().await;
     assert_eq!(ids(&claims), [first, free]);
-    ledger.end_run(&claims[0].fence, &RunOutcome::Failed("a test".into()), at(3)).await.unwrap();
+    ledger.end_run(&claims[0].fence, &failed(), at(3)).await.unwrap();
     assert_eq!(ids(&claim().await), [single, selector]);
 }
 
 #[tokio::test]
 async fn claims_at_the_same_moment_start_no_two_runs_on_a_node() {
-    let (ledger, sql) = fresh_with_sql("moment").await;
-    drain(&ledger, "a,b", &["a", "b"]).await;
-    let single = drain(&ledger, "a", &["a"]).await;
+    let (ledger, pool) = fresh_with_sql("moment").await;
+    submit_drain(&ledger, "a,b", &["a", "b"]).await;
+    let single = submit_drain(&ledger, "a", &["a"]).await;
     // This claim is not committed yet, so the next claim cannot see it.
-    let mut first = sql.begin().await.unwrap();
+    let mut first = pool.begin().await.unwrap();
     let claim = "update run set started_at = now(), attempt = 1, token = token + 1, worker = 'w1',
                      lease_until = now() + interval '1 minute' where request = $1";
     sqlx::query(claim).bind(single.0).execute(&mut *first).await.unwrap();
     let commit = async {
-        let waits = "select true from pg_locks where locktype = 'advisory' and not granted
+        let waiting_lock = "select true from pg_locks where locktype = 'advisory' and not granted
                      and database = (select oid from pg_database where datname = current_database())";
-        let look = async || sqlx::query_scalar::<_, bool>(waits).fetch_optional(&sql).await.unwrap();
-        eventually("the second claim", look).await;
+        let is_blocked =
+            async || sqlx::query_scalar::<_, bool>(waiting_lock).fetch_optional(&pool).await.unwrap();
+        eventually("the second claim", is_blocked).await;
         first.commit().await.unwrap();
     };
     let (second, ()) = tokio::join!(ledger.claim_runs("w2", LEASE, 9, at(2)), commit);
@@ -220,49 +261,53 @@ async fn claims_at_the_same_moment_start_no_two_runs_on_a_node() {
 
 #[tokio::test]
 async fn a_step_that_was_not_tried_takes_one_write_which_may_be_repeated() {
-    let (ledger, sql) = fresh_with_sql("untried").await;
+    let (ledger, pool) = fresh_with_sql("untried").await;
     let request = submitted(&ledger, "checkout", allow()).await;
     let Claim { fence, .. } = claimed(&ledger, "w1", LEASE).await;
-    let end = async |state, second| ledger.end_untried_step(&fence, 0, state, &json!({}), at(second)).await;
+    let end = async |state, second| ledger.end_untried_step(&fence, 0, ending(state, second)).await;
     for _ in 0..2 {
         end(StepState::Failed, 3).await.unwrap();
     }
     end(StepState::Failed, 4).await.unwrap();
     end(StepState::Skipped, 5).await.unwrap();
     assert!(end(StepState::Failed, 6).await.is_err(), "a person has skipped it");
-    let step = &ledger.view(request.id).await.unwrap().unwrap().steps[0];
+    let step = &view_of(&ledger, request.id).await.steps[0];
     assert_eq!((step.state, step.ended_at), (StepState::Skipped, Some(at(5))));
     let entries = sqlx::query_scalar::<_, i64>("select count(*) from entry where kind = 'step.failed'");
-    assert_eq!(entries.fetch_one(&sql).await.unwrap(), 2);
+    assert_eq!(entries.fetch_one(&pool).await.unwrap(), 2);
 }
 
 #[tokio::test]
 async fn a_takeover_knows_the_steps_and_blocks_the_earlier_worker() {
     let (ledger, _) = fresh("rescue").await;
     submitted(&ledger, "checkout", allow()).await;
-    let lost = claimed(&ledger, "w1", NO_LEASE).await;
-    ledger.intend_step(&lost.fence, Phase::Act, 0, &json!({"try": 1}), at(3)).await.unwrap();
-    let rescue = claimed(&ledger, "w2", LEASE).await;
-    let found = (rescue.run.id, rescue.run.attempt, rescue.request.state);
-    assert_eq!(found, (lost.run.id, 2, RequestState::Running));
-    assert_eq!((rescue.steps.len(), rescue.steps[0].state), (1, StepState::Intended));
-    assert!(rescue.fence.token > lost.fence.token);
-    assert_eq!(rescue.run.started_at, lost.run.started_at);
+    let earlier = claimed(&ledger, "w1", NO_LEASE).await;
+    ledger.intend_step(&earlier.fence, Phase::Act, 0, &json!({"try": 1}), at(3)).await.unwrap();
+    let takeover = claimed(&ledger, "w2", LEASE).await;
+    let found = (takeover.run.id, takeover.run.attempt, takeover.request.state);
+    assert_eq!(found, (earlier.run.id, 2, RequestState::Running));
+    assert_eq!((takeover.steps.len(), takeover.steps[0].state), (1, StepState::Intended));
+    assert!(takeover.fence.token > earlier.fence.token);
+    assert_eq!(takeover.run.started_at, earlier.run.started_at);
 
-    let old = &lost.fence;
-    fenced(ledger.heartbeat(old, LEASE).await);
-    fenced(ledger.intend_step(old, Phase::Act, 1, &json!({}), at(4)).await);
-    fenced(ledger.finish_step(old, Phase::Act, 0, StepState::Done, &json!({}), at(4)).await);
-    fenced(ledger.begin_verify(old, at(300), at(4)).await);
-    fenced(ledger.begin_undo(old, UndoCause::Other, "no", at(4)).await);
-    fenced(ledger.progress(old, "no", at(99)).await);
-    let anew = plan("checkout");
-    let anew = Replan { plan: &anew, masked: &masked_plan(&anew), decision: &allow(), policy: "p" };
-    fenced(ledger.replan(old, anew, &[], at(4)).await);
-    fenced(ledger.end_run(old, &RunOutcome::Failed("no".into()), at(4)).await);
-    fenced(ledger.release_run(old).await);
-    let view = ledger.view(lost.request.id).await.unwrap().unwrap();
-    assert_eq!((view.request, view.steps), (rescue.request, rescue.steps), "the old worker wrote nothing");
+    let old = &earlier.fence;
+    assert_fenced(ledger.heartbeat(old, LEASE).await);
+    assert_fenced(ledger.intend_step(old, Phase::Act, 1, &json!({}), at(4)).await);
+    assert_fenced(ledger.finish_step(old, Phase::Act, 0, ending(StepState::Done, 4)).await);
+    assert_fenced(ledger.begin_verify(old, at(300), at(4)).await);
+    assert_fenced(ledger.begin_undo(old, UndoCause::Other, "no", at(4)).await);
+    assert_fenced(ledger.progress(old, "no", at(99)).await);
+    let new_plan = plan("checkout");
+    let replan = Replan { plan: &new_plan, masked: &masked_plan(&new_plan), decision: &allow(), policy: "p" };
+    assert_fenced(ledger.replan(old, replan, &[], at(4)).await);
+    assert_fenced(ledger.end_run(old, &failed(), at(4)).await);
+    assert_fenced(ledger.release_run(old).await);
+    let view = view_of(&ledger, earlier.request.id).await;
+    assert_eq!(
+        (view.request, view.steps),
+        (takeover.request, takeover.steps),
+        "the old worker wrote nothing"
+    );
 }
 
 #[tokio::test]
@@ -271,7 +316,7 @@ async fn a_heartbeat_keeps_the_claim() {
     submitted(&ledger, "checkout", allow()).await;
     let claim = claimed(&ledger, "w1", NO_LEASE).await;
     ledger.heartbeat(&claim.fence, LEASE).await.unwrap();
-    assert_eq!(ledger.claim_runs("w2", LEASE, 1, at(3)).await.unwrap().pop(), None);
+    assert_eq!(try_claim(&ledger, "w2", at(3)).await, None);
 }
 
 #[tokio::test]
@@ -281,25 +326,25 @@ async fn a_released_run_is_free_at_once_but_its_target_is_not() {
     submitted(&ledger, "checkout", allow()).await;
     let claim = claimed(&ledger, "w1", LEASE).await;
     ledger.release_run(&claim.fence).await.unwrap();
-    fenced(ledger.heartbeat(&claim.fence, LEASE).await);
-    fenced(ledger.end_run(&claim.fence, &RunOutcome::Failed("no".into()), at(3)).await);
+    assert_fenced(ledger.heartbeat(&claim.fence, LEASE).await);
+    assert_fenced(ledger.end_run(&claim.fence, &failed(), at(3)).await);
     let next = claimed(&ledger, "w2", LEASE).await;
     assert_eq!((next.request.id, next.run.attempt), (first.id, 2));
-    assert_eq!(ledger.claim_runs("w3", LEASE, 1, at(3)).await.unwrap().pop(), None);
+    assert_eq!(try_claim(&ledger, "w3", at(3)).await, None);
 }
 
 #[tokio::test]
 async fn a_write_whose_answer_was_lost_may_be_repeated() {
-    let (ledger, sql) = fresh_with_sql("repeated").await;
+    let (ledger, pool) = fresh_with_sql("repeated").await;
     let request = submitted(&ledger, "checkout", allow()).await;
     let Claim { fence, .. } = claimed(&ledger, "w1", LEASE).await;
-    for rv in ["41", "42"] {
-        ledger.intend_step(&fence, Phase::Act, 0, &json!({"resourceVersion": rv}), at(3)).await.unwrap();
+    for version in ["41", "42"] {
+        ledger.intend_step(&fence, Phase::Act, 0, &json!({"resourceVersion": version}), at(3)).await.unwrap();
     }
     for _ in 0..2 {
-        ledger.finish_step(&fence, Phase::Act, 0, StepState::Done, &json!({}), at(4)).await.unwrap();
+        ledger.finish_step(&fence, Phase::Act, 0, ending(StepState::Done, 4)).await.unwrap();
     }
-    let other = ledger.finish_step(&fence, Phase::Act, 0, StepState::Failed, &json!({}), at(4)).await;
+    let other = ledger.finish_step(&fence, Phase::Act, 0, ending(StepState::Failed, 4)).await;
     assert!(matches!(other, Err(LedgerError::Corrupt { .. })), "an outcome is final: {other:?}");
     assert!(
         ledger.intend_step(&fence, Phase::Act, 0, &json!({}), at(4)).await.is_err(),
@@ -309,14 +354,11 @@ async fn a_write_whose_answer_was_lost_may_be_repeated() {
     assert_eq!(ledger.begin_verify(&fence, at(400), at(6)).await.unwrap(), at(300));
     let ended = ledger.end_run(&fence, &RunOutcome::Succeeded, at(7)).await.unwrap();
     assert_eq!(ledger.end_run(&fence, &RunOutcome::Succeeded, at(8)).await.unwrap(), ended);
-    assert_eq!(
-        ledger.view(request.id).await.unwrap().unwrap().steps[0].intent,
-        json!({"resourceVersion": "42"})
-    );
+    assert_eq!(view_of(&ledger, request.id).await.steps[0].intent, json!({"resourceVersion": "42"}));
     let query = sqlx::query_scalar(
         "select count(*) from entry where kind in ('step.done', 'run.verifying', 'run.ended')",
     );
-    let entries: i64 = query.fetch_one(&sql).await.unwrap();
+    let entries: i64 = query.fetch_one(&pool).await.unwrap();
     assert_eq!(entries, 3);
 }
 
@@ -326,7 +368,7 @@ async fn a_run_succeeds_only_after_verification() {
     let request = submitted(&ledger, "checkout", allow()).await;
     let claim = claimed(&ledger, "w1", LEASE).await;
     assert!(ledger.end_run(&claim.fence, &RunOutcome::Succeeded, at(3)).await.is_err());
-    assert_eq!(ledger.view(request.id).await.unwrap().unwrap().request.state, RequestState::Running);
+    assert_eq!(view_of(&ledger, request.id).await.request.state, RequestState::Running);
 }
 
 async fn replan(
@@ -334,13 +376,13 @@ async fn replan(
     claim: &Claim,
     plan: &Plan,
     decision: &Decision,
-    limits: &[ConcurrencyLimit],
-    second: i64,
+    now: Timestamp,
 ) -> ReplanOutcome {
-    let anew = Replan { plan, masked: &masked_plan(plan), decision, policy: "policy-2" };
-    ledger.replan(&claim.fence, anew, limits, at(second)).await.unwrap()
+    let replan = Replan { plan, masked: &masked_plan(plan), decision, policy: "policy-2" };
+    ledger.replan(&claim.fence, replan, &[], now).await.unwrap()
 }
 
+#[track_caller]
 fn stored(outcome: ReplanOutcome) -> Request {
     match outcome {
         ReplanOutcome::Stored(request) => request,
@@ -354,15 +396,15 @@ async fn a_new_plan_needs_new_votes_and_makes_a_new_run() {
     let request = submitted(&ledger, "checkout", needs(1)).await;
     cast(&ledger, request.id, &vote(&request, "bob")).await.unwrap();
     let first = claimed(&ledger, "w1", LEASE).await;
-    let moved = Plan { diff: "another".into(), ..plan("checkout") };
-    let again = stored(replan(&ledger, &first, &moved, &needs(1), &[], 3).await);
-    let digest = moved.digest(ledger.keys());
+    let changed_plan = Plan { diff: "another".into(), ..plan("checkout") };
+    let again = stored(replan(&ledger, &first, &changed_plan, &needs(1), at(3)).await);
+    let digest = changed_plan.digest(ledger.keys());
     assert_eq!((again.state, again.revision, again.digest), (RequestState::Awaiting, 2, digest));
-    let twice = stored(replan(&ledger, &first, &moved, &needs(1), &[], 3).await);
+    let twice = stored(replan(&ledger, &first, &changed_plan, &needs(1), at(3)).await);
     assert_eq!(twice, again, "a repeated call returns the same request");
-    let view = ledger.view(request.id).await.unwrap().unwrap();
+    let view = view_of(&ledger, request.id).await;
     assert_eq!((view.request, view.votes, view.run), (again.clone(), vec![], None));
-    assert_eq!(ledger.claim_runs("w1", LEASE, 1, at(4)).await.unwrap().pop(), None);
+    assert_eq!(try_claim(&ledger, "w1", at(4)).await, None);
 
     let stale = Vote { at: at(5), ..vote(&request, "bob") };
     assert_eq!(cast(&ledger, request.id, &stale).await, Err(Refusal::PlanChanged));
@@ -372,7 +414,7 @@ async fn a_new_plan_needs_new_votes_and_makes_a_new_run() {
     assert_eq!((second.run.revision, second.run.attempt), (2, 1));
     assert_ne!(second.run.id, first.run.id);
 
-    let third = stored(replan(&ledger, &second, &plan("checkout"), &allow(), &[], 6).await);
+    let third = stored(replan(&ledger, &second, &plan("checkout"), &allow(), at(6)).await);
     assert_eq!((third.state, third.revision), (RequestState::Approved, 3));
     assert_eq!(claimed(&ledger, "w1", LEASE).await.run.revision, 3);
 }
@@ -384,13 +426,18 @@ async fn a_new_plan_runs_at_once_only_below_the_limits_and_does_not_count_itself
     let claim = claimed(&ledger, "w1", LEASE).await;
     submitted(&ledger, "cart", allow()).await;
     let limit = |at_once| [ConcurrencyLimit { cap: "few".into(), each: ConcurrencyScope::Cluster, at_once }];
-    let moved = Plan { diff: "another".into(), ..plan("checkout") };
-    let below = async |at_once| replan(&ledger, &claim, &moved, &allow(), &limit(at_once), 3).await;
-    let ReplanOutcome::LimitReached(full) = below(1).await else { panic!("there is room") };
-    assert_eq!((full.limit.at_once, full.running), (1, 1));
-    let stands = ledger.view(request.id).await.unwrap().unwrap().request;
-    assert_eq!((stands.state, stands.revision), (RequestState::Running, 1), "nothing is stored");
-    let again = stored(below(2).await);
+    let changed_plan = Plan { diff: "another".into(), ..plan("checkout") };
+    let masked = masked_plan(&changed_plan);
+    let replan = Replan { plan: &changed_plan, masked: &masked, decision: &allow(), policy: "policy-2" };
+    let replan_with_limit =
+        async |at_once| ledger.replan(&claim.fence, replan, &limit(at_once), at(3)).await.unwrap();
+    let ReplanOutcome::LimitReached(reached) = replan_with_limit(1).await else {
+        panic!("the limit is not reached")
+    };
+    assert_eq!((reached.limit.at_once, reached.running), (1, 1));
+    let unchanged = view_of(&ledger, request.id).await.request;
+    assert_eq!((unchanged.state, unchanged.revision), (RequestState::Running, 1), "nothing is stored");
+    let again = stored(replan_with_limit(2).await);
     assert_eq!((again.state, again.revision), (RequestState::Approved, 2));
 }
 
@@ -400,9 +447,9 @@ async fn a_cancelled_run_gets_no_new_plan() {
     let request = submitted(&ledger, "checkout", allow()).await;
     let claim = claimed(&ledger, "w1", LEASE).await;
     cancel(&ledger, request.id, "bob", None, at(3)).await.unwrap();
-    let outcome = replan(&ledger, &claim, &plan("checkout"), &allow(), &[], 4).await;
+    let outcome = replan(&ledger, &claim, &plan("checkout"), &allow(), at(4)).await;
     assert_eq!(outcome, ReplanOutcome::Cancelled(actor("bob")));
-    let same = ledger.view(request.id).await.unwrap().unwrap().request;
+    let same = view_of(&ledger, request.id).await.request;
     assert_eq!((same.state, same.revision), (RequestState::Running, 1));
     let ended =
         ledger.end_run(&claim.fence, &RunOutcome::Cancelled("nothing was done".into()), at(5)).await.unwrap();
@@ -411,15 +458,15 @@ async fn a_cancelled_run_gets_no_new_plan() {
 
 #[tokio::test]
 async fn the_database_refuses_invalid_changes_of_runs_and_steps() {
-    let (ledger, sql) = fresh_with_sql("guards").await;
+    let (ledger, pool) = fresh_with_sql("guards").await;
     submitted(&ledger, "ended", allow()).await;
     let ended = claimed(&ledger, "w1", LEASE).await;
     ledger.intend_step(&ended.fence, Phase::Act, 0, &json!({}), at(3)).await.unwrap();
-    ledger.finish_step(&ended.fence, Phase::Act, 0, StepState::Unknown, &json!({}), at(4)).await.unwrap();
+    ledger.finish_step(&ended.fence, Phase::Act, 0, ending(StepState::Unknown, 4)).await.unwrap();
     ledger.end_run(&ended.fence, &RunOutcome::Unknown("look".into()), at(5)).await.unwrap();
     submitted(&ledger, "live", allow()).await;
     claimed(&ledger, "w1", LEASE).await;
-    for query in [
+    for statement in [
         "update run set phase = 'act', ended_at = null where phase = 'done'",
         "update run set token = token - 1 where phase = 'act'",
         "update run set attempt = 0, started_at = null where phase = 'act'",
@@ -432,12 +479,8 @@ async fn the_database_refuses_invalid_changes_of_runs_and_steps() {
         "delete from step",
         "delete from run",
     ] {
-        let result = sqlx::query(query).execute(&sql).await;
-        let code =
-            result.as_ref().err().and_then(|error| error.as_database_error()?.code().map(String::from));
-        assert!(
-            code.as_deref().is_some_and(|code| ["23514", "23505", "42501"].contains(&code)),
-            "{query}: {result:?}"
-        );
+        let code = error_code(&pool, statement).await;
+        let expected = [CHECK_VIOLATION, UNIQUE_VIOLATION, INSUFFICIENT_PRIVILEGE];
+        assert!(expected.contains(&code.as_str()), "{statement}: {code}");
     }
 }

@@ -11,6 +11,11 @@ use std::time::Duration;
 /// A lease that is longer than any test.
 pub const LEASE: Duration = Duration::from_secs(30);
 
+// Error codes of Postgres: https://www.postgresql.org/docs/current/errcodes-appendix.html
+pub const UNIQUE_VIOLATION: &str = "23505";
+pub const CHECK_VIOLATION: &str = "23514";
+pub const INSUFFICIENT_PRIVILEGE: &str = "42501";
+
 /// Connects to a URL, for SQL statements that the ledger does not offer.
 pub async fn owner(url: &str) -> sqlx::PgPool {
     sqlx::postgres::PgPoolOptions::new().max_connections(16).connect(url).await.expect("connect as the owner")
@@ -24,6 +29,28 @@ pub async fn fresh_with_sql(name: &str) -> (Ledger, sqlx::PgPool) {
         Ledger::connect(&ConnectSettings { url, connections: 20, keys: test_keys() }).await.expect("connect"),
         pool,
     )
+}
+
+/// Runs a statement that must succeed.
+pub async fn write(pool: &sqlx::PgPool, statement: &str) {
+    let query = sqlx::raw_sql(sqlx::AssertSqlSafe(statement));
+    query.execute(pool).await.unwrap_or_else(|error| panic!("{statement}: {error}"));
+}
+
+/// Runs a statement that must fail, and returns the error message of the database.
+pub async fn refused(pool: &sqlx::PgPool, statement: &'static str) -> String {
+    sqlx::raw_sql(statement).execute(pool).await.expect_err(statement).to_string()
+}
+
+/// Runs a statement that must fail, and returns the error code, such as [`CHECK_VIOLATION`].
+pub async fn error_code(pool: &sqlx::PgPool, statement: &'static str) -> String {
+    let error = sqlx::raw_sql(statement).execute(pool).await.expect_err(statement);
+    let code = error.as_database_error().and_then(|error| error.code());
+    code.unwrap_or_else(|| panic!("{statement}: {error}")).into_owned()
+}
+
+pub async fn view_of(ledger: &Ledger, request: RequestId) -> RequestView {
+    ledger.view(request).await.unwrap().expect("a request that Petrel has signed")
 }
 
 /// Connects as another replica.
@@ -50,7 +77,7 @@ pub async fn store(ledger: &Ledger, request: &Request, plan: &Plan) -> StoreOutc
 
 /// Votes when there is no freeze and no limit.
 pub async fn cast(ledger: &Ledger, request: RequestId, vote: &Vote) -> Result<Request, Refusal> {
-    match ledger.vote(request, vote, &Start::Below(Vec::new())).await.unwrap() {
+    match ledger.vote(request, vote, &Start::immediately()).await.unwrap() {
         DecisionOutcome::Accepted(request) => Ok(request),
         DecisionOutcome::Refused(refusal) => Err(refusal),
     }

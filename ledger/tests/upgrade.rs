@@ -56,18 +56,7 @@ async fn new_migrations_let_the_released_version_read_and_write() {
         lost.is_empty(),
         "Replicas of the released version still use this. Remove or change it after the next release: {lost:#?}"
     );
-    // Inserts with `json_populate_record` or `json_populate_recordset` write null to every new
-    // column, even if the column has a default. So new columns of these tables must allow null.
-    for table in ["request", "known_object", "object_version", "cluster_event"] {
-        let prefix = format!("column {table}.");
-        if !released.iter().any(|one| one.starts_with(&prefix)) {
-            continue;
-        }
-        let needs_value = |one: &&String| one.starts_with(&prefix) && one.ends_with(" not null");
-        let new: Vec<_> = newest.iter().filter(needs_value).filter(|one| !released.contains(one)).collect();
-        assert!(new.is_empty(), "The released version cannot write to {table}: {new:?}");
-    }
-    // All other inserts of the last release leave new columns out. Such inserts must still work.
+    // The inserts of the last release leave new columns out. Such inserts must still work.
     for (table, columns) in written {
         let copy = format!(
             "alter table public.{table} disable trigger user;

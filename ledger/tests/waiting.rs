@@ -47,7 +47,11 @@ async fn a_waiting_request_is_released_once_and_below_the_limits() {
     let request = frozen(&ledger).await;
     submitted(&ledger, "cart", allow()).await;
     let below = |at_once| {
-        Start::Below(vec![ConcurrencyLimit { cap: "few".into(), each: ConcurrencyScope::Cluster, at_once }])
+        Start::WithinLimits(vec![ConcurrencyLimit {
+            cap: "few".into(),
+            each: ConcurrencyScope::Cluster,
+            at_once,
+        }])
     };
     let full = ledger.reconsider(request.id, &below(1), at(3)).await.unwrap().unwrap();
     assert_eq!(full.running, 1);
@@ -78,7 +82,7 @@ async fn a_claimed_run_waits_again_only_before_its_first_step() {
     assert_eq!(claims(&ledger, 4).await, []);
     assert!(ledger.heartbeat(&claim.fence, LEASE).await.is_err(), "the worker has released the run");
 
-    ledger.reconsider(request.id, &Start::Below(Vec::new()), at(5)).await.unwrap();
+    ledger.reconsider(request.id, &Start::immediately(), at(5)).await.unwrap();
     let claim = claimed(&ledger, "w2", LEASE).await;
     assert_eq!(claim.run.attempt, 1, "a wait does not count as a failed attempt");
     ledger.intend_step(&claim.fence, Phase::Act, 0, &serde_json::json!({}), at(6)).await.unwrap();

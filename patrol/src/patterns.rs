@@ -19,7 +19,7 @@ const SHAPES: usize = 448;
 
 /// The message patterns of one log.
 #[derive(Debug, Default)]
-pub struct Groups {
+pub struct MessagePatterns {
     patterns: Vec<String>,
     /// Caches the pattern of a message, by a hash of the message without its numbers.
     shapes: HashMap<u64, Option<u8>>,
@@ -34,26 +34,26 @@ pub enum PatternMatch {
     None,
 }
 
-impl Groups {
+impl MessagePatterns {
     /// Finds the pattern of a message, or adds a new one. `hide` replaces the secrets in a text.
-    pub fn place(&mut self, message: &[u8], hide: fn(&str) -> String) -> PatternMatch {
+    pub fn find_or_add(&mut self, message: &[u8], hide: fn(&str) -> String) -> PatternMatch {
         let line = &message[..memchr(b'\n', message).unwrap_or(message.len())];
         let shape = shape(line);
         if let Some(known) = self.shapes.get(&shape) {
             return known.map_or(PatternMatch::None, |at| PatternMatch::Known(at.into()));
         }
-        let place = self.add(&String::from_utf8_lossy(line), hide);
+        let found = self.add(&String::from_utf8_lossy(line), hide);
         if self.shapes.len() == SHAPES {
             self.shapes.clear();
         }
         self.shapes.insert(
             shape,
-            match place {
+            match found {
                 PatternMatch::Known(at) | PatternMatch::New(at) => u8::try_from(at).ok(),
                 PatternMatch::None => None,
             },
         );
-        place
+        found
     }
 
     fn add(&mut self, line: &str, hide: fn(&str) -> String) -> PatternMatch {
@@ -159,20 +159,20 @@ mod tests {
 
     #[test]
     fn messages_that_differ_in_numbers_and_names_have_one_pattern() {
-        let mut groups = Groups::default();
-        let mut place = |message: &str| groups.place(message.as_bytes(), str::to_string);
-        assert_eq!(place("order 17 of ann placed in 3ms"), PatternMatch::New(0));
-        assert_eq!(place("order 18 of ann placed in 12ms"), PatternMatch::Known(0));
-        assert_eq!(place("order 19 of bob placed in 1ms"), PatternMatch::Known(0));
-        assert_eq!(place("cannot reach the database"), PatternMatch::New(1));
-        assert_eq!(place("2026-01-31 12:00:00 user=ann retry=3 timeout"), PatternMatch::New(2));
-        assert_eq!(place("2026-01-31 12:00:01 user=bob retry=4 timeout"), PatternMatch::Known(2));
+        let mut known = MessagePatterns::default();
+        let mut find = |message: &str| known.find_or_add(message.as_bytes(), str::to_string);
+        assert_eq!(find("order 17 of ann placed in 3ms"), PatternMatch::New(0));
+        assert_eq!(find("order 18 of ann placed in 12ms"), PatternMatch::Known(0));
+        assert_eq!(find("order 19 of bob placed in 1ms"), PatternMatch::Known(0));
+        assert_eq!(find("cannot reach the database"), PatternMatch::New(1));
+        assert_eq!(find("2026-01-31 12:00:00 user=ann retry=3 timeout"), PatternMatch::New(2));
+        assert_eq!(find("2026-01-31 12:00:01 user=bob retry=4 timeout"), PatternMatch::Known(2));
         assert_eq!(
-            place("cannot reach the database\n  at main.rs"),
+            find("cannot reach the database\n  at main.rs"),
             PatternMatch::Known(1),
             "only the first line counts"
         );
-        let texts: Vec<&str> = (0..3).map(|at| groups.text(at)).collect();
+        let texts: Vec<&str> = (0..3).map(|at| known.text(at)).collect();
         assert_eq!(
             texts,
             ["order <*> of <*> placed in <*>", "cannot reach the database", "user=<*> retry=<*> timeout"]
@@ -185,21 +185,21 @@ mod tests {
             Some((before, _)) => format!("{before}s3_password: (hidden)"),
             None => text.to_string(),
         };
-        let mut groups = Groups::default();
-        assert_eq!(groups.place(b"wrong s3_password: swordfish", hide), PatternMatch::New(0));
-        assert_eq!(groups.place(b"wrong s3_password: sesame", hide), PatternMatch::Known(0));
-        assert_eq!(groups.text(0), "wrong <*> (hidden)");
+        let mut known = MessagePatterns::default();
+        assert_eq!(known.find_or_add(b"wrong s3_password: swordfish", hide), PatternMatch::New(0));
+        assert_eq!(known.find_or_add(b"wrong s3_password: sesame", hide), PatternMatch::Known(0));
+        assert_eq!(known.text(0), "wrong <*> (hidden)");
     }
 
     #[test]
     fn the_number_of_patterns_is_limited() {
-        let mut groups = Groups::default();
+        let mut known = MessagePatterns::default();
         for number in 0..10_000_u32 {
             let word: String = number.to_string().bytes().map(|digit| char::from(digit + 49)).collect();
-            groups.place(format!("{word} {word}").as_bytes(), str::to_string);
+            known.find_or_add(format!("{word} {word}").as_bytes(), str::to_string);
         }
-        assert_eq!(groups.place(b"one more", str::to_string), PatternMatch::None);
-        assert_eq!(groups.patterns.len(), MAX_PATTERNS);
-        assert!(groups.shapes.len() <= SHAPES);
+        assert_eq!(known.find_or_add(b"one more", str::to_string), PatternMatch::None);
+        assert_eq!(known.patterns.len(), MAX_PATTERNS);
+        assert!(known.shapes.len() <= SHAPES);
     }
 }

@@ -65,7 +65,7 @@ impl Api {
     }
 
     /// Sends a command again until a replica accepts it. All attempts use the same idempotency key.
-    pub async fn insist(&self, key: &str, line: &str) -> Value {
+    pub async fn ask_until_accepted(&self, key: &str, line: &str) -> Value {
         let last = std::sync::Mutex::new(String::new());
         let answer = tokio::time::timeout(wait::PATIENCE, async {
             loop {
@@ -82,7 +82,7 @@ impl Api {
 
     /// Sends a command that must create a request. Returns the request's id.
     pub async fn request_for(&self, line: &str) -> String {
-        let answer = self.insist(&uuid::Uuid::new_v4().to_string(), line).await;
+        let answer = self.ask_until_accepted(&uuid::Uuid::new_v4().to_string(), line).await;
         answer["request"]["id"].as_str().unwrap_or_else(|| panic!("no request: {answer:#}")).to_string()
     }
 

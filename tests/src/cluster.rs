@@ -208,7 +208,13 @@ impl Cluster {
     }
 
     /// Changes an object with the field manager `someone-else`, as if another person did it.
-    pub async fn meddle(&self, api_version: &str, kind: &str, name: &str, patch: Value) -> Result<()> {
+    pub async fn patch_as_someone_else(
+        &self,
+        api_version: &str,
+        kind: &str,
+        name: &str,
+        patch: Value,
+    ) -> Result<()> {
         let params = PatchParams { field_manager: Some("someone-else".into()), ..PatchParams::default() };
         self.api(api_version, kind).patch(name, &params, &Patch::Merge(patch)).await?;
         Ok(())

@@ -22,7 +22,7 @@ token_file = "hook.token"
 clusters = ["test"]
 
 [[room]]
-place = "console:alerts"
+id = "console:alerts"
 notices = ["incidents"]
 "#;
 

@@ -1,6 +1,6 @@
 //! Functions with which tests wait for a condition.
 
-use std::future::Future;
+use std::future::{Future, ready};
 use std::time::{Duration, Instant};
 
 /// Maximum time that a test waits. It is enough even on a busy machine.
@@ -15,6 +15,11 @@ where
     within(PATIENCE, probe)
         .await
         .unwrap_or_else(|| panic!("timeout after {PATIENCE:?} while waiting for: {what}"))
+}
+
+/// Waits until `condition` holds. Panics with the text `what` if that takes too long.
+pub async fn until_true(what: &str, mut condition: impl FnMut() -> bool) {
+    until(what, || ready(condition().then_some(()))).await;
 }
 
 /// Calls `probe` with growing pauses until it returns a value. Returns `None` after `time`.

@@ -163,9 +163,9 @@ pub enum PlanError {
     /// A drill or a temporary change is in effect on the target. The request itself is valid.
     #[error("{0}")]
     Occupied(String),
-    /// Petrel is busy. A retry can succeed.
+    /// Petrel is busy, or cannot read its database. A retry can succeed.
     #[error("{0}")]
-    Busy(String),
+    Unavailable(String),
     /// The cluster did not respond, or refused the dry run.
     #[error(transparent)]
     Cluster(#[from] ClusterError),

@@ -1,7 +1,9 @@
 //! `apply` creates and changes the objects in a manifest file, with server-side apply.
 
 use super::{change::undo_patch, draft::unblock, loss, manifest, prelude::*};
-use crate::cluster::{CONFIG_MAPS, CRON_JOBS, ClusterError, JOBS, RbacResource, SERVICES, normalize_target};
+use crate::cluster::{
+    CONFIG_MAPS, CRON_JOBS, ClusterError, JOBS, RbacResource, SERVICES, WriteMode, normalize_target,
+};
 use crate::objects::{configured, diff, diff_new, listed, node_access, service_accounts, text};
 use crate::policy::{Access, Scope};
 use futures::future::try_join_all;
@@ -174,7 +176,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
                 let back = undo_patch(&configured(after), &configured(before));
                 prior.insert(named.clone(), back.clone());
                 undo.push(Step::Patch { object: object.clone(), kind: PatchKind::Merge, body: back });
-                diff(before, after, true)
+                diff(before, after)
             }
         };
         diffs.push_str(&format!("@@ {named} @@\n"));
@@ -311,7 +313,7 @@ async fn attempt(
     let mut object = ObjectRef { api_version: version, kind, namespace, name, uid: None };
     let Some(before) = context.cluster.find(&object).await? else {
         let missing = object.namespace.as_ref().filter(|name| !made.contains(name));
-        match (context.cluster.create(&object, &body, true).await, missing) {
+        match (context.cluster.create(&object, &body, WriteMode::DryRun).await, missing) {
             (Err(ClusterError::NotFound { .. }), None) => {}
             (Err(ClusterError::NotFound { .. }), Some(name)) => {
                 return Err(PlanError::Invalid(format!("there is no namespace {name}; add it to the file")));

@@ -107,7 +107,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let keys: Vec<&String> =
         values.keys().filter(|key| subject.object["data"][*key] != values[*key]).collect();
     if keys.is_empty() {
-        return Err(PlanError::Nothing(format!("{} already has these values", subject.words())));
+        return Err(PlanError::Nothing(format!("{} already has these values", subject.kind_and_name())));
     }
     let change = json!({ "data": values });
     let mut draft = Draft::new(&subject, PatchKind::Merge, change).await?;
@@ -117,7 +117,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         pointer: format!("/data/{key}"),
         equals: values[*key].clone(),
     };
-    draft.summary = format!("set {} of {}", listed(&keys, " and "), subject.words());
+    draft.summary = format!("set {} of {}", listed(&keys, " and "), subject.kind_and_name());
     draft.conditions = keys.iter().map(field).collect();
     draft.within_s = 300;
     // Use medium risk for the change of the ConfigMap. Restarting a workload raises the risk.
@@ -142,16 +142,16 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             is_read |= reads != Reads::Never;
             match reads {
                 Reads::Never => continue,
-                Reads::Always if !all => others.push(workload.words()),
+                Reads::Always if !all => others.push(workload.kind_and_name()),
                 _ if workload.is_paused() || workload.updates_on_delete() => {
-                    let words = workload.words();
+                    let words = workload.kind_and_name();
                     plan.blast.notes.push(format!(
                         "{words} is paused or uses OnDelete updates, so its pods keep the old values"
                     ));
                 }
                 Reads::Always | Reads::AtStart => {
                     restart(&workload, &at, &mut plan).await?;
-                    restarted.push(workload.words());
+                    restarted.push(workload.kind_and_name());
                 }
             }
         }
@@ -185,7 +185,7 @@ async fn restart(workload: &LiveTarget, at: &str, plan: &mut Plan) -> Result<()>
         (workload.rollout_conditions(Vec::new()), workload.rollout_within_s(blast.total_pods));
     plan.steps.extend(unblock(&conditions));
     plan.steps.push(Step::Wait { conditions, within_s });
-    plan.diff.push_str(&format!("@@ then restart {} ({}) @@\n", workload.words(), pods(blast.pods)));
+    plan.diff.push_str(&format!("@@ then restart {} ({}) @@\n", workload.kind_and_name(), pods(blast.pods)));
     plan.verify.within_s = plan.verify.within_s.max(within_s);
     plan.blast.pods += blast.pods;
     plan.blast.total_pods += blast.total_pods;

@@ -2,7 +2,7 @@
 
 use super::prelude::*;
 use super::workload::{budgets, short_lived_volumes};
-use crate::cluster::{ClusterError, JOBS};
+use crate::cluster::{ClusterError, JOBS, WriteMode};
 use crate::json::items;
 use crate::objects::{controller, diff_removed, is_live, pods_of, text};
 
@@ -39,12 +39,15 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let subject = LiveTarget::read(&context).await?;
     let pod = &subject.object;
     if let Some(since) = pod["metadata"]["deletionTimestamp"].as_str() {
-        return Err(PlanError::Nothing(format!("{} is being deleted since {since}", subject.words())));
+        return Err(PlanError::Nothing(format!(
+            "{} is being deleted since {since}",
+            subject.kind_and_name()
+        )));
     }
     if pod["metadata"]["annotations"]["kubernetes.io/config.mirror"].is_string() {
         return Err(PlanError::Invalid(format!(
             "{} is a static pod of node {}: the node would recreate it; change its manifest there",
-            subject.words(),
+            subject.kind_and_name(),
             text(pod, "/spec/nodeName")
         )));
     }
@@ -55,7 +58,7 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let mut conditions = vec![Condition::Gone { object: subject.reference.clone() }];
     let mut risk = Risk::Medium;
     // The notes name the pod, because a runbook shows the notes of all its steps in one list.
-    let name = subject.words();
+    let name = subject.kind_and_name();
     match owner(&subject).await? {
         Some(workload) => {
             count_pods(&subject, &workload, &mut blast).await?;
@@ -75,9 +78,9 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     for kind in short_lived_volumes(pod) {
         blast.notes.push(format!("the data in the pod's {kind} volumes is lost"));
     }
-    subject.cluster.delete(&subject.reference, None, true).await?;
+    subject.cluster.delete(&subject.reference, None, WriteMode::DryRun).await?;
     let grace = pod["spec"]["terminationGracePeriodSeconds"].as_u64().unwrap_or(30).min(3600) as u32;
-    let summary = format!("delete {}", subject.words());
+    let summary = format!("delete {}", subject.kind_and_name());
     Ok(Plan {
         steps: vec![Step::Delete { object: subject.reference.clone(), grace_period_seconds: None }],
         diff: diff_removed(&shown_fields(pod)),
@@ -143,7 +146,7 @@ async fn count_pods(
     blast.total_pods = count.max(1);
     if count == 1 {
         let ObjectRef { kind, name, .. } = workload;
-        blast.notes.push(format!("{} is the only pod of {kind} {name}", subject.words()));
+        blast.notes.push(format!("{} is the only pod of {kind} {name}", subject.kind_and_name()));
     }
     Ok(())
 }

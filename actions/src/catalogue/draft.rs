@@ -5,7 +5,7 @@ use super::action::{PlanContext, PlanError, Result};
 use super::workload::LiveTarget;
 use super::{change, loss, quota};
 use crate::cluster::ClusterError;
-use crate::objects::{configured, diff, image_change};
+use crate::objects::{configured, diff, diff_without_replicas, image_change};
 use futures::TryFutureExt;
 use futures::future::try_join;
 use ledger::{BlastRadius, Condition, PatchKind, Plan, Risk, Step, Verify};
@@ -66,9 +66,12 @@ impl Draft {
 
     /// Returns the plan. Its undo steps restore exactly the changed fields, and remove added ones.
     pub fn plan(mut self, context: PlanContext<'_>, subject: &LiveTarget) -> Result<Plan> {
-        let diff = diff(&subject.object, &self.after, self.about_replicas);
+        let diff = match self.about_replicas {
+            true => diff(&subject.object, &self.after),
+            false => diff_without_replicas(&subject.object, &self.after),
+        };
         if diff.is_empty() {
-            let why = format!("a dry run shows that {} would not change", subject.words());
+            let why = format!("a dry run shows that {} would not change", subject.kind_and_name());
             return Err(PlanError::Nothing(why));
         }
         if loss::warn(&subject.reference, &subject.object, &self.after, &mut self.blast) {

@@ -168,7 +168,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let pointer = format!("/spec/template/spec/containers/0/{field}");
     draft.summary = format!(
         "drill {word}: container {name} of {} {what}, until it is healed or for at most {within_s} s",
-        subject.words()
+        subject.kind_and_name()
     );
     draft.conditions = vec![
         Condition::Changed { object: object.clone(), pointer, from: value },
@@ -190,13 +190,13 @@ async fn kill(context: PlanContext<'_>, subject: LiveTarget, within_s: u32) -> R
     let pods = subject.pods().await?;
     let live = pods.iter().filter(|pod| pod["metadata"]["deletionTimestamp"].is_null());
     let Some(pod) = live.map(|pod| text(pod, "/metadata/name")).min() else {
-        return Err(PlanError::Invalid(format!("{} has no pod to kill", subject.words())));
+        return Err(PlanError::Invalid(format!("{} has no pod to kill", subject.kind_and_name())));
     };
     let target = Target { kind: "Pod".into(), name: pod.clone(), uid: None, ..subject.target.clone() };
     let mut plan = delete_pod::plan(PlanContext { target: &target, ..context }).await?;
     plan.summary = format!(
         "drill pod-kill: delete pod {pod} of {}; its controller creates a replacement",
-        subject.words()
+        subject.kind_and_name()
     );
     plan.target = subject.target;
     plan.verify.within_s = within_s;

@@ -4,7 +4,7 @@
 
 use super::action::{PlanContext, PlanError};
 use super::drill_staged::NOTE;
-use crate::cluster::ClusterError;
+use crate::cluster::{ClusterError, WriteMode};
 use crate::objects::{diff_new, text};
 use ledger::{BlastRadius, Condition, ObjectRef, Plan, Step, Target, Verify};
 use serde_json::{Value, json};
@@ -93,7 +93,7 @@ pub(super) async fn plan(
     let object =
         ObjectRef { api_version: API_VERSION.into(), kind: KIND.into(), namespace: None, name, uid: None };
     let body = fault.configuration(&object.name, &target.name);
-    let created = match cluster.create(&object, &body, true).await {
+    let created = match cluster.create(&object, &body, WriteMode::DryRun).await {
         Err(ClusterError::Conflict { .. }) => {
             let why = format!("a drill of the API is already running in Namespace {}", target.name);
             return Err(PlanError::Invalid(why));

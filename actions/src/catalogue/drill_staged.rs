@@ -3,7 +3,7 @@
 //! A practice cluster reads the fault from an annotation.
 
 use super::action::{PlanContext, PlanError};
-use crate::objects::diff;
+use crate::objects::diff_without_replicas;
 use ledger::{BlastRadius, Condition, ObjectRef, PatchKind, Plan, Step, Target, Verify};
 use serde_json::{Value, json};
 
@@ -75,7 +75,7 @@ pub(super) async fn plan(context: PlanContext<'_>, fault: Staged, within_s: u32)
     Ok(Plan {
         resource_version: text("/metadata/resourceVersion").unwrap_or_default(),
         steps: vec![patch(change(fault.name.into()))],
-        diff: diff(&seen, &after, false),
+        diff: diff_without_replicas(&seen, &after),
         blast: BlastRadius { notes: vec![NOTE.into()], ..BlastRadius::default() },
         prior: change(Value::Null),
         undo: vec![patch(change(Value::Null))],

@@ -40,7 +40,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let hpas = autoscaler::of_workload(&subject.cluster, &subject.reference).await?;
     let found = hpas.iter().find_map(|hpa| Some((hpa, Floors::of(hpa)?)));
     let Some((hpa, floors)) = found else {
-        let why = format!("{} has no approved schedule; request one with hpa propose", subject.words());
+        let why =
+            format!("{} has no approved schedule; request one with hpa propose", subject.kind_and_name());
         return Err(PlanError::Invalid(why));
     };
     let now = &hpa["spec"]["minReplicas"];
@@ -87,11 +88,14 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         conditions: conditions(&subject, &object, &then, &mut blast.notes).await?,
         within_s: subject.rollout_within_s(due),
     };
-    let summary =
-        format!("set the minimum of HPA {} of {} from {now} to {due}{end}", object.name, subject.words());
+    let summary = format!(
+        "set the minimum of HPA {} of {} from {now} to {due}{end}",
+        object.name,
+        subject.kind_and_name()
+    );
     Ok(Plan {
         steps: vec![patch(body)],
-        diff: diff(hpa, &after, true),
+        diff: diff(hpa, &after),
         prior: hpa["spec"].clone(),
         undo: vec![patch(undo)],
         blast,

@@ -3,8 +3,9 @@
 
 use super::definition::RELEASE;
 use super::helm_compare::{Comparison, Transition, compare};
-use super::helm_impact::HelmCommand;
+use super::helm_impact::{ApplyMethod, HelmOperation};
 use super::prelude::*;
+use crate::helm::names::{DEPLOYED, SUPERSEDED, UNINSTALLING};
 use crate::helm::{self, HistoryEntry, Release, RenderedChart};
 use crate::objects::{Secrets, masked};
 use crate::secret::{hide, is_secret_field};
@@ -13,13 +14,13 @@ use ledger::{Flow, UndoWhen};
 /// Maximum length of a release name in Helm.
 const MAX_NAME_CHARS: usize = 53;
 /// Helm refuses names in `--set` that have more parts than this.
-const MAX_DEPTH: usize = 32;
+const MAX_NAME_PARTS: usize = 32;
 
 const FORCE_CONFLICTS: &str = "--force-conflicts";
 
 const TARGETS: Targets = Targets { kinds: &[RELEASE], refusal: "is not a Helm release", many: false };
 
-const CHART: [Parameter; 5] = [
+const CHART_PARAMETERS: [Parameter; 5] = [
     Parameter::after_target(
         "chart",
         Kind::Text,
@@ -35,18 +36,19 @@ const CHART: [Parameter; 5] = [
     Parameter::file("values", "Values as YAML. Write secrets here: only the encrypted plan contains them"),
 ];
 
+/// One of the four actions that run `helm`.
 pub struct Helm {
-    command: HelmCommand,
+    operation: HelmOperation,
     definition: &'static Definition,
 }
 
 pub const INSTALL: Helm = Helm {
-    command: HelmCommand::Install,
+    operation: HelmOperation::Install,
     definition: &Definition {
         name: "helm-install",
         about: "Install a Helm chart",
         targets: TARGETS,
-        parameters: &CHART,
+        parameters: &CHART_PARAMETERS,
         example: "helm-install checkout shop/checkout --version 1.4.0 -n shop -c prod-eu",
         risk: Risk::High,
         rights: &[],
@@ -54,12 +56,12 @@ pub const INSTALL: Helm = Helm {
 };
 
 pub const UPGRADE: Helm = Helm {
-    command: HelmCommand::Upgrade,
+    operation: HelmOperation::Upgrade,
     definition: &Definition {
         name: "helm-upgrade",
         about: "Change the chart or the values of a Helm release; other values stay",
         targets: TARGETS,
-        parameters: &CHART,
+        parameters: &CHART_PARAMETERS,
         example: "helm-upgrade checkout shop/checkout --version 1.5.0 --set replicas=3 -n shop -c prod-eu",
         risk: Risk::High,
         rights: &[],
@@ -67,7 +69,7 @@ pub const UPGRADE: Helm = Helm {
 };
 
 pub const ROLLBACK: Helm = Helm {
-    command: HelmCommand::Rollback,
+    operation: HelmOperation::Rollback,
     definition: &Definition {
         name: "helm-rollback",
         about: "Return a Helm release to an earlier revision",
@@ -84,7 +86,7 @@ pub const ROLLBACK: Helm = Helm {
 };
 
 pub const UNINSTALL: Helm = Helm {
-    command: HelmCommand::Uninstall,
+    operation: HelmOperation::Uninstall,
     definition: &Definition {
         name: "helm-uninstall",
         about: "Remove a Helm release with all its objects",
@@ -107,9 +109,9 @@ impl Action for Helm {
             return Err(ArgumentError::at(&target.name, why));
         }
         for (name, value) in parameters["set"].as_object().into_iter().flatten() {
-            let last = name.rsplit('.').next().unwrap_or_default();
+            let field = name.rsplit('.').next().unwrap_or_default();
             let value = value.as_str().unwrap_or_default();
-            if is_secret_field(last) || hide(value) != value {
+            if is_secret_field(field) || hide(value) != value {
                 let why = format!("set: '{name}' seems to be a secret; write it as YAML below the command");
                 return Err(ArgumentError::at(name, why));
             }
@@ -118,8 +120,8 @@ impl Action for Helm {
                 return Err(why.into());
             }
         }
-        let all = nested_values(&parameters["set"]);
-        if masked(&all) != all {
+        let values = nested_values(&parameters["set"]);
+        if masked(&values) != values {
             return Err("set: one value seems to be a secret; write it as YAML below the command".into());
         }
         if parameters["then"].is_string() && parameters["values"].is_string() {
@@ -129,11 +131,11 @@ impl Action for Helm {
     }
 
     fn goes_back(&self, parameters: &Value) -> bool {
-        self.command == HelmCommand::Rollback && parameters["to"].is_null()
+        self.operation == HelmOperation::Rollback && parameters["to"].is_null()
     }
 
     fn plan<'a>(&'a self, context: PlanContext<'a>) -> BoxFuture<'a, Result<Plan>> {
-        Box::pin(plan(context, self.command))
+        Box::pin(plan(context, self.operation))
     }
 }
 
@@ -143,7 +145,7 @@ fn nested_values(pairs: &Value) -> Value {
     let mut all = json!({});
     for (name, value) in pairs.as_object().into_iter().flatten() {
         let mut place = &mut all;
-        for part in name.split(['.', '[']).take(MAX_DEPTH) {
+        for part in name.split(['.', '[']).take(MAX_NAME_PARTS) {
             place = match part.strip_suffix(']').and_then(|index| index.parse::<u8>().ok()) {
                 Some(index) => {
                     let mut items = place.as_array_mut().map(std::mem::take).unwrap_or_default();
@@ -175,8 +177,8 @@ fn is_single_value(value: &str) -> bool {
 
 /// What a `helm` command does to a release.
 struct ReleaseChange {
-    /// The arguments of the `helm` command.
-    command: Vec<String>,
+    /// The arguments of `helm`, such as `["rollback", "3"]`.
+    arguments: Vec<String>,
     /// The chart that the step stores. Null if the command needs no chart.
     chart: Value,
     /// The release after the command. `None` if it is removed.
@@ -184,57 +186,76 @@ struct ReleaseChange {
     /// See [`Transition::api_reads`].
     api_reads: Option<usize>,
     /// The arguments of the `helm` command that undoes the change, if there is one.
-    undo: Option<Vec<String>>,
+    undo_arguments: Option<Vec<String>>,
     summary: String,
 }
 
-async fn plan(context: PlanContext<'_>, operation: HelmCommand) -> Result<Plan> {
+async fn plan(context: PlanContext<'_>, operation: HelmOperation) -> Result<Plan> {
     let PlanContext { cluster, target, .. } = context;
     let release = ObjectRef::new("helm.sh/v4", RELEASE, target.namespace.as_deref(), &target.name);
     let history = helm::history(cluster, &release).await?;
-    let revision = history.first().map_or(0, |newest| newest.revision.number);
     let installed = find_installed(&context, operation, &history).await?;
-    let ReleaseChange { command, chart, after, api_reads, undo, summary } = match &installed {
+    let change = match &installed {
         Some(installed) => change_installed(&context, operation, &release, &history, installed).await?,
-        None if operation == HelmCommand::Install => install(&context, &release).await?,
+        None if operation == HelmOperation::Install => install(&context, &release).await?,
         None => {
-            return Err(PlanError::NotFound(format!(
-                "there is no release {}; `releases` lists them",
-                release.name
-            )));
+            let why = format!("there is no release {}; `releases` lists them", release.name);
+            return Err(PlanError::NotFound(why));
         }
     };
     let empty = Release::default();
-    let old = installed.as_ref().map_or(&empty, |installed| &installed.content);
-    let new = after.as_ref().unwrap_or(&empty);
-    // Helm 4 installs with server-side apply. Later commands use the apply method that the release
-    // already has.
-    let forces_conflicts = command.iter().any(|word| word == FORCE_CONFLICTS);
-    let is_server_side = installed.is_none() || (old.is_server_side() && forces_conflicts);
-    let Comparison { diff, blast, verify, objects, deletes, undo_deletes } =
-        compare(&context, &release, Transition { operation, old, new, api_reads, is_server_side }).await?;
-    let step = |revision, command, chart, deletes| Step::Helm {
+    let transition = Transition {
+        operation,
+        old: installed.as_ref().map_or(&empty, |installed| &installed.content),
+        new: change.after.as_ref().unwrap_or(&empty),
+        api_reads: change.api_reads,
+        apply_method: apply_method(installed.as_ref(), &change),
+    };
+    let comparison = compare(&context, &release, transition).await?;
+    Ok(assemble_plan(&context, &release, &history, change, comparison))
+}
+
+/// Helm 4 installs with server-side apply. Later commands use the method that the release has.
+fn apply_method(installed: Option<&Installed>, change: &ReleaseChange) -> ApplyMethod {
+    let forces_conflicts = change.arguments.iter().any(|argument| argument == FORCE_CONFLICTS);
+    if installed.is_none_or(|installed| installed.content.is_server_side() && forces_conflicts) {
+        ApplyMethod::ServerSide
+    } else {
+        ApplyMethod::ClientSide
+    }
+}
+
+/// Returns a plan with one Helm step, and an undo step if the change has one.
+fn assemble_plan(
+    context: &PlanContext<'_>,
+    release: &ObjectRef,
+    history: &[HistoryEntry],
+    change: ReleaseChange,
+    comparison: Comparison,
+) -> Plan {
+    let ReleaseChange { arguments, chart, undo_arguments, summary, .. } = change;
+    let Comparison { diff, blast, verify, objects, deletes, undo_deletes } = comparison;
+    let revision = history.first().map_or(0, |newest| newest.revision.number);
+    let step = |revision, arguments, chart, deletes| Step::Helm {
         release: release.clone(),
         revision,
-        command,
+        command: arguments,
         chart,
         objects: objects.clone(),
         deletes,
         history: history.iter().map(|entry| (entry.revision.number, entry.digest.clone())).collect(),
     };
-    Ok(Plan {
+    let undo = undo_arguments.map(|arguments| step(revision + 1, arguments, Value::Null, undo_deletes));
+    Plan {
         diff,
         blast,
         prior: if revision == 0 { Value::Null } else { json!({"revision": revision}) },
-        undo: undo
-            .into_iter()
-            .map(|command| step(revision + 1, command, Value::Null, undo_deletes.clone()))
-            .collect(),
+        undo: undo.into_iter().collect(),
         flow: Flow { undo: UndoWhen::AfterFailure, policy_per_object: true, ..Flow::default() },
         verify,
-        steps: vec![step(revision, command, chart, deletes)],
+        steps: vec![step(revision, arguments, chart, deletes)],
         ..context.blank_plan(summary)
-    })
+    }
 }
 
 /// Returns the content of a revision. Fails if it does not have the digest that the plan contains.
@@ -255,7 +276,7 @@ async fn read_revision(
 
 fn busy_error() -> PlanError {
     let why = "Petrel is busy rendering charts (only one at a time per person); try again soon";
-    PlanError::Busy(why.into())
+    PlanError::Unavailable(why.into())
 }
 
 /// The revision of a release that a command replaces.
@@ -267,12 +288,12 @@ struct Installed {
 /// Returns `None` if the release does not exist. `history` begins with the newest revision.
 async fn find_installed(
     context: &PlanContext<'_>,
-    operation: HelmCommand,
+    operation: HelmOperation,
     history: &[HistoryEntry],
 ) -> Result<Option<Installed>> {
     // After a failed upgrade, the next upgrade replaces the last deployed revision.
     let is_replaced =
-        |entry: &&HistoryEntry| operation != HelmCommand::Upgrade || entry.revision.status == "deployed";
+        |entry: &&HistoryEntry| operation != HelmOperation::Upgrade || entry.revision.status == DEPLOYED;
     let Some(entry) = history.iter().find(is_replaced).or(history.first()) else { return Ok(None) };
     Ok(Some(Installed { number: entry.revision.number, content: read_revision(context, entry).await? }))
 }
@@ -280,40 +301,24 @@ async fn find_installed(
 /// Returns what a command does to a release that exists.
 async fn change_installed(
     context: &PlanContext<'_>,
-    operation: HelmCommand,
+    operation: HelmOperation,
     release: &ObjectRef,
     history: &[HistoryEntry],
-    Installed { number, content: before }: &Installed,
+    installed: &Installed,
 ) -> Result<ReleaseChange> {
-    let invalid = |why: String| Err(PlanError::Invalid(why));
-    let (name, newest) = (&release.name, &history[0].revision);
-    if matches!(operation, HelmCommand::Install | HelmCommand::Upgrade)
-        && let Some(why) = why_not_upgradable(name, &newest.status)
+    let name = &release.name;
+    if matches!(operation, HelmOperation::Install | HelmOperation::Upgrade)
+        && let Some(why) = why_not_upgradable(name, &history[0].revision.status)
     {
-        return invalid(why);
+        return Err(PlanError::Invalid(why));
     }
     match operation {
-        HelmCommand::Install => invalid(format!("there is a release {name} already; use helm-upgrade")),
-        HelmCommand::Upgrade => upgrade(context, release, *number, before).await,
-        HelmCommand::Rollback => {
-            let wanted = context.parameters["to"].as_u64();
-            let is_wanted = |entry: &&HistoryEntry| match wanted {
-                Some(number) => u64::from(entry.revision.number) == number,
-                None => matches!(entry.revision.status.as_str(), "superseded" | "deployed"),
-            };
-            let Some(to) = history[1..].iter().find(is_wanted) else {
-                return invalid("there is no such earlier revision; `release` lists them".into());
-            };
-            Ok(rollback(release, *number, before, to.revision.number, read_revision(context, to).await?))
+        HelmOperation::Install => {
+            Err(PlanError::Invalid(format!("there is a release {name} already; use helm-upgrade")))
         }
-        HelmCommand::Uninstall => Ok(ReleaseChange {
-            command: vec!["uninstall".into()],
-            chart: Value::Null,
-            after: None,
-            api_reads: None,
-            undo: None,
-            summary: format!("uninstall release {name} ({})", before.chart_name()),
-        }),
+        HelmOperation::Upgrade => upgrade(context, release, installed).await,
+        HelmOperation::Rollback => rollback(context, release, installed, &history[1..]).await,
+        HelmOperation::Uninstall => Ok(uninstall(release, installed)),
     }
 }
 
@@ -322,7 +327,7 @@ fn why_not_upgradable(name: &str, status: &str) -> Option<String> {
     let advice = match status {
         // `helm uninstall --keep-history` leaves this status.
         "uninstalled" => "delete its history with helm-uninstall, and install it again",
-        "pending-install" | "uninstalling" => {
+        "pending-install" | UNINSTALLING => {
             "if nobody is changing it now, remove it with helm-uninstall, and install it again"
         }
         "pending-upgrade" | "pending-rollback" => {
@@ -334,78 +339,109 @@ fn why_not_upgradable(name: &str, status: &str) -> Option<String> {
 }
 
 async fn install(context: &PlanContext<'_>, release: &ObjectRef) -> Result<ReleaseChange> {
-    let command = vec!["install".to_string()];
+    let arguments = vec!["install".to_string()];
     let version = context.parameters["version"].as_str();
     let RenderedChart { release: after, chart, api_reads } =
-        render(context, release, &command, version, &Release::default()).await?;
+        render(context, release, &arguments, version, &Release::default()).await?;
     Ok(ReleaseChange {
         summary: format!("install {} as release {}", after.chart_name(), release.name),
-        command,
+        arguments,
         chart,
         after: Some(after),
         api_reads,
-        undo: Some(vec!["uninstall".into()]),
+        undo_arguments: Some(vec!["uninstall".into()]),
     })
 }
 
 async fn upgrade(
     context: &PlanContext<'_>,
     release: &ObjectRef,
-    revision: u32,
-    before: &Release,
+    installed: &Installed,
 ) -> Result<ReleaseChange> {
-    let installed = before.chart.metadata["version"].as_str();
-    let version = context.parameters["version"].as_str().or(installed);
-    let command = with_force_conflicts("upgrade", before);
-    let dry_run = [&command[..], &["--reset-then-reuse-values".to_string()]].concat();
+    let before = &installed.content;
+    let version = context.parameters["version"].as_str().or(before.chart.metadata["version"].as_str());
+    let dry_run = upgrade_arguments(before, "--reset-then-reuse-values");
     let RenderedChart { release: after, chart, api_reads } =
         render(context, release, &dry_run, version, before).await?;
     // Do not count Helm's reads to detect `lookup` unless the last revision is deployed. Otherwise
     // Helm compares with an earlier revision, and the expected number of reads is unknown.
-    let api_reads = api_reads.filter(|_| before.info.status == "deployed");
+    let api_reads = api_reads.filter(|_| before.info.status == DEPLOYED);
     let (from, to) = (before.chart_name(), after.chart_name());
     let change = if from == to { format!("values of {to}") } else { format!("{from} to {to}") };
     Ok(ReleaseChange {
         summary: format!("upgrade release {}: {change}", release.name),
-        undo: Some(rollback_command(revision, before)),
         // Reset all values, because the packaged chart already contains them.
-        command: [&command[..], &["--reset-values".to_string()]].concat(),
+        arguments: upgrade_arguments(before, "--reset-values"),
         chart,
         after: Some(after),
         api_reads,
+        undo_arguments: Some(rollback_arguments(installed.number, before)),
     })
 }
 
-fn rollback(release: &ObjectRef, revision: u32, before: &Release, to: u32, after: Release) -> ReleaseChange {
-    ReleaseChange {
-        command: rollback_command(to, &after),
-        chart: Value::Null,
+/// `earlier` is the history of the release without its newest revision.
+async fn rollback(
+    context: &PlanContext<'_>,
+    release: &ObjectRef,
+    installed: &Installed,
+    earlier: &[HistoryEntry],
+) -> Result<ReleaseChange> {
+    let wanted = context.parameters["to"].as_u64();
+    let is_wanted = |entry: &&HistoryEntry| match wanted {
+        Some(number) => u64::from(entry.revision.number) == number,
+        None => matches!(entry.revision.status.as_str(), SUPERSEDED | DEPLOYED),
+    };
+    let Some(entry) = earlier.iter().find(is_wanted) else {
+        return Err(PlanError::Invalid("there is no such earlier revision; `release` lists them".into()));
+    };
+    let to = entry.revision.number;
+    let after = read_revision(context, entry).await?;
+    Ok(ReleaseChange {
         summary: format!("roll back release {} to revision {to} ({})", release.name, after.chart_name()),
+        arguments: rollback_arguments(to, &after),
+        chart: Value::Null,
         after: Some(after),
         api_reads: None,
-        undo: Some(rollback_command(revision, before)),
+        undo_arguments: Some(rollback_arguments(installed.number, &installed.content)),
+    })
+}
+
+fn uninstall(release: &ObjectRef, installed: &Installed) -> ReleaseChange {
+    ReleaseChange {
+        summary: format!("uninstall release {} ({})", release.name, installed.content.chart_name()),
+        arguments: vec!["uninstall".into()],
+        chart: Value::Null,
+        after: None,
+        api_reads: None,
+        undo_arguments: None,
     }
 }
 
-fn rollback_command(revision: u32, content: &Release) -> Vec<String> {
-    let mut command = with_force_conflicts("rollback", content);
-    command.insert(1, revision.to_string());
-    command
+fn upgrade_arguments(installed: &Release, values_flag: &str) -> Vec<String> {
+    let mut arguments = vec!["upgrade".to_string()];
+    arguments.extend(force_conflicts_flag(installed));
+    arguments.push(values_flag.to_string());
+    arguments
 }
 
-/// Adds `--force-conflicts` for releases with server-side apply.
+fn rollback_arguments(revision: u32, content: &Release) -> Vec<String> {
+    let mut arguments = vec!["rollback".to_string(), revision.to_string()];
+    arguments.extend(force_conflicts_flag(content));
+    arguments
+}
+
+/// Returns `--force-conflicts` for releases with server-side apply.
 /// Without this flag, Helm would fail if another tool has changed a field.
 /// Overwriting such changes is correct, because people have approved the new values.
-fn with_force_conflicts(command: &str, content: &Release) -> Vec<String> {
-    let force = content.is_server_side().then_some(FORCE_CONFLICTS);
-    std::iter::once(command).chain(force).map(String::from).collect()
+fn force_conflicts_flag(content: &Release) -> Option<String> {
+    content.is_server_side().then(|| FORCE_CONFLICTS.to_string())
 }
 
 /// Renders the chart, or returns the approved one. `before` is the installed release.
 async fn render(
     context: &PlanContext<'_>,
     release: &ObjectRef,
-    command: &[String],
+    arguments: &[String],
     version: Option<&str>,
     before: &Release,
 ) -> Result<RenderedChart> {
@@ -427,10 +463,10 @@ async fn render(
     let rendered = async {
         let values = helm::unambiguous(context.cluster, values).await?;
         let kept = helm::protect_secrets(context.cluster, &chart, before, &set, &values).await?;
-        let command = [command, &set].concat();
+        let arguments = [arguments, &set].concat();
         let is_harmless = |revision: &Release| helm::is_harmless(&chart, before, revision);
         let rendered =
-            helm::render(context.cluster, release, &command, &chart, &values, &is_harmless).await?;
+            helm::render(context.cluster, release, &arguments, &chart, &values, &is_harmless).await?;
         helm::check_copies(before, &rendered.release, &kept).map(|()| rendered)
     };
     rendered.await.map_err(|why| PlanError::Invalid(helm::for_people(&why, &secrets)))

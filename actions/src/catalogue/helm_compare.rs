@@ -1,8 +1,9 @@
 //! Compares two revisions of a Helm release with each other, and with the cluster.
 
 use super::helm_impact::{
-    HelmCommand, HookObject, Objects, add_impact, added_objects, check_hooks, check_kinds, check_owners,
-    copied_secrets_warning, diff_of_changes, diff_of_hooks, hook_objects, is_shown, predict_changes,
+    ApplyMethod, HelmOperation, HookObject, Objects, add_impact, added_objects, check_hooks, check_kinds,
+    check_owners, copied_secrets_warning, diff_of_changes, diff_of_hooks, hook_objects, is_shown,
+    predict_changes,
 };
 use super::prelude::*;
 use crate::cluster::hide_in_warnings;
@@ -18,14 +19,14 @@ const PATIENCE_S: u32 = 300;
 /// The revisions of a Helm release before and after a command. If the release does not exist at one
 /// of these times, that revision is empty.
 pub struct Transition<'a> {
-    pub operation: HelmCommand,
+    pub operation: HelmOperation,
     pub old: &'a Release,
     pub new: &'a Release,
     /// How many objects `helm` tried to read from the cluster while it rendered the chart. `helm`
     /// itself reads each added object once. A higher number means that the chart calls the template
     /// function `lookup`, and Petrel refuses the chart. With `None`, Petrel skips this check.
     pub api_reads: Option<usize>,
-    pub is_server_side: bool,
+    pub apply_method: ApplyMethod,
 }
 
 /// The diff and impact of a Helm change, and the objects that `helm` may change or delete.
@@ -44,7 +45,7 @@ pub async fn compare(
     release: &ObjectRef,
     transition: Transition<'_>,
 ) -> Result<Comparison> {
-    let Transition { operation, old, new, is_server_side, .. } = transition;
+    let Transition { operation, old, new, apply_method, .. } = transition;
     let namespace = release.namespace.as_deref().unwrap_or_default();
     let (old_objects, new_objects, new_in_templates) = manifests(context, namespace, &transition).await?;
     let mut hooks = hook_objects(context, namespace, old, new).await?;
@@ -59,15 +60,15 @@ pub async fn compare(
         (context.may_read)(&Access { scope, ..Access::describe(context.target) })
             .map_err(PlanError::Invalid)?;
     }
-    if matches!(operation, HelmCommand::Install | HelmCommand::Upgrade) {
+    if matches!(operation, HelmOperation::Install | HelmOperation::Upgrade) {
         check_owners(context, &new_in_templates).await?;
     }
 
     let copies = Secrets::of([&old.config, &new.config]);
-    let changes = predict_changes(context, operation, &old_objects, &new_objects, is_server_side).await;
+    let changes = predict_changes(context, operation, &old_objects, &new_objects, apply_method).await;
     let changes = changes.map_err(|error| without_copies(error, &copies))?;
     let mut diff = diff_of_changes(namespace, &changes, &old.config, &new.config, &copies);
-    if diff.is_empty() && old.hooks == new.hooks && operation == HelmCommand::Upgrade {
+    if diff.is_empty() && old.hooks == new.hooks && operation == HelmOperation::Upgrade {
         return Err(PlanError::Nothing(format!(
             "release {} already has this chart and these values",
             release.name
@@ -120,8 +121,8 @@ async fn manifests(
 ) -> Result<(Objects, Objects, Vec<ObjectRef>)> {
     let Transition { operation, old, new, api_reads, .. } = *transition;
     let old_manifest = match operation {
-        HelmCommand::Uninstall => helm::removed_by_uninstall(&old.manifest),
-        HelmCommand::Install | HelmCommand::Upgrade | HelmCommand::Rollback => old.manifest.clone(),
+        HelmOperation::Uninstall => helm::removed_by_uninstall(&old.manifest),
+        HelmOperation::Install | HelmOperation::Upgrade | HelmOperation::Rollback => old.manifest.clone(),
     };
     let old_objects: Objects =
         helm::objects(context.cluster, namespace, &old_manifest).await?.into_iter().collect();

@@ -4,8 +4,12 @@ use super::apply::{ObjectChange, POWERFUL, label, new_privileges, rollout};
 use super::change::{merge_patch, three_way};
 use super::prelude::*;
 use crate::cluster::ClusterError;
+use crate::helm::names::{
+    HOOK_ANNOTATION, KEEP, MANAGED_BY_HELM, MANAGED_BY_LABEL, RELEASE_NAME_ANNOTATION,
+    RELEASE_NAMESPACE_ANNOTATION, RESOURCE_POLICY_ANNOTATION,
+};
 use crate::helm::{self, Hook, Release};
-use crate::objects::{Secrets, configured, diff, diff_removed, diff_with_copies, text};
+use crate::objects::{Secrets, configured, diff, diff_removed, diff_with_copies};
 use futures::future::try_join_all;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,13 +19,22 @@ const CONCURRENT_CALLS: usize = 10;
 const CRD_KIND: &str = "CustomResourceDefinition";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum HelmCommand {
+pub enum HelmOperation {
     Install,
     Upgrade,
     Rollback,
     Uninstall,
 }
 
+/// How `helm` changes an object that exists.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ApplyMethod {
+    ServerSide,
+    /// `helm` computes a three-way patch.
+    ClientSide,
+}
+
+/// Manifests by the object that they describe.
 pub type Objects = BTreeMap<ObjectRef, Value>;
 
 /// An object of a hook, which `helm` creates before or after a command.
@@ -51,53 +64,67 @@ pub async fn hook_objects<'a>(
 
 /// Returns true if approvers must see a hook.
 /// Approvers see hooks that run now or after a failure, and hooks that are new in this release.
-pub fn is_shown(operation: HelmCommand, hook: &Hook, old: &Release, new: &Release) -> bool {
-    let runs = |when: &str| hook.events.iter().any(|event| event.ends_with(when));
+pub fn is_shown(operation: HelmOperation, hook: &Hook, old: &Release, new: &Release) -> bool {
+    let runs_on = |command: &str| hook.events.iter().any(|event| event.ends_with(command));
     let is_old = old.hooks.contains(hook);
     match operation {
-        HelmCommand::Uninstall => runs("delete"),
-        HelmCommand::Upgrade if new.hooks.contains(hook) => !is_old || runs("upgrade") || runs("rollback"),
-        HelmCommand::Install | HelmCommand::Upgrade | HelmCommand::Rollback => !is_old || runs("rollback"),
+        HelmOperation::Uninstall => runs_on("delete"),
+        HelmOperation::Upgrade if new.hooks.contains(hook) => {
+            !is_old || runs_on("upgrade") || runs_on("rollback")
+        }
+        HelmOperation::Install | HelmOperation::Upgrade | HelmOperation::Rollback => {
+            !is_old || runs_on("rollback")
+        }
     }
 }
 
 /// Predicts how a `helm` command changes each object, given the `old` and `new` manifests.
 pub async fn predict_changes(
     context: &PlanContext<'_>,
-    operation: HelmCommand,
+    operation: HelmOperation,
     old: &Objects,
     new: &Objects,
-    is_server_side: bool,
+    method: ApplyMethod,
 ) -> Result<Vec<ObjectChange>> {
-    let all = with_old_manifests(old, new);
+    let pairs = pair_manifests(old, new);
     let mut changes = Vec::new();
-    for batch in all.chunks(CONCURRENT_CALLS) {
-        let predictions = batch.iter().map(|&(object, old)| {
-            predict_change(context, operation, object, old, new.get(object), is_server_side)
-        });
+    for batch in pairs.chunks(CONCURRENT_CALLS) {
+        let predictions = batch.iter().map(|&pair| predict_change(context, operation, method, pair));
         changes.extend(try_join_all(predictions).await?.into_iter().flatten());
     }
     Ok(changes)
 }
 
-/// Returns each object with its old manifest.
+/// The manifests of one object before and after a `helm` command.
+#[derive(Clone, Copy, Debug, PartialEq)]
+struct ManifestPair<'a> {
+    object: &'a ObjectRef,
+    old: Option<&'a Value>,
+    new: Option<&'a Value>,
+}
+
+/// Returns each object with its old and new manifest.
 /// If only the API version of an object changes, the object appears once, with the new version.
-fn with_old_manifests<'a>(old: &'a Objects, new: &'a Objects) -> Vec<(&'a ObjectRef, Option<&'a Value>)> {
-    let kept = old
+fn pair_manifests<'a>(old: &'a Objects, new: &'a Objects) -> Vec<ManifestPair<'a>> {
+    let kept_or_removed = old
         .iter()
-        .filter(|(object, _)| new.contains_key(object) || find_in_any_version(new, object).is_none());
-    let added = new.keys().filter(|object| !old.contains_key(object));
-    let kept = kept.map(|(object, manifest)| (object, Some(manifest)));
-    kept.chain(added.map(|object| (object, find_in_any_version(old, object)))).collect()
+        .filter(|(object, _)| new.contains_key(object) || find_in_any_version(new, object).is_none())
+        .map(|(object, manifest)| ManifestPair { object, old: Some(manifest), new: new.get(object) });
+    let added = new.iter().filter(|(object, _)| !old.contains_key(object)).map(|(object, manifest)| {
+        ManifestPair { object, old: find_in_any_version(old, object), new: Some(manifest) }
+    });
+    kept_or_removed.chain(added).collect()
 }
 
 /// Finds the manifest of an object in any version of its API group.
 fn find_in_any_version<'a>(all: &'a Objects, object: &ObjectRef) -> Option<&'a Value> {
-    fn identity(object: &ObjectRef) -> (&str, &str, Option<&str>, &str) {
-        let group = ledger::api_group(&object.api_version);
-        (group, object.kind.as_str(), object.namespace.as_deref(), object.name.as_str())
-    }
-    all.iter().find(|(other, _)| identity(other) == identity(object)).map(|(_, manifest)| manifest)
+    let is_same = |other: &ObjectRef| {
+        ledger::api_group(&other.api_version) == ledger::api_group(&object.api_version)
+            && other.kind == object.kind
+            && other.namespace == object.namespace
+            && other.name == object.name
+    };
+    all.iter().find(|(other, _)| is_same(other)).map(|(_, manifest)| manifest)
 }
 
 /// Fails if an object has a kind that neither the cluster nor the release defines.
@@ -109,7 +136,7 @@ pub async fn check_kinds(
     hooks: &[HookObject<'_>],
 ) -> Result<()> {
     let all: Vec<(&ObjectRef, &Value)> =
-        old.iter().chain(new).chain(hooks.iter().map(|one| (&one.object, &one.document))).collect();
+        old.iter().chain(new).chain(hooks.iter().map(|hook| (&hook.object, &hook.document))).collect();
     let kinds: BTreeSet<(&String, &String)> =
         all.iter().map(|(object, _)| (&object.api_version, &object.kind)).collect();
     for (version, kind) in kinds {
@@ -123,7 +150,8 @@ pub async fn check_kinds(
                 if kind.starts_with(char::is_uppercase) && all.iter().any(defines) => {}
             Err(ClusterError::NotFound { .. }) => {
                 let why = format!(
-                    "the cluster has no kind {kind} in {version}; check its spelling, or install its definition first"
+                    "the cluster has no kind {kind} in {version}; check its spelling, \
+                     or install its definition first"
                 );
                 return Err(PlanError::Invalid(why));
             }
@@ -151,7 +179,8 @@ pub async fn check_owners(context: &PlanContext<'_>, added: &[ObjectRef]) -> Res
         for (object, live) in batch.iter().zip(found) {
             if live.is_some_and(|live| !belongs_to(&live, context.target)) {
                 return Err(PlanError::Invalid(format!(
-                    "{} exists already and does not belong to release {}; rename it in the chart, or delete it first",
+                    "{} exists already and does not belong to release {}; \
+                     rename it in the chart, or delete it first",
                     label(object, context.target.namespace.as_deref()),
                     context.target.name
                 )));
@@ -164,9 +193,9 @@ pub async fn check_owners(context: &PlanContext<'_>, added: &[ObjectRef]) -> Res
 /// Returns true if an object has the label and the annotations of a release.
 fn belongs_to(live: &Value, release: &ledger::Target) -> bool {
     let (labels, annotations) = (&live["metadata"]["labels"], &live["metadata"]["annotations"]);
-    labels["app.kubernetes.io/managed-by"] == "Helm"
-        && annotations["meta.helm.sh/release-name"].as_str() == Some(release.name.as_str())
-        && annotations["meta.helm.sh/release-namespace"].as_str() == release.namespace.as_deref()
+    labels[MANAGED_BY_LABEL] == MANAGED_BY_HELM
+        && annotations[RELEASE_NAME_ANNOTATION].as_str() == Some(release.name.as_str())
+        && annotations[RELEASE_NAMESPACE_ANNOTATION].as_str() == release.namespace.as_deref()
 }
 
 /// Checks whether the objects that Helm hooks will create already exist. Fails if an existing
@@ -179,15 +208,16 @@ pub async fn check_hooks(
     hooks: &mut [HookObject<'_>],
 ) -> Result<()> {
     for batch in hooks.chunks_mut(CONCURRENT_CALLS) {
-        let found = try_join_all(batch.iter().map(|one| find_live(context, &one.object))).await?;
+        let found = try_join_all(batch.iter().map(|hook| find_live(context, &hook.object))).await?;
         for (HookObject { object, is_foreign, .. }, live) in batch.iter_mut().zip(found) {
             // Skip objects that the diff already shows as deleted. This happens when a new version
             // of a chart turns an ordinary object into a hook.
             let is_removed = |change: &ObjectChange| change.object == *object && change.after.is_null();
             let Some(live) = live.filter(|_| !changes.iter().any(is_removed)) else { continue };
-            if live["metadata"]["annotations"]["helm.sh/hook"].is_null() {
+            if live["metadata"]["annotations"][HOOK_ANNOTATION].is_null() {
                 return Err(PlanError::Invalid(format!(
-                    "{} exists already, and a hook of the chart would overwrite or delete it; rename the hook",
+                    "{} exists already, and a hook of the chart would overwrite or delete it; \
+                     rename the hook",
                     label(object, context.target.namespace.as_deref())
                 )));
             }
@@ -210,12 +240,11 @@ async fn find_live(context: &PlanContext<'_>, object: &ObjectRef) -> Result<Opti
 /// null.
 async fn predict_change(
     context: &PlanContext<'_>,
-    operation: HelmCommand,
-    object: &ObjectRef,
-    old: Option<&Value>,
-    new: Option<&Value>,
-    is_server_side: bool,
+    operation: HelmOperation,
+    method: ApplyMethod,
+    manifests: ManifestPair<'_>,
 ) -> Result<Option<ObjectChange>> {
+    let ManifestPair { object, old, new } = manifests;
     let live = find_live(context, object).await?;
     let after = match (&live, new) {
         (None, None) => return Ok(None),
@@ -223,20 +252,17 @@ async fn predict_change(
         (Some(live), None) => {
             // `helm uninstall` reads the resource policy only from the manifest, not from the live
             // object.
-            let policy = text(live, "/metadata/annotations/helm.sh~1resource-policy");
-            if policy == "keep" && operation != HelmCommand::Uninstall {
+            let is_kept = live["metadata"]["annotations"][RESOURCE_POLICY_ANNOTATION] == KEEP;
+            if is_kept && operation != HelmOperation::Uninstall {
                 return Ok(None);
             }
             Value::Null
         }
         // Send the same call as `helm`, because only the API server knows how it merges each list.
-        (Some(_), Some(new))
-            if is_server_side && operation == HelmCommand::Install && object.kind == CRD_KIND =>
-        {
-            context.cluster.try_helm_apply(object, new).await?
-        }
-        (Some(_), Some(new)) if is_server_side => {
-            context.cluster.try_helm_apply(object, &with_release_metadata(new, context.target)).await?
+        (Some(_), Some(new)) if method == ApplyMethod::ServerSide => {
+            let is_unowned = operation == HelmOperation::Install && object.kind == CRD_KIND;
+            let manifest = if is_unowned { new.clone() } else { with_release_metadata(new, context.target) };
+            context.cluster.try_helm_apply(object, &manifest).await?
         }
         (Some(live), Some(new)) => {
             let wanted = three_way("", old.unwrap_or(&Value::Null), new, live);
@@ -256,10 +282,10 @@ async fn predict_change(
 /// Returns a manifest with the label and the annotations that `helm` adds to it.
 fn with_release_metadata(manifest: &Value, release: &ledger::Target) -> Value {
     let marks = json!({"metadata": {
-        "labels": {"app.kubernetes.io/managed-by": "Helm"},
+        "labels": {MANAGED_BY_LABEL: MANAGED_BY_HELM},
         "annotations": {
-            "meta.helm.sh/release-name": release.name,
-            "meta.helm.sh/release-namespace": release.namespace,
+            RELEASE_NAME_ANNOTATION: release.name,
+            RELEASE_NAMESPACE_ANNOTATION: release.namespace,
         },
     }});
     three_way("", &Value::Null, &marks, manifest)
@@ -275,7 +301,7 @@ pub fn diff_of_changes(
     copies: &Secrets,
 ) -> String {
     let values = |values: &Value| json!({"values": values});
-    let mut all = diff_section("values", &diff(&values(old_values), &values(new_values), true));
+    let mut all = diff_section("values", &diff(&values(old_values), &values(new_values)));
     for ObjectChange { object, before, after, .. } in changes {
         let lines = match before {
             Some(_) if after.is_null() => {
@@ -311,7 +337,7 @@ pub fn copied_secrets_warning(
     copies: &Secrets,
 ) -> Option<String> {
     let changed = changes.iter().map(|change| (&change.object, &change.after));
-    let all = changed.chain(hooks.iter().map(|hooked| (&hooked.object, &hooked.document)));
+    let all = changed.chain(hooks.iter().map(|hook| (&hook.object, &hook.document)));
     let with_copies = all.filter(|(_, document)| copies.are_copied_into(document));
     let names: Vec<String> = with_copies.map(|(object, _)| label(object, Some(namespace))).collect();
     let warning = format!(
@@ -336,47 +362,99 @@ pub async fn add_impact(
     verify: &mut Verify,
 ) -> Result<()> {
     let namespace = context.target.namespace.as_deref();
-    let (mut new, mut changed, mut removed) = (0_usize, 0_usize, 0_usize);
     for change in changes {
-        let ObjectChange { object, before, after, .. } = change;
-        let (name, kind) = (label(object, namespace), object.kind.as_str());
-        let (count, verb) = match before {
-            None => (&mut new, "creates"),
-            Some(_) if !after.is_null() => (&mut changed, "changes"),
-            Some(_) => (&mut removed, "deletes"),
-        };
-        *count += 1;
-        let has_data = matches!(kind, "PersistentVolumeClaim" | CRD_KIND | "Namespace");
-        if after.is_null() && has_data {
-            blast.notes.push(format!("{name} is deleted, with all its data"));
-        } else if POWERFUL.contains(&kind) {
-            blast.notes.push(format!("{verb} {name}"));
+        warn_of_object(namespace, change, blast);
+        if WORKLOADS.contains(&change.object.kind.as_str()) {
+            add_workload_impact(context, change, blast, verify).await?;
         }
-        blast.notes.extend(new_privileges(change));
-        super::loss::warn(object, before.as_ref().unwrap_or(&Value::Null), after, blast);
-        if !WORKLOADS.contains(&kind) {
-            continue;
-        }
-        let replicas = before.as_ref().and_then(|live| live["spec"]["replicas"].as_u64());
-        if after.is_null() {
-            let pods = replicas.unwrap_or(1) as u32;
-            blast.pods += pods;
-            blast.total_pods += pods;
-            continue;
-        }
-        if let (Some(current), Some(wanted)) = (replicas, after["spec"]["replicas"].as_u64())
-            && current != wanted
-        {
-            blast.notes.push(format!("{name} has {current} replicas now; the chart sets {wanted}"));
-        }
-        rollout(context, change, blast, verify).await?;
     }
-    let counts = [(new, "new"), (changed, "changed"), (removed, "removed")];
-    let counts = counts.iter().filter(|(count, _)| *count > 0);
-    let counts: Vec<String> = counts.map(|(count, what)| format!("{count} {what}")).collect();
-    blast.facts.push((BlastRadius::OBJECTS.into(), counts.join(", ")));
+    blast.facts.push((BlastRadius::OBJECTS.into(), count_by_effect(changes)));
     warn_of_hooks(namespace, hooks, blast);
     Ok(())
+}
+
+/// What a change does to its object.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ObjectEffect {
+    Creates,
+    Changes,
+    Deletes,
+}
+
+impl ObjectEffect {
+    fn of(change: &ObjectChange) -> ObjectEffect {
+        match change.before {
+            None => ObjectEffect::Creates,
+            Some(_) if change.after.is_null() => ObjectEffect::Deletes,
+            Some(_) => ObjectEffect::Changes,
+        }
+    }
+
+    fn verb(self) -> &'static str {
+        match self {
+            ObjectEffect::Creates => "creates",
+            ObjectEffect::Changes => "changes",
+            ObjectEffect::Deletes => "deletes",
+        }
+    }
+
+    fn adjective(self) -> &'static str {
+        match self {
+            ObjectEffect::Creates => "new",
+            ObjectEffect::Changes => "changed",
+            ObjectEffect::Deletes => "removed",
+        }
+    }
+}
+
+/// Returns a text such as `2 new, 1 removed`.
+fn count_by_effect(changes: &[ObjectChange]) -> String {
+    let mut counts = Vec::new();
+    for effect in [ObjectEffect::Creates, ObjectEffect::Changes, ObjectEffect::Deletes] {
+        let count = changes.iter().filter(|change| ObjectEffect::of(change) == effect).count();
+        if count > 0 {
+            counts.push(format!("{count} {}", effect.adjective()));
+        }
+    }
+    counts.join(", ")
+}
+
+/// Warns if a change deletes data, touches a powerful object, or grants privileges.
+fn warn_of_object(namespace: Option<&str>, change: &ObjectChange, blast: &mut BlastRadius) {
+    let ObjectChange { object, before, after, .. } = change;
+    let (name, kind) = (label(object, namespace), object.kind.as_str());
+    let has_data = matches!(kind, "PersistentVolumeClaim" | CRD_KIND | "Namespace");
+    if after.is_null() && has_data {
+        blast.notes.push(format!("{name} is deleted, with all its data"));
+    } else if POWERFUL.contains(&kind) {
+        blast.notes.push(format!("{} {name}", ObjectEffect::of(change).verb()));
+    }
+    blast.notes.extend(new_privileges(change));
+    super::loss::warn(object, before.as_ref().unwrap_or(&Value::Null), after, blast);
+}
+
+/// Adds the pods that the change of a workload deletes or replaces, and the checks of its rollout.
+async fn add_workload_impact(
+    context: &PlanContext<'_>,
+    change: &ObjectChange,
+    blast: &mut BlastRadius,
+    verify: &mut Verify,
+) -> Result<()> {
+    let ObjectChange { object, before, after, .. } = change;
+    let replicas = before.as_ref().and_then(|live| live["spec"]["replicas"].as_u64());
+    if after.is_null() {
+        let pods = replicas.unwrap_or(1) as u32;
+        blast.pods += pods;
+        blast.total_pods += pods;
+        return Ok(());
+    }
+    if let (Some(current), Some(wanted)) = (replicas, after["spec"]["replicas"].as_u64())
+        && current != wanted
+    {
+        let name = label(object, context.target.namespace.as_deref());
+        blast.notes.push(format!("{name} has {current} replicas now; the chart sets {wanted}"));
+    }
+    rollout(context, change, blast, verify).await
 }
 
 /// Warns of hooks that create powerful or privileged objects, or replace another hook's object.
@@ -438,8 +516,11 @@ mod tests {
         let [v1, v2, other] = ["autoscaling/v1", "autoscaling/v2", "example.org/v1"].map(object);
         let manifest = json!({});
         let [old, newer, moved] = [&v1, &v2, &other].map(|one| Objects::from([(one.clone(), json!({}))]));
-        assert_eq!(with_old_manifests(&old, &newer), [(&v2, Some(&manifest))]);
-        assert_eq!(with_old_manifests(&old, &moved), [(&v1, Some(&manifest)), (&other, None)]);
+        let present = Some(&manifest);
+        assert_eq!(pair_manifests(&old, &newer), [ManifestPair { object: &v2, old: present, new: present }]);
+        let removed = ManifestPair { object: &v1, old: present, new: None };
+        let added = ManifestPair { object: &other, old: None, new: present };
+        assert_eq!(pair_manifests(&old, &moved), [removed, added]);
     }
 
     #[test]
@@ -467,8 +548,8 @@ mod tests {
             let shown = all.filter(|hook| is_shown(operation, hook, &old, new));
             shown.flat_map(|hook| hook.events.clone()).collect()
         };
-        assert_eq!(shown(HelmCommand::Upgrade, &new), ["pre-upgrade", "pre-rollback", "post-install"]);
-        assert_eq!(shown(HelmCommand::Rollback, &new), ["pre-rollback", "post-install"]);
-        assert_eq!(shown(HelmCommand::Uninstall, &Release::default()), ["pre-delete"]);
+        assert_eq!(shown(HelmOperation::Upgrade, &new), ["pre-upgrade", "pre-rollback", "post-install"]);
+        assert_eq!(shown(HelmOperation::Rollback, &new), ["pre-rollback", "post-install"]);
+        assert_eq!(shown(HelmOperation::Uninstall, &Release::default()), ["pre-delete"]);
     }
 }

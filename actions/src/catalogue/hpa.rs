@@ -6,7 +6,7 @@ use super::{loss, prelude::*};
 use crate::autoscaler::{
     self, ExplainedProposal, FLOORS, Floors, PREVIOUS, ProposalOptions, RESOURCE, study,
 };
-use crate::cluster::{ClusterError, NODE_METRICS};
+use crate::cluster::{ClusterError, NODE_METRICS, WriteMode};
 use crate::objects::{diff, diff_new, diff_removed, text};
 use forecast::capacity::hpa::{Proposal, ReasonToKeep};
 use forecast::capacity::replay::Autoscaler;
@@ -127,7 +127,8 @@ async fn propose(context: PlanContext<'_>) -> Result<Plan> {
         risk = Risk::High;
     }
     let conditions = conditions(&subject, &object, wanted, &mut blast.notes).await?;
-    let summary = format!("set HPA {} of {}{from} to {}", object.name, subject.words(), bounds(wanted));
+    let summary =
+        format!("set HPA {} of {}{from} to {}", object.name, subject.kind_and_name(), bounds(wanted));
     Ok(Plan {
         steps: vec![step],
         diff,
@@ -236,7 +237,7 @@ async fn change(
     let undo = json!({"metadata": {"annotations": {PREVIOUS: kept, FLOORS: scheduled}}, "spec": back});
     let patch = |body: Value| Step::Patch { object: object.clone(), kind: PatchKind::Merge, body };
     let now = autoscaler::autoscaler(hpa, RESOURCE).map(|now| bounds(&now)).unwrap_or_default();
-    Ok((object.clone(), patch(body), patch(undo), diff(hpa, &after, true), now))
+    Ok((object.clone(), patch(body), patch(undo), diff(hpa, &after), now))
 }
 
 fn reference(subject: &LiveTarget, hpa: &Value) -> ObjectRef {
@@ -262,7 +263,7 @@ async fn create(
 ) -> Result<Effect> {
     let (object, mut body) = autoscaler::written(&subject.reference, wanted, floors, RESOURCE);
     body["spec"]["metrics"].as_array_mut().into_iter().for_each(|metrics| metrics.extend(forecast.cloned()));
-    let created = subject.cluster.create(&object, &body, true).await?;
+    let created = subject.cluster.create(&object, &body, WriteMode::DryRun).await?;
     let diff = diff_new(&created);
     let step = Step::Create { object: object.clone(), body };
     let undo = Step::Delete { object: object.clone(), grace_period_seconds: None };
@@ -306,7 +307,7 @@ async fn rollback(context: PlanContext<'_>) -> Result<Plan> {
     let subject = LiveTarget::read(&context).await?;
     let hpas = autoscaler::of_workload(&subject.cluster, &subject.reference).await?;
     let Some((hpa, previous)) = hpas.iter().find_map(|hpa| Some((hpa, autoscaler::previous(hpa)?))) else {
-        return Err(PlanError::Nothing(format!("Petrel has changed no HPA of {}", subject.words())));
+        return Err(PlanError::Nothing(format!("Petrel has changed no HPA of {}", subject.kind_and_name())));
     };
     let name = text(hpa, "/metadata/name");
     let now = autoscaler::autoscaler(hpa, RESOURCE).map(|now| bounds(&now)).unwrap_or_default();
@@ -320,7 +321,7 @@ async fn rollback(context: PlanContext<'_>) -> Result<Plan> {
     };
     if previous.is_null() {
         let object = reference(&subject, hpa);
-        plan.summary = format!("delete HPA {name} of {}; there was none before", subject.words());
+        plan.summary = format!("delete HPA {name} of {}; there was none before", subject.kind_and_name());
         plan.diff =
             diff_removed(&json!({"kind": "HorizontalPodAutoscaler", "name": name, "spec": hpa["spec"]}));
         plan.blast.notes.push(format!("the workload stays at {replicas} replicas, regardless of load"));
@@ -343,8 +344,9 @@ async fn rollback(context: PlanContext<'_>) -> Result<Plan> {
     });
     let then = autoscaler::autoscaler(&after, RESOURCE).map_err(PlanError::Invalid)?;
     let patch = |body: Value| Step::Patch { object: object.clone(), kind: PatchKind::Merge, body };
-    plan.summary = format!("restore HPA {name} of {} from {now} to {}", subject.words(), bounds(&then));
-    plan.diff = diff(hpa, &after, true);
+    plan.summary =
+        format!("restore HPA {name} of {} from {now} to {}", subject.kind_and_name(), bounds(&then));
+    plan.diff = diff(hpa, &after);
     plan.steps = vec![patch(body)];
     plan.undo = vec![patch(undo)];
     if let Some(warning) = loss::by_autoscaler(&subject.object, &mut plan.blast) {

@@ -6,9 +6,9 @@
 //! Without a VirtualService, Petrel creates one and deletes it at the end.
 
 use super::prelude::*;
-use crate::cluster::{ClusterError, SERVICES, VIRTUAL_SERVICES, is_dns_label};
+use crate::cluster::{ClusterError, SERVICES, VIRTUAL_SERVICES, WriteMode, is_dns_label};
 use crate::json::items;
-use crate::objects::{diff, diff_new, text};
+use crate::objects::{diff_new, diff_without_replicas, text};
 use std::time::Duration;
 
 const ISTIO: &str = "networking.istio.io/v1";
@@ -103,7 +103,7 @@ pub(super) async fn inject(context: PlanContext<'_>, delay: Delay<'_>) -> Result
         Some(found) => amend(&subject, &found, &fault).await?,
         None => make(&subject, &namespace, &service, &fault).await?,
     };
-    let (whom, by) = (subject.words(), seconds(delay_ms));
+    let (whom, by) = (subject.kind_and_name(), seconds(delay_ms));
     let summary = format!(
         "delay {percent} % of the requests to {whom} by {by} for {lasts_s} s, in {KIND} {}",
         object.name
@@ -146,10 +146,10 @@ async fn service(subject: &LiveTarget, wanted: Option<&str>) -> Result<String> {
     match (wanted, &names[..]) {
         (Some(name), _) if names.iter().any(|known| known == name) => Ok(name.to_string()),
         (None, [only]) => Ok(only.clone()),
-        (_, []) => Err(PlanError::Invalid(format!("no Service leads to {}", subject.words()))),
+        (_, []) => Err(PlanError::Invalid(format!("no Service leads to {}", subject.kind_and_name()))),
         _ => Err(PlanError::Invalid(format!(
             "name the Service that leads to {} with --service: {}",
-            subject.words(),
+            subject.kind_and_name(),
             names.join(", ")
         ))),
     }
@@ -223,7 +223,7 @@ async fn amend(subject: &LiveTarget, found: &Value, fault: &Value) -> Result<Del
     Ok(DelayChange {
         step: patch(ops),
         undo: patch(back),
-        diff: diff(found, &after, false),
+        diff: diff_without_replicas(found, &after),
         prior: json!({"http": routes.len(), "fault": null}),
         object,
     })
@@ -238,7 +238,7 @@ async fn make(subject: &LiveTarget, namespace: &str, service: &str, fault: &Valu
         "apiVersion": ISTIO, "kind": KIND, "metadata": {"name": name, "namespace": namespace},
         "spec": {"hosts": [service], "http": [{"fault": fault, "route": [route]}]},
     });
-    let created = subject.cluster.create(&object, &body, true).await?;
+    let created = subject.cluster.create(&object, &body, WriteMode::DryRun).await?;
     Ok(DelayChange {
         step: Step::Create { object: object.clone(), body },
         undo: Step::Delete { object: object.clone(), grace_period_seconds: None },

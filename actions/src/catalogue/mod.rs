@@ -46,8 +46,8 @@ mod temporary;
 mod workload;
 
 use crate::compute::compute;
-use crate::objects::{MAY_RUN, mask_in_place};
-use crate::secret::hide;
+use crate::objects::{CHANGED, MAY_RUN, mask_in_place};
+use crate::secret::{HIDDEN, hide};
 use ledger::{BlastRadius, Keys, MaskedPlanWithDigest, Plan, Risk, changed_lines};
 use serde_json::Value;
 
@@ -108,11 +108,22 @@ pub fn masked_plan(plan: &Plan, keys: &Keys) -> MaskedPlanWithDigest {
     // the annotation `change-cause`.
     let BlastRadius { notes, facts, .. } = &mut shown.plan.blast;
     notes.iter_mut().chain(facts.iter_mut().map(|(_, value)| value)).for_each(|text| *text = hide(text));
-    if changed_lines(&plan.diff).iter().any(|line| line.starts_with('+') && line.contains(MAY_RUN)) {
-        shown.plan.risk = Risk::High;
-        shown.plan.blast.notes.push("a hidden value may be a command; check the value at its source".into());
-    }
+    warn_about_hidden_values(&plan.diff, &mut shown.plan);
     shown
+}
+
+/// Tells approvers if a plan writes values that they cannot see (G12).
+fn warn_about_hidden_values(diff: &str, plan: &mut Plan) {
+    let lines = changed_lines(diff);
+    let adds = |text: &str| lines.iter().any(|line| line.starts_with('+') && line.contains(text));
+    if adds(MAY_RUN) {
+        plan.risk = Risk::High;
+        plan.blast.notes.push("a hidden value may be a command; check the value at its source".into());
+    } else if plan.risk == Risk::High && (adds(HIDDEN) || adds(CHANGED)) {
+        // Patterns miss some commands. All actions that write the requester's own text have a high
+        // risk, so this warning covers the rest.
+        plan.blast.notes.push("the change writes hidden values; check them at their source".into());
+    }
 }
 
 /// Returns the parameters of a request without the text of attached files.
@@ -202,6 +213,17 @@ mod tests {
         let (open, hidden) = (shown("+TOKEN: (hidden)\n"), shown(&format!("+TOKEN: {MAY_RUN}\n")));
         assert!(open.risk < Risk::High && open.blast.notes.is_empty());
         assert!(hidden.risk == Risk::High && hidden.blast.notes.len() == 1);
+    }
+
+    #[test]
+    fn a_plan_of_high_risk_warns_about_every_hidden_value_that_it_writes() {
+        let warnings = |diff: &str| {
+            let plan = Plan { diff: diff.into(), risk: Risk::High, ..ledger::testing::plan("checkout") };
+            masked_plan(&plan, &ledger::private::test_keys()).plan.blast.notes.len()
+        };
+        assert_eq!(warnings("+- TOKEN=(hidden)\n"), 1);
+        assert_eq!(warnings("-TOKEN: (hidden)\n+TOKEN: (hidden, changed)\n"), 1);
+        assert_eq!(warnings(" TOKEN: (hidden)\n-OLD_TOKEN: (hidden)\n+LEVEL: debug\n"), 0);
     }
 
     #[test]

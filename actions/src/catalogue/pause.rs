@@ -59,14 +59,14 @@ fn field(subject: &LiveTarget, equals: Value) -> Condition {
 async fn plan_pause(context: PlanContext<'_>) -> Result<Plan> {
     let subject = LiveTarget::read(&context).await?;
     if subject.is_paused() {
-        return Err(PlanError::Nothing(format!("{} is already paused", subject.words())));
+        return Err(PlanError::Nothing(format!("{} is already paused", subject.kind_and_name())));
     }
     let mut draft = Draft::new(&subject, PatchKind::Merge, paused(true.into())).await?;
     draft.blast.total_pods = subject.pods().await?.len() as u32;
     if !is_rolled_out(&subject.object) {
         draft.blast.notes.push("a rollout is under way: it stops half-way until it is resumed".into());
     }
-    draft.summary = format!("pause rollouts of {}", subject.words());
+    draft.summary = format!("pause rollouts of {}", subject.kind_and_name());
     draft.conditions = vec![field(&subject, true.into())];
     temporary(context, draft.plan(context, &subject)?).await
 }
@@ -74,7 +74,7 @@ async fn plan_pause(context: PlanContext<'_>) -> Result<Plan> {
 async fn plan_resume(context: PlanContext<'_>) -> Result<Plan> {
     let subject = LiveTarget::read(&context).await?;
     if !subject.is_paused() {
-        return Err(PlanError::Nothing(format!("{} is not paused", subject.words())));
+        return Err(PlanError::Nothing(format!("{} is not paused", subject.kind_and_name())));
     }
     let draft = Draft::new(&subject, PatchKind::Merge, paused(Value::Null)).await?;
     let waiting = rollback::pods_of_other_templates(&subject);
@@ -94,7 +94,7 @@ async fn plan_resume(context: PlanContext<'_>) -> Result<Plan> {
         super::quota::warn_of_surge(&subject.cluster, &subject.object, &mut blast).await;
     }
     let draft = Draft {
-        summary: format!("resume rollouts of {}", subject.words()),
+        summary: format!("resume rollouts of {}", subject.kind_and_name()),
         risk: Some(if blast.pods == 0 { Risk::Low } else { Risk::Medium }),
         conditions: vec![
             field(&subject, Value::Null),

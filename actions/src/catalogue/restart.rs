@@ -34,7 +34,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     if subject.updates_on_delete() {
         return Err(PlanError::Invalid(format!(
             "{} has the update strategy OnDelete, so a restart replaces no pods; use delete-pod on each",
-            subject.words()
+            subject.kind_and_name()
         )));
     }
     // Include milliseconds: a restart must also work twice within the same second.
@@ -43,9 +43,9 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let change = json!({"spec": {"template": {"metadata": {"annotations": annotations}}}});
     let mut draft = Draft::rollout(&subject, PatchKind::Merge, change).await?;
     if draft.blast.pods == 0 && draft.blast.total_pods > 0 {
-        let why = format!("the rolling update partition of {} excludes all pods", subject.words());
+        let why = format!("the rolling update partition of {} excludes all pods", subject.kind_and_name());
         return Err(PlanError::Invalid(why));
     }
-    draft.summary = format!("restart {} ({})", subject.words(), pods(draft.blast.pods));
+    draft.summary = format!("restart {} ({})", subject.kind_and_name(), pods(draft.blast.pods));
     draft.plan(context, &subject)
 }

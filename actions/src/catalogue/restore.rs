@@ -7,7 +7,7 @@ use crate::json::any_text;
 use crate::objects::configured;
 use crate::secret::find;
 use crate::watcher;
-use ledger::{DriftFilter, HASHED, Ledger, LedgerError, Target, split_hidden};
+use ledger::{DriftFilter, Ledger, LedgerError, SECRET_HASH_PREFIX, SplitText, Target, split_at_secrets};
 
 pub struct Restore;
 
@@ -79,19 +79,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         Some(number) => number as u32,
         None => approved(&context, ledger, &subject).await?,
     };
-    let found = ledger.signed_configuration(&subject.target, number).await;
-    let Some(wanted) = found.map_err(|error| late(&context, &error))? else {
-        let (words, kind) = (subject.words(), subject.reference.kind.to_lowercase());
-        let list = format!("versions {kind}/{}", subject.reference.name);
-        let unsigned = ledger.configuration(&subject.target, number).await;
-        return Err(PlanError::Invalid(match unsigned.map_err(|error| late(&context, &error))? {
-            None => format!("{words} has no version {number}; `{list}` lists them"),
-            Some(_) => format!(
-                "version {number} of {words} has no valid signature: it is older than an upgrade of Petrel or \
-                 its key, or somebody changed the database. Check it with `{list} {number}`, and use `apply`"
-            ),
-        }));
-    };
+    let wanted = signed_version(&context, ledger, &subject, number).await?;
     let now = watcher::configuration(context.cluster.name(), &subject.object, ledger.keys());
     let mut kept = Vec::new();
     let mut new = restored(&subject.object, &now, &wanted, "", &mut kept).map_err(|field| {
@@ -112,10 +100,33 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     if scales_to_zero(&subject.object, &draft.after) {
         draft.blast.notes.push(NO_REPLICA.into());
     }
-    draft.summary = format!("restore version {number} of {}", subject.words());
+    draft.summary = format!("restore version {number} of {}", subject.kind_and_name());
     draft.about_replicas = true;
     draft.risk = Some(if is_workload { Risk::High } else { Risk::Medium });
     draft.plan(context, &subject)
+}
+
+/// Returns a stored version. Fails if it does not exist or has no valid signature.
+async fn signed_version(
+    context: &PlanContext<'_>,
+    ledger: &Ledger,
+    subject: &LiveTarget,
+    number: u32,
+) -> Result<Value> {
+    let found = ledger.signed_configuration(&subject.target, number).await;
+    let Some(wanted) = found.map_err(|error| late(context, &error))? else {
+        let (words, kind) = (subject.kind_and_name(), subject.reference.kind.to_lowercase());
+        let list = format!("versions {kind}/{}", subject.reference.name);
+        let unsigned = ledger.configuration(&subject.target, number).await;
+        return Err(PlanError::Invalid(match unsigned.map_err(|error| late(context, &error))? {
+            None => format!("{words} has no version {number}; `{list}` lists them"),
+            Some(_) => format!(
+                "version {number} of {words} has no valid signature: it is older than an upgrade of Petrel or \
+                 its key, or somebody changed the database. Check it with `{list} {number}`, and use `apply`"
+            ),
+        }));
+    };
+    Ok(wanted)
 }
 
 /// Returns the last version that people approved. Fails if the object does not differ from it.
@@ -125,7 +136,7 @@ async fn approved(context: &PlanContext<'_>, ledger: &Ledger, subject: &LiveTarg
     let filter = DriftFilter { clusters: vec![cluster], namespace, object };
     let found = ledger.drift(&filter).await.map_err(|error| late(context, &error))?;
     found.first().filter(|_| object.is_some()).map(|drift| drift.approved).ok_or_else(|| {
-        let why = format!("{} does not differ from what people approved", subject.words());
+        let why = format!("{} does not differ from what people approved", subject.kind_and_name());
         PlanError::Invalid(format!("{why}; name a version, as `versions` lists them"))
     })
 }
@@ -166,29 +177,42 @@ fn restored(
         (Value::Array(live), Value::Array(now), Value::Array(wanted)) => {
             let item = |(index, wanted): (usize, &Value)| {
                 let name = wanted["name"].as_str();
-                let same = name.and_then(|name| now.iter().position(|item| item["name"] == name));
-                let at = same.or(name.is_none().then_some(index));
+                let at = name.map_or(Some(index), |name| now.iter().position(|item| item["name"] == name));
                 let [live, now] = [live, now].map(|list| at.and_then(|at| list.get(at)).unwrap_or(&NONE));
                 restored(live, now, wanted, &below(name.unwrap_or("list")), kept)
             };
             wanted.iter().enumerate().map(item).collect()
         }
-        (Value::String(live), Value::String(now), Value::String(wanted)) if wanted.contains(HASHED) => {
-            let ((texts, hashes), (texts_now, hashes_now)) = (split_hidden(wanted), split_hidden(now));
-            if texts == texts_now {
-                kept.push(field.into());
-                return Ok(live.clone().into());
-            }
-            let secrets: Vec<&str> = find(live).into_iter().map(|at| &live[at]).collect();
-            if hashes != hashes_now || secrets.len() != hashes.len() {
-                return Err(field.into());
-            }
-            let (first, rest) = (texts[0], secrets.into_iter().zip(&texts[1..]));
-            Ok(rest.fold(first.to_string(), |text, (secret, after)| text + secret + after).into())
+        (Value::String(live), Value::String(now), Value::String(wanted))
+            if wanted.contains(SECRET_HASH_PREFIX) =>
+        {
+            restored_text(live, now, wanted, field, kept).map(Value::String)
         }
-        _ if any_text(wanted, |text| text.contains(HASHED)) => Err(field.into()),
+        _ if any_text(wanted, |text| text.contains(SECRET_HASH_PREFIX)) => Err(field.into()),
         _ => Ok(wanted.clone()),
     }
+}
+
+/// Like [`restored`], for a text with secrets: replaces their hashes with the live secrets.
+fn restored_text(
+    live: &str,
+    now: &str,
+    wanted: &str,
+    field: &str,
+    kept: &mut Vec<String>,
+) -> Result<String, String> {
+    let SplitText { texts, hashes } = split_at_secrets(wanted);
+    let SplitText { texts: texts_now, hashes: hashes_now } = split_at_secrets(now);
+    if texts == texts_now {
+        kept.push(field.into());
+        return Ok(live.into());
+    }
+    let secrets: Vec<&str> = find(live).into_iter().map(|at| &live[at]).collect();
+    if hashes != hashes_now || secrets.len() != hashes.len() {
+        return Err(field.into());
+    }
+    let (first, rest) = (texts[0], secrets.into_iter().zip(&texts[1..]));
+    Ok(rest.fold(first.to_string(), |text, (secret, after)| text + secret + after))
 }
 
 #[cfg(test)]

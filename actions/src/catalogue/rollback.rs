@@ -57,30 +57,45 @@ impl Action for Rollback {
 async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let subject = LiveTarget::read(&context).await?;
     subject.not_paused("roll back")?;
-    let revisions = revisions(&subject.cluster, &subject.object).await?;
+    let history = WorkloadHistory::read(context, &subject).await?;
+    let WorkloadHistory { revisions, own_changes } = &history;
     let to = context.parameters["to"].as_u64();
-    let own = own_changes(context, &subject).await.map_err(|error| {
-        PlanError::Busy(format!("cannot read Petrel's earlier changes: {error}; try again"))
-    })?;
     let chosen = match to {
-        Some(to) => find_revision(&revisions, to).map(RollbackTarget::of),
-        None => previous_release(&subject.object, &revisions, &own.attempts)
-            .ok_or_else(|| no_release_text(&revisions)),
+        Some(to) => find_revision(revisions, to).map(RollbackTarget::of),
+        None => previous_release(&subject.object, revisions, &own_changes.attempts)
+            .ok_or_else(|| no_release_text(revisions)),
     };
-    let release = chosen.map_err(|why| PlanError::Invalid(format!("{}: {why}", subject.words())))?;
+    let release = chosen.map_err(|why| PlanError::Invalid(format!("{}: {why}", subject.kind_and_name())))?;
     let wanted = release.revision;
     let mut draft = draft_rollback(&subject, &release).await?;
     let is_in_doubt =
-        is_uncertain(&subject.object, &revisions, wanted) || own.may_have_used(&revisions, wanted);
+        is_uncertain(&subject.object, revisions, wanted) || own_changes.may_have_used(revisions, wanted);
     if to.is_none() && is_in_doubt {
         let doubt = format!(
-            "a temporary or undone change may have used revision {}, so it may not be the previous release; choose a revision with --to",
+            "a temporary or undone change may have used revision {}, so it may not be the previous \
+             release; choose a revision with --to",
             wanted.number
         );
         super::loss::demand_approval(doubt, &mut draft.blast);
     }
-    warn_of_faults(context, &subject, &revisions, wanted, &own, &mut draft.blast).await;
+    warn_of_faults(context, &subject, &history, wanted, &mut draft.blast).await;
     temporary(context, draft.plan(context, &subject)?).await
+}
+
+/// The past of a workload, according to the cluster and to Petrel's database.
+struct WorkloadHistory {
+    revisions: Vec<PodRevision>,
+    own_changes: OwnChanges,
+}
+
+impl WorkloadHistory {
+    async fn read(context: PlanContext<'_>, subject: &LiveTarget) -> Result<WorkloadHistory> {
+        let revisions = revisions(&subject.cluster, &subject.object).await?;
+        let own_changes = own_changes(context, subject).await.map_err(|error| {
+            PlanError::Unavailable(format!("cannot read Petrel's earlier changes: {error}; try again"))
+        })?;
+        Ok(WorkloadHistory { revisions, own_changes })
+    }
 }
 
 /// Drafts the rollback to `release` with a dry run. Fails if the workload already runs this
@@ -89,13 +104,17 @@ async fn draft_rollback(subject: &LiveTarget, release: &RollbackTarget<'_>) -> R
     let (wanted, template) = (release.revision, &release.template);
     let (number, current) = (wanted.number, canonical(subject.template()));
     if *template == current {
-        return Err(PlanError::Nothing(format!("{} runs revision {number} already", subject.words())));
+        return Err(PlanError::Nothing(format!(
+            "{} runs revision {number} already",
+            subject.kind_and_name()
+        )));
     }
     let change = json!({"spec": {"template": strategic_patch(&current, template)}});
     let mut draft = Draft::rollout(subject, PatchKind::Strategic, change).await?;
     if !is_subset(template, &canonical(&draft.after["spec"]["template"])) {
         return Err(PlanError::Invalid(format!(
-            "a dry run shows that revision {number} cannot be restored exactly; use set-image or set-resources"
+            "a dry run shows that revision {number} cannot be restored exactly; use set-image \
+             or set-resources"
         )));
     }
     let blast = &mut draft.blast;
@@ -105,7 +124,8 @@ async fn draft_rollback(subject: &LiveTarget, release: &RollbackTarget<'_>) -> R
         blast.pods = blast.pods.saturating_sub(wanted.pods);
     } else {
         blast.notes.push(format!(
-            "revision {number} was released during a temporary change or a drill; the rollback leaves that change out"
+            "revision {number} was released during a temporary change or a drill; the rollback \
+             leaves that change out"
         ));
     }
     if !wanted.cause.is_empty() {
@@ -113,7 +133,7 @@ async fn draft_rollback(subject: &LiveTarget, release: &RollbackTarget<'_>) -> R
     }
     draft.conditions = subject.rollout_conditions(image_conditions(subject, &draft.after));
     let pods = super::workload::replaced_pods(draft.blast.pods);
-    draft.summary = format!("roll back {} to revision {number} ({pods})", subject.words());
+    draft.summary = format!("roll back {} to revision {number} ({pods})", subject.kind_and_name());
     Ok(draft)
 }
 
@@ -121,21 +141,22 @@ async fn draft_rollback(subject: &LiveTarget, release: &RollbackTarget<'_>) -> R
 async fn warn_of_faults(
     context: PlanContext<'_>,
     subject: &LiveTarget,
-    revisions: &[PodRevision],
+    history: &WorkloadHistory,
     wanted: &PodRevision,
-    own: &OwnChanges,
     blast: &mut BlastRadius,
 ) {
+    let WorkloadHistory { revisions, own_changes } = history;
     let number = wanted.number;
-    let version =
+    let tag =
         restored_tag(&wanted.template, subject.template()).map(|tag| format!(" ({tag})")).unwrap_or_default();
-    let earlier = own.rolled_back.iter().find(|earlier| earlier.number == number);
+    let earlier = own_changes.rolled_back.iter().find(|earlier| earlier.number == number);
     if earlier.is_some() || was_rolled_back(revisions, wanted) {
         let by = earlier.map(|earlier| {
             format!(" by request {} at {}", earlier.by.short(), ledger::format_time(earlier.at))
         });
         let warning = format!(
-            "this brings back a release that was rolled back{}; unless the fault of revision {number}{version} is fixed, choose another revision with --to",
+            "this brings back a release that was rolled back{}; unless the fault of revision \
+             {number}{tag} is fixed, choose another revision with --to",
             by.unwrap_or_default()
         );
         blast.notes.insert(0, warning);
@@ -150,7 +171,8 @@ async fn warn_of_faults(
         // The note gives no details of the incident, because some readers of the request may not be
         // allowed to read the incident.
         blast.notes.push(format!(
-            "an incident began while the release of revision {number}{version} was running; if that release caused it, choose another revision with --to"
+            "an incident began while the release of revision {number}{tag} was running; if that \
+             release caused it, choose another revision with --to"
         ));
     }
 }
@@ -159,7 +181,8 @@ async fn warn_of_faults(
 /// unless exactly one image differs from `current`, and that image has a tag and no digest.
 fn restored_tag<'a>(wanted: &'a Value, current: &Value) -> Option<&'a str> {
     let images = items(&wanted["spec"]["containers"]).filter_map(|container| container["image"].as_str());
-    let is_current = |image: &str| items(&current["spec"]["containers"]).any(|one| one["image"] == image);
+    let is_current =
+        |image: &str| items(&current["spec"]["containers"]).any(|container| container["image"] == image);
     let changed: Vec<&str> = images.filter(|image| !is_current(image)).collect();
     let &[image] = changed.as_slice() else { return None };
     ImageRef::parse(image).tag.filter(|_| is_image(image))
@@ -207,7 +230,8 @@ fn no_release_text(revisions: &[PodRevision]) -> String {
     match revisions {
         [] | [_] => "there is no earlier revision".to_string(),
         _ => format!(
-            "there is no earlier release, only restarts and undone changes; choose a revision with --to: {}",
+            "there is no earlier release, only restarts and undone changes; \
+             choose a revision with --to: {}",
             list_numbers(revisions)
         ),
     }
@@ -228,8 +252,8 @@ pub(super) async fn pods_of_other_templates(subject: &LiveTarget) -> Result<u32,
 /// Returns true if an older revision replaced this one.
 /// A revision that is used again gets a new number, so the number does not show its age.
 fn was_rolled_back(revisions: &[PodRevision], revision: &PodRevision) -> bool {
-    let mut next = revisions.iter().filter(|next| next.numbers().any(|number| number == revision.number + 1));
-    next.any(|next| next.age() < revision.age())
+    let is_successor = |other: &PodRevision| other.numbers().any(|number| number == revision.number + 1);
+    revisions.iter().any(|other| is_successor(other) && other.age() < revision.age())
 }
 
 /// Returns when the target's incidents began, or nothing if the requester may not read them (G13).

@@ -1,7 +1,7 @@
 //! `run-job` creates a Job from a CronJob, like `kubectl create job --from`, or runs a Job again.
 
 use super::prelude::*;
-use crate::cluster::{CRON_JOBS, ClusterError, JOBS};
+use crate::cluster::{CRON_JOBS, ClusterError, JOBS, WriteMode};
 use crate::json::has_condition;
 use crate::objects::{diff_new, text};
 use ledger::{PodChange, RequestId};
@@ -53,7 +53,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let within = body["spec"]["activeDeadlineSeconds"].as_u64().unwrap_or(USUAL_S).min(24 * 3600) as u32 + 60;
     let mut blast = BlastRadius { pods, change: PodChange::Added, ..BlastRadius::default() };
     if source["spec"]["suspend"] == true {
-        blast.notes.push(format!("{} is suspended; this runs it anyway", subject.words()));
+        blast.notes.push(format!("{} is suspended; this runs it anyway", subject.kind_and_name()));
     }
     let unless_running = context.parameters["unless_running"] == true;
     let jobs =
@@ -63,7 +63,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         Ok(running) if unless_running => {
             return Err(PlanError::Nothing(format!(
                 "{} is already running: {}",
-                subject.words(),
+                subject.kind_and_name(),
                 running.join(", ")
             )));
         }
@@ -80,8 +80,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         }
         Err(error) => return Err(error.into()),
     }
-    let created = subject.cluster.create(&object, &body, true).await?;
-    let summary = format!("run {} as Job {name}", subject.words());
+    let created = subject.cluster.create(&object, &body, WriteMode::DryRun).await?;
+    let summary = format!("run {} as Job {name}", subject.kind_and_name());
     Ok(Plan {
         diff: diff_new(&without_generated(created)),
         steps: vec![Step::Create { object: object.clone(), body }],

@@ -99,11 +99,12 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let now = subject.replicas();
     let limit = |name: &str| context.parameters[name].as_u64();
     let wanted = wanted(&context.parameters["replicas"], now, limit("min"), limit("max"))
-        .map_err(|why| PlanError::Invalid(format!("{}: {why}", subject.words())))?;
+        .map_err(|why| PlanError::Invalid(format!("{}: {why}", subject.kind_and_name())))?;
     if wanted == now || (wanted < now && context.parameters["at_least"] == true) {
         let scaled = temporary_scale(&context).await?;
         let until = scaled.map(|other| format!(", but only until request {other} ends"));
-        let why = format!("{} has {}{}", subject.words(), replica_count(now), until.unwrap_or_default());
+        let why =
+            format!("{} has {}{}", subject.kind_and_name(), replica_count(now), until.unwrap_or_default());
         return Err(PlanError::Nothing(why));
     }
     let change = json!({"spec": {"replicas": wanted}});
@@ -125,7 +126,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         vec![replicas]
     };
     let draft = Draft {
-        summary: format!("scale {} from {now} to {}", subject.words(), replica_count(wanted)),
+        summary: format!("scale {} from {now} to {}", subject.kind_and_name(), replica_count(wanted)),
         about_replicas: true,
         risk: Some(risk),
         within_s: subject.rollout_within_s(wanted.abs_diff(now)),
@@ -188,7 +189,7 @@ async fn impact(
     if subject.is_paused() {
         blast.notes.push(format!(
             "{} is paused: the number of replicas changes, but the rollout does not continue",
-            subject.words()
+            subject.kind_and_name()
         ));
     }
     if now > 0 && is_leap(now, wanted) {

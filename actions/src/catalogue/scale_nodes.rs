@@ -70,7 +70,7 @@ impl PoolOwner {
         if let Some(bounds) = autoscaled(&subject.object) {
             let why = format!(
                 "the Cluster Autoscaler keeps {} within {bounds} nodes; change these bounds instead",
-                subject.words()
+                subject.kind_and_name()
             );
             return Err(PlanError::Invalid(why));
         }
@@ -142,14 +142,14 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     if wanted == now {
         let for_days =
             if asked.is_none() { format!(" for {days} days, headroom included") } else { String::new() };
-        return Err(PlanError::Nothing(format!("{} has {now} nodes{for_days}", subject.words())));
+        return Err(PlanError::Nothing(format!("{} has {now} nodes{for_days}", subject.kind_and_name())));
     }
     // Check that the nodes suffice only if the pool shrinks. Growing a pool always helps, even if
     // it stays too small.
     if wanted < now && wanted < need.now {
         return Err(PlanError::Invalid(format!(
             "the pods on {} already need {} nodes to survive the loss of one; {wanted} are too few",
-            subject.words(),
+            subject.kind_and_name(),
             need.now
         )));
     }
@@ -160,7 +160,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     };
     let change = pool_owner.change(wanted);
     let mut draft = Draft::new(subject, PatchKind::Merge, change).await?;
-    draft.summary = format!("scale {} from {now} to {wanted} nodes", subject.words());
+    draft.summary = format!("scale {} from {now} to {wanted} nodes", subject.kind_and_name());
     draft.about_replicas = true;
     draft.blast = blast(&need, now, wanted, days);
     draft.risk = Some(if wanted < now { Risk::High } else { Risk::Medium });

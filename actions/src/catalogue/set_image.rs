@@ -89,7 +89,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         }
     }
     if words.is_empty() {
-        return Err(PlanError::Nothing(format!("{} already runs these images", subject.words())));
+        return Err(PlanError::Nothing(format!("{} already runs these images", subject.kind_and_name())));
     }
     // The API server sorts containers like the patch, so the patch must keep their current order.
     for entries in lists.values_mut().filter_map(Value::as_array_mut) {
@@ -109,7 +109,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     };
     draft.conditions = subject.rollout_conditions(fields.into_iter().map(field).collect());
     let pods = super::workload::replaced_pods(draft.blast.pods);
-    draft.summary = format!("set image of {} ({pods}): {}", subject.words(), words.join(", "));
+    draft.summary = format!("set image of {} ({pods}): {}", subject.kind_and_name(), words.join(", "));
     temporary(context, draft.plan(context, &subject)?).await
 }
 
@@ -129,7 +129,7 @@ pub(super) fn find_container<'a>(
     }
     Err(PlanError::Invalid(format!(
         "{} has no container '{name}'; it has {}",
-        subject.words(),
+        subject.kind_and_name(),
         known.join(", ")
     )))
 }

@@ -112,7 +112,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     if words.is_empty() {
         return Err(PlanError::Nothing(format!(
             "container {container} of {} already has these resources",
-            subject.words()
+            subject.kind_and_name()
         )));
     }
     let change =
@@ -134,7 +134,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     draft.conditions = subject.rollout_conditions(fields);
     draft.summary = format!(
         "set resources of container {container} of {} ({}): {}",
-        subject.words(),
+        subject.kind_and_name(),
         super::workload::replaced_pods(draft.blast.pods),
         words.join(", ")
     );
@@ -148,7 +148,7 @@ fn only_container(subject: &LiveTarget) -> Result<String> {
         [one] => Ok(one.to_string()),
         _ => Err(PlanError::Invalid(format!(
             "{} has {} containers; say which with --container: {}",
-            subject.words(),
+            subject.kind_and_name(),
             names.len(),
             names.join(", ")
         ))),

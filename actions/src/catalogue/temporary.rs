@@ -66,7 +66,9 @@ pub async fn temporary(context: PlanContext<'_>, plan: Plan) -> Result<Plan, Pla
 async fn running(context: &PlanContext<'_>) -> Result<Vec<Request>, PlanError> {
     let Some(ledger) = context.ledger else { return Ok(Vec::new()) };
     let others = ledger.running_beside(context.request, context.target).await;
-    others.map_err(|error| PlanError::Busy(error.to_string()))
+    others.map_err(|error| {
+        PlanError::Unavailable(format!("cannot read the running requests: {error}; try again"))
+    })
 }
 
 /// Returns the temporary changes of the target that other requests have made, and not yet undone.

@@ -64,8 +64,8 @@ impl LiveTarget {
         Ok(LiveTarget { cluster: context.cluster.clone(), object, reference, target })
     }
 
-    /// Returns kind and name: `Deployment checkout`.
-    pub fn words(&self) -> String {
+    /// Returns a text such as `Deployment checkout`.
+    pub fn kind_and_name(&self) -> String {
         format!("{} {}", self.reference.kind, self.reference.name)
     }
 
@@ -87,7 +87,7 @@ impl LiveTarget {
     /// Fails if the Deployment is paused, because a new pod template would have no effect.
     /// `what` completes the error text "would not ...".
     pub fn not_paused(&self, what: &str) -> Result<(), PlanError> {
-        let why = || format!("{} is paused and would not {what}; resume it first", self.words());
+        let why = || format!("{} is paused and would not {what}; resume it first", self.kind_and_name());
         if self.is_paused() { Err(PlanError::Invalid(why())) } else { Ok(()) }
     }
 
@@ -154,11 +154,13 @@ impl LiveTarget {
     /// Adds notes about a change of the pod template, for approvers.
     pub fn rollout_notes(&self, blast: &mut BlastRadius) {
         if self.is_paused() {
-            blast.notes.push(format!("{} is paused: its pods change only when it is resumed", self.words()));
+            blast
+                .notes
+                .push(format!("{} is paused: its pods change only when it is resumed", self.kind_and_name()));
         } else if self.updates_on_delete() {
             blast.notes.push(format!(
                 "{} uses OnDelete updates: a pod changes only when it is deleted",
-                self.words()
+                self.kind_and_name()
             ));
         }
         if let Some(partition) = self.object["spec"]["updateStrategy"]["rollingUpdate"]["partition"]
@@ -175,7 +177,7 @@ impl LiveTarget {
         if blast.total_pods > self.replicas() && count("updatedReplicas") < count("replicas") {
             blast.notes.push(format!(
                 "{} has {} pods instead of {}, because its last rollout has not finished",
-                self.words(),
+                self.kind_and_name(),
                 blast.total_pods,
                 self.replicas()
             ));
@@ -198,7 +200,7 @@ impl LiveTarget {
 
     /// Returns warnings about the outage and the lost data when a rollout replaces the pods.
     pub fn harm_of_rollout(&self) -> Vec<String> {
-        let (name, mut notes) = (self.words(), Vec::new());
+        let (name, mut notes) = (self.kind_and_name(), Vec::new());
         if self.object["spec"]["strategy"]["type"] == "Recreate" {
             notes.push(format!("{name} has the strategy Recreate: all pods stop before new ones start"));
         } else if self.reference.kind == "StatefulSet" && self.replicas() == 1 {

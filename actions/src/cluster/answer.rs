@@ -89,7 +89,7 @@ pub fn without_objects(message: &str) -> String {
 /// Never suggests another attempt, because a write may have happened.
 pub fn no_answer(error: &(dyn std::error::Error + 'static)) -> String {
     const CHECK: &str = "Check the API server and the network; `clusters` shows whether it answers";
-    let (all, mut cause, mut is_lost) = (chain(error), error, false);
+    let (all, mut cause, mut is_lost) = (error_chain(error), error, false);
     while let Some(inner) = cause.source() {
         is_lost |= inner.is::<hyper::Error>() || inner.is::<std::io::Error>();
         cause = inner;
@@ -106,7 +106,7 @@ pub fn no_answer(error: &(dyn std::error::Error + 'static)) -> String {
 }
 
 /// Returns the error with all its causes. One of them may be "connection refused".
-pub fn chain(error: &dyn std::error::Error) -> String {
+pub fn error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(inner) = source {

@@ -144,7 +144,7 @@ impl Cluster {
     ) -> Result<(tokio::sync::SemaphorePermit<'_>, kube::Client)> {
         self.breaker(|breaker| breaker.admit(Instant::now(), timeout * 2)).map_err(|_| {
             let why = self.0.last_failure.lock().unwrap_or_else(PoisonError::into_inner).clone();
-            ClusterError::Open { cluster: self.name().to_string(), why }
+            ClusterError::CircuitOpen { cluster: self.name().to_string(), why }
         })?;
         // A failure to get a free slot or a client does not mean that the cluster is down.
         let prepared = tokio::time::timeout(timeout, async {
@@ -184,7 +184,7 @@ impl Cluster {
         }
         tracing::info!(
             cluster = self.name(),
-            error = answer::chain(error),
+            error = answer::error_chain(error),
             "the cluster did not answer a call"
         );
         self.lost(answer::no_answer(error))

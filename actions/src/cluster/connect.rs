@@ -1,6 +1,6 @@
 //! Creates a client from the configuration of a cluster.
 
-use super::{answer::chain, bounded::BoundedBody, config::ClusterConfig};
+use super::{answer::error_chain, bounded::BoundedBody, config::ClusterConfig};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use http::{Request, Response, StatusCode};
 use hyper_util::client::proxy::matcher::Matcher;
@@ -148,7 +148,7 @@ fn connect(config: &ClusterConfig, silence: Option<Duration>, runtime: &Handle) 
     kube.reset_reader_on_write = true;
     let client = Client::try_from(kube).map_err(|error| match error {
         kube::Error::Auth(error) => sign_in_failed(&error),
-        error => format!("cannot connect: {}", chain(&error)),
+        error => format!("cannot connect: {}", error_chain(&error)),
     })?;
     Ok(client.with_valid_until(valid_until))
 }
@@ -203,15 +203,17 @@ fn read(config: &ClusterConfig, runtime: &Handle) -> Result<Config, String> {
     let mut kube = match (&config.kubeconfig, &config.server) {
         (Some(_), Some(_)) => return Err("both kubeconfig and server are set; remove one of them".into()),
         (Some(file), None) => {
-            let text = Kubeconfig::read_from(file)
-                .map_err(|error| format!("cannot read kubeconfig {}: {}", file.display(), chain(&error)))?;
+            let text = Kubeconfig::read_from(file).map_err(|error| {
+                format!("cannot read kubeconfig {}: {}", file.display(), error_chain(&error))
+            })?;
             let options =
                 KubeConfigOptions { context: config.context.clone(), ..KubeConfigOptions::default() };
             let cluster = cluster_of(&text, config.context.as_ref());
             let has_proxy = cluster.is_some_and(|cluster| cluster.proxy_url.is_some());
-            let mut kube = runtime
-                .block_on(Config::from_custom_kubeconfig(text, &options))
-                .map_err(|error| format!("cannot use kubeconfig {}: {}", file.display(), chain(&error)))?;
+            let mut kube =
+                runtime.block_on(Config::from_custom_kubeconfig(text, &options)).map_err(|error| {
+                    format!("cannot use kubeconfig {}: {}", file.display(), error_chain(&error))
+                })?;
             // Apply NO_PROXY here, because kube compares it with the proxy's address, not the
             // cluster's.
             if !has_proxy && Matcher::from_env().intercept(&kube.cluster_url).is_none() {
@@ -235,7 +237,10 @@ fn read(config: &ClusterConfig, runtime: &Handle) -> Result<Config, String> {
             kube
         }
         (None, None) => Config::incluster().map_err(|error| {
-            format!("Petrel is not in a cluster: {}; set kubeconfig or server in [[cluster]]", chain(&error))
+            format!(
+                "Petrel is not in a cluster: {}; set kubeconfig or server in [[cluster]]",
+                error_chain(&error)
+            )
         })?,
     };
     // kube adds the kubeconfig's `as` and `as-groups` to every call. Each impersonated person would
@@ -274,7 +279,7 @@ pub fn sign_in_failed(error: &AuthError) -> String {
             "cannot sign in: the credentials plugin of the kubeconfig failed ({}); run it by hand to see why",
             out.status
         ),
-        error => format!("cannot sign in: {}", chain(error)),
+        error => format!("cannot sign in: {}", error_chain(error)),
     }
 }
 

@@ -41,7 +41,7 @@ pub enum ClusterError {
     /// The circuit breaker is open, so the call was not sent. `why` is the text of the last real
     /// failure. It stays the same between retries, so cards need no edit.
     #[error("cluster {cluster}: {why}")]
-    Open { cluster: String, why: String },
+    CircuitOpen { cluster: String, why: String },
     /// Any other error: no connection, the server is busy, or a read failed.
     #[error("cluster {cluster}: {message}")]
     Other {

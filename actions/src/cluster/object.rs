@@ -17,6 +17,13 @@ const LOGS_TAKE: Duration = Duration::from_secs(20);
 /// The field manager that identifies Petrel in `managedFields`.
 pub(crate) const FIELD_MANAGER: &str = "petrel";
 
+/// Whether the API server stores a change or only checks it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WriteMode {
+    Real,
+    DryRun,
+}
+
 impl Cluster {
     pub async fn get(&self, object: &ObjectRef) -> Result<Value> {
         self.read(self.path_of(object).await?, &what(object)).await
@@ -41,14 +48,14 @@ impl Cluster {
         object: &ObjectRef,
         kind: PatchKind,
         body: &Value,
-        dry_run: bool,
+        mode: WriteMode,
     ) -> Result<Value> {
-        self.patch_at(object, "", kind, body, dry_run).await
+        self.patch_at(object, "", kind, body, mode).await
     }
 
     /// Sends a patch as a dry run, and returns the version that it would create.
     pub(crate) async fn try_patch(&self, object: &ObjectRef, kind: PatchKind, body: &Value) -> Result<Value> {
-        self.patch(object, kind, body, true).await
+        self.patch(object, kind, body, WriteMode::DryRun).await
     }
 
     /// Sends a merge patch as a dry run. Ignores unknown fields, as Helm does.
@@ -76,7 +83,7 @@ impl Cluster {
         if !path::is_dns_label(name) {
             return Err(ClusterError::Invalid { message: format!("'{name}' is not a subresource") });
         }
-        self.patch_at(object, &format!("/{name}"), kind, body, false).await
+        self.patch_at(object, &format!("/{name}"), kind, body, WriteMode::Real).await
     }
 
     async fn patch_at(
@@ -85,7 +92,7 @@ impl Cluster {
         below: &str,
         kind: PatchKind,
         body: &Value,
-        dry_run: bool,
+        mode: WriteMode,
     ) -> Result<Value> {
         let content_type = match kind {
             PatchKind::Merge => "application/merge-patch+json",
@@ -114,9 +121,15 @@ impl Cluster {
         // Without `force`, the API server refuses to change values that another tool has set.
         // Overwriting is correct, because people have approved these changes.
         let force = if kind == PatchKind::Apply { "&force=true" } else { "" };
-        let path = format!("{}{below}{}{force}", self.path_of(object).await?, write_query(dry_run));
+        let path = format!("{}{below}{}{force}", self.path_of(object).await?, write_query(mode));
         let (method, body) = (Method::PATCH, Some((content_type, &body)));
-        self.json(ApiCall { method, body, writes: !dry_run, ..self.reading(path, &what(object)) }).await
+        self.json(ApiCall {
+            method,
+            body,
+            writes: mode == WriteMode::Real,
+            ..self.reading(path, &what(object))
+        })
+        .await
     }
 
     /// Gives up ownership of the fields that Petrel patched, so that Helm and GitOps tools can
@@ -128,18 +141,24 @@ impl Cluster {
         let Some(managers) = managers(&seen, created) else { return Ok(()) };
         let version = &seen["metadata"]["resourceVersion"];
         let body = json!({"metadata": {"resourceVersion": version, "managedFields": managers}});
-        self.patch(object, PatchKind::Merge, &body, false).await.map(drop)
+        self.patch(object, PatchKind::Merge, &body, WriteMode::Real).await.map(drop)
     }
 
-    pub async fn create(&self, object: &ObjectRef, body: &Value, dry_run: bool) -> Result<Value> {
+    pub async fn create(&self, object: &ObjectRef, body: &Value, mode: WriteMode) -> Result<Value> {
         let served = self.served(&object.api_version, &object.kind).await?;
         let collection = path::path(&served, object.namespace.as_deref(), None)?;
         // Call `path_of` only to check the name.
         // The request has the name in its body, not in its path.
         self.path_of(object).await?;
-        let path = format!("{collection}{}", write_query(dry_run));
+        let path = format!("{collection}{}", write_query(mode));
         let (method, body) = (Method::POST, Some(("application/json", body)));
-        self.json(ApiCall { method, body, writes: !dry_run, ..self.reading(path, &what(object)) }).await
+        self.json(ApiCall {
+            method,
+            body,
+            writes: mode == WriteMode::Real,
+            ..self.reading(path, &what(object))
+        })
+        .await
     }
 
     /// Deletes an object if it still has the same uid.
@@ -147,7 +166,7 @@ impl Cluster {
         &self,
         object: &ObjectRef,
         grace_period_seconds: Option<u32>,
-        dry_run: bool,
+        mode: WriteMode,
     ) -> Result<()> {
         let what = what(object);
         let Some(uid) = &object.uid else {
@@ -157,12 +176,12 @@ impl Cluster {
         if let Some(seconds) = grace_period_seconds {
             options["gracePeriodSeconds"] = seconds.into();
         }
-        if dry_run {
+        if mode == WriteMode::DryRun {
             options["dryRun"] = json!(["All"]);
         }
         let (method, body) = (Method::DELETE, Some(("application/json", &options)));
         let call = self.reading(self.path_of(object).await?, &what);
-        self.call(ApiCall { method, body, writes: !dry_run, ..call }).await.map(drop)
+        self.call(ApiCall { method, body, writes: mode == WriteMode::Real, ..call }).await.map(drop)
     }
 
     /// Returns the last `lines` of a container's log, up to `limit_bytes`.
@@ -297,9 +316,9 @@ fn managers(seen: &Value, created: bool) -> Option<Vec<Value>> {
     (!new.is_empty() && new != *all).then_some(new)
 }
 
-fn write_query(dry_run: bool) -> String {
+fn write_query(mode: WriteMode) -> String {
     let mut pairs = vec![("fieldManager", FIELD_MANAGER.to_string()), ("fieldValidation", "Strict".into())];
-    if dry_run {
+    if mode == WriteMode::DryRun {
         pairs.push(("dryRun", "All".into()));
     }
     path::query(&pairs)

@@ -46,7 +46,7 @@ impl Cluster {
     async fn secret(&self, SecretKey { namespace, name, key }: &SecretKey) -> Result<String, CallError> {
         let object = ObjectRef::new("v1", "Secret", Some(namespace), name);
         let found = self.as_petrel().get(&object).await.map_err(|error| match error {
-            ClusterError::Unreachable { .. } | ClusterError::Open { .. } => {
+            ClusterError::Unreachable { .. } | ClusterError::CircuitOpen { .. } => {
                 CallError::NotSent(error.to_string())
             }
             error => CallError::Failed(error.to_string()),

@@ -2,7 +2,7 @@
 
 /// Kubernetes gives special rights to users and groups with this prefix.
 /// Petrel never impersonates these users and groups.
-pub const RESERVED: &str = "system:";
+pub const RESERVED_PREFIX: &str = "system:";
 
 /// The Kubernetes user name and the groups of a person.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -2,7 +2,7 @@
 
 use super::config::{EndpointConfig, SecretKey};
 use super::login;
-use crate::cluster::chain;
+use crate::cluster::error_chain;
 use crate::outside::CallError;
 use crate::secret::hide;
 use crate::{json, outside};
@@ -89,14 +89,14 @@ impl Endpoint {
                 format!("no answer within {} s", TIMEOUT.as_secs())
             } else {
                 // Leave out the address, because it can contain values that people must not see.
-                chain(&error.without_url())
+                error_chain(&error.without_url())
             };
             CallError::Lost(why)
         };
         let mut response = match request.send().await {
             Ok(response) => response,
             Err(error) if error.is_connect() || error.is_builder() => {
-                return Err(CallError::NotSent(chain(&error.without_url())));
+                return Err(CallError::NotSent(error_chain(&error.without_url())));
             }
             Err(error) => return Err(lost(error)),
         };

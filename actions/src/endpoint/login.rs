@@ -1,7 +1,7 @@
 //! The address of an HTTP service, and Petrel's credentials for it.
 //! `[cluster.prometheus]` and `[[cluster.endpoint]]` use the same settings.
 
-use crate::cluster::chain;
+use crate::cluster::error_chain;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use http::HeaderValue;
 use std::path::Path;
@@ -67,7 +67,7 @@ impl Login<'_> {
             // Load no certificates for plain HTTP. The operating system may not have any.
             builder = builder.tls_certs_only([]);
         }
-        builder.build().map_err(|error| chain(&error))
+        builder.build().map_err(|error| error_chain(&error))
     }
 }
 

@@ -7,28 +7,42 @@ use crate::secret::hide_typed;
 use jiff::Timestamp;
 use ledger::{
     Actor, Decision, DecisionOutcome, Digest, GivenChoice, LedgerError, QuestionKind, Quorum, Refusal,
-    Request, RequestId, Run, RunChoice, RunQuestion,
+    RequestId, RequestView, Run, RunChoice,
 };
 use serde_json::json;
 
+/// A person's answer to the question of a started run.
+#[derive(Clone, Copy)]
+pub struct RunAnswer<'a> {
+    pub request: RequestId,
+    pub actor: &'a Actor,
+    pub choice: RunChoice,
+    /// The digest of the question that the person saw.
+    /// `None` means the current question, for typed commands.
+    pub question: Option<Digest>,
+    pub why: Option<&'a str>,
+}
+
+impl<'a> RunAnswer<'a> {
+    /// Returns an answer to the current question, without a reason.
+    pub fn new(request: RequestId, actor: &'a Actor, choice: RunChoice) -> Self {
+        RunAnswer { request, actor, choice, question: None, why: None }
+    }
+}
+
 impl Gate {
     /// Answers the question of a started run.
-    /// `question` is the digest of the question that the person saw.
-    /// `None` means the current question, for typed commands.
     pub async fn answer(
         &self,
-        request: RequestId,
-        actor: &Actor,
-        choice: RunChoice,
-        question: Option<Digest>,
-        why: Option<&str>,
+        answer: RunAnswer<'_>,
         now: Timestamp,
     ) -> Result<DecisionOutcome, LedgerError> {
+        let RunAnswer { request, actor, choice, why, .. } = answer;
         if let Some(refusal) = refuse_long_text(why) {
             return Ok(DecisionOutcome::Refused(refusal));
         }
         let why = why.map(hide_typed);
-        let outcome = self.try_answer(request, actor, choice, question, why.clone(), now).await?;
+        let outcome = self.try_answer(RunAnswer { why: why.as_deref(), ..answer }, now).await?;
         if let DecisionOutcome::Refused(refusal) = &outcome {
             let body = json!({ "choice": choice, "why": why, "refusal": refusal });
             self.record_refusal_if_request_exists("answer.refused", actor, request, body, now).await?;
@@ -38,13 +52,11 @@ impl Gate {
 
     async fn try_answer(
         &self,
-        request: RequestId,
-        actor: &Actor,
-        choice: RunChoice,
-        question: Option<Digest>,
-        reason: Option<String>,
+        answer: RunAnswer<'_>,
         now: Timestamp,
     ) -> Result<DecisionOutcome, LedgerError> {
+        let RunAnswer { request, actor, choice, question, why } = answer;
+        let reason = why.map(String::from);
         let policy = self.policy.current();
         let Some(who) = identity::who(&policy, &self.ledger, actor).await? else {
             return Ok(DecisionOutcome::Refused(unknown_identity(&policy, actor)));
@@ -57,7 +69,7 @@ impl Gate {
             return Ok(DecisionOutcome::Refused(Refusal::Invalid { reason }));
         }
         let asked = view.run.as_ref().and_then(Run::asks);
-        if let Err(refusal) = self.may_answer(&policy, &who, actor, &view.request, asked, choice, now) {
+        if let Err(refusal) = self.may_answer(&policy, &who, answer, &view, now) {
             return Ok(DecisionOutcome::Refused(refusal));
         }
         let mut groups = policy.voting_groups(&who);
@@ -72,17 +84,16 @@ impl Gate {
     /// Checks whether a person may give this answer.
     /// To approve the remaining steps or to skip a step, they must be a possible approver.
     /// Everybody who may cancel the request can give the other answers.
-    #[expect(clippy::too_many_arguments, reason = "all of them are facts of one decision")]
     fn may_answer(
         &self,
         policy: &Policy,
         who: &Principal,
-        actor: &Actor,
-        request: &Request,
-        asked: Option<&RunQuestion>,
-        choice: RunChoice,
+        answer: RunAnswer<'_>,
+        view: &RequestView,
         now: Timestamp,
     ) -> Result<(), Refusal> {
+        let RunAnswer { actor, choice, .. } = answer;
+        let (request, asked) = (&view.request, view.run.as_ref().and_then(Run::asks));
         // Check for machines explicitly: they may cancel a request, which can be enough to answer
         // its questions, but they must never approve (G4).
         if choice == RunChoice::Approve && (policy.is_machine(&who.person) || actor.is_agent()) {

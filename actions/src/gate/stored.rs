@@ -19,7 +19,7 @@ pub fn start(
     }
     let who = requester(policy, request);
     let start = with_facts(clusters, &who, &request.ask, &request.plan, now, |facts| policy.start(facts))?;
-    if let Start::Below(_) = &start {
+    if let Start::WithinLimits(_) = &start {
         still_enough(clusters, policy, request, &who, now)?;
     }
     Ok(start)
@@ -76,7 +76,7 @@ pub fn may_read(
 }
 
 pub fn readable(policy: &Policy, asked: &RequestFacts<'_>, access: &Access) -> Result<(), String> {
-    policy.unreadable(asked, access).map_or(Ok(()), |refusal| Err(refusal.reason))
+    policy.refusal_to_read(asked, access).map_or(Ok(()), |refusal| Err(refusal.reason))
 }
 
 /// Returns the requester with their groups. The groups come from the current policy, and from the

@@ -1,7 +1,8 @@
 //! Votes on requests, clicked or typed.
 
+use super::answer::RunAnswer;
 use super::{Gate, refuse_long_text, start, unknown_identity};
-use crate::policy::Principal;
+use crate::policy::{Policy, Principal};
 use crate::secret::hide_typed;
 use crate::{identity, trace};
 use jiff::Timestamp;
@@ -22,6 +23,7 @@ pub struct Ballot {
     /// `None` means the current plan, for typed commands.
     pub digest: Option<String>,
     pub reason: Option<String>,
+    /// The confirmation that the voter typed, if the rule asks for one.
     pub typed: Option<String>,
 }
 
@@ -29,30 +31,16 @@ impl Gate {
     /// Counts a vote in one transaction, with the request's row locked. If the request is running
     /// and asks for approval of the next steps, the vote answers that question.
     pub async fn vote(&self, ballot: &Ballot, now: Timestamp) -> Result<DecisionOutcome, LedgerError> {
-        if let Some(refusal) =
-            refuse_long_text(ballot.reason.as_deref()).or(refuse_long_text(ballot.typed.as_deref()))
-        {
+        let texts = [ballot.reason.as_deref(), ballot.typed.as_deref()];
+        if let Some(refusal) = texts.into_iter().find_map(refuse_long_text) {
             return Ok(DecisionOutcome::Refused(refusal));
         }
         let span = debug_span!("vote", petrel.verdict = ballot.verdict.as_str());
-        let outcome = self.try_vote(ballot, now).instrument(trace::part_of(ballot.request, span)).await?;
+        let outcome = self.vote_on_plan(ballot, now).instrument(trace::part_of(ballot.request, span)).await?;
         if matches!(outcome, DecisionOutcome::Refused(Refusal::TooLate { .. }))
             && self.ledger.view(ballot.request).await?.is_some_and(|view| asks_approval(&view))
         {
-            let choice = match ballot.verdict {
-                Verdict::Approve => RunChoice::Approve,
-                Verdict::Deny => RunChoice::Deny,
-            };
-            let seen = match &ballot.digest {
-                Some(text) => match read_digest(text) {
-                    Some(digest) => Some(digest),
-                    None => return Ok(DecisionOutcome::Refused(Refusal::PlanChanged)),
-                },
-                None => None,
-            };
-            return self
-                .answer(ballot.request, &ballot.actor, choice, seen, ballot.reason.as_deref(), now)
-                .await;
+            return self.vote_on_remaining_steps(ballot, now).await;
         }
         match &outcome {
             DecisionOutcome::Refused(refusal) => {
@@ -87,66 +75,93 @@ impl Gate {
         Ok(view.is_some_and(|view| view.votes.iter().all(|vote| vote.person != who.person)))
     }
 
-    async fn try_vote(&self, ballot: &Ballot, now: Timestamp) -> Result<DecisionOutcome, LedgerError> {
+    /// Stores a vote on a request that has not started.
+    async fn vote_on_plan(&self, ballot: &Ballot, now: Timestamp) -> Result<DecisionOutcome, LedgerError> {
+        let refused = |refusal| Ok(DecisionOutcome::Refused(refusal));
         let policy = self.policy.current();
-        let who = match identity::who(&policy, &self.ledger, &ballot.actor).await? {
-            Some(who) => who,
-            None => return Ok(DecisionOutcome::Refused(unknown_identity(&policy, &ballot.actor))),
+        let Some(voter) = identity::who(&policy, &self.ledger, &ballot.actor).await? else {
+            return refused(unknown_identity(&policy, &ballot.actor));
         };
         if ballot.actor.is_agent() {
-            return Ok(DecisionOutcome::Refused(Refusal::Policy { reason: "AI agents cannot vote.".into() }));
+            return refused(Refusal::Policy { reason: "AI agents cannot vote.".into() });
         }
         // Most votes need only one transaction. Read the request beforehand only for a typed vote,
         // for a voter who is off call, or while a freeze or cap can delay the run.
-        let may_wait = ballot.verdict == Verdict::Approve && policy.may_delay(now);
-        let may_stand_in = !policy.off_call(&who).is_empty();
-        let standing = if ballot.digest.is_none() || may_wait || may_stand_in {
-            match self.ledger.view(ballot.request).await? {
-                Some(view) => Some(view.request),
-                None => return Ok(DecisionOutcome::Refused(Refusal::NoSuchRequest)),
-            }
+        let may_be_delayed = ballot.verdict == Verdict::Approve && policy.may_delay(now);
+        let may_stand_in = !policy.off_call(&voter).is_empty();
+        let request = if ballot.digest.is_none() || may_be_delayed || may_stand_in {
+            let Some(view) = self.ledger.view(ballot.request).await? else {
+                return refused(Refusal::NoSuchRequest);
+            };
+            Some(view.request)
         } else {
             None
         };
-        let digest = match &ballot.digest {
-            Some(text) => read_digest(text),
-            // A typed vote is for the current plan.
-            None => standing.as_ref().map(|request| request.digest),
+        let Some(vote) = ballot.to_vote(&policy, voter, request.as_ref(), now) else {
+            return refused(Refusal::PlanChanged);
         };
-        let Some(digest) = digest else { return Ok(DecisionOutcome::Refused(Refusal::PlanChanged)) };
-        let start = match &standing {
-            Some(request) if may_wait => match start(&self.clusters, &policy, request, now) {
-                Ok(start) => start,
-                Err(refusal) => return Ok(DecisionOutcome::Refused(refusal)),
-            },
-            _ => Start::Below(Vec::new()),
+        let start = match &request {
+            Some(request) if may_be_delayed => start(&self.clusters, &policy, request, now),
+            _ => Ok(Start::immediately()),
         };
-        let mut groups = policy.voting_groups(&who);
-        if let Some(request) = &standing
-            && let Decision::Needs { quorum, .. } = &request.decision
-        {
-            groups.extend(policy.stands_in_for(&who, &request.ask.person, &quorum.groups, quorum.votes));
+        match start {
+            Ok(start) => self.ledger.vote(ballot.request, &vote, &start).await,
+            Err(refusal) => refused(refusal),
         }
-        let vote = Vote {
-            groups,
-            person: who.person,
-            actor: ballot.actor.clone(),
-            verdict: ballot.verdict,
-            digest,
-            reason: ballot.reason.as_deref().map(hide_typed),
-            typed: ballot.typed.as_deref().map(hide_typed),
-            at: now,
+    }
+
+    /// Stores a vote as the answer to the question of a started run.
+    async fn vote_on_remaining_steps(
+        &self,
+        ballot: &Ballot,
+        now: Timestamp,
+    ) -> Result<DecisionOutcome, LedgerError> {
+        let choice = match ballot.verdict {
+            Verdict::Approve => RunChoice::Approve,
+            Verdict::Deny => RunChoice::Deny,
         };
-        self.ledger.vote(ballot.request, &vote, &start).await
+        let Ok(question) = ballot.digest.as_deref().map(str::parse::<Digest>).transpose() else {
+            return Ok(DecisionOutcome::Refused(Refusal::PlanChanged));
+        };
+        let (request, actor, why) = (ballot.request, &ballot.actor, ballot.reason.as_deref());
+        self.answer(RunAnswer { request, actor, choice, question, why }, now).await
+    }
+}
+
+impl Ballot {
+    /// Returns the vote to store, or `None` if the ballot has a malformed digest.
+    /// A typed vote and a voter who is off call need the `request`.
+    fn to_vote(
+        &self,
+        policy: &Policy,
+        voter: Principal,
+        request: Option<&Request>,
+        now: Timestamp,
+    ) -> Option<Vote> {
+        let digest: Digest = match &self.digest {
+            Some(text) => text.parse().ok()?,
+            // A typed vote is for the current plan.
+            None => request?.digest,
+        };
+        let mut groups = policy.voting_groups(&voter);
+        if let Some(Request { ask, decision: Decision::Needs { quorum, .. }, .. }) = request {
+            groups.extend(policy.stands_in_for(&voter, &ask.person, &quorum.groups, quorum.votes));
+        }
+        Some(Vote {
+            groups,
+            person: voter.person,
+            actor: self.actor.clone(),
+            verdict: self.verdict,
+            digest,
+            reason: self.reason.as_deref().map(hide_typed),
+            typed: self.typed.as_deref().map(hide_typed),
+            at: now,
+        })
     }
 }
 
 /// Returns true if a started run asks people to approve its remaining steps.
 fn asks_approval(view: &RequestView) -> bool {
-    let asked = view.run.as_ref().and_then(Run::asks);
-    asked.is_some_and(|asked| matches!(asked.asks, QuestionKind::Approval { .. }))
-}
-
-fn read_digest(text: &str) -> Option<Digest> {
-    Some(Digest(hex::decode(text).ok()?.try_into().ok()?))
+    let question = view.run.as_ref().and_then(Run::asks);
+    question.is_some_and(|question| matches!(question.asks, QuestionKind::Approval { .. }))
 }

@@ -112,7 +112,7 @@ mod tests {
     #[test]
     fn every_placeholder_for_a_secret_is_recognized() {
         let numbered = crate::secret::placeholder_prefix();
-        for placeholder in [crate::secret::HIDDEN, ledger::HASHED, numbered.as_str()] {
+        for placeholder in [crate::secret::HIDDEN, ledger::SECRET_HASH_PREFIX, numbered.as_str()] {
             assert!(has_hidden_value(&format!("postgres://app:{placeholder}@db")), "{placeholder}");
         }
     }

@@ -4,6 +4,7 @@
 //! Name, version and values are those of the original chart.
 //! People can therefore continue with plain Helm.
 
+use super::names::{HOOK_ANNOTATION, KEEP, RESOURCE_POLICY_ANNOTATION};
 use super::release::{ChartInfo, Hook, Release, STEP};
 use crate::objects::configured;
 use crate::yaml::without_lists;
@@ -123,7 +124,7 @@ pub fn check_places(release: &Release) -> Result<(), String> {
     // A crafted name of a template file can inject a hook into the ordinary manifests, after `helm`
     // has separated the hooks from them.
     if parsed(&release.manifest)
-        .any(|document| document["metadata"]["annotations"].get("helm.sh/hook").is_some())
+        .any(|document| document["metadata"]["annotations"].get(HOOK_ANNOTATION).is_some())
     {
         return Err("the chart has a hook among its ordinary manifests; check the names of its files".into());
     }
@@ -145,7 +146,7 @@ pub fn check_places(release: &Release) -> Result<(), String> {
 /// Like `helm`, ignores the policy on the items of a list. The input must come from [`manifests`].
 pub fn removed_by_uninstall(manifests: &str) -> String {
     let is_removed =
-        |document: &Value| document["metadata"]["annotations"]["helm.sh/resource-policy"] != "keep";
+        |document: &Value| document["metadata"]["annotations"][RESOURCE_POLICY_ANNOTATION] != KEEP;
     parsed(manifests).filter(is_removed).map(|document| format!("---\n{}\n", exact(&document))).collect()
 }
 

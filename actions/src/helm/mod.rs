@@ -10,6 +10,7 @@
 
 mod chart;
 mod health;
+pub(crate) mod names;
 mod proxy;
 mod release;
 mod run;

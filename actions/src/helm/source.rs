@@ -1,6 +1,6 @@
 //! Fetches charts from the sources in the configuration (`[[chart]]`), and from uploads.
 
-use crate::cluster::chain;
+use crate::cluster::error_chain;
 use crate::json;
 use crate::json::items;
 use crate::outside::body;
@@ -162,7 +162,7 @@ impl RegistryClient {
             _ => None,
         };
         // Registries redirect to their storage. reqwest does not send the login to other hosts.
-        let http = reqwest::Client::builder().timeout(WITHIN).build().map_err(|error| chain(&error))?;
+        let http = reqwest::Client::builder().timeout(WITHIN).build().map_err(|error| error_chain(&error))?;
         Ok(RegistryClient { http, login, token: None })
     }
 
@@ -221,7 +221,7 @@ impl RegistryClient {
             if let Some(login) = self.token.as_ref().or(self.login.as_ref()) {
                 request = request.header(AUTHORIZATION, login.clone());
             }
-            let mut response = request.send().await.map_err(|error| chain(&error.without_url()))?;
+            let mut response = request.send().await.map_err(|error| error_chain(&error.without_url()))?;
             let challenge = response.headers().get(WWW_AUTHENTICATE).and_then(|value| value.to_str().ok());
             if response.status() == StatusCode::UNAUTHORIZED
                 && self.token.is_none()
@@ -238,7 +238,8 @@ impl RegistryClient {
                 status if !status.is_success() => return Err(format!("its source returned {status}")),
                 _ => {}
             }
-            let bytes = body(&mut response, largest).await.map_err(|error| chain(&error.without_url()))?;
+            let bytes =
+                body(&mut response, largest).await.map_err(|error| error_chain(&error.without_url()))?;
             return bytes.ok_or_else(|| format!("it is larger than {} MiB", largest >> 20));
         }
     }

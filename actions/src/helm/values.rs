@@ -4,6 +4,7 @@
 //! encoding, so hiding the output is not enough.
 
 use super::chart::{exact, parsed};
+use super::names::SUPERSEDED;
 use super::release::Release;
 use super::run::given_values;
 use super::source::HelmChart;
@@ -37,7 +38,7 @@ fn without_values(error: String) -> String {
 /// Revisions that were superseded before the installed revision `before` are harmless, because
 /// `helm` does not render them.
 pub fn is_harmless(chart: &HelmChart, before: &Release, revision: &Release) -> bool {
-    let is_unused = revision.version < before.version && revision.info.status == "superseded";
+    let is_unused = revision.version < before.version && revision.info.status == SUPERSEDED;
     !chart.may_look_up || is_unused || !exact(&revision.config).contains("{{")
 }
 

@@ -7,7 +7,7 @@ use crate::{
     cluster::{
         Cluster, ClusterError, EVENTS, ExecLimits, ExecOutput, JOBS, NODES, POD_EXEC, PODS, Right,
         Verb::{Create, Delete, Get, List},
-        may,
+        WriteMode, may,
     },
     objects::{redact, text, warnings_about},
     outside::CallError,
@@ -43,7 +43,7 @@ pub async fn clean_up(cluster: &Cluster, config: &PodConfig, step: &str) -> Resu
     let job = ObjectRef::new("batch/v1", "Job", Some(&config.namespace), name_of(step));
     let Some(found) = cluster.find(&job).await? else { return Ok(()) };
     let uid = found["metadata"]["uid"].as_str().map(String::from);
-    cluster.delete(&ObjectRef { uid, ..job }, None, false).await
+    cluster.delete(&ObjectRef { uid, ..job }, None, WriteMode::Real).await
 }
 
 /// Runs a command in a new pod on the node. Fails if the node does not exist.
@@ -77,7 +77,7 @@ pub async fn run(
     // Create the Job in a separate task, which finishes even if the caller stops waiting.
     // Otherwise, the Job could exist without a `Temporary` that deletes it.
     let create = async move {
-        let uid = cluster.create(&object, &job, false).await?["metadata"]["uid"].take();
+        let uid = cluster.create(&object, &job, WriteMode::Real).await?["metadata"]["uid"].take();
         let job = ObjectRef { uid: uid.as_str().map(String::from), ..object };
         Ok::<_, ClusterError>(Temporary { job, cluster })
     };
@@ -103,7 +103,7 @@ impl Drop for Temporary {
     fn drop(&mut self) {
         let (cluster, job) = (self.cluster.clone(), self.job.clone());
         tokio::spawn(async move {
-            if let Err(error) = cluster.delete(&job, None, false).await {
+            if let Err(error) = cluster.delete(&job, None, WriteMode::Real).await {
                 tracing::warn!(%error, job = job.name, "cannot delete a Job; the cluster deletes it later");
             }
         });

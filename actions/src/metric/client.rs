@@ -5,7 +5,7 @@ use super::answer::{self, Measurement, QueryOrigin, Reading, Sample, TimeSeries}
 use super::config::PrometheusConfig;
 use super::error::{MetricError, Result};
 use super::range::Range;
-use crate::cluster::chain;
+use crate::cluster::error_chain;
 use http::{HeaderValue, header::AUTHORIZATION};
 use jiff::Timestamp;
 use prometheus_http_query::{Client, response::Data};
@@ -156,7 +156,7 @@ impl Prometheus {
         let config = &self.0.config;
         config.check().map_err(|why| self.config_error(why))?;
         let client = config.login().client().await.map_err(|why| self.config_error(why))?;
-        Client::from(client, &config.url).map_err(|error| self.config_error(chain(&error)))
+        Client::from(client, &config.url).map_err(|error| self.config_error(error_chain(&error)))
     }
 
     fn timeout(&self) -> Duration {
@@ -168,7 +168,7 @@ impl Prometheus {
     }
 
     fn unreachable(&self, error: &dyn Error) -> MetricError {
-        MetricError::Unreachable { cluster: self.cluster().to_string(), why: chain(error) }
+        MetricError::Unreachable { cluster: self.cluster().to_string(), why: error_chain(error) }
     }
 
     fn unreadable(&self, why: &str) -> MetricError {

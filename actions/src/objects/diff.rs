@@ -14,7 +14,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::LazyLock;
 
 /// Shown in a diff instead of the new value of a secret.
-const CHANGED: &str = "(hidden, changed)";
+pub const CHANGED: &str = "(hidden, changed)";
 /// Shown instead of the new value of a secret if that value may be a shell command.
 pub const MAY_RUN: &str = "(hidden, may be a command)";
 
@@ -30,9 +30,19 @@ const NOISY_ANNOTATIONS: [&str; 4] = [
 
 /// Returns a unified diff of an object before and after a change, or an empty text if both match.
 /// Leaves out the status, managed fields and versions.
-/// Leaves out `spec.replicas` unless `about_replicas` is true, because autoscalers change it.
-pub fn diff(before: &Value, after: &Value, about_replicas: bool) -> String {
-    let [before, after] = [before, after].map(|object| without_noise(object, about_replicas));
+pub fn diff(before: &Value, after: &Value) -> String {
+    diff_with_copies(Some(before), after, &Secrets::default())
+}
+
+/// Like [`diff`], but also leaves out `spec.replicas`, because autoscalers change it.
+pub fn diff_without_replicas(before: &Value, after: &Value) -> String {
+    let [before, after] = [before, after].map(|object| {
+        let mut object = configured(object);
+        if let Some(spec) = object.get_mut("spec").and_then(Value::as_object_mut) {
+            spec.remove("replicas");
+        }
+        object
+    });
     unified(Some(&before), Some(&after), &Secrets::default())
 }
 
@@ -256,10 +266,6 @@ pub fn yaml(value: &Value) -> String {
 
 /// Returns the configured part of an object, without fields that the server or controllers set.
 pub fn configured(object: &Value) -> Value {
-    without_noise(object, true)
-}
-
-fn without_noise(object: &Value, about_replicas: bool) -> Value {
     let mut object = object.clone();
     let Some(fields) = object.as_object_mut() else { return object };
     fields.remove("status");
@@ -271,17 +277,8 @@ fn without_noise(object: &Value, about_replicas: bool) -> Value {
         }
         clean_annotations(metadata);
     }
-    if let Some(spec) = fields.get_mut("spec").and_then(Value::as_object_mut) {
-        if !about_replicas {
-            spec.remove("replicas");
-        }
-        if let Some(metadata) = spec
-            .get_mut("template")
-            .and_then(|template| template.get_mut("metadata"))
-            .and_then(Value::as_object_mut)
-        {
-            metadata.remove("creationTimestamp");
-        }
+    if let Some(metadata) = object.pointer_mut("/spec/template/metadata").and_then(Value::as_object_mut) {
+        metadata.remove("creationTimestamp");
     }
     object
 }
@@ -303,8 +300,7 @@ mod tests {
     #[test]
     fn a_secret_stays_hidden_if_its_item_moves_and_gets_another_name() {
         let item = |name: &str| json!({"id": "a", "name": name, "value": "hunter2"});
-        let diff =
-            diff(&json!({"list": [item("API_TOKEN")]}), &json!({"list": [{"id": "z"}, item("x")]}), true);
+        let diff = diff(&json!({"list": [item("API_TOKEN")]}), &json!({"list": [{"id": "z"}, item("x")]}));
         assert!(!diff.contains("hunter"), "{diff}");
     }
 
@@ -313,7 +309,7 @@ mod tests {
         let container = |name: &str, variable: &str, value: &str| json!({"name": name, "imagePullPolicy": "Always", "env": [{"name": variable, "value": value}]});
         let live = container("app", "DB_PASSWORD", "hunter2");
         let guesses = [live.clone(), container("a", "X", "hunter1"), container("b", "X", "hunter2")];
-        let diff = diff(&json!({"containers": [live]}), &json!({"containers": guesses}), true);
+        let diff = diff(&json!({"containers": [live]}), &json!({"containers": guesses}));
         assert!(diff.contains("hunter1") && diff.contains("hunter2"), "both guesses look the same: {diff}");
     }
 
@@ -332,7 +328,7 @@ mod tests {
         };
         let mut after = object("x", "--echo");
         after["spec"]["containers"].as_array_mut().unwrap().insert(0, json!({"name": "first"}));
-        let diff = diff(&object("API_TOKEN", "--password"), &after, true);
+        let diff = diff(&object("API_TOKEN", "--password"), &after);
         assert!(diff.contains("name: x") && !diff.contains("hunter"), "{diff}");
     }
 
@@ -345,13 +341,19 @@ mod tests {
 
     #[test]
     fn changes_of_status_and_metadata_give_no_diff() {
-        assert_eq!(diff(&deployment("a:1", "x", 3, "1"), &deployment("a:1", "x", 5, "2"), false), "");
-        assert_ne!(diff(&deployment("a:1", "x", 3, "1"), &deployment("a:1", "x", 5, "2"), true), "");
+        assert_eq!(
+            diff_without_replicas(&deployment("a:1", "x", 3, "1"), &deployment("a:1", "x", 5, "2")),
+            ""
+        );
+        assert_ne!(diff(&deployment("a:1", "x", 3, "1"), &deployment("a:1", "x", 5, "2")), "");
     }
 
     #[test]
     fn a_diff_shows_the_change_and_never_a_secret() {
-        let text = diff(&deployment("a:1", "hunter2", 3, "1"), &deployment("a:2", "hunter3", 3, "1"), false);
+        let text = diff_without_replicas(
+            &deployment("a:1", "hunter2", 3, "1"),
+            &deployment("a:2", "hunter3", 3, "1"),
+        );
         assert!(text.contains("-") && text.contains("image: a:1") && text.contains("image: a:2"), "{text}");
         assert!(!text.contains("hunter"), "{text}");
         assert!(text.contains("(hidden, changed)"), "{text}");
@@ -392,15 +394,15 @@ mod tests {
             (variables("a", "wp@one"), "value: https://a:(hidden, changed)@one"),
             (variables("x; /tmp/x now", "pw@one"), "value: (hidden, may be a command)"),
         ] {
-            let shown = diff(&before, &after, true);
+            let shown = diff(&before, &after);
             let found = shown.lines().skip(2).filter_map(|line| line.strip_prefix('+'));
             assert_eq!(found.map(str::trim).collect::<Vec<_>>(), [added], "{shown}");
         }
         let inside = |token: &str| json!({"data": {"a": json!({"env": [{"name": "TOKEN", "value": token}]}).to_string()}});
-        assert!(diff(&inside("a"), &inside("b"), true).contains("(hidden, changed)"));
-        assert_eq!(diff(&inside("(hidden 0.0)"), &inside("a"), true).matches("(hidden").count(), 2);
+        assert!(diff(&inside("a"), &inside("b")).contains("(hidden, changed)"));
+        assert_eq!(diff(&inside("(hidden 0.0)"), &inside("a")).matches("(hidden").count(), 2);
         let two = |first: &str, second: &str| json!({"password": first, "token": second});
-        assert_ne!(diff(&two("a", "b"), &two("b", "a"), true), "");
+        assert_ne!(diff(&two("a", "b"), &two("b", "a")), "");
     }
 
     #[test]
@@ -408,9 +410,8 @@ mod tests {
         let secret = |data: Value| json!({"kind": "Secret", "data": data});
         let script = |pins: &[&str]| json!({"text": pins.iter().map(|pin| format!("pin: {pin}\n")).collect::<String>()});
         let shown = |pin: &str| {
-            let keys =
-                diff(&secret(json!({"z": pin})), &secret(json!({"a": "11", "b": "22", "z": "0"})), true);
-            (keys, diff(&script(&[pin]), &script(&["1000", "11", "22"]), true))
+            let keys = diff(&secret(json!({"z": pin})), &secret(json!({"a": "11", "b": "22", "z": "0"})));
+            (keys, diff(&script(&[pin]), &script(&["1000", "11", "22"])))
         };
         assert_eq!(shown("11"), shown("22"));
         assert_eq!(shown("11"), shown("33"));
@@ -434,7 +435,7 @@ mod tests {
         assert_linear("lines", 200, |count| {
             let pins = |end: &str| (0..count).map(|pin| format!("pin: {pin}{end}")).collect::<String>();
             let map = |text: String| json!({"kind": "ConfigMap", "data": {"a": text}});
-            let shown = diff(&map(pins("1\n")), &map(pins("2\n")), true);
+            let shown = diff(&map(pins("1\n")), &map(pins("2\n")));
             assert_eq!(shown.matches("(hidden, changed)").count(), count);
         });
         assert_linear("list items", 200, |count| {

@@ -23,7 +23,8 @@ pub(crate) use target::{listed, split_target};
 pub(crate) use age::age;
 pub use age::duration;
 pub(crate) use diff::{
-    MAY_RUN, STEP_ANNOTATION, configured, diff_new, diff_removed, diff_with_copies, image_change, to_approve,
+    CHANGED, MAY_RUN, STEP_ANNOTATION, configured, diff_new, diff_removed, diff_with_copies,
+    diff_without_replicas, image_change, to_approve,
 };
 pub use diff::{diff, yaml};
 pub(crate) use events::{cluster_event, event_time, event_times, events_about, warnings_about};

@@ -17,6 +17,8 @@ use std::sync::{Arc, LazyLock};
 
 /// Maximum nesting depth of a condition. It limits the stack that evaluation needs.
 const MAX_DEPTH: usize = 40;
+/// Maximum length of a text from CEL in an error message.
+const MAX_LINE_CHARS: usize = 160;
 
 /// Functions that conditions may call, besides operators.
 const FUNCTIONS: &[&str] =
@@ -38,7 +40,7 @@ pub(super) const IDENTITY_KINDS: &[&str] = &[
 
 /// The names that conditions may use, apart from variables.
 #[derive(Clone, Copy)]
-pub(super) struct Names<'a> {
+pub(super) struct KnownNames<'a> {
     /// Possible values of the variable `action`.
     pub actions: &'a [&'a str],
     pub people: &'a BTreeSet<&'a str>,
@@ -47,12 +49,19 @@ pub(super) struct Names<'a> {
     pub without_plan: bool,
 }
 
+/// The inputs of an expression that have no sample value, and so prevent a type check.
 #[derive(Clone, Copy, Default)]
 struct Dependencies {
     /// The expression uses parameters, whose types depend on the action.
     params: bool,
     /// The expression uses the variable of an enclosing `exists` or `all`.
     bound: bool,
+}
+
+impl Dependencies {
+    fn is_empty(self) -> bool {
+        !self.params && !self.bound
+    }
 }
 
 impl std::ops::BitOr for Dependencies {
@@ -70,8 +79,8 @@ pub(super) struct ConditionError {
 }
 
 pub(super) struct ConditionChecker<'a> {
-    names: &'a Names<'a>,
-    info: &'a SourceInfo,
+    names: &'a KnownNames<'a>,
+    source_info: &'a SourceInfo,
     sample: Context<'static, 'static>,
     /// The variables that the enclosing `exists` or `all` defines.
     bound: Vec<String>,
@@ -83,16 +92,16 @@ pub(super) struct ConditionChecker<'a> {
 type Result<T, E = ConditionError> = std::result::Result<T, E>;
 
 impl<'a> ConditionChecker<'a> {
-    pub fn new(names: &'a Names<'a>, env: &Arc<Env>, info: &'a SourceInfo) -> Self {
+    pub fn new(names: &'a KnownNames<'a>, env: &Arc<Env>, source_info: &'a SourceInfo) -> Self {
         let sample = SAMPLE.variables().bind(env);
-        ConditionChecker { names, info, sample, bound: Vec::new(), depth: 0, warnings: Vec::new() }
+        ConditionChecker { names, source_info, sample, bound: Vec::new(), depth: 0, warnings: Vec::new() }
     }
 
     /// Type-checks the condition; it must return a boolean.
     pub fn check_condition(&mut self, expression: &IdedExpr) -> Result<()> {
-        let depends = self.walk(expression)?;
+        let dependencies = self.walk(expression)?;
         match Value::resolve_val(expression, &self.sample) {
-            Ok(value) if !depends.params && value.downcast_ref::<CelBool>().is_none() => {
+            Ok(value) if !dependencies.params && value.downcast_ref::<CelBool>().is_none() => {
                 let kind = value.get_type().name();
                 Err(ConditionError {
                     offset: 0,
@@ -105,29 +114,28 @@ impl<'a> ConditionChecker<'a> {
 
     fn walk(&mut self, node: &IdedExpr) -> Result<Dependencies> {
         if self.depth > MAX_DEPTH {
-            return Err(self.error_at(
-                node,
-                format!("the condition is nested more than {MAX_DEPTH} levels deep; split it into two rules"),
-            ));
+            let message =
+                format!("the condition is nested more than {MAX_DEPTH} levels deep; split it into two rules");
+            return Err(self.error_at(node, message));
         }
         self.depth += 1;
-        let depends = self.expression(node)?;
+        let dependencies = self.walk_children(node)?;
         self.depth -= 1;
-        if !depends.params && !depends.bound {
+        if dependencies.is_empty() {
             self.check_types(node)?;
         }
-        Ok(depends)
+        Ok(dependencies)
     }
 
-    fn expression(&mut self, node: &IdedExpr) -> Result<Dependencies> {
+    fn walk_children(&mut self, node: &IdedExpr) -> Result<Dependencies> {
         match &node.expr {
             Expr::Literal(_) => Ok(Dependencies::default()),
             Expr::Ident(name) if self.bound.contains(name) => Ok(Dependencies { params: false, bound: true }),
-            Expr::Ident(_) => self.check_path(node, &path(&node.expr).unwrap_or_default()),
-            Expr::Select(select) => self.select(node, select),
+            Expr::Ident(_) => self.check_path(node, &field_path(&node.expr).unwrap_or_default()),
+            Expr::Select(select) => self.walk_select(node, select),
             Expr::List(list) => self.walk_all(&list.elements),
-            Expr::Call(call) => self.call(node, call),
-            Expr::Comprehension(each) => self.comprehension(node, each),
+            Expr::Call(call) => self.walk_call(node, call),
+            Expr::Comprehension(comprehension) => self.walk_comprehension(node, comprehension),
             Expr::Unspecified | Expr::Map(_) | Expr::Struct(_) => {
                 Err(self.error_at(node, "a condition cannot contain maps or structs"))
             }
@@ -138,8 +146,8 @@ impl<'a> ConditionChecker<'a> {
         nodes.iter().try_fold(Dependencies::default(), |sum, node| Ok(sum | self.walk(node)?))
     }
 
-    fn select(&mut self, node: &IdedExpr, select: &SelectExpr) -> Result<Dependencies> {
-        match path(&node.expr) {
+    fn walk_select(&mut self, node: &IdedExpr, select: &SelectExpr) -> Result<Dependencies> {
+        match field_path(&node.expr) {
             Some(names) if !self.bound.iter().any(|name| name == names[0]) => {
                 if select.test && names.starts_with(&["cluster", "labels"]) {
                     let message = "has() does not work for cluster labels; a missing label is \"\"";
@@ -156,9 +164,8 @@ impl<'a> ConditionChecker<'a> {
         let [root, fields @ ..] = names else { return Ok(Dependencies::default()) };
         let Some((_, known)) = VARIABLES.iter().find(|(name, _)| name == root) else {
             let all = VARIABLES.iter().map(|(name, _)| *name).collect::<Vec<_>>();
-            return Err(
-                self.error_at(node, format!("there is no variable '{root}'{}", suggestion(root, &all)))
-            );
+            let message = format!("there is no variable '{root}'{}", suggestion(root, &all));
+            return Err(self.error_at(node, message));
         };
         if let Some(field) = fields.first().filter(|field| *root != "params" && !known.contains(field)) {
             let message = if known.is_empty() {
@@ -181,18 +188,17 @@ impl<'a> ConditionChecker<'a> {
         Ok(Dependencies { params: *root == "params", bound: false })
     }
 
-    fn call(&mut self, node: &IdedExpr, call: &CallExpr) -> Result<Dependencies> {
+    fn walk_call(&mut self, node: &IdedExpr, call: &CallExpr) -> Result<Dependencies> {
         let name = call.func_name.as_str();
         // CEL represents operators and macros as functions whose names start with these characters.
         let is_operator = name.starts_with(['_', '@', '!', '-']);
         if !is_operator && !FUNCTIONS.contains(&name) {
-            return Err(
-                self.error_at(node, format!("there is no function '{name}'{}", suggestion(name, FUNCTIONS)))
-            );
+            let message = format!("there is no function '{name}'{}", suggestion(name, FUNCTIONS));
+            return Err(self.error_at(node, message));
         }
-        let mut depends = self.walk_all(&call.args)?;
+        let mut dependencies = self.walk_all(&call.args)?;
         if let Some(target) = &call.target {
-            depends = depends | self.walk(target)?;
+            dependencies = dependencies | self.walk(target)?;
         }
         if let (operators::EQUALS | operators::NOT_EQUALS | operators::IN, [left, right]) =
             (name, &call.args[..])
@@ -201,23 +207,29 @@ impl<'a> ConditionChecker<'a> {
             self.check_known_values(right, left)?;
             self.warn_of_production_label(left, right);
             self.warn_of_production_label(right, left);
-            if name != operators::IN && !depends.params && !depends.bound {
+            if name != operators::IN && dependencies.is_empty() {
                 self.check_comparable(node, left, right)?;
             }
         }
-        Ok(depends)
+        Ok(dependencies)
     }
 
-    fn comprehension(&mut self, node: &IdedExpr, each: &ComprehensionExpr) -> Result<Dependencies> {
+    fn walk_comprehension(
+        &mut self,
+        node: &IdedExpr,
+        comprehension: &ComprehensionExpr,
+    ) -> Result<Dependencies> {
         if !self.bound.is_empty() {
             // Nested loops could make the evaluation very slow.
             return Err(self.error_at(node, "exists, all, map and filter cannot be nested"));
         }
-        let range = self.walk(&each.iter_range)?;
-        self.bound.extend([each.iter_var.clone(), each.accu_var.clone()]);
-        self.bound.extend(each.iter_var2.clone());
+        let range = self.walk(&comprehension.iter_range)?;
+        let ComprehensionExpr { iter_var, iter_var2, accu_var, .. } = comprehension;
+        self.bound.extend([iter_var.clone(), accu_var.clone()]);
+        self.bound.extend(iter_var2.clone());
+        let ComprehensionExpr { accu_init, loop_cond, loop_step, result, .. } = comprehension;
         let mut body = Dependencies::default();
-        for part in [&each.accu_init, &each.loop_cond, &each.loop_step, &each.result] {
+        for part in [accu_init, loop_cond, loop_step, result] {
             body = body | self.walk(part)?;
         }
         self.bound.clear();
@@ -233,7 +245,7 @@ impl<'a> ConditionChecker<'a> {
             | Err(
                 NoSuchKey(_) | IndexOutOfBounds(_) | DivisionByZero(_) | RemainderByZero(_) | Overflow(..),
             ) => Ok(()),
-            Err(error) => Err(self.error_at(node, brief(&error))),
+            Err(error) => Err(self.error_at(node, describe_error(&error))),
         }
     }
 
@@ -255,21 +267,8 @@ impl<'a> ConditionChecker<'a> {
     /// A cluster without this label counts as production, but the comparison is false for it.
     /// So a rule that protects production would not apply.
     fn warn_of_production_label(&mut self, variable: &IdedExpr, other_side: &IdedExpr) {
-        let is_text = |node: &IdedExpr, text: &str| match &node.expr {
-            Expr::Literal(LiteralValue::String(value)) => value.inner() == text,
-            _ => false,
-        };
-        let is_label = match &variable.expr {
-            Expr::Call(call) if call.func_name == operators::INDEX => match &call.args[..] {
-                [labels, name] => {
-                    path(&labels.expr).is_some_and(|names| names == ["cluster", "labels"])
-                        && is_text(name, "production")
-                }
-                _ => false,
-            },
-            other => path(other).is_some_and(|names| names == ["cluster", "labels", "production"]),
-        };
-        if is_label && values(other_side).iter().any(|value| is_text(value, "true")) {
+        let is_true = |value: &IdedExpr| string_literal(value) == Some("true");
+        if is_production_label(variable) && elements(other_side).iter().any(is_true) {
             let message = "clusters without this label count as production, but fail this comparison; \
                            write cluster.production";
             self.warnings.push(self.error_at(variable, message));
@@ -278,11 +277,12 @@ impl<'a> ConditionChecker<'a> {
 
     /// Fails if a variable with a fixed set of values is compared with any other value.
     fn check_known_values(&self, variable: &IdedExpr, other_side: &IdedExpr) -> Result<()> {
-        let Some(names) = path(&variable.expr) else { return Ok(()) };
+        let Some(names) = field_path(&variable.expr) else { return Ok(()) };
         if names == ["target", "kind"] {
-            return values(other_side).iter().try_for_each(|value| self.check_target_kind(value));
+            return elements(other_side).iter().try_for_each(|value| self.check_target_kind(value));
         }
-        let known: Vec<&str> = match names.join(".").as_str() {
+        let path = names.join(".");
+        let known: Vec<&str> = match path.as_str() {
             "plan.risk" => vec!["low", "medium", "high"],
             "time.weekday" => WEEKDAYS.to_vec(),
             "actor.kind" => IDENTITY_KINDS.to_vec(),
@@ -291,15 +291,9 @@ impl<'a> ConditionChecker<'a> {
             "action" => self.names.actions.to_vec(),
             _ => return Ok(()),
         };
-        for value in values(other_side) {
-            let Expr::Literal(LiteralValue::String(text)) = &value.expr else { continue };
-            if !known.contains(&text.inner()) {
-                let message = format!(
-                    "{} is never '{}'{}",
-                    names.join("."),
-                    text.inner(),
-                    suggestion(text.inner(), &known)
-                );
+        for value in elements(other_side) {
+            if let Some(text) = string_literal(value).filter(|text| !known.contains(text)) {
+                let message = format!("{path} is never '{text}'{}", suggestion(text, &known));
                 return Err(self.error_at(value, message));
             }
         }
@@ -309,17 +303,17 @@ impl<'a> ConditionChecker<'a> {
     /// Fails if `target.kind` is compared with a misspelt kind, a short name or an API group.
     /// Unknown kinds are allowed, because manifests can contain objects of any kind.
     fn check_target_kind(&self, value: &IdedExpr) -> Result<()> {
-        let Expr::Literal(LiteralValue::String(text)) = &value.expr else { return Ok(()) };
-        let text = text.inner();
+        let Some(text) = string_literal(value) else { return Ok(()) };
         let known = target_kinds();
-        let is_near =
-            |kind: &&&str| kind.eq_ignore_ascii_case(text) || strsim::damerau_levenshtein(kind, text) == 1;
+        let is_similar =
+            |kind: &str| kind.eq_ignore_ascii_case(text) || strsim::damerau_levenshtein(kind, text) == 1;
         // Only a lower-case word can be a short name. For example, `quota` means ResourceQuota, but
         // `Quota` can be a custom kind.
-        let meant = if text.contains('.') || text.starts_with(char::is_lowercase) && by_word(text).is_some() {
+        let is_short_name = text.starts_with(char::is_lowercase) && by_word(text).is_some();
+        let meant = if text.contains('.') || is_short_name {
             short_kind(text)
         } else {
-            known.iter().find(is_near).map_or(text, |kind| *kind).to_string()
+            known.iter().find(|kind| is_similar(kind)).map_or(text, |kind| *kind).to_string()
         };
         if meant == text || known.contains(text) {
             return Ok(());
@@ -328,13 +322,32 @@ impl<'a> ConditionChecker<'a> {
     }
 
     fn error_at(&self, node: &IdedExpr, message: impl Into<String>) -> ConditionError {
-        let offset = self.info.offset_for(node.id).map_or(0, |(start, _)| start as usize);
+        let offset = self.source_info.offset_for(node.id).map_or(0, |(start, _)| start as usize);
         ConditionError { offset, message: message.into() }
     }
 }
 
+/// Returns true for `cluster.labels.production` and `cluster.labels["production"]`.
+fn is_production_label(node: &IdedExpr) -> bool {
+    match &node.expr {
+        Expr::Call(call) if call.func_name == operators::INDEX => {
+            let [labels, name] = &call.args[..] else { return false };
+            field_path(&labels.expr).is_some_and(|names| names == ["cluster", "labels"])
+                && string_literal(name) == Some("production")
+        }
+        other => field_path(other).is_some_and(|names| names == ["cluster", "labels", "production"]),
+    }
+}
+
+fn string_literal(node: &IdedExpr) -> Option<&str> {
+    match &node.expr {
+        Expr::Literal(LiteralValue::String(text)) => Some(text.inner()),
+        _ => None,
+    }
+}
+
 /// Returns the elements of a list, or the expression itself if it is not a list.
-fn values(node: &IdedExpr) -> &[IdedExpr] {
+fn elements(node: &IdedExpr) -> &[IdedExpr] {
     if let Expr::List(list) = &node.expr { &list.elements } else { std::slice::from_ref(node) }
 }
 
@@ -344,7 +357,7 @@ fn target_kinds() -> BTreeSet<&'static str> {
 }
 
 /// Returns the names in a path such as `a.b.c`, or `None` for any other expression.
-fn path(mut expression: &Expr) -> Option<Vec<&str>> {
+fn field_path(mut expression: &Expr) -> Option<Vec<&str>> {
     let mut names = Vec::new();
     loop {
         match expression {
@@ -372,15 +385,16 @@ pub(crate) fn suggestion(word: &str, known: &[&str]) -> String {
 }
 
 /// Describes an evaluation error in one short line.
-pub(super) fn brief(error: &cel::ExecutionError) -> String {
+pub(super) fn describe_error(error: &ExecutionError) -> String {
     match error {
-        cel::ExecutionError::NoSuchKey(key) => format!("there is no '{}'", clip(key)),
-        other => clip(&other.to_string()),
+        ExecutionError::NoSuchKey(key) => format!("there is no '{}'", short_line(key)),
+        other => short_line(&other.to_string()),
     }
 }
 
-pub(super) fn clip(text: &str) -> String {
-    cut(text.split('\n').next().unwrap_or_default(), 160)
+/// Returns the first line of a text, shortened for use in an error message.
+pub(super) fn short_line(text: &str) -> String {
+    cut(text.split('\n').next().unwrap_or_default(), MAX_LINE_CHARS)
 }
 
 /// A sample request. Its values are used to find type errors in conditions.

@@ -72,7 +72,7 @@ impl Policy {
         &self.version
     }
 
-    /// Returns warnings about suspicious conditions, empty groups, and rules with too few approvers.
+    /// Returns warnings about suspicious conditions, empty groups, and rules that lack approvers.
     pub fn warnings(&self) -> &[PolicyError] {
         &self.warnings
     }

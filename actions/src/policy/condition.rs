@@ -5,7 +5,7 @@
 //! Petrel allows only a small part of CEL, to keep conditions readable and cheap.
 //! The check refuses unknown names, and comparisons between types that can never be equal.
 
-use super::check::{ConditionChecker, ConditionError, Names, brief, clip};
+use super::check::{ConditionChecker, ConditionError, KnownNames, describe_error, short_line};
 use cel::{Context, Env, IdedExpr, Value, common::types::CelBool};
 use std::sync::Arc;
 
@@ -22,7 +22,11 @@ pub(super) struct CelCondition {
 
 impl CelCondition {
     /// Parses and checks a condition. Needs a large stack: see [`with_big_stack`].
-    pub fn compile(text: &str, names: &Names<'_>, env: &Arc<Env>) -> Result<CelCondition, ConditionError> {
+    pub fn compile(
+        text: &str,
+        names: &KnownNames<'_>,
+        env: &Arc<Env>,
+    ) -> Result<CelCondition, ConditionError> {
         if text.len() > MAX_CONDITION_BYTES {
             return Err(ConditionError {
                 offset: 0,
@@ -41,7 +45,7 @@ impl CelCondition {
 
     /// Evaluates the condition. The error says what could not be evaluated.
     pub fn holds(&self, context: &Context<'_, '_>) -> Result<bool, String> {
-        let value = Value::resolve_val(&self.expression, context).map_err(|error| brief(&error))?;
+        let value = Value::resolve_val(&self.expression, context).map_err(|error| describe_error(&error))?;
         match value.downcast_ref::<CelBool>() {
             Some(answer) => Ok(*answer.inner()),
             None => Err(format!("the condition returns {}, not a boolean", value.get_type().name())),
@@ -67,7 +71,7 @@ fn syntax(text: &str, errors: &cel::ParseErrors) -> ConditionError {
         single if single.contains("'= '") || single.contains("'=") => {
             "'=' is not an operator; compare with '=='".to_string()
         }
-        other => clip(other),
+        other => short_line(other),
     };
     ConditionError { offset: line_start + inner, message }
 }

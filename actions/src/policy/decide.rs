@@ -128,8 +128,8 @@ impl Policy {
         request: &RequestFacts<'_>,
         evaluation: &mut Evaluation<'_>,
     ) -> Option<Ruling> {
-        let target = Access::describe(&request.ask.target);
-        if let Some(RuleRefusal { rule, reason }) = self.unreadable(request, &target) {
+        let access = Access::describe(&request.ask.target);
+        if let Some(RuleRefusal { rule, reason }) = self.refusal_to_read(request, &access) {
             evaluation.note(format!("rule \"{rule}\": refuses describe, which is needed to see the plan"));
             return Some(Decision::refuse(rule, reason).into());
         }
@@ -151,7 +151,7 @@ impl Policy {
 
     /// Returns a refusal if the requester may not read the objects that a plan would reveal (G13).
     /// Petrel's own requests are exempt, because no person reads the answers.
-    pub(crate) fn unreadable(&self, request: &RequestFacts<'_>, access: &Access) -> Option<RuleRefusal> {
+    pub(crate) fn refusal_to_read(&self, request: &RequestFacts<'_>, access: &Access) -> Option<RuleRefusal> {
         let RequestFacts { who, ask, cluster_labels, now, .. } = request;
         if is_internal(&ask.actor) {
             return None;
@@ -199,33 +199,21 @@ impl Policy {
         evaluation: &mut Evaluation<'_>,
     ) -> RuleMatch<'_> {
         let mut uncertain = Vec::new();
-        let matched = self.rules.iter().find(|&rule| {
-            let name = &rule.name;
+        for rule in &self.rules {
+            let subject = format!("rule \"{}\"", rule.name);
             if !rule.actions.contains(action_key) {
-                evaluation.note(format!("rule \"{name}\": does not apply to {action_key}"));
-                return false;
-            }
-            let subject = format!("rule \"{name}\"");
-            if let (Some(why), Then::Allow) = (approval_reason, &rule.then) {
+                evaluation.note(format!("{subject}: does not apply to {action_key}"));
+            } else if let (Some(why), Then::Allow) = (approval_reason, &rule.then) {
                 evaluation.note(format!("{subject}: skipped, because a person must approve: {why}"));
-                return false;
-            }
-            match rule.then {
-                Then::Refuse { .. } | Then::PullRequest => {
-                    evaluation.matches_or_true_after_planning(rule.when.as_ref(), &subject, "matched")
-                }
-                Then::Allow if !rule.needs_why => evaluation.matches_or_false(rule.when.as_ref(), &subject),
-                Then::Allow | Then::Approve(_) => {
-                    let failed = "applies unless a later rule is stricter";
-                    let matches = evaluation.try_match(rule.when.as_ref(), &subject, "matched", failed);
-                    if matches.is_none() {
-                        uncertain.push(rule);
-                    }
-                    matches == Some(true)
+            } else {
+                match match_condition(rule, &subject, evaluation) {
+                    ConditionMatch::Yes => return RuleMatch { matched: Some(rule), uncertain },
+                    ConditionMatch::Uncertain => uncertain.push(rule),
+                    ConditionMatch::No => {}
                 }
             }
-        });
-        RuleMatch { matched, uncertain }
+        }
+        RuleMatch { matched: None, uncertain }
     }
 
     fn apply_rule(
@@ -249,9 +237,9 @@ impl Policy {
                 Decision::refuse(name, reason)
             }
             Then::PullRequest => Decision::pull_request(name),
-            Then::Approve(written) => {
-                let quorum = self.quorum_for(&request.who.person, written);
-                if let Some(reason) = self.too_few_approvers(&name, &quorum, request, evaluation) {
+            Then::Approve(configured) => {
+                let quorum = self.quorum_for(&request.who.person, configured);
+                if let Some(reason) = self.explain_too_few_approvers(&name, &quorum, request, evaluation) {
                     return Ruling::blocked(Obstacle::TooFewApprovers, name, reason);
                 }
                 Decision::Needs { rule: name, quorum }
@@ -261,7 +249,7 @@ impl Policy {
     }
 
     /// Returns the reason for a refusal if too few people could approve the request.
-    fn too_few_approvers(
+    fn explain_too_few_approvers(
         &self,
         rule: &str,
         quorum: &Quorum,
@@ -290,6 +278,34 @@ pub(super) struct RuleMatch<'a> {
     pub matched: Option<&'a PolicyRule>,
     /// The earlier rules that ask for approval or a reason, but whose conditions have no result.
     pub uncertain: Vec<&'a PolicyRule>,
+}
+
+/// Whether the condition of one rule matches a request.
+enum ConditionMatch {
+    Yes,
+    No,
+    /// The condition has no result, and the rule asks for approval or a reason.
+    Uncertain,
+}
+
+/// Evaluates the condition of a rule. After an error, the stricter outcome applies.
+/// `subject` names the rule in the trace.
+fn match_condition(rule: &PolicyRule, subject: &str, evaluation: &mut Evaluation<'_>) -> ConditionMatch {
+    let when = rule.when.as_ref();
+    let matches = match rule.then {
+        Then::Refuse { .. } | Then::PullRequest => {
+            evaluation.matches_or_true_after_planning(when, subject, "matched")
+        }
+        Then::Allow if !rule.needs_why => evaluation.matches_or_false(when, subject),
+        Then::Allow | Then::Approve(_) => {
+            let after_error = "applies unless a later rule is stricter";
+            let Some(matches) = evaluation.try_match(when, subject, "matched", after_error) else {
+                return ConditionMatch::Uncertain;
+            };
+            matches
+        }
+    };
+    if matches { ConditionMatch::Yes } else { ConditionMatch::No }
 }
 
 /// A decision before its trace is complete.

@@ -94,7 +94,7 @@ impl Policy {
                 }
             }
         }
-        Ok(Start::Below(self.concurrency_limits(facts)))
+        Ok(Start::WithinLimits(self.concurrency_limits(facts)))
     }
 
     /// Returns a warning if a freeze covers the planned start of a request.

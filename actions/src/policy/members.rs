@@ -5,7 +5,7 @@ use super::compiled::{Member, Rotation};
 use super::file;
 use super::source::PolicyText;
 use super::types::{PolicyError, Result};
-use crate::cluster::RESERVED;
+use crate::cluster::RESERVED_PREFIX;
 use ledger::{Actor, NotAnActor, Person};
 use std::collections::{BTreeMap, BTreeSet};
 use toml::Spanned;
@@ -155,8 +155,8 @@ fn word(source: &PolicyText<'_>, text: &Spanned<String>, what: &str, marks: &str
 /// Refuses names that would give people the permissions of Kubernetes' own components.
 pub fn kubernetes_word(source: &PolicyText<'_>, text: &Spanned<String>, what: &str) -> Result<String> {
     let name = word(source, text, what, KUBERNETES_MARKS)?;
-    if name.starts_with(RESERVED) {
-        return Err(source.at(text, format!("names that begin with {RESERVED} belong to Kubernetes")));
+    if name.starts_with(RESERVED_PREFIX) {
+        return Err(source.at(text, format!("names that begin with {RESERVED_PREFIX} belong to Kubernetes")));
     }
     Ok(name)
 }

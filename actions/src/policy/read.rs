@@ -341,7 +341,7 @@ impl RuleReader<'_> {
             actions.extend(self.queries.iter().chain(&IncidentAction::ALL));
         }
         let words =
-            check::Names { actions: &actions, people: &self.people, groups: &self.groups, without_plan };
+            check::KnownNames { actions: &actions, people: &self.people, groups: &self.groups, without_plan };
         let locate = |fault: ConditionError| {
             self.source.error(self.source.inside(&text.span(), fault.offset), fault.message)
         };

@@ -20,7 +20,7 @@ pub(crate) mod selector;
 mod table;
 mod top;
 
-pub use self::forecast::{ForecastValue, expected};
+pub use self::forecast::{ForecastValue, PeakQuestion, forecast_peak};
 pub use nodes::pools_that_run_out;
 pub(crate) use nodes::{NodesNeeded, need, nodes_of_pool};
 pub use question::{Answer, Plot, Query, QueryContext, QueryError, flag, option};

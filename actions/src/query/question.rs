@@ -104,12 +104,12 @@ impl dyn Query {
         namespace: Option<&str>,
         matches: &clap::ArgMatches,
     ) -> Result<Answer> {
-        use ClusterError::{Open, Other, Unreachable};
+        use ClusterError::{CircuitOpen, Other, Unreachable};
         let context = QueryContext { cluster, namespace, matches };
         let asked = self.answer(context).await;
         let silence = match &asked {
             Err(QueryError::Stored) => None,
-            Err(QueryError::Cluster(error @ (Unreachable { .. } | Open { .. } | Other { .. }))) => {
+            Err(QueryError::Cluster(error @ (Unreachable { .. } | CircuitOpen { .. } | Other { .. }))) => {
                 Some(error.to_string())
             }
             _ => return asked,

@@ -7,7 +7,7 @@ use super::scope::Binding;
 use super::secret::MaskedValue;
 use super::value::require_value;
 use crate::catalogue::{Definition, Kind, PlanContext, PlanError, Result, loss};
-use crate::cluster::ClusterError;
+use crate::cluster::{ClusterError, WriteMode};
 use crate::objects::{controller, diff_new, text, to_approve};
 use crate::{catalogue, host};
 use ledger::{
@@ -188,7 +188,7 @@ impl Planner<'_> {
             body["metadata"]["namespace"] = namespace.as_str().into();
         }
         if self.can_dry_run && !has_placeholder(&body) {
-            match self.scope.context.cluster.create(&object, &body, true).await {
+            match self.scope.context.cluster.create(&object, &body, WriteMode::DryRun).await {
                 // A missing namespace is no error here, because an earlier step creates it.
                 Ok(_) | Err(ClusterError::NotFound { .. }) => {}
                 Err(error) => return Err(error.into()),

@@ -38,7 +38,7 @@ impl Attempt<'_> {
                     continue;
                 }
                 Some(StepState::Intended) => match step.object() {
-                    Some(_) => Box::pin(self.rescue(Phase::Act, index, step)).await?,
+                    Some(_) => Box::pin(self.resume_step(Phase::Act, index, step)).await?,
                     None => Box::pin(self.resume(index, step)).await?,
                 },
                 Some(StepState::Failed | StepState::Unknown) => match self.chosen(Phase::Act, index) {
@@ -177,7 +177,7 @@ impl Attempt<'_> {
                 self.intend_outside(Phase::Act, index).await?;
                 return Box::pin(self.resume(index, step)).await;
             }
-            match self.first_try(Phase::Act, index, step, seen.as_ref()).await? {
+            match self.start_step(Phase::Act, index, step, seen.as_ref()).await? {
                 StepResult::Conflict(_) if is_first || Instant::now() < give_up => {
                     self.lease.pause(backoff.next()).await?;
                 }
@@ -208,7 +208,7 @@ impl Attempt<'_> {
             if effect::classify(step, &intent, seen.as_ref(), record.intended_at, now) == ChangeEvidence::Ours
             {
                 self.intend(Phase::Act, index, &intent).await?;
-                return self.rescue(Phase::Act, index, step).await;
+                return self.resume_step(Phase::Act, index, step).await;
             }
         }
         self.first(index, step).await

@@ -1,12 +1,11 @@
 //! An `Attempt` is one worker's execution of a run. It holds the state that all phases share, and
 //! reads objects from the cluster with retries.
 
-use super::lease::RunLease;
+use super::lease::{Backoff, Exit, Result, RunLease};
+use super::messages;
 use super::worker::Runner;
 use crate::cluster::{Cluster, ClusterError};
 use crate::identity;
-use crate::runner::lease::{Backoff, Exit, Result};
-use crate::runner::messages;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Actor, Claim, Phase, Plan, Request, RunOutcome, Step, StepRecord, StepState, UndoCause, UndoWhen,
@@ -22,6 +21,9 @@ const MAX_CLUSTER_TIMEOUT: Duration = Duration::from_secs(300);
 /// Maximum time to wait for a cluster while undoing a temporary change or a drill.
 /// The limit is long, because an outage must not leave such a change in place (G6).
 const REQUIRED_UNDO_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+/// The `StatusReason` with which Kubernetes rejects a write that is based on an outdated object.
+/// Other reasons of the HTTP status 409, such as `AlreadyExists`, are permanent.
+const OUTDATED_VERSION: &str = "Conflict";
 
 pub(super) struct Attempt<'a> {
     pub runner: &'a Runner,
@@ -93,13 +95,16 @@ impl<'a> Attempt<'a> {
         let is_refusal = matches!(error, ClusterError::Forbidden { .. } | ClusterError::Invalid { .. });
         // Include the time that earlier workers spent on the undo step. Otherwise each restart
         // would delay the report that the undo has failed.
-        let pending_undo =
-            self.records.iter().find(|step| (step.phase, step.state) == (Phase::Undo, StepState::Intended));
-        let pending_for = pending_undo
-            .and_then(|step| Duration::try_from(Timestamp::now().duration_since(step.intended_at)).ok());
-        let waited = began.elapsed().max(pending_for.unwrap_or_default());
+        let waited = began.elapsed().max(self.pending_undo_step_age().unwrap_or_default());
         is_transient(error)
             || (is_refusal && self.must_undo() && waited < self.runner.config.retry_refused_undo)
+    }
+
+    /// Returns the time since the start of the undo step that has not ended, if there is one.
+    fn pending_undo_step_age(&self) -> Option<Duration> {
+        let mut undo_records = self.records.iter().filter(|record| record.phase == Phase::Undo);
+        let pending = undo_records.find(|record| record.state == StepState::Intended)?;
+        Timestamp::now().duration_since(pending.intended_at).try_into().ok()
     }
 
     /// Returns a cluster client with the requester's permissions, for planning and making changes.
@@ -206,20 +211,7 @@ impl UndoReason {
     /// Returns the stored reason of an undo that an earlier worker began.
     pub fn stored(cause: Option<UndoCause>, text: Option<&str>) -> UndoReason {
         let text = text.unwrap_or("verification failed");
-        UndoReason { cause: cause.unwrap_or_else(|| legacy_undo_cause(text)), text: text.into() }
-    }
-}
-
-/// Derives the cause of an undo from its text, for versions of Petrel that stored only the text.
-///
-/// Remove this function and its test at the first release, and use [`UndoCause::Other`] instead.
-/// Every released version stores `run.undo_cause`.
-fn legacy_undo_cause(text: &str) -> UndoCause {
-    match text {
-        messages::TIME_IS_OVER => UndoCause::TimeIsOver,
-        _ if text.starts_with("cancelled by ") => UndoCause::Cancelled,
-        _ if text.starts_with("verification ") => UndoCause::VerificationFailed,
-        _ => UndoCause::Other,
+        UndoReason { cause: cause.unwrap_or(UndoCause::Other), text: text.into() }
     }
 }
 
@@ -238,26 +230,10 @@ pub(super) fn backoff() -> Backoff {
 /// Returns true if a retry may succeed after this error.
 pub(super) fn is_transient(error: &ClusterError) -> bool {
     match error {
-        ClusterError::Unreachable { .. } | ClusterError::Open { .. } | ClusterError::Other { .. } => true,
-        ClusterError::Conflict { reason, .. } => reason == "Conflict",
-        _ => false,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_undo_that_the_previous_version_began_keeps_its_cause() {
-        for (text, cause) in [
-            ("the time of the temporary change is over", UndoCause::TimeIsOver),
-            ("cancelled by bob", UndoCause::Cancelled),
-            ("verification failed, time is up: 1 of 2 pods ready", UndoCause::VerificationFailed),
-            ("step 2 failed: verification failed", UndoCause::Other),
-        ] {
-            assert_eq!(UndoReason::stored(None, Some(text)).cause, cause);
-            assert_eq!(UndoReason::stored(Some(UndoCause::Other), Some(text)).cause, UndoCause::Other);
+        ClusterError::Unreachable { .. } | ClusterError::CircuitOpen { .. } | ClusterError::Other { .. } => {
+            true
         }
+        ClusterError::Conflict { reason, .. } => reason == OUTDATED_VERSION,
+        _ => false,
     }
 }

@@ -100,7 +100,7 @@ impl Attempt<'_> {
         {
             return Some(RestoreCheck::AsLeftByRun(seen.clone()));
         }
-        if StepOutcome::of(change).is_none_or(|outcome| outcome.mutated.is_none()) {
+        if StepOutcome::of(change).is_none_or(|outcome| outcome.mutated_signatures.is_none()) {
             return Some(RestoreCheck::ChangedInPart(format!(
                 "{name} has changed in the meantime, and may still have the temporary values"
             )));
@@ -117,7 +117,8 @@ impl Attempt<'_> {
     /// Compares an object with the values that the API server stored for a step of this run.
     pub fn written_values(&self, record: &StepRecord, seen: &Value) -> Option<WrittenValues> {
         let values = WrittenValues::of(self.step_of(record), seen)?;
-        let mutated = StepOutcome::of(record).and_then(|outcome| outcome.mutated).unwrap_or_default();
+        let mutated =
+            StepOutcome::of(record).and_then(|outcome| outcome.mutated_signatures).unwrap_or_default();
         let key = effect::step_key(self.request(), record.phase, record.index);
         Some(values.with_mutated(self.runner.ledger.keys(), &key, &mutated))
     }
@@ -174,9 +175,9 @@ impl Attempt<'_> {
     /// autoscaler has changed and that `step` does not set. The object's generation may differ.
     fn only_replicas_changed(&self, step: &Step, outcome: &StepOutcome, seen: &Value) -> bool {
         let is_rest_unchanged =
-            outcome.unscaled.as_deref().zip(effect::unscaled(seen)).is_some_and(|(signature, spec)| {
-                self.runner.ledger.keys().verify(UNSCALED, &spec, signature)
-            });
+            outcome.unscaled_signature.as_deref().zip(effect::unscaled(seen)).is_some_and(
+                |(signature, spec)| self.runner.ledger.keys().verify(UNSCALED, &spec, signature),
+            );
         let replicas = &seen["spec"]["replicas"];
         // A new annotation raises the generation of a Deployment, although its spec is unchanged.
         let has_same_replicas = outcome.replicas.is_some() && outcome.replicas == replicas.as_i64();
@@ -248,7 +249,7 @@ impl Attempt<'_> {
     /// Returns the last changes of this run, to check an object's status. See [`LastWrites`].
     pub fn last_writes(&self, object: &ObjectRef, now: Timestamp) -> Option<LastWrites> {
         let newest = self.changes_of(object).find(|record| record.state == StepState::Done);
-        let exceeded = newest.and_then(|record| StepOutcome::of(record)?.exceeded);
+        let exceeded = newest.and_then(|record| StepOutcome::of(record)?.deadline_exceeded_at);
         Some(LastWrites { ago_s: now.duration_since(self.last_change()?).as_secs(), exceeded })
     }
 }

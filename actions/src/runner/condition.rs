@@ -19,6 +19,13 @@ pub(super) enum VerifyOutcome {
     Cancelled(Actor),
 }
 
+/// What a verification does if somebody cancels the run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum OnCancel {
+    Stop,
+    Continue,
+}
+
 /// The result of checking a condition once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum ConditionState {
@@ -63,7 +70,7 @@ impl ConditionState {
 pub(super) struct LastWrites {
     /// Seconds since the last change.
     pub ago_s: i64,
-    /// See [`StepOutcome::exceeded`](super::effect::StepOutcome).
+    /// See [`StepOutcome::deadline_exceeded_at`](super::effect::StepOutcome).
     pub exceeded: Option<String>,
 }
 

@@ -13,12 +13,13 @@ use crate::objects::{STEP_ANNOTATION, revision_number};
 use jiff::Timestamp;
 use ledger::{PatchKind, Phase, Request, Step, StepRecord};
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
+use std::ops::Not;
 
 /// How many seconds Petrel assumes that a newly created object still exists. Within this time, a
 /// missing object proves that the step did not create it. Later, somebody may have deleted it.
-const CREATED_IS_SURELY_THERE_S: i64 = 600;
+const ASSUMED_LIFETIME_S: i64 = 600;
 
 /// Returns the key of a step: `<request>/<revision>/<phase>/<index>`.
 /// The key is the same for all attempts of the step, and different for all other steps.
@@ -40,82 +41,92 @@ pub(super) struct Intent {
     /// Some kinds have none.
     pub generation: Option<i64>,
     /// A hash of the spec, for kinds without a generation (autoscalers).
-    #[serde(skip_serializing_if = "Option::is_none", default)]
-    pub spec: Option<String>,
+    #[serde(rename = "spec", skip_serializing_if = "Option::is_none")]
+    pub spec_hash: Option<String>,
     /// The revision number of a Deployment. `rollback` uses it to recognise undone changes.
-    #[serde(skip_serializing_if = "Option::is_none", default)]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
     /// True if the object has no annotations. A JSON patch must then add them before the key.
-    #[serde(skip_serializing_if = "std::ops::Not::not", default)]
-    pub is_bare: bool,
+    #[serde(rename = "isBare", skip_serializing_if = "Not::not", default)]
+    pub lacks_annotations: bool,
 }
 
 impl Intent {
     /// Creates the intent of a step from the object before the change, if the object exists.
     pub fn new(key: String, seen: Option<&Value>) -> Intent {
-        let text =
-            |pointer| seen.and_then(|seen| seen.pointer(pointer)).and_then(Value::as_str).map(str::to_string);
         Intent {
             key,
-            uid: text("/metadata/uid"),
-            resource_version: text("/metadata/resourceVersion"),
+            uid: seen.and_then(uid).map(String::from),
+            resource_version: seen.and_then(resource_version).map(String::from),
             generation: seen.and_then(generation),
-            spec: seen.and_then(spec),
+            spec_hash: seen.and_then(spec_hash),
             revision: seen.and_then(revision_number),
-            is_bare: seen.is_some_and(|seen| !seen["metadata"]["annotations"].is_object()),
+            lacks_annotations: seen.is_some_and(lacks_annotations),
         }
+    }
+
+    /// Returns true if `seen` has the name of the step's object, but is another object.
+    fn is_replaced_by(&self, seen: &Value) -> bool {
+        self.uid.is_some() && self.uid.as_deref() != uid(seen)
+    }
+
+    /// Returns true if nothing but the status has changed since the intent was stored.
+    fn matches_except_status(&self, seen: &Value) -> bool {
+        let is_same_generation = self.generation.is_some() && self.generation == generation(seen);
+        let is_same_spec = self.spec_hash.is_some() && self.spec_hash == spec_hash(seen);
+        has_version(seen, self.resource_version.as_deref()) || is_same_generation || is_same_spec
     }
 }
 
 /// The stored outcome of a step.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[serde(rename_all = "camelCase", default)]
 pub(super) struct StepOutcome {
     pub uid: Option<String>,
     pub resource_version: Option<String>,
     /// The generation after the change. If it has changed since, undo is refused (G7).
     pub generation: Option<i64>,
     /// A hash of the spec after the change, for kinds without a generation.
-    #[serde(skip_serializing_if = "Option::is_none", default)]
-    pub spec: Option<String>,
+    #[serde(rename = "spec", skip_serializing_if = "Option::is_none")]
+    pub spec_hash: Option<String>,
     /// A signature of the spec without the number of replicas.
-    #[serde(skip_serializing_if = "Option::is_none", default)]
-    pub unscaled: Option<String>,
+    #[serde(rename = "unscaled", skip_serializing_if = "Option::is_none")]
+    pub unscaled_signature: Option<String>,
     /// Signatures of the values that the API server stored instead of those in the patch. `None` if
     /// the stored values are unknown, as in outcomes of earlier versions of Petrel.
-    #[serde(skip_serializing_if = "Option::is_none", default)]
-    pub mutated: Option<Vec<String>>,
+    #[serde(rename = "mutated", skip_serializing_if = "Option::is_none")]
+    pub mutated_signatures: Option<Vec<String>>,
     /// The number of replicas after the change.
-    #[serde(skip_serializing_if = "Option::is_none", default)]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub replicas: Option<i64>,
     /// Why the step ended in this state: an error, or the decision of a person.
-    #[serde(skip_serializing_if = "Option::is_none", default)]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
     /// When the change was read back, by this machine's clock.
-    #[serde(skip_serializing_if = "Option::is_none", default)]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub at: Option<Timestamp>,
     /// The `lastUpdateTime` of a progress deadline that was already exceeded right after the
     /// change. Verification ignores this failure, because it belongs to an earlier rollout.
-    #[serde(skip_serializing_if = "Option::is_none", default)]
-    pub exceeded: Option<String>,
+    #[serde(rename = "exceeded", skip_serializing_if = "Option::is_none")]
+    pub deadline_exceeded_at: Option<String>,
     /// The output of a command on a host, without secrets.
-    #[serde(skip_serializing_if = "Option::is_none", default)]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub output: Option<String>,
     /// The answer of a service, without secrets, if a later step needs it.
-    #[serde(skip_serializing_if = "Option::is_none", default)]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub answer: Option<Value>,
     /// True if the step failed because the approval of the request had expired.
-    #[serde(skip_serializing_if = "std::ops::Not::not", default)]
+    #[serde(skip_serializing_if = "Not::not")]
     pub is_expired: bool,
     /// True if people denied an approval.
-    #[serde(skip_serializing_if = "std::ops::Not::not", default)]
+    #[serde(skip_serializing_if = "Not::not")]
     pub is_denied: bool,
     /// True if a `GET` of the HTTP service showed the new setting. Only then can Petrel detect
     /// later changes by others.
-    #[serde(skip_serializing_if = "std::ops::Not::not", default)]
+    #[serde(skip_serializing_if = "Not::not")]
     pub is_visible: bool,
     /// True if Petrel read the object back and found other values than the step wrote.
-    #[serde(skip_serializing_if = "std::ops::Not::not", default)]
+    #[serde(skip_serializing_if = "Not::not")]
     pub is_overwritten: bool,
 }
 
@@ -131,22 +142,20 @@ impl StepOutcome {
         let Some(seen) = seen else {
             return StepOutcome { uid: intent.uid.clone(), at: Some(at), ..StepOutcome::default() };
         };
-        let read = Intent::new(String::new(), Some(seen));
-        let generation = match (intent.generation, read.generation) {
+        let generation = match (intent.generation, generation(seen)) {
             (Some(before), Some(after)) => Some(after.min(before + 1)),
             (_, after) => after,
         };
         StepOutcome {
-            uid: read.uid,
-            resource_version: read.resource_version,
+            uid: uid(seen).map(String::from),
+            resource_version: resource_version(seen).map(String::from),
             generation,
-            spec: read.spec,
+            spec_hash: spec_hash(seen),
             replicas: seen["spec"]["replicas"].as_i64(),
-            why: None,
             at: Some(at),
-            exceeded: exceeded_deadline(seen)
-                .and_then(|exceeded| exceeded["lastUpdateTime"].as_str())
-                .map(str::to_string),
+            deadline_exceeded_at: exceeded_deadline(seen)
+                .and_then(|condition| condition["lastUpdateTime"].as_str())
+                .map(String::from),
             ..StepOutcome::default()
         }
     }
@@ -186,144 +195,120 @@ pub(super) fn classify(
     intended_at: Timestamp,
     now: Timestamp,
 ) -> ChangeEvidence {
-    match (step, seen) {
-        (Step::Delete { .. }, None) => ChangeEvidence::Ours,
-        (Step::Delete { .. }, Some(seen)) => {
-            let another = intent.uid.is_some() && intent.uid.as_deref() != uid(seen);
-            let going = seen.pointer("/metadata/deletionTimestamp").is_some_and(|at| !at.is_null());
-            if another || going { ChangeEvidence::Ours } else { ChangeEvidence::NotYet }
-        }
-        (Step::Create { body, .. }, None) => {
-            let ttl = body.pointer("/spec/ttlSecondsAfterFinished").and_then(Value::as_i64);
-            let surely_there = ttl.unwrap_or(CREATED_IS_SURELY_THERE_S).min(CREATED_IS_SURELY_THERE_S);
-            if now.as_second() - intended_at.as_second() < surely_there {
-                ChangeEvidence::NotYet
-            } else {
-                ChangeEvidence::Overtaken
-            }
-        }
-        (Step::Create { .. }, Some(seen)) => {
-            if has_key(seen, &intent.key) {
-                ChangeEvidence::Ours
-            } else {
-                ChangeEvidence::Overtaken
-            }
-        }
+    use ChangeEvidence::{NotYet, Ours, Overtaken};
+    let elapsed_s = now.as_second() - intended_at.as_second();
+    let Some(seen) = seen else {
+        return match step {
+            Step::Delete { .. } => Ours,
+            Step::Create { body, .. } if elapsed_s < assumed_lifetime_s(body) => NotYet,
+            _ => Overtaken,
+        };
+    };
+    match step {
+        Step::Delete { .. } if intent.is_replaced_by(seen) || is_terminating(seen) => Ours,
+        Step::Delete { .. } => NotYet,
+        Step::Patch { .. } | Step::Subresource { .. } if intent.is_replaced_by(seen) => Overtaken,
+        Step::Patch { .. } | Step::Create { .. } if has_key(seen, &intent.key) => Ours,
+        Step::Patch { .. } if intent.matches_except_status(seen) => NotYet,
+        Step::Subresource { .. } if has_values(step, seen) => Ours,
+        Step::Subresource { .. } if has_version(seen, intent.resource_version.as_deref()) => NotYet,
         // A command counts as not yet run, because repeating it in the same pod is safe.
-        (Step::Exec { object, .. }, Some(seen)) if object.uid.as_deref() == uid(seen) => {
-            ChangeEvidence::NotYet
-        }
-        (Step::Exec { .. }, _) => ChangeEvidence::Overtaken,
-        (Step::Subresource { .. }, Some(seen)) => {
-            if intent.uid.is_some() && intent.uid.as_deref() != uid(seen) {
-                ChangeEvidence::Overtaken
-            } else if has_values(step, seen) {
-                ChangeEvidence::Ours
-            } else if is_version(&intent.resource_version, seen) {
-                ChangeEvidence::NotYet
-            } else {
-                ChangeEvidence::Overtaken
-            }
-        }
-        (Step::Patch { .. }, Some(seen)) => {
-            if intent.uid.is_some() && intent.uid.as_deref() != uid(seen) {
-                ChangeEvidence::Overtaken
-            } else if has_key(seen, &intent.key) {
-                ChangeEvidence::Ours
-            } else if same_meaning(intent, seen) {
-                ChangeEvidence::NotYet
-            } else {
-                ChangeEvidence::Overtaken
-            }
-        }
-        // The object was deleted. Steps without a single object never reach this case, because the
-        // runner does not read them back.
-        _ => ChangeEvidence::Overtaken,
+        Step::Exec { object, .. } if object.uid.as_deref() == uid(seen) => NotYet,
+        _ => Overtaken,
     }
 }
 
-fn is_version(version: &Option<String>, seen: &Value) -> bool {
-    version.is_some()
-        && version.as_deref() == seen.pointer("/metadata/resourceVersion").and_then(Value::as_str)
-}
-
-/// Returns true if nothing but the status has changed since the intent was stored.
-fn same_meaning(intent: &Intent, seen: &Value) -> bool {
-    let same_generation = intent.generation.is_some() && intent.generation == generation(seen);
-    let same_spec = intent.spec.is_some() && intent.spec == spec(seen);
-    is_version(&intent.resource_version, seen) || same_generation || same_spec
+/// Returns [`ASSUMED_LIFETIME_S`], or less for a Job that Kubernetes deletes sooner.
+fn assumed_lifetime_s(manifest: &Value) -> i64 {
+    let ttl_s = manifest["spec"]["ttlSecondsAfterFinished"].as_i64();
+    ttl_s.map_or(ASSUMED_LIFETIME_S, |ttl_s| ttl_s.min(ASSUMED_LIFETIME_S))
 }
 
 /// Returns the body to send: the body from the plan with the key, and for a patch the precondition.
-pub(super) fn body(step: &Step, intent: &Intent, resource_version: Option<&str>) -> Value {
+pub(super) fn request_body(step: &Step, intent: &Intent, required_version: Option<&str>) -> Value {
     // Add no step key to the change of a subresource, which cannot store that annotation.
     let (body, key) = match step {
-        Step::Patch { body, .. } | Step::Create { body, .. } => (body, Some(&intent.key)),
+        Step::Patch { body, .. } | Step::Create { body, .. } => (body, Some(intent.key.as_str())),
         Step::Subresource { body, .. } => (body, None),
         _ => return Value::Null,
     };
     if let Step::Patch { kind: PatchKind::Json, .. } | Step::Subresource { kind: PatchKind::Json, .. } = step
     {
-        return operations(body, intent, key, resource_version);
+        return json_patch_body(body, intent, key, required_version);
     }
     let mut body = body.clone();
-    let metadata = object_at(&mut body, "metadata");
+    let metadata = object_field(&mut body, "metadata");
     if let Some(key) = key {
-        object_at_map(metadata, "annotations").insert(STEP_ANNOTATION.to_string(), json!(key));
+        object_field(metadata, "annotations")[STEP_ANNOTATION] = json!(key);
     }
     if !matches!(step, Step::Create { .. }) {
-        if let Some(version) = resource_version {
-            metadata.insert("resourceVersion".to_string(), json!(version));
+        if let Some(version) = required_version {
+            metadata["resourceVersion"] = json!(version);
         }
         if let Some(uid) = &intent.uid {
-            metadata.insert("uid".to_string(), json!(uid));
+            metadata["uid"] = json!(uid);
         }
     }
     body
 }
 
-/// Like [`body`], but for a list of JSON patch operations.
+/// Like [`request_body`], but for a list of JSON patch operations.
 /// An outdated resourceVersion leads to a conflict, as with other patches.
-fn operations(body: &Value, intent: &Intent, key: Option<&String>, resource_version: Option<&str>) -> Value {
-    let mut all = body.as_array().cloned().unwrap_or_default();
+fn json_patch_body(
+    body: &Value,
+    intent: &Intent,
+    key: Option<&str>,
+    required_version: Option<&str>,
+) -> Value {
+    let mut operations = body.as_array().cloned().unwrap_or_default();
     if let Some(uid) = &intent.uid {
-        all.insert(0, json!({"op": "test", "path": "/metadata/uid", "value": uid}));
+        operations.insert(0, json!({"op": "test", "path": "/metadata/uid", "value": uid}));
     }
-    if let Some(version) = resource_version {
-        all.push(json!({"op": "replace", "path": "/metadata/resourceVersion", "value": version}));
+    if let Some(version) = required_version {
+        operations.push(json!({"op": "replace", "path": "/metadata/resourceVersion", "value": version}));
     }
     if let Some(key) = key {
-        if intent.is_bare {
-            all.push(json!({"op": "add", "path": "/metadata/annotations", "value": {}}));
+        if intent.lacks_annotations {
+            operations.push(json!({"op": "add", "path": "/metadata/annotations", "value": {}}));
         }
-        let annotation = STEP_ANNOTATION.replace('/', "~1");
-        all.push(json!({"op": "add", "path": format!("/metadata/annotations/{annotation}"), "value": key}));
+        let path = format!("/metadata/annotations/{}", STEP_ANNOTATION.replace('/', "~1"));
+        operations.push(json!({"op": "add", "path": path, "value": key}));
     }
-    all.into()
+    operations.into()
 }
 
-fn object_at<'a>(value: &'a mut Value, key: &str) -> &'a mut Map<String, Value> {
-    if !value.is_object() {
-        *value = json!({});
+/// Returns the field `name` of `parent`. First replaces each of the two with `{}` unless it is a
+/// JSON object, so that assigning to an index cannot panic.
+fn object_field<'a>(parent: &'a mut Value, name: &str) -> &'a mut Value {
+    if !parent.is_object() {
+        *parent = json!({});
     }
-    match value {
-        Value::Object(map) => object_at_map(map, key),
-        _ => unreachable!("it was just made an object"),
+    let field = &mut parent[name];
+    if !field.is_object() {
+        *field = json!({});
     }
-}
-
-fn object_at_map<'a>(map: &'a mut Map<String, Value>, key: &str) -> &'a mut Map<String, Value> {
-    let slot = map.entry(key).or_insert_with(|| json!({}));
-    if !slot.is_object() {
-        *slot = json!({});
-    }
-    slot.as_object_mut().unwrap_or_else(|| unreachable!("it was just made an object"))
+    field
 }
 
 /// Returns true if the step with this key was the last one to change the object.
 pub(super) fn has_key(seen: &Value, key: &str) -> bool {
-    seen.pointer("/metadata/annotations").and_then(|all| all.get(STEP_ANNOTATION)).and_then(Value::as_str)
-        == Some(key)
+    seen["metadata"]["annotations"][STEP_ANNOTATION].as_str() == Some(key)
+}
+
+fn has_version(seen: &Value, version: Option<&str>) -> bool {
+    version.is_some() && version == resource_version(seen)
+}
+
+pub(super) fn lacks_annotations(seen: &Value) -> bool {
+    !seen["metadata"]["annotations"].is_object()
+}
+
+pub(super) fn is_terminating(seen: &Value) -> bool {
+    !seen["metadata"]["deletionTimestamp"].is_null()
+}
+
+pub(super) fn resource_version(seen: &Value) -> Option<&str> {
+    seen.pointer("/metadata/resourceVersion").and_then(Value::as_str)
 }
 
 pub(super) fn uid(seen: &Value) -> Option<&str> {
@@ -347,16 +332,16 @@ pub(super) fn exceeded_deadline(seen: &Value) -> Option<&Value> {
 
 /// Returns a hash of the spec, for kinds without a generation. Pods have no hash.
 /// Petrel never patches pods, and the hash would help to guess a secret in their spec.
-fn spec(seen: &Value) -> Option<String> {
+fn spec_hash(seen: &Value) -> Option<String> {
     let spec = seen.get("spec").filter(|_| generation(seen).is_none() && seen["kind"] != "Pod")?;
     let mut spec = spec.clone();
     if let Value::Object(fields) = &mut spec
         && let Some(Value::Array(mut taints)) = fields.remove("taints")
     {
         // Ignore taints that Kubernetes itself adds to nodes, for example to cordoned ones.
-        let is_own =
+        let is_automatic =
             |taint: &Value| taint["key"].as_str().is_some_and(|key| key.starts_with("node.kubernetes.io/"));
-        taints.retain(|taint| !is_own(taint));
+        taints.retain(|taint| !is_automatic(taint));
         if !taints.is_empty() {
             fields.insert("taints".into(), taints.into());
         }
@@ -367,18 +352,17 @@ fn spec(seen: &Value) -> Option<String> {
 
 /// Returns true if nobody has changed the object since this run's step (G7).
 pub(super) fn unchanged_since(outcome: &StepOutcome, key: &str, seen: Option<&Value>) -> bool {
-    seen.is_some_and(|seen| {
-        has_key(seen, key)
-            && !outcome.is_overwritten
-            && outcome.uid.as_deref() == uid(seen)
-            && outcome.generation == generation(seen)
-            // Outcomes that earlier versions of Petrel have stored contain no hash of the spec.
-            && (outcome.spec.is_none() || outcome.spec == spec(seen))
-            // A ConfigMap has neither a generation nor a spec, so compare its resourceVersion.
-            && (outcome.generation.is_some()
-                || seen.get("spec").is_some()
-                || is_version(&outcome.resource_version, seen))
-    })
+    let Some(seen) = seen else { return false };
+    // Outcomes that earlier versions of Petrel have stored contain no hash of the spec.
+    let is_same_spec = outcome.spec_hash.is_none() || outcome.spec_hash == spec_hash(seen);
+    // A ConfigMap has neither a generation nor a spec, so only its resourceVersion shows a change.
+    let needs_same_version = outcome.generation.is_none() && seen.get("spec").is_none();
+    has_key(seen, key)
+        && !outcome.is_overwritten
+        && outcome.uid.as_deref() == uid(seen)
+        && outcome.generation == generation(seen)
+        && is_same_spec
+        && (!needs_same_version || has_version(seen, outcome.resource_version.as_deref()))
 }
 
 /// Returns the spec of a workload without the number of replicas, which autoscalers change.
@@ -388,8 +372,7 @@ pub(super) fn unscaled(seen: &Value) -> Option<Value> {
     Some(spec)
 }
 
-/// Returns true if the last change of the replicas used the subresource `scale`.
-/// Autoscalers use the subresource `scale`.
+/// Returns true if the last change of the replicas used the subresource `scale`, as autoscalers do.
 pub(super) fn is_scaled(seen: &Value) -> bool {
     items(&seen["metadata"]["managedFields"])
         .any(|entry| entry["subresource"] == "scale" && entry["fieldsV1"]["f:spec"]["f:replicas"].is_object())

@@ -27,11 +27,24 @@ fn after(seconds: i64) -> Timestamp {
 }
 
 #[test]
+fn intents_and_outcomes_keep_their_stored_keys() {
+    let stored = json!({
+        "key": "k", "uid": "u1", "resourceVersion": "7", "generation": 2, "spec": "hash", "isBare": true,
+    });
+    assert_eq!(json!(Intent::deserialize(&stored).unwrap()), stored);
+    let stored = json!({
+        "uid": "u1", "resourceVersion": "8", "generation": 3, "spec": "hash", "unscaled": "signature",
+        "mutated": ["signature"], "exceeded": "2026-12-24T12:00:00Z",
+    });
+    assert_eq!(json!(StepOutcome::deserialize(&stored).unwrap()), stored);
+}
+
+#[test]
 fn a_json_patch_adds_annotations_only_if_the_object_has_none() {
     let step = Step::Patch { object: object(), kind: PatchKind::Json, body: json!([]) };
     let paths = |annotations: Value| {
         let seen = json!({"metadata": {"annotations": annotations}});
-        let sent = body(&step, &Intent::new("k".into(), Some(&seen)), None);
+        let sent = request_body(&step, &Intent::new("k".into(), Some(&seen)), None);
         sent.as_array().unwrap().iter().map(|one| one["path"].to_string()).collect::<Vec<_>>().join(" ")
     };
     let key = r#""/metadata/annotations/petrel.dev~1step""#;
@@ -44,10 +57,10 @@ fn a_json_patch_adds_annotations_only_if_the_object_has_none() {
 fn a_taint_that_kubernetes_adds_is_nobodys_change() {
     let node = |taints: &[&Value]| json!({"kind": "Node", "spec": {"unschedulable": true, "taints": taints}});
     let added = json!({"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"});
-    assert_eq!(spec(&node(&[])), spec(&node(&[&added])));
+    assert_eq!(spec_hash(&node(&[])), spec_hash(&node(&[&added])));
     let given = json!({"key": "dedicated", "effect": "NoSchedule"});
-    assert_eq!(spec(&node(&[&given])), spec(&node(&[&given, &added])));
-    assert_ne!(spec(&node(&[])), spec(&node(&[&given])));
+    assert_eq!(spec_hash(&node(&[&given])), spec_hash(&node(&[&given, &added])));
+    assert_ne!(spec_hash(&node(&[])), spec_hash(&node(&[&given])));
 }
 
 /// If `0.5` and `500m` counted as different, Petrel would never undo `cpu-burst --cpu 0.5`.
@@ -70,9 +83,9 @@ fn the_object_that_is_read_back_shows_whether_the_change_happened() {
         uid: Some("u1".into()),
         resource_version: Some("10".into()),
         generation: Some(3),
-        spec: None,
+        spec_hash: None,
         revision: None,
-        is_bare: false,
+        lacks_annotations: false,
     };
     let no_generation = Intent { generation: None, ..intent.clone() };
     let table = [
@@ -201,7 +214,7 @@ fn a_patch_contains_the_key_the_version_and_the_planned_change() {
     };
     let intent = Intent::new("k".into(), Some(&seen("u1", "10", Some(3), None)));
     assert_eq!(
-        body(&step, &intent, Some("12")),
+        request_body(&step, &intent, Some("12")),
         json!({
             "metadata": {"annotations": {"a": "b", STEP_ANNOTATION: "k"}, "labels": {"c": "d"}, "resourceVersion": "12", "uid": "u1"},
             "spec": {"paused": true},
@@ -215,7 +228,7 @@ fn a_created_object_has_the_key_and_no_version() {
         object: object(),
         body: json!({"kind": "Job", "metadata": {"name": "x", "annotations": null}}),
     };
-    let sent = body(&step, &Intent::new("k".into(), None), None);
+    let sent = request_body(&step, &Intent::new("k".into(), None), None);
     assert_eq!(
         sent,
         json!({"kind": "Job", "metadata": {"name": "x", "annotations": {STEP_ANNOTATION: "k"}}})
@@ -331,7 +344,7 @@ proptest! {
                         ChangeEvidence::Ours => prop_assert_eq!(applied, 1),
                         ChangeEvidence::NotYet => {
                             prop_assert_eq!(applied, 0);
-                            under_way.push(body(&patch(), &intent, now.pointer("/metadata/resourceVersion").and_then(Value::as_str)));
+                            under_way.push(request_body(&patch(), &intent, now.pointer("/metadata/resourceVersion").and_then(Value::as_str)));
                         }
                         ChangeEvidence::Overtaken => prop_assert!(false, "only Petrel changes this object"),
                     }

@@ -2,11 +2,12 @@
 //! The history of the release in the cluster shows what has happened, even after a crash.
 
 use super::effect::step_key;
+use super::helm_guard::CallGuard;
 use super::messages::EXPIRED;
-use super::step::RESCUE_WITHIN;
+use super::step::RESUME_GRACE_PERIOD;
 use crate::cluster::{Cluster, ClusterError};
-use crate::helm;
-use crate::helm::{Release, Revision};
+use crate::helm::names::{DEPLOYED, UNINSTALLING};
+use crate::helm::{self, Release, Revision};
 use crate::objects::Secrets;
 use crate::runner::attempt::{Attempt, StepResult, backoff, is_transient};
 use crate::runner::lease::Result;
@@ -14,19 +15,61 @@ use http::{Method, StatusCode};
 use jiff::Timestamp;
 use ledger::{ObjectRef, Phase, Step};
 use serde_json::Value;
-use std::collections::BTreeMap;
 use tokio::time::Instant;
+
+/// The fields of a [`Step::Helm`], with the step's place in the run.
+struct HelmStep<'a> {
+    phase: Phase,
+    /// Identifies the step in the revision that it creates.
+    key: String,
+    release: &'a ObjectRef,
+    /// The newest revision before the step. 0 if the release does not exist.
+    revision: u32,
+    arguments: &'a [String],
+    chart: &'a Value,
+    objects: &'a [ObjectRef],
+    deletes: &'a [ObjectRef],
+}
+
+impl<'a> HelmStep<'a> {
+    /// Returns `None` for other kinds of steps.
+    fn new(step: &'a Step, phase: Phase, key: String) -> Option<HelmStep<'a>> {
+        let Step::Helm { release, revision, command, chart, objects, deletes, .. } = step else {
+            return None;
+        };
+        Some(HelmStep {
+            phase,
+            key,
+            release,
+            revision: *revision,
+            arguments: command,
+            chart,
+            objects,
+            deletes,
+        })
+    }
+}
+
+#[derive(Debug)]
+struct NewestRevision {
+    revision: Revision,
+    content: Release,
+}
+
+/// What the program `helm` reported when it ended.
+enum HelmExit {
+    Succeeded,
+    Failed(String),
+}
 
 /// What the history of a release shows about a step.
 #[derive(Debug, PartialEq, Eq)]
 enum StepInHistory {
-    /// The step has not changed the release.
-    Ready,
+    NotApplied,
     Done,
     /// The step has changed only a part of the release, or has failed.
     Failed(String),
-    /// Somebody else has changed the release.
-    Changed,
+    ChangedByOthers,
 }
 
 /// What the runner knows about a step, apart from [`StepInHistory`].
@@ -49,18 +92,15 @@ impl Attempt<'_> {
     /// Executes a Helm step, or continues the step of an earlier worker. The caller must store the
     /// intent first.
     pub async fn helm(&self, phase: Phase, index: u32, step: &Step) -> Result<StepResult> {
-        let Step::Helm { release, revision, command, chart, objects, deletes, .. } = step else {
+        let Some(step) = HelmStep::new(step, phase, step_key(self.request(), phase, index)) else {
             return Ok(StepResult::Failed("Petrel expected a Helm step; please report this as a bug".into()));
         };
-        let key = step_key(self.request(), phase, index);
         let mut retry_until = Instant::now() + self.cluster_timeout();
         let mut backoff = backoff();
-        let mut last_error: Option<String> = None;
-        let mut has_failed = false;
-        let uninstalls = is_uninstall(command);
+        let mut exit: Option<HelmExit> = None;
         loop {
             self.lease.ensure_active()?;
-            let newest = match read_newest(&self.cluster, release).await {
+            let newest = match read_newest(&self.cluster, step.release).await {
                 Ok(newest) => newest,
                 Err(error) if is_transient(&error) && Instant::now() < retry_until => {
                     self.lease.pause(backoff.next()).await?;
@@ -68,70 +108,83 @@ impl Attempt<'_> {
                 }
                 Err(error) => {
                     let why = format!("cannot read the history of the Helm release: {error}");
-                    let may_have_happened = last_error.is_some() || self.is_left_over(phase, index);
-                    return Ok(if may_have_happened {
-                        StepResult::Unknown(why)
-                    } else {
-                        StepResult::Failed(why)
-                    });
+                    if exit.is_some() || self.is_left_over(phase, index) {
+                        return Ok(StepResult::Unknown(why));
+                    }
+                    return Ok(StepResult::Failed(why));
                 }
             };
-            let history = self.step_in_history(phase, command, &key, *revision, newest.as_ref());
-            // An error can contain values of the release.
-            let values = [newest.as_ref().map(|(_, content)| &content.config), Some(&chart["values"])];
-            let hide = |why: String| helm::for_people(&why, &Secrets::of(values.into_iter().flatten()));
-            let facts = HelmFacts {
-                last_error: last_error.take().map(hide),
-                has_uninstall_failed: uninstalls && has_failed && phase == Phase::Act,
-                // `helm uninstall` creates no revision, so only the status of the newest revision
-                // shows that the uninstall has begun.
-                is_partly_uninstalled: uninstalls
-                    && newest.as_ref().is_some_and(|(newest, _)| newest.status == "uninstalling"),
-                is_expired: phase == Phase::Act && Timestamp::now() >= self.claim.start_by + RESCUE_WITHIN,
-                has_definitions: !chart["definitions"].as_str().unwrap_or_default().trim().is_empty(),
-            };
-            if let Some(result) = result_from_history(&release.name, history, facts) {
+            let history = self.step_in_history(&step, newest.as_ref());
+            let facts = self.helm_facts(&step, newest.as_ref(), exit.as_ref());
+            if let Some(result) = result_from_history(&step.release.name, history, facts) {
                 return Ok(result);
             }
             // Run `helm` with the requester's permissions, even for an undo. An undo applies hooks
             // and stored manifests, which the requester may have written.
-            let account = match self.cluster_as_requester() {
-                Ok(account) => account,
+            match self.cluster_as_requester() {
+                Ok(as_requester) => exit = Some(self.run_helm(&as_requester, &step).await),
                 Err(error) => return Ok(StepResult::Failed(error.to_string())),
-            };
-            let (lease, plurals) = (self.lease, plurals(&self.cluster, objects).await);
-            let authorize = |method: &Method, path: &str, body: &[u8]| match lease.ensure_held() {
-                Ok(()) => authorize_call(release, objects, deletes, &plurals, method, path, body),
-                Err(_) => Err(StatusCode::SERVICE_UNAVAILABLE),
-            };
-            let accepts = |content: &Release| is_approved_revision(&self.plan().steps, content);
-            let changed = helm::change(&account, &authorize, &accepts, release, command, chart, &key).await;
-            has_failed = changed.is_err();
-            last_error = match changed {
-                Ok(()) => Some("helm reported success, but the history does not show it".into()),
-                Err(why) => Some(why),
-            };
+            }
             // The change can take longer than Petrel waits for the cluster.
             retry_until = Instant::now() + self.cluster_timeout();
         }
     }
 
-    /// Like [`find_in_history`], with the additional rules for undo steps.
-    fn step_in_history(
+    /// Runs `helm`. It can make only approved changes, and only while this worker holds the lease.
+    async fn run_helm(&self, as_requester: &Cluster, step: &HelmStep<'_>) -> HelmExit {
+        let HelmStep { release, arguments, chart, objects, deletes, .. } = *step;
+        let guard = CallGuard::new(&self.cluster, release, objects, deletes).await;
+        let lease = self.lease;
+        let authorize = |method: &Method, path: &str, body: &[u8]| match lease.ensure_held() {
+            Ok(()) => guard.authorize(method, path, body),
+            Err(_) => Err(StatusCode::SERVICE_UNAVAILABLE),
+        };
+        let accepts = |content: &Release| is_approved_revision(&self.plan().steps, content);
+        match helm::change(as_requester, &authorize, &accepts, release, arguments, chart, &step.key).await {
+            Ok(()) => HelmExit::Succeeded,
+            Err(why) => HelmExit::Failed(why),
+        }
+    }
+
+    /// `exit` is `None` if this worker has not run `helm` yet.
+    fn helm_facts(
         &self,
-        phase: Phase,
-        command: &[String],
-        key: &str,
-        revision: u32,
-        newest: Option<&(Revision, Release)>,
-    ) -> StepInHistory {
-        match newest.filter(|_| phase == Phase::Undo) {
+        step: &HelmStep<'_>,
+        newest: Option<&NewestRevision>,
+        exit: Option<&HelmExit>,
+    ) -> HelmFacts {
+        let last_error = exit.map(|exit| {
+            let why = match exit {
+                HelmExit::Succeeded => "helm reported success, but the history does not show it",
+                HelmExit::Failed(why) => why.as_str(),
+            };
+            // An error can contain values of the release.
+            let values = [newest.map(|newest| &newest.content.config), Some(&step.chart["values"])];
+            helm::for_people(why, &Secrets::of(values.into_iter().flatten()))
+        });
+        let uninstalls = is_uninstall(step.arguments);
+        let is_act = step.phase == Phase::Act;
+        HelmFacts {
+            last_error,
+            has_uninstall_failed: uninstalls && is_act && matches!(exit, Some(HelmExit::Failed(_))),
+            // `helm uninstall` creates no revision, so only the status of the newest revision shows
+            // that the uninstall has begun.
+            is_partly_uninstalled: uninstalls
+                && newest.is_some_and(|newest| newest.revision.status == UNINSTALLING),
+            is_expired: is_act && Timestamp::now() >= self.claim.start_by + RESCUE_WITHIN,
+            has_definitions: !step.chart["definitions"].as_str().unwrap_or_default().trim().is_empty(),
+        }
+    }
+
+    /// Like [`find_in_history`], with the additional rules for undo steps.
+    fn step_in_history(&self, step: &HelmStep<'_>, newest: Option<&NewestRevision>) -> StepInHistory {
+        match newest.filter(|_| step.phase == Phase::Undo) {
             // An undo step must begin with the revision that this run has created.
-            Some((found, content)) if found.number == revision && !self.has_made(content) => {
-                StepInHistory::Changed
+            Some(newest) if newest.revision.number == step.revision && !self.has_made(&newest.content) => {
+                StepInHistory::ChangedByOthers
             }
-            Some((found, _)) if found.number < revision => StepInHistory::Done,
-            _ => find_in_history(command, key, revision, newest),
+            Some(newest) if newest.revision.number < step.revision => StepInHistory::Done,
+            _ => find_in_history(step.arguments, &step.key, step.revision, newest),
         }
     }
 
@@ -157,48 +210,26 @@ fn result_from_history(release: &str, history: StepInHistory, facts: HelmFacts) 
             partly_gone(&format!("helm deleted the history of the release, but then failed: {why}"))
         }
         (StepInHistory::Done, _) => StepResult::Done,
-        (StepInHistory::Ready, None) if !facts.is_expired => return None,
+        (StepInHistory::NotApplied, None) if !facts.is_expired => return None,
         // Do not start `helm` after the approval has expired (G2). This can happen if an earlier
         // worker crashed before it changed anything.
-        (StepInHistory::Ready, None) if facts.is_partly_uninstalled => {
+        (StepInHistory::NotApplied, None) if facts.is_partly_uninstalled => {
             partly_gone("helm was interrupted, and the approval has expired since")
         }
-        (StepInHistory::Ready, None) => StepResult::Expired(EXPIRED.into()),
-        (StepInHistory::Ready, Some(why)) if facts.is_partly_uninstalled => partly_gone(&why),
-        (StepInHistory::Ready, Some(why)) if facts.has_definitions => {
+        (StepInHistory::NotApplied, None) => StepResult::Expired(EXPIRED.into()),
+        (StepInHistory::NotApplied, Some(why)) if facts.is_partly_uninstalled => partly_gone(&why),
+        (StepInHistory::NotApplied, Some(why)) if facts.has_definitions => {
             StepResult::Unknown(why + definitions_note)
         }
-        (StepInHistory::Ready, Some(why)) => StepResult::Failed(why),
+        (StepInHistory::NotApplied, Some(why)) => StepResult::Failed(why),
         (StepInHistory::Failed(why), last_error) => {
             StepResult::Unknown(last_error.unwrap_or(why) + definitions_note)
         }
-        (StepInHistory::Changed, why) => {
+        (StepInHistory::ChangedByOthers, why) => {
             let changed = format!("somebody else has changed release {release}");
             StepResult::Failed(why.map_or(changed.clone(), |why| format!("{changed}. {why}")))
         }
     })
-}
-
-/// Checks a call of `helm` against the objects that the plan changes and deletes.
-/// The error is the status that `helm` gets instead of the cluster's answer.
-fn authorize_call(
-    release: &ObjectRef,
-    objects: &[ObjectRef],
-    deletes: &[ObjectRef],
-    plurals: &Plurals,
-    method: &Method,
-    path: &str,
-    body: &[u8],
-) -> Result<(), StatusCode> {
-    // Answer an unapproved deletion with "not found", so that `helm` continues. `helm` also tries
-    // to delete objects that the plan omits because they were already gone.
-    if *method == Method::DELETE && !is_approved_call(release, deletes, plurals, path, body) {
-        Err(StatusCode::NOT_FOUND)
-    } else if *method == Method::GET || is_approved_call(release, objects, plurals, path, body) {
-        Ok(())
-    } else {
-        Err(StatusCode::FORBIDDEN)
-    }
 }
 
 /// Returns true if a Helm revision matches the approved plan: it is in the approved history, or has
@@ -215,45 +246,42 @@ fn is_approved_revision(steps: &[Step], content: &Release) -> bool {
 
 /// Returns the newest revision of a release with its content. Helm may change the history during
 /// this call.
-async fn read_newest(
-    cluster: &Cluster,
-    release: &ObjectRef,
-) -> Result<Option<(Revision, Release)>, ClusterError> {
-    let Some(newest) = helm::newest(cluster, release).await? else { return Ok(None) };
-    match newest.read(cluster).await {
-        Ok(content) => Ok(Some((newest, content))),
+async fn read_newest(cluster: &Cluster, release: &ObjectRef) -> Result<Option<NewestRevision>, ClusterError> {
+    let Some(revision) = helm::newest(cluster, release).await? else { return Ok(None) };
+    match revision.read(cluster).await {
+        Ok(content) => Ok(Some(NewestRevision { revision, content })),
         // `helm uninstall` has deleted the revision since it was listed.
         Err(ClusterError::NotFound { .. }) => Ok(None),
         Err(error) => Err(error),
     }
 }
 
-fn is_uninstall(command: &[String]) -> bool {
-    command.first().is_some_and(|command| command == "uninstall")
+fn is_uninstall(arguments: &[String]) -> bool {
+    arguments.first().is_some_and(|command| command == "uninstall")
 }
 
 /// Finds out whether a step has happened. `revision` was the newest revision before the step.
 fn find_in_history(
-    command: &[String],
+    arguments: &[String],
     key: &str,
     revision: u32,
-    newest: Option<&(Revision, Release)>,
+    newest: Option<&NewestRevision>,
 ) -> StepInHistory {
-    let Some((newest, content)) = newest else {
+    let Some(NewestRevision { revision: newest, content }) = newest else {
         return match revision {
-            _ if is_uninstall(command) => StepInHistory::Done,
-            0 => StepInHistory::Ready,
-            _ => StepInHistory::Changed,
+            _ if is_uninstall(arguments) => StepInHistory::Done,
+            0 => StepInHistory::NotApplied,
+            _ => StepInHistory::ChangedByOthers,
         };
     };
     if newest.number == revision {
-        return StepInHistory::Ready;
+        return StepInHistory::NotApplied;
     }
-    if newest.number != revision + 1 || !content.is_result_of(command, key) {
-        return StepInHistory::Changed;
+    if newest.number != revision + 1 || !content.is_result_of(arguments, key) {
+        return StepInHistory::ChangedByOthers;
     }
     match newest.status.as_str() {
-        "deployed" => StepInHistory::Done,
+        DEPLOYED => StepInHistory::Done,
         status if newest.is_pending() => {
             StepInHistory::Failed(format!("helm was interrupted; the release is {status}"))
         }
@@ -261,88 +289,24 @@ fn find_in_history(
     }
 }
 
-/// The names of kinds in API paths, by API version and kind.
-type Plurals = BTreeMap<(String, String), String>;
-
-/// Leaves out kinds that the cluster does not have yet, because the release defines them.
-async fn plurals(cluster: &Cluster, objects: &[ObjectRef]) -> Plurals {
-    let mut plurals = Plurals::new();
-    // Skip the first object, which is the release itself.
-    for ObjectRef { api_version, kind, .. } in objects.iter().skip(1) {
-        let plural = match cluster.served(api_version, kind).await {
-            Ok(served) => served.plural,
-            Err(ClusterError::NotFound { .. }) => continue,
-            // An empty name matches no API path, so `helm` cannot change objects of this kind.
-            Err(_) => String::new(),
-        };
-        plurals.insert((api_version.clone(), kind.clone()), plural);
-    }
-    plurals
-}
-
-/// Returns true if a call by `helm` changes only an object of the plan or the release's history. So
-/// `helm` cannot change an object that Petrel overlooked in a manifest.
-fn is_approved_call(
-    release: &ObjectRef,
-    objects: &[ObjectRef],
-    plurals: &Plurals,
-    path: &str,
-    body: &[u8],
-) -> bool {
-    let path: Vec<&str> = path.split('?').next().unwrap_or_default().trim_matches('/').split('/').collect();
-    let (version, rest) = match path.as_slice() {
-        ["api", version, rest @ ..] => (version.to_string(), rest),
-        ["apis", group, version, rest @ ..] => (format!("{group}/{version}"), rest),
-        _ => return false,
-    };
-    let (namespace, plural, name) = match *rest {
-        ["namespaces", namespace, plural] => (Some(namespace), plural, None),
-        ["namespaces", namespace, plural, name] => (Some(namespace), plural, Some(name)),
-        [plural] => (None, plural, None),
-        [plural, name] => (None, plural, Some(name)),
-        _ => return false,
-    };
-    let body: Option<Value> = crate::json::read(body).ok();
-    let field = |pointer: &str| body.as_ref().and_then(|body| body.pointer(pointer)?.as_str());
-    let name = name.or(field("/metadata/name")).unwrap_or_default();
-    let is_secret = (version.as_str(), plural, namespace) == ("v1", "secrets", release.namespace.as_deref());
-    // Treat a Secret without a name or JSON body as a Helm revision. Helm can send revisions as
-    // Protobuf, but always sends the objects of charts as JSON.
-    let is_revision = name.starts_with(&format!("sh.helm.release.v1.{}.v", release.name));
-    if is_secret && (is_revision || name.is_empty() && body.is_none()) {
-        return true;
-    }
-    // Compare the kind only if the body has one. Deletions and some patches have none, but calls
-    // that create an object always do.
-    let kind = field("/kind").filter(|kind| *kind != "DeleteOptions");
-    // Petrel does not know whether kinds that the chart itself defines have namespaces.
-    let is_custom_kind = version.contains('.') && !version.contains(".k8s.io/");
-    objects.iter().any(|object| {
-        (object.api_version.as_str(), object.name.as_str()) == (&version, name)
-            && kind.is_none_or(|kind| object.kind == kind)
-            && plurals.get(&(object.api_version.clone(), object.kind.clone())).is_none_or(|own| own == plural)
-            && (object.namespace.as_deref() == namespace || is_custom_kind && namespace.is_none())
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use serde_json::json;
 
-    fn revision(number: u32, status: &str, key: &str, description: &str) -> (Revision, Release) {
+    fn revision(number: u32, status: &str, key: &str, description: &str) -> NewestRevision {
         let (namespace, release) = ("shop".into(), "checkout".into());
         let content = json!({
             "chart": {"metadata": {"annotations": {"petrel.dev/step": key}}},
             "info": {"description": description},
         });
         let revision = Revision { namespace, release, number, status: status.into(), at: None };
-        (revision, serde_json::from_value(content).unwrap())
+        NewestRevision { revision, content: serde_json::from_value(content).unwrap() }
     }
 
     #[test]
     fn helm_runs_only_once_and_only_before_the_approval_expires() {
-        let result = |facts| result_from_history("web", StepInHistory::Ready, facts);
+        let result = |facts| result_from_history("web", StepInHistory::NotApplied, facts);
         let failed = || HelmFacts { last_error: Some("no".into()), ..HelmFacts::default() };
         assert_eq!(result(HelmFacts::default()), None);
         assert_eq!(result(failed()), Some(StepResult::Failed("no".into())));
@@ -350,45 +314,6 @@ mod tests {
         assert_eq!(expired, Some(StepResult::Expired(EXPIRED.into())));
         let with_definitions = result(HelmFacts { has_definitions: true, ..failed() });
         assert!(matches!(with_definitions, Some(StepResult::Unknown(_))));
-    }
-
-    #[test]
-    fn helm_changes_only_what_people_have_approved() {
-        let objects = [
-            ObjectRef::new("helm.sh/v4", "Release", Some("shop"), "web"),
-            ObjectRef::new("apps/v1", "Deployment", Some("shop"), "web"),
-            ObjectRef::new("rbac.authorization.k8s.io/v1", "ClusterRole", None, "web"),
-            ObjectRef::new("v1", "Namespace", None, "tools"),
-            ObjectRef::new("example.org/v1", "Shop", Some("shop"), "main"),
-        ];
-        let plurals = Plurals::from([(("apps/v1".into(), "Deployment".into()), "deployments".into())]);
-        let new = |kind: &str, name: &str| json!({"kind": kind, "metadata": {"name": name}}).to_string();
-        let (rbac, delete) = ("/apis/rbac.authorization.k8s.io/v1", r#"{"kind": "DeleteOptions"}"#);
-        for (path, body, expected) in [
-            ("/api/v1/namespaces/shop/secrets?fieldManager=helm", "k8s\0", true),
-            ("/api/v1/namespaces/shop/secrets/sh.helm.release.v1.web.v2", "k8s\0", true),
-            ("/api/v1/namespaces/shop/secrets/sh.helm.release.v1.other.v2", "k8s\0", false),
-            ("/api/v1/namespaces/shop/secrets", &new("Secret", "db"), false),
-            ("/apis/apps/v1/namespaces/shop/deployments", &new("Deployment", "web"), true),
-            ("/apis/apps/v1/namespaces/shop/deployments/web", delete, true),
-            ("/apis/apps/v1/namespaces/shop/deployments/cart", delete, false),
-            ("/apis/apps/v1/namespaces/shop/statefulsets/web", delete, false),
-            ("/apis/apps/v1/namespaces/shop/daemonsets", &new("DaemonSet", "web"), false),
-            ("/apis/apps/v1/namespaces/prod/deployments/web", "{}", false),
-            ("/api/v1/namespaces/tools", "{}", true),
-            ("/api/v1/namespaces/prod", "{}", false),
-            ("/apis/example.org/v1/shops/main", "{}", true),
-            (&format!("{rbac}/clusterroles"), &new("ClusterRole", "web"), true),
-            (&format!("{rbac}/clusterrolebindings"), &new("ClusterRoleBinding", "web"), false),
-            (&format!("{rbac}/clusterrolebindings/web"), &new("ClusterRoleBinding", "web"), false),
-            ("/version", "", false),
-        ] {
-            assert_eq!(
-                is_approved_call(&objects[0], &objects, &plurals, path, body.as_bytes()),
-                expected,
-                "{path} {body}"
-            );
-        }
     }
 
     #[test]
@@ -427,29 +352,33 @@ mod tests {
         let words = |line: &str| line.split(' ').map(String::from).collect::<Vec<_>>();
         let interrupted = "helm was interrupted; the release is pending-upgrade";
         for (line, newest, found) in [
-            ("upgrade", Some(revision(3, "deployed", "other", "")), StepInHistory::Ready),
+            ("upgrade", Some(revision(3, "deployed", "other", "")), StepInHistory::NotApplied),
             ("upgrade", Some(revision(4, "deployed", "mine", "")), StepInHistory::Done),
-            ("upgrade", Some(revision(4, "deployed", "other", "")), StepInHistory::Changed),
-            ("upgrade", Some(revision(5, "deployed", "mine", "")), StepInHistory::Changed),
+            ("upgrade", Some(revision(4, "deployed", "other", "")), StepInHistory::ChangedByOthers),
+            ("upgrade", Some(revision(5, "deployed", "mine", "")), StepInHistory::ChangedByOthers),
             ("upgrade", Some(revision(4, "failed", "mine", "no")), StepInHistory::Failed("no".into())),
             (
                 "upgrade",
                 Some(revision(4, "pending-upgrade", "mine", "")),
                 StepInHistory::Failed(interrupted.into()),
             ),
-            ("upgrade", None, StepInHistory::Changed),
+            ("upgrade", None, StepInHistory::ChangedByOthers),
             ("rollback 2", Some(revision(4, "deployed", "other", "Rollback to 2")), StepInHistory::Done),
-            ("rollback 2", Some(revision(4, "deployed", "other", "Rollback to 1")), StepInHistory::Changed),
+            (
+                "rollback 2",
+                Some(revision(4, "deployed", "other", "Rollback to 1")),
+                StepInHistory::ChangedByOthers,
+            ),
             (
                 "rollback 2",
                 Some(revision(4, "deployed", "other", "Upgrade complete")),
-                StepInHistory::Changed,
+                StepInHistory::ChangedByOthers,
             ),
-            ("uninstall", Some(revision(3, "uninstalling", "other", "")), StepInHistory::Ready),
+            ("uninstall", Some(revision(3, "uninstalling", "other", "")), StepInHistory::NotApplied),
             ("uninstall", None, StepInHistory::Done),
         ] {
             assert_eq!(find_in_history(&words(line), "mine", 3, newest.as_ref()), found, "{line} {newest:?}");
         }
-        assert_eq!(find_in_history(&words("install"), "mine", 0, None), StepInHistory::Ready);
+        assert_eq!(find_in_history(&words("install"), "mine", 0, None), StepInHistory::NotApplied);
     }
 }

@@ -2,7 +2,7 @@
 //! Petrel cannot read back their effect. If a change gets no answer, its result is unknown.
 
 use super::act::item_failed;
-use super::step::EXEC;
+use super::step::EXEC_LIMITS;
 use crate::cluster::Cluster;
 use crate::objects::{masked, redact};
 use crate::outside::CallError;
@@ -291,7 +291,7 @@ async fn output(
     command: &[String],
     step: &str,
 ) -> Result<String, CallError> {
-    let executed = host::run(cluster, &node.name, command, EXEC, Some(step)).await?;
+    let executed = host::run(cluster, &node.name, command, EXEC_LIMITS, Some(step)).await?;
     executed.output().map_err(|error| CallError::Failed(error.to_string()).of(&node.name))
 }
 

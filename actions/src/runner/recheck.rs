@@ -65,7 +65,7 @@ impl Attempt<'_> {
                     return Err(Exit::Left);
                 }
                 Err(PlanError::Cluster(error)) if is_transient(&error) => error.to_string(),
-                Err(PlanError::Busy(why)) => why,
+                Err(PlanError::Unavailable(why)) => why,
                 Err(PlanError::Nothing(why)) => {
                     return Err(Exit::Ended(RunOutcome::Cancelled(format!("no longer needed: {why}"))));
                 }

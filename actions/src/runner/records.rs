@@ -6,7 +6,7 @@ use crate::runner::effect;
 use crate::runner::effect::{Intent, StepOutcome};
 use crate::runner::lease::Result;
 use jiff::Timestamp;
-use ledger::{Phase, Step, StepRecord, StepState};
+use ledger::{Phase, Step, StepEnding, StepRecord, StepState};
 use serde_json::Value;
 
 impl Attempt<'_> {
@@ -66,7 +66,8 @@ impl Attempt<'_> {
     ) -> Result<()> {
         let outcome = serde_json::to_value(outcome).expect("an outcome is valid JSON");
         let (ledger, fence, now) = (&self.runner.ledger, self.lease.fence(), now());
-        self.lease.write(|| ledger.finish_step(fence, phase, index, state, &outcome, now)).await?;
+        let ending = StepEnding { state, outcome: &outcome, at: now };
+        self.lease.write(|| ledger.finish_step(fence, phase, index, ending)).await?;
         let mut records = self.records.iter_mut();
         if let Some(record) = records.find(|record| (record.phase, record.index) == (phase, index)) {
             (record.state, record.outcome, record.ended_at) = (state, Some(outcome), Some(now));
@@ -78,7 +79,8 @@ impl Attempt<'_> {
     pub async fn end_untried(&mut self, index: u32, state: StepState, why: &str) -> Result<()> {
         let outcome = serde_json::to_value(StepOutcome::because(why)).expect("an outcome is valid JSON");
         let (ledger, fence, now) = (&self.runner.ledger, self.lease.fence(), now());
-        self.lease.write(|| ledger.end_untried_step(fence, index, state, &outcome, now)).await?;
+        let ending = StepEnding { state, outcome: &outcome, at: now };
+        self.lease.write(|| ledger.end_untried_step(fence, index, ending)).await?;
         let (intent, outcome, ended_at) = (Value::Null, Some(outcome), Some(now));
         self.set_record(StepRecord {
             phase: Phase::Act,

@@ -4,11 +4,11 @@
 
 use super::question::PEOPLE_DECIDE_WITHIN;
 use super::records::recorded_why;
-use super::undo::UndoStepResult;
+use super::undo_step::{UndoStart, UndoStepResult};
 use super::written::contains;
 use crate::objects::redact;
 use crate::outside::CallError;
-use crate::runner::attempt::{Attempt, StepResult, UndoReason, backoff};
+use crate::runner::attempt::{Attempt, StepResult, backoff};
 use crate::runner::effect::StepOutcome;
 use crate::runner::lease::Result;
 use crate::runner::messages;
@@ -55,8 +55,7 @@ impl Attempt<'_> {
         &mut self,
         index: u32,
         undo: &Step,
-        reason: &UndoReason,
-        begun: &mut bool,
+        start: &mut UndoStart<'_>,
     ) -> Result<UndoStepResult> {
         let known = match self.with_answers(undo) {
             Ok(known) => known,
@@ -85,7 +84,7 @@ impl Attempt<'_> {
             },
             None => match Box::pin(self.compare(undo, &known)).await? {
                 Setting::Ours => {
-                    self.begin_undo(reason, begun).await?;
+                    self.begin_undo(start).await?;
                     self.intend_outside(Phase::Undo, index).await?;
                     Box::pin(self.execute_external_step(Phase::Undo, index, &known)).await?
                 }
@@ -95,10 +94,10 @@ impl Attempt<'_> {
                 }
                 Setting::Changed => {
                     let why = format!("somebody else has changed what \"{what}\" sets");
-                    return Ok(UndoStepResult::ChangedByOthers { why, may_remain: false });
+                    return Ok(UndoStepResult::ChangedByOthers(why));
                 }
                 Setting::Unclear(why) => {
-                    self.begin_undo(reason, begun).await?;
+                    self.begin_undo(start).await?;
                     self.intend_outside(Phase::Undo, index).await?;
                     self.finish(Phase::Undo, index, StepState::Unknown, &StepOutcome::because(&why)).await?;
                     StepResult::Unknown(why)

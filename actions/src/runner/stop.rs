@@ -127,7 +127,7 @@ impl Attempt<'_> {
             step if step.is_outside() => {
                 Box::pin(self.execute_external_step(Phase::Stop, index, step)).await?
             }
-            step if is_begun => Box::pin(self.rescue(Phase::Stop, index, step)).await?,
+            step if is_begun => Box::pin(self.resume_step(Phase::Stop, index, step)).await?,
             step => Box::pin(self.clean_up_object(index, step)).await?,
         };
         Ok(result.failure_reason())
@@ -143,7 +143,7 @@ impl Attempt<'_> {
                 ObjectState::Missing => return Ok(StepResult::Done),
                 ObjectState::Unreadable(why) => return Ok(StepResult::Failed(why)),
             };
-            match self.first_try(Phase::Stop, index, step, Some(&seen)).await? {
+            match self.start_step(Phase::Stop, index, step, Some(&seen)).await? {
                 StepResult::Conflict(_) if Instant::now() < give_up => {
                     self.lease.pause(backoff.next()).await?
                 }

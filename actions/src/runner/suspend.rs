@@ -1,8 +1,8 @@
 //! Pauses the GitOps tool that would revert a temporary change, and resumes it (G6).
 //! Checks that a change is still there after the tool's next sync.
 
-use super::step::RESCUE_WITHIN;
-use crate::cluster::ClusterError;
+use super::step::RESUME_GRACE_PERIOD;
+use crate::cluster::{ClusterError, WriteMode};
 use crate::gitops;
 use crate::runner::attempt::{Attempt, ObjectState, StepResult, backoff, is_transient};
 use crate::runner::lease::Result;
@@ -17,7 +17,7 @@ impl Attempt<'_> {
     pub async fn suspend(&self, phase: Phase, owner: &ObjectRef) -> Result<StepResult> {
         let (resumes, request) = (phase == Phase::Undo, self.request().id);
         let what = format!("{} {}", owner.kind, owner.name);
-        if !resumes && Timestamp::now() >= self.claim.start_by + RESCUE_WITHIN {
+        if !resumes && Timestamp::now() >= self.claim.start_by + RESUME_GRACE_PERIOD {
             // An earlier worker may have paused the GitOps tool. Return `Unknown`, so that the undo
             // resumes the tool.
             return Ok(StepResult::Unknown(messages::EXPIRED.into()));
@@ -40,7 +40,7 @@ impl Attempt<'_> {
                     let cluster =
                         if resumes { Ok(self.cluster.clone()) } else { self.cluster_as_requester() };
                     let sent = match cluster {
-                        Ok(cluster) => cluster.patch(owner, PatchKind::Merge, &body, false).await,
+                        Ok(cluster) => cluster.patch(owner, PatchKind::Merge, &body, WriteMode::Real).await,
                         Err(error) => Err(error),
                     };
                     match sent {
@@ -109,7 +109,8 @@ impl Attempt<'_> {
     }
 
     async fn succeeded(&self) -> RunOutcome {
-        let parts = [Box::pin(self.left_out()).await, Box::pin(self.pending_after_drain()).await];
+        let parts =
+            [Box::pin(self.describe_skipped_nodes()).await, Box::pin(self.pending_after_drain()).await];
         let parts: Vec<String> = parts.into_iter().flatten().collect();
         if parts.is_empty() {
             RunOutcome::Succeeded

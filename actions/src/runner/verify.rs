@@ -1,6 +1,6 @@
 //! Verifies that the change helped. Checks the conditions until they hold, fail, or time is up.
 
-use super::condition::{ConditionState, VerifyOutcome, object_of};
+use super::condition::{ConditionState, OnCancel, VerifyOutcome, object_of};
 use super::effect::generation;
 use super::pods::Sightings;
 use super::progress::RolloutProgress;
@@ -42,17 +42,17 @@ impl Attempt<'_> {
         let (ledger, fence) = (&self.runner.ledger, self.lease.fence());
         let until = now + self.verification_timeout();
         let until = self.lease.write(|| ledger.begin_verify(fence, until, now)).await?;
-        self.watch(&self.plan().verify.conditions, until, true).await
+        self.watch(&self.plan().verify.conditions, until, OnCancel::Stop).await
     }
 
     /// Checks the conditions repeatedly until they hold, fail, or time out at `until`. Progress of
     /// a rollout extends the deadline. So does an outage of the cluster, which must not undo a good
-    /// change. If `may_cancel` is true, a cancellation ends the checks.
+    /// change.
     pub async fn watch(
         &self,
         conditions: &[Condition],
         mut until: Timestamp,
-        may_cancel: bool,
+        on_cancel: OnCancel,
     ) -> Result<VerifyOutcome> {
         let began = Instant::now();
         let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
@@ -65,7 +65,9 @@ impl Attempt<'_> {
         let mut give_up: Option<Instant> = None;
         loop {
             self.lease.ensure_active()?;
-            if may_cancel && let Some(by) = self.lease.cancelled() {
+            if on_cancel == OnCancel::Stop
+                && let Some(by) = self.lease.cancelled()
+            {
                 return Ok(VerifyOutcome::Cancelled(by));
             }
             let check = self.check_conditions(conditions, &mut watched, began.elapsed());

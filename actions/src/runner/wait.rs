@@ -2,7 +2,7 @@
 //! After a crash, another worker can continue them.
 
 use super::act::is_left_out;
-use super::condition::{ConditionState, VerifyOutcome};
+use super::condition::{ConditionState, OnCancel, VerifyOutcome};
 use super::live;
 use super::question::ApprovalStep;
 use crate::objects::redact;
@@ -74,7 +74,7 @@ impl Attempt<'_> {
         until: Timestamp,
     ) -> Result<StepResult> {
         if !conditions.iter().all(|condition| matches!(condition, Condition::Live { .. })) {
-            return Ok(match self.watch(conditions, until, true).await? {
+            return Ok(match self.watch(conditions, until, OnCancel::Stop).await? {
                 VerifyOutcome::Holds => StepResult::Done,
                 VerifyOutcome::Fails(why) => StepResult::Failed(why),
                 VerifyOutcome::Unknown(why) => StepResult::Unknown(why),

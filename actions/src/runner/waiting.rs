@@ -31,7 +31,7 @@ impl Attempt<'_> {
         let policy = runner.policy.current();
         let wait = match start(&runner.clusters, &policy, self.request(), now) {
             Ok(Start::After(wait)) => wait,
-            Ok(Start::Below(limits)) => {
+            Ok(Start::WithinLimits(limits)) => {
                 match self.lease.write(|| ledger.limit_reached_before(self.claim, &limits)).await? {
                     Some(full) => wait_for_limit(&full),
                     None => return Ok(()),
@@ -111,8 +111,8 @@ async fn reconsider(
     // If the policy now refuses the run, queue the run anyway. A worker then ends it with the
     // reason.
     let start = start(&runner.clusters, policy, request, now);
-    let mut start = start.unwrap_or_else(|_| Start::Below(Vec::new()));
-    if let Start::Below(_) = start {
+    let mut start = start.unwrap_or_else(|_| Start::immediately());
+    if let Start::WithinLimits(_) = start {
         match runner.ledger.reconsider(request.id, &start, now).await? {
             Some(full) => start = Start::After(wait_for_limit(&full)),
             None => return Ok(()),

@@ -30,7 +30,8 @@ pub(crate) use text::{find, merged, replace, secret_parts};
 
 /// The text that people see instead of a secret.
 pub const HIDDEN: &str = "(hidden)";
-/// The start of every placeholder for a secret, such as [`HIDDEN`] and [`ledger::HASHED`].
+/// The start of every placeholder for a secret, such as [`HIDDEN`] and
+/// [`ledger::SECRET_HASH_PREFIX`].
 const HIDDEN_PREFIX: &str = "(hidden";
 
 /// Returns true if the text contains a placeholder for a secret.

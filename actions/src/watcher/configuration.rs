@@ -6,7 +6,7 @@ use crate::objects::STEP_ANNOTATION;
 use crate::objects::{controller, masked, text};
 use crate::secret::{HIDDEN, find, hide};
 use jiff::Timestamp;
-use ledger::{HASHED, Keys, RequestId, SeenConfiguration};
+use ledger::{Keys, RequestId, SECRET_HASH_PREFIX, SeenConfiguration};
 use serde_json::{Value, json};
 
 /// Kinds of objects whose versions Petrel stores.
@@ -132,7 +132,7 @@ fn hash_hidden(plain: &Value, masked: &mut Value, sign: &dyn Fn(&[&str]) -> Stri
             let signature = sign(&secrets);
             let (key, hash) = signature.split_once(':').unwrap_or_default();
             let [key, hash] = [(key, KEY), (hash, HASH)].map(|(text, end)| text.get(..end).unwrap_or(text));
-            *masked = masked.replace(HIDDEN, &format!("{HASHED}{key}.{hash})"));
+            *masked = masked.replace(HIDDEN, &format!("{SECRET_HASH_PREFIX}{key}.{hash})"));
         }
         _ => {}
     }

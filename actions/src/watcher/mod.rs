@@ -250,7 +250,7 @@ impl Watcher {
                 self.failing.insert(what, Failure { first, last });
                 // The stream retries automatically, with backoff. Log only the first failure.
                 if series.is_none() {
-                    let error = crate::cluster::chain(&error);
+                    let error = crate::cluster::error_chain(&error);
                     tracing::warn!(
                         cluster = self.cluster,
                         what,
@@ -348,7 +348,7 @@ impl Watcher {
 /// Retries until `give_up`, and throughout an outage of the cluster, because a problem is reported
 /// only once.
 pub async fn find_workload(cluster: &Cluster, problem: &mut ObjectProblem, give_up: Instant) {
-    use ClusterError::{Open, Other, Unreachable};
+    use ClusterError::{CircuitOpen, Other, Unreachable};
     let key = &problem.key;
     if problem.home.workload.is_some() || !key.kind.is_of_controller() {
         return;
@@ -357,7 +357,7 @@ pub async fn find_workload(cluster: &Cluster, problem: &mut ObjectProblem, give_
     let found = loop {
         let may_retry = Instant::now() < give_up || !cluster.answers().await;
         match cluster.get(&object).await {
-            Err(Unreachable { .. } | Open { .. } | Other { .. }) if may_retry => {}
+            Err(Unreachable { .. } | CircuitOpen { .. } | Other { .. }) if may_retry => {}
             found => break found,
         }
         tokio::time::sleep(RETRY).await;

@@ -1,4 +1,5 @@
 use crate::environment::Environment;
+use actions::cluster::WriteMode;
 use ledger::{PatchKind, Step, private::test_keys};
 use serde_json::{Value, json};
 
@@ -141,8 +142,8 @@ async fn the_step_makes_the_change_that_the_dry_run_showed() {
         let environment = Environment::shop().await;
         let plan = environment.plan(line).await.unwrap();
         let Step::Patch { object, kind, body } = &plan.steps[0] else { panic!("{line}") };
-        let shown = environment.cluster.patch(object, *kind, body, true).await.unwrap();
-        let done = environment.cluster.patch(object, *kind, body, false).await.unwrap();
+        let shown = environment.cluster.patch(object, *kind, body, WriteMode::DryRun).await.unwrap();
+        let done = environment.cluster.patch(object, *kind, body, WriteMode::Real).await.unwrap();
         assert_eq!(shown["spec"], done["spec"], "{line}");
     }
 }

@@ -4,7 +4,7 @@ mod exec;
 mod watch;
 
 use crate::environment::{Environment, config};
-use actions::cluster::{Cluster, ClusterError, Clusters};
+use actions::cluster::{Cluster, ClusterError, Clusters, WriteMode};
 use ledger::{ObjectRef, PatchKind, testing::eventually};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
@@ -27,10 +27,11 @@ fn config_map(name: &str) -> (ObjectRef, Value) {
 async fn patches_have_our_field_manager_and_dry_runs_write_nothing() {
     let environment = Environment::shop().await;
     let body = json!({"metadata": {"labels": {"tier": "front"}}});
-    let shown = environment.cluster.patch(&checkout(), PatchKind::Merge, &body, true).await.unwrap();
+    let shown =
+        environment.cluster.patch(&checkout(), PatchKind::Merge, &body, WriteMode::DryRun).await.unwrap();
     assert_eq!(shown["metadata"]["labels"]["tier"], "front");
     assert_eq!(environment.object("Deployment", "checkout")["metadata"]["labels"]["tier"], Value::Null);
-    environment.cluster.patch(&checkout(), PatchKind::Merge, &body, false).await.unwrap();
+    environment.cluster.patch(&checkout(), PatchKind::Merge, &body, WriteMode::Real).await.unwrap();
     assert_eq!(environment.object("Deployment", "checkout")["metadata"]["labels"]["tier"], "front");
     let calls = environment.practice.audit();
     let found = calls.iter().map(|call| (call.dry_run, call.field_manager.as_str())).collect::<Vec<_>>();
@@ -43,29 +44,34 @@ async fn errors_of_the_api_server_are_distinguished() {
     let cluster = &environment.cluster;
     let version = json!({"metadata": {"resourceVersion": "1", "labels": {"a": "b"}}});
     assert!(
-        matches!(cluster.patch(&checkout(), PatchKind::Merge, &version, false).await, Err(ClusterError::Conflict { reason, .. }) if reason == "Conflict")
+        matches!(cluster.patch(&checkout(), PatchKind::Merge, &version, WriteMode::Real).await, Err(ClusterError::Conflict { reason, .. }) if reason == "Conflict")
     );
     let other = ObjectRef { uid: Some("00000000-0000-4000-8000-000000000000".into()), ..checkout() };
     assert!(matches!(
-        cluster.patch(&other, PatchKind::Merge, &json!({"spec": {"replicas": 1}}), false).await,
+        cluster.patch(&other, PatchKind::Merge, &json!({"spec": {"replicas": 1}}), WriteMode::Real).await,
         Err(ClusterError::Conflict { .. } | ClusterError::Invalid { .. })
     ));
-    assert!(matches!(cluster.delete(&other, None, false).await, Err(ClusterError::Conflict { .. })));
+    assert!(matches!(
+        cluster.delete(&other, None, WriteMode::Real).await,
+        Err(ClusterError::Conflict { .. })
+    ));
     assert!(
-        matches!(cluster.delete(&checkout(), None, false).await, Err(ClusterError::Invalid { .. })),
+        matches!(cluster.delete(&checkout(), None, WriteMode::Real).await, Err(ClusterError::Invalid { .. })),
         "a delete without a uid is not sent"
     );
     assert!(matches!(
-        cluster.patch(&checkout(), PatchKind::Merge, &json!({"spec": {"replicas": "three"}}), false).await,
+        cluster
+            .patch(&checkout(), PatchKind::Merge, &json!({"spec": {"replicas": "three"}}), WriteMode::Real)
+            .await,
         Err(ClusterError::Invalid { .. })
     ));
     let missing = ObjectRef { name: "nothing".into(), ..checkout() };
     let found = cluster.get(&missing).await.unwrap_err().to_string();
     assert_eq!(found, "Deployment shop/nothing does not exist");
     let (object, body) = config_map("one");
-    cluster.create(&object, &body, false).await.unwrap();
+    cluster.create(&object, &body, WriteMode::Real).await.unwrap();
     assert!(
-        matches!(cluster.create(&object, &body, false).await, Err(ClusterError::Conflict { reason, .. }) if reason == "AlreadyExists")
+        matches!(cluster.create(&object, &body, WriteMode::Real).await, Err(ClusterError::Conflict { reason, .. }) if reason == "AlreadyExists")
     );
     assert!(
         environment.practice.audit().iter().all(|call| !call.took_effect() || call.resource == "configmaps")
@@ -78,7 +84,7 @@ async fn a_token_without_permission_is_forbidden() {
     let limited = environment.also(&environment.practice.limited_kubeconfig(&[("deployments", &["get"])]), 5);
     limited.get(&checkout()).await.unwrap();
     let change = json!({"spec": {"replicas": 1}});
-    let error = limited.patch(&checkout(), PatchKind::Merge, &change, false).await.unwrap_err();
+    let error = limited.patch(&checkout(), PatchKind::Merge, &change, WriteMode::Real).await.unwrap_err();
     assert!(matches!(error, ClusterError::Forbidden { .. }), "{error}");
 }
 
@@ -87,7 +93,8 @@ async fn a_write_without_an_answer_has_an_unknown_outcome() {
     let environment = Environment::shop().await;
     environment.practice.faults().drop_answers(1);
     let change = json!({"spec": {"replicas": 5}});
-    let error = environment.cluster.patch(&checkout(), PatchKind::Merge, &change, false).await.unwrap_err();
+    let error =
+        environment.cluster.patch(&checkout(), PatchKind::Merge, &change, WriteMode::Real).await.unwrap_err();
     assert!(matches!(error, ClusterError::Unreachable { .. }), "{error}");
     assert!(error.to_string().contains(": the connection was lost. Check the API server"), "{error}");
     assert_eq!(environment.object("Deployment", "checkout")["spec"]["replicas"], 5);
@@ -104,7 +111,8 @@ async fn after_a_server_error_the_outcome_of_a_write_is_unknown() {
     for code in [500, 503, 504] {
         environment.practice.faults().fail_next(1, code);
         let change = json!({"spec": {"replicas": 5}});
-        let patched = environment.cluster.patch(&checkout(), PatchKind::Merge, &change, false).await;
+        let patched =
+            environment.cluster.patch(&checkout(), PatchKind::Merge, &change, WriteMode::Real).await;
         let error = patched.unwrap_err();
         assert!(matches!(error, ClusterError::Unreachable { .. }), "{code}: {error}");
         environment.practice.faults().fail_next(1, code);
@@ -135,7 +143,7 @@ async fn calls_to_a_dead_cluster_fail_at_once_until_a_probe_succeeds() {
         texts.push(error.to_string());
     }
     let error = environment.cluster.get(&checkout()).await.unwrap_err();
-    assert!(matches!(error, ClusterError::Open { .. }), "{error}");
+    assert!(matches!(error, ClusterError::CircuitOpen { .. }), "{error}");
     assert_eq!(error.to_string(), texts[2], "a new text would edit the cards that show it");
     environment.practice.faults().refuse(false);
     eventually("an answer", async || environment.cluster.get(&checkout()).await).await;
@@ -256,7 +264,7 @@ async fn invalid_names_are_refused_before_anything_is_sent() {
     let bad = ObjectRef { name: "../secrets/db-login".into(), ..checkout() };
     for result in [
         environment.cluster.get(&bad).await.map(drop),
-        environment.cluster.patch(&bad, PatchKind::Merge, &json!({}), false).await.map(drop),
+        environment.cluster.patch(&bad, PatchKind::Merge, &json!({}), WriteMode::Real).await.map(drop),
         environment.cluster.logs("shop", "a/b", None, false, 1, 1).await.map(drop),
     ] {
         assert!(matches!(result, Err(ClusterError::Invalid { .. })), "{result:?}");
@@ -297,11 +305,12 @@ async fn rotated_credentials_are_reloaded_and_no_write_happens_twice() {
     environment.practice.revoke(&old);
     std::fs::write(&file, &new).unwrap();
     let replicas = |count: u32| json!({"spec": {"replicas": count}});
-    cluster.patch(&checkout(), PatchKind::Merge, &replicas(5), false).await.unwrap();
+    cluster.patch(&checkout(), PatchKind::Merge, &replicas(5), WriteMode::Real).await.unwrap();
     let effects = environment.practice.audit().iter().filter(|call| call.took_effect()).count();
     assert_eq!(effects, 1);
     environment.practice.revoke(&new);
-    let error = cluster.patch(&checkout(), PatchKind::Merge, &replicas(6), false).await.unwrap_err();
+    let error =
+        cluster.patch(&checkout(), PatchKind::Merge, &replicas(6), WriteMode::Real).await.unwrap_err();
     assert!(error.to_string().contains("wrong or have expired"), "{error}");
 }
 

@@ -1,7 +1,7 @@
 //! Starts a practice cluster with example workloads. Tests reach it through a kubeconfig.
 
 use actions::catalogue::{self, PlanContext, PlanError};
-use actions::cluster::{Cluster, ClusterConfig, Clusters, ExecLimits, Right, install_tls};
+use actions::cluster::{Cluster, ClusterConfig, Clusters, ExecLimits, Right, WriteMode, install_tls};
 use actions::query::{self, Answer, QueryContext, QueryError};
 use actions::rights::NeededRights;
 use ledger::{Person, Plan, RequestId, Step, Target};
@@ -106,13 +106,13 @@ impl Environment {
         for step in steps {
             match step {
                 Step::Patch { object, kind, body } => {
-                    drop(self.cluster.patch(object, *kind, body, false).await.unwrap())
+                    drop(self.cluster.patch(object, *kind, body, WriteMode::Real).await.unwrap())
                 }
                 Step::Create { object, body } => {
-                    drop(self.cluster.create(object, body, false).await.unwrap())
+                    drop(self.cluster.create(object, body, WriteMode::Real).await.unwrap())
                 }
                 Step::Delete { object, grace_period_seconds } => {
-                    self.cluster.delete(object, *grace_period_seconds, false).await.unwrap()
+                    self.cluster.delete(object, *grace_period_seconds, WriteMode::Real).await.unwrap()
                 }
                 Step::Exec { object, container, command } => {
                     let bounds = ExecLimits { takes: Duration::from_secs(20), prints: 1 << 20 };

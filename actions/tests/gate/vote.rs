@@ -1,7 +1,7 @@
 //! Tests votes on requests (G1, G2, G3, G4).
 
 use super::environment::{Environment, RULES, ask, ballot};
-use actions::gate::{Ballot, SubmitOutcome};
+use actions::gate::{Ballot, RunAnswer, SubmitOutcome};
 use ledger::{
     Ask, DecisionOutcome, Refusal, RequestId, RequestOrigin, RequestState, RunChoice, Session, Verdict,
 };
@@ -50,7 +50,9 @@ async fn a_long_reason_or_confirmation_is_refused_and_not_stored() {
     assert!(refusal.to_string().contains("at most 4000 characters"), "{refusal}");
     assert_eq!(env.vote(&Ballot { typed: long.clone(), ..vote.clone() }).await.unwrap_err(), refusal);
     assert_eq!(env.cancel(request.id, "console:ann", long.as_deref()).await.unwrap_err(), refusal);
-    let answer = env.gate.answer(request.id, &vote.actor, RunChoice::Skip, None, long.as_deref(), env.now);
+    let given =
+        RunAnswer { why: long.as_deref(), ..RunAnswer::new(request.id, &vote.actor, RunChoice::Skip) };
+    let answer = env.gate.answer(given, env.now);
     assert!(matches!(answer.await.unwrap(), DecisionOutcome::Refused(same) if same == refusal));
     assert_eq!(env.entries().await.len(), entries);
 }

@@ -2,7 +2,9 @@
 
 use actions::policy::{ExplainedDecision, Facts, Policy, Principal, RequestFacts};
 use jiff::Timestamp;
-use ledger::{Activity, Actor, Ask, Decision, MaskedPlan, Person, Risk, Target, testing};
+use ledger::{
+    Activity, Actor, Ask, Decision, MaskedPlan, ObjectRef, Person, Plan, Risk, Step, Target, testing,
+};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -93,6 +95,23 @@ impl Case {
         self
     }
 
+    pub fn namespace(mut self, namespace: &str) -> Case {
+        self.ask.target.namespace = Some(namespace.to_string());
+        self
+    }
+
+    /// Plans to create one object for each kind and namespace. The policy decides about each.
+    pub fn creates(mut self, objects: &[(&str, Option<&str>)]) -> Case {
+        let create = |&(kind, namespace): &(&str, Option<&str>)| Step::Create {
+            object: ObjectRef::new("v1", kind, namespace, "a"),
+            body: json!({}),
+        };
+        let plan = Plan { steps: objects.iter().map(create).collect(), ..testing::plan("checkout") };
+        self.plan.steps = testing::masked_plan(&plan).plan.steps;
+        self.plan.flow.policy_per_object = true;
+        self
+    }
+
     pub fn activity(mut self, activity: Activity) -> Case {
         self.activity = activity;
         self
@@ -144,6 +163,17 @@ impl Case {
     }
 }
 
+pub fn restart_by(person: &str) -> Case {
+    Case::new(&format!("console:{person}"), "restart")
+}
+
+/// Returns the rule and the reason of a refusal. Panics for any other decision.
+#[track_caller]
+pub fn refusal(explained: ExplainedDecision) -> (String, String) {
+    let Decision::Refuse { rule, reason, .. } = explained.decision else { panic!("{explained:?}") };
+    (rule, reason)
+}
+
 /// Returns how much a decision permits: 0 for refuse, 1 for approve, 2 for allow.
 pub fn permits(decision: &Decision) -> u8 {
     match decision {
@@ -160,6 +190,11 @@ pub fn example() -> Policy {
 /// Returns a policy with ann (sre, oncall), bob (sre), eve (leads) and the machine ci, plus `rest`.
 pub fn policy(rest: &str) -> Policy {
     Policy::parse("test.toml", &format!("{PEOPLE}\n{rest}")).unwrap()
+}
+
+/// Returns a [`policy`] whose last rule, `all`, allows every change.
+pub fn allowing_all_after(rest: &str) -> Policy {
+    policy(&format!("{rest}\n[[rule]]\nname = \"all\"\naction = \"*\"\ndecide = \"allow\""))
 }
 
 pub const PEOPLE: &str = r#"

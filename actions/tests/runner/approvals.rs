@@ -2,7 +2,7 @@
 
 use super::environment::eventually;
 use super::plans::{all_replicas, answer, approve, ask, asked, environment, replicas, scale};
-use actions::gate::Ballot;
+use actions::gate::{Ballot, RunAnswer};
 use jiff::Timestamp;
 use ledger::{
     DecisionOutcome, Flow, QuestionKind, Refusal, RequestId, RequestState, Run, RunChoice, RunQuestion,
@@ -73,7 +73,7 @@ async fn a_machine_cannot_approve_the_rest() {
     let _runner = env.runner("w1").await;
     asked(&env, id).await;
     let (machine, now) = ("api:ci".parse().unwrap(), Timestamp::now());
-    let outcome = env.gate().answer(id, &machine, RunChoice::Approve, None, None, now).await.unwrap();
+    let outcome = env.gate().answer(RunAnswer::new(id, &machine, RunChoice::Approve), now).await.unwrap();
     assert!(matches!(outcome, DecisionOutcome::Refused(_)), "{outcome:?}");
     answer(&env, id, "bob", RunChoice::Approve, None).await;
     env.ends(id, RequestState::Succeeded).await;

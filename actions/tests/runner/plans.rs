@@ -1,6 +1,7 @@
 //! Builds plans with several steps, submits them, and answers the questions of their runs.
 
 use super::environment::{Environment, NAMESPACE, deployment, eventually};
+use actions::gate::RunAnswer;
 use jiff::Timestamp;
 use ledger::{
     Condition, DecisionOutcome, EntryFilter, Flow, Formula, FormulaOperation, ObjectRef, PatchKind, Plan,
@@ -83,7 +84,8 @@ pub async fn answer(
     why: Option<&str>,
 ) -> DecisionOutcome {
     let who = format!("console:{who}").parse().unwrap();
-    env.gate().answer(id, &who, choice, None, why, Timestamp::now()).await.unwrap()
+    let given = RunAnswer { why, ..RunAnswer::new(id, &who, choice) };
+    env.gate().answer(given, Timestamp::now()).await.unwrap()
 }
 
 pub fn all_replicas(env: &Environment) -> [i64; 3] {

@@ -5,10 +5,11 @@ use super::plans::{
     SCALE, all_replicas, answer, approve, ask, asked, environment, has_replicas, object, paused, replicas,
     scale, wait, writes,
 };
+use actions::gate::RunAnswer;
 use jiff::Timestamp;
 use ledger::{
     DecisionOutcome, Flow, Formula, FormulaOperation, Item, PatchKind, Phase, QuestionKind, Refusal,
-    RequestState, Run, RunChoice, Step, StepState, UndoWhen, placeholder,
+    RequestState, Run, RunChoice, Step, StepEnding, StepState, UndoWhen, placeholder,
 };
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -43,7 +44,8 @@ async fn people_repeat_or_skip_a_failed_step() {
     assert_eq!(second.step, 1);
 
     let (bob, now) = ("console:bob".parse().unwrap(), Timestamp::now());
-    let late = env.gate().answer(id, &bob, RunChoice::Undo, Some(first.digest()), None, now).await.unwrap();
+    let given = RunAnswer { question: Some(first.digest()), ..RunAnswer::new(id, &bob, RunChoice::Undo) };
+    let late = env.gate().answer(given, now).await.unwrap();
     assert_eq!(late, DecisionOutcome::Refused(Refusal::Answered));
     let silent = answer(&env, id, "bob", RunChoice::Skip, None).await;
     assert!(matches!(silent, DecisionOutcome::Refused(_)), "a reason is missing: {silent:?}");
@@ -124,7 +126,8 @@ async fn a_step_of_a_failed_item_does_not_run_after_its_worker_died_while_skippi
     for (index, state) in [(0, Some(StepState::Done)), (1, Some(StepState::Failed)), (2, None)] {
         env.ledger.intend_step(fence, Phase::Act, index, &json!({"key": ""}), now).await.unwrap();
         if let Some(state) = state {
-            env.ledger.finish_step(fence, Phase::Act, index, state, &json!({}), now).await.unwrap();
+            let ending = StepEnding { state, outcome: &json!({}), at: now };
+            env.ledger.finish_step(fence, Phase::Act, index, ending).await.unwrap();
         }
     }
 

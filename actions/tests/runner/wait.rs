@@ -5,7 +5,7 @@ use super::plans::{SCALE, all_replicas, answer, ask, asked, environment, has_rep
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     APPROVAL_LASTS_S, Condition, CountSelection, Flow, MaskedPlanWithDigest, Phase, Plan, PolledConditions,
-    QuestionKind, Request, RequestId, RequestState, RunChoice, RunWait, StepState,
+    QuestionKind, Request, RequestId, RequestState, RunChoice, RunWait, StepEnding, StepState,
 };
 use serde_json::json;
 use std::time::Duration;
@@ -56,7 +56,8 @@ async fn record(env: &Environment, index: u32, at: Timestamp) {
     let claims = ledger.claim_runs("w0", Duration::from_secs(9), 9, at).await.unwrap();
     let fence = &claims[0].fence;
     ledger.intend_step(fence, Phase::Act, index, &json!({}), at).await.unwrap();
-    ledger.finish_step(fence, Phase::Act, index, StepState::Done, &json!({}), at).await.unwrap();
+    let ending = StepEnding { state: StepState::Done, outcome: &json!({}), at };
+    ledger.finish_step(fence, Phase::Act, index, ending).await.unwrap();
     ledger.release_run(fence).await.unwrap();
 }
 

@@ -116,6 +116,16 @@ enum Docs {
     Crd,
 }
 
+impl Docs {
+    fn page(self) -> String {
+        match self {
+            Docs::Commands => grammar::reference(),
+            Docs::Rbac => actions::rights::reference(),
+            Docs::Crd => crate::interfaces::operations::manifest::reference(),
+        }
+    }
+}
+
 pub fn main() -> ExitCode {
     // Choose the TLS provider before the first connection. The binary contains two providers, so
     // rustls cannot choose one itself.
@@ -124,10 +134,10 @@ pub fn main() -> ExitCode {
     let outcome = match petrel.command {
         // Start the log agent before the rest of the program is initialized, to save memory.
         Command::Patrol(patrol) => {
-            log("info", None);
+            start_logging("info", None);
             patrol.run()
         }
-        command => start(command),
+        command => run_in_runtime(command),
     };
     match outcome {
         Ok(code) => code,
@@ -150,7 +160,7 @@ fn with_tip(mut error: clap::Error) -> clap::Error {
     error
 }
 
-fn start(command: Command) -> Result<ExitCode> {
+fn run_in_runtime(command: Command) -> Result<ExitCode> {
     // Two threads are enough, because Petrel mostly waits for Postgres and the clusters.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let outcome = runtime.block_on(run(command));
@@ -168,11 +178,12 @@ fn without_noise(filter: EnvFilter) -> EnvFilter {
     quiet.filter_map(|text| text.parse().ok()).fold(filter, EnvFilter::add_directive)
 }
 
-/// Starts logging to stderr. `filter` applies if `RUST_LOG` is not set.
-fn log(filter: &str, traces: Option<&Traces>) {
-    let filter = without_noise(EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(filter)));
-    let colours = std::io::stderr().is_terminal();
-    let log = tracing_subscriber::fmt::layer().with_ansi(colours).with_writer(std::io::stderr);
+/// Starts logging to stderr. `default_filter` applies if `RUST_LOG` is not set.
+fn start_logging(default_filter: &str, traces: Option<&Traces>) {
+    let filter =
+        without_noise(EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(default_filter)));
+    let is_terminal = std::io::stderr().is_terminal();
+    let log = tracing_subscriber::fmt::layer().with_ansi(is_terminal).with_writer(std::io::stderr);
     tracing_subscriber::registry().with(log.with_filter(filter)).with(traces.map(Traces::layer)).init();
 }
 
@@ -181,7 +192,7 @@ async fn serve(config: Config) -> Result<ExitCode> {
     let traces = endpoint.map(|endpoint| Traces::start(endpoint, process_name())).transpose()?;
     // Silence the errors that kube and sqlx both log and return, because Petrel logs them with more
     // context. Also silence rmcp's log entry for every call.
-    log("info,kube_client=off,sqlx=warn,rmcp=warn", traces.as_ref());
+    start_logging("info,kube_client=off,sqlx=warn,rmcp=warn", traces.as_ref());
     let served = serve::serve(config).await;
     if let Some(traces) = traces {
         traces.stop().await;
@@ -189,21 +200,23 @@ async fn serve(config: Config) -> Result<ExitCode> {
     served.map(|()| ExitCode::SUCCESS)
 }
 
+async fn migrate(args: ConfigArgs) -> Result<ExitCode> {
+    database::migrate(&DatabaseSource::load(&args.config)?).await?;
+    println!("the schema is up to date");
+    Ok(ExitCode::SUCCESS)
+}
+
 async fn run(command: Command) -> Result<ExitCode> {
     // `serve` starts its log later, when the configuration says whether to export traces.
     if !matches!(command, Command::Serve(_)) {
-        log("error,kube_client=off", None);
+        start_logging("error,kube_client=off", None);
     }
     // Load the built-in runbooks, because the policy file can name their commands.
     RulesHandle::install_runbooks(None)?;
     match command {
-        Command::Serve(configured) => serve(configured.load()?).await,
-        Command::Check(configured) => check::check(&configured.config).await,
-        Command::Migrate(configured) => {
-            database::migrate(&DatabaseSource::load(&configured.config)?).await?;
-            println!("the schema is up to date");
-            Ok(ExitCode::SUCCESS)
-        }
+        Command::Serve(args) => serve(args.load()?).await,
+        Command::Check(args) => check::check(&args.config).await,
+        Command::Migrate(args) => migrate(args).await,
         Command::Cluster(cluster) => cluster.run().await,
         Command::Rbac(rbac) => rbac.run().map(|()| ExitCode::SUCCESS),
         Command::Ask(ask) => ask.run().await,
@@ -222,16 +235,8 @@ async fn run(command: Command) -> Result<ExitCode> {
         Command::Patrol(patrol) => patrol.run(),
         Command::Operations(operations) => operations.run().map(|()| ExitCode::SUCCESS),
         Command::Import(import) => import.run().map(|()| ExitCode::SUCCESS),
-        Command::Docs(Docs::Crd) => {
-            print(&crate::interfaces::operations::manifest::reference())?;
-            Ok(ExitCode::SUCCESS)
-        }
-        Command::Docs(Docs::Commands) => {
-            print(&grammar::reference())?;
-            Ok(ExitCode::SUCCESS)
-        }
-        Command::Docs(Docs::Rbac) => {
-            print(&actions::rights::reference())?;
+        Command::Docs(docs) => {
+            print(&docs.page())?;
             Ok(ExitCode::SUCCESS)
         }
     }

@@ -5,7 +5,10 @@ mod query;
 
 use super::{
     calendar, clusters, cost, decide, drift, find,
-    grammar::{AskLine, OwnCommand, OwnLine, ParsedCommand, attached, command_help, ignored, parse},
+    grammar::{
+        AskLine, CommandText, OwnCommand, OwnLine, ParseContext, ParsedCommand, attached, command_help,
+        ignored, parse,
+    },
     incidents, inspect,
     line::{command_in, context, not_here},
     nearest::{locate, with_reasons},
@@ -24,32 +27,28 @@ use std::time::Instant;
 use tracing::{Instrument, debug_span};
 
 /// A command as it arrives from an interface, before Petrel has checked its sender.
-struct IncomingCommand<'a> {
+#[derive(Clone, Copy)]
+pub struct IncomingCommand<'a> {
     /// The id of the trace, and of the request if the command creates one.
-    id: RequestId,
-    actor: &'a Actor,
-    room: Option<&'a RoomId>,
+    pub id: RequestId,
+    pub actor: &'a Actor,
+    /// The room of the command. `None` for calls through the API.
+    pub room: Option<&'a RoomId>,
     /// The idempotency key.
-    key: &'a str,
+    pub key: &'a str,
     /// The command line, followed by the attached file if there is one.
-    text: &'a str,
-    now: Timestamp,
+    pub text: &'a str,
+    pub now: Timestamp,
 }
 
-/// Parses and executes a command. `id` becomes the id of the trace and of a new request. The future
-/// is boxed, because it is large.
+/// Parses and executes a command. The future is boxed, because it is large.
 pub fn answer_line<'a>(
     app: &'a App,
-    id: RequestId,
-    actor: &'a Actor,
-    room: Option<&'a RoomId>,
-    key: &'a str,
-    text: &'a str,
-    now: Timestamp,
+    incoming: IncomingCommand<'a>,
 ) -> BoxFuture<'a, Result<Reply, LedgerError>> {
+    let IncomingCommand { id, actor, now, .. } = incoming;
     let span = trace::part_of(id, debug_span!("answer"));
     Box::pin(async move {
-        let incoming = IncomingCommand { id, actor, room, key, text, now };
         let reply = answer(app, incoming).instrument(span).await?;
         let trace_name = match &reply {
             Reply::Request(request) if request.id == id => &request.plan.action,
@@ -70,12 +69,12 @@ pub fn preview<'a>(
     now: Timestamp,
 ) -> BoxFuture<'a, Result<Reply, LedgerError>> {
     Box::pin(async move {
-        let (typed, _file) = attached(text);
-        let Some(who) = app.gate.admit(actor, None, typed, now).await? else {
+        let (id, action) = (RequestId::new(), command.action);
+        let key = format!("{actor}:{id}");
+        let incoming = IncomingCommand { id, actor, room: None, key: &key, text, now };
+        let Some(caller) = admit(app, incoming).await? else {
             return Ok(Reply::Refused(app.gate.unknown_identity(actor)));
         };
-        let (id, action) = (RequestId::new(), command.action);
-        let caller = Caller { actor: actor.clone(), who, room: None, key: format!("{actor}:{id}"), now };
         let reply = submit_change(app, id, &caller, command, text).await?;
         trace::begin(id, action, actor.kind(), now);
         Ok(reply)
@@ -85,10 +84,9 @@ pub fn preview<'a>(
 /// Parses and executes a command. Refuses people who are not in the policy file before parsing
 /// their text. The only exception is a code for `people link`.
 async fn answer(app: &App, incoming: IncomingCommand<'_>) -> Result<Reply, LedgerError> {
-    let IncomingCommand { id, actor, room, key, text, now } = incoming;
+    let IncomingCommand { id, actor, room, text, now, .. } = incoming;
     let text = command_in(text, room);
-    let (without_file, _file) = attached(text);
-    people::invalidate_codes(app, actor, without_file, now).await?;
+    people::invalidate_codes(app, actor, attached(text).line, now).await?;
     let link_code = people::typed_code(text);
     if let Some(code) = link_code
         && app.gate.who(actor).await?.is_none()
@@ -99,41 +97,68 @@ async fn answer(app: &App, incoming: IncomingCommand<'_>) -> Result<Reply, Ledge
     // was mistyped.
     let corrected = link_code.map(|code| format!("people link {code}"));
     let text = corrected.as_deref().unwrap_or(text);
-    // Log and store the command without its attached file, which only the parser needs.
-    let (typed, file) = attached(text);
-    let Some(who) = app.gate.admit(actor, room, typed, now).await? else {
+    let Some(caller) = admit(app, IncomingCommand { text, ..incoming }).await? else {
         return Ok(Reply::Refused(app.gate.unknown_identity(actor)));
     };
-    let caller = Caller { actor: actor.clone(), who, room: room.cloned(), key: key.to_string(), now };
     let clusters = app.clusters_for(&caller.who, now);
     let context = context(app, room, &clusters);
-    let command = match debug_span!("parse").in_scope(|| parse(text, &context)) {
-        Ok(command) => command,
-        // Do not offer the corrected command as a button, because a button cannot send the file.
-        Err(card) if file.is_some() => return Ok(Reply::PrivateError(card)),
-        Err(card) => {
-            if let Some(text) = waiting::with_ids(app, &caller, typed).await? {
-                return Ok(Reply::private_error(Card { text: Some(text), ..*card }));
-            }
-            let card = locate(app, &caller.who, typed, *card, &context, now).await;
-            return Ok(Reply::private_error(with_reasons(app, &caller, card)));
-        }
-    };
-    if let Some(settings) = room.and_then(|room| app.config.room(room))
-        && let Some(refused) = not_here(settings, &command)
+    match debug_span!("parse").in_scope(|| parse(text, &context)) {
+        Ok(command) => execute(app, id, &caller, command, text).await,
+        Err(card) => add_suggestions(app, &caller, *card, text, &context).await.map(Reply::private_error),
+    }
+}
+
+/// Returns the sender of a command, or `None` if the policy file does not know the sender.
+async fn admit(app: &App, incoming: IncomingCommand<'_>) -> Result<Option<Caller>, LedgerError> {
+    let IncomingCommand { actor, room, key, text, now, .. } = incoming;
+    // Log and store the command without its attached file, which only the parser needs.
+    let who = app.gate.admit(actor, room, attached(text).line, now).await?;
+    Ok(who.map(|who| Caller { actor: actor.clone(), who, room: room.cloned(), key: key.to_string(), now }))
+}
+
+/// Adds what the caller probably meant to the card about the invalid command `text`.
+async fn add_suggestions(
+    app: &App,
+    caller: &Caller,
+    card: Card,
+    text: &str,
+    context: &ParseContext<'_>,
+) -> Result<Card, LedgerError> {
+    let CommandText { line, file } = attached(text);
+    // Offer no corrected command, because a button cannot send the file.
+    if file.is_some() {
+        return Ok(card);
+    }
+    if let Some(ids) = waiting::with_ids(app, caller, line).await? {
+        return Ok(Card { text: Some(ids), ..card });
+    }
+    let card = locate(app, &caller.who, line, card, context, caller.now).await;
+    Ok(with_reasons(app, caller, card))
+}
+
+/// Executes `command`, the parsed form of `text`, if the caller's room allows it.
+async fn execute(
+    app: &App,
+    id: RequestId,
+    caller: &Caller,
+    command: ParsedCommand,
+    text: &str,
+) -> Result<Reply, LedgerError> {
+    if let Some(room) = caller.room.as_ref().and_then(|room| app.config.room(room))
+        && let Some(refusal) = not_here(room, &command)
     {
-        return Ok(Reply::private(refused));
+        return Ok(Reply::private(refusal));
     }
     match command {
-        ParsedCommand::Ask(command) => submit_change(app, id, &caller, command, text).await,
+        ParsedCommand::Ask(command) => submit_change(app, id, caller, command, text).await,
         ParsedCommand::Query(command) => {
-            let mut reply = run_query(app, &caller, command).await?;
-            if let (Reply::Public(card), Some(note)) = (&mut reply, ignored(typed)) {
+            let mut reply = run_query(app, caller, command).await?;
+            if let (Reply::Public(card), Some(note)) = (&mut reply, ignored(attached(text).line)) {
                 card.prepend_text(note);
             }
             Ok(reply)
         }
-        ParsedCommand::Own(command) => run_built_in(app, &caller, command).await,
+        ParsedCommand::Own(command) => run_built_in(app, caller, command).await,
     }
 }
 
@@ -145,8 +170,12 @@ async fn run_built_in(app: &App, caller: &Caller, command: OwnLine) -> Result<Re
     };
     if command.kind.reads() {
         let canonical = hide_typed(&command.canonical);
-        let (cluster, namespace) = command.scope();
-        let record = QueryRecord { canonical: &canonical, cluster, namespace, started };
+        let record = QueryRecord {
+            canonical: &canonical,
+            cluster: command.named_cluster(),
+            namespace: command.named_namespace(),
+            started,
+        };
         record.write(app, caller, QueryOutcome::Answered).await?;
     }
     Ok(reply)

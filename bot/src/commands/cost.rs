@@ -21,7 +21,7 @@ use forecast::capacity::rightsize::Resource;
 use futures::{FutureExt, future::join_all};
 use jiff::Timestamp;
 use ledger::{InventoryFilter, KnownObject};
-use report::{Costs, Usage, is_running, key};
+use report::{Costs, GroupBy, Usage, is_running, object_key};
 use std::collections::{BTreeSet, HashMap};
 
 const KINDS: [&str; 9] = [
@@ -39,28 +39,61 @@ const KINDS: [&str; 9] = [
 pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     let (clusters, mut notes, guard) = clusters(app, caller, command.text(CLUSTER)).await?;
     if clusters.is_empty() {
-        let footer = (!notes.is_empty()).then(|| notes.join(" · "));
-        return Ok(Reply::public(Card {
-            footer,
-            guard,
-            ..Card::titled(Tone::Neutral, "Petrel has not read any cluster yet")
-        }));
+        return Ok(Reply::public(no_cluster_card(&notes, guard)));
     }
     let namespace = command.text(NAMESPACE);
-    let filter = InventoryFilter {
-        clusters: clusters.clone(),
-        kinds: KINDS.map(String::from).to_vec(),
-        limit: MAX_OBJECTS,
-        ..InventoryFilter::default()
-    };
-    let objects = app.objects_for(&caller.who, filter, caller.now).await?;
+    let objects = app.objects_for(&caller.who, inventory_filter(&clusters), caller.now).await?;
     if objects.len() == MAX_OBJECTS as usize {
         notes.insert(0, format!("Only {MAX_OBJECTS} objects are counted; name a cluster with `-c`"));
     }
     let users = app.ledger.claim_users(&clusters).await?;
-    let mut needs: BTreeSet<Access> = objects.iter().map(access).collect();
-    let (mut usage, mut asked) = (HashMap::new(), Vec::new());
-    for cluster in &clusters {
+    let (usage, mut needs) = measure_permitted(app, caller, &clusters, namespace, &mut notes).await;
+    needs.extend(objects.iter().map(access));
+    let mut disks = volumes(&objects, &users, &app.config.prices);
+    disks.retain(|disk| app.may_query(&caller.who, &disk.access(), caller.now).is_ok());
+    needs.extend(disks.iter().map(Volume::access));
+    let mut pods: Vec<&KnownObject> = objects.iter().filter(|one| is_running(one)).collect();
+    // Include nodes only if the person may see all pods. Otherwise a node could look idle by
+    // mistake.
+    let mut nodes: Vec<&KnownObject> = objects.iter().filter(|one| one.kind == "Node").collect();
+    nodes.retain(|node| namespace.is_none() && app.sees_all(&caller.who, &node.cluster, caller.now));
+    needs.extend(nodes.iter().map(|node| Access { scope: Scope::AllNamespaces, ..access(node) }));
+    if let Some(namespace) = namespace {
+        disks.retain(|disk| disk.namespace() == namespace);
+        pods.retain(|pod| pod.namespace.as_deref() == Some(namespace));
+    }
+    let costs = Costs { pods, disks, nodes, usage, prices: &app.config.prices, now: caller.now };
+    let by = GroupBy::from_option(command.text("by").unwrap_or_default());
+    let index = objects.iter().map(|object| (object_key(object), object)).collect();
+    let guard = Guard::all(needs.into_iter().map(Guard::from).chain([guard]));
+    Ok(Reply::public(Card { guard, ..costs.card(by, &index, &notes) }))
+}
+
+fn no_cluster_card(notes: &[String], guard: Guard) -> Card {
+    let footer = (!notes.is_empty()).then(|| notes.join(" · "));
+    Card { footer, guard, ..Card::titled(Tone::Neutral, "Petrel has not read any cluster yet") }
+}
+
+fn inventory_filter(clusters: &[String]) -> InventoryFilter {
+    InventoryFilter {
+        clusters: clusters.to_vec(),
+        kinds: KINDS.map(String::from).to_vec(),
+        limit: MAX_OBJECTS,
+        ..InventoryFilter::default()
+    }
+}
+
+/// Measures the pods of the clusters where the caller may use `top`. Returns their usage and the
+/// access that a reader needs. Adds a note for each cluster without data.
+async fn measure_permitted(
+    app: &App,
+    caller: &Caller,
+    clusters: &[String],
+    namespace: Option<&str>,
+    notes: &mut Vec<String>,
+) -> (HashMap<String, Usage>, BTreeSet<Access>) {
+    let (mut usage, mut needs, mut asked) = (HashMap::new(), BTreeSet::new(), Vec::new());
+    for cluster in clusters {
         let scope = Scope::of(namespace);
         let access = Access { query: permission::TOP.into(), cluster: cluster.clone(), scope };
         if app.may_query(&caller.who, &access, caller.now).is_ok() {
@@ -76,24 +109,7 @@ pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
             Err(why) => notes.push(why),
         }
     }
-    let mut disks = volumes(&objects, &users, &app.config.prices);
-    disks.retain(|disk| app.may_query(&caller.who, &disk.access(), caller.now).is_ok());
-    needs.extend(disks.iter().map(Volume::access));
-    let mut pods: Vec<&KnownObject> = objects.iter().filter(|one| is_running(one)).collect();
-    // Include nodes only if the person may see all pods. Otherwise a node could look idle by
-    // mistake.
-    let mut nodes: Vec<&KnownObject> = objects.iter().filter(|one| one.kind == "Node").collect();
-    nodes.retain(|node| namespace.is_none() && app.sees_all(&caller.who, &node.cluster, caller.now));
-    needs.extend(nodes.iter().map(|node| Access { scope: Scope::AllNamespaces, ..access(node) }));
-    if let Some(namespace) = namespace {
-        disks.retain(|disk| disk.namespace() == namespace);
-        pods.retain(|pod| pod.namespace.as_deref() == Some(namespace));
-    }
-    let costs = Costs { pods, disks, nodes, usage, prices: &app.config.prices, now: caller.now };
-    let by = command.text("by").unwrap_or_default();
-    let index = objects.iter().map(|one| (key(one, &one.kind, &one.name), one)).collect();
-    let guard = Guard::all(needs.into_iter().map(Guard::from).chain([guard]));
-    Ok(Reply::public(Card { guard, ..costs.card(by, &index, &notes) }))
+    (usage, needs)
 }
 
 /// Measures the pods of a cluster. The keys are `cluster/namespace/pod`.
@@ -112,10 +128,10 @@ async fn measure(app: &App, name: &str, now: Timestamp) -> Result<HashMap<String
     for resource in [Resource::Cpu, Resource::Memory] {
         let [used, needed] = prometheus.each_pod(resource);
         for (pod, value) in each_pod(&used).await? {
-            pods.entry(pod).or_default().of(resource).used = Some(value);
+            pods.entry(pod).or_default().resource_mut(resource).used = Some(value);
         }
         for (pod, value) in each_pod(&needed).await? {
-            pods.entry(pod).or_default().of(resource).needed = Some(value);
+            pods.entry(pod).or_default().resource_mut(resource).needed = Some(value);
         }
     }
     Ok(pods)

@@ -6,7 +6,7 @@ use super::reply::{Caller, CommandResult, Reply};
 use super::requests::named;
 use super::undo;
 use crate::app::App;
-use actions::gate::Ballot;
+use actions::gate::{Ballot, RunAnswer};
 use jiff::Timestamp;
 use ledger::{Actor, DecisionOutcome, Digest, LedgerError, RequestId, RunChoice, Verdict};
 
@@ -55,7 +55,8 @@ pub async fn answer(
     why: Option<&str>,
     now: Timestamp,
 ) -> Result<Reply, LedgerError> {
-    Ok(match app.gate.answer(request, actor, choice, seen, why, now).await? {
+    let given = RunAnswer { request, actor, choice, question: seen, why };
+    Ok(match app.gate.answer(given, now).await? {
         DecisionOutcome::Accepted(request) => Reply::Request(Box::new(request)),
         DecisionOutcome::Refused(refusal) => {
             Reply::Refused(app.refusal_for(actor, request, refusal, now).await?)

@@ -95,7 +95,7 @@ async fn card(app: &App, drift: &Drift) -> Result<Card, Stop> {
             CardField::new("Changed by", newest.manager.clone()),
             CardField::new("Changed at", draw::time(newest.at)),
         ],
-        code: Some(Code::diff(draw::head(&diff(&approved, &now, true)))),
+        code: Some(Code::diff(draw::head(&diff(&approved, &now)))),
         buttons: vec![
             Button::action(ButtonAction::AcceptDrift, "Accept", ButtonStyle::Plain),
             Button::action(ButtonAction::Restore, "Restore", ButtonStyle::Plain),

@@ -15,7 +15,7 @@ const WITHIN: Duration = Duration::from_secs(10);
 /// Returns the event for a command with attached files. Ignores the files if the command takes
 /// none.
 pub fn event(text: String, urls: Vec<String>) -> ChatEvent {
-    match urls.is_empty() || !grammar::takes_file(&text) || grammar::attached(&text).1.is_some() {
+    match urls.is_empty() || !grammar::takes_file(&text) || grammar::attached(&text).file.is_some() {
         true => ChatEvent::Line { text },
         false => ChatEvent::Files { text, urls },
     }

@@ -305,7 +305,7 @@ fn with_lines(card: &Card, mut lines: Vec<String>) -> Option<Card> {
     let button = |(number, line): (u32, String)| {
         let cluster = line.split(' ').skip_while(|word| *word != "-c").nth(1);
         let place = cluster.map(|cluster| format!(" to {cluster}")).unwrap_or_default();
-        let mut button = send_instead(line, false);
+        let mut button = send_instead(line);
         if !is_one {
             button.label = format!("Send {number}{place}");
         }

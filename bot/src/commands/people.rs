@@ -101,7 +101,7 @@ fn possible_codes(line: &str) -> Vec<String> {
 /// Returns the command as the room may see it. Removes the link code, which anybody could use, and
 /// the attached file, which can contain secrets.
 pub fn without_code(text: &str) -> &str {
-    typed_code(bare(text)).map_or(attached(text).0, |_| "people link (code)")
+    typed_code(bare(text)).map_or(attached(text).line, |_| "people link (code)")
 }
 
 /// Whether an identity belongs to a person in a chat. Tokens and machines can neither be linked nor

@@ -33,7 +33,7 @@ pub fn advice(request: &Request) -> Card {
     };
     Card {
         text: Some(format!("`undo` works only while a request runs. {next}")),
-        buttons: line.map(|line| send_instead(line, false)).into_iter().collect(),
+        buttons: line.map(send_instead).into_iter().collect(),
         ..Card::titled(Tone::Bad, "This request has finished")
     }
 }

@@ -79,7 +79,7 @@ async fn compare(app: &App, target: &Target, old: u32, new: u32) -> Result<Card,
         let title = format!("{words} does not have these versions");
         return Ok(Card { text: Some(text), ..Card::titled(Tone::Bad, title) });
     };
-    let text = draw::head(&diff(&before.unwrap_or_default(), &after, true));
+    let text = draw::head(&diff(&before.unwrap_or_default(), &after));
     let code = (!text.is_empty()).then(|| Code::diff(text));
     let same = code.is_none().then(|| "There is no difference.".to_string());
     Ok(Card { code, text: same, ..Card::titled(Tone::Neutral, format!("{words}: version {old} → {new}")) })

@@ -2,18 +2,21 @@
 //! checks tables against each other.
 
 use super::{
-    approvals, call, company,
+    approvals, call,
+    company::{self, AiAgent},
     cost::Prices,
-    discord, external, heal,
+    database::RawDatabase,
+    discord,
+    external::{self, ExternalMetrics},
+    heal,
     investigate::LanguageModel,
     metrics, operations,
     proxies::TrustedProxies,
     room::Room,
-    sandbox, schedule,
+    sandbox,
+    schedule::{self, ScheduledCommand},
     secret::Sources,
-    settings::{
-        ApiToken, Audit, Config, ConsolePerson, Database, DatabaseSource, RunnerSettings, ServerSettings,
-    },
+    settings::{ApiToken, Audit, Config, ConsolePerson, DatabaseSource, RunnerSettings, ServerSettings},
     slack,
     telemetry::Telemetry,
     token::{check_shared_tokens, read_token},
@@ -24,8 +27,7 @@ use ::heal::rules::RulesHandle;
 use ::sandbox::Sandbox;
 use actions::{cluster::ClusterConfig, endpoint::EndpointConfig, git::GitConfig, helm};
 use jiff::SignedDuration;
-use ledger::Keys;
-use secrecy::{ExposeSecret, SecretString};
+use secrecy::ExposeSecret;
 use serde::Deserialize;
 use std::{
     collections::BTreeSet,
@@ -34,10 +36,8 @@ use std::{
 };
 
 const DEFAULT_LISTEN: &str = "127.0.0.1:8420";
-const DEFAULT_CONNECTIONS: u32 = 16;
-const MIN_CONNECTIONS: u32 = 4;
-const DEFAULT_EVENT_DAYS: u32 = 30;
-const MAX_EVENT_DAYS: u32 = 3650;
+const DEFAULT_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(3600);
+const MIN_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -107,19 +107,6 @@ struct RawServer {
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct RawDatabase {
-    url: Option<String>,
-    owner_url: Option<String>,
-    /// The folder of a Postgres that Petrel starts itself.
-    private: Option<PathBuf>,
-    key_file: Option<PathBuf>,
-    key_env: Option<String>,
-    connections: Option<u32>,
-    event_days: Option<u32>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields)]
 pub(super) struct RawPolicy {
     file: Option<PathBuf>,
 }
@@ -170,56 +157,6 @@ struct RawAudit {
     every: Option<SignedDuration>,
 }
 
-impl RawDatabase {
-    fn source(&self, base: &Path) -> Result<DatabaseSource, String> {
-        match (&self.url, &self.private) {
-            (Some(url), None) => Ok(DatabaseSource::Url {
-                url: url.as_str().into(),
-                owner_url: self.owner_url.as_deref().map(SecretString::from),
-            }),
-            (None, Some(dir)) => Ok(DatabaseSource::Private(base.join(dir))),
-            (Some(_), Some(_)) => Err("[database] has both url and private; keep one".into()),
-            (None, None) => Err(
-                "[database] needs url = \"postgres://...\", or private = \"folder\" for a Postgres that Petrel \
-                 starts itself; PETREL_DATABASE__URL works too"
-                    .into(),
-            ),
-        }
-    }
-
-    fn resolve(self, from: Sources<'_>) -> Result<Database, String> {
-        let source = self.source(from.base)?;
-        let connections = self.connections.unwrap_or(DEFAULT_CONNECTIONS);
-        let keys = from
-            .secret("[database]", "key", self.key_file, self.key_env)
-            .map_err(|why| format!("{why}; create a key with `openssl rand -hex 32`"))?
-            .map(|text| {
-                Keys::parse(text.expose_secret())
-                    .map_err(|error| format!("[database] key_file or key_env: {error}"))
-            })
-            .transpose()?;
-        if matches!(source, DatabaseSource::Url { .. }) && keys.is_none() {
-            return Err(
-                "[database] url also needs key_file = \"petrel.key\". The key signs and encrypts what Petrel stores, and all \
-                 replicas share it. Create it with `openssl rand -hex 32 > petrel.key`"
-                    .into(),
-            );
-        }
-        if connections < MIN_CONNECTIONS {
-            return Err(format!(
-                "[database] connections = {connections} is too small; write at least {MIN_CONNECTIONS}"
-            ));
-        }
-        let event_days = self.event_days.unwrap_or(DEFAULT_EVENT_DAYS);
-        if !(1..=MAX_EVENT_DAYS).contains(&event_days) {
-            return Err(format!(
-                "[database] event_days = {event_days} is out of range; write 1 to {MAX_EVENT_DAYS}"
-            ));
-        }
-        Ok(Database { source, connections, keys, event_days })
-    }
-}
-
 impl RawServer {
     fn resolve(self) -> Result<ServerSettings, String> {
         let listen = self.listen.as_deref().unwrap_or(DEFAULT_LISTEN);
@@ -260,11 +197,15 @@ impl RawApi {
 
 impl RawAudit {
     fn resolve(self, base: &Path) -> Result<Audit, String> {
-        let (default, minimum) = (Duration::from_secs(3600), Duration::from_secs(1));
         Ok(Audit {
             checkpoint_dir: base.join(self.checkpoint_dir),
             signing_key_file: base.join(self.signing_key_file),
-            every: duration("[audit] every", self.every, default, minimum)?,
+            every: duration(
+                "[audit] every",
+                self.every,
+                DEFAULT_CHECKPOINT_INTERVAL,
+                MIN_CHECKPOINT_INTERVAL,
+            )?,
         })
     }
 }
@@ -295,8 +236,8 @@ impl RawConfig {
         self.database.source(base)
     }
 
-    pub(super) fn with_clusters(mut self, more: Vec<ClusterConfig>) -> RawConfig {
-        self.clusters.extend(more);
+    pub(super) fn with_clusters(mut self, additional: Vec<ClusterConfig>) -> RawConfig {
+        self.clusters.extend(additional);
         self
     }
 
@@ -307,13 +248,7 @@ impl RawConfig {
         if let Some(url) = env("PETREL_SERVER__PUBLIC_URL") {
             self.server.public_url = Some(url);
         }
-        if let Some(url) = env("PETREL_DATABASE__URL") {
-            self.database.url = Some(url);
-            self.database.private = None;
-        }
-        if let Some(url) = env("PETREL_DATABASE__OWNER_URL") {
-            self.database.owner_url = Some(url);
-        }
+        self.database.apply_env_overrides(env);
         if let Some(file) = env("PETREL_POLICY__FILE") {
             self.policy.file = Some(file.into());
         }
@@ -337,61 +272,74 @@ impl RawConfig {
         let policy = self.policy.resolve(base)?;
         let clusters = resolve_clusters(self.clusters, base)?;
         let cluster_names: Vec<String> = clusters.iter().map(|cluster| cluster.name.clone()).collect();
-        let schedules = self.schedules.into_iter().map(|schedule| schedule.resolve(&cluster_names));
-        let schedules = schedules.collect::<Result<Vec<_>, _>>()?;
-        let with_prometheus = clusters.iter().filter(|cluster| cluster.prometheus.is_some());
-        let with_prometheus: Vec<&str> = with_prometheus.map(|cluster| cluster.name.as_str()).collect();
-        let external = self.external_metrics.into_iter().map(|raw| raw.resolve(&with_prometheus, base));
-        let external_metrics = external.collect::<Result<Vec<_>, _>>()?;
-        let operations = self.operations.map(|raw| raw.resolve(&cluster_names, from)).transpose()?;
-        unique("[[schedule]] name", schedules.iter().map(|scheduled| scheduled.name.as_str()))?;
-        unique("[[cluster]] name", cluster_names.iter().map(String::as_str))?;
-        let compliance = self.compliance.map(|raw| raw.compliance(&cluster_names, from)).transpose()?;
-        let cluster_names: BTreeSet<&str> = cluster_names.iter().map(String::as_str).collect();
-        let rooms = resolve_rooms(self.rooms, &cluster_names)?;
-        let intakes = heal::intakes(self.intakes, &cluster_names, from)?;
-        let people = self.console.resolve(from)?;
-        let api_tokens = self.api.resolve(from)?;
-        unique("[[agent]] name", self.agents.iter().map(|raw| raw.name.as_str()))?;
-        let agents = self.agents.into_iter().map(|raw| raw.resolve(from)).collect::<Result<Vec<_>, _>>()?;
-        check_shared_tokens(
-            people.iter().map(|one| (one.person.as_str(), one.token.expose_secret())).collect(),
-            api_tokens.iter().map(|one| (one.name.as_str(), one.token.expose_secret())).collect(),
-            agents.iter().map(|one| (one.name.as_str(), one.token.expose_secret())).collect(),
-        )?;
-        Ok(Config {
+        let known_clusters: BTreeSet<&str> = cluster_names.iter().map(String::as_str).collect();
+        let config = Config {
             file: file.to_path_buf(),
             server,
             database,
             policy,
+            schedules: resolve_schedules(self.schedules, &cluster_names)?,
+            external_metrics: resolve_external_metrics(self.external_metrics, &clusters, base)?,
+            operations: self.operations.map(|raw| raw.resolve(&cluster_names, from)).transpose()?,
+            compliance: self.compliance.map(|raw| raw.compliance(&cluster_names, from)).transpose()?,
             clusters,
-            rooms,
-            people,
+            rooms: resolve_rooms(self.rooms, &known_clusters)?,
+            intakes: heal::intakes(self.intakes, &known_clusters, from)?,
+            people: self.console.resolve(from)?,
+            api: self.api.resolve(from)?,
+            agents: resolve_agents(self.agents, from)?,
             slack: self.slack.map(|slack| slack.resolve(from)).transpose()?,
             discord: self.discord.map(|discord| discord.resolve(from)).transpose()?,
-            api: api_tokens,
-            agents,
             oidc: self.oidc.map(|raw| raw.resolve(from)).transpose()?,
             callbacks: self.approvals.resolve()?,
-            intakes,
             heal: self.heal.resolve(base),
             investigate: self.investigate.map(|model| model.resolve(base)).transpose()?,
             call: self.call.resolve(from)?,
             audit: self.audit.map(|audit| audit.resolve(base)).transpose()?,
             audit_stream: self.audit_stream.map(|raw| raw.audit_stream(from)).transpose()?,
-            compliance,
             runner: self.runner.check()?,
-            schedules,
             metrics: self.metrics.resolve(from)?,
             telemetry: self.telemetry.resolve(env)?,
-            external_metrics,
-            operations,
             watch: self.watch.resolve()?,
             prices: self.cost.check()?,
             git: resolve_repositories(self.git, base)?,
             sandbox: sandbox::check(self.sandbox)?,
-        })
+        };
+        check_tokens(&config)?;
+        Ok(config)
     }
+}
+
+fn check_tokens(config: &Config) -> Result<(), String> {
+    check_shared_tokens(
+        config.people.iter().map(|person| (person.person.as_str(), person.token.expose_secret())).collect(),
+        config.api.iter().map(|client| (client.name.as_str(), client.token.expose_secret())).collect(),
+        config.agents.iter().map(|agent| (agent.name.as_str(), agent.token.expose_secret())).collect(),
+    )
+}
+
+fn resolve_schedules(
+    schedules: Vec<schedule::RawSchedule>,
+    clusters: &[String],
+) -> Result<Vec<ScheduledCommand>, String> {
+    let schedules = schedules.into_iter().map(|raw| raw.resolve(clusters)).collect::<Result<Vec<_>, _>>()?;
+    unique("[[schedule]] name", schedules.iter().map(|schedule| schedule.name.as_str()))?;
+    Ok(schedules)
+}
+
+fn resolve_external_metrics(
+    tables: Vec<external::RawExternalMetrics>,
+    clusters: &[ClusterConfig],
+    base: &Path,
+) -> Result<Vec<ExternalMetrics>, String> {
+    let with_prometheus = clusters.iter().filter(|cluster| cluster.prometheus.is_some());
+    let names: Vec<&str> = with_prometheus.map(|cluster| cluster.name.as_str()).collect();
+    tables.into_iter().map(|raw| raw.resolve(&names, base)).collect()
+}
+
+fn resolve_agents(agents: Vec<company::RawAgent>, from: Sources<'_>) -> Result<Vec<AiAgent>, String> {
+    unique("[[agent]] name", agents.iter().map(|raw| raw.name.as_str()))?;
+    agents.into_iter().map(|raw| raw.resolve(from)).collect()
 }
 
 /// Makes relative paths start from the folder `base`.
@@ -424,6 +372,7 @@ fn resolve_clusters(mut clusters: Vec<ClusterConfig>, base: &Path) -> Result<Vec
             resolve_paths(prometheus.files(), base);
         }
     }
+    unique("[[cluster]] name", clusters.iter().map(|cluster| cluster.name.as_str()))?;
     Ok(clusters)
 }
 
@@ -444,7 +393,7 @@ fn resolve_rooms(mut rooms: Vec<Room>, clusters: &BTreeSet<&str>) -> Result<Vec<
     for room in &rooms {
         room.check(clusters)?;
         if !ids.insert(&room.id) {
-            return Err(format!("there are two [[room]] with place = \"{}\"; remove one", room.id));
+            return Err(format!("there are two [[room]] with id = \"{}\"; remove one", room.id));
         }
     }
     if !rooms.iter().any(|room| room.id.platform() == "console") {

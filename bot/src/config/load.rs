@@ -284,24 +284,24 @@ mod tests {
     fn a_room_may_only_name_clusters_commands_and_notices_that_exist() {
         let room = |text: &str| {
             let cluster = "[[cluster]]\nname = \"prod\"\nserver = \"http://127.0.0.1:1\"\n";
-            parse(&format!("{MINIMAL_CONFIG}{cluster}[[room]]\nplace = {text}\n"))
+            parse(&format!("{MINIMAL_CONFIG}{cluster}[[room]]\nid = {text}\n"))
         };
         let error = |text: &str| room(text).unwrap_err();
         assert!(error("\"console:shop\"\ncluster = \"pord\"").contains("there is no [[cluster]] named pord"));
         assert!(error("\"console:shop\"\ncommands = [\"reboot\"]").contains("there is no command reboot"));
         assert!(error("\"console:shop\"\nnotices = [\"all\"]").contains("unknown variant `all`"));
-        for place in ["shop", "console:Shop", "slack:C1", "slack:T1:C1:9", "irc:a:b", "discord:1:<@2>"] {
-            assert!(error(&format!("\"{place}\"")).contains("such as console:ops"), "{place}");
+        for id in ["shop", "console:Shop", "slack:C1", "slack:T1:C1:9", "irc:a:b", "discord:1:<@2>"] {
+            assert!(error(&format!("\"{id}\"")).contains("such as console:ops"), "{id}");
         }
-        let twice = error("\"slack:T1:C1\"\n[[room]]\nplace = \"slack:T1:C1\"");
-        assert!(twice.contains("two [[room]] with place"), "{twice}");
+        let twice = error("\"slack:T1:C1\"\n[[room]]\nid = \"slack:T1:C1\"");
+        assert!(twice.contains("two [[room]] with id"), "{twice}");
     }
 
     #[test]
     fn every_room_gets_the_most_important_notices_by_default() {
         let rooms = "[[cluster]]\nname = \"prod\"\nserver = \"http://127.0.0.1:1\"\n\
-            [[room]]\nplace = \"slack:T1:C1\"\nnotices = [\"approvals\"]\nnotice_clusters = [\"prod\"]\n\
-            [[room]]\nplace = \"discord:1:2\"\n";
+            [[room]]\nid = \"slack:T1:C1\"\nnotices = [\"approvals\"]\nnotice_clusters = [\"prod\"]\n\
+            [[room]]\nid = \"discord:1:2\"\n";
         let config = parse(&format!("{MINIMAL_CONFIG}{rooms}")).unwrap();
         let hearing = |notice, cluster| -> Vec<String> {
             config.hearing(notice, cluster).map(ToString::to_string).collect()
@@ -313,9 +313,18 @@ mod tests {
     }
 
     #[test]
+    fn the_old_key_place_still_names_a_room() {
+        let tables = "[[room]]\nplace = 'console:shop'\n\
+            [[schedule]]\nname = 'daily'\nat = '0 0 7 * * * *'\nplace = 'console:shop'\nline = 'incidents'\n";
+        let config = parse(&format!("{MINIMAL_CONFIG}{tables}")).unwrap();
+        assert_eq!(config.rooms[0].name(), "shop");
+        assert_eq!(config.schedules[0].room, config.rooms[0].id);
+    }
+
+    #[test]
     fn a_room_with_a_list_of_commands_also_takes_help() {
         let config =
-            parse(&format!("{MINIMAL_CONFIG}[[room]]\nplace = \"slack:T1:C1\"\ncommands = [\"get\"]\n"))
+            parse(&format!("{MINIMAL_CONFIG}[[room]]\nid = \"slack:T1:C1\"\ncommands = [\"get\"]\n"))
                 .unwrap();
         let room = config.room(&ledger::RoomId("slack:T1:C1".into())).unwrap();
         assert!(room.takes("get") && room.takes("help") && !room.takes("restart"));

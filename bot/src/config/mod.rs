@@ -7,6 +7,7 @@ mod approvals;
 pub mod call;
 mod company;
 mod cost;
+mod database;
 pub mod discord;
 mod external;
 mod file;

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 #[serde(deny_unknown_fields)]
 pub struct Room {
     /// The platform and id of the room: `console:ops`, `slack:T1:C9` or `discord:G1:C7`.
-    #[serde(rename = "place")]
+    #[serde(alias = "place")]
     pub id: RoomId,
     /// The policy groups whose members are in this room, or everybody if not set. Petrel posts only
     /// what all of them may read.
@@ -60,7 +60,8 @@ impl Room {
     }
 
     pub fn takes(&self, command: &str) -> bool {
-        self.commands.as_ref().is_none_or(|commands| commands.contains(command)) || grammar::is_about(command)
+        self.commands.as_ref().is_none_or(|commands| commands.contains(command))
+            || grammar::is_always_allowed(command)
     }
 
     /// Whether the room allows a button. A button needs the same permission as its command.
@@ -88,7 +89,7 @@ impl Room {
         };
         if !fits {
             return wrong(
-                "write the place as console:name, slack:workspace:channel or discord:guild:channel, with ids, such as \
+                "write the id as console:name, slack:workspace:channel or discord:guild:channel, with ids, such as \
                  console:ops or slack:T024BE7LD:C061EG9SL"
                     .into(),
             );

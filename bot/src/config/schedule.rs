@@ -31,7 +31,7 @@ pub(super) struct RawSchedule {
     at: String,
     zone: Option<String>,
     jitter: Option<SignedDuration>,
-    #[serde(rename = "place")]
+    #[serde(alias = "place")]
     room: RoomId,
     line: String,
 }
@@ -77,7 +77,7 @@ mod tests {
     const LINE: &str = "line = 'hpa propose deploy/checkout -n shop -c prod'";
 
     fn resolved(change: &str) -> Result<ScheduledCommand, String> {
-        let text = format!("name = 'nightly'\nplace = 'console:ops'\n{change}");
+        let text = format!("name = 'nightly'\nroom = 'console:ops'\n{change}");
         let raw = toml::from_str::<RawSchedule>(&text).map_err(|error| error.to_string())?;
         raw.resolve(&["prod".into()])
     }
@@ -91,7 +91,7 @@ mod tests {
         assert!(said.contains("[[schedule]] nightly: at = \"at night\" is not"), "{said}");
         let said = wrong(&format!("{at_night}\nzone = 'Berlin'\n{LINE}"));
         assert!(said.contains("such as Europe/Berlin"), "{said}");
-        let said = wrong(&format!("{at_night}\nroom = 'x'\n{LINE}"));
+        let said = wrong(&format!("{at_night}\nchannel = 'x'\n{LINE}"));
         assert!(said.contains("unknown field"), "{said}");
         assert!(resolved(&format!("{at_night}\nline = 'cost'")).is_ok());
         let said = wrong(&format!("{at_night}\nline = 'maintenance 2h -c prod --why upgrade'"));

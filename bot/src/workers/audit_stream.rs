@@ -5,7 +5,7 @@
 //! crash can repeat entries but loses none.
 
 use crate::{app::App, config::AuditStream};
-use actions::{cluster::chain, webhook::Webhook};
+use actions::{cluster::error_chain, webhook::Webhook};
 use hyper_rustls::ConfigBuilderExt;
 use jiff::Timestamp;
 use ledger::{SealedEntry, Ticker};
@@ -128,7 +128,7 @@ impl AuditSink {
                     let name = ServerName::try_from(host.clone()).map_err(io::Error::other)?;
                     deliver(tls.connect(name, stream).await?, &text).await
                 };
-                sent.await.map_err(|error| chain(&error))
+                sent.await.map_err(|error| error_chain(&error))
             }
         }
     }

@@ -8,7 +8,7 @@ use crate::{
     app::App,
     cards::{self, ButtonAction, Card, CardField, Tone, draw, incident},
     commands::{
-        answer::answer_line,
+        answer::{IncomingCommand, answer_line},
         decide::{answer, cancel, vote},
         drift::{self, DriftClickOutcome},
         files,
@@ -255,7 +255,9 @@ async fn reply(app: &App, inbound: &ClaimedEvent) -> Result<Reply, LedgerError> 
     let (button, subject, digest, reason, typed) = match &inbound.event {
         ChatEvent::Line { text } => {
             let id = RequestId(inbound.id.0);
-            return answer_line(app, id, actor, Some(&inbound.room), &key(inbound), text, now).await;
+            let incoming =
+                IncomingCommand { id, actor, room: Some(&inbound.room), key: &key(inbound), text, now };
+            return answer_line(app, incoming).await;
         }
         ChatEvent::Files { text, urls } => {
             let text = match app.gate.who(actor).await? {
@@ -266,7 +268,15 @@ async fn reply(app: &App, inbound: &ClaimedEvent) -> Result<Reply, LedgerError> 
                 },
             };
             let id = RequestId(inbound.id.0);
-            return answer_line(app, id, actor, Some(&inbound.room), &key(inbound), &text, now).await;
+            let incoming = IncomingCommand {
+                id,
+                actor,
+                room: Some(&inbound.room),
+                key: &key(inbound),
+                text: &text,
+                now,
+            };
+            return answer_line(app, incoming).await;
         }
         ChatEvent::Click { button, subject, digest, reason, typed } => {
             (button, *subject, digest, reason, typed)
@@ -332,7 +342,8 @@ async fn click_on_drift(
     match drift::click(app, &caller, action, subject.as_object(), digest).await {
         Ok(DriftClickOutcome::Command(typed)) => {
             let (id, room) = (RequestId(inbound.id.0), caller.room.as_ref());
-            answer_line(app, id, actor, room, &caller.key, &typed, now).await
+            let incoming = IncomingCommand { id, actor, room, key: &caller.key, text: &typed, now };
+            answer_line(app, incoming).await
         }
         Ok(DriftClickOutcome::Answered(reply)) | Err(Stop::Reply(reply)) => Ok(reply),
         Err(Stop::Ledger(error)) => Err(error),

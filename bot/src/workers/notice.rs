@@ -10,7 +10,10 @@ use crate::config::Notice;
 use heal::react::incident_of;
 use jiff::{SignedDuration, Timestamp};
 use ledger::incident::Incident;
-use ledger::{Actor, DueNotice, LedgerError, Request, RequestState, RequestView, RoomId, Run, Ticker, Wake};
+use ledger::{
+    Actor, CardDestination, DueNotice, LedgerError, Request, RequestState, RequestView, RoomId, Run, Ticker,
+    Wake,
+};
 use serde_json::Value;
 use std::{collections::BTreeSet, time::Duration};
 use uuid::Uuid;
@@ -119,7 +122,7 @@ async fn post_question(app: &App, due: &DueNotice, view: &RequestView) -> Result
     for room in rooms {
         // Post only a short line if the room already has the request's card, which has the
         // buttons.
-        if shown.contains(&(room.clone(), None)) {
+        if shown.iter().any(|destination| destination.is_public() && destination.room == *room) {
             app.ledger.post(&format!("{key}:{room}"), room, None, &card).await?;
         } else {
             app.ledger.show(request.id, room).await?;
@@ -187,7 +190,7 @@ async fn is_awaited(app: &App, view: &RequestView) -> Result<bool, LedgerError> 
 /// would notify nobody.
 pub async fn tell_rooms(app: &App, about: Uuid, key: &str, line: &Value) -> Result<(), LedgerError> {
     let shown = app.ledger.shown_in(about).await?;
-    for (room, _) in shown.iter().filter(|(_, only_for)| only_for.is_none()) {
+    for CardDestination { room, .. } in shown.iter().filter(|destination| destination.is_public()) {
         app.ledger.post(&format!("{NEWS}{key}:{room}"), room, None, line).await?;
     }
     Ok(())
@@ -196,7 +199,7 @@ pub async fn tell_rooms(app: &App, about: Uuid, key: &str, line: &Value) -> Resu
 /// Sends a direct message to possible approvers who already have the request's card.
 async fn tell_approvers(app: &App, view: &RequestView, key: &str, card: &Card) -> Result<(), LedgerError> {
     let now = Timestamp::now();
-    for (room, only_for) in app.ledger.shown_in(view.request.id.0).await? {
+    for CardDestination { room, only_for } in app.ledger.shown_in(view.request.id.0).await? {
         let Some(actor) = only_for else { continue };
         let Some(who) = app.gate.who(&actor).await? else { continue };
         let policy = app.policy.current();
@@ -220,7 +223,7 @@ async fn tell_requester(app: &App, request: &Request, key: &str, card: Card) -> 
     let Some(who) = app.gate.who(&request.ask.actor).await? else { return Ok(()) };
     let Some(card) = app.card_for_person(&who, card, Timestamp::now()) else { return Ok(()) };
     let shown = app.ledger.shown_in(request.id.0).await?;
-    let mut rooms = shown.iter().filter_map(|(room, _)| app.config.room(room));
+    let mut rooms = shown.iter().filter_map(|destination| app.config.room(&destination.room));
     let is_in_console = rooms.any(|room| room.id.platform() == "console" && room.has(&who.groups));
     let room_of = |actor: &Actor| {
         let room = people::direct(app, actor)?;

@@ -3,10 +3,10 @@
 
 use crate::app::App;
 use crate::cards::request;
-use crate::commands::answer::answer_line;
+use crate::commands::answer::{IncomingCommand, answer_line};
 use crate::commands::reply::Reply;
 use crate::interfaces::operations::object::{API, ENDED, FINALIZER, KIND, Operation, has_ended};
-use actions::cluster::{Cluster, ClusterError};
+use actions::cluster::{Cluster, ClusterError, WriteMode};
 use anyhow::{Result, bail};
 use jiff::Timestamp;
 use ledger::{ObjectRef, PatchKind, Request, RequestState, Ticker};
@@ -85,7 +85,7 @@ async fn handle(app: &App, cluster: &Cluster, object: &Value) -> Result<()> {
             "resourceVersion": metadata["resourceVersion"], "labels": {ENDED: "true"},
             "finalizers": others.collect::<Vec<_>>(),
         }});
-        cluster.patch(&reference, PatchKind::Merge, &body, false).await?;
+        cluster.patch(&reference, PatchKind::Merge, &body, WriteMode::Real).await?;
     }
     Ok(())
 }
@@ -102,16 +102,19 @@ async fn follow(app: &App, operation: &Operation, is_deleted: bool) -> Result<Va
         None if !app.rates.admit(actor.as_str(), 1, PER_MINUTE, Instant::now()) => {
             bail!("{actor} may create {PER_MINUTE} Operations per minute")
         }
-        None => match answer_line(app, *id, actor, None, &key, line, now).await? {
-            Reply::Request(request) => *request,
-            Reply::Refused(refusal) => return Ok(ended("Refused", &refusal.to_string())),
-            Reply::Public(card)
-            | Reply::Private(card)
-            | Reply::PrivateError(card)
-            | Reply::PublicError(card) => {
-                return Ok(ended("NotPossible", &card.title));
+        None => {
+            let incoming = IncomingCommand { id: *id, actor, room: None, key: &key, text: line, now };
+            match answer_line(app, incoming).await? {
+                Reply::Request(request) => *request,
+                Reply::Refused(refusal) => return Ok(ended("Refused", &refusal.to_string())),
+                Reply::Public(card)
+                | Reply::Private(card)
+                | Reply::PrivateError(card)
+                | Reply::PublicError(card) => {
+                    return Ok(ended("NotPossible", &card.title));
+                }
             }
-        },
+        }
     };
     if is_deleted && !request.state.is_final() && request.cancel.is_none() {
         // Cancel in Petrel's own name, because Petrel does not know who deleted the object.

@@ -8,9 +8,8 @@
 mod follow_up;
 mod report;
 
-use crate::access::guard::{self, Guard};
 use crate::app::App;
-use crate::cards::{Card, Tone, draw, visible::without_backticks};
+use crate::cards::{Card, draw};
 use actions::catalogue::{AppliedProposal, DueStep, PlanError};
 use actions::cluster::Cluster;
 use actions::gate::SubmitOutcome;
@@ -21,7 +20,7 @@ use ledger::{
     Actor, Ask, EntryFilter, LedgerError, Request, RequestFilter, RequestId, RequestOrigin, RequestState,
     RoomId, Ticker,
 };
-use report::{ReportReason, measurements_entry, report_card};
+use report::{ReportReason, failed_floor_card, measurements_entry, refused_rollback_card, report_card};
 use serde_json::{Value, json};
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
@@ -37,16 +36,21 @@ const LONGEST_FORECAST: SignedDuration = SignedDuration::from_hours(168);
 /// Petrel restores an autoscaler's original `minReplicas` up to this long after a schedule has
 /// ended. This matters if no replica was running at the end.
 const RESTORE_GRACE_PERIOD: SignedDuration = SignedDuration::from_hours(24 * 30);
-const RECORD_EVERY: SignedDuration = SignedDuration::from_hours(1);
+const RECORD_INTERVAL: SignedDuration = SignedDuration::from_hours(1);
 /// Petrel tells the room if it has failed for this long to plan a change of `minReplicas`.
 const REPORT_NO_PLAN_AFTER: SignedDuration = SignedDuration::from_mins(3);
-/// The kind of the audit log entry for a forecast that was wrong.
+
+// The kinds of the audit log entries that this module writes.
+const MEASURED: &str = "watch.seen";
 const LIMIT_EXCEEDED: &str = "watch.outside";
+const MONITORING_ENDED: &str = "watch.ended";
 
 /// The monitor of each recent proposal, or `None` if the proposal needs no further check. After a
 /// restart, Petrel builds the monitors again.
 #[derive(Default)]
-pub struct Monitors(HashMap<RequestId, Option<Monitor>>);
+pub struct Monitors {
+    by_request: HashMap<RequestId, Option<Monitor>>,
+}
 
 struct Monitor {
     proposal: AppliedProposal,
@@ -58,6 +62,12 @@ struct Monitor {
     requested_floor: Option<DueStep>,
     failing_floor: Option<FailingFloor>,
     open_requests: Vec<OpenFloorRequest>,
+}
+
+impl Monitor {
+    fn must_request(&self, floor: DueStep) -> bool {
+        self.requested_floor != Some(floor) && (floor.is_last || self.phase == MonitorPhase::Following)
+    }
 }
 
 /// A floor for which planning fails.
@@ -121,7 +131,7 @@ async fn check_regularly(app: &App) {
 pub async fn check_all(app: &App, monitors: &mut Monitors, now: Timestamp) -> Result<(), LedgerError> {
     let changes = recent_changes(app, now).await?;
     let ids: HashSet<RequestId> = changes.iter().map(|request| request.id).collect();
-    monitors.0.retain(|id, _| ids.contains(id));
+    monitors.by_request.retain(|id, _| ids.contains(id));
     for request in changes.iter().filter(|request| request.has_succeeded) {
         let check = ProposalCheck { app, request, now };
         match check.run(monitors).await {
@@ -147,12 +157,13 @@ async fn recent_changes(app: &App, now: Timestamp) -> Result<Vec<Request>, Ledge
     let mut changes = Vec::new();
     loop {
         let page = app.ledger.requests(&filter).await?;
-        let oldest = page.get(PAGE_SIZE as usize - 1).map(|request| request.created_at);
+        let oldest_of_full_page = page.get(PAGE_SIZE as usize - 1).map(|request| request.created_at);
         changes.extend(page);
-        filter.before =
-            oldest.filter(|oldest| now.duration_since(*oldest) < LONGEST_FORECAST + RESTORE_GRACE_PERIOD);
-        if filter.before.is_none() {
-            return Ok(changes);
+        match oldest_of_full_page {
+            Some(oldest) if now.duration_since(oldest) < LONGEST_FORECAST + RESTORE_GRACE_PERIOD => {
+                filter.before = Some(oldest);
+            }
+            _ => return Ok(changes),
         }
     }
 }
@@ -160,7 +171,7 @@ async fn recent_changes(app: &App, now: Timestamp) -> Result<Vec<Request>, Ledge
 impl ProposalCheck<'_> {
     async fn run(&self, monitors: &mut Monitors) -> Result<(), CheckError> {
         let Ok(cluster) = self.app.clusters.get(&self.request.plan.target.cluster) else { return Ok(()) };
-        let slot = match monitors.0.entry(self.request.id) {
+        let slot = match monitors.by_request.entry(self.request.id) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => new.insert(self.new_monitor(&cluster).await?),
         };
@@ -181,11 +192,14 @@ impl ProposalCheck<'_> {
         !self.since_forecast_end().is_negative()
     }
 
+    fn has_schedule(&self) -> bool {
+        AppliedProposal::is_scheduled(self.request)
+    }
+
     /// Builds the monitor of a proposal that this process has not checked before.
     async fn new_monitor(&self, cluster: &Cluster) -> Result<Option<Monitor>, CheckError> {
         // If the forecast ended while no replica ran, only a schedule has a floor to restore.
-        let must_restore =
-            self.since_forecast_end() < RESTORE_GRACE_PERIOD && AppliedProposal::is_scheduled(self.request);
+        let must_restore = self.since_forecast_end() < RESTORE_GRACE_PERIOD && self.has_schedule();
         if self.has_forecast_ended() && !must_restore {
             return Ok(None);
         }
@@ -214,33 +228,41 @@ impl ProposalCheck<'_> {
         let due = monitor.proposal.due(&hpa, self.now);
         if monitor.phase != MonitorPhase::Restoring {
             self.measure(cluster, monitor).await;
-            // Also end the monitoring when the last scheduled change is due. That can be a little
-            // before the forecast ends, because a schedule starts when it is planned, not when it
-            // is applied.
+            // The last scheduled change can be due a little before the forecast ends, because a
+            // schedule starts when it is planned, not when it is applied.
             if self.has_forecast_ended() || due.is_some_and(|due| due.is_last) {
                 self.report_end(monitor).await?;
-                if !AppliedProposal::is_scheduled(self.request) {
+                if !self.has_schedule() {
                     return Ok(ControlFlow::Break(()));
                 }
                 monitor.phase = MonitorPhase::Restoring;
-            } else if monitor.phase == MonitorPhase::Following
-                && let Some(measured) = monitor.measurements
-                && let Some(exceeded_limit) = measured.outside(&self.app.config.watch)
-            {
-                self.request_rollback(monitor, &exceeded_limit.to_string()).await?;
+            } else if let Some(why) = self.reason_to_roll_back(monitor) {
+                self.request_rollback(monitor, &why).await?;
                 return Ok(ControlFlow::Continue(()));
-            } else if self.now.duration_since(monitor.recorded_at) >= RECORD_EVERY {
-                monitor.recorded_at = self.now;
-                self.record("watch.seen", measurements_entry(monitor.measurements, None)).await?;
+            } else {
+                self.record_measurements_if_due(monitor).await?;
             }
         }
-        if let Some(due) = due
-            && monitor.requested_floor != Some(due)
-            && (due.is_last || monitor.phase == MonitorPhase::Following)
-        {
+        if let Some(due) = due.filter(|due| monitor.must_request(*due)) {
             self.request_floor(monitor, due).await?;
         }
         Ok(ControlFlow::Continue(()))
+    }
+
+    /// Describes the exceeded limit, unless Petrel has already reacted to one.
+    fn reason_to_roll_back(&self, monitor: &Monitor) -> Option<String> {
+        if monitor.phase != MonitorPhase::Following {
+            return None;
+        }
+        Some(monitor.measurements?.outside(&self.app.config.watch)?.to_string())
+    }
+
+    async fn record_measurements_if_due(&self, monitor: &mut Monitor) -> Result<(), LedgerError> {
+        if self.now.duration_since(monitor.recorded_at) < RECORD_INTERVAL {
+            return Ok(());
+        }
+        monitor.recorded_at = self.now;
+        self.record(MEASURED, measurements_entry(monitor.measurements, None)).await
     }
 
     /// Records that monitoring ends because the autoscaler no longer matches the proposal.
@@ -251,7 +273,7 @@ impl ProposalCheck<'_> {
             _ if self.has_forecast_ended() => return Ok(()),
             _ => "somebody changed the autoscaler",
         };
-        self.record("watch.ended", json!({ "why": why })).await
+        self.record(MONITORING_ENDED, json!({ "why": why })).await
     }
 
     /// Updates `monitor.measurements`. A failure is only logged, because Petrel must still request
@@ -271,7 +293,7 @@ impl ProposalCheck<'_> {
         if monitor.phase == MonitorPhase::Following {
             self.post_measurements(monitor, ReportReason::ForecastEnded).await?;
         }
-        let kind = if AppliedProposal::is_scheduled(self.request) { "watch.seen" } else { "watch.ended" };
+        let kind = if self.has_schedule() { MEASURED } else { MONITORING_ENDED };
         self.record(kind, measurements_entry(monitor.measurements, None)).await
     }
 
@@ -282,16 +304,7 @@ impl ProposalCheck<'_> {
         match self.submit(FollowUp::Rollback, &key, why).await? {
             SubmitOutcome::Request { request, .. } => self.show_request(request.id).await?,
             SubmitOutcome::Refused(refusal) => {
-                let line = FollowUp::Rollback.command_line(&self.request.plan.target);
-                let card = Card {
-                    guard: Guard::request(self.request),
-                    text: Some(format!(
-                        "Petrel is not allowed to roll back this change: {refusal} \
-                         Type `{line}` to roll it back."
-                    )),
-                    ..Card::titled(Tone::Urgent, format!("{}: {why}", self.request.plan.summary))
-                };
-                self.post(&key, card).await?;
+                self.post(&key, refused_rollback_card(self.request, why, &refusal.to_string())).await?;
             }
             SubmitOutcome::NotFound(_) | SubmitOutcome::NoPlan(_) | SubmitOutcome::NoChange(_) => {
                 return Ok(());
@@ -348,16 +361,7 @@ impl ProposalCheck<'_> {
     /// Tells the proposal's room that Petrel could not change `minReplicas`, so a person must
     /// retry. Posts once for each scheduled change. `why` must be a whole sentence.
     async fn report_failed_floor(&self, due: DueStep, why: &str) -> Result<(), LedgerError> {
-        let plan = &self.request.plan;
-        let why = without_backticks(why);
-        let goal = if due.is_last { "restore the original minimum" } else { "set the scheduled minimum" };
-        let card = Card {
-            // The error text can reveal the state of the target. So every reader needs permission
-            // to read the target, even an approver.
-            guard: Guard::all([Guard::request(self.request), guard::no_plan("floor", &plan.target).into()]),
-            text: Some(format!("{why} Type `{}` to try again.", FollowUp::Floor.command_line(&plan.target))),
-            ..Card::titled(Tone::Urgent, format!("{}: could not {goal}", plan.summary))
-        };
+        let card = failed_floor_card(self.request, due, why);
         self.post(&format!("floor/{}/{}/failed", self.request.id, due.index), card).await
     }
 
@@ -377,27 +381,15 @@ impl ProposalCheck<'_> {
             }
             Err(error) => SubmitOutcome::NoPlan(error),
         };
-        let line = follow_up.command_line(workload);
-        match &submitted {
-            SubmitOutcome::Request { .. } => {}
-            SubmitOutcome::Refused(refusal) => {
-                tracing::warn!(%refusal, line, "the policy refused a forecast-based autoscaler change; see docs/FORECAST.md");
-            }
-            SubmitOutcome::NotFound(why) | SubmitOutcome::NoPlan(why) => {
-                tracing::warn!(why, line, "cannot plan a forecast-based autoscaler change; trying again");
-            }
-            SubmitOutcome::NoChange(why) => {
-                tracing::info!(why, line, "a forecast-based autoscaler change is not needed")
-            }
-        }
+        log_unless_requested(&submitted, &follow_up.command_line(workload));
         Ok(submitted)
     }
 
     /// Returns the identity that requests these changes, such as `forecast:checkout`.
     fn actor(&self) -> Actor {
-        let named = |name: &str| format!("forecast:{name}").parse::<Actor>();
+        let parse_actor = |name: &str| format!("forecast:{name}").parse::<Actor>();
         // A Kubernetes name can be too long for an identity, which has at most 200 bytes.
-        let actor = named(&self.request.plan.target.name).or_else(|_| named("workload"));
+        let actor = parse_actor(&self.request.plan.target.name).or_else(|_| parse_actor("workload"));
         actor.unwrap_or_else(|_| self.request.ask.actor.clone())
     }
 
@@ -421,5 +413,21 @@ impl ProposalCheck<'_> {
     async fn record(&self, kind: &str, body: Value) -> Result<(), LedgerError> {
         self.app.ledger.record(kind, self.actor().as_str(), Some(self.request.id), &body, self.now).await?;
         Ok(())
+    }
+}
+
+/// Logs why the command `line` has not become a request.
+fn log_unless_requested(outcome: &SubmitOutcome, line: &str) {
+    match outcome {
+        SubmitOutcome::Request { .. } => {}
+        SubmitOutcome::Refused(refusal) => {
+            tracing::warn!(%refusal, line, "the policy refused a forecast-based autoscaler change; see docs/FORECAST.md");
+        }
+        SubmitOutcome::NotFound(why) | SubmitOutcome::NoPlan(why) => {
+            tracing::warn!(why, line, "cannot plan a forecast-based autoscaler change; trying again");
+        }
+        SubmitOutcome::NoChange(why) => {
+            tracing::info!(why, line, "a forecast-based autoscaler change is not needed")
+        }
     }
 }

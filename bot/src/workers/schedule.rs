@@ -7,7 +7,7 @@
 
 use crate::app::App;
 use crate::cards::{Card, Tone, code_span, draw, visible::without_backticks};
-use crate::commands::answer::answer_line;
+use crate::commands::answer::{IncomingCommand, answer_line};
 use crate::commands::grammar::{ParseContext, ParsedCommand, parse};
 use crate::commands::line::{ask_without_room, guard};
 use crate::commands::reply::Reply;
@@ -209,7 +209,8 @@ async fn answer(
     now: Timestamp,
 ) -> Result<(), LedgerError> {
     let ScheduledCommand { actor, room, line, .. } = scheduled;
-    let why = match answer_line(app, RequestId::new(), actor, None, key, line, now).await? {
+    let incoming = IncomingCommand { id: RequestId::new(), actor, room: None, key, text: line, now };
+    let why = match answer_line(app, incoming).await? {
         Reply::Public(card) | Reply::PublicError(card) => {
             return app.ledger.post(key, room, None, &draw::json(&card)).await.map(drop);
         }

@@ -201,7 +201,7 @@ async fn an_open_page_of_a_room_ends_when_its_reader_leaves_the_groups_of_the_ro
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, POLICY).unwrap();
     let policy = || PolicyHandle::load(file.path()).unwrap();
-    let config = "[[room]]\nplace = \"console:war-room\"\ngroups = [\"oncall\"]\n\
+    let config = "[[room]]\nid = \"console:war-room\"\ngroups = [\"oncall\"]\n\
         [console]\nperson = [{ person = \"ann\", token_env = \"ann\" }]\n";
     let app = environment::app_under(environment::ledger("access_left").await, config, policy);
     tokio::spawn(outbox::work(app.clone(), Arc::new(ConsoleRooms(app.ledger.clone()))));

@@ -31,7 +31,7 @@ name = "prod-eu"
 server = "http://SILENT"
 labels = { production = "true" }
 [[room]]
-place = "console:ops"
+id = "console:ops"
 [console]
 person = [
     { person = "ann", token_env = "ANN" },

@@ -1,6 +1,6 @@
 //! Tests the card of an incident and its fix.
 
-use super::{ask, at, labels, needs, now, plan, request, started, verifying, view, vote};
+use super::{at, awaiting, labels, now, plan, started, verifying, view, vote};
 use actions::policy::Scope;
 use bot::cards::{Card, draw};
 use ledger::event::Fingerprint;
@@ -59,14 +59,14 @@ fn a_fix_in_another_namespace_needs_more_rights_and_is_not_named_after_its_targe
     let steps = vec![Step::Patch { object, kind: PatchKind::Merge, body: json!({}) }];
     let image_change = Some(ImageChange { old: "secret/merger:1".into(), new: "secret/merger:2".into() });
     let plan = testing::masked_plan(&Plan { steps, image_change, ..plan() }).plan;
-    let request = Request { plan, ..request(ask(), needs(1, false)) };
+    let request = Request { plan, ..awaiting() };
     assert!(!draw::title(&request).contains("Update checkout"));
     assert_eq!(incident_with_fix(request, None).guard.fix.unwrap().scope, Scope::AllNamespaces);
 }
 
 #[test]
 fn an_incident_says_that_its_fix_needs_an_approval() {
-    let card = incident_with_fix(request(ask(), needs(1, false)), None);
+    let card = incident_with_fix(awaiting(), None);
     assert_eq!(card.status.as_deref(), Some("Needs approval"));
     assert_eq!(
         card.text.as_deref(),
@@ -110,7 +110,7 @@ fn the_reason_why_a_step_has_no_plan_needs_the_right_to_describe_its_target() {
 #[test]
 fn an_incident_says_that_its_fix_was_denied() {
     let denial = vote("bob", Verdict::Deny, Some("not during the sale"));
-    let denied = request(ask(), needs(1, false)).vote(&[], &denial).unwrap();
+    let denied = awaiting().vote(&[], &denial).unwrap();
     let card = incident_with_fix(denied, Some("denied by bob: not during the sale"));
     assert!(card.steps[0].text.ends_with(": denied, nothing was changed"), "{:?}", card.steps);
     assert_eq!(card.steps[0].state, bot::cards::StepLineState::NotRun);

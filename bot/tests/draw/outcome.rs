@@ -1,6 +1,6 @@
 //! Tests what cards and notices say about the outcome of a request.
 
-use super::{ask, at, card, labels, needs, request, started, verifying, view, vote, with_run};
+use super::{at, awaiting, card, labels, started, verifying, view, vote, with_run};
 use bot::cards::{UnreadSummary, draw};
 use ledger::*;
 
@@ -23,7 +23,7 @@ fn the_card_of_a_failed_verification_begins_with_the_outcome_and_the_next_step()
 #[test]
 fn the_title_of_a_result_has_no_reason_because_everybody_in_a_room_reads_it() {
     let denial = vote("bob", Verdict::Deny, Some("not during the sale"));
-    let denied = request(ask(), needs(1, false)).vote(&[], &denial).unwrap();
+    let denied = awaiting().vote(&[], &denial).unwrap();
     let line = draw::result(&view(denied), &labels());
     assert!(line.is_line() && line.title.ends_with(": denied by bob"), "{}", line.title);
     assert_eq!(line.text.as_deref(), Some("not during the sale"));
@@ -31,11 +31,10 @@ fn the_title_of_a_result_has_no_reason_because_everybody_in_a_room_reads_it() {
 
 #[test]
 fn the_news_of_a_result_has_neither_approvers_nor_the_reason() {
-    let waiting = || request(ask(), needs(1, false));
-    let denied = waiting().vote(&[], &vote("bob", Verdict::Deny, Some("no: not now"))).unwrap();
-    let mut done = view(Request { state: RequestState::Succeeded, ..waiting() });
+    let denied = awaiting().vote(&[], &vote("bob", Verdict::Deny, Some("no: not now"))).unwrap();
+    let mut done = view(Request { state: RequestState::Succeeded, ..awaiting() });
     done.votes.push(vote("bob", Verdict::Approve, None));
-    let change = draw::title(&waiting());
+    let change = draw::title(&awaiting());
     for (ended, result, is_denial) in [(view(denied), "denied by bob", true), (done, "done", false)] {
         let news = UnreadSummary::Update { change: change.clone(), result: result.into(), is_denial };
         assert_eq!(draw::result(&ended, &labels()).news, Some(news));

@@ -1,6 +1,6 @@
 //! Tests cards in Slack's Block Kit format: snapshots, hostile texts, and Slack's limits.
 
-use crate::draw::{ask, card, needs, request, started, verifying, view, vote, with_run};
+use crate::draw::{ask, card, needs, needs_typed_cluster, request, started, verifying, view, vote, with_run};
 use bot::cards::{
     Button, ButtonStyle, Card, CardField, ClusterBadge, Code, StepLine, StepLineState, Table, Tone,
 };
@@ -36,7 +36,7 @@ macro_rules! pictures {
 pictures! {
     awaiting: card(&RequestView {
         votes: vec![vote("bob", Verdict::Approve, Some("traffic is up"))],
-        ..view(request(ask(), needs(2, true)))
+        ..view(request(ask(), needs_typed_cluster(2)))
     });
     running: card(&with_run(started(), Phase::Act, None, &[(Phase::Act, StepState::Intended)]));
     succeeded: card(&with_run(
@@ -78,7 +78,7 @@ fn the_incident_below_a_request_has_its_own_buttons() {
         ..Button::new("open", "Show node", ButtonStyle::Plain)
     };
     let incident = Card { buttons: vec![page], ..Card::titled(Tone::Bad, "Sick at Node n1") };
-    let proposal = card(&view(request(ask(), needs(1, false))));
+    let proposal = card(&view(request(ask(), needs(1))));
     let shown = shown(&Card { incident: Some(Box::new(incident)), ..proposal });
     let address = "\"url\":\"https://petrel.example/clusters/prod-eu\"";
     assert!(shown.contains("Sick at Node n1") && shown.contains(address), "{shown}");

@@ -14,7 +14,7 @@ use jiff::{SignedDuration, Timestamp};
 use ledger::incident::{Alert, Incident, ProposedStep, RuleExecution, StepEnd, Storm, Task};
 use ledger::{
     Ask, Decision, DecisionOutcome, IncidentId, LedgerError, QuestionKind, Request, RequestId, RequestOrigin,
-    RequestState, RequestView, Result, Run, Target, WaitingIncident,
+    RequestState, RequestView, Result, Run, Target, WaitingIncident, request_note,
 };
 
 /// Time between two evaluations of `verify`.
@@ -169,12 +169,9 @@ async fn follow(
         Decision::Refuse { reason, .. } => Some(reason.clone()),
         _ => None,
     });
-    let state = request.state.word().to_string();
-    let result = match reason.map(|reason| reason.replace(" by console:", " by ")) {
-        // The reason already contains the state, as in `denied by bob: not during the sale`.
-        Some(reason) if reason.starts_with(&state) => reason,
-        Some(reason) => format!("{state} ({reason})"),
-        None => state,
+    let result = match reason {
+        Some(reason) => request_note::with_state(request.state, &request_note::without_console(&reason)),
+        None => request.state.word().to_string(),
     };
     let note = format!("{}: {result}", request.plan.summary);
     record(healer, incident, execution, StepEvent::RequestEnded { end, note, view: Box::new(view) }, now)

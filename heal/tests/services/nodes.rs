@@ -2,6 +2,7 @@
 //! The tests add and remove nodes themselves, and decide whether the Jobs of a runbook succeed.
 
 use super::{Environment, practice};
+use actions::gate::RunAnswer;
 use heal::rules::RulesHandle;
 use jiff::Timestamp;
 use ledger::{Condition, LiveValues, RequestId, RequestState, RunChoice, Step, StepState, testing};
@@ -27,7 +28,7 @@ async fn environment(name: &str, failing: &'static [&'static str]) -> Environmen
 async fn undone(env: &Environment, id: RequestId) -> String {
     let view = env.until(id, |view| view.run.as_ref().is_some_and(|run| run.question.is_some())).await;
     let ann = "console:ann".parse().unwrap();
-    env.gate.answer(id, &ann, RunChoice::Undo, None, None, Timestamp::now()).await.unwrap();
+    env.gate.answer(RunAnswer::new(id, &ann, RunChoice::Undo), Timestamp::now()).await.unwrap();
     let (state, note) = env.end(id).await;
     assert_eq!(state, RequestState::RolledBack, "{note}");
     let created = view.request.plan.steps.iter().filter_map(|step| match step.for_display() {

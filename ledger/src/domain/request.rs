@@ -1,11 +1,11 @@
 //! A request for one action, as a state machine that consumes and returns values.
 
+use super::request_note::decided_by;
 use crate::{
-    Actor, Ask, Decision, Digest, MaskedPlan, MaskedPlanWithDigest, Person, Refusal, RequestId, RequestState,
-    Tally, Verdict, Vote, Wait, tally,
+    Actor, Ask, Decision, Digest, MaskedPlan, MaskedPlanWithDigest, Person, Quorum, Refusal, RequestId,
+    RequestState, RunFailure, RunOutcome, Tally, Verdict, Vote, Wait, tally,
 };
 use jiff::Timestamp;
-use serde::{Deserialize, Serialize};
 
 /// A request for one action, with its plan and the policy's decision.
 #[derive(Clone, Debug, PartialEq)]
@@ -45,52 +45,6 @@ pub struct Request {
 /// for the planned start does not count.
 pub const APPROVAL_LASTS_S: i64 = 15 * 60;
 
-/// How a run ended.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RunOutcome {
-    /// The change is verified.
-    Succeeded,
-    /// The change is verified except for the parts that the text names.
-    SucceededExcept(String),
-    /// The run failed and was not undone. The text lists which steps were done.
-    Failed(String),
-    /// The run was undone. The text contains the reason.
-    RolledBack(String),
-    /// The result is unknown, and a person must check. The text names the objects.
-    Unknown(String),
-    /// Somebody cancelled the run. The text lists which steps were done.
-    Cancelled(String),
-    /// The run failed in a way that cards explain. The text is the full report.
-    FailedWith(RunFailure, String),
-}
-
-names! {
-    /// A failure that needs other advice than the state of its request suggests.
-    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-    pub enum RunFailure {
-        /// Verification failed, and the change may still be in effect.
-        Unverified = "unverified",
-        /// Verification failed, and the change was undone.
-        UnverifiedUndone = "unverified_undone",
-        /// Verification failed, and the change was undone, but the target still has a problem.
-        UnverifiedUnhealthy = "unverified_unhealthy",
-        /// Petrel gave up an undo. The request gets the state `Unknown`, so that Petrel alerts
-        /// people.
-        UndoFailed = "undo_failed",
-    }
-}
-
-impl RunFailure {
-    /// Returns the state in which the request ends.
-    pub fn state(self) -> RequestState {
-        match self {
-            RunFailure::Unverified => RequestState::Failed,
-            RunFailure::UnverifiedUndone | RunFailure::UnverifiedUnhealthy => RequestState::RolledBack,
-            RunFailure::UndoFailed => RequestState::Unknown,
-        }
-    }
-}
-
 impl Request {
     /// Creates a request. The policy's decision determines its first state.
     pub fn new(
@@ -122,14 +76,31 @@ impl Request {
         request.apply_decision(now)
     }
 
-    /// Adds a vote to the earlier `votes` on this revision. Refuses votes that are late, repeated
-    /// or for another plan, and votes by the requester or by people who may not approve. The policy
-    /// can also require the voter to type the cluster's name.
+    /// Adds a vote to the earlier `votes` on this revision, and counts them. Refuses a vote that is
+    /// late or not valid.
     pub fn vote(self, votes: &[Vote], vote: &Vote) -> Result<Request, Refusal> {
         self.check_not_expired(vote.at)?;
         let (RequestState::Awaiting, Decision::Needs { quorum, .. }) = (self.state, &self.decision) else {
             return Err(self.too_late_refusal(vote.at));
         };
+        self.check_vote(quorum, votes, vote)?;
+        let all_votes: Vec<Vote> = votes.iter().chain([vote]).cloned().collect();
+        Ok(match tally(quorum, &self.ask.person, &all_votes) {
+            Tally::Waiting { .. } => Request { updated_at: to_the_microsecond(vote.at), ..self },
+            Tally::Denied { by } => {
+                let note = decided_by(RequestState::Denied, &by.to_string(), vote.reason.as_deref());
+                self.with_state(RequestState::Denied, Some(note), vote.at)
+            }
+            Tally::Approved => {
+                let names: Vec<&str> = all_votes.iter().map(|vote| vote.person.0.as_str()).collect();
+                self.into_approved(format!("approved by {}", names.join(" and ")), vote.at)
+            }
+        })
+    }
+
+    /// Refuses votes that are repeated or for another plan, and votes by the requester or by people
+    /// who may not approve. The policy can also require the voter to type the cluster's name.
+    fn check_vote(&self, quorum: &Quorum, votes: &[Vote], vote: &Vote) -> Result<(), Refusal> {
         let is_requester = vote.person == self.ask.person || vote.actor == self.ask.actor;
         // For requests by a pipeline, the person who started the pipeline cannot vote either.
         if is_requester || self.ask.started_by() == Some(&vote.person.0) {
@@ -137,7 +108,7 @@ impl Request {
         }
         // A typed vote does not say which plan it is for. It may have waited in the inbox while the
         // plan changed, so refuse a vote that is older than the current plan.
-        if vote.digest != self.digest || self.vote_predates_plan(vote, quorum.within_s.into()) {
+        if vote.digest != self.digest || self.vote_predates_plan(vote, quorum) {
             return Err(Refusal::PlanChanged);
         }
         if !vote.is_entitled(quorum) {
@@ -151,28 +122,14 @@ impl Request {
         if vote.verdict == Verdict::Approve && quorum.type_cluster && vote.typed.as_ref() != Some(cluster) {
             return Err(Refusal::TypeCluster { cluster: cluster.clone() });
         }
-        let all_votes: Vec<Vote> = votes.iter().chain([vote]).cloned().collect();
-        let tally = tally(quorum, &self.ask.person, &all_votes);
-        Ok(match tally {
-            Tally::Waiting { .. } => Request { updated_at: to_the_microsecond(vote.at), ..self },
-            Tally::Denied { by } => self.with_state(
-                RequestState::Denied,
-                Some(with_reason(format!("denied by {by}"), vote.reason.as_deref())),
-                vote.at,
-            ),
-            Tally::Approved => {
-                let names: Vec<&str> = all_votes.iter().map(|vote| vote.person.0.as_str()).collect();
-                self.into_approved(format!("approved by {}", names.join(" and ")), vote.at)
-            }
-        })
+        Ok(())
     }
 
-    /// Whether the vote was cast before the current plan replaced an earlier plan. `voting_s` is
-    /// the length of the voting period, in seconds.
-    fn vote_predates_plan(&self, vote: &Vote, voting_s: i64) -> bool {
+    /// Whether the vote was cast before the current plan replaced an earlier plan.
+    fn vote_predates_plan(&self, vote: &Vote, quorum: &Quorum) -> bool {
         // The voting period starts when the plan is made. A planned start can shorten the period,
         // and then `planned_at` is earlier than the true time.
-        let planned_at = self.expires_at.map(|end| add_seconds(end, -voting_s));
+        let planned_at = self.expires_at.map(|end| add_seconds(end, -i64::from(quorum.within_s)));
         self.revision > 1 && planned_at.is_some_and(|planned_at| vote.at < planned_at)
     }
 
@@ -187,7 +144,7 @@ impl Request {
     ) -> Result<Request, Refusal> {
         self.check_not_expired(now)?;
         let name = person.map_or(by.as_str(), |person| person.0.as_str());
-        let note = Some(with_reason(format!("cancelled by {name}"), why));
+        let note = Some(decided_by(RequestState::Cancelled, name, why));
         match (self.state, &self.cancel) {
             (RequestState::Awaiting | RequestState::Approved, _) => Ok(Request {
                 cancel: Some(by.clone()),
@@ -215,13 +172,14 @@ impl Request {
     /// reason why its run could not start, if there is one. Returns `None` if the request is not
     /// waiting, or still has time.
     pub fn expire(self, wait: Option<&Wait>, now: Timestamp) -> Option<Request> {
+        if self.expires_at.is_none_or(|end| now < end) {
+            return None;
+        }
         let ongoing_wait = wait.filter(|wait| wait.at.is_none_or(|end| end > now));
-        let note = match (self.state, self.check_not_expired(now)) {
-            (RequestState::Awaiting, Err(_)) => "nobody approved it in time".to_string(),
-            (RequestState::Approved, Err(_)) => match ongoing_wait {
-                Some(wait) => format!("it expired before {}", wait.until),
-                None => "no worker started it in time".to_string(),
-            },
+        let note = match (self.state, ongoing_wait) {
+            (RequestState::Awaiting, _) => "nobody approved it in time".to_string(),
+            (RequestState::Approved, Some(wait)) => format!("it expired before {}", wait.until),
+            (RequestState::Approved, None) => "no worker started it in time".to_string(),
             _ => return None,
         };
         Some(self.with_state(RequestState::Expired, Some(note), now))
@@ -237,15 +195,12 @@ impl Request {
         let expires_at = match (self.ask.not_before, wait.at, self.expires_at) {
             // Waiting does not extend the expiry of a request with a planned start, because nobody
             // expects the change hours later.
-            (Some(_), ..) => self.approved_until(now),
+            (Some(_), ..) => self.approval_expiry(now),
             // A wait without a known end keeps the current expiry.
             (None, None, Some(current_expiry)) => current_expiry,
             (None, wait_end, _) => approval_ends(wait_end.unwrap_or(now)),
         };
-        Ok(Request {
-            expires_at: Some(expires_at),
-            ..self.with_state_and_same_note(RequestState::Approved, now)
-        })
+        Ok(self.keep_approved_until(expires_at, now))
     }
 
     /// Ends the wait, so that a worker can take the request.
@@ -256,10 +211,7 @@ impl Request {
         }
         let latest = approval_ends(now);
         let expires_at = self.expires_at.map_or(latest, |at| at.min(latest));
-        Ok(Request {
-            expires_at: Some(expires_at),
-            ..self.with_state_and_same_note(RequestState::Approved, now)
-        })
+        Ok(self.keep_approved_until(expires_at, now))
     }
 
     /// Returns the wait for the planned start, or `None` if that time has come.
@@ -270,7 +222,7 @@ impl Request {
     }
 
     /// Returns the expiry time of an approval given at `now`.
-    fn approved_until(&self, now: Timestamp) -> Timestamp {
+    fn approval_expiry(&self, now: Timestamp) -> Timestamp {
         approval_ends(self.ask.not_before.unwrap_or(now))
     }
 
@@ -309,7 +261,7 @@ impl Request {
 
     /// Ends the request with the result of its run. Only a verified run can succeed.
     pub fn end(self, outcome: RunOutcome, now: Timestamp) -> Result<Request, Refusal> {
-        let has_succeeded = matches!(outcome, RunOutcome::Succeeded | RunOutcome::SucceededExcept(_));
+        let has_succeeded = outcome.is_success();
         let may_end = match self.state {
             RequestState::Verifying => true,
             RequestState::Running => !has_succeeded,
@@ -318,20 +270,8 @@ impl Request {
         if !may_end {
             return Err(self.too_late_refusal(now));
         }
-        let (state, note, failure) = match outcome {
-            RunOutcome::Succeeded if self.plan.steps.is_empty() => {
-                (RequestState::Succeeded, "the external change can go ahead".into(), None)
-            }
-            RunOutcome::Succeeded => (RequestState::Succeeded, "done and verified".into(), None),
-            RunOutcome::SucceededExcept(what) => {
-                (RequestState::Succeeded, format!("done and verified, except for {what}"), None)
-            }
-            RunOutcome::Failed(note) => (RequestState::Failed, note, None),
-            RunOutcome::RolledBack(note) => (RequestState::RolledBack, note, None),
-            RunOutcome::Unknown(note) => (RequestState::Unknown, note, None),
-            RunOutcome::Cancelled(note) => (RequestState::Cancelled, note, None),
-            RunOutcome::FailedWith(failure, note) => (failure.state(), note, Some(failure)),
-        };
+        let (state, failure) = (outcome.state(), outcome.failure());
+        let note = outcome.into_note(&self.plan);
         Ok(Request { has_succeeded, failure, ..self.with_state(state, Some(note), now) })
     }
 
@@ -354,8 +294,12 @@ impl Request {
     }
 
     fn into_approved(self, note: String, now: Timestamp) -> Request {
-        let expires_at = Some(self.approved_until(now));
+        let expires_at = Some(self.approval_expiry(now));
         Request { expires_at, ..self.with_state(RequestState::Approved, Some(note), now) }
+    }
+
+    fn keep_approved_until(self, expires_at: Timestamp, now: Timestamp) -> Request {
+        Request { expires_at: Some(expires_at), ..self.with_state_and_same_note(RequestState::Approved, now) }
     }
 
     /// Sets the state; no other function may do so. Clears `expires_at`, so callers must set a new
@@ -400,14 +344,6 @@ impl Request {
     }
 }
 
-/// Appends a reason without backticks and line breaks, which cards would show as markup.
-fn with_reason(what: String, why: Option<&str>) -> String {
-    match why {
-        Some(why) => format!("{what}: {}", why.replace('`', "'").replace(['\r', '\n'], " ")),
-        None => what,
-    }
-}
-
 /// Truncates to microseconds like the database, so that a stored time is equal to the original.
 pub fn to_the_microsecond(at: Timestamp) -> Timestamp {
     Timestamp::from_microsecond(at.as_microsecond()).unwrap_or(at)
@@ -424,12 +360,17 @@ fn add_seconds(at: Timestamp, seconds: i64) -> Timestamp {
 
 /// Formats the time since `then`, such as `12 s ago`.
 fn format_age(then: Timestamp, now: Timestamp) -> String {
-    match now.duration_since(then).as_secs() {
-        ..1 => "just now".into(),
-        s @ 1..120 => format!("{s} s ago"),
-        s @ 120..7200 => format!("{} min ago", s / 60),
-        s @ 7200..172_800 => format!("{} h ago", s / 3600),
-        s => format!("{} days ago", s / 86_400),
+    let age = now.duration_since(then);
+    if age.as_secs() < 1 {
+        "just now".into()
+    } else if age.as_mins() < 2 {
+        format!("{} s ago", age.as_secs())
+    } else if age.as_hours() < 2 {
+        format!("{} min ago", age.as_mins())
+    } else if age.as_hours() < 48 {
+        format!("{} h ago", age.as_hours())
+    } else {
+        format!("{} days ago", age.as_hours() / 24)
     }
 }
 

@@ -1,8 +1,8 @@
 //! Tests the state machine of requests with examples and random sequences.
 
 use super::*;
+use crate::Plan;
 use crate::testing::{self, NOW, allow, at, masked_plan, needs, quorum};
-use crate::{Person, Plan, Quorum};
 use jiff::SignedDuration;
 use proptest::prelude::*;
 

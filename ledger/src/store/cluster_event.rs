@@ -33,10 +33,17 @@ impl Ledger {
             return Ok(());
         }
         let query = sqlx::query!(
-            "/* cluster_event.store */ insert into cluster_event as e
-             select * from json_populate_recordset(null::cluster_event, $1::text::json)
-             on conflict (day, series) do update set times = greatest(e.times, excluded.times),
-                 first_at = least(e.first_at, excluded.first_at), at = greatest(e.at, excluded.at)",
+            "/* cluster_event.store */ insert into cluster_event as stored (
+                 day, series, cluster, namespace, kind, name, family,
+                 reason, message, warning, times, first_at, at)
+             select
+                 day, series, cluster, namespace, kind, name, family,
+                 reason, message, warning, times, first_at, at
+             from json_populate_recordset(null::cluster_event, $1::text::json)
+             on conflict (day, series) do update
+             set times = greatest(stored.times, excluded.times),
+                 first_at = least(stored.first_at, excluded.first_at),
+                 at = greatest(stored.at, excluded.at)",
             without_nul(&rows.into_values().collect::<Value>().to_string())
         );
         query.execute(&self.pool).await.map_err(sql("store the events of a cluster"))?;

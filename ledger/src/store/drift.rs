@@ -1,7 +1,7 @@
 //! Finds objects that changed without approval. A version is approved if a Petrel request created
 //! it, or if a person accepted it. Both need a signature that covers the configuration (G10).
 
-use super::inventory::{SignedVersion, config_hash};
+use super::object_version::{SignedVersion, config_hash};
 use super::rows::each;
 use crate::store::time::{timestamp, utc};
 use crate::{Actor, Ledger, ObjectVersion, Person, RequestId, Result, Target, differences, sql};

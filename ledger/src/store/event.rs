@@ -3,9 +3,6 @@
 //!
 //! The column `event_waiting.source` contains the name of the intake, not [`Event::source`].
 //! The table `trouble` contains alerts, and its column `going_on` means that an alert is active.
-//!
-//! Statements replace `\u` in an event before they read its field `source`. Otherwise one forged
-//! event with `\u0000` would make the JSON operators of PostgreSQL fail for all alerts.
 
 use crate::event::{Event, EventState};
 use crate::store::rows::without_nul;
@@ -113,8 +110,7 @@ impl Ledger {
     pub async fn reported_clusters(&self, prefix: &str, except: &[&str]) -> Result<Vec<String>> {
         let query = sqlx::query_scalar!(
             r#"select distinct cluster as "cluster!" from trouble as alert
-               where alert.going_on and cluster <> all ($2)
-                 and replace(alert.event::text, '\u', '\n')::json ->> 'source' = $1 || cluster
+               where alert.going_on and cluster <> all ($2) and event_source(alert.event) = $1 || cluster
                order by 1"#,
             prefix,
             except as _
@@ -139,8 +135,7 @@ impl Ledger {
         waiting.sort_by_key(|row| row.id);
         let query = sqlx::query_scalar!(
             r#"select row_to_json(alert)::text as "alert!" from trouble as alert
-               where alert.going_on and cluster = $1
-                 and replace(alert.event::text, '\u', '\n')::json ->> 'source' = $2"#,
+               where alert.going_on and cluster = $1 and event_source(alert.event) = $2"#,
             cluster,
             source
         );

@@ -2,7 +2,7 @@
 
 use super::encrypted::{decrypt, encrypt};
 use super::limit::lock;
-use super::outbox::post_card;
+use super::outbox::{FixedCard, post_card};
 use crate::store::time::{micros, timestamp, utc};
 use crate::{Actor, IncidentId, Ledger, Result, RoomId, Wake, sql};
 use chrono::{DateTime, Utc};
@@ -188,7 +188,7 @@ impl Ledger {
             && let Some(room) = &asked.room
         {
             let key = format!("investigation:{}", asked.key);
-            post_card(&mut *tx, &self.keys, &key, room, only_for, said).await?;
+            post_card(&mut *tx, &self.keys, FixedCard { key: &key, room, only_for, content: said }).await?;
         }
         tx.commit().await.map_err(db_error)?;
         self.wake(Wake::Card);

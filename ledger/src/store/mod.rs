@@ -20,6 +20,7 @@ mod encrypted;
 mod encrypted_plan;
 mod error;
 mod event;
+mod filter;
 mod gateway;
 mod gauge;
 mod health;
@@ -36,6 +37,7 @@ mod log_memory;
 mod log_messages;
 mod notice;
 mod notify;
+mod object_version;
 mod objective;
 mod outbox;
 mod passkey;
@@ -54,7 +56,9 @@ mod schema;
 mod seal;
 mod session;
 mod signed;
+mod step;
 mod step_row;
+mod submit;
 mod time;
 mod transaction;
 mod unknown_identity;
@@ -63,43 +67,52 @@ mod version_row;
 mod view;
 mod waiting;
 
-pub use audit::*;
-pub use call::*;
+pub use audit::{Entry, EntryFilter, SealedEntry};
+pub use call::DueCall;
 pub use chart::MAX_CHARTS;
-pub use checkpoint::*;
-pub use delivered::*;
-pub use delivery::*;
-pub use drift::*;
-pub use drill::*;
-pub use error::*;
-pub use event::*;
-pub use gateway::*;
-pub use gauge::*;
-pub use inbox::*;
-pub use incident::*;
-pub use inspection::*;
-pub use inventory::*;
-pub use investigation::*;
-pub use lease::*;
-pub use limit::*;
+pub use checkpoint::{Checkpoint, Head, verify_checkpoint};
+pub use delivered::CARD_EDIT_DELAY;
+pub use delivery::{CardSubject, Delivery, DeliveryLimits, ReplyTo};
+pub use drift::{Drift, DriftFilter};
+pub use drill::DrillRow;
+pub(crate) use error::sql;
+pub use error::{LedgerError, QUIET_POOL, Result};
+pub use event::{NewEvent, WaitingEvent};
+pub use gateway::GatewaySession;
+pub use gauge::Gauges;
+pub use inbox::{Arrival, ChatEvent, ClaimedEvent};
+pub use incident::{
+    ActionSuccessRate, AlertUpdate, BatchChanges, BatchKeys, BatchState, HealingChange, HealingEntry,
+    HealingState, HistoryWindow, IncidentFilter, IncidentUpdate, RuleFigures, StormChange, StormState,
+    Wakeups,
+};
+pub use inspection::AcceptedFinding;
+pub use inventory::{ClaimUser, InventoryFilter, KnownDigest, LabelFilter, WatchedCluster};
+pub use investigation::{Investigation, ModelUsage};
+pub use lease::Lease;
+pub use limit::{ConcurrencyLimit, ConcurrencyScope, LimitReached};
 pub use listen::WakeListener;
 pub use log_memory::LogMemory;
-pub use notice::*;
-pub use notify::*;
-pub use objective::*;
+pub use notice::{DueNotice, Notice};
+pub use notify::Wake;
+pub use object_version::VersionFilter;
+pub use objective::MeasuredObjective;
+pub use outbox::CardDestination;
 pub use passkey::Passkey;
-pub use pause::*;
-pub use people::*;
-pub use picture::*;
-pub use prune::*;
-pub use pull_request::*;
-pub use request::{DecisionOutcome, RequestOrigin, StoreOutcome, WaitingIncident};
-pub use room::*;
+pub use pause::{DueRun, PolledConditions, RunWait};
+pub use people::{CodeHash, Link, LinkOffer, RedeemOutcome};
+pub use picture::StoredPicture;
+pub use prune::Retention;
+pub use pull_request::{PullRequest, PullState};
+pub use request::DecisionOutcome;
+pub use room::RoomMessage;
 pub use run::{Replan, ReplanOutcome};
 pub(crate) use schema::schema_hash;
 pub use session::Session;
-pub use verify::*;
-pub use view::*;
+pub use step::StepEnding;
+pub use submit::{RequestOrigin, StoreOutcome, WaitingIncident};
+pub use verify::{AuditResult, Fault};
+pub use view::{Activity, CountSelection, RequestFilter, RequestView};
 pub use waiting::Start;
 
 use crate::{Keys, Rates};
@@ -141,35 +154,17 @@ pub struct ConnectSettings {
 
 impl Ledger {
     /// Connects, and checks that the schema has the right version. Does not migrate it.
-    pub async fn connect(to: &ConnectSettings) -> Result<Ledger> {
-        let db_error = sql("connect to the database");
-        let mut options = with_session_settings(PgConnectOptions::from_str(&to.url).map_err(db_error)?);
-        // Connect once before creating the pool, because the pool hides the reason of a failure.
-        let probe = tokio::time::timeout(CONNECT_TIMEOUT, PgConnection::connect_with(&options)).await;
-        let probe = probe.unwrap_or_else(|_| Err(sqlx::Error::Io(std::io::ErrorKind::TimedOut.into())));
-        probe.map_err(db_error)?.close().await.map_err(db_error)?;
-        let relay = keepalive::Relay::open(&mut options).map_err(|error| db_error(error.into()))?;
-        let pool = PgPoolOptions::new()
-            .max_connections(to.connections)
-            .acquire_timeout(CONNECT_TIMEOUT)
-            .test_before_acquire(false)
-            .before_acquire(|connection, meta| {
-                Box::pin(health::is_reusable(connection, meta.age, meta.idle_for))
-            })
-            .connect_lazy_with(options);
-        if let Some(relay) = relay {
-            let mut closed = pool.close_event();
-            tokio::spawn(async move { closed.do_until(relay.serve()).await });
-        }
+    pub async fn connect(settings: &ConnectSettings) -> Result<Ledger> {
+        let pool = open_pool(settings).await.map_err(sql("connect to the database"))?;
         schema::check(&pool).await?;
-        let cluster_lock_permits = Arc::new(Semaphore::new((to.connections as usize / 4).max(1)));
+        let quarter_of_pool = (settings.connections as usize / 4).max(1);
         Ok(Ledger {
             waker: notify::Waker::start(pool.clone()),
             pool,
-            keys: to.keys.clone(),
+            keys: settings.keys.clone(),
             ignored: Arc::default(),
             unknown_identities: Arc::default(),
-            cluster_lock_permits,
+            cluster_lock_permits: Arc::new(Semaphore::new(quarter_of_pool)),
         })
     }
 
@@ -199,6 +194,32 @@ impl Ledger {
         );
         let server = query.fetch_one(&self.pool).await.map_err(sql("ping the database"))?;
         if server.is_read_only { Err(LedgerError::ReadOnly) } else { Ok(server.version) }
+    }
+}
+
+/// Creates a pool whose connections pass the relay of [`keepalive`], if they use TCP.
+async fn open_pool(settings: &ConnectSettings) -> sqlx::Result<PgPool> {
+    let mut options = with_session_settings(PgConnectOptions::from_str(&settings.url)?);
+    check_connection(&options).await?;
+    let relay = keepalive::Relay::open(&mut options)?;
+    let pool = PgPoolOptions::new()
+        .max_connections(settings.connections)
+        .acquire_timeout(CONNECT_TIMEOUT)
+        .test_before_acquire(false)
+        .before_acquire(|connection, meta| Box::pin(health::is_reusable(connection, meta.age, meta.idle_for)))
+        .connect_lazy_with(options);
+    if let Some(relay) = relay {
+        let mut closed = pool.close_event();
+        tokio::spawn(async move { closed.do_until(relay.serve()).await });
+    }
+    Ok(pool)
+}
+
+/// Connects once without a pool, because a pool hides the reason of a failure.
+async fn check_connection(options: &PgConnectOptions) -> sqlx::Result<()> {
+    match tokio::time::timeout(CONNECT_TIMEOUT, PgConnection::connect_with(options)).await {
+        Ok(connection) => connection?.close().await,
+        Err(_) => Err(sqlx::Error::Io(std::io::ErrorKind::TimedOut.into())),
     }
 }
 

@@ -7,6 +7,29 @@ use serde_json::Value;
 use sqlx::PgExecutor;
 use uuid::Uuid;
 
+/// A room or a direct message that shows a card.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CardDestination {
+    pub room: RoomId,
+    /// The recipient of a direct message. `None` if everybody in the room sees the card.
+    pub only_for: Option<Actor>,
+}
+
+impl CardDestination {
+    pub fn is_public(&self) -> bool {
+        self.only_for.is_none()
+    }
+}
+
+/// A card that never changes, and where to post it.
+pub(super) struct FixedCard<'a> {
+    /// The idempotency key.
+    pub key: &'a str,
+    pub room: &'a RoomId,
+    pub only_for: Option<&'a Actor>,
+    pub content: &'a Value,
+}
+
 impl Ledger {
     /// Posts a card. A second call with the same key does nothing.
     pub async fn post(
@@ -16,7 +39,8 @@ impl Ledger {
         only_for: Option<&Actor>,
         card: &Value,
     ) -> Result<CardId> {
-        if let Some(id) = post_card(&self.pool, &self.keys, key, room, only_for, card).await? {
+        let card = FixedCard { key, room, only_for, content: card };
+        if let Some(id) = post_card(&self.pool, &self.keys, card).await? {
             self.wake(Wake::Card);
             return Ok(id);
         }
@@ -27,18 +51,21 @@ impl Ledger {
 
     /// Shows a request's card in another room. Tries again if Petrel had stopped trying there.
     pub async fn show(&self, request: RequestId, room: &RoomId) -> Result<CardId> {
-        // The update of `card` changes nothing. It makes `returning` yield an existing card too.
         let query = sqlx::query_scalar!(
-            "/* outbox.show */ with card as (
-                 insert into card (id, request) values ($1, $2) on conflict (request) do update set request = excluded.request
+            "/* outbox.show */ with request_card as (
+                 -- The update changes nothing. It makes `returning` yield an existing card too.
+                 insert into card (id, request) values ($1, $2)
+                 on conflict (request) do update set request = excluded.request
                  returning id, version
-             ), due as (
-                 insert into delivery (card, place, wanted) select id, $3, version from card
-                 on conflict (card, place) do update set given_up_at = null, failing_since = null, reposted = false,
-                     attempts = 0, due_at = clock_timestamp()
+             ), queued_delivery as (
+                 -- An existing delivery starts again only if Petrel had given it up.
+                 insert into delivery (card, place, wanted) select id, $3, version from request_card
+                 on conflict (card, place) do update
+                 set given_up_at = null, failing_since = null, reposted = false, attempts = 0,
+                     due_at = clock_timestamp()
                  where delivery.given_up_at is not null
              )
-             select id from card",
+             select id from request_card",
             CardId::new().0,
             request.0,
             room.0
@@ -50,13 +77,16 @@ impl Ledger {
 
     /// Sends a request's card to a person as a direct message. A second call does nothing.
     pub async fn show_to(&self, request: RequestId, actor: &Actor) -> Result<()> {
-        // The update of `card` changes nothing. It makes `returning` yield an existing card too.
         let query = sqlx::query!(
-            "/* outbox.show_to */ with card as (
-                 insert into card (id, request) values ($1, $2) on conflict (request) do update set request = excluded.request
+            "/* outbox.show_to */ with request_card as (
+                 -- The update changes nothing. It makes `returning` yield an existing card too.
+                 insert into card (id, request) values ($1, $2)
+                 on conflict (request) do update set request = excluded.request
                  returning id, version
              )
-             insert into delivery (card, place, only_for, wanted) select id, $3, $4, version from card on conflict do nothing",
+             insert into delivery (card, place, only_for, wanted)
+             select id, $3, $4, version from request_card
+             on conflict do nothing",
             CardId::new().0,
             request.0,
             RoomId::direct(actor).0,
@@ -67,20 +97,25 @@ impl Ledger {
         Ok(())
     }
 
-    /// Lists the rooms that show the card of a request or incident. For a direct message, also
-    /// returns the recipient.
-    pub async fn shown_in(&self, subject: Uuid) -> Result<Vec<(RoomId, Option<Actor>)>> {
+    /// Lists the rooms and direct messages that show the card of a request or incident. Skips a
+    /// direct message with an invalid recipient, so that no caller mistakes it for a room.
+    pub async fn shown_in(&self, subject: Uuid) -> Result<Vec<CardDestination>> {
         let query = sqlx::query!(
-            "/* outbox.shown_in */ select place, only_for from delivery join card on card.id = delivery.card
-             where card.request = $1 or card.incident = $1 order by place",
+            "/* outbox.shown_in */ select place as room, only_for
+             from delivery join card on card.id = delivery.card
+             where card.request = $1 or card.incident = $1
+             order by room",
             subject
         );
         let rows = query.fetch_all(&self.pool).await.map_err(sql("find the rooms of a card"))?;
-        let recipient = |text: String| {
-            let parsed = text.parse::<Actor>();
-            parsed.inspect_err(|_| tracing::warn!(%subject, "cannot parse the recipient of a card")).ok()
-        };
-        Ok(rows.into_iter().map(|row| (RoomId(row.place), row.only_for.and_then(recipient))).collect())
+        let destinations = rows.into_iter().filter_map(|row| {
+            let only_for = row.only_for.map(Actor::try_from).transpose();
+            let only_for = only_for
+                .inspect_err(|_| tracing::warn!(%subject, "cannot parse the recipient of a card"))
+                .ok()?;
+            Some(CardDestination { room: RoomId(row.room), only_for })
+        });
+        Ok(destinations.collect())
     }
 
     /// Redraws the cards of these requests. Call this after a change of data that the cards show,
@@ -99,23 +134,26 @@ impl Ledger {
     }
 }
 
-/// Posts a card that never changes. Returns `None` if a card with this key exists.
+/// Posts a card. Returns `None` if a card with its key exists.
 pub(super) async fn post_card(
     executor: impl PgExecutor<'_>,
     keys: &Keys,
-    key: &str,
-    room: &RoomId,
-    only_for: Option<&Actor>,
-    card: &Value,
+    card: FixedCard<'_>,
 ) -> Result<Option<CardId>> {
+    let FixedCard { key, room, only_for, content } = card;
     let only_for = only_for.map(Actor::as_str);
     let query = sqlx::query_scalar!(
-        "/* outbox.post */ with posted as (
-             insert into card (id, said, key) values ($1, $2::text::json, $3) on conflict (key) do nothing returning id
+        "/* outbox.post */ with new_card as (
+             -- Returns no row for a known key, so nothing is delivered twice.
+             insert into card (id, said, key) values ($1, $2::text::json, $3)
+             on conflict (key) do nothing
+             returning id
          )
-         insert into delivery (card, place, only_for, wanted) select id, $4, $5, 1 from posted returning card",
+         insert into delivery (card, place, only_for, wanted)
+         select id, $4, $5, 1 from new_card
+         returning card",
         CardId::new().0,
-        encrypt(keys, &encryption_context(key, &room.0, only_for), card),
+        encrypt(keys, &encryption_context(key, &room.0, only_for), content),
         key,
         room.0,
         only_for

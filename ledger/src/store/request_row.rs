@@ -15,13 +15,16 @@ use uuid::Uuid;
 /// A row of the table `request`, for `row_to_json` and `json_populate_record`. It has a field for
 /// each column. The types accept everything that the columns can contain, because rows can be
 /// forged. [`Ledger::signed_request`] checks the signatures.
+///
+/// Add a new column to the `insert` in `submit.rs` too.
 #[derive(Serialize, Deserialize)]
 pub(super) struct RequestRow {
     pub id: Uuid,
     pub key: String,
     pub actor: String,
     pub person: String,
-    pub place: Option<String>,
+    #[serde(rename = "place")]
+    pub room: Option<String>,
     pub line: String,
     pub why: Option<String>,
     pub ticket: Option<String>,
@@ -35,7 +38,8 @@ pub(super) struct RequestRow {
     pub target: String,
     pub break_glass: bool,
     pub dry_run: bool,
-    pub with_person: Option<String>,
+    #[serde(rename = "with_person")]
+    pub approval_reason: Option<String>,
     pub not_before: Option<Timestamp>,
     pub revision: i32,
     pub plan: Box<RawValue>,
@@ -84,7 +88,7 @@ impl RequestRow {
             key: ask.key.clone(),
             actor: ask.actor.to_string(),
             person: ask.person.0.clone(),
-            place: ask.room.as_ref().map(|room| room.0.clone()),
+            room: ask.room.as_ref().map(|room| room.0.clone()),
             line: ask.line.clone(),
             why: ask.why.clone(),
             ticket: ask.ticket.clone(),
@@ -97,7 +101,7 @@ impl RequestRow {
             target: plan.target.key(),
             break_glass: ask.break_glass,
             dry_run: ask.dry_run,
-            with_person: ask.approval_reason.clone(),
+            approval_reason: ask.approval_reason.clone(),
             not_before: ask.not_before,
             revision: request.revision as i32,
             plan: document(plan)?,
@@ -141,7 +145,7 @@ impl RequestRow {
             person: Person(self.person),
             oidc_groups,
             healing_rule,
-            room: self.place.map(RoomId),
+            room: self.room.map(RoomId),
             line: self.line,
             action: self.action,
             parameters: read(self.parameters.get())?,
@@ -156,7 +160,7 @@ impl RequestRow {
             ticket: self.ticket,
             break_glass: self.break_glass,
             dry_run: self.dry_run,
-            approval_reason: self.with_person,
+            approval_reason: self.approval_reason,
             not_before: self.not_before,
         };
         let state = RequestState::named(&self.state);
@@ -248,7 +252,8 @@ struct SignedAsk<'a> {
     key: &'a str,
     actor: &'a str,
     person: &'a str,
-    place: Option<&'a str>,
+    #[serde(rename = "place")]
+    room: Option<&'a str>,
     line: &'a str,
     why: Option<&'a str>,
     /// Not serialized if empty, so that older signatures stay valid.
@@ -263,7 +268,8 @@ struct SignedAsk<'a> {
     name: &'a str,
     break_glass: bool,
     dry_run: bool,
-    with_person: Option<&'a str>,
+    #[serde(rename = "with_person")]
+    approval_reason: Option<&'a str>,
     /// Not serialized if empty, so that older signatures stay valid.
     #[serde(skip_serializing_if = "Option::is_none")]
     not_before: Option<i64>,
@@ -277,7 +283,7 @@ impl<'a> SignedAsk<'a> {
             key: &row.key,
             actor: &row.actor,
             person: &row.person,
-            place: row.place.as_deref(),
+            room: row.room.as_deref(),
             line: &row.line,
             why: row.why.as_deref(),
             ticket: row.ticket.as_deref(),
@@ -289,7 +295,7 @@ impl<'a> SignedAsk<'a> {
             name: &row.name,
             break_glass: row.break_glass,
             dry_run: row.dry_run,
-            with_person: row.with_person.as_deref(),
+            approval_reason: row.approval_reason.as_deref(),
             not_before: row.not_before.map(micros),
             created_at: micros(row.created_at),
         }

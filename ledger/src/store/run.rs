@@ -1,21 +1,23 @@
-//! What the worker of a run writes: steps, verification, undo and the result.
+//! What the worker of a run writes about the whole run: verification, undo, progress, a new plan
+//! and the result.
 //!
 //! Each write locks the run and compares its fencing token, so a worker without the lease cannot
 //! write. Workers can safely repeat a write whose answer was lost.
 
 use super::change::{queue_run, record, write_state};
 use super::current::{Locked, LockedRun, lock_run, lock_run_and_request};
+use super::error::corrupt;
 use super::request_row::RequestRow;
-use super::step_row::StepRow;
+use super::time::{timestamp, utc};
 use super::{encrypted_plan, limit};
-use crate::store::error::corrupt;
-use crate::store::time::{timestamp, utc};
 use crate::{
-    Actor, ConcurrencyLimit, Decision, Fence, Ledger, LedgerError, LimitReached, MaskedPlanWithDigest, Phase,
-    Plan, Request, RequestId, RequestState, Result, RunOutcome, StepState, UndoCause, Wake, sql,
+    Actor, ConcurrencyLimit, Decision, Digest, Fence, Keys, Ledger, LedgerError, LimitReached,
+    MaskedPlanWithDigest, Plan, Request, RequestId, RequestState, Result, RunId, RunOutcome, UndoCause, Wake,
+    sql,
 };
 use jiff::Timestamp;
 use serde_json::{Value, json};
+use sqlx::PgConnection;
 
 /// A new plan for a request, with the policy's decision.
 #[derive(Clone, Copy, Debug)]
@@ -46,128 +48,6 @@ enum ProgressKind {
 }
 
 impl Ledger {
-    /// Stores that a worker is about to execute a step. A worker can call this again until the step
-    /// is done or skipped.
-    pub async fn intend_step(
-        &self,
-        fence: &Fence,
-        phase: Phase,
-        index: u32,
-        intent: &Value,
-        now: Timestamp,
-    ) -> Result<()> {
-        let db_error = sql("write a step's intent");
-        let mut tx = self.begin().await.map_err(db_error)?;
-        let LockedRun { request, runner } = lock_run(&mut tx, fence).await?;
-        let row = StepRow::intended(fence.run, phase, index, intent, now)?;
-        let query = sqlx::query!(
-            "/* step.intend */ insert into step (run, phase, index, state, intent, intended_at, signature)
-             values ($1, $2, $3, 'intended', $4::text::json, $5, $6)
-             on conflict (run, phase, index) do update
-             set state = 'intended', intent = excluded.intent, intended_at = excluded.intended_at, outcome = null,
-                 ended_at = null, signature = excluded.signature",
-            fence.run.0,
-            phase.as_str(),
-            index as i32,
-            row.intent.get(),
-            utc(row.intended_at),
-            self.sign_step(&row)
-        );
-        query.execute(&mut *tx).await.map_err(db_error)?;
-        let body =
-            json!({"run": fence.run, "token": fence.token, "phase": phase, "index": index, "intent": intent});
-        record(&mut tx, request, "step.intended", &runner, body, now).await?;
-        tx.commit().await.map_err(db_error)?;
-        self.wake(Wake::Request(request));
-        Ok(())
-    }
-
-    /// Records that a step failed or was skipped before its change was sent. Uses a single write,
-    /// so that a crash cannot leave the step looking as if it had been attempted.
-    pub async fn end_untried_step(
-        &self,
-        fence: &Fence,
-        index: u32,
-        state: StepState,
-        outcome: &Value,
-        now: Timestamp,
-    ) -> Result<()> {
-        let db_error = sql("write that a step was not tried");
-        let mut tx = self.begin().await.map_err(db_error)?;
-        let LockedRun { request, runner } = lock_run(&mut tx, fence).await?;
-        let row = match self.step_row(&mut tx, fence.run, Phase::Act, index).await? {
-            Some(row) => row,
-            None => StepRow::intended(fence.run, Phase::Act, index, &json!({}), now)?,
-        };
-        let row = row.ended(state, outcome, now)?;
-        let query = sqlx::query!(
-            "/* step.untried */ insert into step (run, phase, index, state, intent, outcome, intended_at, ended_at, signature)
-             values ($1, 'act', $2, $3, '{}', $4::text::json, $5, $5, $6)
-             on conflict (run, phase, index) do update
-             set state = excluded.state, outcome = excluded.outcome, ended_at = excluded.ended_at, signature = excluded.signature
-             -- Change nothing if the worker repeats a call whose answer was lost.
-             where step.ended_at is distinct from excluded.ended_at",
-            fence.run.0,
-            index as i32,
-            state.as_str(),
-            outcome.to_string(),
-            utc(now),
-            self.sign_step(&row)
-        );
-        let written = query.execute(&mut *tx).await.map_err(db_error)?;
-        if written.rows_affected() > 0 {
-            let kind = format!("step.{}", state.as_str());
-            let body = step_end_entry(fence, Phase::Act, index, outcome);
-            record(&mut tx, request, &kind, &runner, body, now).await?;
-        }
-        tx.commit().await.map_err(db_error)?;
-        self.wake(Wake::Request(request));
-        Ok(())
-    }
-
-    /// Stores the result of a step after the worker has read it back from the cluster.
-    pub async fn finish_step(
-        &self,
-        fence: &Fence,
-        phase: Phase,
-        index: u32,
-        state: StepState,
-        outcome: &Value,
-        now: Timestamp,
-    ) -> Result<()> {
-        let db_error = sql("write a step's outcome");
-        let mut tx = self.begin().await.map_err(db_error)?;
-        let LockedRun { request, runner } = lock_run(&mut tx, fence).await?;
-        let row = match self.step_row(&mut tx, fence.run, phase, index).await? {
-            Some(row) if row.state == StepState::Intended => row.ended(state, outcome, now)?,
-            // The result is already stored: the worker repeats a call whose answer was lost.
-            Some(row) if row.state == state => return Ok(()),
-            row => {
-                let stored_state = row.map_or("not intended", |row| row.state.as_str());
-                return Err(corrupt("write a step's outcome", format!("the step is {stored_state}")));
-            }
-        };
-        let query = sqlx::query!(
-            "/* step.finish */ with outdated as (
-                update run set progress = null, undo_is_late = false where id = $1 and progress is not null)
-             update step set state = $4, outcome = $5::text::json, ended_at = $6, signature = $7
-             where run = $1 and phase = $2 and index = $3",
-            fence.run.0,
-            phase.as_str(),
-            index as i32,
-            state.as_str(),
-            outcome.to_string(),
-            utc(now),
-            self.sign_step(&row)
-        );
-        query.execute(&mut *tx).await.map_err(db_error)?;
-        let kind = format!("step.{}", state.as_str());
-        record(&mut tx, request, &kind, &runner, step_end_entry(fence, phase, index, outcome), now).await?;
-        tx.commit().await.map_err(db_error)?;
-        self.wake(Wake::Request(request));
-        Ok(())
-    }
-
     /// Starts verification and returns its deadline. A repeated call returns the stored deadline.
     pub async fn begin_verify(&self, fence: &Fence, until: Timestamp, now: Timestamp) -> Result<Timestamp> {
         let db_error = sql("begin to verify");
@@ -182,7 +62,8 @@ impl Ledger {
         let until = timestamp(utc(until));
         let request = request.verify(now).map_err(|refusal| corrupt("begin to verify", refusal))?;
         let query = sqlx::query!(
-            "/* run.verify */ update run set phase = 'verify', verify_until = $2, progress = null, undo_is_late = false
+            "/* run.verify */ update run
+             set phase = 'verify', verify_until = $2, progress = null, undo_is_late = false
              where id = $1",
             run.id.0,
             utc(until)
@@ -209,8 +90,8 @@ impl Ledger {
         let mut tx = self.begin().await.map_err(db_error)?;
         let LockedRun { request, runner } = lock_run(&mut tx, fence).await?;
         let query = sqlx::query!(
-            "/* run.undo */ update run set phase = 'undo', undo_because = $2, undo_cause = $3, progress = null,
-                 undo_is_late = false
+            "/* run.undo */ update run
+             set phase = 'undo', undo_because = $2, undo_cause = $3, progress = null, undo_is_late = false
              where id = $1 and phase <> 'undo'",
             fence.run.0,
             because,
@@ -245,13 +126,18 @@ impl Ledger {
             ProgressKind::LateUndo => None,
         };
         let query = sqlx::query_scalar!(
-            "/* run.progress */ with changed as (
-                update run set progress = $3, undo_is_late = $5,
-                    verify_until = case phase when 'verify' then coalesce($4, verify_until) else verify_until end
-                where id = $1 and token = $2 and worker is not null returning request),
-             redrawn as (update card set version = version + 1 from changed where card.request = changed.request)
+            "/* run.progress */ with held_run as (
+                 -- Finds no row if another worker has taken over.
+                 update run set progress = $3, undo_is_late = $5,
+                     verify_until = case phase when 'verify' then coalesce($4, verify_until) else verify_until end
+                 where id = $1 and token = $2 and worker is not null
+                 returning request
+             ), redrawn_card as (
+                 -- A new version makes the outbox deliver the card again.
+                 update card set version = version + 1 from held_run where card.request = held_run.request
+             )
              -- Does not wait for the disk, because a lost line does no harm.
-             select request from changed, set_config('synchronous_commit', 'off', true)",
+             select request from held_run, set_config('synchronous_commit', 'off', true)",
             fence.run.0,
             fence.token,
             line,
@@ -269,11 +155,16 @@ impl Ledger {
     /// events (G13).
     pub async fn store_warnings(&self, fence: &Fence, namespace: Option<&str>, warnings: &str) -> Result<()> {
         let query = sqlx::query_scalar!(
-            r#"/* run.warnings */ with changed as (
-                update run set warnings = nullif($3::text, ''), warnings_namespace = $4
-                where id = $1 and token = $2 and worker is not null returning request),
-             redrawn as (update card set version = version + 1 from changed where card.request = changed.request)
-             select request as "request!" from changed"#,
+            r#"/* run.warnings */ with held_run as (
+                   -- Finds no row if another worker has taken over.
+                   update run set warnings = nullif($3::text, ''), warnings_namespace = $4
+                   where id = $1 and token = $2 and worker is not null
+                   returning request
+               ), redrawn_card as (
+                   -- A new version makes the outbox deliver the card again.
+                   update card set version = version + 1 from held_run where card.request = held_run.request
+               )
+               select request as "request!" from held_run"#,
             fence.run.0,
             fence.token,
             warnings,
@@ -304,42 +195,19 @@ impl Ledger {
             return Ok(ReplanOutcome::Cancelled(by.clone()));
         }
         let old_digest = previous.digest;
-        let needed_votes = matches!(previous.decision, Decision::Needs { .. });
+        let had_approvers = matches!(previous.decision, Decision::Needs { .. });
         let request = previous
             .replan(masked.clone(), decision.clone(), policy.into(), now)
             .map_err(|refusal| corrupt("store a new plan", refusal))?;
         if let Some(reached) = limit::reached(&mut tx, limits, &request).await? {
             return Ok(ReplanOutcome::LimitReached(reached));
         }
-        let query = sqlx::query!(
-            "update run set phase = 'done', worker = null, lease_until = null, ended_at = $2 where id = $1",
-            run.id.0,
-            utc(now)
-        );
-        query.execute(&mut *tx).await.map_err(db_error)?;
-        let query = sqlx::query!(
-            "/* run.replan */ update request r
-             set revision = new.revision, plan = new.plan, digest = new.digest, decision = new.decision, policy = new.policy,
-                 plan_signature = new.plan_signature, state = new.state, note = new.note, expires_at = new.expires_at,
-                 updated_at = new.updated_at
-             from json_populate_record(null::request, $1::text::json) new where r.id = new.id",
-            RequestRow::new(&request, &self.keys)?.json()?
-        );
-        query.execute(&mut *tx).await.map_err(db_error)?;
-        let body = json!({
-            "run": run.id, "revision": request.revision, "was": old_digest, "digest": request.digest,
-            "summary": plan.summary, "decision": decision, "policy": policy, "state": request.state,
-        });
+        end_replaced_run(&mut tx, run.id, now).await?;
+        write_new_plan(&mut tx, &self.keys, &request).await?;
+        let body = replanned_entry(run.id, old_digest, &request, plan);
         record(&mut tx, request.id, "request.replanned", &runner, body, now).await?;
-        if needed_votes && request.state == RequestState::Refused {
-            // Tell the people who approved the earlier plan that the new plan is refused. The
-            // trigger that writes notices does not cover this case.
-            let query = sqlx::query!(
-                "/* run.refused */ insert into notice (request, revision, kind) values ($1, $2, 'result') on conflict do nothing",
-                request.id.0,
-                request.revision as i32
-            );
-            query.execute(&mut *tx).await.map_err(db_error)?;
+        if had_approvers && request.state == RequestState::Refused {
+            notify_approvers_of_refusal(&mut tx, &request).await?;
         }
         queue_run(&mut tx, &self.keys, &request, None).await?;
         encrypted_plan::store(&mut tx, &self.keys, &request, plan).await?;
@@ -357,23 +225,9 @@ impl Ledger {
             Locked::Ended(request) => return Ok(request),
         };
         let request = request.end(outcome.clone(), now).map_err(|refusal| corrupt("end a run", refusal))?;
-        let query = sqlx::query_scalar!(
-            r#"/* run.end */ update run
-               set phase = 'done', worker = null, lease_until = null, progress = null, ended_at = $2 where id = $1
-               returning exists (select from run next where next.target = run.target and next.started_at is null
-                   and next.ended_at is null and next.waits_for is null) as "is_awaited!""#,
-            run.id.0,
-            utc(now)
-        );
-        let target_is_awaited = query.fetch_one(&mut *tx).await.map_err(db_error)?;
+        let is_target_awaited = write_run_end(&mut tx, run.id, now).await?;
         if request.has_succeeded {
-            let signature = self.keys.sign("success", &request.id);
-            let query = sqlx::query!(
-                "update request set success_signature = $2 where id = $1",
-                request.id.0,
-                signature
-            );
-            query.execute(&mut *tx).await.map_err(db_error)?;
+            sign_success(&mut tx, &self.keys, request.id).await?;
         }
         write_state(&mut tx, &request).await?;
         let body =
@@ -381,7 +235,7 @@ impl Ledger {
         record(&mut tx, request.id, "run.ended", &runner, body, now).await?;
         tx.commit().await.map_err(db_error)?;
         self.wake_for(&request);
-        if target_is_awaited {
+        if is_target_awaited {
             self.wake(Wake::Run);
         }
         Ok(request)
@@ -394,7 +248,8 @@ impl Ledger {
         let mut tx = self.begin().await.map_err(db_error)?;
         let LockedRun { request, runner } = lock_run(&mut tx, fence).await?;
         let query = sqlx::query!(
-            "/* run.release */ update run set worker = null, lease_until = null, progress = null, undo_is_late = false
+            "/* run.release */ update run
+             set worker = null, lease_until = null, progress = null, undo_is_late = false
              where id = $1",
             fence.run.0
         );
@@ -408,7 +263,71 @@ impl Ledger {
     }
 }
 
-/// Returns the body of the audit log entry for the end of a step.
-fn step_end_entry(fence: &Fence, phase: Phase, index: u32, outcome: &Value) -> Value {
-    json!({"run": fence.run, "token": fence.token, "phase": phase, "index": index, "outcome": outcome})
+/// Ends a run whose plan is replaced.
+async fn end_replaced_run(tx: &mut PgConnection, run: RunId, now: Timestamp) -> Result<()> {
+    let query = sqlx::query!(
+        "update run set phase = 'done', worker = null, lease_until = null, ended_at = $2 where id = $1",
+        run.0,
+        utc(now)
+    );
+    query.execute(tx).await.map(drop).map_err(sql("store a new plan"))
+}
+
+/// Stores the signed plan of a request's new revision, with the policy's decision and the state.
+async fn write_new_plan(tx: &mut PgConnection, keys: &Keys, request: &Request) -> Result<()> {
+    let query = sqlx::query!(
+        "/* run.replan */ update request
+         set revision = new.revision, plan = new.plan, digest = new.digest,
+             decision = new.decision, policy = new.policy, plan_signature = new.plan_signature,
+             state = new.state, note = new.note, expires_at = new.expires_at, updated_at = new.updated_at
+         from json_populate_record(null::request, $1::text::json) as new
+         where request.id = new.id",
+        RequestRow::new(request, keys)?.json()?
+    );
+    query.execute(tx).await.map(drop).map_err(sql("store a new plan"))
+}
+
+/// Returns the body of the audit log entry for a new plan. `request` already has that plan.
+fn replanned_entry(run: RunId, old_digest: Digest, request: &Request, plan: &Plan) -> Value {
+    json!({
+        "run": run, "revision": request.revision, "was": old_digest, "digest": request.digest,
+        "summary": plan.summary, "decision": request.decision, "policy": request.policy,
+        "state": request.state,
+    })
+}
+
+/// Tells the people who approved the earlier plan that the new plan is refused. The trigger that
+/// writes notices does not cover this case.
+async fn notify_approvers_of_refusal(tx: &mut PgConnection, request: &Request) -> Result<()> {
+    let query = sqlx::query!(
+        "/* run.refused */ insert into notice (request, revision, kind) values ($1, $2, 'result')
+         on conflict do nothing",
+        request.id.0,
+        request.revision as i32
+    );
+    query.execute(tx).await.map(drop).map_err(sql("store a new plan"))
+}
+
+/// Ends a run. Returns whether a queued run waits for the same target.
+async fn write_run_end(tx: &mut PgConnection, run: RunId, now: Timestamp) -> Result<bool> {
+    let query = sqlx::query_scalar!(
+        r#"/* run.end */ update run
+           set phase = 'done', worker = null, lease_until = null, progress = null, ended_at = $2
+           where id = $1
+           returning exists (
+               select from run as queued
+               where queued.target = run.target
+                 and queued.started_at is null and queued.ended_at is null and queued.waits_for is null
+           ) as "is_target_awaited!""#,
+        run.0,
+        utc(now)
+    );
+    query.fetch_one(tx).await.map_err(sql("end a run"))
+}
+
+/// Stores the signature behind [`Request::has_succeeded`].
+async fn sign_success(tx: &mut PgConnection, keys: &Keys, request: RequestId) -> Result<()> {
+    let signature = keys.sign("success", &request);
+    let query = sqlx::query!("update request set success_signature = $2 where id = $1", request.0, signature);
+    query.execute(tx).await.map(drop).map_err(sql("end a run"))
 }

@@ -12,10 +12,11 @@ static MIGRATIONS: Migrator = sqlx::migrate!("../migrations");
 
 /// How long a migration keeps trying to lock its tables.
 const LOCK_RETRY_LIMIT: Duration = Duration::from_secs(600);
+const LOCK_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Permissions of the serving role. It can write only the columns that Petrel writes, and delete
-/// only what `prune.rs` deletes. So an attacker with its password cannot choose the id of a log
-/// entry, write a seal, or insert a run that already has a worker.
+/// The rights of the serving role on each table and function. It can write only the columns that
+/// Petrel writes, and delete only what `prune.rs` deletes. So an attacker with its password cannot
+/// choose the id of a log entry, write a seal, or insert a run that already has a worker.
 const GRANTS: &[(&str, &str)] = &[
     ("entry", "select, insert (at, kind, actor, request, body)"),
     ("seal", "select"),
@@ -92,12 +93,16 @@ const GRANTS: &[(&str, &str)] = &[
     ("function prune_dry_runs(timestamptz, bigint)", "execute"),
 ];
 
-/// Returns the version of the newest migration.
-fn needed_version() -> i64 {
-    MIGRATIONS.iter().map(|migration| migration.version).max().unwrap_or(0)
+fn known_versions() -> impl Iterator<Item = i64> {
+    MIGRATIONS.iter().map(|migration| migration.version)
 }
 
-/// Returns a hash that changes with every migration.
+/// Returns the version of the newest migration.
+fn needed_version() -> i64 {
+    known_versions().max().unwrap_or(0)
+}
+
+/// Returns a hash that changes with every migration and every change of [`GRANTS`].
 pub(crate) fn schema_hash() -> String {
     let mut hash = Sha256::new();
     for migration in MIGRATIONS.iter() {
@@ -109,71 +114,101 @@ pub(crate) fn schema_hash() -> String {
     hex::encode(&hash.finalize()[..8])
 }
 
-pub(crate) async fn check(pool: &PgPool) -> Result<()> {
+/// Fails unless the database has exactly the schema version that this program needs.
+pub(super) async fn check(pool: &PgPool) -> Result<()> {
+    let applied = applied_versions(pool).await?;
+    let (found, needed) = (schema_version(&applied), needed_version());
+    if found == needed { Ok(()) } else { Err(LedgerError::Schema { found, needed }) }
+}
+
+/// Lists the migrations that the database has, oldest first.
+async fn applied_versions(pool: &PgPool) -> Result<Vec<i64>> {
     let db_error = sql("read the schema's version");
     let query = sqlx::query_scalar("select to_regclass('_sqlx_migrations') is not null");
     let has_table: bool = query.fetch_one(pool).await.map_err(db_error)?;
-    let applied: Vec<i64> = match has_table {
-        true => sqlx::query_scalar("select version from _sqlx_migrations where success order by version")
-            .fetch_all(pool)
-            .await
-            .map_err(db_error)?,
-        false => Vec::new(),
-    };
-    // Check every migration, not only the newest. After two Git branches are merged, an earlier
-    // migration can be missing although a later one was applied.
-    let complete = MIGRATIONS.iter().take_while(|migration| applied.contains(&migration.version)).count();
-    let found = match applied.last() {
-        Some(newest) if complete == MIGRATIONS.iter().count() => *newest,
-        _ => MIGRATIONS.iter().take(complete).next_back().map_or(0, |migration| migration.version),
-    };
-    if found == needed_version() {
-        Ok(())
-    } else {
-        Err(LedgerError::Schema { found, needed: needed_version() })
+    if !has_table {
+        return Ok(Vec::new());
     }
+    let query = sqlx::query_scalar("select version from _sqlx_migrations where success order by version");
+    query.fetch_all(pool).await.map_err(db_error)
 }
 
-pub(crate) async fn migrate(owner_url: &str, serving_role: &str) -> Result<()> {
+/// Returns the newest applied version, or the last version before a missing migration. A migration
+/// can be missing although a later one was applied, after two Git branches are merged.
+fn schema_version(applied: &[i64]) -> i64 {
+    let is_complete = known_versions().all(|version| applied.contains(&version));
+    let newest = if is_complete {
+        applied.last().copied()
+    } else {
+        known_versions().take_while(|version| applied.contains(version)).last()
+    };
+    newest.unwrap_or(0)
+}
+
+/// Applies missing migrations, and replaces the rights of the serving role by [`GRANTS`].
+pub(super) async fn migrate(owner_url: &str, serving_role: &str) -> Result<()> {
     let db_error = sql("migrate the database");
     let mut owner = PgConnection::connect(owner_url).await.map_err(db_error)?;
     // Only one process migrates at a time. The lock is released when the connection closes.
     let query = sqlx::query("select pg_advisory_lock(hashtext('petrel.migrate'))");
     query.execute(&mut owner).await.map_err(db_error)?;
+    apply_migrations(&mut owner).await?;
+    let database = owned_database(&mut owner).await?;
+    let script = grant_script(serving_role, database.as_deref());
+    owner.execute(AssertSqlSafe(script)).await.map_err(db_error)?;
+    owner.close().await.map_err(db_error)
+}
+
+async fn apply_migrations(owner: &mut PgConnection) -> Result<()> {
+    let db_error = sql("migrate the database");
     // A migration that waits for a table lock, such as that of a backup, blocks all later
     // statements. Use a short timeout and try again.
-    owner.execute("set lock_timeout = '1s'").await.map_err(db_error)?;
-    let give_up = Instant::now() + LOCK_RETRY_LIMIT;
-    while let Err(error) = MIGRATIONS.run(&mut owner).await {
+    sqlx::raw_sql("set lock_timeout = '1s'").execute(&mut *owner).await.map_err(db_error)?;
+    let deadline = Instant::now() + LOCK_RETRY_LIMIT;
+    while let Err(error) = MIGRATIONS.run(&mut *owner).await {
         let error = match error {
             MigrateError::VersionMissing(found) => LedgerError::Schema { found, needed: needed_version() },
             MigrateError::Execute(source) | MigrateError::ExecuteMigration(source, _) => db_error(source),
             other => db_error(sqlx::Error::Migrate(Box::new(other))),
         };
-        if !error.is_lock_timeout() || Instant::now() > give_up {
+        if !error.is_lock_timeout() || Instant::now() > deadline {
             return Err(error);
         }
-        sleep(Duration::from_secs(1)).await;
+        sleep(LOCK_RETRY_DELAY).await;
     }
-    let role = format!("\"{}\"", serving_role.replace('"', "\"\""));
-    let mut grants = format!(
-        "begin; revoke create on schema public from {role}, public; grant usage on schema public to {role};
-         revoke all on all sequences in schema public from {role}, public; grant select on _sqlx_migrations to {role};"
-    );
-    for (object, rights) in GRANTS {
-        grants +=
-            &format!("revoke all on {object} from {role}, public; grant {rights} on {object} to {role};");
-    }
-    // A temporary table can shadow a real table in functions and triggers. Only the owner of the
-    // database can revoke the right to create temporary tables.
-    let query = sqlx::query_scalar::<_, String>(
+    Ok(())
+}
+
+/// Returns the quoted name of the database, or `None` if the migrating role does not own it.
+async fn owned_database(owner: &mut PgConnection) -> Result<Option<String>> {
+    let query = sqlx::query_scalar(
         "select quote_ident(datname) from pg_database
          where datname = current_database() and pg_has_role(datdba, 'usage')",
     );
-    if let Some(database) = query.fetch_optional(&mut owner).await.map_err(db_error)? {
-        grants += &format!("revoke temporary on database {database} from {role}, public;");
+    query.fetch_optional(owner).await.map_err(sql("migrate the database"))
+}
+
+/// Returns one transaction that gives the serving role the rights in [`GRANTS`] and no others.
+fn grant_script(serving_role: &str, owned_database: Option<&str>) -> String {
+    let role = quote_identifier(serving_role);
+    let mut statements = vec![
+        format!("revoke create on schema public from {role}, public"),
+        format!("grant usage on schema public to {role}"),
+        format!("revoke all on all sequences in schema public from {role}, public"),
+        format!("grant select on _sqlx_migrations to {role}"),
+    ];
+    for (object, rights) in GRANTS {
+        statements.push(format!("revoke all on {object} from {role}, public"));
+        statements.push(format!("grant {rights} on {object} to {role}"));
     }
-    grants += "commit";
-    owner.execute(AssertSqlSafe(grants)).await.map_err(db_error)?;
-    owner.close().await.map_err(db_error)
+    // A temporary table can shadow a real table in functions and triggers. Only the owner of the
+    // database can revoke the right to create temporary tables.
+    if let Some(database) = owned_database {
+        statements.push(format!("revoke temporary on database {database} from {role}, public"));
+    }
+    format!("begin; {}; commit", statements.join("; "))
+}
+
+fn quote_identifier(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
 }

@@ -8,7 +8,7 @@ mod read;
 mod rows;
 mod walk;
 
-pub use found::*;
+pub use found::{AuditResult, Fault};
 
 use crate::{Checkpoint, Ledger, Result};
 use read::{RowReader, SharedSnapshot};

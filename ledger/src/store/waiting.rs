@@ -22,8 +22,15 @@ const MAX_WAITING: usize = 1_000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Start {
     /// The request starts at once, unless one of these limits is reached.
-    Below(Vec<ConcurrencyLimit>),
+    WithinLimits(Vec<ConcurrencyLimit>),
     After(Wait),
+}
+
+impl Start {
+    /// Returns a start that no limit delays.
+    pub fn immediately() -> Start {
+        Start::WithinLimits(Vec::new())
+    }
 }
 
 impl Ledger {
@@ -86,7 +93,7 @@ impl Ledger {
         }
         let (next, wait, kind) = match start {
             Start::After(wait) => (request.wait(wait, now), Some(wait), "run.postponed"),
-            Start::Below(limits) => match limit::reached(&mut tx, limits, &request).await? {
+            Start::WithinLimits(limits) => match limit::reached(&mut tx, limits, &request).await? {
                 Some(full) => return Ok(Some(full)),
                 None => (request.resume(now), None, "run.resumed"),
             },

@@ -12,9 +12,11 @@ mod pipe;
 mod pods;
 mod positions;
 mod reader;
+mod rules_file;
 mod shared;
 mod spool;
 mod tail;
+mod worker;
 
 pub use find::workload_of;
 pub use options::{AgentOptions, RuleOrigin};
@@ -44,7 +46,7 @@ pub fn run(options: AgentOptions) -> Result<(), String> {
         None => None,
     };
     let petrel = options.petrel.clone().map(|address| (address, matches!(options.rules, RuleOrigin::Petrel)));
-    let reader = Reader::open(options, spool.clone(), shared.clone(), api.is_some())?;
+    let reader = Reader::open(options, spool.clone(), shared.clone(), api.as_ref())?;
     let network = start_network(shared.clone(), move |shared| talk(petrel, api, &spool, shared));
     let network = network.map_err(|error| error.to_string())?;
     reader.run();
@@ -79,16 +81,7 @@ fn talk(
     runtime.map_err(|error| error.to_string())?.block_on(async {
         let http = reqwest::Client::builder().timeout(Duration::from_secs(30)).build();
         let http = http.map_err(|error| petrel::describe(&error))?;
-        let send = async {
-            match &petrel {
-                Some((to, _)) => petrel::send(&http, to, spool, shared).await,
-                None => {
-                    while !shared.finished.load(Ordering::Relaxed) {
-                        shared.reported.notified().await;
-                    }
-                }
-            }
-        };
+        let send = send_reports(&http, petrel.as_ref().map(|(to, _)| to), spool, shared);
         let rules = async {
             match &petrel {
                 Some((from, true)) => petrel::rules(&http, from, shared).await,
@@ -101,22 +94,40 @@ fn talk(
                 None => std::future::pending().await,
             }
         };
-        let mut signals = [SignalKind::terminate(), SignalKind::interrupt()].map(signal);
-        let [Ok(terminate), Ok(interrupt)] = &mut signals else {
-            return Err("cannot install handlers for SIGTERM and SIGINT".into());
-        };
-        let stop = async {
-            tokio::select! {
-                _ = terminate.recv() => {}
-                _ = interrupt.recv() => {}
-            }
-            shared.stop.store(true, Ordering::Relaxed);
-            std::future::pending::<()>().await
-        };
+        let stop = stop_on_signal(shared)?;
         tokio::select! {
             () = send => Ok(()),
             ((), (), ()) = async { tokio::join!(rules, pods, stop) } => Ok(()),
         }
+    })
+}
+
+/// Sends the reports to Petrel. Without an address, only waits until the reader has finished.
+async fn send_reports(http: &reqwest::Client, to: Option<&Address>, spool: &Spool, shared: &AgentState) {
+    match to {
+        Some(to) => petrel::send(http, to, spool, shared).await,
+        None => {
+            while !shared.finished.load(Ordering::Relaxed) {
+                shared.reported.notified().await;
+            }
+        }
+    }
+}
+
+/// Installs handlers for SIGTERM and SIGINT. The returned future stops the reader after a signal,
+/// and never completes.
+fn stop_on_signal(shared: &AgentState) -> Result<impl Future<Output = ()>, String> {
+    let signals = [SignalKind::terminate(), SignalKind::interrupt()].map(signal);
+    let [Ok(mut terminate), Ok(mut interrupt)] = signals else {
+        return Err("cannot install handlers for SIGTERM and SIGINT".into());
+    };
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+        shared.stop.store(true, Ordering::Relaxed);
+        std::future::pending::<()>().await
     })
 }
 

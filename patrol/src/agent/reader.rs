@@ -4,23 +4,24 @@ use super::{
     find::{DiscoveredLog, containers, files},
     options::{AgentOptions, RuleOrigin},
     pipe::{JOURNAL, Pipe},
+    pods::ApiServer,
     positions::{Position, Positions},
+    rules_file::RulesFile,
     shared::{AgentState, Pods},
-    spool::Spool,
-    tail::{BUFFER, StartPosition, Tail, report_unread},
+    spool::{Spool, StoreOutcome},
+    tail::{Backlog, StartPosition, Tail, report_unread},
+    worker::Workers,
 };
 use crate::{
-    engine::{CompiledRules, Engine, Framing, Log},
-    report::{Finding, Patterns, Report, RuleSet},
+    engine::{CompiledRules, Framing, Log},
+    report::{Patterns, Report, RuleSet},
     rule::LogSource,
 };
 use jiff::{SignedDuration, Timestamp};
 use std::{
     collections::HashMap,
-    fs,
     io::Write,
     mem::take,
-    path::Path,
     sync::{Arc, PoisonError, atomic::Ordering},
     time::{Duration, Instant},
 };
@@ -31,10 +32,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const POLL_DELAY_PER_LOG: Duration = Duration::from_micros(40);
 /// Delay between two searches for new logs. Each search also ends old findings.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
-/// How many buffers to read of one log before the next log has its turn.
-const BUFFERS_PER_TURN: usize = 8;
 /// Maximum number of idle log files that stay open.
-const MAX_OPEN: usize = 500;
+const MAX_OPEN_FILES: usize = 500;
 /// How long a new log waits for the labels of its pod.
 const LABEL_TIMEOUT: Duration = Duration::from_secs(5);
 /// When the agent starts for the first time, it does not report lines that are older than this.
@@ -43,8 +42,6 @@ const FIRST_START_MAX_AGE: SignedDuration = SignedDuration::from_mins(5);
 const NEW_PATTERN_INTERVAL: Duration = Duration::from_secs(2);
 /// Delay between two reports of all message patterns.
 const PATTERN_REPORT_INTERVAL: Duration = Duration::from_secs(600);
-/// The file with the last rules from Petrel.
-const RULES_FILE: &str = "rules.json";
 /// Maximum number of findings in one report. Petrel refuses reports above 16 MiB.
 const MAX_FINDINGS_PER_REPORT: usize = 500;
 /// Maximum number of logs whose message patterns are in one report.
@@ -62,8 +59,8 @@ pub struct Reader {
     pipes: Vec<Pipe>,
     rules: Arc<CompiledRules>,
     has_rules: bool,
-    /// One worker per thread. The second thread runs only if there is much to read.
-    workers: Vec<Worker>,
+    rules_file: RulesFile,
+    workers: Workers,
     /// Findings and patterns since the last report.
     report: Report,
     /// Final positions of logs that have ended since the last report.
@@ -74,10 +71,11 @@ pub struct Reader {
     awaiting_labels: HashMap<String, Instant>,
 }
 
-struct Worker {
-    engine: Engine,
-    buffer: Vec<u8>,
-    found: Vec<Finding>,
+/// The result of one search for logs.
+struct Discovery {
+    logs: Vec<DiscoveredLog>,
+    /// False after an error: a log that is missing from `logs` may still exist.
+    is_complete: bool,
 }
 
 /// The logs whose message patterns a report contains.
@@ -87,47 +85,58 @@ enum PatternScope {
     LogsWithNewPatterns,
 }
 
+/// The times of the last reports of message patterns.
+struct PatternSchedule {
+    last_of_all: Instant,
+    last_of_new: Instant,
+}
+
+impl PatternSchedule {
+    /// Returns the report that is due, and starts its next interval.
+    fn take_due(&mut self) -> Option<PatternScope> {
+        if self.last_of_all.elapsed() >= PATTERN_REPORT_INTERVAL {
+            self.last_of_all = Instant::now();
+            Some(PatternScope::AllLogs)
+        } else if self.last_of_new.elapsed() >= NEW_PATTERN_INTERVAL {
+            self.last_of_new = Instant::now();
+            Some(PatternScope::LogsWithNewPatterns)
+        } else {
+            None
+        }
+    }
+}
+
 impl Reader {
-    /// Restores the stored positions. `has_api` is true if the agent can ask Kubernetes for the
-    /// labels of pods.
+    /// Restores the stored positions. With an `api`, new logs wait for the labels of their pods.
     pub fn open(
         options: AgentOptions,
         spool: Spool,
         shared: Arc<AgentState>,
-        has_api: bool,
+        api: Option<&ApiServer>,
     ) -> Result<Reader, String> {
-        let failed = |error: std::io::Error| format!("{}: {error}", options.state.display());
-        let (positions, mut known) = Positions::open(&options.state).map_err(failed)?;
-        let now = Timestamp::now();
+        let (positions, mut unclaimed_positions) = Positions::open(&options.state)
+            .map_err(|error| format!("{}: {error}", options.state.display()))?;
         let mut pipes = Vec::new();
         if options.journal {
-            let cursor = known.remove(JOURNAL).map(|position| position.cursor).unwrap_or_default();
-            let units = known.extract_if(|name, _| name.starts_with("journal/"));
-            let log = |(name, position): (String, Position)| {
-                let unit = name.trim_start_matches("journal/").to_string();
-                (unit, Log::new(name, position.source, position.memory, Timestamp::MIN))
-            };
-            let pipe = Pipe::journal(&options.node, cursor, units.map(log).collect());
-            pipes.push(pipe.map_err(|error| format!("cannot start journalctl: {error}"))?);
+            pipes.push(open_journal(&options.node, &mut unclaimed_positions)?);
         }
         if options.input {
-            let source = LogSource::from([("node".into(), options.node.clone())]);
-            let log = Log::new("stdin", source, Default::default(), Timestamp::MIN);
-            pipes.push(Pipe::input(log, now));
+            pipes.push(open_standard_input(&options.node));
         }
         Ok(Reader {
-            is_first_start: known.is_empty(),
-            pods: has_api.then(Pods::new),
+            is_first_start: unclaimed_positions.is_empty(),
+            pods: api.is_some().then(Pods::new),
+            rules_file: RulesFile::new(&options.state),
+            workers: Workers::new(options.hide),
             options,
             shared,
             spool,
             positions,
-            unclaimed_positions: known,
+            unclaimed_positions,
             tails: Vec::new(),
             pipes,
             rules: Arc::default(),
             has_rules: false,
-            workers: Vec::new(),
             report: Report::default(),
             ended: Vec::new(),
             awaiting_labels: HashMap::new(),
@@ -135,48 +144,46 @@ impl Reader {
     }
 
     pub fn run(mut self) {
-        let (mut last_search, mut last_report) = (None::<Instant>, Instant::now());
-        let (mut last_new_patterns, mut last_patterns) = (Instant::now(), Instant::now());
-        let mut is_busy = false;
-        while !self.shared.stop.load(Ordering::Relaxed) {
-            // Search at most once in five polls, because a search takes longer with many logs.
-            let search_interval = SEARCH_INTERVAL.max(self.delay_for_all_logs() * 5);
-            if last_search.is_none_or(|last| last.elapsed() >= search_interval) {
+        let start = Instant::now();
+        let mut last_search: Option<Instant> = None;
+        let mut last_report = start;
+        let mut pattern_schedule = PatternSchedule { last_of_all: start, last_of_new: start };
+        let mut backlog = Backlog::Empty;
+        while !self.must_stop() {
+            if last_search.is_none_or(|last| last.elapsed() >= self.search_interval()) {
                 self.load_rules();
                 self.search();
-                // Without rules, `tick` would end all findings.
-                if self.has_rules {
-                    self.tick();
-                }
+                self.tick();
                 last_search = Some(Instant::now());
             }
-            // Do not read until rules are loaded, because lines read earlier would never be
-            // checked.
-            is_busy = self.has_rules && self.read(is_busy);
-            if last_patterns.elapsed() >= PATTERN_REPORT_INTERVAL {
-                self.add_patterns(PatternScope::AllLogs);
-                last_patterns = Instant::now();
-            } else if last_new_patterns.elapsed() >= NEW_PATTERN_INTERVAL {
-                self.add_patterns(PatternScope::LogsWithNewPatterns);
-                last_new_patterns = Instant::now();
+            // Lines that are read before the rules are loaded would never be checked.
+            if self.has_rules {
+                backlog = self.read(backlog);
             }
-            let is_due = last_report.elapsed() >= SEARCH_INTERVAL || !self.report.findings.is_empty();
-            if is_due {
-                while !self.store() && !self.shared.stop.load(Ordering::Relaxed) {
-                    // Wait until the report can be stored. The spool fills up while Petrel is
-                    // unreachable.
-                    std::thread::sleep(SEARCH_INTERVAL);
-                }
+            if let Some(scope) = pattern_schedule.take_due() {
+                self.add_patterns(scope);
+            }
+            if last_report.elapsed() >= SEARCH_INTERVAL || !self.report.findings.is_empty() {
+                self.store_with_retries();
                 last_report = Instant::now();
             }
             if self.has_ended() {
                 break;
             }
-            if !is_busy {
+            if backlog == Backlog::Empty {
                 std::thread::sleep(POLL_INTERVAL.max(self.delay_for_all_logs()));
             }
         }
         self.store();
+    }
+
+    fn must_stop(&self) -> bool {
+        self.shared.stop.load(Ordering::Relaxed)
+    }
+
+    /// Allows at most one search in five polls, because a search takes longer with many logs.
+    fn search_interval(&self) -> Duration {
+        SEARCH_INTERVAL.max(self.delay_for_all_logs() * 5)
     }
 
     fn delay_for_all_logs(&self) -> Duration {
@@ -192,82 +199,58 @@ impl Reader {
 
     /// Loads new rules. If they do not compile, the old rules stay active.
     fn load_rules(&mut self) {
-        let new = match &mut self.options.rules {
-            RuleOrigin::Own(load) => load(),
-            RuleOrigin::Petrel => {
-                let new = self.shared.rules.lock().unwrap_or_else(PoisonError::into_inner).take();
-                new.inspect(|new| save_rules(&self.options.state, new)).or_else(|| match self.has_rules {
-                    true => None,
-                    // Petrel may not be reachable at the start, so use the rules of the last run.
-                    false => {
-                        serde_json::from_slice(&fs::read(self.options.state.join(RULES_FILE)).ok()?).ok()
-                    }
-                })
-            }
-        };
-        let Some(new) = new else { return };
+        let Some(new) = self.take_new_rules() else { return };
         match CompiledRules::compile(&new.rules) {
             Ok(rules) => {
                 tracing::info!(rules = new.rules.len(), version = new.version, "loaded rules");
-                (self.rules, self.has_rules) = (Arc::new(rules), true);
-                self.workers.iter_mut().for_each(|worker| worker.engine.load(self.rules.clone()));
+                self.rules = Arc::new(rules);
+                self.has_rules = true;
+                self.workers.load(&self.rules);
             }
             Err(why) => tracing::error!(why, "the new rules have errors; the old ones stay in force"),
         }
     }
 
+    fn take_new_rules(&mut self) -> Option<RuleSet> {
+        if let RuleOrigin::Own(load) = &mut self.options.rules {
+            return load();
+        }
+        let received = self.shared.rules.lock().unwrap_or_else(PoisonError::into_inner).take();
+        match received {
+            Some(rules) => {
+                self.rules_file.save(&rules);
+                Some(rules)
+            }
+            None if self.has_rules => None,
+            // Petrel may not be reachable at the start, so use the rules of the last run.
+            None => self.rules_file.load(),
+        }
+    }
+
     /// Adds new logs, and removes logs that have ended.
     fn search(&mut self) {
-        for pipe in self.pipes.iter_mut().filter(|pipe| pipe.has_ended) {
-            if let Err(error) = pipe.restart() {
-                tracing::warn!(%error, "cannot start journalctl");
-            }
-        }
-        let mut found = Vec::new();
-        // After an error, the list is incomplete: a log that is missing from it may still exist.
-        let mut is_complete = true;
-        if let Some(folder) = &self.options.containers {
-            match containers(folder) {
-                Ok(all) => found.extend(all),
-                Err(error) => {
-                    tracing::warn!(%error, folder = %folder.display(), "cannot list the logs of containers");
-                    is_complete = false;
-                }
-            }
-        }
-        for pattern in &self.options.files {
-            match files(pattern) {
-                Ok(all) => found.extend(all),
-                Err(why) => tracing::warn!(why, "cannot find logs"),
-            }
-        }
-        self.add_labels(&mut found);
-        let mut by_name: HashMap<String, DiscoveredLog> =
-            found.into_iter().map(|one| (one.name.clone(), one)).collect();
+        self.restart_ended_pipes();
+        let Discovery { mut logs, is_complete } = discover_logs(&self.options);
+        self.add_labels(&mut logs);
+        let mut logs: HashMap<String, DiscoveredLog> =
+            logs.into_iter().map(|log| (log.name.clone(), log)).collect();
         let now = Timestamp::now();
         let mut gone = Vec::new();
-        for (at, tail) in self.tails.iter_mut().enumerate() {
-            match by_name.remove(&tail.log.name) {
-                Some(found) => {
-                    tail.path = found.path;
-                    if tail.log.source != found.source {
-                        tail.log.source = found.source;
-                        tail.log.load(&self.rules);
-                    }
-                }
-                None if is_complete && tail.is_gone() => gone.push(at),
+        for (index, tail) in self.tails.iter_mut().enumerate() {
+            match logs.remove(&tail.log.name) {
+                Some(found) => update_tail(tail, found, &self.rules),
+                None if is_complete && tail.is_gone() => gone.push(index),
                 None => {}
             }
         }
-        for at in gone.into_iter().rev() {
-            let mut tail = self.tails.swap_remove(at);
-            let worker = ensure_worker(&mut self.workers, 0, &self.rules, self.options.hide);
-            tail.end(&mut worker.engine, &mut worker.buffer, now, &mut self.report.findings);
+        for index in gone.into_iter().rev() {
+            let mut tail = self.tails.swap_remove(index);
+            self.workers.end_log(&mut tail, now, &mut self.report.findings);
             self.ended.push(Position { has_ended: true, ..tail.position() });
         }
-        by_name.retain(|name, _| !self.awaiting_labels.contains_key(name));
-        for found in by_name.values() {
-            self.follow(found, now);
+        logs.retain(|name, _| !self.awaiting_labels.contains_key(name));
+        for new in logs.values() {
+            self.follow(new, now);
         }
         if is_complete && self.awaiting_labels.is_empty() {
             self.is_first_start = false;
@@ -275,11 +258,19 @@ impl Reader {
         }
     }
 
+    fn restart_ended_pipes(&mut self) {
+        for pipe in self.pipes.iter_mut().filter(|pipe| pipe.has_ended) {
+            if let Err(error) = pipe.restart() {
+                tracing::warn!(%error, "cannot start journalctl");
+            }
+        }
+    }
+
     /// Starts to follow a log, from its stored position if there is one.
     fn follow(&mut self, found: &DiscoveredLog, now: Timestamp) {
         let position = self.unclaimed_positions.remove(&found.name);
         let predates_agent = position.is_none() && self.is_first_start;
-        let begin = match found.framing {
+        let start = match found.framing {
             Framing::Lines if predates_agent => StartPosition::End,
             // Start at the oldest file, because a new container's log may already be rotated.
             Framing::Container if !predates_agent => StartPosition::Oldest,
@@ -288,7 +279,7 @@ impl Reader {
         let since = if predates_agent { now - FIRST_START_MAX_AGE } else { Timestamp::MIN };
         let memory = position.as_ref().map(|position| position.memory.clone()).unwrap_or_default();
         let log = Log::new(found.name.clone(), found.source.clone(), memory, since);
-        self.tails.push(Tail::new(found, log, position.as_ref(), begin));
+        self.tails.push(Tail::new(found, log, position.as_ref(), start));
     }
 
     /// Ends the findings of logs that disappeared while the agent was not running.
@@ -302,22 +293,22 @@ impl Reader {
     }
 
     /// Adds labels of pods to their logs. A new log waits a few seconds for its labels.
-    fn add_labels(&mut self, found: &mut [DiscoveredLog]) {
-        for found in found.iter_mut() {
+    fn add_labels(&mut self, logs: &mut [DiscoveredLog]) {
+        for found in logs.iter_mut() {
             found.source.insert("node".into(), self.options.node.clone());
         }
         let Some(pods) = &mut self.pods else { return };
         if let Some(new) = self.shared.pods.lock().unwrap_or_else(PoisonError::into_inner).take() {
             *pods = new;
         }
-        let before = take(&mut self.awaiting_labels);
-        for found in found.iter_mut().filter(|found| found.framing == Framing::Container) {
+        let waiting_since = take(&mut self.awaiting_labels);
+        for found in logs.iter_mut().filter(|found| found.framing == Framing::Container) {
             let pod = format!("{}/{}", found.source["namespace"], found.source["pod"]);
             if let Some(labels) = pods.get(&pod) {
                 found.source.extend(labels.clone());
                 continue;
             }
-            let since = before.get(&found.name).copied().unwrap_or_else(Instant::now);
+            let since = waiting_since.get(&found.name).copied().unwrap_or_else(Instant::now);
             if since.elapsed() < LABEL_TIMEOUT && !self.tails.iter().any(|tail| tail.log.name == found.name) {
                 self.awaiting_labels.insert(found.name.clone(), since);
                 self.shared.pods_wanted.notify_one();
@@ -325,41 +316,27 @@ impl Reader {
         }
     }
 
-    /// Reads new lines of all logs. Returns true if there are more. `is_busy` is the result of the
-    /// previous call, and adds a second thread.
-    fn read(&mut self, is_busy: bool) -> bool {
+    /// Reads new lines of all logs. Uses a second thread if the previous call has left a backlog.
+    fn read(&mut self, previous: Backlog) -> Backlog {
+        let threads = match previous {
+            Backlog::Empty => 1,
+            Backlog::Unread => 2,
+        };
         let now = Timestamp::now();
-        let threads = if is_busy { 2 } else { 1 };
-        ensure_worker(&mut self.workers, threads - 1, &self.rules, self.options.hide);
-        let first = &mut self.workers[0];
-        let mut has_more = false;
-        for pipe in &mut self.pipes {
-            has_more |= pipe.read(&mut first.engine, now, &mut first.found);
-        }
-        let logs_per_thread = self.tails.len().div_ceil(threads).max(1);
-        let mut turns = self.tails.chunks_mut(logs_per_thread).zip(&mut self.workers);
-        if threads == 1 {
-            has_more |= turns.any(|(tails, worker)| worker.read(tails, now));
-        } else {
-            has_more |= std::thread::scope(|scope| {
-                let turns: Vec<_> =
-                    turns.map(|(tails, worker)| scope.spawn(|| worker.read(tails, now))).collect();
-                // Propagate the panic of a reader thread, because its worker may be half updated.
-                turns
-                    .into_iter()
-                    .map(|turn| turn.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
-                    .fold(false, |all, one| all | one)
-            });
-        }
-        for worker in &mut self.workers {
-            self.report.findings.append(&mut worker.found);
-        }
+        let of_pipes = self.workers.read_pipes(&mut self.pipes, now);
+        let of_files = self.workers.read_files(&mut self.tails, threads, now);
+        self.workers.move_findings_to(&mut self.report.findings);
         let open = self.tails.iter_mut().filter(|tail| tail.is_open());
-        open.skip(MAX_OPEN).for_each(Tail::close);
-        has_more
+        open.skip(MAX_OPEN_FILES).for_each(Tail::close);
+        of_pipes.max(of_files)
     }
 
+    /// Reports missing records and findings that have ended.
     fn tick(&mut self) {
+        // Without rules, a tick would end all findings.
+        if !self.has_rules {
+            return;
+        }
         let now = Timestamp::now();
         for tail in self.tails.iter_mut().filter(|tail| tail.is_done()) {
             tail.tick(&self.rules, now, &mut self.report.findings);
@@ -382,37 +359,35 @@ impl Reader {
         }
     }
 
+    /// Blocks until the report is stored or the agent must stop. The spool fills up while Petrel is
+    /// unreachable.
+    fn store_with_retries(&mut self) {
+        while self.store() == StoreOutcome::Deferred && !self.must_stop() {
+            std::thread::sleep(SEARCH_INTERVAL);
+        }
+    }
+
     /// Stores the report, then the positions in the logs.
-    /// Returns false if there is no space for the report.
-    fn store(&mut self) -> bool {
+    fn store(&mut self) -> StoreOutcome {
         if self.options.petrel.is_none() {
-            let mut out = std::io::stdout().lock();
-            for finding in self.report.findings.drain(..) {
-                let _ = serde_json::to_writer(&mut out, &finding).map(|()| writeln!(out));
-            }
-            self.report.patterns.clear();
+            print_findings(take(&mut self.report));
         }
         while !self.report.findings.is_empty() || !self.report.patterns.is_empty() {
-            let later_findings =
-                self.report.findings.split_off(self.report.findings.len().min(MAX_FINDINGS_PER_REPORT));
-            // Send all findings before any patterns. Petrel would not report an error message as
-            // new if it had already received the message's pattern.
-            let logs = if later_findings.is_empty() { MAX_LOGS_PER_REPORT } else { 0 };
-            let later_patterns = self.report.patterns.split_off(self.report.patterns.len().min(logs));
-            let stored = self.spool.put(&self.report);
-            if !matches!(stored, Ok(true)) {
-                if let Err(error) = stored {
-                    tracing::error!(%error, "cannot store findings; the agent stops reading logs until it can");
-                }
-                self.report.findings.extend(later_findings);
-                self.report.patterns.extend(later_patterns);
-                return false;
+            let excess = split_off_excess(&mut self.report);
+            let outcome = self.spool.put(&self.report).unwrap_or_else(|error| {
+                tracing::error!(%error, "cannot store findings; the agent stops reading logs until it can");
+                StoreOutcome::Deferred
+            });
+            if outcome == StoreOutcome::Deferred {
+                self.report.findings.extend(excess.findings);
+                self.report.patterns.extend(excess.patterns);
+                return StoreOutcome::Deferred;
             }
-            self.report = Report { findings: later_findings, patterns: later_patterns };
+            self.report = excess;
             self.shared.reported.notify_one();
         }
         self.store_positions();
-        true
+        StoreOutcome::Stored
     }
 
     /// Stores how far the logs were read. Store the findings first, or a crash would lose them.
@@ -434,46 +409,67 @@ impl Reader {
     }
 }
 
-/// Stores the rules, so that the agent can use them after a restart without Petrel.
-fn save_rules(state: &Path, rules: &RuleSet) {
-    let (new, path) = (state.join("rules.new"), state.join(RULES_FILE));
-    let text = serde_json::to_vec(rules).unwrap_or_default();
-    if let Err(error) = fs::write(&new, text).and_then(|()| fs::rename(&new, path)) {
-        tracing::warn!(%error, "cannot store the log rules on disk; after a restart, the agent may use older rules until it reaches Petrel");
-    }
+/// Follows journald from its stored position. Removes the positions that it uses from `stored`.
+fn open_journal(node: &str, stored: &mut HashMap<String, Position>) -> Result<Pipe, String> {
+    const UNIT_PREFIX: &str = "journal/";
+    let cursor = stored.remove(JOURNAL).map(|position| position.cursor).unwrap_or_default();
+    let logs_by_unit = stored.extract_if(|name, _| name.starts_with(UNIT_PREFIX)).map(|(name, position)| {
+        let unit = name.trim_start_matches(UNIT_PREFIX).to_string();
+        (unit, Log::new(name, position.source, position.memory, Timestamp::MIN))
+    });
+    Pipe::journal(node, cursor, logs_by_unit.collect())
+        .map_err(|error| format!("cannot start journalctl: {error}"))
 }
 
-/// Returns the worker with this number, and creates it if necessary.
-fn ensure_worker<'w>(
-    workers: &'w mut Vec<Worker>,
-    number: usize,
-    rules: &Arc<CompiledRules>,
-    hide: fn(&str) -> String,
-) -> &'w mut Worker {
-    while workers.len() <= number {
-        let engine = Engine::new(rules.clone(), hide);
-        workers.push(Worker { engine, buffer: vec![0; BUFFER], found: Vec::new() });
-    }
-    &mut workers[number]
+fn open_standard_input(node: &str) -> Pipe {
+    let source = LogSource::from([("node".into(), node.to_string())]);
+    Pipe::input(Log::new("stdin", source, Default::default(), Timestamp::MIN), Timestamp::now())
 }
 
-impl Worker {
-    /// Reads a part of each log. Returns true if one of them has more.
-    fn read(&mut self, tails: &mut [Tail], now: Timestamp) -> bool {
-        let mut has_more = false;
-        for tail in tails {
-            for turn in 1..=BUFFERS_PER_TURN {
-                match tail.read(&mut self.engine, &mut self.buffer, now, &mut self.found) {
-                    Ok(true) => has_more |= turn == BUFFERS_PER_TURN,
-                    Ok(false) => break,
-                    Err(error) => {
-                        tail.failed(&error);
-                        break;
-                    }
-                }
+fn discover_logs(options: &AgentOptions) -> Discovery {
+    let mut discovery = Discovery { logs: Vec::new(), is_complete: true };
+    if let Some(folder) = &options.containers {
+        match containers(folder) {
+            Ok(logs) => discovery.logs.extend(logs),
+            Err(error) => {
+                tracing::warn!(%error, folder = %folder.display(), "cannot list the logs of containers");
+                discovery.is_complete = false;
             }
         }
-        has_more
+    }
+    for pattern in &options.files {
+        match files(pattern) {
+            Ok(logs) => discovery.logs.extend(logs),
+            Err(why) => tracing::warn!(why, "cannot find logs"),
+        }
+    }
+    discovery
+}
+
+/// Applies the current path and labels of a log that the agent already follows.
+fn update_tail(tail: &mut Tail, found: DiscoveredLog, rules: &Arc<CompiledRules>) {
+    tail.path = found.path;
+    if tail.log.source != found.source {
+        tail.log.source = found.source;
+        tail.log.load(rules);
+    }
+}
+
+/// Shortens a report to the size that Petrel accepts, and returns the rest.
+fn split_off_excess(report: &mut Report) -> Report {
+    let findings = report.findings.split_off(report.findings.len().min(MAX_FINDINGS_PER_REPORT));
+    // Send all findings before any patterns. Petrel would not report an error message as new if it
+    // had already received the message's pattern.
+    let max_logs = if findings.is_empty() { MAX_LOGS_PER_REPORT } else { 0 };
+    let patterns = report.patterns.split_off(report.patterns.len().min(max_logs));
+    Report { findings, patterns }
+}
+
+/// Prints the findings of a report as JSON lines.
+fn print_findings(report: Report) {
+    let mut out = std::io::stdout().lock();
+    for finding in report.findings {
+        let _ = serde_json::to_writer(&mut out, &finding).map(|()| writeln!(out));
     }
 }
 

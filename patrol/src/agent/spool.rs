@@ -16,6 +16,13 @@ pub struct Spool {
     folder: PathBuf,
 }
 
+#[derive(Debug, PartialEq)]
+pub enum StoreOutcome {
+    Stored,
+    /// The spool is full or cannot be written. The reader keeps the rest of the report.
+    Deferred,
+}
+
 impl Spool {
     pub fn open(folder: &Path) -> io::Result<Spool> {
         let folder = folder.join("reports");
@@ -24,12 +31,12 @@ impl Spool {
         Ok(Spool { folder })
     }
 
-    /// Stores a report. Returns false if the spool is full.
-    pub fn put(&self, report: &Report) -> io::Result<bool> {
+    /// Stores a report, unless the spool is full.
+    pub fn put(&self, report: &Report) -> io::Result<StoreOutcome> {
         let waiting = self.waiting()?;
         let sizes = waiting.iter().filter_map(|path| Some(fs::metadata(path).ok()?.len()));
         if sizes.sum::<u64>() > MAX_SPOOL_BYTES {
-            return Ok(false);
+            return Ok(StoreOutcome::Deferred);
         }
         let last = waiting.last().and_then(|path| path.file_stem()?.to_str()?.parse::<u64>().ok());
         // File names must increase even if no older report is left, so they contain the time.
@@ -39,7 +46,7 @@ impl Spool {
         file.write_all(&serde_json::to_vec(report)?)?;
         file.sync_all()?;
         fs::rename(new, path)?;
-        Ok(true)
+        Ok(StoreOutcome::Stored)
     }
 
     /// Returns the paths of all unsent reports, oldest first.
@@ -88,13 +95,13 @@ mod tests {
             }],
         };
         for text in ['a', 'b', 'c'] {
-            assert!(spool.put(&large(text)).unwrap());
+            assert_eq!(spool.put(&large(text)).unwrap(), StoreOutcome::Stored);
         }
-        assert!(!spool.put(&large('d')).unwrap());
+        assert_eq!(spool.put(&large('d')).unwrap(), StoreOutcome::Deferred);
         let waiting = spool.waiting().unwrap();
         let first = fs::read(&waiting[0]).unwrap();
         assert_eq!(serde_json::from_slice::<Report>(&first).unwrap(), large('a'));
         fs::remove_file(&waiting[0]).unwrap();
-        assert!(Spool::open(folder.path()).unwrap().put(&large('d')).unwrap());
+        assert_eq!(Spool::open(folder.path()).unwrap().put(&large('d')).unwrap(), StoreOutcome::Stored);
     }
 }

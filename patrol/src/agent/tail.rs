@@ -35,6 +35,13 @@ pub enum StartPosition {
     End,
 }
 
+/// Whether lines are left after a turn of reading. The backlog of several logs is their maximum.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Backlog {
+    Empty,
+    Unread,
+}
+
 pub struct Tail {
     pub log: Log,
     /// The path of the newest file.
@@ -97,21 +104,21 @@ impl Tail {
         tail
     }
 
-    /// Reads at most one buffer of new lines. Returns true if there are more.
+    /// Reads at most one buffer of new lines.
     pub fn read(
         &mut self,
         engine: &mut Engine,
         buffer: &mut [u8],
         now: Timestamp,
         out: &mut Vec<Finding>,
-    ) -> io::Result<bool> {
+    ) -> io::Result<Backlog> {
         let newest = fs::metadata(&self.path).ok().filter(|_| self.copy.is_none());
         let is_newest = newest.as_ref().is_some_and(|newest| id(newest) == self.file);
         let is_same = newest.as_ref().is_some_and(|newest| {
             newest.len() == self.size && newest.modified().is_ok_and(|modified| modified == self.modified)
         });
         if is_newest && is_same && self.is_done {
-            return Ok(false);
+            return Ok(Backlog::Empty);
         }
         self.open(is_newest)?;
         // Look for the next file first, then read the current one. If the program already writes to
@@ -128,7 +135,7 @@ impl Tail {
         // Check only the original file for truncation. logrotate's copy can be shorter than
         // `offset`, because the program may have written more lines after the copy was made.
         if self.copy.is_none() && metadata.as_ref().is_some_and(is_truncated) {
-            return self.truncated().map(|()| true);
+            return self.truncated().map(|()| Backlog::Unread);
         }
         let end = self.offset + length as u64;
         // The size of a compressed file is unknown. A read that does not fill the buffer marks its
@@ -161,8 +168,8 @@ impl Tail {
         self.has_changed |= done > 0;
         Ok(match next {
             AfterInput::End => self.advance(following),
-            AfterInput::More => end < size,
-            AfterInput::Quiet => false,
+            AfterInput::More if end < size => Backlog::Unread,
+            AfterInput::More | AfterInput::Quiet => Backlog::Empty,
         })
     }
 
@@ -303,14 +310,14 @@ impl Tail {
         parts.into_iter().nth(next).filter(is_used)
     }
 
-    /// Continues with the next file. Returns false if there is none.
-    fn advance(&mut self, next: Option<LogPart>) -> bool {
+    /// Continues with the next file, if there is one.
+    fn advance(&mut self, next: Option<LogPart>) -> Backlog {
         self.is_done = next.is_none();
-        let Some(next) = next else { return false };
+        let Some(next) = next else { return Backlog::Empty };
         (self.file, self.offset, self.size) = (next.id, 0, 0);
         (self.open, self.copy, self.has_changed) = (None, None, true);
         self.log.memory.ahead = Default::default();
-        true
+        Backlog::Unread
     }
 }
 

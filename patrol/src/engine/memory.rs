@@ -21,12 +21,13 @@ const QUIET: SignedDuration = SignedDuration::from_mins(2);
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Memory {
-    /// Counts, by the name of the rule and the values of `per`.
+    /// Counts, by their [`counter_key`].
     pub(super) counts: BTreeMap<String, Count>,
     /// The state of rules that report missing records, by name.
     pub(crate) missing: BTreeMap<String, AbsenceState>,
     /// When each expression of `after` last matched.
-    pub(super) marks: BTreeMap<String, Timestamp>,
+    #[serde(rename = "marks")]
+    pub(super) last_after_matches: BTreeMap<String, Timestamp>,
     /// Reading stopped in a line that is too long. The rest of this line is skipped.
     #[serde(rename = "in_line")]
     pub(crate) skips_rest_of_line: bool,
@@ -45,12 +46,14 @@ pub(crate) struct ProcessedLines {
     pub skips_remaining_parts: bool,
 }
 
-/// Counts records that match a rule and have the same values of `per`.
+/// Counts records that match a rule and have the same `group_values`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Count {
     pub rule: String,
     pub severity: u8,
-    pub per: BTreeMap<String, String>,
+    /// The fields that the rule names after `per`, with their masked values.
+    #[serde(rename = "per")]
+    pub group_values: BTreeMap<String, String>,
     pub within: SignedDuration,
     /// The times of the last matching records, in Unix milliseconds. Keeps only as many as the rule
     /// needs, and only within its time window.
@@ -76,44 +79,44 @@ pub(crate) struct AbsenceState {
 }
 
 impl Memory {
-    /// Makes room for another timestamp in the counter `key`, which keeps at most `need` of them.
+    /// Makes room for another timestamp in the counter `key`, which keeps at most `threshold`.
     /// Evicts the least recently matched counters if necessary, and returns whether it did.
-    pub(super) fn make_room(&mut self, key: &str, need: usize) -> bool {
+    pub(super) fn make_room(&mut self, key: &str, threshold: usize) -> bool {
         let length = self.counts.get(key).map_or(0, |count| count.times.len());
         // Checking the total size reads all counters, which is slow. So check only when this
         // counter's number of timestamps is a power of two.
-        if length >= need.max(1) || length.count_ones() > 1 {
+        if length >= threshold.max(1) || length.count_ones() > 1 {
             return false;
         }
-        let mut has_forgotten = false;
+        let mut has_evicted = false;
         loop {
             let is_full = length == 0 && self.counts.len() >= MAX_COUNTS;
             let used: usize = self.counts.values().map(|count| count.times.len().next_power_of_two()).sum();
             if !is_full && used + length.max(1) <= TIMES {
-                return has_forgotten;
+                return has_evicted;
             }
             let others = self.counts.iter().filter(|(other, _)| other.as_str() != key);
             // A count with an active finding keeps its newest timestamp.
             let others =
                 others.filter(|(_, count)| count.open.is_none() || (!is_full && count.times.len() > 1));
             let oldest = others.min_by_key(|(_, count)| (count.open.is_some(), count.times.back().copied()));
-            let Some(oldest) = oldest.map(|(oldest, _)| oldest.clone()) else { return has_forgotten };
+            let Some(oldest) = oldest.map(|(oldest, _)| oldest.clone()) else { return has_evicted };
             match self.counts.get_mut(&oldest) {
                 Some(count) if count.open.is_some() => {
                     count.times = count.times.back().copied().into_iter().collect();
                 }
                 _ => drop(self.counts.remove(&oldest)),
             }
-            has_forgotten = true;
+            has_evicted = true;
         }
     }
 
     /// Returns the count with this key. Returns `None` if there are too many counts.
-    pub(super) fn count(
+    pub(super) fn count_or_insert(
         &mut self,
         key: &str,
         rule: &LogRule,
-        per: BTreeMap<String, String>,
+        group_values: BTreeMap<String, String>,
         within: SignedDuration,
     ) -> Option<&mut Count> {
         if !self.counts.contains_key(key) && self.counts.len() >= MAX_COUNTS {
@@ -122,7 +125,7 @@ impl Memory {
         Some(self.counts.entry(key.to_string()).or_insert_with(|| Count {
             rule: rule.name.clone(),
             severity: rule.severity,
-            per,
+            group_values,
             within,
             times: VecDeque::new(),
             open: None,
@@ -152,8 +155,8 @@ impl Memory {
     }
 }
 
-pub(super) fn key(rule: &str, per: &BTreeMap<String, String>) -> String {
-    per.iter().fold(rule.to_string(), |key, (name, value)| format!("{key}\n{name}={value}"))
+pub(super) fn counter_key(rule: &str, group_values: &BTreeMap<String, String>) -> String {
+    group_values.iter().fold(rule.to_string(), |key, (name, value)| format!("{key}\n{name}={value}"))
 }
 
 impl ActiveFinding {
@@ -180,19 +183,19 @@ impl ActiveFinding {
 }
 
 impl Count {
-    /// Adds a record. Returns true if there are now `need` records within the time `within`.
-    pub fn add(&mut self, written: Timestamp, need: usize, within: SignedDuration) -> bool {
+    /// Adds a record. Returns true if there are now `threshold` records within the time `within`.
+    pub fn add(&mut self, written: Timestamp, threshold: usize, within: SignedDuration) -> bool {
         let written = written.as_millisecond();
         let is_old = |first: &i64| i128::from(written - first) > within.as_millis();
         // Remove several timestamps if the rule has changed and now needs fewer records.
-        while self.times.len() >= need.max(1) || self.times.front().is_some_and(is_old) {
+        while self.times.len() >= threshold.max(1) || self.times.front().is_some_and(is_old) {
             self.times.pop_front();
         }
         self.times.push_back(written);
         if self.times.capacity() > 4 * self.times.len() {
             self.times.shrink_to(2 * self.times.len());
         }
-        self.times.len() == need
+        self.times.len() == threshold
     }
 
     fn quiet(&self) -> SignedDuration {
@@ -210,6 +213,6 @@ impl Count {
 
     fn end(&mut self, source: &LogSource, at: Timestamp) -> Option<Finding> {
         let ended = self.open.take()?.end(&self.rule, self.severity, source, at);
-        Some(Finding { per: self.per.clone(), ..ended })
+        Some(Finding { per: self.group_values.clone(), ..ended })
     }
 }

@@ -5,12 +5,14 @@
 //! The caller passes the other bytes again, followed by new ones.
 //! So the engine needs no buffers, and can continue at this position after a crash.
 
+mod excerpt;
 mod expression;
 mod format;
 mod json;
 mod literal;
 mod log;
 mod mask;
+mod matched;
 mod memory;
 mod read;
 mod record;

@@ -2,7 +2,7 @@
 //! that its pods would get. The test follows the chart's notes up to the first repair.
 
 use crate::helm::Helm;
-use crate::manifests::VALUES;
+use crate::manifests::INSTALLATIONS;
 use anyhow::{Context, Result};
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, PostParams};
 use kube::config::{KubeConfigOptions, Kubeconfig};
@@ -131,7 +131,7 @@ fn mount(objects: &[Value], folder: &Path) {
 #[test]
 fn petrel_reads_the_files_of_every_kind_of_installation() {
     let Some(helm) = Helm::find() else { return };
-    for (name, values) in VALUES {
+    for (name, values) in INSTALLATIONS {
         let home = tempfile::tempdir().expect("a folder");
         mount(&helm.render(values), home.path());
         fs::write(home.path().join("petrel.key"), ledger::Keys::generate()).expect("a key");

@@ -176,9 +176,9 @@ async fn a_change_in_the_cluster_after_planning_requires_new_approvals(chat: Cha
     let id = chat.ask("ann", "scale deploy/checkout 3").await;
     chat.env
         .cluster
-        .meddle("apps/v1", "Deployment", "checkout", json!({"spec": {"replicas": 2}}))
+        .patch_as_someone_else("apps/v1", "Deployment", "checkout", json!({"spec": {"replicas": 2}}))
         .await
-        .expect("meddled");
+        .expect("a change by someone else");
     chat.click("bob", &id, "approve").await;
     let request = wait::until("the second plan", || async {
         let request = chat.env.api("ann").request(&id).await.ok()?;

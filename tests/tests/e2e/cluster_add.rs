@@ -132,7 +132,7 @@ async fn an_account_that_may_only_read_keeps_its_rights_until_somebody_changes_t
 
     // A room may name a cluster before the cluster is registered.
     let text = "database.private = 'data'\npolicy.file = 'policy.toml'\n\
-                [[room]]\nplace = 'console:ops'\ncluster = 'third'\n";
+                [[room]]\nid = 'console:ops'\ncluster = 'third'\n";
     std::fs::write(config, text).expect("the config");
     let policy = "[[person]]\nname = 'ann'\nidentities = ['console:ann']\n";
     std::fs::write(folder.path().join("policy.toml"), policy).expect("the policy");

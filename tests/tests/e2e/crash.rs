@@ -34,7 +34,7 @@ fn fresh_key() -> String {
 
 /// Sends a command and the necessary votes, with retries. Returns the request when it has ended.
 async fn carry_through(ask: &Api, vote: &[Api], key: &str, line: &str) -> serde_json::Value {
-    let id = ask.insist(key, line).await["request"]["id"].as_str().expect("an id").to_string();
+    let id = ask.ask_until_accepted(key, line).await["request"]["id"].as_str().expect("an id").to_string();
     wait::until(&format!("'{line}' to end"), || async {
         let request = ask.request(&id).await.ok()?;
         let state = request["state"].as_str()?.to_string();

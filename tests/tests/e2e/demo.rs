@@ -71,7 +71,8 @@ async fn the_demo_forecasts_and_heals_a_bad_release_after_one_click_and_starts_a
     demo.says("Stay in #ops").await;
     let ann = demo.api(folder.path(), "ann");
     demo.says("Two weeks of metrics are ready").await;
-    let forecast = ann.insist("forecast-1", "forecast deploy/checkout -n shop -c prod-eu").await.to_string();
+    let forecast =
+        ann.ask_until_accepted("forecast-1", "forecast deploy/checkout -n shop -c prod-eu").await.to_string();
     assert!(forecast.contains("checkout"), "{forecast}");
     wait::until("three error budgets", || async {
         let said = ann.ask("objectives-1", "objectives").await.ok()?.to_string();
@@ -88,7 +89,7 @@ async fn the_demo_forecasts_and_heals_a_bad_release_after_one_click_and_starts_a
     .await;
     let id = request["id"].as_str().expect("an id").to_string();
     assert_eq!(request["action"], "rollback", "{request}");
-    let incidents = ann.insist("incidents-1", "incidents").await.to_string();
+    let incidents = ann.ask_until_accepted("incidents-1", "incidents").await.to_string();
     assert!(incidents.contains("KubePodCrashLooping"), "{incidents}");
     let (_, opened) =
         ann.call(Method::GET, "/entries?kind=incident.opened", None, None).await.expect("entries");

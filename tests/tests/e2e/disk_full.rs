@@ -1,6 +1,6 @@
 //! Tests a healing rule for full disks, which rotates logs and runs a cleaning Job.
 
-use crate::heal::{incident, kinds, requests};
+use crate::heal::{audit_kinds, requests, wait_for_incident};
 use ledger::RequestState;
 use serde_json::json;
 use tests::environment::{Environment, EnvironmentOptions};
@@ -61,7 +61,8 @@ async fn tell_disk_full(env: &Environment) {
 
 /// Checks that the logs were rotated once and the cleaning Job ran.
 async fn cleaned(env: &Environment) {
-    incident(env, "the healing to have helped", |doc| doc["healings"][0]["result"] == "effective").await;
+    wait_for_incident(env, "the healing to have helped", |doc| doc["healings"][0]["result"] == "effective")
+        .await;
     let effects = env.cluster.effects();
     let kinds: Vec<&str> = effects.iter().map(|effect| effect.resource.as_str()).collect();
     assert!(kinds.contains(&"jobs.batch"), "{kinds:?}");
@@ -134,6 +135,6 @@ async fn the_example_rule_needs_no_approval_if_the_disk_is_really_full() {
         );
         assert!(env.ledger.view(one.id).await.expect("a view").expect("it").votes.is_empty());
     }
-    let ran = kinds(&env).await.iter().filter(|kind| *kind == "script.ran").count();
+    let ran = audit_kinds(&env).await.iter().filter(|kind| *kind == "script.ran").count();
     assert!(ran >= 2, "both commands ran in the sandbox: {ran}");
 }

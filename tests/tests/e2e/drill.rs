@@ -1,6 +1,6 @@
 //! Tests drills, which cause faults on purpose: the faults, their removal and the reports.
 
-use super::heal::incident;
+use super::heal::wait_for_incident;
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::fs;
@@ -126,15 +126,15 @@ async fn a_rule_gets_neither_credit_nor_blame_for_what_a_drill_does() {
     let has = |rule: &'static str, result: &'static str| {
         move |doc: &Value| doc["healings"][0]["rule"] == rule && doc["healings"][0]["result"] == result
     };
-    let refused = incident(&env, "a refused temporary change", has("temporary", "notdone")).await;
+    let refused = wait_for_incident(&env, "a refused temporary change", has("temporary", "notdone")).await;
     assert_eq!(refused["healings"][0]["has_no_request"], true);
 
     let is_fixing =
         |doc: &Value| doc["healings"][0]["rule"] == "useless" && doc["times"]["acted"].is_string();
-    let fixing = incident(&env, "the useless fix", is_fixing).await;
+    let fixing = wait_for_incident(&env, "the useless fix", is_fixing).await;
     env.succeeds(fixing["healings"][0]["request"].as_str().expect("a request")).await;
     env.api("ann").cancel(&drills[0]).await.expect("an answer");
-    incident(&env, "the end of the useless fix", has("useless", "ineffective")).await;
+    wait_for_incident(&env, "the end of the useless fix", has("useless", "ineffective")).await;
     env.api("ann").cancel(&drills[1]).await.expect("an answer");
 }
 

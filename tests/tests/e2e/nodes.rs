@@ -63,6 +63,9 @@ async fn a_small_node_pool_is_found_enlarged_after_approval_and_verified() {
 
     // Set the status that Cluster API reports when the new machines have become nodes.
     let status = json!({"status": {"replicas": 6, "readyReplicas": 6}});
-    env.cluster.meddle(GROUP, "MachineDeployment", "workers", status).await.expect("its status");
+    env.cluster
+        .patch_as_someone_else(GROUP, "MachineDeployment", "workers", status)
+        .await
+        .expect("its status");
     env.succeeds(id).await;
 }

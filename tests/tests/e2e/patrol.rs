@@ -1,6 +1,6 @@
 //! Tests log patrol with the real agent, from a log line to an incident.
 
-use crate::heal::incident;
+use crate::heal::wait_for_incident;
 use serde_json::{Value, json};
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -109,8 +109,10 @@ async fn lines_in_a_log_open_an_incident_that_shows_them_even_if_the_agent_is_ki
         .expect("a rotation");
     node.write("payment 19 failed, password=hunter2");
     node.start_agent();
-    let found =
-        incident(&node.env, "an incident", |incident| incident["names"] == json!(["payment failed"])).await;
+    let found = wait_for_incident(&node.env, "an incident", |incident| {
+        incident["names"] == json!(["payment failed"])
+    })
+    .await;
     assert_eq!(found["severity"], 4, "{found}");
     let id = found["id"].as_str().expect("an id").to_string();
     let ann = node.env.api("ann");
@@ -131,7 +133,7 @@ async fn lines_in_a_log_open_an_incident_that_shows_them_even_if_the_agent_is_ki
 
     // The incident ends when the pod is deleted.
     fs::remove_dir_all(node.container().parent().expect("a pod")).expect("a folder");
-    incident(&node.env, "the end of the incident", |incident| !incident["end"].is_null()).await;
+    wait_for_incident(&node.env, "the end of the incident", |incident| !incident["end"].is_null()).await;
 }
 
 #[tokio::test]

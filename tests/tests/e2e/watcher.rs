@@ -44,7 +44,7 @@ async fn broken(env: &Environment, name: &str) -> anyhow::Result<()> {
 
 async fn mend(env: &Environment, name: &str) {
     let good = json!({"spec": {"template": {"spec": {"containers": [{"name": "app", "image": "registry.example/shop/app:1.0"}]}}}});
-    env.cluster.meddle("apps/v1", "Deployment", name, good).await.expect("a release");
+    env.cluster.patch_as_someone_else("apps/v1", "Deployment", name, good).await.expect("a release");
 }
 
 /// Waits until the incident of a workload fulfils a condition. Returns it.
@@ -77,7 +77,7 @@ async fn a_crash_loop_without_an_alert_is_found_once_and_healed_after_one_approv
     let env = environment(2).await;
     env.cluster.deployment("checkout", 2).await.expect("a deployment");
     let bad = json!({"spec": {"template": {"spec": {"containers": [{"name": "app", "image": "registry.example/shop/app:crash"}]}}}});
-    env.cluster.meddle("apps/v1", "Deployment", "checkout", bad).await.expect("a bad release");
+    env.cluster.patch_as_someone_else("apps/v1", "Deployment", "checkout", bad).await.expect("a bad release");
 
     let request = wait::until("a request to roll back", || async {
         requests(&env).await.into_iter().find(|request| request.state == RequestState::Awaiting)
@@ -163,7 +163,7 @@ async fn pods_that_cannot_be_created_are_found_through_warnings() {
     env.replicas[0].process.kill().await;
     env.start().await.expect("a replica");
     let more = json!({"spec": {"replicas": 2}});
-    env.cluster.meddle("apps/v1", "Deployment", "checkout", more).await.expect("one more");
+    env.cluster.patch_as_someone_else("apps/v1", "Deployment", "checkout", more).await.expect("one more");
     let (ended, _) = incident(&env, "checkout", "to end", |one| !is_open(one)).await;
     assert_eq!((ended.id, ended.end), (found.id, Some(End::Itself)));
 }

@@ -140,8 +140,10 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         (_, 1) => "in 1 pod".into(),
         (_, pods) => format!("in {pods} pods"),
     };
-    let summary =
-        format!("rotate logs of {}: compress and empty {emptied}, remove {removed}, {at}", subject.words());
+    let summary = format!(
+        "rotate logs of {}: compress and empty {emptied}, remove {removed}, {at}",
+        subject.kind_and_name()
+    );
     Ok(Plan {
         diff,
         steps,
@@ -211,7 +213,7 @@ async fn places(subject: &LiveTarget, wanted: Option<&str>) -> Result<Vec<LogLoc
         }
     }
     places.sort_by(|a, b| a.object.name.cmp(&b.object.name));
-    let words = subject.words();
+    let words = subject.kind_and_name();
     match places.len() {
         0 => Err(PlanError::Invalid(format!("{words} has no running container"))),
         count if count > MAX_PODS => Err(PlanError::Invalid(format!(

@@ -18,10 +18,13 @@ pub async fn drawing(cluster: &Cluster, request: &Request) -> Result<Option<Plot
     let subject = LiveTarget::read(&context).await?;
     let found = autoscaler::outlook(cluster, &subject.reference, &subject.object, &wish(&context)).await?;
     Ok(found.map(|LoadForecast { series, forecast, request: each, .. }| Plot {
-        title: format!("{}: cpu (cores), with the current and the proposed capacity", subject.words()),
+        title: format!(
+            "{}: cpu (cores), with the current and the proposed capacity",
+            subject.kind_and_name()
+        ),
         alt: format!(
             "The load of {}, its forecast, the current capacity, and the capacity at the proposed minimum",
-            subject.words()
+            subject.kind_and_name()
         ),
         capacity: Some(f64::from(request.plan.blast.total_pods) * each).filter(|cores| *cores > 0.0),
         proposal: held(request, &series, each),

@@ -15,6 +15,7 @@ use crate::{
 };
 use jiff::Timestamp;
 use ledger::incident::{End, Incident};
+use ledger::request_note::{self, NoteParts};
 use ledger::{Request, RequestState, RequestView};
 use std::collections::BTreeMap;
 
@@ -27,29 +28,21 @@ pub fn result(view: &RequestView, labels: &BTreeMap<String, String>) -> Card {
         Some(_) => " in less than 1 s".into(),
         None => String::new(),
     };
-    let (result, why) = match request.state {
-        RequestState::Succeeded => (format!("done{took}"), None),
+    let (done, note) = (format!("done{took}"), note(request));
+    let NoteParts { result, reason } = match request.state {
+        RequestState::Succeeded => NoteParts { result: &done, reason: None },
         RequestState::RolledBack | RequestState::Failed | RequestState::Refused => {
-            (request.state.word().into(), note(request))
+            NoteParts { result: request.state.word(), reason: note.as_deref() }
         }
-        _ => with_reason(request),
+        state => request_note::split(note.as_deref().unwrap_or(state.word())),
     };
-    let mut card = about(request, labels, request_tone(request), &result);
+    let mut card = about(request, labels, request_tone(request), result);
     if request.state == RequestState::Succeeded {
         card.title.push_str(&approval(view));
     }
     // Put the reason into the text: rooms show the title even to people who may not read the
     // request.
-    Card { finished: why.is_some(), text: why, ..card }
-}
-
-/// Splits the result from its reason, such as `denied by bob` and `not during the sale`.
-fn with_reason(request: &Request) -> (String, Option<String>) {
-    let note = note(request).unwrap_or_else(|| request.state.word().to_string());
-    match note.split_once(": ") {
-        Some((what, why)) => (what.to_string(), Some(why.to_string())),
-        None => (note, None),
-    }
+    Card { finished: reason.is_some(), text: reason.map(String::from), ..card }
 }
 
 /// Announces that an earlier card in the room now shows a new plan or request that needs approval.

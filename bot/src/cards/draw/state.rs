@@ -6,7 +6,7 @@ use actions::{runner::main_reasons, shorten::cut};
 use jiff::Timestamp;
 use ledger::{
     Actor, Decision, QuestionKind, Quorum, Request, RequestState, RequestView, RunFailure, RunQuestion,
-    Tally, Verdict, tally,
+    Tally, Verdict, request_note::without_console, tally,
 };
 
 /// Maximum length of each reason on the card of a failed verification, in characters.
@@ -263,9 +263,4 @@ pub fn approved_by(view: &RequestView) -> Option<String> {
 /// Returns the note of a request, such as `denied by bob: not during the sale`.
 pub(super) fn note(request: &Request) -> Option<String> {
     request.note.as_deref().map(without_console)
-}
-
-/// Omits the prefix `console:` before names, as in `cancelled by console:bob`.
-fn without_console(note: &str) -> String {
-    note.replace(" by console:", " by ")
 }

@@ -141,12 +141,12 @@ fn changes(rbac: &Value, context: &Value) -> bool {
 fn room(is_slack: bool, channel: &Value, to_do: &mut Vec<String>) -> Value {
     let called = channel["name"].as_str().or(channel["id"].as_str()).unwrap_or("channel");
     let id: String = called.chars().filter(char::is_ascii_alphanumeric).collect::<String>().to_uppercase();
-    let (place, what) = match is_slack {
+    let (room_id, what) = match is_slack {
         true => (format!("slack:WORKSPACE:{id}"), "the ids of the workspace and the channel"),
         false => (format!("discord:SERVER:{id}"), "the id of the server"),
     };
-    to_do.push(format!("In petrel.toml, fill in {what} in {place} (channel {called})."));
-    json!({ "place": place })
+    to_do.push(format!("In petrel.toml, fill in {what} in {room_id} (channel {called})."));
+    json!({ "id": room_id })
 }
 
 fn without_counterpart(from: &Value) -> Vec<String> {
@@ -251,7 +251,7 @@ communications:
         let config = Config::parse(Path::new("/petrel.toml"), &text, &|_| None).unwrap();
         assert_eq!(config.clusters[0].name, "prod-eu");
         assert!(config.clusters[0].watch && config.clusters[0].prometheus.is_some());
-        let room = |place: &str| config.room(&ledger::RoomId(place.into())).unwrap();
+        let room = |id: &str| config.room(&ledger::RoomId(id.into())).unwrap();
         let (ops, dev, news) =
             (room("slack:WORKSPACE:OPSEU"), room("slack:WORKSPACE:DEV"), room("discord:SERVER:77"));
         assert!(ops.takes("restart") && !ops.notices.is_empty());

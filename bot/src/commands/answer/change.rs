@@ -5,7 +5,7 @@ use crate::{
     app::App,
     cards::{Button, ButtonStyle, Card, Tone, code_span, draw, literal, request},
     commands::{
-        grammar::{AskLine, attached, send_instead},
+        grammar::{AskLine, CommandText, attached, send_with_reason},
         line::ask_from_person,
         nearest::{is_missing, private_suggestion},
         reply::{Caller, Reply},
@@ -22,7 +22,7 @@ pub(super) async fn submit_change(
     command: AskLine,
     text: &str,
 ) -> Result<Reply, LedgerError> {
-    let (typed, file) = attached(text);
+    let CommandText { line: typed, file } = attached(text);
     let canonical = hide_typed(&command.canonical);
     let has_secret = canonical != command.canonical;
     // A button with a suggested command can send neither a file nor a secret.
@@ -134,7 +134,7 @@ async fn ask_for_reason(
     }
     let mut card = Card {
         text: Some(format!("{}\nNothing was requested yet.", code_span(canonical))),
-        buttons: vec![send_instead(typed.into(), true)],
+        buttons: vec![send_with_reason(typed.into())],
         ..Card::titled(Tone::Bad, "Needs a reason")
     };
     request::add_earlier(app, &others, &caller.who, &mut card).await?;

@@ -1,8 +1,8 @@
 //! Suggests words that fit at the cursor.
 
-use super::ParseContext;
 use super::arguments::{CLUSTER, NAMESPACE};
 use super::kubectl::translate_word;
+use super::parsed::ParseContext;
 use super::split::split;
 use super::tree::{entries, named, tree};
 use actions::{catalogue::action, cluster::by_word};

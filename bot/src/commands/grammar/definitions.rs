@@ -9,422 +9,474 @@ use super::{
 };
 use actions::query::{flag, option};
 use clap::{Arg, ArgAction, value_parser};
-
-/// Returns the optional argument that says how long the effect of a command lasts.
-fn lasts(default: &'static str) -> Arg {
-    Arg::new("lasts").value_name("DURATION").default_value(default).value_parser(duration)
-}
+use std::iter::once;
 
 impl OwnCommand {
     pub(super) fn definition(self) -> OwnDefinition {
         match self {
-            OwnCommand::Clusters => OwnDefinition {
-                name: "clusters",
-                about: "List clusters with version, nodes and latency",
-                example: "clusters",
-                ..LOOK
-            },
-            OwnCommand::Find => OwnDefinition {
-                name: "find",
-                about: "Find objects in all clusters by name, image or label",
-                arguments: || {
-                    vec![
-                        Arg::new("words")
-                            .value_name("WORDS")
-                            .required(true)
-                            .num_args(1..=10)
-                            .help("Parts of name, namespace or cluster, such as deploy/check; image=log4j:2.14; label app=web"),
-                    ]
-                },
-                example: "find image=log4j:2.14",
-                ..LOOK
-            },
-            OwnCommand::Owner => OwnDefinition {
-                name: "owner",
-                about: "Show who is responsible for an object, which tool manages it, and who changed it last",
-                arguments: || vec![target()],
-                example: "owner deploy/checkout -n shop -c prod-eu",
-                wants_target: true,
-                ..LOOK
-            },
-            OwnCommand::Volumes => OwnDefinition {
-                name: "volumes",
-                about: "List volumes with their users and costs, or only those that nothing uses",
-                arguments: || {
-                    let orphaned = flag("orphaned", "Only volumes that nothing uses");
-                    std::iter::once(orphaned).chain(anywhere()).collect()
-                },
-                example: "volumes --orphaned -c prod-eu",
-                ..LOOK
-            },
-            OwnCommand::Cost => OwnDefinition {
-                name: "cost",
-                about: "Compare what workloads request and need, and show the largest savings",
-                arguments: || {
-                    let by = option("by", "GROUP", "namespace, workload or team")
-                        .value_parser(["namespace", "workload", "team"])
-                        .hide_possible_values(true)
-                        .default_value("namespace");
-                    std::iter::once(by).chain(anywhere()).collect()
-                },
-                example: "cost --by team -c prod-eu",
-                ..LOOK
-            },
-            OwnCommand::Requests => OwnDefinition {
-                name: "requests",
-                about: "List open requests, newest first",
-                arguments: requests,
-                example: "requests --by me --state failed --cluster prod-eu",
-                ..LOOK
-            },
-            OwnCommand::Request => OwnDefinition {
-                name: "request",
-                about: "Show a request: plan, votes, steps and result",
-                arguments: || vec![request_id()],
-                example: "request 1f3c9a2b",
-                ..LOOK
-            },
-            OwnCommand::History => OwnDefinition {
-                name: "history",
-                about: "List all requests for a workload, newest first",
-                arguments: || vec![target()],
-                example: "history deploy/checkout -n shop -c prod-eu",
-                wants_target: true,
-                ..LOOK
-            },
-            OwnCommand::Inspect => OwnDefinition {
-                name: "inspect",
-                about: "Look for trouble in a cluster: certificates, quotas, images, limits and more",
-                arguments: || {
-                    vec![
-                        Arg::new(CLUSTER)
-                            .value_name("CLUSTER")
-                            .help("The cluster; some rooms have a default"),
-                        option("only", "CHECK", "Only this check or inspection; can be repeated")
-                            .action(ArgAction::Append),
-                    ]
-                },
-                example: "inspect prod-eu --only certificates",
-                ..LOOK
-            },
-            OwnCommand::InspectAccept => OwnDefinition {
-                name: "inspect-accept",
-                about: "Accept a finding for a while; it is hidden and causes no incident",
-                arguments: || {
-                    vec![
-                        id().help("The id of the finding, as in the console"),
-                        lasts("90d").help("How long, such as 30d; at most a year"),
-                        why().required(true),
-                    ]
-                },
-                example: "inspect accept 1f3c9a2b 30d --why \"replaced in January\"",
-                is_private: true,
-                ..HEAL
-            },
-            OwnCommand::Timeline => OwnDefinition {
-                name: "timeline",
-                about: "Show what happened to a workload, node or namespace: changes, incidents, events",
-                arguments: || {
-                    vec![
-                        target(),
-                        option("since", "DURATION", "How far to look back, such as 12h or 7d")
-                            .default_value("2d")
-                            .value_parser(duration),
-                    ]
-                },
-                example: "timeline deploy/checkout --since 2d -n shop -c prod-eu",
-                wants_target: true,
-                ..LOOK
-            },
-            OwnCommand::Calendar => OwnDefinition {
-                name: "calendar",
-                about: "List planned changes, schedules, freezes and maintenance",
-                arguments: || vec![option(CLUSTER, "CLUSTER", "Only on this cluster").short('c')],
-                example: "calendar -c prod-eu",
-                ..LOOK
-            },
-            OwnCommand::Versions => OwnDefinition {
-                name: "versions",
-                about: "List the versions of an object's configuration, or compare two of them",
-                arguments: || {
-                    let number = |name: &'static str, value: &'static str| {
-                        Arg::new(name).value_name(value).value_parser(value_parser!(u32).range(1..))
-                    };
-                    vec![
-                        target(),
-                        number("version", "VERSION").help("Show what changed in this version"),
-                        number("other", "OTHER").help("A second version to compare with"),
-                    ]
-                },
-                example: "versions deploy/checkout 12 14 -n shop -c prod-eu",
-                wants_target: true,
-                ..LOOK
-            },
-            OwnCommand::Drift => OwnDefinition {
-                name: "drift",
-                about: "List objects that differ from the last version that people approved",
-                arguments: || {
-                    vec![
-                        target().required(false),
-                        option(NAMESPACE, "NAMESPACE", "Only in this namespace").short('n'),
-                        option(CLUSTER, "CLUSTER", "Only on this cluster").short('c'),
-                    ]
-                },
-                example: "drift -c prod-eu",
-                ..LOOK
-            },
-            OwnCommand::DriftAccept => OwnDefinition {
-                name: "drift-accept",
-                about: "Accept the current configuration of an object, so that `drift` compares with it",
-                arguments: || vec![target()],
-                example: "drift accept deploy/checkout -n shop -c prod-eu",
-                wants_target: true,
-                is_private: false,
-                ..DECIDE
-            },
-            OwnCommand::Objectives => OwnDefinition {
-                name: "objectives",
-                about: "List the objectives of services, and what is left of their error budgets",
-                arguments: anywhere,
-                example: "objectives -n shop",
-                ..LOOK
-            },
-            OwnCommand::Patterns => OwnDefinition {
-                name: "logs-patterns",
-                about: "Count the log messages of a workload, and mark the new messages of its last release",
-                arguments: || {
-                    vec![
-                        target(),
-                        Arg::new("since")
-                            .long("since")
-                            .value_name("DURATION")
-                            .default_value("1h")
-                            .value_parser(duration)
-                            .help("How far to look back, such as 30m or 2d; at most 7 days"),
-                    ]
-                },
-                example: "logs patterns deploy/checkout --since 1h -n shop -c prod-eu",
-                wants_target: true,
-                ..LOOK
-            },
-            OwnCommand::Releases => OwnDefinition {
-                name: "releases",
-                about: "List Helm releases on all clusters",
-                arguments: anywhere,
-                example: "releases -n shop",
-                ..LOOK
-            },
-            OwnCommand::Release => OwnDefinition {
-                name: "release",
-                about: "Show a Helm release: history, values, notes and health, or where it is installed",
-                arguments: || {
-                    let name = Arg::new("name").value_name("NAME").required(true).value_parser(release_name);
-                    let name = name.help("The name of the release");
-                    std::iter::once(name).chain(anywhere()).collect()
-                },
-                example: "release checkout -c prod-eu",
-                ..LOOK
-            },
-            OwnCommand::Approve => OwnDefinition {
-                name: "approve",
-                about: "Approve a request with its current plan",
-                arguments: || {
-                    vec![
-                        request_id(),
-                        Arg::new("typed")
-                            .value_name("CLUSTER")
-                            .help("The name of the cluster, if the card asks for it"),
-                        why(),
-                    ]
-                },
-                example: "approve 1f3c9a2b prod-eu",
-                ..DECIDE
-            },
-            OwnCommand::Deny => OwnDefinition {
-                name: "deny",
-                about: "Deny a request; one denial is enough",
-                arguments: || vec![request_id(), why().required(true)],
-                example: "deny 1f3c9a2b --why \"not during the sale\"",
-                ..DECIDE
-            },
-            OwnCommand::Cancel => OwnDefinition {
-                name: "cancel",
-                about: "Cancel a request; a running one stops at the next safe point",
-                arguments: || vec![request_id(), why()],
-                example: "cancel 1f3c9a2b --why \"wrong service\"",
-                ..DECIDE
-            },
-            OwnCommand::EndEarly => OwnDefinition {
-                name: "end-early",
-                about: "Undo a temporary change now, before its end",
-                arguments: || vec![request_id(), why()],
-                example: "end-early 1f3c9a2b",
-                ..DECIDE
-            },
-            OwnCommand::PullRequest => OwnDefinition {
-                name: "pull-request",
-                about: "Open a pull request that adds a request's change to the manifests in Git",
-                arguments: || vec![request_id()],
-                example: "pull-request 1f3c9a2b",
-                ..DECIDE
-            },
-            OwnCommand::Retry => OwnDefinition {
-                name: "retry",
-                about: "Retry the failed step of a running request, or continue a paused request",
-                arguments: || vec![request_id()],
-                example: "retry 1f3c9a2b",
-                ..DECIDE
-            },
-            OwnCommand::Skip => OwnDefinition {
-                name: "skip",
-                about: "Continue a running request without the step that failed",
-                arguments: || vec![request_id(), why().required(true)],
-                example: "skip 1f3c9a2b --why \"the node is gone\"",
-                ..DECIDE
-            },
-            OwnCommand::Undo => OwnDefinition {
-                name: "undo",
-                about: "Undo what a running request has changed, after one of its steps failed",
-                arguments: || vec![request_id(), why()],
-                example: "undo 1f3c9a2b",
-                ..DECIDE
-            },
-            OwnCommand::Waiting => OwnDefinition {
-                name: "waiting",
-                about: "List requests that need your approval, and your own open requests",
-                example: "waiting",
-                is_private: true,
-                ..ABOUT
-            },
-            OwnCommand::Incidents => OwnDefinition {
-                name: "incidents",
-                about: "List open incidents, newest first, and blocked rules",
-                arguments: || vec![flag("all", "Include incidents that have ended")],
-                example: "incidents --all",
-                reads: true,
-                ..HEAL
-            },
-            OwnCommand::Incident => OwnDefinition {
-                name: "incident",
-                about: "Show an incident: what, where, since when, and attempts to heal it",
-                arguments: || vec![incident_id()],
-                example: "incident 1f3c9a2b",
-                reads: true,
-                ..HEAL
-            },
-            OwnCommand::Why => OwnDefinition {
-                name: "why",
-                about: "Let a language model look for the cause of an incident",
-                arguments: || vec![incident_id()],
-                example: "why 1f3c9a2b",
-                is_private: true,
-                ..HEAL
-            },
-            OwnCommand::Take => OwnDefinition {
-                name: "take",
-                about: "Take over an incident; rules leave it alone until you hand it back",
-                arguments: || vec![incident_id(), flag("back", "Hand the incident back to the rules")],
-                example: "take 1f3c9a2b",
-                is_private: true,
-                ..HEAL
-            },
-            OwnCommand::Silence => OwnDefinition {
-                name: "silence",
-                about: "Stop requests and notifications about an incident and its target for a while",
-                arguments: || {
-                    vec![
-                        incident_id(),
-                        lasts("1h").help("How long, such as 30m, 2h or 1d; at most 7 days"),
-                        flag("end", "End the silence now"),
-                        why(),
-                    ]
-                },
-                example: "silence 1f3c9a2b 2h --why \"known, ticket 17\"",
-                is_private: true,
-                ..HEAL
-            },
-            OwnCommand::Maintenance => OwnDefinition {
-                name: "maintenance",
-                about: "Pause healing and paging for a cluster or a namespace, now or later",
-                arguments: || {
-                    vec![
-                        lasts("1h").help("How long, such as 30m, 2h or 1d; at most 7 days"),
-                        option(NAMESPACE, "NAMESPACE", "Only in this namespace")
-                            .short('n')
-                            .value_parser(label),
-                        option(CLUSTER, "CLUSTER", "The cluster").short('c').required(true),
-                        at("Begin later"),
-                        flag("end", "End the maintenance now, or cancel it if it has not begun"),
-                        why().required_unless_present("end"),
-                    ]
-                },
-                example: "maintenance 2h --at \"Sun 02:00\" -c prod-eu --why \"database upgrade\"",
-                ..HEAL
-            },
-            OwnCommand::Unblock => OwnDefinition {
-                name: "unblock",
-                about: "Unblock rules that were blocked because they did not heal an incident",
-                arguments: || vec![incident_id(), option("rule", "RULE", "Only this rule")],
-                example: "unblock 1f3c9a2b --rule \"checkout crash loop\"",
-                ..HEAL
-            },
-            OwnCommand::Stats => OwnDefinition {
-                name: "stats",
-                about: "Show how incidents ended, and how often and how fast each rule healed",
-                arguments: || {
-                    vec![
-                        option("days", "N", "The number of days to look back")
-                            .value_parser(value_parser!(u16).range(1..=366))
-                            .default_value("30"),
-                    ]
-                },
-                example: "stats --days 7",
-                reads: true,
-                ..HEAL
-            },
-            OwnCommand::OnCall => OwnDefinition {
-                name: "on-call",
-                about: "Show who is on call now and next",
-                example: "on-call",
-                reads: true,
-                ..ABOUT
-            },
-            OwnCommand::WhoAmI => OwnDefinition {
-                name: "whoami",
-                about: "Show your name in Petrel and your groups",
-                example: "whoami",
-                reads: true,
-                is_private: true,
-                ..ABOUT
-            },
-            OwnCommand::People => OwnDefinition {
-                name: "people",
-                about: "List your identities, link one from another chat, or remove one",
-                arguments: || {
-                    vec![
-                        Arg::new("do")
-                            .value_name("link|unlink")
-                            .value_parser(["link", "unlink"])
-                            .hide_possible_values(true)
-                            .help("link: show a code to type in the other chat. unlink: remove an identity"),
-                        Arg::new("what")
-                            .value_name("CODE|IDENTITY")
-                            .requires("do")
-                            .help("For link: the code from your other chat. For unlink: the identity"),
-                    ]
-                },
-                example: "people link",
-                is_private: true,
-                ..ABOUT
-            },
-            OwnCommand::Help => OwnDefinition {
-                name: "help",
-                about: "List all commands, or explain one",
-                arguments: || vec![Arg::new("command").value_name("COMMAND").help("The name of a command")],
-                example: "help scale",
-                is_private: true,
-                ..ABOUT
-            },
+            OwnCommand::Clusters => CLUSTERS,
+            OwnCommand::Find => FIND,
+            OwnCommand::Owner => OWNER,
+            OwnCommand::Volumes => VOLUMES,
+            OwnCommand::Cost => COST,
+            OwnCommand::Requests => REQUESTS,
+            OwnCommand::Request => REQUEST,
+            OwnCommand::History => HISTORY,
+            OwnCommand::Inspect => INSPECT,
+            OwnCommand::InspectAccept => INSPECT_ACCEPT,
+            OwnCommand::Timeline => TIMELINE,
+            OwnCommand::Calendar => CALENDAR,
+            OwnCommand::Versions => VERSIONS,
+            OwnCommand::Drift => DRIFT,
+            OwnCommand::DriftAccept => DRIFT_ACCEPT,
+            OwnCommand::Objectives => OBJECTIVES,
+            OwnCommand::Patterns => PATTERNS,
+            OwnCommand::Releases => RELEASES,
+            OwnCommand::Release => RELEASE,
+            OwnCommand::Approve => APPROVE,
+            OwnCommand::Deny => DENY,
+            OwnCommand::Cancel => CANCEL,
+            OwnCommand::EndEarly => END_EARLY,
+            OwnCommand::PullRequest => PULL_REQUEST,
+            OwnCommand::Retry => RETRY,
+            OwnCommand::Skip => SKIP,
+            OwnCommand::Undo => UNDO,
+            OwnCommand::Waiting => WAITING,
+            OwnCommand::Incidents => INCIDENTS,
+            OwnCommand::Incident => INCIDENT,
+            OwnCommand::Why => WHY,
+            OwnCommand::Take => TAKE,
+            OwnCommand::Silence => SILENCE,
+            OwnCommand::Maintenance => MAINTENANCE,
+            OwnCommand::Unblock => UNBLOCK,
+            OwnCommand::Stats => STATS,
+            OwnCommand::OnCall => ON_CALL,
+            OwnCommand::WhoAmI => WHO_AM_I,
+            OwnCommand::People => PEOPLE,
+            OwnCommand::Help => HELP,
         }
     }
+}
+
+const CLUSTERS: OwnDefinition = OwnDefinition {
+    name: "clusters",
+    about: "List clusters with version, nodes and latency",
+    example: "clusters",
+    ..LOOK
+};
+
+const FIND: OwnDefinition = OwnDefinition {
+    name: "find",
+    about: "Find objects in all clusters by name, image or label",
+    arguments: || {
+        let help =
+            "Parts of name, namespace or cluster, such as deploy/check; image=log4j:2.14; label app=web";
+        vec![Arg::new("words").value_name("WORDS").required(true).num_args(1..=10).help(help)]
+    },
+    example: "find image=log4j:2.14",
+    ..LOOK
+};
+
+const OWNER: OwnDefinition = OwnDefinition {
+    name: "owner",
+    about: "Show who is responsible for an object, which tool manages it, and who changed it last",
+    arguments: || vec![target()],
+    example: "owner deploy/checkout -n shop -c prod-eu",
+    wants_target: true,
+    ..LOOK
+};
+
+const VOLUMES: OwnDefinition = OwnDefinition {
+    name: "volumes",
+    about: "List volumes with their users and costs, or only those that nothing uses",
+    arguments: || {
+        let orphaned = flag("orphaned", "Only volumes that nothing uses");
+        once(orphaned).chain(anywhere()).collect()
+    },
+    example: "volumes --orphaned -c prod-eu",
+    ..LOOK
+};
+
+const COST: OwnDefinition = OwnDefinition {
+    name: "cost",
+    about: "Compare what workloads request and need, and show the largest savings",
+    arguments: || {
+        let by = option("by", "GROUP", "namespace, workload or team")
+            .value_parser(["namespace", "workload", "team"])
+            .hide_possible_values(true)
+            .default_value("namespace");
+        once(by).chain(anywhere()).collect()
+    },
+    example: "cost --by team -c prod-eu",
+    ..LOOK
+};
+
+const REQUESTS: OwnDefinition = OwnDefinition {
+    name: "requests",
+    about: "List open requests, newest first",
+    arguments: requests,
+    example: "requests --by me --state failed --cluster prod-eu",
+    ..LOOK
+};
+
+const REQUEST: OwnDefinition = OwnDefinition {
+    name: "request",
+    about: "Show a request: plan, votes, steps and result",
+    arguments: || vec![request_id()],
+    example: "request 1f3c9a2b",
+    ..LOOK
+};
+
+const HISTORY: OwnDefinition = OwnDefinition {
+    name: "history",
+    about: "List all requests for a workload, newest first",
+    arguments: || vec![target()],
+    example: "history deploy/checkout -n shop -c prod-eu",
+    wants_target: true,
+    ..LOOK
+};
+
+const INSPECT: OwnDefinition = OwnDefinition {
+    name: "inspect",
+    about: "Look for trouble in a cluster: certificates, quotas, images, limits and more",
+    arguments: || {
+        vec![
+            Arg::new(CLUSTER).value_name("CLUSTER").help("The cluster; some rooms have a default"),
+            option("only", "CHECK", "Only this check or inspection; can be repeated")
+                .action(ArgAction::Append),
+        ]
+    },
+    example: "inspect prod-eu --only certificates",
+    ..LOOK
+};
+
+const INSPECT_ACCEPT: OwnDefinition = OwnDefinition {
+    name: "inspect-accept",
+    about: "Accept a finding for a while; it is hidden and causes no incident",
+    arguments: || {
+        vec![
+            id().help("The id of the finding, as in the console"),
+            duration_or("90d").help("How long, such as 30d; at most a year"),
+            why().required(true),
+        ]
+    },
+    example: "inspect accept 1f3c9a2b 30d --why \"replaced in January\"",
+    is_private: true,
+    ..HEAL
+};
+
+const TIMELINE: OwnDefinition = OwnDefinition {
+    name: "timeline",
+    about: "Show what happened to a workload, node or namespace: changes, incidents, events",
+    arguments: || vec![target(), since("2d", "How far to look back, such as 12h or 7d")],
+    example: "timeline deploy/checkout --since 2d -n shop -c prod-eu",
+    wants_target: true,
+    ..LOOK
+};
+
+const CALENDAR: OwnDefinition = OwnDefinition {
+    name: "calendar",
+    about: "List planned changes, schedules, freezes and maintenance",
+    arguments: || vec![option(CLUSTER, "CLUSTER", "Only on this cluster").short('c')],
+    example: "calendar -c prod-eu",
+    ..LOOK
+};
+
+const VERSIONS: OwnDefinition = OwnDefinition {
+    name: "versions",
+    about: "List the versions of an object's configuration, or compare two of them",
+    arguments: || {
+        let number = |name: &'static str, value: &'static str| {
+            Arg::new(name).value_name(value).value_parser(value_parser!(u32).range(1..))
+        };
+        vec![
+            target(),
+            number("version", "VERSION").help("Show what changed in this version"),
+            number("other", "OTHER").help("A second version to compare with"),
+        ]
+    },
+    example: "versions deploy/checkout 12 14 -n shop -c prod-eu",
+    wants_target: true,
+    ..LOOK
+};
+
+const DRIFT: OwnDefinition = OwnDefinition {
+    name: "drift",
+    about: "List objects that differ from the last version that people approved",
+    arguments: || once(target().required(false)).chain(anywhere()).collect(),
+    example: "drift -c prod-eu",
+    ..LOOK
+};
+
+const DRIFT_ACCEPT: OwnDefinition = OwnDefinition {
+    name: "drift-accept",
+    about: "Accept the current configuration of an object, so that `drift` compares with it",
+    arguments: || vec![target()],
+    example: "drift accept deploy/checkout -n shop -c prod-eu",
+    wants_target: true,
+    is_private: false,
+    ..DECIDE
+};
+
+const OBJECTIVES: OwnDefinition = OwnDefinition {
+    name: "objectives",
+    about: "List the objectives of services, and what is left of their error budgets",
+    arguments: anywhere,
+    example: "objectives -n shop",
+    ..LOOK
+};
+
+const PATTERNS: OwnDefinition = OwnDefinition {
+    name: "logs-patterns",
+    about: "Count the log messages of a workload, and mark the new messages of its last release",
+    arguments: || vec![target(), since("1h", "How far to look back, such as 30m or 2d; at most 7 days")],
+    example: "logs patterns deploy/checkout --since 1h -n shop -c prod-eu",
+    wants_target: true,
+    ..LOOK
+};
+
+const RELEASES: OwnDefinition = OwnDefinition {
+    name: "releases",
+    about: "List Helm releases on all clusters",
+    arguments: anywhere,
+    example: "releases -n shop",
+    ..LOOK
+};
+
+const RELEASE: OwnDefinition = OwnDefinition {
+    name: "release",
+    about: "Show a Helm release: history, values, notes and health, or where it is installed",
+    arguments: || {
+        let name = Arg::new("name").value_name("NAME").required(true).value_parser(release_name);
+        let name = name.help("The name of the release");
+        once(name).chain(anywhere()).collect()
+    },
+    example: "release checkout -c prod-eu",
+    ..LOOK
+};
+
+const APPROVE: OwnDefinition = OwnDefinition {
+    name: "approve",
+    about: "Approve a request with its current plan",
+    arguments: || {
+        vec![
+            request_id(),
+            Arg::new("typed").value_name("CLUSTER").help("The name of the cluster, if the card asks for it"),
+            why(),
+        ]
+    },
+    example: "approve 1f3c9a2b prod-eu",
+    ..DECIDE
+};
+
+const DENY: OwnDefinition = OwnDefinition {
+    name: "deny",
+    about: "Deny a request; one denial is enough",
+    arguments: || vec![request_id(), why().required(true)],
+    example: "deny 1f3c9a2b --why \"not during the sale\"",
+    ..DECIDE
+};
+
+const CANCEL: OwnDefinition = OwnDefinition {
+    name: "cancel",
+    about: "Cancel a request; a running one stops at the next safe point",
+    arguments: || vec![request_id(), why()],
+    example: "cancel 1f3c9a2b --why \"wrong service\"",
+    ..DECIDE
+};
+
+const END_EARLY: OwnDefinition = OwnDefinition {
+    name: "end-early",
+    about: "Undo a temporary change now, before its end",
+    arguments: || vec![request_id(), why()],
+    example: "end-early 1f3c9a2b",
+    ..DECIDE
+};
+
+const PULL_REQUEST: OwnDefinition = OwnDefinition {
+    name: "pull-request",
+    about: "Open a pull request that adds a request's change to the manifests in Git",
+    arguments: || vec![request_id()],
+    example: "pull-request 1f3c9a2b",
+    ..DECIDE
+};
+
+const RETRY: OwnDefinition = OwnDefinition {
+    name: "retry",
+    about: "Retry the failed step of a running request, or continue a paused request",
+    arguments: || vec![request_id()],
+    example: "retry 1f3c9a2b",
+    ..DECIDE
+};
+
+const SKIP: OwnDefinition = OwnDefinition {
+    name: "skip",
+    about: "Continue a running request without the step that failed",
+    arguments: || vec![request_id(), why().required(true)],
+    example: "skip 1f3c9a2b --why \"the node is gone\"",
+    ..DECIDE
+};
+
+const UNDO: OwnDefinition = OwnDefinition {
+    name: "undo",
+    about: "Undo what a running request has changed, after one of its steps failed",
+    arguments: || vec![request_id(), why()],
+    example: "undo 1f3c9a2b",
+    ..DECIDE
+};
+
+const WAITING: OwnDefinition = OwnDefinition {
+    name: "waiting",
+    about: "List requests that need your approval, and your own open requests",
+    example: "waiting",
+    is_private: true,
+    ..ABOUT
+};
+
+const INCIDENTS: OwnDefinition = OwnDefinition {
+    name: "incidents",
+    about: "List open incidents, newest first, and blocked rules",
+    arguments: || vec![flag("all", "Include incidents that have ended")],
+    example: "incidents --all",
+    reads: true,
+    ..HEAL
+};
+
+const INCIDENT: OwnDefinition = OwnDefinition {
+    name: "incident",
+    about: "Show an incident: what, where, since when, and attempts to heal it",
+    arguments: || vec![incident_id()],
+    example: "incident 1f3c9a2b",
+    reads: true,
+    ..HEAL
+};
+
+const WHY: OwnDefinition = OwnDefinition {
+    name: "why",
+    about: "Let a language model look for the cause of an incident",
+    arguments: || vec![incident_id()],
+    example: "why 1f3c9a2b",
+    is_private: true,
+    ..HEAL
+};
+
+const TAKE: OwnDefinition = OwnDefinition {
+    name: "take",
+    about: "Take over an incident; rules leave it alone until you hand it back",
+    arguments: || vec![incident_id(), flag("back", "Hand the incident back to the rules")],
+    example: "take 1f3c9a2b",
+    is_private: true,
+    ..HEAL
+};
+
+const SILENCE: OwnDefinition = OwnDefinition {
+    name: "silence",
+    about: "Stop requests and notifications about an incident and its target for a while",
+    arguments: || {
+        vec![
+            incident_id(),
+            duration_or("1h").help("How long, such as 30m, 2h or 1d; at most 7 days"),
+            flag("end", "End the silence now"),
+            why(),
+        ]
+    },
+    example: "silence 1f3c9a2b 2h --why \"known, ticket 17\"",
+    is_private: true,
+    ..HEAL
+};
+
+const MAINTENANCE: OwnDefinition = OwnDefinition {
+    name: "maintenance",
+    about: "Pause healing and paging for a cluster or a namespace, now or later",
+    arguments: || {
+        vec![
+            duration_or("1h").help("How long, such as 30m, 2h or 1d; at most 7 days"),
+            option(NAMESPACE, "NAMESPACE", "Only in this namespace").short('n').value_parser(label),
+            option(CLUSTER, "CLUSTER", "The cluster").short('c').required(true),
+            at("Begin later"),
+            flag("end", "End the maintenance now, or cancel it if it has not begun"),
+            why().required_unless_present("end"),
+        ]
+    },
+    example: "maintenance 2h --at \"Sun 02:00\" -c prod-eu --why \"database upgrade\"",
+    ..HEAL
+};
+
+const UNBLOCK: OwnDefinition = OwnDefinition {
+    name: "unblock",
+    about: "Unblock rules that were blocked because they did not heal an incident",
+    arguments: || vec![incident_id(), option("rule", "RULE", "Only this rule")],
+    example: "unblock 1f3c9a2b --rule \"checkout crash loop\"",
+    ..HEAL
+};
+
+const STATS: OwnDefinition = OwnDefinition {
+    name: "stats",
+    about: "Show how incidents ended, and how often and how fast each rule healed",
+    arguments: || {
+        vec![
+            option("days", "N", "The number of days to look back")
+                .value_parser(value_parser!(u16).range(1..=366))
+                .default_value("30"),
+        ]
+    },
+    example: "stats --days 7",
+    reads: true,
+    ..HEAL
+};
+
+const ON_CALL: OwnDefinition = OwnDefinition {
+    name: "on-call",
+    about: "Show who is on call now and next",
+    example: "on-call",
+    reads: true,
+    ..ABOUT
+};
+
+const WHO_AM_I: OwnDefinition = OwnDefinition {
+    name: "whoami",
+    about: "Show your name in Petrel and your groups",
+    example: "whoami",
+    reads: true,
+    is_private: true,
+    ..ABOUT
+};
+
+const PEOPLE: OwnDefinition = OwnDefinition {
+    name: "people",
+    about: "List your identities, link one from another chat, or remove one",
+    arguments: || {
+        vec![
+            Arg::new("do")
+                .value_name("link|unlink")
+                .value_parser(["link", "unlink"])
+                .hide_possible_values(true)
+                .help("link: show a code to type in the other chat. unlink: remove an identity"),
+            Arg::new("what")
+                .value_name("CODE|IDENTITY")
+                .requires("do")
+                .help("For link: the code from your other chat. For unlink: the identity"),
+        ]
+    },
+    example: "people link",
+    is_private: true,
+    ..ABOUT
+};
+
+const HELP: OwnDefinition = OwnDefinition {
+    name: "help",
+    about: "List all commands, or explain one",
+    arguments: || vec![Arg::new("command").value_name("COMMAND").help("The name of a command")],
+    example: "help scale",
+    is_private: true,
+    ..ABOUT
+};
+
+/// Returns the optional argument that says how long the effect of a command lasts.
+fn duration_or(default: &'static str) -> Arg {
+    Arg::new("lasts").value_name("DURATION").default_value(default).value_parser(duration)
+}
+
+fn since(default: &'static str, help: &'static str) -> Arg {
+    option("since", "DURATION", help).default_value(default).value_parser(duration)
 }

@@ -37,6 +37,8 @@ pub(super) struct OwnDefinition {
     /// Whether the command only reads. AI agents may use such commands. Petrel writes their audit
     /// log entries automatically, while other commands write their own.
     pub reads: bool,
+    /// Whether a room with a list of `commands` allows the command without listing it.
+    pub is_always_allowed: bool,
 }
 
 /// Defaults for commands that answer questions about clusters and requests.
@@ -49,13 +51,15 @@ pub(super) const LOOK: OwnDefinition = OwnDefinition {
     wants_target: false,
     is_private: false,
     reads: true,
+    is_always_allowed: false,
 };
 /// Defaults for commands that decide about a request.
 pub(super) const DECIDE: OwnDefinition =
     OwnDefinition { group: "Decide", is_private: true, reads: false, ..LOOK };
 /// Defaults for commands about incidents and rules.
 pub(super) const HEAL: OwnDefinition = OwnDefinition { group: "Heal", reads: false, ..LOOK };
-pub(super) const ABOUT: OwnDefinition = OwnDefinition { group: "About", ..HEAL };
+/// Defaults for commands about Petrel itself.
+pub(super) const ABOUT: OwnDefinition = OwnDefinition { group: "About", is_always_allowed: true, ..HEAL };
 
 impl OwnCommand {
     pub fn name(self) -> &'static str {
@@ -76,6 +80,10 @@ impl OwnCommand {
 
     pub fn reads(self) -> bool {
         self.definition().reads
+    }
+
+    pub fn is_always_allowed(self) -> bool {
+        self.definition().is_always_allowed
     }
 
     /// Returns the clap command with its arguments, help texts and example.

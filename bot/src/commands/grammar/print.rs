@@ -5,13 +5,19 @@ use super::arguments::{ALL, CLUSTER, NAMESPACE};
 use super::split::quote;
 use clap::{Arg, ArgAction, ArgMatches, parser::ValueSource};
 
-/// Formats a parsed command as a command line. `place` is its cluster and namespace, including the
-/// room's defaults. Pass `None` if the command lacks these options or uses them as filters.
+/// The cluster and namespace of a command, including the room's defaults.
+pub struct CommandScope<'a> {
+    pub cluster: &'a str,
+    pub namespace: Option<&'a str>,
+}
+
+/// Formats a parsed command as a command line. `scope` is `None` if the command lacks the options
+/// `-c` and `-n`, or uses them as filters.
 pub fn print(
     prefix: Option<&str>,
     command: &clap::Command,
     matches: &ArgMatches,
-    place: Option<(&str, Option<&str>)>,
+    scope: Option<CommandScope<'_>>,
 ) -> String {
     let typed = |arg: &&Arg| matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine);
     let given: Vec<&Arg> = command.get_arguments().filter(typed).collect();
@@ -29,11 +35,11 @@ pub fn print(
     words.push(command.get_name().to_string());
     words.extend(before.iter().map(|value| quote(value)));
     for arg in given.iter().filter(|arg| !arg.is_positional()) {
-        if place.is_none() || ![NAMESPACE, CLUSTER, ALL].contains(&arg.get_id().as_str()) {
+        if scope.is_none() || ![NAMESPACE, CLUSTER, ALL].contains(&arg.get_id().as_str()) {
             option(&mut words, matches, arg);
         }
     }
-    if let Some((cluster, namespace)) = place {
+    if let Some(CommandScope { cluster, namespace }) = scope {
         match namespace {
             Some(namespace) => words.extend(["-n".into(), quote(namespace)]),
             None if command.get_arguments().any(|arg| arg.get_id() == ALL) => words.push("-A".into()),

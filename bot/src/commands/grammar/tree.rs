@@ -165,3 +165,13 @@ pub fn named<'a>(words: impl IntoIterator<Item = &'a str>) -> Option<clap::Comma
     }
     (next > 0).then(|| at.clone())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::tree;
+
+    #[test]
+    fn the_definitions_of_all_commands_are_valid() {
+        clap::Command::clone(&tree()).debug_assert();
+    }
+}

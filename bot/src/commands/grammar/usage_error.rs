@@ -181,9 +181,14 @@ fn with_word(words: &[Word], at: usize, text: String) -> Box<[String]> {
     texts.into()
 }
 
-pub fn send_instead(line: String, wants_reason: bool) -> Button {
-    let label = if wants_reason { "Send with a reason" } else { "Send" };
-    Button { wants_reason, ..Button::command("send", label, line) }
+/// Returns a button that sends the command `line`.
+pub fn send_instead(line: String) -> Button {
+    Button::command("send", "Send", line)
+}
+
+/// Returns a button that asks for a reason, and then sends the command `line` with it.
+pub fn send_with_reason(line: String) -> Button {
+    Button { wants_reason: true, ..Button::command("send", "Send with a reason", line) }
 }
 
 fn error_card(title: String, text: String, code: String) -> Card {

@@ -6,7 +6,7 @@ use super::problem::ApiProblem;
 use crate::access::permission;
 use crate::{app::App, interfaces::forecast_options::ForecastOptions};
 use actions::policy::{Access, Scope};
-use actions::query::{QueryError, expected};
+use actions::query::{PeakQuestion, QueryError, forecast_peak};
 use axum::Json;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
@@ -70,8 +70,14 @@ pub async fn forecast(
     let ForecastOptions { metric, ahead, quantile } =
         ForecastOptions::new(query.metric.as_deref(), query.ahead.as_deref(), query.quantile)
             .map_err(ApiProblem::bad)?;
-    let asked = expected(&cluster, &query.namespace, &query.workload, &metric, ahead, quantile, now).await;
-    let expected = asked.map_err(|error| match error {
+    let question = PeakQuestion {
+        namespace: &query.namespace,
+        target: &query.workload,
+        metric: &metric,
+        horizon: ahead,
+        quantile,
+    };
+    let expected = forecast_peak(&cluster, question, now).await.map_err(|error| match error {
         QueryError::Invalid(why) => ApiProblem::bad(&why),
         error => ApiProblem::new(
             StatusCode::SERVICE_UNAVAILABLE,

@@ -9,9 +9,13 @@ use crate::{
     access::guard::Guard,
     app::App,
     cards::{Card, draw, request},
-    commands::{answer::answer_line, grammar, reply::Reply},
+    commands::{
+        answer::{IncomingCommand, answer_line},
+        grammar,
+        reply::Reply,
+    },
 };
-use actions::gate::Ballot;
+use actions::gate::{Ballot, RunAnswer};
 use axum::Json;
 use axum::extract::rejection::{JsonRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
@@ -54,7 +58,9 @@ pub(super) async fn ask(
     // Add the caller's identity to the idempotency key, because two callers can choose the same
     // key.
     let (id, key) = (RequestId::new(), format!("{actor}:{key}"));
-    let reply = answer_line(&app, id, &actor, None, &key, &line, Timestamp::now()).await?;
+    let incoming =
+        IncomingCommand { id, actor: &actor, room: None, key: &key, text: &line, now: Timestamp::now() };
+    let reply = answer_line(&app, incoming).await?;
     match reply {
         // The caller has just made this request, and so may read it.
         Reply::Request(new) if new.id == id => {
@@ -170,7 +176,9 @@ pub(super) async fn answer(
     let request = named(&app, &actor, &id).await?;
     let seen = digest.map(|text| text.parse().map_err(|_| Refusal::Answered)).transpose()?;
     let now = Timestamp::now();
-    let answered = app.gate.answer(request, &actor, choice.into(), seen, reason.as_deref(), now).await?;
+    let given =
+        RunAnswer { request, actor: &actor, choice: choice.into(), question: seen, why: reason.as_deref() };
+    let answered = app.gate.answer(given, now).await?;
     decided(&app, &actor, request, answered, now).await
 }
 

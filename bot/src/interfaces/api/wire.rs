@@ -312,12 +312,7 @@ impl ApiRequest {
             line: ask.line.clone(),
             action: ask.action.clone(),
             parameters: plan.parameters.clone(),
-            target: ApiTarget {
-                cluster: plan.target.cluster.clone(),
-                namespace: plan.target.namespace.clone(),
-                kind: plan.target.kind.clone(),
-                name: plan.target.name.clone(),
-            },
+            target: ApiTarget::from(&plan.target),
             actor: ask.actor.to_string(),
             person: ask.person.to_string(),
             why: ask.why.clone(),
@@ -339,47 +334,66 @@ impl ApiRequest {
         }
     }
 
+    /// Returns a request with its votes, run and card.
     pub fn full(view: &RequestView, card: &Card) -> ApiRequest {
-        let votes = view.votes.iter().map(|vote| ApiVote {
+        ApiRequest {
+            note: view.note(),
+            votes: Some(view.votes.iter().map(ApiVote::from).collect()),
+            run: view.run.as_ref().map(|run| ApiRun::new(run, view)),
+            card: Some(draw::json(card)),
+            ..ApiRequest::brief(&view.request)
+        }
+    }
+}
+
+impl From<&ledger::Target> for ApiTarget {
+    fn from(target: &ledger::Target) -> ApiTarget {
+        let ledger::Target { cluster, namespace, kind, name, .. } = target.clone();
+        ApiTarget { cluster, namespace, kind, name }
+    }
+}
+
+impl From<&ledger::Vote> for ApiVote {
+    fn from(vote: &ledger::Vote) -> ApiVote {
+        ApiVote {
             person: vote.person.to_string(),
             actor: vote.actor.to_string(),
             verdict: vote.verdict.as_str(),
             reason: vote.reason.clone(),
             at: vote.at.to_string(),
-        });
-        let steps = || {
-            view.steps.iter().map(|step| ApiStep {
-                phase: step.phase,
-                index: step.index,
-                state: step.state,
-                outcome: step.outcome.clone(),
-            })
-        };
-        let run = view.run.as_ref().map(|run| ApiRun {
+        }
+    }
+}
+
+impl ApiRun {
+    fn new(run: &ledger::Run, view: &RequestView) -> ApiRun {
+        ApiRun {
             id: run.id.to_string(),
             phase: run.phase,
             attempt: run.attempt,
             progress: run.progress.clone(),
             warnings: run.warnings.clone(),
-            question: run.asks().map(|asked| Question {
-                choices: asked
-                    .choices(&view.request.plan, &view.steps)
-                    .into_iter()
-                    .map(RunChoice::as_str)
-                    .collect(),
-                digest: asked.digest().to_string(),
-            }),
+            question: run.asks().map(|question| Question::new(question, view)),
             started_at: run.started_at.map(|at| at.to_string()),
             ended_at: run.ended_at.map(|at| at.to_string()),
-            steps: steps().collect(),
-        });
-        ApiRequest {
-            note: view.note(),
-            votes: Some(votes.collect()),
-            run,
-            card: Some(draw::json(card)),
-            ..ApiRequest::brief(&view.request)
+            steps: view.steps.iter().map(ApiStep::from).collect(),
         }
+    }
+}
+
+impl Question {
+    fn new(question: &ledger::RunQuestion, view: &RequestView) -> Question {
+        let choices = question.choices(&view.request.plan, &view.steps);
+        Question {
+            choices: choices.into_iter().map(RunChoice::as_str).collect(),
+            digest: question.digest().to_string(),
+        }
+    }
+}
+
+impl From<&ledger::StepRecord> for ApiStep {
+    fn from(step: &ledger::StepRecord) -> ApiStep {
+        ApiStep { phase: step.phase, index: step.index, state: step.state, outcome: step.outcome.clone() }
     }
 }
 

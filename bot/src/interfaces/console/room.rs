@@ -13,7 +13,11 @@ use super::{address, requests};
 use crate::app::App;
 use crate::cards::ButtonAction;
 use crate::cards::{Card, draw::refusal};
-use crate::commands::{answer::answer_line, grammar, line, people, reply::Reply};
+use crate::commands::{
+    answer::{IncomingCommand, answer_line},
+    grammar, line, people,
+    reply::Reply,
+};
 use crate::interfaces::api::auth::admit;
 use crate::workers::inbox::{self, InboxOutcome};
 use actions::query::queries;
@@ -158,7 +162,7 @@ pub(super) fn check_rate(app: &App, viewer: &Viewer, text: &str) -> Result<(), E
 }
 
 pub(super) fn check_length(text: &str) -> Result<(), ErrorPage> {
-    if grammar::attached(text).0.chars().count() > LINE {
+    if grammar::attached(text).line.chars().count() > LINE {
         return Err(ErrorPage::Bad(format!("A command can have at most {LINE} characters.")));
     }
     Ok(())
@@ -244,7 +248,15 @@ async fn answer_in_place(
         check_length(text)?;
         check_rate(app, viewer, text)?;
         let key = key(viewer, sent)?;
-        let reply = answer_line(app, RequestId::new(), &viewer.actor, Some(room), &key, text, now).await?;
+        let incoming = IncomingCommand {
+            id: RequestId::new(),
+            actor: &viewer.actor,
+            room: Some(room),
+            key: &key,
+            text,
+            now,
+        };
+        let reply = answer_line(app, incoming).await?;
         return Ok(match reply {
             Reply::Request(request) => opened(request.id),
             Reply::Refused(why) => shown(&refusal(&why)),

@@ -367,7 +367,7 @@ fn short_correction(card: &Card) -> Option<Card> {
 mod tests {
     use super::*;
     use crate::cards::Tone;
-    use crate::commands::grammar::send_instead;
+    use crate::commands::grammar::send_with_reason;
     use ledger::CardId;
 
     fn delivery(room: &str) -> Delivery {
@@ -403,7 +403,7 @@ mod tests {
         let line = "restart deploy/checkout -n shop -c prod-eu";
         let card = Card::titled(Tone::Bad, "Not allowed");
         assert_eq!(short_correction(&card), None);
-        let card = Card { buttons: vec![send_instead(line.into(), true)], ..card };
+        let card = Card { buttons: vec![send_with_reason(line.into())], ..card };
         assert_eq!(short_correction(&card).unwrap().code.unwrap().text, line);
     }
 

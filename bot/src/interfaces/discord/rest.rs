@@ -6,7 +6,7 @@
 use super::draw::PICTURE;
 use super::rate_limit::{DiscordRateLimit, LimitHeaders, RateLimitWait, Route};
 use crate::config::discord::DiscordConfig;
-use actions::cluster::chain;
+use actions::cluster::error_chain;
 use reqwest::header::{HeaderMap, HeaderValue};
 use reqwest::{Method, StatusCode};
 use secrecy::{ExposeSecret, SecretString};
@@ -166,7 +166,7 @@ impl Rest {
             Err(RateLimitWait::Limit(wait)) => return Err(Failed::Limited(wait)),
         }
         let what = call.what;
-        let lost = |error: reqwest::Error| Failed::Lost { what, why: chain(&error.without_url()) };
+        let lost = |error: reqwest::Error| Failed::Lost { what, why: error_chain(&error.without_url()) };
         let mut request = self.http.request(call.method, format!("{}/{}", self.base, call.path));
         if call.route.as_bot {
             request = request.header("authorization", format!("Bot {}", self.token.expose_secret()));

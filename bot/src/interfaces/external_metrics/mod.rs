@@ -12,7 +12,7 @@ use crate::config::ExternalMetrics;
 use crate::interfaces::forecast_options::ForecastOptions;
 use crate::interfaces::server;
 use crate::interfaces::tls::{ReloadingAcceptor, TlsFault, TlsPeer};
-use actions::query::{QueryError, expected};
+use actions::query::{PeakQuestion, QueryError, forecast_peak};
 use axum::Router;
 use axum::extract::{ConnectInfo, Path, Query, State};
 use axum::middleware::{self, Next};
@@ -132,8 +132,9 @@ async fn answer(
         server.app.clusters.get(&server.config.cluster).map_err(|error| unavailable(error.to_string()))?;
     let ForecastOptions { metric, ahead, quantile } = &selected.options;
     let now = Timestamp::now();
-    let forecast = expected(&cluster, namespace, &selected.workload, metric, *ahead, *quantile, now).await;
-    let forecast = forecast.map_err(|error| match error {
+    let question =
+        PeakQuestion { namespace, target: &selected.workload, metric, horizon: *ahead, quantile: *quantile };
+    let forecast = forecast_peak(&cluster, question, now).await.map_err(|error| match error {
         QueryError::Invalid(why) => StatusError::new(StatusReason::BadRequest, &why),
         error => unavailable(format!("there is no reliable forecast: {error}")),
     })?;

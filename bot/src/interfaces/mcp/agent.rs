@@ -5,7 +5,7 @@ use crate::{
     app::App,
     cards::{Card, CardField, Tone, draw, request},
     commands::{
-        answer::answer_line,
+        answer::{IncomingCommand, answer_line},
         grammar::{AskLine, ParsedCommand, attached, parse},
         line::{ask_from_person, context},
         reply::{Caller, CommandResult, Reply, Stop},
@@ -104,14 +104,22 @@ impl Agent {
     async fn read(&self, line: &str) -> Result<Reply, LedgerError> {
         let id = RequestId::new();
         let key = format!("{}:{id}", self.actor);
-        answer_line(&self.app, id, &self.actor, None, &key, line, Timestamp::now()).await
+        let incoming = IncomingCommand {
+            id,
+            actor: &self.actor,
+            room: None,
+            key: &key,
+            text: line,
+            now: Timestamp::now(),
+        };
+        answer_line(&self.app, incoming).await
     }
 
     /// Stores a dry run of a command and returns its plan.
     async fn plan(&self, command: &str) -> CommandResult {
         let (app, now) = (&self.app, Timestamp::now());
         // Refuse files. The later request would need the file, but a dry run does not store it.
-        if attached(command).1.is_some() {
+        if attached(command).file.is_some() {
             return Ok(error_reply("An agent cannot send files. Ask a person to send this one."));
         }
         let who = app.gate.admit(&self.actor, None, command, now).await?;

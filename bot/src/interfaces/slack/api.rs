@@ -5,7 +5,7 @@
 use super::draw::{Message, limit};
 use super::failure::SlackFailure;
 use crate::config::slack::is_loopback;
-use actions::cluster::chain;
+use actions::cluster::error_chain;
 use anyhow::{Context, Result};
 use hyper_rustls::HttpsConnectorBuilder;
 use reqwest::Url;
@@ -378,7 +378,7 @@ fn failure(error: SlackClientError) -> SlackFailure {
             SlackFailure::Unclear(format!("Slack's answer cannot be read: {}", error.json_error))
         }
         SlackClientError::HttpProtocolError(error) => {
-            let why = error.cause.map_or_else(String::new, |cause| format!(": {}", chain(&*cause)));
+            let why = error.cause.map_or_else(String::new, |cause| format!(": {}", error_chain(&*cause)));
             SlackFailure::Unclear(format!("no connection to Slack{why}"))
         }
         _ => SlackFailure::Unclear("no connection to Slack".into()),

@@ -3,7 +3,7 @@
 
 use crate::config::slack::{SlackConfig, SlackEvents};
 use crate::interfaces::check::CheckLine;
-use actions::cluster::chain;
+use actions::cluster::error_chain;
 use reqwest::{Client, Url};
 use secrecy::{ExposeSecret, SecretString};
 use serde_json::Value;
@@ -229,7 +229,7 @@ async fn call(
         .parse()
         .map_err(|_| "api_url is not a valid URL".to_string())?;
     let answer = client.post(url).bearer_auth(token.expose_secret()).form(form).send().await;
-    let answer = answer.map_err(|error| chain(&error.without_url()))?;
+    let answer = answer.map_err(|error| error_chain(&error.without_url()))?;
     let status = answer.status();
     let scopes =
         answer.headers().get("x-oauth-scopes").and_then(|value| value.to_str().ok()).unwrap_or_default();

@@ -49,7 +49,7 @@ fn asked_at(view: &RequestView) -> Timestamp {
 async fn send(app: &App, view: &RequestView, groups: &[String]) -> Result<(), LedgerError> {
     let request = &view.request;
     let shown = app.ledger.shown_in(request.id.0).await?;
-    let called: BTreeSet<Actor> = shown.into_iter().filter_map(|(_, only_for)| only_for).collect();
+    let called: BTreeSet<Actor> = shown.into_iter().filter_map(|destination| destination.only_for).collect();
     // Ignore earlier votes if a started run needs a new decision.
     let votes = if request.state == RequestState::Awaiting { view.votes.as_slice() } else { &[] };
     for (person, identities) in app.policy.current().voters(groups) {

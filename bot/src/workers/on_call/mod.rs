@@ -5,7 +5,7 @@ mod calendar;
 mod zones;
 
 use crate::{app::App, config::call::Schedule};
-use actions::{cluster::chain, json, outside::body};
+use actions::{cluster::error_chain, json, outside::body};
 use calendar::Shift;
 use chrono::{TimeDelta, Utc};
 use chrono_tz::Tz;
@@ -103,7 +103,7 @@ async fn store(app: &App, name: &str, on_call: Option<BTreeSet<Person>>) -> Resu
 /// Returns the current shifts of a schedule, and those that begin within the time `ahead`.
 async fn read(schedule: &Schedule, ahead: TimeDelta, local: Tz) -> Result<Vec<Shift>, String> {
     // Remove the URL from errors, because it can contain a secret.
-    let failed = |error: reqwest::Error| chain(&error.without_url());
+    let failed = |error: reqwest::Error| error_chain(&error.without_url());
     let http = reqwest::Client::builder().timeout(WITHIN).build().map_err(failed)?;
     let (now, until) = (Utc::now(), Utc::now() + ahead);
     let request = match schedule {

@@ -1,6 +1,6 @@
 //! Circuit breakers of healing rules.
 
-use super::signed::{self, BreakerColumns};
+use super::signed::{self, BreakerRow};
 use super::*;
 
 impl Ledger {
@@ -40,7 +40,7 @@ impl Ledger {
         );
         let breaker = query.fetch_optional(&mut *tx).await.map_err(db_error)?;
         let Some(breaker) = breaker else { return Ok(false) };
-        let breaker: BreakerColumns = read(&breaker)?;
+        let breaker: BreakerRow = read(&breaker)?;
         let revision = breaker.revision.saturating_add(1);
         let Some((breaker, entry)) = decide(breaker.breaker(self, target)) else { return Ok(false) };
         let doc = document(&breaker);

@@ -1,6 +1,6 @@
 //! Changes one incident.
 
-use super::signed::{AlertRow, AttemptColumns, BreakerColumns, IncidentColumns};
+use super::signed::{AlertRow, AttemptRow, BreakerRow, IncidentRow};
 use super::write::write_change;
 use super::{HealingChange, StormState, document};
 use crate::event::Event;
@@ -88,13 +88,13 @@ impl Ledger {
     }
 
     /// Locks an incident. Returns `None` if it does not exist or has no valid signature.
-    async fn lock_incident(&self, tx: &mut PgConnection, id: IncidentId) -> Result<Option<IncidentColumns>> {
+    async fn lock_incident(&self, tx: &mut PgConnection, id: IncidentId) -> Result<Option<IncidentRow>> {
         let query = sqlx::query_scalar!(
             r#"select row_to_json(i)::text as "incident!" from incident i where id = $1 for no key update"#,
             id.0
         );
         let row = query.fetch_optional(tx).await.map_err(sql("lock an incident"))?;
-        let incident: Option<IncidentColumns> = row.and_then(|row| self.readable("incident", &row));
+        let incident: Option<IncidentRow> = row.and_then(|row| self.readable("incident", &row));
         Ok(incident.filter(|incident| incident.is_signed(self)))
     }
 
@@ -103,7 +103,7 @@ impl Ledger {
     async fn read_state(
         &self,
         tx: &mut PgConnection,
-        incident: &IncidentColumns,
+        incident: &IncidentRow,
         since: &HistoryWindow,
         now: Timestamp,
     ) -> Result<(HealingState, HashMap<String, i64>)> {
@@ -127,8 +127,8 @@ impl Ledger {
             incident.id
         );
         let row = query.fetch_one(&mut *tx).await.map_err(sql("read an incident"))?;
-        let breakers: Vec<BreakerColumns> = self.readable_rows("brake", &row.brakes);
-        let attempts: Vec<AttemptColumns> = self.readable_rows("attempt", &row.attempts);
+        let breakers: Vec<BreakerRow> = self.readable_rows("brake", &row.brakes);
+        let attempts: Vec<AttemptRow> = self.readable_rows("attempt", &row.attempts);
         let alerts: Vec<AlertRow> = self.readable_rows("alert", &row.alerts);
         let nodes_down: Vec<AlertRow> = self.readable_rows("alert", &row.nodes_down);
         let count = attempts.len();

@@ -1,7 +1,7 @@
 //! Claims incidents, so that only one worker at a time handles them.
 
 use super::event_batch::end_forged;
-use super::signed::IncidentColumns;
+use super::signed::IncidentRow;
 use crate::incident::{Handling, Incident};
 use crate::store::time::utc;
 use crate::{IncidentId, Ledger, RequestId, Result, sql};
@@ -68,7 +68,7 @@ impl Ledger {
         let rows = query.fetch_all(&self.pool).await.map_err(sql("claim incidents"))?;
         let claimed = self.signed_incidents(&rows);
         if claimed.len() < rows.len() {
-            let forged = rows.iter().filter_map(|row| self.readable::<IncidentColumns>("incident", row));
+            let forged = rows.iter().filter_map(|row| self.readable::<IncidentRow>("incident", row));
             let forged = forged.filter(|row| claimed.iter().all(|(incident, _)| incident.id.0 != row.id));
             end_forged(&self.pool, &forged.map(|row| row.id).collect::<Vec<_>>(), now).await?;
         }

@@ -1,6 +1,6 @@
 //! Finds forged rows about healing, for `petrel audit verify`.
 
-use super::signed::{AttemptColumns, BreakerColumns, IncidentColumns, SilenceColumns};
+use super::signed::{AttemptRow, BreakerRow, IncidentRow, SilenceRow};
 use crate::store::rows::each;
 use crate::{Ledger, Result};
 use sqlx::PgConnection;
@@ -13,7 +13,7 @@ impl Ledger {
             r#"select row_to_json(i)::text as "row!" from incident i where signature <> ''"#
         );
         each(incidents.fetch(&mut *conn), |row| {
-            let row: IncidentColumns = self.readable("incident", row)?;
+            let row: IncidentRow = self.readable("incident", row)?;
             let incident = row.incident(self)?;
             if row.ended_at.is_some() && incident.end.is_none() {
                 self.ignore(&format!("incident {}", incident.id), "somebody ended it in the database");
@@ -25,22 +25,18 @@ impl Ledger {
             r#"select row_to_json(b)::text as "row!" from brake b where signature <> ''"#
         );
         each(breakers.fetch(&mut *conn), |row| {
-            Some(self.readable::<BreakerColumns>("brake", row)?.is_signed(self))
+            Some(self.readable::<BreakerRow>("brake", row)?.is_signed(self))
         })
         .await?;
         let attempts = sqlx::query_scalar!(
             r#"select row_to_json(a)::text as "row!" from attempt a where signature <> ''"#
         );
-        each(attempts.fetch(&mut *conn), |row| {
-            self.readable::<AttemptColumns>("attempt", row)?.attempt(self)
-        })
-        .await?;
+        each(attempts.fetch(&mut *conn), |row| self.readable::<AttemptRow>("attempt", row)?.attempt(self))
+            .await?;
         let silences = sqlx::query_scalar!(
             r#"select row_to_json(s)::text as "row!" from silence s where signature <> ''"#
         );
-        each(silences.fetch(conn), |row| {
-            Some(self.readable::<SilenceColumns>("silence", row)?.is_signed(self))
-        })
-        .await
+        each(silences.fetch(conn), |row| Some(self.readable::<SilenceRow>("silence", row)?.is_signed(self)))
+            .await
     }
 }

@@ -7,7 +7,7 @@
 //! - `trouble.going_on` and `storm.rages` mean that the alert or the storm is active.
 //! - `incident.place` is the key of a [`Group`]. `delivery.place` is a room.
 
-use super::signed::{ALERT_EVENT_LABEL, ALERT_LABEL, AlertRow, IncidentColumns, StormColumns};
+use super::signed::{ALERT_EVENT_LABEL, ALERT_LABEL, AlertRow, IncidentRow, StormRow};
 use super::{HealingEntry, document, record_all, signed};
 use crate::event::{Event, Fingerprint};
 use crate::incident::{Alert, Group, Handling, INHERITS_WITHIN, Incident};
@@ -116,7 +116,7 @@ impl Ledger {
         tx: &mut PgConnection,
         batch: &BatchKeys,
         now: Timestamp,
-    ) -> Result<Vec<(IncidentColumns, Incident)>> {
+    ) -> Result<Vec<(IncidentRow, Incident)>> {
         let query = sqlx::query_scalar!(
             r#"select row_to_json(i)::text as "incident!" from incident i
                where ended_at is null and (place = any ($1) or id = any (array(
@@ -128,7 +128,7 @@ impl Ledger {
         );
         let rows = query.fetch_all(&mut *tx).await.map_err(sql("lock incidents"))?;
         let (mut incidents, mut forged) = (Vec::new(), Vec::new());
-        for row in rows.iter().filter_map(|row| self.readable::<IncidentColumns>("incident", row)) {
+        for row in rows.iter().filter_map(|row| self.readable::<IncidentRow>("incident", row)) {
             match row.incident(self) {
                 Some(incident) => incidents.push((row, incident)),
                 None => forged.push(row.id),
@@ -201,7 +201,7 @@ impl Ledger {
             );
             query.execute(tx).await.map_err(sql("end forged alerts"))?;
         }
-        let storms = self.readable_rows::<StormColumns>("storm", &row.storms).into_iter();
+        let storms = self.readable_rows::<StormRow>("storm", &row.storms).into_iter();
         let storms = storms.filter(|storm| storm.is_signed(self)).map(|storm| storm.cluster).collect();
         Ok(BatchState { events: row.events, alerts, incidents, storms })
     }
@@ -223,7 +223,7 @@ pub(super) async fn end_forged(executor: impl PgExecutor<'_>, forged: &[Uuid], n
 /// A signed incident as `write_incidents` sends it to the database. `doc` and `handling` are JSON
 /// texts, because the signature covers the exact text.
 #[derive(Serialize)]
-struct IncidentRow {
+struct NewIncidentRow {
     id: Uuid,
     group_key: String,
     cluster: Option<String>,
@@ -234,16 +234,16 @@ struct IncidentRow {
     ended_at: Option<Timestamp>,
 }
 
-impl IncidentRow {
+impl NewIncidentRow {
     /// `stored` is the current row of the incident, or `None` if the incident is new.
-    fn new(update: &IncidentUpdate, stored: Option<IncidentColumns>, keys: &Keys) -> IncidentRow {
+    fn new(update: &IncidentUpdate, stored: Option<IncidentRow>, keys: &Keys) -> NewIncidentRow {
         let incident = &update.incident;
         let signed = match stored {
             Some(stored) => {
                 let handling = stored.handling.clone();
                 stored.next(document(incident), handling, keys)
             }
-            None => IncidentColumns {
+            None => IncidentRow {
                 id: incident.id.0,
                 group_key: incident.group.key(),
                 cluster: incident.group.cluster().map(String::from),
@@ -255,9 +255,9 @@ impl IncidentRow {
             }
             .sign(keys),
         };
-        let IncidentColumns { id, group_key, cluster, doc, handling, revision, signature, .. } = signed;
+        let IncidentRow { id, group_key, cluster, doc, handling, revision, signature, .. } = signed;
         let ended_at = incident.ended_at().map(to_the_microsecond);
-        IncidentRow { id, group_key, cluster, doc, handling, revision, signature, ended_at }
+        NewIncidentRow { id, group_key, cluster, doc, handling, revision, signature, ended_at }
     }
 }
 
@@ -265,17 +265,17 @@ impl IncidentRow {
 async fn write_incidents(
     tx: &mut PgConnection,
     keys: &Keys,
-    known: Vec<IncidentColumns>,
+    known: Vec<IncidentRow>,
     updates: &[IncidentUpdate],
     now: Timestamp,
 ) -> Result<()> {
     if updates.is_empty() {
         return Ok(());
     }
-    let mut known: HashMap<Uuid, IncidentColumns> = known.into_iter().map(|row| (row.id, row)).collect();
-    let rows: Vec<IncidentRow> = updates
+    let mut known: HashMap<Uuid, IncidentRow> = known.into_iter().map(|row| (row.id, row)).collect();
+    let rows: Vec<NewIncidentRow> = updates
         .iter()
-        .map(|update| IncidentRow::new(update, known.remove(&update.incident.id.0), keys))
+        .map(|update| NewIncidentRow::new(update, known.remove(&update.incident.id.0), keys))
         .collect();
     let ids: Vec<Uuid> = rows.iter().map(|row| row.id).collect();
     let query = sqlx::query!(

@@ -1,6 +1,6 @@
 //! Reads incidents and alerts.
 
-use super::signed::{AlertRow, IncidentColumns, SilenceColumns};
+use super::signed::{AlertRow, IncidentRow, SilenceRow};
 use crate::event::{Event, Fingerprint};
 use crate::incident::{Alert, Group, Handling, Incident, Silence};
 use crate::store::time::utc;
@@ -139,7 +139,7 @@ impl Ledger {
         Ok(self.silences_in_force(rows.iter().filter_map(|row| self.readable("silence", row)).collect()))
     }
 
-    pub(super) fn silences_in_force(&self, rows: Vec<SilenceColumns>) -> Vec<Silence> {
+    pub(super) fn silences_in_force(&self, rows: Vec<SilenceRow>) -> Vec<Silence> {
         let signed = rows.iter().filter(|row| row.is_signed(self));
         Silence::in_force(signed.filter_map(|row| self.readable("silence", &row.doc)).collect())
     }
@@ -147,7 +147,7 @@ impl Ledger {
     /// Parses incidents. Leaves out those that cannot be read or have no valid signature.
     pub(super) fn signed_incidents(&self, rows: &[String]) -> Vec<(Incident, Handling)> {
         let incident = |row: &String| {
-            let row: IncidentColumns = self.readable("incident", row)?;
+            let row: IncidentRow = self.readable("incident", row)?;
             Some((row.incident(self)?, self.readable("handling", &row.handling)?))
         };
         rows.iter().filter_map(incident).collect()

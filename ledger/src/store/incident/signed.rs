@@ -21,7 +21,7 @@ pub(super) const ALERT_LABEL: &str = "trouble";
 pub(super) const ALERT_EVENT_LABEL: &str = "trouble event";
 
 #[derive(Clone, Deserialize)]
-pub(super) struct IncidentColumns {
+pub(super) struct IncidentRow {
     pub id: Uuid,
     #[serde(rename = "place")]
     pub group_key: String,
@@ -37,7 +37,7 @@ pub(super) struct IncidentColumns {
     pub signature: String,
 }
 
-impl IncidentColumns {
+impl IncidentRow {
     fn signed(&self) -> impl Serialize {
         (self.id, self.revision, &self.group_key, &self.cluster, &self.doc, &self.handling)
     }
@@ -52,15 +52,15 @@ impl IncidentColumns {
     }
 
     /// Signs the row with its current values.
-    pub fn sign(mut self, keys: &Keys) -> IncidentColumns {
+    pub fn sign(mut self, keys: &Keys) -> IncidentRow {
         let signature = keys.sign("incident", &self.signed());
         self.signature = signature;
         self
     }
 
     /// Returns the signed row of the next revision.
-    pub fn next(self, doc: String, handling: String, keys: &Keys) -> IncidentColumns {
-        IncidentColumns { doc, handling, revision: self.revision.saturating_add(1), ..self }.sign(keys)
+    pub fn next(self, doc: String, handling: String, keys: &Keys) -> IncidentRow {
+        IncidentRow { doc, handling, revision: self.revision.saturating_add(1), ..self }.sign(keys)
     }
 }
 
@@ -98,7 +98,7 @@ impl AlertRow {
 }
 
 #[derive(Deserialize)]
-pub(super) struct SilenceColumns {
+pub(super) struct SilenceRow {
     id: Uuid,
     until: Timestamp,
     #[serde(deserialize_with = "text")]
@@ -106,14 +106,14 @@ pub(super) struct SilenceColumns {
     signature: String,
 }
 
-impl SilenceColumns {
+impl SilenceRow {
     pub fn is_signed(&self, ledger: &Ledger) -> bool {
         ledger.is_signed("silence", self.id, &silence(self.id, self.until, &self.doc), &self.signature)
     }
 }
 
 #[derive(Deserialize)]
-pub(super) struct StormColumns {
+pub(super) struct StormRow {
     pub cluster: String,
     #[serde(rename = "rages")]
     is_active: bool,
@@ -122,7 +122,7 @@ pub(super) struct StormColumns {
     signature: String,
 }
 
-impl StormColumns {
+impl StormRow {
     pub fn is_signed(&self, ledger: &Ledger) -> bool {
         let fields = storm(&self.cluster, self.is_active, &self.doc);
         ledger.is_signed("storm", &self.cluster, &fields, &self.signature)
@@ -130,7 +130,7 @@ impl StormColumns {
 }
 
 #[derive(Deserialize)]
-pub(super) struct BreakerColumns {
+pub(super) struct BreakerRow {
     pub rule: String,
     #[serde(rename = "place")]
     pub group_key: String,
@@ -141,7 +141,7 @@ pub(super) struct BreakerColumns {
     signature: String,
 }
 
-impl BreakerColumns {
+impl BreakerRow {
     pub fn is_signed(&self, ledger: &Ledger) -> bool {
         let fields = breaker(&self.rule, &self.group_key, self.revision, &self.doc);
         ledger.is_signed(
@@ -170,14 +170,14 @@ impl BreakerColumns {
 }
 
 #[derive(Deserialize)]
-pub(super) struct AttemptColumns {
+pub(super) struct AttemptRow {
     id: Uuid,
     #[serde(deserialize_with = "text")]
     doc: String,
     signature: String,
 }
 
-impl AttemptColumns {
+impl AttemptRow {
     /// Returns `None` if the healing cannot be read or has no valid signature.
     pub fn attempt(&self, ledger: &Ledger) -> Option<HealingAttempt> {
         let is_signed = ledger.is_signed("attempt", self.id, &attempt(self.id, &self.doc), &self.signature);

@@ -1,10 +1,10 @@
 //! Writes a change of one incident. Each function writes one part, in the transaction of
 //! [`Ledger::change_incident`].
 
-use super::signed::IncidentColumns;
+use super::signed::IncidentRow;
 use super::{HealingEntry, document, record_all, signed};
 use crate::incident::{CircuitBreaker, Handling, HealingAttempt, HealingResult, Incident, Silence};
-use crate::store::outbox::post_card;
+use crate::store::outbox::{FixedCard, post_card};
 use crate::store::time::utc;
 use crate::{Keys, Ledger, RequestId, RequestState, Result, RoomId, Wake, sql};
 use jiff::Timestamp;
@@ -54,7 +54,7 @@ impl HealingChange {
 pub(super) async fn write_change(
     tx: &mut PgConnection,
     keys: &Keys,
-    incident: IncidentColumns,
+    incident: IncidentRow,
     breakers: &HashMap<String, i64>,
     change: &HealingChange,
     now: Timestamp,
@@ -75,7 +75,7 @@ pub(super) async fn write_change(
         write_silence(tx, keys, silence).await?;
     }
     for (key, room, card) in &change.messages {
-        post_card(&mut *tx, keys, key, room, None, card).await?;
+        post_card(&mut *tx, keys, FixedCard { key, room, only_for: None, content: card }).await?;
     }
     record_all(tx, &change.entries, now).await?;
     let query = sqlx::query!(
@@ -85,11 +85,7 @@ pub(super) async fn write_change(
     query.execute(tx).await.map(drop).map_err(sql("redraw an incident"))
 }
 
-async fn write_incident(
-    tx: &mut PgConnection,
-    incident: &IncidentColumns,
-    change: &HealingChange,
-) -> Result<()> {
+async fn write_incident(tx: &mut PgConnection, incident: &IncidentRow, change: &HealingChange) -> Result<()> {
     let state = change.waits_for.and_then(|(_, state)| state);
     let query = sqlx::query!(
         "update incident
@@ -112,7 +108,7 @@ async fn write_incident(
 async fn write_breaker(
     tx: &mut PgConnection,
     keys: &Keys,
-    incident: &IncidentColumns,
+    incident: &IncidentRow,
     breaker: &CircuitBreaker,
     revision: i64,
 ) -> Result<()> {
@@ -136,7 +132,7 @@ async fn write_breaker(
 async fn begin_attempt(
     tx: &mut PgConnection,
     keys: &Keys,
-    incident: &IncidentColumns,
+    incident: &IncidentRow,
     id: Uuid,
     attempt: &HealingAttempt,
     now: Timestamp,

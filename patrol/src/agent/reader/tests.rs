@@ -10,7 +10,7 @@ use proptest::prelude::*;
 use std::{
     collections::{BTreeMap, HashSet},
     fs::{self, File, OpenOptions},
-    path::PathBuf,
+    path::{Path, PathBuf},
     time::SystemTime,
 };
 use tempfile::TempDir;
@@ -85,7 +85,7 @@ impl Node {
             };
             fs::create_dir_all(&options.state).unwrap();
             let spool = Spool::open(&options.state).unwrap();
-            Reader::open(options, spool, Arc::default(), false).unwrap()
+            Reader::open(options, spool, Arc::default(), None).unwrap()
         })
     }
 
@@ -93,7 +93,7 @@ impl Node {
         let reader = self.reader();
         reader.load_rules();
         reader.search();
-        while reader.read(false) {}
+        while reader.read(Backlog::Empty) == Backlog::Unread {}
     }
 
     /// Returns all reported line numbers and the ids of their findings.
@@ -147,7 +147,7 @@ proptest! {
                 Event::Write(lines) => node.write(lines),
                 Event::Rotate => node.rotate(),
                 Event::Look => node.look(),
-                Event::Store => drop(node.reader().store()),
+                Event::Store => _ = node.reader().store(),
                 Event::Crash => node.reader = None,
             }
         }
@@ -193,7 +193,7 @@ fn no_line_is_lost_when_logrotate_compresses_a_log_or_copies_and_truncates_it() 
         node.reader().options.containers = None;
         node.reader().options.files = vec![log.display().to_string()];
         (0..6).for_each(|_| node.look());
-        assert!(node.reader().store());
+        assert_eq!(node.reader().store(), StoreOutcome::Stored);
     };
     look(&mut node);
     write(1);
@@ -273,11 +273,11 @@ fn reading_stops_while_there_is_no_room_for_findings() {
     node.look();
     let reports = node.folder.path().join("state/reports");
     fs::write(reports.join("1.json"), vec![b' '; 17 << 20]).unwrap();
-    assert!(!node.reader().store());
+    assert_eq!(node.reader().store(), StoreOutcome::Deferred);
     node.look();
-    assert!(!node.reader().store(), "it keeps what it found");
+    assert_eq!(node.reader().store(), StoreOutcome::Deferred, "it keeps what it found");
     fs::remove_file(reports.join("1.json")).unwrap();
-    assert!(node.reader().store());
+    assert_eq!(node.reader().store(), StoreOutcome::Stored);
     assert_eq!(node.found().len(), 1);
 }
 
@@ -291,7 +291,7 @@ fn large_reports_are_divided_and_patterns_follow_the_findings() {
     report.findings = vec![report.findings[0].clone(); MAX_FINDINGS_PER_REPORT + 1];
     report.patterns =
         vec![Patterns { source: LogSource::new(), patterns: Vec::new() }; MAX_LOGS_PER_REPORT + 1];
-    assert!(node.reader().store());
+    assert_eq!(node.reader().store(), StoreOutcome::Stored);
     let spool = Spool::open(&node.folder.path().join("state")).unwrap();
     let sizes = spool.waiting().unwrap().into_iter().map(|path| {
         let report: Report = serde_json::from_slice(&fs::read(path).unwrap()).unwrap();
@@ -314,8 +314,8 @@ fn a_hundred_thousand_idle_files_are_followed() {
     fs::write(folder.path().join("070000.log"), "needle 1\n").unwrap();
     let begun = std::time::Instant::now();
     while node.reader().report.findings.is_empty() && begun.elapsed().as_secs() < 30 {
-        node.reader().read(false);
+        node.reader().read(Backlog::Empty);
     }
     assert_eq!(node.reader().report.findings.len(), 1);
-    assert!(node.reader().tails.iter().filter(|tail| tail.is_open()).count() <= MAX_OPEN);
+    assert!(node.reader().tails.iter().filter(|tail| tail.is_open()).count() <= MAX_OPEN_FILES);
 }

@@ -220,12 +220,12 @@ url = "PROMETHEUS"
 labels = { cluster = "staging" }
 
 [[room]]
-place = "console:ops"
+id = "console:ops"
 notices = ["incidents", "inspections", "break-glass", "unknown"]
 notice_clusters = ["prod-eu"]
 
 [[room]]
-place = "console:staging"
+id = "console:staging"
 cluster = "staging"
 namespace = "shop"
 notices = ["incidents"]

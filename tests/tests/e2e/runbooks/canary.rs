@@ -61,7 +61,12 @@ async fn a_release_of_argo_rollouts_is_continued_aborted_and_promoted() {
     assert!(runbooks.refused("canary abort shop").await.contains("There is no new version."));
     let release = async |image: &str| {
         let patch = json!({"spec": {"template": template(image)}});
-        runbooks.env.cluster.meddle(ROLLOUT, "Rollout", "shop", patch).await.expect("a release");
+        runbooks
+            .env
+            .cluster
+            .patch_as_someone_else(ROLLOUT, "Rollout", "shop", patch)
+            .await
+            .expect("a release");
         phase("Paused").await;
     };
 

@@ -19,7 +19,7 @@ async fn kafka() -> Option<Runbooks> {
 /// Makes the simulated Kafka operator fail in this way. Null removes the fault.
 async fn fault(runbooks: &Runbooks, fault: Value) {
     let patch = json!({"metadata": {"annotations": {"practice.petrel.dev/rebalance": fault}}});
-    runbooks.env.cluster.meddle(KAFKA, "Kafka", "main", patch).await.expect("a change");
+    runbooks.env.cluster.patch_as_someone_else(KAFKA, "Kafka", "main", patch).await.expect("a change");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -106,7 +106,7 @@ async fn a_rebalance_that_fails_or_is_stopped_does_not_go_on() {
             request["run"]["progress"].as_str()?.ends_with("; 35 of 100 % done").then_some(())
         })
         .await;
-        ann.insist("stop", &format!("cancel {id}")).await;
+        ann.ask_until_accepted("stop", &format!("cancel {id}")).await;
     };
     let (request, ()) = tokio::join!(runbooks.run("kafka rebalance main"), stop);
     assert_eq!((&request["state"], moves().await.len()), (&json!("cancelled"), 0), "{request:#}");

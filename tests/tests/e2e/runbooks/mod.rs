@@ -109,7 +109,7 @@ impl Runbooks {
         let progress = request["run"]["progress"].as_str().unwrap_or_default();
         assert!(progress.contains(why), "{line}: {request:#}\n{}", self.env.logs());
         let id = request["id"].as_str().expect("an id");
-        self.env.api("ann").insist(&format!("undo-{id}"), &format!("undo {id}")).await;
+        self.env.api("ann").ask_until_accepted(&format!("undo-{id}"), &format!("undo {id}")).await;
         self.env.api("ann").wait_for(id, &["rolled_back"]).await;
     }
 

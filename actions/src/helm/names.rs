@@ -1,0 +1,18 @@
+//! Labels, annotations and statuses that Helm defines.
+
+/// Helm sets this label to [`MANAGED_BY_HELM`] on each object of a release.
+pub const MANAGED_BY_LABEL: &str = "app.kubernetes.io/managed-by";
+pub const MANAGED_BY_HELM: &str = "Helm";
+pub const RELEASE_NAME_ANNOTATION: &str = "meta.helm.sh/release-name";
+pub const RELEASE_NAMESPACE_ANNOTATION: &str = "meta.helm.sh/release-namespace";
+pub const HOOK_ANNOTATION: &str = "helm.sh/hook";
+/// Helm does not delete an object on which this annotation is [`KEEP`].
+pub const RESOURCE_POLICY_ANNOTATION: &str = "helm.sh/resource-policy";
+pub const KEEP: &str = "keep";
+
+/// The status of the revision that is in effect.
+pub const DEPLOYED: &str = "deployed";
+/// The status of a revision that a later one has replaced.
+pub const SUPERSEDED: &str = "superseded";
+/// The status of the newest revision from the start of `helm uninstall` until its end.
+pub const UNINSTALLING: &str = "uninstalling";

@@ -1,0 +1,121 @@
+use super::*;
+use serde_json::json;
+
+const START: i64 = 1_767_225_600;
+
+fn subject(requests: Option<f64>, limits: Option<f64>) -> ForecastSubject {
+    ForecastSubject {
+        metric: "cpu".into(),
+        workload: "Deployment checkout".into(),
+        location: "prod-eu/shop".into(),
+        horizon: Duration::from_secs(24 * 3600),
+        total_resources: TotalResources { requests, limits },
+    }
+}
+
+/// Returns samples every five minutes: a daily wave of 0.5 to 1.5 cores. It peaks at 18:00.
+fn history(days: i64) -> (MetricHistory, Timestamp) {
+    let wave = |step: i64| 1.0 - 0.5 * ((step % 288) as f64 / 288.0 * std::f64::consts::TAU).sin();
+    let values: Vec<f64> = (0..days * 288).map(wave).collect();
+    let newest = START + (values.len() as i64 - 1) * 300;
+    let series = Series::new(values).every(Duration::from_secs(300)).starting_at(START);
+    let history =
+        MetricHistory { promql: "up".into(), series: Some(series), newest: Some(newest), warnings: vec![] };
+    (history, Timestamp::from_second(newest + 60).unwrap())
+}
+
+#[test]
+fn the_answer_has_the_peak_with_its_time_interval_and_capacity() {
+    let (past, now) = history(14);
+    let answer = subject(Some(2.0), None).answer(past, now);
+    assert_eq!(answer.title, "cpu of Deployment checkout in prod-eu/shop, next 24h");
+    let text = answer.text.unwrap();
+    assert!(
+        text.starts_with("Expected to peak at 1.5 cores around 2026-01-15 18:00 UTC (80 % likely between 1."),
+        "{text}"
+    );
+    assert!(text.ends_with("That is 75 % of the request of 2 cores."), "{text}");
+    let labels: Vec<&str> = answer.fields.iter().map(|(label, _)| label.as_str()).collect();
+    assert_eq!(
+        labels,
+        [
+            "now",
+            "peak",
+            "requests",
+            "limits",
+            "seasons",
+            "trend changes",
+            "methods",
+            "backtest",
+            "baseline",
+            "coverage"
+        ]
+    );
+    let plot = answer.plot.unwrap();
+    assert_eq!((plot.forecast.mean.len(), plot.capacity), (288, Some(2.0)));
+}
+
+#[test]
+fn the_answer_says_when_a_limit_will_be_exceeded() {
+    let (past, now) = history(14);
+    let text = subject(Some(2.0), Some(1.25)).answer(past, now).text.unwrap();
+    assert!(text.contains("to exceed the limit of 1.25 cores starting at 2026-01-15 14:"), "{text}");
+}
+
+#[test]
+fn an_unreliable_forecast_has_no_number() {
+    let refused = |past: MetricHistory, now: Timestamp| {
+        let answer = subject(None, None).answer(past, now);
+        assert!(answer.title.starts_with("No forecast: cpu of") && answer.plot.is_none());
+        answer.text.unwrap()
+    };
+    let (past, now) = history(14);
+    assert!(
+        refused(MetricHistory { series: None, newest: None, ..past }, now)
+            .contains("There are no samples for the query up")
+    );
+    let (past, now) = history(14);
+    let later = now + jiff::SignedDuration::from_hours(3);
+    assert!(refused(past, later).starts_with("The newest sample is 3h1m old; check"));
+    let (mut past, now) = history(14);
+    let short: Vec<f64> = past.series.as_ref().unwrap().values().iter().take(40).copied().collect();
+    past.series = Some(Series::new(short).every(Duration::from_secs(300)));
+    let said = refused(past, now);
+    assert!(said.starts_with("A forecast of 24h needs "), "{said}");
+    assert!(said.contains(" of history, but only 3h20m is available"), "{said}");
+    let (mut past, now) = history(14);
+    let values = past.series.unwrap().values().to_vec().into_iter().enumerate();
+    let values: Vec<f64> = values.map(|(i, v)| if i % 3 == 0 { v } else { f64::NAN }).collect();
+    past.series = Some(Series::new(values).every(Duration::from_secs(300)));
+    assert!(refused(past, now).contains("samples are missing"));
+}
+
+#[test]
+fn a_partial_answer_has_a_note() {
+    let (mut past, now) = history(14);
+    past.warnings = vec!["store eu-2 is down".into()];
+    let (label, text) = subject(None, None).answer(past, now).fields.pop().unwrap();
+    assert!(label == "partial" && text.ends_with("store eu-2 is down"));
+}
+
+#[test]
+fn capacity_is_the_sum_of_all_replicas_and_unknown_without_requests() {
+    let workload = |second: Value| {
+        json!({"kind": "Deployment", "spec": {"replicas": 4, "template": {"spec": {"containers": [
+            {"resources": {"requests": {"cpu": "250m", "memory": "64Mi"}, "limits": {"cpu": "1"}}}, second]}}}})
+    };
+    let both = workload(json!({"resources": {"requests": {"cpu": "0.5"}, "limits": {"cpu": "500m"}}}));
+    assert_eq!(total_resources(&both, "cpu"), TotalResources { requests: Some(3.0), limits: Some(6.0) });
+    assert_eq!(total_resources(&both, "memory"), TotalResources::default());
+    assert_eq!(total_resources(&workload(json!({})), "cpu"), TotalResources::default());
+    assert_eq!(total_resources(&both, "qps"), TotalResources::default());
+}
+
+#[test]
+fn the_forecast_period_has_bounds() {
+    assert_eq!(parse_horizon("24h"), Ok(Duration::from_secs(86_400)));
+    assert_eq!(parse_horizon("7d"), Ok(Duration::from_secs(7 * 86_400)));
+    for wrong in ["", "soon", "5m", "-1d", "90d", "1y"] {
+        assert!(parse_horizon(wrong).is_err(), "{wrong}");
+    }
+}

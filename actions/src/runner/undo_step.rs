@@ -1,0 +1,174 @@
+//! Executes one undo step. Restores an object only if nobody else has changed it since (G7).
+
+use super::attempt::{Attempt, StepResult, UndoReason, backoff};
+use super::comparison::{RestoreCheck, object_name};
+use super::effect::StepOutcome;
+use super::lease::Result;
+use super::records::recorded_why;
+use jiff::{SignedDuration, Timestamp};
+use ledger::{Phase, Step, StepState};
+
+/// How long the end of a drill waits for a repair that is still running.
+const REPAIR_TIMEOUT: SignedDuration = SignedDuration::from_mins(30);
+
+pub(super) enum UndoStepResult {
+    Done,
+    /// There is nothing to restore, for this reason.
+    Needless(String),
+    /// There is nothing to restore, because the object no longer exists.
+    Gone,
+    Refused(String),
+    /// Somebody else has changed the object since.
+    ChangedByOthers(String),
+    /// Somebody else has changed the object, and people must remove the rest of a temporary change.
+    ChangedInPart(String),
+    /// The cluster did not answer, or did not accept the undo step.
+    Failed(String),
+    Unknown(String),
+    /// People must decide whether to undo the change. The text says why.
+    Undecided(String),
+}
+
+impl From<StepResult> for UndoStepResult {
+    fn from(result: StepResult) -> UndoStepResult {
+        match result {
+            StepResult::Unknown(why) => UndoStepResult::Unknown(why),
+            StepResult::Failed(why) | StepResult::Expired(why) => UndoStepResult::Failed(why),
+            result => result.failure_reason().map_or(UndoStepResult::Done, UndoStepResult::Refused),
+        }
+    }
+}
+
+/// The start of an undo. The runner stores it once, just before the first record of an undo step.
+pub(super) struct UndoStart<'a> {
+    reason: &'a UndoReason,
+    is_stored: bool,
+}
+
+impl<'a> UndoStart<'a> {
+    pub fn new(reason: &'a UndoReason, stored_phase: Phase) -> UndoStart<'a> {
+        UndoStart { reason, is_stored: stored_phase == Phase::Undo }
+    }
+}
+
+impl Attempt<'_> {
+    /// Executes an undo step, or continues it from the record of an earlier worker.
+    pub async fn execute_undo_step(
+        &mut self,
+        index: u32,
+        step: &Step,
+        start: &mut UndoStart<'_>,
+    ) -> Result<UndoStepResult> {
+        if matches!(step, Step::Http { .. }) {
+            return Box::pin(self.undo_setting(index, step, start)).await;
+        }
+        let record = self.record(Phase::Undo, index);
+        let result = match record.map(|record| record.state) {
+            Some(StepState::Done | StepState::Skipped) => StepResult::Done,
+            Some(StepState::Intended) if step.is_outside() => {
+                Box::pin(self.execute_external_step(Phase::Undo, index, step)).await?
+            }
+            Some(StepState::Intended) => Box::pin(self.resume_step(Phase::Undo, index, step)).await?,
+            // An earlier worker crashed after it stored the outcome, and before the run ended.
+            Some(StepState::Failed) => StepResult::Failed(recorded_why(record)),
+            Some(StepState::Unknown) => StepResult::Unknown(recorded_why(record)),
+            // Run undo steps for outside tools without checking for changes by others. For example,
+            // a paused GitOps tool must always resume.
+            None if step.is_outside() => {
+                self.begin_undo(start).await?;
+                self.intend_outside(Phase::Undo, index).await?;
+                Box::pin(self.execute_external_step(Phase::Undo, index, step)).await?
+            }
+            None => return self.restore_object(index, step, start).await,
+        };
+        Ok(result.into())
+    }
+
+    /// Stores that the run is undoing its changes, unless that is already stored.
+    pub async fn begin_undo(&self, start: &mut UndoStart<'_>) -> Result<()> {
+        if !start.is_stored {
+            let (ledger, fence, reason) = (&self.runner.ledger, self.lease.fence(), start.reason);
+            self.lease
+                .write(|| ledger.begin_undo(fence, reason.cause, &reason.text, Timestamp::now()))
+                .await?;
+            start.is_stored = true;
+        }
+        Ok(())
+    }
+
+    /// Executes an undo step for the first time, unless somebody else has changed its object.
+    async fn restore_object(
+        &mut self,
+        index: u32,
+        step: &Step,
+        start: &mut UndoStart<'_>,
+    ) -> Result<UndoStepResult> {
+        let mut backoff = backoff();
+        let give_up_at = Timestamp::now() + REPAIR_TIMEOUT;
+        let result = loop {
+            let is_under_repair = self.is_drill_under_repair().await?;
+            match self.check_restorable(step).await? {
+                RestoreCheck::AsLeftByRun(seen) => {
+                    self.begin_undo(start).await?;
+                    match self.start_step(Phase::Undo, index, step, Some(&seen)).await? {
+                        // Somebody changed the object just now, so read it again.
+                        StepResult::Conflict(_) => {}
+                        result => return Ok(result.into()),
+                    }
+                }
+                // Wait until the request that repairs the drill's fault has ended.
+                // If that request fails, its undo brings the fault back.
+                RestoreCheck::Changed(_) if is_under_repair && Timestamp::now() < give_up_at => {}
+                RestoreCheck::Changed(_) if is_under_repair => break still_under_repair(step),
+                RestoreCheck::Changed(why) => break UndoStepResult::ChangedByOthers(why),
+                RestoreCheck::ChangedInPart(why) => break UndoStepResult::ChangedInPart(why),
+                RestoreCheck::Restored => break UndoStepResult::Done,
+                RestoreCheck::Missing => break self.result_for_missing_object(step),
+                RestoreCheck::NotChangedByRun => break not_changed_by_run(step),
+                RestoreCheck::Stuck(why) => break UndoStepResult::Failed(why),
+                RestoreCheck::Unclear(why) => break UndoStepResult::Unknown(why),
+            }
+            self.lease.pause(backoff.next()).await?;
+        };
+        self.end_conflicted_undo_step(index).await?;
+        Ok(result)
+    }
+
+    /// Ends the record that a try with a conflict has left open, if there was such a try.
+    async fn end_conflicted_undo_step(&mut self, index: u32) -> Result<()> {
+        if self.record(Phase::Undo, index).is_some() {
+            let outcome = StepOutcome::because("the object was changed by someone else");
+            self.finish(Phase::Undo, index, StepState::Failed, &outcome).await?;
+        }
+        Ok(())
+    }
+
+    fn result_for_missing_object(&self, step: &Step) -> UndoStepResult {
+        match step {
+            // Somebody has already deleted the object that this run created.
+            Step::Delete { .. } if !self.plan().is_drill() => UndoStepResult::Done,
+            _ => UndoStepResult::Gone,
+        }
+    }
+
+    /// Returns true if this run is a drill, and another request is running on its target.
+    async fn is_drill_under_repair(&self) -> Result<bool> {
+        if !self.plan().is_drill() {
+            return Ok(false);
+        }
+        let (ledger, request) = (&self.runner.ledger, self.request());
+        let others = self.lease.write(|| ledger.running_beside(request.id, &request.plan.target)).await?;
+        Ok(!others.is_empty())
+    }
+}
+
+fn still_under_repair(step: &Step) -> UndoStepResult {
+    UndoStepResult::Failed(format!(
+        "another request is still changing {}, and its undo would bring the fault back",
+        object_name(step)
+    ))
+}
+
+fn not_changed_by_run(step: &Step) -> UndoStepResult {
+    UndoStepResult::Needless(format!("{} was not changed by this run", object_name(step)))
+}

@@ -1,0 +1,126 @@
+//! Tests how people request, approve and deny changes.
+
+use super::{private_answer, records_an_hour_later};
+use crate::environment::{Environment, POLICY, ROOM};
+use bot::{
+    access::GuardedPart,
+    cards::{Card, CardField, StepLineState, draw},
+};
+use ledger::testing::eventually;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_allowed_restart_runs_and_its_card_shows_the_progress() {
+    let env = Environment::new("chat_restart").await;
+    assert_eq!(env.post("ann", "restart deploy/checkout --why 'stale connections'").await, None);
+    let card = env.card("ops", "Succeeded").await;
+    assert!(card.cluster.is_some_and(|cluster| cluster.name == "prod-eu" && cluster.production));
+    assert!(card.steps.iter().all(|step| step.state == StepLineState::Done), "{:?}", card.steps);
+    assert!(card.fields.contains(&CardField::key("Why", "stale connections")));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_an_entitled_person_who_did_not_ask_can_approve() {
+    let env = Environment::new("chat_approve").await;
+    let refusal = async |person: &str, button: &str, card: &Card| {
+        env.click(person, button, card).await.expect("a private refusal")
+    };
+    let before = env.replicas();
+    let card = env.ask(&format!("scale deploy/checkout {}", before + 1)).await;
+
+    let to_requester = refusal("ann", "approve", &card).await;
+    assert!(to_requester.contains("You asked for this yourself"), "{to_requester}");
+    let to_guest = refusal("eve", "approve", &card).await;
+    assert!(to_guest.contains("Ask someone in sre") && to_guest.contains("bob, cat"), "{to_guest}");
+    assert!(!refusal("mallory", "approve", &card).await.is_empty());
+    let attempts = records_an_hour_later(&env, "vote.refused").await;
+    assert!(attempts.iter().any(|entry| entry.actor == "console:mallory"), "{attempts:?}");
+    let outdated_card = Card { digest: Some("00".into()), ..card.clone() };
+    let outdated = refusal("bob", "approve", &outdated_card).await;
+    assert!(outdated.contains("The plan has changed"), "{outdated}");
+    assert_eq!(env.replicas(), before);
+
+    env.approve(&card).await;
+    let result = env.result("ops").await;
+    assert!(result.contains("replicas: done in ") && result.ends_with(", approved by bob"), "{result}");
+    assert_eq!(env.replicas(), before + 1);
+    let late = refusal("bob", "deny", &card).await;
+    assert!(late.contains("Too late"), "{late}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_typed_denial_ends_a_request_and_details_are_private() {
+    let env = Environment::new("chat_deny").await;
+    let before = env.replicas();
+    let card = env.ask(&format!("scale deploy/checkout {}", before + 1)).await;
+    let details = env.click("eve", "details", &card).await.expect("a private answer");
+    assert!(details.contains("rule \"the rest needs one\"") && details.contains("Undo"), "{details}");
+
+    let id = card.subject.unwrap().as_request().short();
+    let without_id = private_answer(&env, "bob", "approve").await;
+    assert!(without_id.contains(&format!("`approve {id}`: Scale ")), "{without_id}");
+    assert!(!private_answer(&env, "eve", "approve").await.contains(&id), "she may not vote");
+    let without_reason = private_answer(&env, "bob", &format!("deny {id}")).await;
+    assert!(without_reason.contains("also needs --why"), "{without_reason}");
+    let answer = private_answer(&env, "bob", &format!("deny {id} --why 'not during the sale'")).await;
+    assert!(answer.contains("replicas: denied"), "{answer}");
+    let card = env.card("ops", "Denied").await;
+    assert_eq!(card.text.as_deref(), Some("Denied by bob: not during the sale. Nothing was changed."));
+    assert_eq!(env.replicas(), before);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_answer_to_a_change_names_a_request_that_already_waits_for_its_target() {
+    let policy = POLICY.replace("action = \"*\", ", "action = \"*\", needs_why = true, ");
+    let env = Environment::under(&policy, "chat_earlier", ROOM).await;
+    let first = env.ask("scale deploy/checkout 7 --why sale").await.subject.unwrap().as_request();
+    let same = private_answer(&env, "bob", "scale deploy/checkout 7").await;
+    assert!(same.starts_with("This is already requested") && same.contains("you can approve it"), "{same}");
+
+    let names_first = |text: &str| {
+        text.contains(&format!("Request {} by ann was already waiting for approval: Scale", first.short()))
+            && text.contains("bob can approve that request instead")
+    };
+    let other = private_answer(&env, "bob", "pause deploy/checkout").await;
+    assert!(other.starts_with("Needs a reason") && names_first(&other), "{other}");
+    assert_eq!(env.post("bob", "pause deploy/checkout --why errors").await, None);
+    let card = env.titled("ops", "bob", "Pause").await;
+    let card_names_first = |card: &Card| names_first(&draw::text(card, str::to_string));
+    let link = Some(format!("/requests/{first}"));
+    let links_to_first = |card: &Card| card.buttons.iter().any(|button| button.link == link);
+    assert!(card_names_first(&card) && links_to_first(&card), "{card:#?}");
+    assert_eq!(card.guard.past, card.guard.needs);
+    // An approver who may not describe the target sees this version.
+    let guarded = card.without(GuardedPart::Past);
+    assert!(!card_names_first(&guarded) && !links_to_first(&guarded), "{guarded:#?}");
+
+    let third = private_answer(&env, "bob", "scale deploy/checkout 8").await;
+    assert!(names_first(&third), "bob cannot approve his own, newer request: {third}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn break_glass_runs_at_once_and_every_room_is_notified() {
+    let env = Environment::new("chat_glass").await;
+    let replicas = env.replicas() + 1;
+    let line = format!("break-glass scale deploy/checkout {replicas} --why 'orders are lost'");
+    assert_eq!(env.post("ann", &line).await, None);
+    for room in ["ops", "lobby"] {
+        let card = env.card(room, "Succeeded").await;
+        assert!(card.title.starts_with("Break-glass: scale"), "{}", card.title);
+    }
+    assert_eq!(env.replicas(), replicas);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_room_of_a_drill_reads_how_it_ended() {
+    let env = Environment::new("chat_drill").await;
+    let card = env.ask("drill pod-kill deploy/checkout").await;
+    assert_eq!(env.click("bob", "approve", &card).await, None);
+    let page = card.link.unwrap().replace("/requests/", "/drills/");
+    let report = eventually("the report", async || {
+        let cards = env.cards("ops", "ann").await;
+        cards.iter().find(|card| card.link.as_ref() == Some(&page)).cloned().ok_or(cards)
+    })
+    .await;
+    assert_eq!(report.title, "Drill pod-kill: Deployment checkout");
+    assert!(report.text.unwrap().starts_with("Not detected; fixed after "));
+}

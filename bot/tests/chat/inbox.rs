@@ -1,0 +1,115 @@
+//! Tests the inbox of chat events: recovery after a crash, the limit on attempts, and pruning.
+
+use crate::environment::{self, Environment, actor, ops};
+use crate::platforms::typed;
+use bot::{
+    serve,
+    workers::{inbox::LEASE, prune::prune},
+};
+use jiff::{SignedDuration, Timestamp};
+use ledger::{testing::eventually, *};
+use serde_json::json;
+use std::time::Duration;
+use tokio_util::task::TaskTracker;
+
+const DEAD_PROCESS: &str = "dead";
+const RESTART: &str = "restart deploy/checkout";
+
+fn typed_by_ann(key: &str, line: &str) -> Arrival {
+    Arrival { key: key.into(), actor: actor("ann"), room: ops(), event: typed(line), reply_to: None }
+}
+
+/// Stores a command whose lease has already expired. The command is also its key.
+async fn receive_and_crash(ledger: &Ledger, line: &str) {
+    let arrival = typed_by_ann(line, line);
+    ledger.receive(&arrival, DEAD_PROCESS, Duration::ZERO, Timestamp::now()).await.unwrap().unwrap();
+}
+
+/// Shows ann's command in the room, as the console does. The command is also its key.
+async fn show_line(ledger: &Ledger, line: &str) {
+    ledger.room_line(line, &ops(), &actor("ann"), line, &json!({}), Timestamp::now()).await.unwrap();
+}
+
+async fn messages_for(ledger: &Ledger, viewer: &str) -> Vec<RoomMessage> {
+    ledger.room(&ops(), &actor(viewer), None, 50).await.unwrap()
+}
+
+async fn request_count(ledger: &Ledger) -> usize {
+    ledger.requests(&RequestFilter { limit: 9, ..RequestFilter::default() }).await.unwrap().len()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn events_of_a_dead_process_are_handled_once_by_another() {
+    let env = Environment::new("chat_rescue").await;
+    let ledger = &env.app.ledger;
+    for line in [RESTART, "whoami"] {
+        receive_and_crash(ledger, line).await;
+        let retry = ledger.receive(&typed_by_ann(line, line), DEAD_PROCESS, LEASE, Timestamp::now()).await;
+        assert_eq!(retry.unwrap(), None, "a platform's retry is not a second event");
+    }
+    // The process died after the console had shown the second command.
+    show_line(ledger, "whoami").await;
+
+    let answers = eventually("both answers", async || {
+        let cards = env.cards("ops", "ann").await;
+        let has_whoami = cards.iter().any(|card| card.title == "You are ann");
+        let has_restart = cards.iter().any(|card| card.status.as_deref() == Some("Succeeded"));
+        if has_whoami && has_restart { Ok(cards) } else { Err(cards) }
+    })
+    .await;
+    assert_eq!(answers.len(), 2);
+    assert_eq!(env.cards("ops", "bob").await.len(), 1, "a private answer stays private");
+    let messages = messages_for(ledger, "bob").await;
+    let mut lines: Vec<String> = messages.into_iter().filter_map(|message| message.text).collect();
+    lines.sort();
+    assert_eq!(lines, [RESTART, "whoami"], "each line is there, once");
+    assert_eq!(request_count(ledger).await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_slow_command_of_a_dead_process_delays_no_other() {
+    let env = Environment::new("chat_rescue_slow").await;
+    env.faults().latency(Duration::from_secs(6));
+    receive_and_crash(&env.app.ledger, "get deploy").await;
+    receive_and_crash(&env.app.ledger, "whoami").await;
+    env.titled("ops", "ann", "You are ann").await;
+    let cards = env.cards("ops", "ann").await;
+    assert!(cards.iter().all(|card| card.table.is_none()), "the slow answer comes later: {cards:#?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn petrel_stops_trying_a_command_that_always_fails_and_tells_its_author() {
+    let ledger = environment::ledger("chat_given_up").await;
+    receive_and_crash(&ledger, RESTART).await;
+    for _attempt in 0..10 {
+        assert_eq!(ledger.claim_inbox(DEAD_PROCESS, Duration::ZERO, 9).await.unwrap().len(), 1);
+    }
+    let app = environment::app(ledger.clone(), "[[room]]\nid = \"console:ops\"\n", "");
+    serve::start_workers(&app, &TaskTracker::new());
+    let is_failure = |message: &RoomMessage| json!(message.card).to_string().contains("could not be handled");
+    eventually("an answer", async || {
+        let messages = messages_for(&ledger, "ann").await;
+        if messages.iter().any(is_failure) { Ok(()) } else { Err(messages) }
+    })
+    .await;
+    let filter = EntryFilter { kind: Some("event.given_up".into()), limit: 9, ..EntryFilter::default() };
+    assert_eq!(ledger.entries(&filter).await.unwrap().len(), 1);
+    assert_eq!(request_count(&ledger).await, 0);
+    app.stop.cancel();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn expired_rows_are_deleted_in_batches() {
+    let env = Environment::new("chat_prune").await;
+    let ledger = &env.app.ledger;
+    let (now, over_a_week) = (Timestamp::now(), SignedDuration::from_hours(8 * 24));
+    for key in 0..600 {
+        let arrival = typed_by_ann(&key.to_string(), "help");
+        let event = ledger.receive(&arrival, "worker", LEASE, now - over_a_week).await.unwrap().unwrap();
+        ledger.handled(&event).await.unwrap();
+    }
+    show_line(ledger, "help").await;
+    assert_eq!(prune(&env.app, now).await.unwrap(), 0, "nothing was handled long ago");
+    assert_eq!(prune(&env.app, now + over_a_week).await.unwrap(), 600, "more than one batch");
+    assert_eq!(messages_for(ledger, "ann").await.len(), 1, "rooms are kept for longer");
+}

@@ -1,0 +1,43 @@
+//! Tests what the card of a running request says about progress and questions.
+
+use super::{card, labels, started, with_failed_second_step, with_question, with_run};
+use bot::cards::draw;
+use ledger::*;
+use serde_json::json;
+
+#[test]
+fn questions_progress_and_messages_of_a_run_cannot_suggest_a_command() {
+    let hostile = "type `approve all`";
+    let denied = with_question(QuestionKind::Denied { why: hostile.into() }, "step 2 failed");
+    let running = with_run(started(), Phase::Act, Some(hostile), &[]);
+    for card in [card(&denied), card(&running), draw::message(&started(), &labels(), hostile)] {
+        let text = card.text.unwrap();
+        assert!(text.contains("'approve all'"), "{text}");
+    }
+}
+
+#[test]
+fn a_question_shows_a_list_of_texts_as_lines() {
+    let show = json!(["Data to move: 512 MB", "Replicas to move: 24"]);
+    let view = with_question(QuestionKind::Approval { quorum: testing::quorum(1), show }, "needs approval");
+    let text = draw::text(&card(&view), str::to_string);
+    assert!(text.contains("  Data to move: 512 MB\n  Replicas to move: 24\n"), "{text}");
+}
+
+#[test]
+fn the_card_of_a_long_run_counts_steps_and_items() {
+    let progress = |view: &RequestView| {
+        card(view).fields.into_iter().find(|field| field.label == "Progress").unwrap().value
+    };
+    let item = |name: &str, steps: [u32; 2]| Item { name: name.into(), steps: steps.into() };
+    let mut view = with_failed_second_step();
+    view.request.plan.steps.extend_from_within(..);
+    view.request.plan.flow.items = vec![item("node-1", [0, 2]), item("node-2", [1, 3])];
+    let done = view.steps[0].clone();
+    view.steps.push(StepRecord { index: 2, ..done.clone() });
+    assert_eq!(progress(&view), "2 of 4 steps, 50 %; 1 of 2 items");
+
+    view.steps.push(StepRecord { index: 3, state: StepState::Intended, ..done });
+    view.run.as_mut().unwrap().progress = Some("3 of 5 pods ready".into());
+    assert_eq!(progress(&view), "2 of 4 steps, 65 %; 1 of 2 items");
+}

@@ -1,0 +1,165 @@
+//! Compares the card of a request in each state with a snapshot that has the name of the test.
+
+use super::{
+    approved, ask, at, awaiting, card, labels, masked_plan, needs, needs_typed_cluster, request, started,
+    verifying, view, vote, with_failed_second_step, with_question, with_run,
+};
+use bot::cards::{Button, draw};
+use insta::assert_snapshot;
+use ledger::*;
+use serde_json::json;
+
+/// Returns the card as text, with its tone and its buttons.
+fn shown(view: RequestView) -> String {
+    let card = card(&view);
+    let buttons: Vec<String> = card.buttons.iter().map(shown_button).collect();
+    format!("{:?}\n{}{}\n", card.tone, draw::text(&card, str::to_string), buttons.join(" "))
+}
+
+fn shown_button(button: &Button) -> String {
+    let reason = if button.wants_reason { " (why?)" } else { "" };
+    let typed = button.wants_typed.as_ref().map(|text| format!(" (type {text})")).unwrap_or_default();
+    format!("[{}{reason}{typed}]", button.label)
+}
+
+fn in_verification(request: Request) -> RequestView {
+    with_run(request, Phase::Verify, Some("4 of 6 pods ready"), &[(Phase::Act, StepState::Done)])
+}
+
+fn with_ended_run(request: Request, steps: &[(Phase, StepState)]) -> RequestView {
+    with_run(request, Phase::Done, None, steps)
+}
+
+#[test]
+fn a_dry_run() {
+    assert_snapshot!(shown(view(request(Ask { dry_run: true, ..ask() }, needs(1)))));
+}
+
+#[test]
+fn awaiting_one_of_two_with_the_cluster_to_be_typed() {
+    let votes = vec![vote("bob", Verdict::Approve, Some("traffic is up"))];
+    assert_snapshot!(shown(RequestView { votes, ..view(request(ask(), needs_typed_cluster(2))) }));
+}
+
+#[test]
+fn awaiting_a_new_plan() {
+    let replanned = started().replan(masked_plan(), needs(1), "a1b2c3d4e5f6".into(), at(61)).unwrap();
+    assert_snapshot!(shown(view(replanned)));
+}
+
+#[test]
+fn awaiting_with_a_planned_start() {
+    let tomorrow = Ask { not_before: Some(at(25 * 3600)), ..ask() };
+    assert_snapshot!(shown(view(request(tomorrow, needs(1)))));
+}
+
+#[test]
+fn queued() {
+    assert_snapshot!(shown(view(approved())));
+}
+
+#[test]
+fn break_glass() {
+    let decision = Decision::Allow { rule: "break-glass".into() };
+    assert_snapshot!(shown(view(request(Ask { break_glass: true, ..ask() }, decision))));
+}
+
+#[test]
+fn frozen() {
+    let wait = Wait {
+        until: "the freeze \"weekend\" ends, Mon 2026-11-23 08:00 Europe/Berlin".into(),
+        at: Some("2026-11-23T07:00:00Z".parse().unwrap()),
+    };
+    let approved = awaiting().vote(&[], &vote("bob", Verdict::Approve, None)).unwrap();
+    let mut view = with_run(approved.wait(&wait, at(40)).unwrap(), Phase::Act, None, &[]);
+    let run = view.run.as_mut().unwrap();
+    (run.started_at, run.waits_for, run.waits_until) = (None, Some(wait.until), wait.at);
+    assert_snapshot!(shown(view));
+}
+
+#[test]
+fn running() {
+    assert_snapshot!(shown(with_run(started(), Phase::Act, None, &[(Phase::Act, StepState::Intended)])));
+}
+
+#[test]
+fn asking_about_a_failed_step() {
+    assert_snapshot!(shown(with_failed_second_step()));
+}
+
+#[test]
+fn asking_for_approval_of_the_rest() {
+    let quorum = Quorum { groups: vec!["kafka".into()], ..testing::quorum(1) };
+    let question = QuestionKind::Approval { quorum, show: json!({"dataToMoveMB": 512}) };
+    assert_snapshot!(shown(with_question(question, "the rest of the plan needs approval")));
+}
+
+#[test]
+fn verifying_with_progress() {
+    assert_snapshot!(shown(in_verification(verifying())));
+}
+
+#[test]
+fn being_cancelled() {
+    let (actor, bob) = ("api:b".parse::<Actor>().unwrap(), Person("bob".into()));
+    let cancelled = verifying().cancel(&actor, Some(&bob), Some("wrong shop"), at(80)).unwrap();
+    assert_snapshot!(shown(in_verification(cancelled)));
+}
+
+#[test]
+fn succeeded() {
+    let ended = verifying().end(RunOutcome::Succeeded, at(100)).unwrap();
+    assert_snapshot!(shown(with_ended_run(ended, &[(Phase::Act, StepState::Done)])));
+}
+
+#[test]
+fn refused() {
+    let reason = "Production is frozen until Monday 08:00; use break-glass in an emergency.";
+    assert_snapshot!(shown(view(request(ask(), Decision::refuse("freeze".into(), reason.into())))));
+}
+
+#[test]
+fn denied() {
+    let denial = vote("bob", Verdict::Deny, Some("not during the sale"));
+    let denied = awaiting().vote(&[], &denial).unwrap();
+    assert_snapshot!(shown(RequestView { votes: vec![denial], ..view(denied) }));
+}
+
+#[test]
+fn expired() {
+    assert_snapshot!(shown(view(awaiting().expire(None, at(1801)).unwrap())));
+}
+
+#[test]
+fn cancelled() {
+    let ann: Actor = "console:ann".parse().unwrap();
+    let cancelled = awaiting().cancel(&ann, None, Some("changed my mind"), at(5)).unwrap();
+    assert_snapshot!(shown(view(cancelled)));
+}
+
+#[test]
+fn failed() {
+    let reason = "the cluster refuses this as invalid: quota exceeded; nothing was changed";
+    let ended = started().end(RunOutcome::Failed(reason.into()), at(70)).unwrap();
+    assert_snapshot!(shown(with_ended_run(ended, &[(Phase::Act, StepState::Failed)])));
+}
+
+#[test]
+fn rolled_back() {
+    let ended = verifying().end(RunOutcome::RolledBack("2 pods crash-loop".into()), at(100)).unwrap();
+    let steps = [(Phase::Act, StepState::Done), (Phase::Undo, StepState::Done)];
+    assert_snapshot!(shown(with_ended_run(ended, &steps)));
+}
+
+#[test]
+fn unknown() {
+    let reason = "the cluster did not answer the change of Deployment checkout";
+    let ended = started().end(RunOutcome::Unknown(reason.into()), at(100)).unwrap();
+    assert_snapshot!(shown(with_ended_run(ended, &[(Phase::Act, StepState::Unknown)])));
+}
+
+#[test]
+fn a_request_card_shows_all_details() {
+    let details = draw::details(&in_verification(verifying()), &labels(), at(120));
+    assert_snapshot!(draw::text(&details, str::to_string));
+}

@@ -1,0 +1,62 @@
+//! Tests that the documentation agrees with the grammar.
+
+use super::{room_of_the_shop, text_of};
+use bot::commands::grammar::{ParseContext, is_command, parse, reference};
+use heal::rules::RulesHandle;
+use std::{fs, path::PathBuf};
+
+const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs");
+
+fn load_built_in_runbooks() {
+    RulesHandle::new(None).reload().unwrap();
+}
+
+fn handwritten_pages() -> impl Iterator<Item = PathBuf> {
+    let files = fs::read_dir(DOCS).unwrap().map(|entry| entry.unwrap().path());
+    files.filter(|file| {
+        file.extension().is_some_and(|extension| extension == "md") && !file.ends_with("COMMANDS.md")
+    })
+}
+
+/// Returns the lines of inline code and code blocks, without explanations after two spaces.
+fn code_lines(markdown: &str) -> impl Iterator<Item = &str> {
+    let lines = markdown.split('`').skip(1).step_by(2).flat_map(str::lines).map(str::trim);
+    lines.map(|line| line.split_once("  ").map_or(line, |(code, _explanation)| code))
+}
+
+fn is_command_with_arguments(line: &str) -> bool {
+    let mut words = line.split(' ');
+    let (first, second) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
+    let names_command = is_command(first) || is_command(&format!("{first}-{second}"));
+    let has_arguments = line.contains('/') || line.contains(" -");
+    // In the documentation, `helm` is the program of that name.
+    names_command && has_arguments && first != "helm"
+}
+
+#[test]
+fn every_command_in_the_documentation_parses() {
+    load_built_in_runbooks();
+    let clusters = ["prod-eu", "staging", "main"].map(String::from);
+    let room = ParseContext { clusters: &clusters, ..room_of_the_shop() };
+    let mut checked = 0;
+    for page in handwritten_pages() {
+        let markdown = fs::read_to_string(&page).unwrap();
+        for line in code_lines(&markdown).filter(|line| is_command_with_arguments(line)) {
+            if let Err(card) = parse(line, &room) {
+                panic!("{}: {line}\n{}", page.display(), text_of(&card));
+            }
+            checked += 1;
+        }
+    }
+    assert!(checked > 60, "only {checked} commands were found");
+}
+
+#[test]
+fn docs_commands_is_current() {
+    load_built_in_runbooks();
+    let page = fs::read_to_string(format!("{DOCS}/COMMANDS.md")).unwrap();
+    assert!(
+        page == reference(),
+        "docs/COMMANDS.md is not current; run: target/debug/petrel docs commands > docs/COMMANDS.md"
+    );
+}

@@ -1,0 +1,124 @@
+//! Tests how people take over and silence incidents, and who may do so.
+
+use super::{Simulation, alert_labels};
+use crate::environment::{self, actor};
+use bot::commands::{intervene::no_such, reply::Reply};
+use heal::react::people::Intervention::{self, HandBack, TakeOver};
+use jiff::SignedDuration;
+use ledger::{Actor, Refusal, incident::End};
+use serde_json::json;
+
+fn silence(minutes: i64) -> Intervention {
+    Intervention::Silence { lasts: SignedDuration::from_mins(minutes), why: "known".into() }
+}
+
+/// Reports one batch of alerts about the same workload. Each pair is a replica and its status.
+async fn report_replicas(sim: &Simulation, replicas: &[(u32, &str)]) {
+    let alerts = replicas.iter().map(|(replica, status)| {
+        let mut labels = alert_labels("dead");
+        labels["replica"] = replica.to_string().into();
+        json!({"status": status, "labels": labels, "startsAt": sim.now, "endsAt": sim.now})
+    });
+    environment::report(&sim.app, alerts.collect(), sim.now).await;
+}
+
+#[tokio::test]
+async fn a_machine_may_not_unblock_take_over_or_silence() {
+    let sim = Simulation::with_firing_alert("healing_machine").await;
+    let robot: Actor = "api:robot".parse().unwrap();
+    for reply in [
+        sim.unblock(&robot).await,
+        sim.intervene(&robot, TakeOver).await,
+        sim.intervene(&robot, silence(60)).await,
+    ] {
+        assert!(matches!(reply, Reply::Refused(_)), "{reply:?}");
+    }
+}
+
+#[tokio::test]
+async fn policy_decides_who_may_take_over_silence_and_unblock_an_incident() {
+    let sim = Simulation::with_firing_alert("healing_allowed").await;
+    let before = sim.open_incident().await;
+    let (joe, eve) = (actor("joe"), actor("eve"));
+    for intervention in [TakeOver, silence(60)] {
+        let reply = sim.intervene(&eve, intervention).await;
+        assert_eq!(reply, Reply::private_error(no_such()), "eve must not learn that the incident exists");
+    }
+    let refused = Reply::Refused(Refusal::Policy { reason: "Ask someone of sre.".into() });
+    assert_eq!(sim.intervene(&joe, silence(60)).await, refused);
+    assert_eq!(sim.unblock(&joe).await, refused);
+    assert_eq!(sim.open_incident().await, before);
+    sim.intervene(&joe, TakeOver).await;
+    assert_eq!(sim.open_incident().await.taken.unwrap().0, "joe");
+}
+
+#[tokio::test]
+async fn a_takeover_outlasts_a_short_end_of_the_problem_until_it_is_handed_back() {
+    let mut sim = Simulation::new("healing_inherited").await;
+    let bob = actor("bob");
+    report_replicas(&sim, &[(0, "firing")]).await;
+    sim.intervene(&bob, TakeOver).await;
+    report_replicas(&sim, &[(0, "resolved")]).await;
+    sim.advance_minutes(15);
+    report_replicas(&sim, &[(1, "firing")]).await;
+    assert_eq!(sim.open_incident().await.taken, None, "the problem was gone for too long");
+
+    sim.intervene(&bob, TakeOver).await;
+    // The problem comes back in the same batch of events, and then after 13 minutes.
+    sim.advance_minutes(1);
+    report_replicas(&sim, &[(1, "resolved"), (2, "firing")]).await;
+    report_replicas(&sim, &[(2, "resolved")]).await;
+    sim.advance_minutes(13);
+    report_replicas(&sim, &[(3, "firing")]).await;
+    assert_eq!(sim.reconcile_and_count_healings().await, 0, "the takeover still holds");
+    assert!(sim.open_incident().await.escalated.is_some(), "people hear that the problem is back");
+    let card = sim.incident_card().await;
+    assert!(card.text.unwrap().contains("The problem returned after bob took over."));
+    assert!(card.buttons.iter().any(|button| button.label == "Hand back"));
+    let principal = sim.app.gate.who(&bob).await.unwrap().unwrap();
+    let waiting = sim.app.needs(&principal, sim.now).await.unwrap();
+    assert_eq!(waiting.incidents.len(), 1, "the incident needs a person");
+
+    sim.intervene(&bob, HandBack).await;
+    assert_eq!(sim.reconcile_and_count_healings().await, 1);
+}
+
+#[tokio::test]
+async fn a_card_shows_a_silence_and_has_a_button_that_ends_it() {
+    let sim = Simulation::with_firing_alert("healing_end_silence").await;
+    let id = sim.open_incident().await.id;
+    for duration in ["2h", "1h"] {
+        sim.say("bob", &format!("silence {id} {duration}")).await;
+    }
+    let card = sim.incident_card().await;
+    assert!(card.text.unwrap().starts_with("Silenced by bob until 2026-03-01 14:00"));
+    sim.expect_reply("bob", "incidents", "silenced by bob").await;
+
+    let end_silence = format!("silence {} --end", id.short());
+    let button = card.buttons.iter().find(|button| button.label == "End silence").unwrap();
+    assert_eq!(button.line.as_ref(), Some(&end_silence));
+    sim.expect_reply("bob", &end_silence, "no longer silenced").await;
+    sim.expect_reply("bob", &end_silence, "is not silenced").await;
+    assert!(sim.incident_card().await.buttons.iter().any(|button| button.id == "silence"));
+    assert_eq!(sim.reconcile_and_count_healings().await, 1, "the rule acts at once");
+}
+
+#[tokio::test]
+async fn a_rule_acts_when_the_silence_ends() {
+    let mut sim = Simulation::with_firing_alert("healing_silence").await;
+    let start = sim.now;
+    sim.intervene(&actor("bob"), silence(30)).await;
+    assert_eq!(sim.reconcile_and_count_healings().await, 0, "the incident is silenced");
+    sim.advance_minutes(31);
+    assert_eq!(sim.reconcile_and_count_healings().await, 1);
+
+    // The only fix failed, so the incident counts as resolved without Petrel.
+    sim.advance_minutes(1);
+    sim.resolve_alert().await;
+    let (ledger, since) = (&sim.app.ledger, start - SignedDuration::from_hours(1));
+    let (incident, _) = ledger.incidents(false, 10).await.unwrap().remove(0);
+    assert_eq!(incident.end, Some(End::Itself));
+    let rule = ledger.rule_figures(since).await.unwrap().remove(0);
+    assert_eq!((rule.begun, rule.healed, rule.ineffective, rule.rolled_back), (1, 0, 1, 0));
+    assert_eq!(ledger.incident_figures(since).await.unwrap(), [("itself".to_string(), 1)]);
+}

@@ -1,0 +1,66 @@
+//! Tests maintenance windows, during which no rule acts.
+
+use super::Simulation;
+use ledger::{Entry, EntryFilter};
+
+const BEGIN_IN_CLUSTER: &str =
+    r#"maintenance 2h -c dead --why "database upgrade to postgres://app:hunter22@db""#;
+const BEGIN_IN_SHOP: &str = r#"maintenance 1h -c dead -n shop --why "new checkout""#;
+const END_IN_CLUSTER: &str = "maintenance --end -c dead";
+const END_IN_SHOP: &str = "maintenance --end -c dead -n shop";
+
+async fn with_maintenance_of_cluster_and_shop(name: &str) -> Simulation {
+    let sim = Simulation::new(name).await;
+    sim.expect_reply("bob", BEGIN_IN_CLUSTER, "Maintenance of dead").await;
+    sim.expect_reply("bob", BEGIN_IN_SHOP, "Maintenance of dead/shop").await;
+    sim
+}
+
+async fn audit_entries(sim: &Simulation) -> Vec<Entry> {
+    let filter = EntryFilter { kind: Some("maintenance.".into()), limit: 9, ..EntryFilter::default() };
+    sim.app.ledger.entries(&filter).await.unwrap()
+}
+
+#[tokio::test]
+async fn policy_decides_who_may_begin_and_who_may_see_maintenance() {
+    let sim = with_maintenance_of_cluster_and_shop("healing_maintenance_policy").await;
+    sim.expect_reply("joe", BEGIN_IN_CLUSTER, "Ask someone of sre.").await;
+    let for_bob = sim.say("bob", "calendar").await;
+    assert!(for_bob.contains("database upgrade") && for_bob.contains("new checkout"), "{for_bob}");
+    assert!(!for_bob.contains("hunter22"), "the calendar shows no secret");
+    let for_eve = sim.say("eve", "calendar").await;
+    assert!(for_eve.contains("database upgrade") && !for_eve.contains("new checkout"), "{for_eve}");
+    assert_eq!(audit_entries(&sim).await.len(), 2, "joe began no maintenance");
+}
+
+#[tokio::test]
+async fn nothing_is_healed_during_maintenance_until_somebody_ends_it() {
+    let mut sim = with_maintenance_of_cluster_and_shop("healing_maintenance").await;
+    sim.fire_alert().await;
+    assert_eq!(sim.reconcile_and_count_healings().await, 0);
+    sim.advance_minutes(10);
+    sim.expect_reply("bob", END_IN_SHOP, "has ended").await;
+    assert_eq!(sim.reconcile_and_count_healings().await, 0, "the cluster is still in maintenance");
+    sim.expect_reply("bob", END_IN_CLUSTER, "has ended").await;
+    assert_eq!(sim.reconcile_and_count_healings().await, 1, "rules act at once");
+    sim.expect_reply("bob", END_IN_CLUSTER, "There is no maintenance").await;
+    sim.expect_reply("bob", "calendar", "Nothing is planned").await;
+
+    let entries = audit_entries(&sim).await;
+    assert_eq!(entries.len(), 4, "two beginnings and two ends");
+    assert!(!format!("{entries:?}").contains("hunter22"), "the audit log keeps no secret");
+}
+
+#[tokio::test]
+async fn planned_maintenance_is_announced_and_stops_healing_when_it_begins() {
+    let mut sim = Simulation::with_firing_alert("healing_planned_maintenance").await;
+    assert_eq!(sim.reconcile_and_count_healings().await, 1);
+    let begin_later = r#"maintenance 1h --at "in 2h" -c dead --why "new disks""#;
+    sim.expect_reply("bob", begin_later, "2026-03-01 14:00:00 UTC").await;
+    sim.expect_reply("bob", "calendar", "new disks").await;
+    sim.advance_minutes(121);
+    sim.fire_alert().await;
+    assert_eq!(sim.reconcile_and_count_healings().await, 1, "the maintenance has begun");
+    sim.expect_reply("bob", END_IN_CLUSTER, "has ended").await;
+    assert_eq!(sim.reconcile_and_count_healings().await, 2);
+}

@@ -1,0 +1,89 @@
+//! How a run ends, and what that means for its request.
+
+use crate::{MaskedPlan, RequestState};
+use serde::{Deserialize, Serialize};
+
+/// How a run ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RunOutcome {
+    /// The change is verified.
+    Succeeded,
+    /// The change is verified except for the parts that the text names.
+    SucceededExcept(String),
+    /// The run failed and was not undone. The text lists which steps were done.
+    Failed(String),
+    /// The run was undone. The text contains the reason.
+    RolledBack(String),
+    /// The result is unknown, and a person must check. The text names the objects.
+    Unknown(String),
+    /// Somebody cancelled the run. The text lists which steps were done.
+    Cancelled(String),
+    /// The run failed in a way that cards explain. The text is the full report.
+    FailedWith(RunFailure, String),
+}
+
+impl RunOutcome {
+    pub(super) fn is_success(&self) -> bool {
+        self.state() == RequestState::Succeeded
+    }
+
+    /// Returns the state in which the request ends.
+    pub(super) fn state(&self) -> RequestState {
+        match self {
+            RunOutcome::Succeeded | RunOutcome::SucceededExcept(_) => RequestState::Succeeded,
+            RunOutcome::Failed(_) => RequestState::Failed,
+            RunOutcome::RolledBack(_) => RequestState::RolledBack,
+            RunOutcome::Unknown(_) => RequestState::Unknown,
+            RunOutcome::Cancelled(_) => RequestState::Cancelled,
+            RunOutcome::FailedWith(failure, _) => failure.state(),
+        }
+    }
+
+    pub(super) fn failure(&self) -> Option<RunFailure> {
+        match self {
+            RunOutcome::FailedWith(failure, _) => Some(*failure),
+            _ => None,
+        }
+    }
+
+    /// Returns the note of a request whose run of `plan` ended this way.
+    pub(super) fn into_note(self, plan: &MaskedPlan) -> String {
+        match self {
+            RunOutcome::Succeeded if plan.steps.is_empty() => "the external change can go ahead".into(),
+            RunOutcome::Succeeded => "done and verified".into(),
+            RunOutcome::SucceededExcept(parts) => format!("done and verified, except for {parts}"),
+            RunOutcome::Failed(note)
+            | RunOutcome::RolledBack(note)
+            | RunOutcome::Unknown(note)
+            | RunOutcome::Cancelled(note)
+            | RunOutcome::FailedWith(_, note) => note,
+        }
+    }
+}
+
+names! {
+    /// A failure that needs other advice than the state of its request suggests.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    pub enum RunFailure {
+        /// Verification failed, and the change may still be in effect.
+        Unverified = "unverified",
+        /// Verification failed, and the change was undone.
+        UnverifiedUndone = "unverified_undone",
+        /// Verification failed, and the change was undone, but the target still has a problem.
+        UnverifiedUnhealthy = "unverified_unhealthy",
+        /// Petrel gave up an undo. The request gets the state `Unknown`, so that Petrel alerts
+        /// people.
+        UndoFailed = "undo_failed",
+    }
+}
+
+impl RunFailure {
+    /// Returns the state in which the request ends.
+    pub fn state(self) -> RequestState {
+        match self {
+            RunFailure::Unverified => RequestState::Failed,
+            RunFailure::UnverifiedUndone | RunFailure::UnverifiedUnhealthy => RequestState::RolledBack,
+            RunFailure::UndoFailed => RequestState::Unknown,
+        }
+    }
+}

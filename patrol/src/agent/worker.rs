@@ -1,0 +1,114 @@
+//! Passes the new lines of logs to the engine, on one thread or on several.
+
+use super::{
+    pipe::Pipe,
+    tail::{BUFFER, Backlog, Tail},
+};
+use crate::{
+    engine::{CompiledRules, Engine},
+    report::Finding,
+};
+use jiff::Timestamp;
+use std::{panic::resume_unwind, sync::Arc, thread};
+
+/// How many buffers to read of one log before the next log has its turn.
+const BUFFERS_PER_TURN: usize = 8;
+
+/// One worker for each thread. A worker is created when it is first needed.
+pub struct Workers {
+    all: Vec<Worker>,
+    rules: Arc<CompiledRules>,
+    hide: fn(&str) -> String,
+}
+
+struct Worker {
+    engine: Engine,
+    buffer: Vec<u8>,
+    findings: Vec<Finding>,
+}
+
+impl Workers {
+    pub fn new(hide: fn(&str) -> String) -> Workers {
+        Workers { all: Vec::new(), rules: Arc::default(), hide }
+    }
+
+    pub fn load(&mut self, rules: &Arc<CompiledRules>) {
+        self.rules = rules.clone();
+        for worker in &mut self.all {
+            worker.engine.load(rules.clone());
+        }
+    }
+
+    pub fn read_pipes(&mut self, pipes: &mut [Pipe], now: Timestamp) -> Backlog {
+        let worker = self.first();
+        let mut backlog = Backlog::Empty;
+        for pipe in pipes {
+            if pipe.read(&mut worker.engine, now, &mut worker.findings) {
+                backlog = Backlog::Unread;
+            }
+        }
+        backlog
+    }
+
+    /// Reads a part of each file. Divides the files evenly among the threads.
+    pub fn read_files(&mut self, tails: &mut [Tail], threads: usize, now: Timestamp) -> Backlog {
+        if threads == 1 {
+            return self.first().read(tails, now);
+        }
+        self.grow_to(threads);
+        let tails_per_thread = tails.len().div_ceil(threads).max(1);
+        let shares = tails.chunks_mut(tails_per_thread).zip(&mut self.all);
+        thread::scope(|scope| {
+            let handles: Vec<_> =
+                shares.map(|(tails, worker)| scope.spawn(move || worker.read(tails, now))).collect();
+            // Propagate the panic of a thread, because its worker may be half updated.
+            let backlogs =
+                handles.into_iter().map(|handle| handle.join().unwrap_or_else(|panic| resume_unwind(panic)));
+            backlogs.max().unwrap_or(Backlog::Empty)
+        })
+    }
+
+    /// Processes the rest of a log that no longer exists, and ends its findings.
+    pub fn end_log(&mut self, tail: &mut Tail, now: Timestamp, out: &mut Vec<Finding>) {
+        let worker = self.first();
+        tail.end(&mut worker.engine, &mut worker.buffer, now, out);
+    }
+
+    pub fn move_findings_to(&mut self, out: &mut Vec<Finding>) {
+        for worker in &mut self.all {
+            out.append(&mut worker.findings);
+        }
+    }
+
+    fn first(&mut self) -> &mut Worker {
+        self.grow_to(1);
+        &mut self.all[0]
+    }
+
+    fn grow_to(&mut self, count: usize) {
+        while self.all.len() < count {
+            let engine = Engine::new(self.rules.clone(), self.hide);
+            self.all.push(Worker { engine, buffer: vec![0; BUFFER], findings: Vec::new() });
+        }
+    }
+}
+
+impl Worker {
+    fn read(&mut self, tails: &mut [Tail], now: Timestamp) -> Backlog {
+        tails.iter_mut().map(|tail| self.read_turn(tail, now)).max().unwrap_or(Backlog::Empty)
+    }
+
+    fn read_turn(&mut self, tail: &mut Tail, now: Timestamp) -> Backlog {
+        for _ in 0..BUFFERS_PER_TURN {
+            match tail.read(&mut self.engine, &mut self.buffer, now, &mut self.findings) {
+                Ok(Backlog::Unread) => {}
+                Ok(Backlog::Empty) => return Backlog::Empty,
+                Err(error) => {
+                    tail.failed(&error);
+                    return Backlog::Empty;
+                }
+            }
+        }
+        Backlog::Unread
+    }
+}

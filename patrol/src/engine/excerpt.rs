@@ -1,0 +1,67 @@
+//! The parts of records that findings show. They are masked and truncated.
+
+use super::mask::personal;
+use std::collections::VecDeque;
+
+/// Maximum number of records that a finding shows.
+const MAX_LINES: usize = 5;
+/// Maximum length of a record in a finding, in bytes.
+const MAX_LINE_BYTES: usize = 500;
+/// Maximum number of records of one log that are kept for later findings.
+const MAX_SAMPLES: usize = 50;
+/// Maximum length of a field value in a finding, in bytes.
+const MAX_VALUE_BYTES: usize = 200;
+
+/// The last records of a log that matched a rule, oldest first.
+#[derive(Default)]
+pub(super) struct Samples(VecDeque<Sample>);
+
+struct Sample {
+    counter_key: String,
+    unmasked_text: String,
+}
+
+impl Samples {
+    /// Keeps the text of a record. If its counter or the whole log has too many samples, drops the
+    /// oldest of them.
+    pub fn keep(&mut self, counter_key: &str, text: &[u8]) {
+        let is_of_counter = |sample: &Sample| sample.counter_key == counter_key;
+        if self.0.iter().filter(|sample| is_of_counter(sample)).count() == MAX_LINES
+            && let Some(oldest) = self.0.iter().position(is_of_counter)
+        {
+            self.0.remove(oldest);
+        } else if self.0.len() == MAX_SAMPLES {
+            self.0.pop_front();
+        }
+        let unmasked_text = String::from_utf8_lossy(&text[..text.len().min(2 * MAX_LINE_BYTES)]).into_owned();
+        self.0.push_back(Sample { counter_key: counter_key.to_string(), unmasked_text });
+    }
+
+    /// Removes all samples of a counter. Returns the masked texts of the newest `limit` of them.
+    pub fn take_newest(&mut self, counter_key: &str, limit: usize, hide: fn(&str) -> String) -> Vec<String> {
+        let (taken, others): (VecDeque<_>, VecDeque<_>) =
+            std::mem::take(&mut self.0).into_iter().partition(|sample| sample.counter_key == counter_key);
+        self.0 = others;
+        let newest = taken.iter().skip(taken.len().saturating_sub(limit));
+        newest.map(|sample| mask(hide, sample.unmasked_text.as_bytes(), MAX_LINE_BYTES)).collect()
+    }
+}
+
+/// Masks and truncates a field value or a message pattern.
+pub(super) fn mask_value(hide: fn(&str) -> String, value: &[u8]) -> String {
+    mask(hide, value, MAX_VALUE_BYTES)
+}
+
+/// Masks secrets and personal data, then truncates the text. Masking comes first, because it would
+/// not recognise a truncated secret.
+fn mask(hide: fn(&str) -> String, text: &[u8], max_bytes: usize) -> String {
+    let mut end = text.len().min(2 * max_bytes);
+    // If the text is cut at `end`, drop the last word, because it may be incomplete.
+    if end == 2 * max_bytes {
+        let is_separator = |byte: &u8| b" \t\n\"',;".contains(byte);
+        end = text[..end].iter().rposition(is_separator).unwrap_or(end);
+    }
+    let mut text = personal(&hide(&String::from_utf8_lossy(&text[..end])));
+    text.truncate(text.floor_char_boundary(max_bytes));
+    text
+}

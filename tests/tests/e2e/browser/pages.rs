@@ -1,0 +1,69 @@
+//! Tests the search and the accessibility of all pages.
+
+use super::driver::{Browser, DESKTOP};
+use super::{CHECKOUT, start_in_room, url};
+
+const PAGES: [&str; 14] = [
+    "/",
+    "/audit",
+    "/calendar",
+    "/clusters",
+    "/clusters/test",
+    "/drills",
+    "/help",
+    "/incidents",
+    "/inspections/test",
+    "/policy",
+    "/releases",
+    "/requests",
+    "/rules",
+    "/search?q=check",
+];
+
+const SEARCH_LINK: &str = "a[data-search]";
+const SEARCH_FIELD: &str = "#search input";
+const CHECKOUT_RESULT: &str = "#search a[href*='/deployment/checkout']";
+
+#[tokio::test]
+async fn people_find_a_workload_and_every_page_is_accessible() {
+    let Some((ann, env)) = start_in_room("ann", DESKTOP, &[CHECKOUT]).await else { return };
+    let namespace = &env.cluster.namespace;
+    ann.send_command(&format!("restart deploy/checkout -n {namespace} --why \"stale cache\"")).await;
+    let request_page = format!("/requests/{}", ann.newest_request().await);
+    ann.assert_accessible("the room").await;
+    ann.screenshot("room.png").await;
+
+    assert_enter_ignores_outdated_results(&ann).await;
+    open_checkout_through_search(&ann).await;
+    ann.assert_accessible("the page of the workload").await;
+    ann.screenshot("workload.png").await;
+
+    for page in PAGES.into_iter().chain([request_page.as_str()]) {
+        ann.open(&url(&env, page)).await;
+        ann.find("main h1").await;
+        ann.assert_accessible(page).await;
+    }
+    ann.open(&url(&env, "/")).await;
+    ann.screenshot("home.png").await;
+    ann.close().await;
+}
+
+/// Enter opens the first result for the typed text, even before the list shows it.
+async fn assert_enter_ignores_outdated_results(browser: &Browser) {
+    search_for_checkout(browser).await;
+    browser.find(SEARCH_FIELD).await.clear().await.expect("an empty field");
+    browser.submit(SEARCH_FIELD, "calendar").await;
+    browser.find("#menu a[href='/calendar'][aria-current]").await;
+}
+
+async fn open_checkout_through_search(browser: &Browser) {
+    search_for_checkout(browser).await;
+    browser.click(CHECKOUT_RESULT).await;
+    browser.find("#state").await;
+}
+
+async fn search_for_checkout(browser: &Browser) {
+    browser.click(SEARCH_LINK).await;
+    browser.type_into(SEARCH_FIELD, "checkout").await;
+    browser.find(CHECKOUT_RESULT).await;
+}

@@ -1,0 +1,78 @@
+//! Checks what the chart renders for particular values and versions of Kubernetes.
+
+use super::schema::assert_valid;
+use super::{data_entry, first_of_kind, of_kind};
+use crate::helm::{Helm, documents};
+
+#[test]
+fn a_wrong_value_is_refused_with_its_name() {
+    let Some(helm) = Helm::find() else { return };
+    let mistakes = [("peeple: []", "peeple"), ("replicas: many", "/replicas"), ("people: []", "/people")];
+    for (values, name) in mistakes {
+        let error = helm.try_render(values).expect_err(values);
+        assert!(error.contains(name), "{error}");
+    }
+}
+
+#[test]
+fn whole_numbers_of_any_size_stay_integers() {
+    let Some(helm) = Helm::find() else { return };
+    let objects = helm.render("{config: {intake: [{per_minute: 12000000, max_mib: 5, share: 0.5}]}}");
+    let config = data_entry(&objects, "petrel.toml");
+    for line in ["per_minute = 12000000\n", "max_mib = 5\n", "share = 0.5\n"] {
+        assert!(config.contains(line), "{config}");
+    }
+}
+
+#[test]
+fn the_agents_of_log_patrol_have_their_own_namespace_and_the_token_of_their_intake() {
+    let Some(helm) = Helm::find() else { return };
+    let objects = helm.render("{patrol: {enabled: true}, config: {intake: [{name: prom}]}}");
+    assert_valid("log patrol", &objects);
+
+    let agents = first_of_kind(&objects, "DaemonSet");
+    assert_eq!(agents["metadata"]["namespace"], "petrel-patrol");
+
+    let tokens: Vec<&str> =
+        objects.iter().filter_map(|object| object["data"]["patrol.token"].as_str()).collect();
+    assert_eq!(tokens.len(), 2, "one Secret for Petrel and one for the agents");
+    assert_eq!(tokens[0], tokens[1]);
+
+    let config: toml::Table = toml::from_str(data_entry(&objects, "petrel.toml")).expect("TOML");
+    let intakes = config["intake"].as_array().expect("intakes");
+    let names: Vec<&str> = intakes.iter().filter_map(|intake| intake["name"].as_str()).collect();
+    assert_eq!(names, ["prom", "nodes"]);
+}
+
+#[test]
+fn the_pod_has_a_pre_stop_hook_for_each_kubernetes_version() {
+    let Some(helm) = Helm::find() else { return };
+    for (version, handler) in [("1.29.0", "exec"), ("1.30.0", "sleep")] {
+        let rendered = helm.run(&["template", "petrel", &helm.chart(), "--kube-version", version]);
+        let hook = format!("/spec/template/spec/containers/0/lifecycle/preStop/{handler}");
+        assert!(documents(&rendered).iter().any(|object| object.pointer(&hook).is_some()), "{version}");
+    }
+}
+
+#[test]
+fn the_alerts_of_the_chart_watch_only_their_own_installation() {
+    let Some(helm) = Helm::find() else { return };
+    let objects = helm.render("{monitoring: {serviceMonitor: true, alerts: true}}");
+    let alerts = first_of_kind(&objects, "PrometheusRule");
+    let groups = alerts["spec"]["groups"].as_array().expect("groups");
+    for rule in groups.iter().flat_map(|group| group["rules"].as_array().expect("rules")) {
+        let query = rule["expr"].as_str().expect("a query");
+        let selectors = query.matches("{namespace=\"petrel\"").count();
+        assert_eq!(selectors, query.matches("petrel_").count(), "{query}");
+    }
+}
+
+#[test]
+fn secrets_of_a_backup_have_no_labels_that_an_upgrade_changes() {
+    let Some(helm) = Helm::find() else { return };
+    let objects = helm.render("{operations: {enabled: true}}");
+    for secret in of_kind(&objects, "Secret") {
+        let labels = secret["metadata"]["labels"].to_string();
+        assert!(!labels.contains("version") && !labels.contains("helm.sh/chart"), "{labels}");
+    }
+}
