@@ -26,7 +26,7 @@ async fn try_claim(ledger: &Ledger, worker: &str, now: Timestamp) -> Option<Clai
     ledger.claim_runs(worker, LEASE, 1, now).await.unwrap().pop()
 }
 
-fn fenced<T: std::fmt::Debug>(result: Result<T, LedgerError>) {
+fn assert_fenced<T: std::fmt::Debug>(result: Result<T, LedgerError>) {
     assert!(matches!(result, Err(LedgerError::Fenced(_))), "{result:?}");
 }
 

@@ -48,7 +48,7 @@ mod workload;
 use crate::compute::compute;
 use crate::objects::{CHANGED, MAY_RUN, mask_in_place};
 use crate::secret::{HIDDEN, hide};
-use ledger::{BlastRadius, Keys, MaskedPlanWithDigest, Plan, Risk, changed_lines};
+use ledger::{BlastRadius, Keys, MaskedPlan, MaskedPlanWithDigest, Plan, Risk, changed_lines};
 use serde_json::Value;
 
 pub use action::{Action, PlanContext, PlanError, Result};
@@ -108,20 +108,18 @@ pub fn masked_plan(plan: &Plan, keys: &Keys) -> MaskedPlanWithDigest {
     // the annotation `change-cause`.
     let BlastRadius { notes, facts, .. } = &mut shown.plan.blast;
     notes.iter_mut().chain(facts.iter_mut().map(|(_, value)| value)).for_each(|text| *text = hide(text));
-    warn_about_hidden_values(&plan.diff, &mut shown.plan);
+    warn_about_hidden_values(&mut shown.plan);
     shown
 }
 
 /// Tells approvers if a plan writes values that they cannot see (G12).
-fn warn_about_hidden_values(diff: &str, plan: &mut Plan) {
-    let lines = changed_lines(diff);
+fn warn_about_hidden_values(plan: &mut MaskedPlan) {
+    let lines = changed_lines(&plan.diff);
     let adds = |text: &str| lines.iter().any(|line| line.starts_with('+') && line.contains(text));
     if adds(MAY_RUN) {
         plan.risk = Risk::High;
         plan.blast.notes.push("a hidden value may be a command; check the value at its source".into());
-    } else if plan.risk == Risk::High && (adds(HIDDEN) || adds(CHANGED)) {
-        // Patterns miss some commands. All actions that write the requester's own text have a high
-        // risk, so this warning covers the rest.
+    } else if adds(HIDDEN) || adds(CHANGED) {
         plan.blast.notes.push("the change writes hidden values; check them at their source".into());
     }
 }
@@ -211,14 +209,14 @@ mod tests {
         let change = |diff: &str| Plan { diff: diff.into(), ..ledger::testing::plan("checkout") };
         let shown = |diff: &str| masked_plan(&change(diff), &ledger::private::test_keys()).plan;
         let (open, hidden) = (shown("+TOKEN: (hidden)\n"), shown(&format!("+TOKEN: {MAY_RUN}\n")));
-        assert!(open.risk < Risk::High && open.blast.notes.is_empty());
+        assert!(open.risk < Risk::High);
         assert!(hidden.risk == Risk::High && hidden.blast.notes.len() == 1);
     }
 
     #[test]
-    fn a_plan_of_high_risk_warns_about_every_hidden_value_that_it_writes() {
+    fn a_plan_warns_about_every_hidden_value_that_it_writes() {
         let warnings = |diff: &str| {
-            let plan = Plan { diff: diff.into(), risk: Risk::High, ..ledger::testing::plan("checkout") };
+            let plan = Plan { diff: diff.into(), ..ledger::testing::plan("checkout") };
             masked_plan(&plan, &ledger::private::test_keys()).plan.blast.notes.len()
         };
         assert_eq!(warnings("+- TOKEN=(hidden)\n"), 1);

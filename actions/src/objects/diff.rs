@@ -381,7 +381,7 @@ mod tests {
     fn a_hidden_block_is_judged_as_a_whole() {
         let shown = |block: &str| to_approve(&json!(format!("# password: |\n  {block}\necho ok")));
         assert_eq!(shown("touch a\n  touch b"), format!("# password: |\n  {MAY_RUN}\necho ok"));
-        assert_eq!(shown("hunter2\n  hunter3"), format!("# password: |\n  {HIDDEN}\necho ok"));
+        assert_eq!(shown("hunter2"), format!("# password: |\n  {HIDDEN}\necho ok"));
     }
 
     #[test]

@@ -171,7 +171,7 @@ impl Attempt<'_> {
             // that the uninstall has begun.
             is_partly_uninstalled: uninstalls
                 && newest.is_some_and(|newest| newest.revision.status == UNINSTALLING),
-            is_expired: is_act && Timestamp::now() >= self.claim.start_by + RESCUE_WITHIN,
+            is_expired: is_act && Timestamp::now() >= self.claim.start_by + RESUME_GRACE_PERIOD,
             has_definitions: !step.chart["definitions"].as_str().unwrap_or_default().trim().is_empty(),
         }
     }

@@ -247,7 +247,7 @@ fn desired_replicas(set: &Value) -> i64 {
 }
 
 /// Returns the pods that a StatefulSet should have, in their order. Missing pods are `None`.
-fn in_order<'a>(set: &Value, pods: &'a [Value]) -> Vec<Option<&'a Value>> {
+fn pods_by_ordinal<'a>(set: &Value, pods: &'a [Value]) -> Vec<Option<&'a Value>> {
     let ordinal = |pod: &Value| text(pod, "/metadata/name").rsplit('-').next()?.parse::<i64>().ok();
     let by_ordinal: BTreeMap<i64, &'a Value> =
         pods.iter().filter_map(|pod| Some((ordinal(pod)?, pod))).collect();

@@ -1,7 +1,6 @@
 //! Finds shell commands in text. People must see which commands they approve.
 //! Commands therefore stay visible, even in the value of a field such as `API_TOKEN`.
 
-use super::FOLDERS;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use regex::Regex;
 use std::sync::LazyLock;
@@ -21,16 +20,16 @@ static COMMAND: LazyLock<Regex> = LazyLock::new(|| {
     regex(&format!("(?m){first}|{next}"))
 });
 
-/// Matches syntax that passwords rarely contain.
-/// Examples are `$IFS`, `` `...` ``, `qx(...)`, `; word`, an option, and `drop table`.
-/// Other examples are `/folder/program word` and `program /etc/file`.
-static SYNTAX: LazyLock<Regex> = LazyLock::new(|| {
-    let shell = r"\$[({]?IFS|`[^`]+`|\bqx\W|[;|&]\s*[a-z./~]{3,}(?:[\s;|&)]|$)";
-    let words = r"[ \t]--?[a-z]|^--?[a-z][a-z-]*$|^[.~]?/\S+\s+\S";
-    let file = format!(r"^[\w.-]+[ \t].*/(?:{})/", FOLDERS.join("|"));
-    let sql = r"(?i:\b(?:(?:alter|create|drop|truncate)\s+(?:database|role|table|user)|delete\s+from|insert\s+into)\s)";
-    regex(&format!("{shell}|{words}|{file}|{sql}"))
+/// Matches the hidden values that a shell reads as data: one word without special characters, or
+/// keys and certificates in the PEM format.
+static PLAIN: LazyLock<Regex> = LazyLock::new(|| {
+    let word = r"[\w+/=.@:%^,!*?#~-]*";
+    let pem = r"-----BEGIN [A-Z ]+-----(?:\r?\n *[A-Za-z0-9+/=]*)+-----END [A-Z ]+-----";
+    regex(&format!(r"^(?:{word}|(?:{pem}\s*)+)$"))
 });
+
+/// Matches an option such as `-rf`, and the variable with which a shell separates words.
+static OPTION_OR_SEPARATOR: LazyLock<Regex> = LazyLock::new(|| regex(r"^--?[a-z][a-z-]*$|\$[({]?IFS"));
 
 /// Matches a complete reference to a variable: `$(NAME)`, `${NAME}` or `$NAME`.
 /// The first form needs capitals, because a shell runs `$(reboot)` as a command.
@@ -54,25 +53,14 @@ pub fn is_program(word: &str) -> bool {
     is_likely && commands(word).next().is_none()
 }
 
-/// Returns true if a hidden value may be a command, so that Petrel can warn approvers. Also decodes
-/// base64, as in the data of a Secret.
+/// Returns true if a hidden value may be a command, so that Petrel can warn approvers. No list of
+/// dangerous syntax is complete, so only [`PLAIN`] values pass. Also looks for well-known programs
+/// in base64, as in the data of a Secret.
 pub fn may_run(secret: &str) -> bool {
     let decoded = STANDARD.decode(secret).ok().and_then(|bytes| String::from_utf8(bytes).ok());
     decoded.is_some_and(|text| COMMAND.is_match(&text))
-        || COMMAND.is_match(secret)
-        || SYNTAX.is_match(secret)
-        || secret.lines().any(|line| SYNTAX.is_match(line.trim()))
-        || VARIABLE.split(secret).any(|rest| rest.contains('$'))
-        || secret.trim().contains('\n') && !secret.lines().all(is_data)
-}
-
-/// Returns true if a line looks like a part of a key, a certificate or a configuration.
-fn is_data(line: &str) -> bool {
-    let line = line.trim().trim_start_matches("- ");
-    let is_base64 = line.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+/=".contains(&byte));
-    let value = line.trim_start_matches(|c: char| c.is_alphanumeric() || "\"'-_./".contains(c));
-    let is_field = value.starts_with(':') || value.starts_with('=') && !value.contains(' ');
-    line.len() < 2 || is_base64 || is_field || line.starts_with(['#', '[']) || line.starts_with("-----")
+        || OPTION_OR_SEPARATOR.is_match(secret)
+        || !PLAIN.is_match(&VARIABLE.replace_all(secret.trim_end(), ""))
 }
 
 #[cfg(test)]
@@ -98,22 +86,23 @@ mod tests {
             "DROP TABLE users",
             "-rf",
             "a\n/tmp/x now\n",
+            "touch file",
+            " reboot",
+            "x<({touch,file})",
+            "x>victim",
+            "x|/x",
+            ":;cp a b\n:;mv b c",
+            "a=1\ttouch\tfile",
+            "reboot\nhalt",
             &script,
         ] {
             assert!(may_run(value), "{value}");
         }
-        let certificate = format!("-----BEGIN CERTIFICATE-----\n{}\n/a+b=\n", "M/".repeat(32));
+        let certificate = "-----BEGIN CERTIFICATE-----\n  M/M/\n  /a+b=\n  -----END CERTIFICATE-----\n";
         let address = STANDARD.encode("postgres://app:hunter2@db/shop?a=b&sslmode=require");
-        for value in [
-            "hunter2",
-            "correct horse battery staple",
-            "k;T9|x&7(A",
-            "a$(NAME)b${NAME}c$NAME",
-            "Bearer abc/def+ghi=",
-            "user: app\npassword: two words\n",
-            &certificate,
-            &address,
-        ] {
+        for value in
+            ["hunter2", "k!T9#x%7^A", "a$(NAME)b${NAME}c$NAME", "abc/def+ghi=", certificate, &address]
+        {
             assert!(!may_run(value), "{value}");
         }
     }

@@ -51,7 +51,7 @@ pub struct Environment {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum DatabaseSetup {
     SharedBehindProxy,
-    SharedWithoutProxy,
+    SharedDirect,
     OwnBehindProxy,
 }
 
@@ -85,14 +85,14 @@ impl Environment {
     /// Creates an environment with a large cluster, production leases and no database proxy.
     pub async fn for_benchmarks() -> Result<Environment> {
         let options = EnvironmentOptions { large_cluster: true, ..EnvironmentOptions::default() };
-        Environment::build(options, DatabaseSetup::SharedWithoutProxy).await
+        Environment::build(options, DatabaseSetup::SharedDirect).await
     }
 
     async fn build(options: EnvironmentOptions, database: DatabaseSetup) -> Result<Environment> {
         let folder = tempfile::tempdir()?;
         let own_postgres = match database {
             DatabaseSetup::OwnBehindProxy => Some(PrivatePostgres::start(folder.path()).await?),
-            DatabaseSetup::SharedBehindProxy | DatabaseSetup::SharedWithoutProxy => None,
+            DatabaseSetup::SharedBehindProxy | DatabaseSetup::SharedDirect => None,
         };
         let (url, owner_url) = match &own_postgres {
             Some(postgres) => (postgres.url(), postgres.owner_url()),
@@ -103,7 +103,7 @@ impl Environment {
         let cluster = Cluster::start("test", folder.path(), nodes).await?;
         let chats = Chats::start(&options).await?;
 
-        let uses_proxy = database != DatabaseSetup::SharedWithoutProxy;
+        let uses_proxy = database != DatabaseSetup::SharedDirect;
         let config = ReplicaConfig {
             file: folder.path().join("petrel.toml"),
             database_url: if uses_proxy { proxy.url.clone() } else { url.clone() },
