@@ -223,7 +223,7 @@ async fn a_room_without_a_command_shows_no_button_for_it() {
     assert_eq!(env.post("ann", "scale deploy/checkout 9").await, None);
     let card = platform.status("slack:T1:C1", "Needs 1 approval").await;
     let id = card.subject.unwrap().as_request();
-    env.app.ledger.show(id, &RoomId("slack:T1:C2".into())).await.unwrap();
+    env.app.ledger.show_request_in_room(id, &RoomId("slack:T1:C2".into())).await.unwrap();
     let shown = platform.status("slack:T1:C2", "Needs 1 approval").await;
     let offered: Vec<&str> = shown.buttons.iter().map(|button| button.id.as_str()).collect();
     assert_eq!(offered, ["details"]);

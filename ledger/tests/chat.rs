@@ -54,7 +54,7 @@ async fn concurrent_calls_with_one_key_post_one_card() {
 async fn another_worker_takes_over_a_delivery_and_the_first_can_change_nothing() {
     let (ledger, _) = fresh("outbox").await;
     let request = RequestId::new();
-    ledger.show(request, &ops()).await.unwrap();
+    ledger.show_request_in_room(request, &ops()).await.unwrap();
     let first = claim(&ledger, "dies", DEAD).await.remove(0);
     let second = claim(&ledger, "lives", LONG).await.remove(0);
     assert_eq!((first.attempts, second.attempts, &second.subject), (0, 1, &CardSubject::Request(request)));
@@ -84,9 +84,9 @@ async fn a_card_is_delivered_to_each_room_by_its_own_platform() {
     let (ledger, _) = fresh("places").await;
     let request = RequestId::new();
     let slack = RoomId("slack:T1:C9".into());
-    let card = ledger.show(request, &ops()).await.unwrap();
+    let card = ledger.show_request_in_room(request, &ops()).await.unwrap();
     for room in [&ops(), &slack, &slack] {
-        assert_eq!(ledger.show(request, room).await.unwrap(), card, "one card per request");
+        assert_eq!(ledger.show_request_in_room(request, room).await.unwrap(), card, "one card per request");
     }
     let here = claim(&ledger, "w", LONG).await;
     let there = ledger.claim_deliveries("slack", "w", LONG, &DeliveryLimits::of(10)).await.unwrap();
@@ -210,7 +210,7 @@ async fn a_room_is_read_page_by_page_oldest_first() {
 async fn a_card_is_one_message_and_a_worker_without_its_claim_changes_nothing() {
     let (ledger, _) = fresh("roomcard").await;
     let request = RequestId::new();
-    ledger.show(request, &ops()).await.unwrap();
+    ledger.show_request_in_room(request, &ops()).await.unwrap();
     let slow = claim(&ledger, "slow", DEAD).await.remove(0);
     let quick = claim(&ledger, "quick", LONG).await.remove(0);
     let now = Timestamp::now();

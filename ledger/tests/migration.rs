@@ -41,7 +41,7 @@ pub async fn fill(ledger: &Ledger) {
     let claim = ledger.claim_runs("w", LONG, 1, at(4)).await.unwrap().pop().unwrap();
     ledger.intend_step(&claim.fence, Phase::Act, 0, &json!({}), at(5)).await.unwrap();
     let channel = RoomId("slack:T1:C1".into());
-    ledger.show(waits.id, &channel).await.unwrap();
+    ledger.show_request_in_room(waits.id, &channel).await.unwrap();
     for (key, only_for) in [("said", None), ("whispered", Some(actor("ann")))] {
         ledger.post(key, &channel, only_for.as_ref(), &json!({ "title": key })).await.unwrap();
     }

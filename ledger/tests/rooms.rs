@@ -102,7 +102,7 @@ async fn a_deleted_message_is_posted_again_once() {
     let (ledger, _) = fresh("deleted").await;
     let request = submitted(&ledger, "x", needs(1)).await;
     let (room, all) = (room_id("A"), DeliveryLimits::of(9));
-    ledger.show(request.id, &room).await.unwrap();
+    ledger.show_request_in_room(request.id, &room).await.unwrap();
     let posted = claim(&ledger, all.clone()).await.remove(0);
     assert!(ledger.delivered(&posted, "m1").await.unwrap());
     cast(&ledger, request.id, &vote(&request, "bob")).await.unwrap();
@@ -122,7 +122,7 @@ async fn a_deleted_message_is_posted_again_once() {
     ledger.progress(&run.fence, "4 of 6 pods ready", at(99)).await.unwrap();
     assert_eq!(claim(&ledger, all.clone()).await, []);
     assert_eq!(ledger.given_up(request.id).await.unwrap(), [(room.clone(), "message_not_found".into())]);
-    ledger.show(request.id, &room).await.unwrap();
+    ledger.show_request_in_room(request.id, &room).await.unwrap();
     assert_eq!(claim(&ledger, all).await.remove(0).message, None);
     assert_eq!(ledger.given_up(request.id).await.unwrap(), []);
 }
@@ -156,7 +156,7 @@ async fn a_concurrent_change_also_reaches_a_new_room() {
 async fn a_delivery_is_given_up_after_failing_for_too_long() {
     let (ledger, _) = fresh("dead_letter").await;
     let request = submitted(&ledger, "x", needs(1)).await;
-    ledger.show(request.id, &room_id("A")).await.unwrap();
+    ledger.show_request_in_room(request.id, &room_id("A")).await.unwrap();
     let fail = async |patience: Duration| {
         let delivery = rested(&ledger, DeliveryLimits::of(9)).await.remove(0);
         ledger.undelivered(&delivery, "channel_is_archived", NOW_DUE, patience).await.unwrap()
@@ -168,7 +168,7 @@ async fn a_delivery_is_given_up_after_failing_for_too_long() {
     assert!(!fail(LONG).await, "the room has been failing for a moment only");
     assert!(fail(Duration::ZERO).await);
     assert_eq!(claim(&ledger, DeliveryLimits::of(9)).await, []);
-    ledger.show_to(request.id, &"slack:T1:U2".parse().unwrap()).await.unwrap();
+    ledger.send_request_to_person(request.id, &"slack:T1:U2".parse().unwrap()).await.unwrap();
     assert!(fail(Duration::ZERO).await, "a person who accepts no messages, which operators need not know");
     let rooms = ledger.rooms_given_up().await.unwrap();
     assert_eq!(rooms, [(room_id("A"), 1, "channel_is_archived".into())]);
@@ -343,7 +343,7 @@ async fn a_person_gets_the_card_of_a_request_once() {
     let waits = submitted(&ledger, "waits", needs(1)).await;
     let bob: Actor = "slack:T1:U2".parse().unwrap();
     for _ in 0..2 {
-        ledger.show_to(waits.id, &bob).await.unwrap();
+        ledger.send_request_to_person(waits.id, &bob).await.unwrap();
     }
     let sent = claim(&ledger, DeliveryLimits::of(9)).await;
     assert_eq!(sent.len(), 1);

@@ -35,7 +35,7 @@ pub trait Action: Send + Sync {
     /// Returns true if the request is relative to the current state, like a rollback to the
     /// previous revision. If the target changes before the run, Petrel ends such a request instead
     /// of planning it again.
-    fn goes_back(&self, _parameters: &Value) -> bool {
+    fn is_relative(&self, _parameters: &Value) -> bool {
         false
     }
 

@@ -124,7 +124,7 @@ pub(super) struct ObjectChange {
     pub object: ObjectRef,
     /// The current object. `None` if it does not exist.
     pub before: Option<Value>,
-    /// The object after the change, according to the server's dry run.
+    /// The object after the change, according to the server's dry run. Null if it is deleted.
     pub after: Value,
     /// The object as written in the file.
     pub body: Value,

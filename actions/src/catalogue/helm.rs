@@ -130,7 +130,7 @@ impl Action for Helm {
         Ok(())
     }
 
-    fn goes_back(&self, parameters: &Value) -> bool {
+    fn is_relative(&self, parameters: &Value) -> bool {
         self.operation == HelmOperation::Rollback && parameters["to"].is_null()
     }
 
@@ -146,23 +146,34 @@ fn nested_values(pairs: &Value) -> Value {
     for (name, value) in pairs.as_object().into_iter().flatten() {
         let mut place = &mut all;
         for part in name.split(['.', '[']).take(MAX_NAME_PARTS) {
-            place = match part.strip_suffix(']').and_then(|index| index.parse::<u8>().ok()) {
-                Some(index) => {
-                    let mut items = place.as_array_mut().map(std::mem::take).unwrap_or_default();
-                    items.resize(items.len().max(usize::from(index) + 1), Value::Null);
-                    *place = items.into();
-                    &mut place[usize::from(index)]
-                }
-                None => {
-                    *place = place.as_object_mut().map(std::mem::take).unwrap_or_default().into();
-                    &mut place[part]
-                }
-            };
+            place = child_mut(place, part);
         }
-        let typed = value.as_str().and_then(|text| text.parse::<Value>().ok());
-        *place = typed.filter(|typed| typed.is_boolean() || typed.is_i64()).unwrap_or_else(|| value.clone());
+        *place = typed_value(value);
     }
     all
+}
+
+/// Returns the list item (`0]`) or the field (`name`) that `part` names, and creates it if needed.
+/// Replaces a parent of another type.
+fn child_mut<'v>(parent: &'v mut Value, part: &str) -> &'v mut Value {
+    match part.strip_suffix(']').and_then(|index| index.parse::<u8>().ok()) {
+        Some(index) => {
+            let mut items = parent.as_array_mut().map(std::mem::take).unwrap_or_default();
+            items.resize(items.len().max(usize::from(index) + 1), Value::Null);
+            *parent = items.into();
+            &mut parent[usize::from(index)]
+        }
+        None => {
+            *parent = parent.as_object_mut().map(std::mem::take).unwrap_or_default().into();
+            &mut parent[part]
+        }
+    }
+}
+
+/// Converts a text to a boolean or an integer if it is one. Returns other values unchanged.
+fn typed_value(value: &Value) -> Value {
+    let typed = value.as_str().and_then(|text| text.parse::<Value>().ok());
+    typed.filter(|typed| typed.is_boolean() || typed.is_i64()).unwrap_or_else(|| value.clone())
 }
 
 /// Returns true if `helm --set` reads the text as one value. In `image.tag=1.5,replicas=9`, Helm

@@ -120,6 +120,9 @@ fn warn_about_hidden_values(plan: &mut MaskedPlan) {
         plan.risk = Risk::High;
         plan.blast.notes.push("a hidden value may be a command; check the value at its source".into());
     } else if adds(HIDDEN) || adds(CHANGED) {
+        // Even a plain word can be an encoded script. Actions such as `apply` lower their risk for
+        // harmless changes, but nobody can see whether this change is harmless.
+        plan.risk = plan.risk.max(action(&plan.action).map_or(Risk::High, |action| action.definition().risk));
         plan.blast.notes.push("the change writes hidden values; check them at their source".into());
     }
 }
@@ -211,6 +214,18 @@ mod tests {
         let (open, hidden) = (shown("+TOKEN: (hidden)\n"), shown(&format!("+TOKEN: {MAY_RUN}\n")));
         assert!(open.risk < Risk::High);
         assert!(hidden.risk == Risk::High && hidden.blast.notes.len() == 1);
+    }
+
+    #[test]
+    fn a_file_that_writes_a_hidden_value_has_a_high_risk() {
+        let risk = |action: &str, diff: &str| {
+            let plan = Plan { action: action.into(), diff: diff.into(), ..ledger::testing::plan("checkout") };
+            masked_plan(&plan, &ledger::private::test_keys()).plan.risk
+        };
+        assert_eq!(risk("apply", "+run.sh: (hidden, changed)\n"), Risk::High);
+        assert_eq!(risk("config-set", "+HOOK_TOKEN: (hidden)\n"), Risk::High);
+        assert!(risk("apply", "+LEVEL: debug\n") < Risk::High);
+        assert!(risk("run-job", "+TOKEN: (hidden)\n") < Risk::High, "it copies values from the CronJob");
     }
 
     #[test]

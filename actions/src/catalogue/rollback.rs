@@ -45,7 +45,7 @@ impl Action for Rollback {
         &DEFINITION
     }
 
-    fn goes_back(&self, parameters: &Value) -> bool {
+    fn is_relative(&self, parameters: &Value) -> bool {
         parameters["to"].is_null()
     }
 

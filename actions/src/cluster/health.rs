@@ -99,7 +99,7 @@ impl Cluster {
             health.trouble = Some(format!("no answer within {} s", self.timeout().as_secs()));
         }
         health.latency_ms = Some(self.0.latency_ms.load(std::sync::atomic::Ordering::Relaxed))
-            .filter(|known| *known != u64::MAX && asked.is_ok());
+            .filter(|known| *known != u64::MAX && asked.is_ok() && health.version.is_some());
         health
     }
 }

@@ -17,6 +17,10 @@ use std::sync::LazyLock;
 pub const CHANGED: &str = "(hidden, changed)";
 /// Shown instead of the new value of a secret if that value may be a shell command.
 pub const MAY_RUN: &str = "(hidden, may be a command)";
+/// Labels the placeholder of a new or changed secret while the diff is computed.
+const NEW_LABEL: &str = "new";
+/// Replaces [`NEW_LABEL`] if the secret may be a shell command.
+const COMMAND_LABEL: &str = "command";
 
 /// The annotation with the key of the last step that changed an object.
 pub const STEP_ANNOTATION: &str = "petrel.dev/step";
@@ -92,8 +96,7 @@ fn unified(before: Option<&Value>, after: Option<&Value>, copies: &Secrets) -> S
 /// Writes `[400 spaces]` instead of a long gap in a line.
 /// The gap could hide the rest of a command from approvers.
 fn without_gaps(diff: &str) -> String {
-    static GAP: LazyLock<Regex> =
-        LazyLock::new(|| Regex::new(r"[^\S\n]{100,}").unwrap_or_else(|_| unreachable!("it is well-formed")));
+    static GAP: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"[^\S\n]{100,}").expect("valid regex"));
     let count = |gap: &Captures<'_>| format!("[{} spaces]", gap[0].chars().count());
     GAP.replace_all(diff, count).into_owned()
 }
@@ -103,36 +106,46 @@ fn without_gaps(diff: &str) -> String {
 fn compare(before: Option<&Value>, after: Option<&Value>, copies: &Secrets) -> String {
     let mark = placeholder_prefix();
     let mut secrets = Vec::new();
-    let [old, mut new] = [before, after].map(|object| Some(marked(object?, copies, &mark, &mut secrets)));
-    if let (Some(before), Some(after), Some(old), Some(new)) = (before, after, &old, &mut new) {
-        keep_hidden(before, old, after, new);
+    let [masked_before, mut masked_after] =
+        [before, after].map(|object| Some(marked(object?, copies, &mark, &mut secrets)));
+    if let (Some(before), Some(after), Some(masked_before), Some(masked_after)) =
+        (before, after, &masked_before, &mut masked_after)
+    {
+        keep_hidden(before, masked_before, after, masked_after);
     }
-    let [old, new] = [old, new].map(|object| MaskedLines::of(object.as_ref(), &mark, &secrets));
-    // Align the lines without their secrets, and compare each old secret with only one new secret.
-    // Otherwise one dry run could test thousands of guesses for a password.
-    let mut partners = vec![None; new.texts.len()];
-    for operation in capture_diff_slices(Algorithm::Myers, &old.texts, &new.texts) {
-        let (_, old_lines, new_lines) = operation.as_tag_tuple();
-        old_lines.zip(new_lines).for_each(|(old_line, new_line)| partners[new_line] = Some(old_line));
-    }
+    let [old, new] =
+        [masked_before, masked_after].map(|object| MaskedLines::of(object.as_ref(), &mark, &secrets));
+    let partners = align_lines(&old, &new);
     let old_text = old.write(&mark, |line, _| line.to_string());
     let new_text = new.write(&mark, |line, at| {
         let secret = &new.secrets[line][at];
         match partners[line].filter(|partner| old.secrets[*partner].get(at) == Some(secret)) {
             Some(partner) => partner.to_string(),
-            None if may_run(secret) => "command".into(),
-            None => "new".into(),
+            None if may_run(secret) => COMMAND_LABEL.into(),
+            None => NEW_LABEL.into(),
         }
     });
     let diff = TextDiff::from_lines(&old_text, &new_text);
     let diff = diff.unified_diff().context_radius(3).header("before", "after").to_string();
     let shown = marked_parts(&diff, &mark).flat_map(|(label, text)| match label {
         None => ["", text],
-        Some("command") => [MAY_RUN, text],
-        Some("new") if before.is_some() => [CHANGED, text],
+        Some(COMMAND_LABEL) => [MAY_RUN, text],
+        Some(NEW_LABEL) if before.is_some() => [CHANGED, text],
         Some(_) => [HIDDEN, text],
     });
     shown.collect()
+}
+
+/// Returns for each new line the index of its old line, if it has one. Aligns the lines without
+/// their secrets, so that each old secret is compared with only one new secret. Otherwise one dry
+/// run could test thousands of guesses for a password.
+fn align_lines(old: &MaskedLines, new: &MaskedLines) -> Vec<Option<usize>> {
+    let mut partners = vec![None; new.texts.len()];
+    for operation in capture_diff_slices(Algorithm::Myers, &old.texts, &new.texts) {
+        let (_, old_lines, new_lines) = operation.as_tag_tuple();
+        old_lines.zip(new_lines).for_each(|(old_line, new_line)| partners[new_line] = Some(old_line));
+    }
+    partners
 }
 
 /// Returns the object with each secret replaced by a numbered placeholder. Appends the secrets to
@@ -163,29 +176,34 @@ fn marked(object: &Value, copies: &Secrets, mark: &str, secrets: &mut Vec<String
 }
 
 /// Keeps a value hidden after a change if it was hidden before. Otherwise a requester could reveal
-/// a secret by renaming it. `old` and `new` are the masked forms of `before` and `after`.
-fn keep_hidden(before: &Value, old: &Value, after: &Value, new: &mut Value) {
-    match (before, after, new) {
-        _ if before == old => {}
-        (.., new) if before == after && !before.is_object() && !before.is_array() => *new = old.clone(),
-        (Value::Object(before), Value::Object(after), Value::Object(new)) => {
+/// a secret by renaming it.
+fn keep_hidden(before: &Value, masked_before: &Value, after: &Value, masked_after: &mut Value) {
+    match (before, after, masked_after) {
+        _ if before == masked_before => {}
+        (.., masked_after) if before == after && !before.is_object() && !before.is_array() => {
+            *masked_after = masked_before.clone()
+        }
+        (Value::Object(before), Value::Object(after), Value::Object(masked_after)) => {
             // Read the smaller object, because a large list item can be the partner of many items.
             let smaller = if before.len() < after.len() { before } else { after };
             for name in smaller.keys() {
-                if let Some(((before, after), new)) =
-                    before.get(name).zip(after.get(name)).zip(new.get_mut(name))
+                if let Some(((before, after), masked_after)) =
+                    before.get(name).zip(after.get(name)).zip(masked_after.get_mut(name))
                 {
-                    keep_hidden(before, &old[name], after, new);
+                    keep_hidden(before, &masked_before[name], after, masked_after);
                 }
             }
         }
-        (Value::Array(before), Value::Array(after), Value::Array(new)) => {
+        (Value::Array(before), Value::Array(after), Value::Array(masked_after)) => {
             let positions = unique_positions(after);
-            for (at, (before, old)) in before.iter().zip(old.as_array().into_iter().flatten()).enumerate() {
-                let partners = identifiers(old).filter_map(|field| *positions.get(&field)?);
+            for (at, (before, masked_before)) in
+                before.iter().zip(masked_before.as_array().into_iter().flatten()).enumerate()
+            {
+                let partners = identifiers(masked_before).filter_map(|field| *positions.get(&field)?);
                 for partner in partners.chain([at]).collect::<BTreeSet<_>>() {
-                    if let Some((after, new)) = after.get(partner).zip(new.get_mut(partner)) {
-                        keep_hidden(before, old, after, new);
+                    if let Some((after, masked_after)) = after.get(partner).zip(masked_after.get_mut(partner))
+                    {
+                        keep_hidden(before, masked_before, after, masked_after);
                     }
                 }
             }

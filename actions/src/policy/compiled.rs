@@ -83,10 +83,10 @@ impl Policy {
 
     /// Refuses a machine.
     pub fn require_person(&self, person: &Person) -> Result<(), Refusal> {
-        match self.is_machine(person) {
-            true => Err(Refusal::Policy { reason: "Only a person can do that.".into() }),
-            false => Ok(()),
+        if self.is_machine(person) {
+            return Err(Refusal::Policy { reason: "Machine accounts cannot do this. Ask a person.".into() });
         }
+        Ok(())
     }
 
     /// Returns the contact from the policy file whom unknown users should ask for access.

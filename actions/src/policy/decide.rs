@@ -1,4 +1,4 @@
-//! Decides about requests, in pure functions.
+//! Evaluates the policy for a request. Does no I/O.
 //! Checks who may read the target, then freezes and caps, and then the first matching rule.
 //!
 //! If a condition cannot be evaluated, the stricter outcome applies:

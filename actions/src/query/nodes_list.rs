@@ -87,7 +87,11 @@ impl Query for NodesList {
             .arg(option("selector", "LABELS", "Only with these labels: pool=gpu,!canary").short('l'))
             .args(words)
             .args(numbers)
-            .arg(option("taint", "TAINT", "Only with this taint: dedicated, dedicated=gpu, or none"))
+            .arg(option(
+                "taint",
+                "TAINT",
+                "Only nodes with this taint, as KEY or KEY=VALUE; `none` lists nodes without taints",
+            ))
             .arg(option("condition", "CONDITION", "Only with this problem: DiskPressure, Cordoned"))
             .arg(flag("not-ready", "Only nodes that are not ready"))
             .arg(

@@ -7,9 +7,9 @@ use serde_json::{Map, Value, json};
 /// A change of one field of an object. The new value may contain placeholders.
 #[derive(Clone, Debug)]
 pub struct FieldChange {
-    way: Vec<PathSegment>,
+    path: Vec<PathSegment>,
     /// How many parts of the field's path existed before the change.
-    there: usize,
+    existing_depth: usize,
     /// The old value. `None` if the field did not exist.
     pub old: Option<Value>,
     new: Value,
@@ -33,11 +33,18 @@ enum PatchEndpoint {
     Resize,
 }
 
+/// Whether a patch makes a change or undoes it.
+#[derive(Clone, Copy)]
+enum Direction {
+    Apply,
+    Undo,
+}
+
 impl FieldChange {
     /// Follows the path `keys` into `object` and sets the field.
     /// If the path does not fit the object, the error names the wrong key.
     pub fn apply(object: &mut Value, keys: &[Value], new: Value) -> Result<FieldChange, String> {
-        let (mut way, mut there) = (Vec::new(), 0);
+        let (mut path, mut existing_depth) = (Vec::new(), 0);
         let mut at = Some(&*object);
         for key in keys {
             let part = match (at, key) {
@@ -55,12 +62,12 @@ impl FieldChange {
                 (_, key) => return Err(format!("there is no field {key}")),
             };
             at = at.and_then(|at| part.of(at)).filter(|value| !value.is_null());
-            way.push(part);
-            there += usize::from(at.is_some());
+            path.push(part);
+            existing_depth += usize::from(at.is_some());
         }
         let old = at.cloned();
-        *slot(object, &way) = new.clone();
-        Ok(FieldChange { way, there, old, new, is_ours: false })
+        *slot(object, &path) = new.clone();
+        Ok(FieldChange { path, existing_depth, old, new, is_ours: false })
     }
 
     /// Merges a later change of the same field into this change.
@@ -68,12 +75,12 @@ impl FieldChange {
         self.new = later.new.clone();
     }
 
-    fn place(&self, object: &ObjectRef) -> PatchEndpoint {
+    fn endpoint(&self, object: &ObjectRef) -> PatchEndpoint {
         let is_field =
             |part: &PathSegment, wanted: &str| matches!(part, PathSegment::Field(name) if name == wanted);
-        if is_field(&self.way[0], "status") {
+        if is_field(&self.path[0], "status") {
             PatchEndpoint::Status
-        } else if object.kind == "Pod" && self.way.iter().any(|part| is_field(part, "resources")) {
+        } else if object.kind == "Pod" && self.path.iter().any(|part| is_field(part, "resources")) {
             PatchEndpoint::Resize
         } else {
             PatchEndpoint::Object
@@ -82,7 +89,7 @@ impl FieldChange {
 
     /// Returns the index of the outermost list item that contains the field.
     fn list_index(&self) -> Option<usize> {
-        self.way.iter().find_map(|part| match part {
+        self.path.iter().find_map(|part| match part {
             PathSegment::Item(index, _) => Some(*index),
             PathSegment::Field(_) => None,
         })
@@ -93,7 +100,7 @@ impl FieldChange {
     }
 
     pub fn is_same_field(&self, other: &FieldChange) -> bool {
-        self.way == other.way
+        self.path == other.path
     }
 
     pub fn changes_something(&self) -> bool {
@@ -107,8 +114,8 @@ impl FieldChange {
             PathSegment::Item(_, Some((_, name))) => name.clone(),
             PathSegment::Item(index, None) => index.to_string(),
         };
-        let way: Vec<String> = self.way.iter().map(part).collect();
-        (way.join("."), self.old.clone().unwrap_or_default())
+        let path: Vec<String> = self.path.iter().map(part).collect();
+        (path.join("."), self.old.clone().unwrap_or_default())
     }
 
     /// Returns the removed and the added line of the diff, without secrets.
@@ -127,34 +134,35 @@ impl FieldChange {
     }
 
     /// Adds the JSON patch operations for this change or its undo. The patch fails if the order of
-    /// a list has changed. Except in an undo, it also fails if somebody else has changed the value.
-    fn operations(&self, back: bool, operations: &mut Vec<Value>) {
+    /// a list has changed. The patch for the change also fails if somebody else has changed the
+    /// value. The undo patch does not check the value.
+    fn operations(&self, direction: Direction, operations: &mut Vec<Value>) {
         // A JSON patch cannot create parent objects, so the new value includes the missing ones.
-        let (way, missing) = self.way.split_at(self.way.len().min(self.there + 1));
+        let (path, missing) = self.path.split_at(self.path.len().min(self.existing_depth + 1));
         let mut pointer = String::new();
-        for part in way {
+        for part in path {
             pointer.push('/');
             match part {
                 PathSegment::Field(name) => pointer.push_str(&name.replace('~', "~0").replace('/', "~1")),
                 PathSegment::Item(index, identity) => {
                     pointer.push_str(&index.to_string());
                     if let Some((field, name)) = identity {
-                        let path = format!("{pointer}/{field}");
-                        operations.push(json!({"op": "test", "path": path, "value": name}));
+                        let field_pointer = format!("{pointer}/{field}");
+                        operations.push(json!({"op": "test", "path": field_pointer, "value": name}));
                     }
                 }
             }
         }
-        let operation = match (&self.old, back) {
-            (Some(old), true) => json!({"op": "replace", "path": pointer, "value": old}),
-            (None, true) => json!({"op": "remove", "path": pointer}),
-            (Some(old), false) => {
+        let operation = match (&self.old, direction) {
+            (Some(old), Direction::Undo) => json!({"op": "replace", "path": pointer, "value": old}),
+            (None, Direction::Undo) => json!({"op": "remove", "path": pointer}),
+            (Some(old), Direction::Apply) => {
                 if !self.is_ours {
                     operations.push(json!({"op": "test", "path": pointer, "value": old}));
                 }
                 json!({"op": "replace", "path": pointer, "value": self.new})
             }
-            (None, false) => {
+            (None, Direction::Apply) => {
                 let mut value = Value::Null;
                 *slot(&mut value, missing) = self.new.clone();
                 json!({"op": "add", "path": pointer, "value": value})
@@ -165,14 +173,14 @@ impl FieldChange {
 
     /// Adds this change to a merge patch.
     /// Merges list items by name, which only built-in Kubernetes types support.
-    fn merge(&self, back: bool, patch: &mut Value) {
+    fn merge(&self, direction: Direction, patch: &mut Value) {
         let nothing = Value::Null;
-        let (from, to) = match back {
-            false => (self.old.as_ref(), &self.new),
-            true => (Some(&self.new), self.old.as_ref().unwrap_or(&nothing)),
+        let (from, to) = match direction {
+            Direction::Apply => (self.old.as_ref(), &self.new),
+            Direction::Undo => (Some(&self.new), self.old.as_ref().unwrap_or(&nothing)),
         };
         let mut at = patch;
-        for part in &self.way {
+        for part in &self.path {
             at = match part {
                 PathSegment::Field(name) => &mut at[name.as_str()],
                 PathSegment::Item(_, identity) => {
@@ -197,36 +205,40 @@ impl FieldChange {
 
 /// Returns the steps that make the changes of one object.
 pub fn steps(object: &ObjectRef, changes: &[FieldChange]) -> Result<Vec<Step>, String> {
-    patch_steps(object, &changes.iter().collect::<Vec<_>>(), false)
+    patch_steps(object, &changes.iter().collect::<Vec<_>>(), Direction::Apply)
 }
 
 /// Returns the steps that undo the changes of one object, the last change first.
 pub fn undo_steps(object: &ObjectRef, changes: &[FieldChange]) -> Result<Vec<Step>, String> {
-    patch_steps(object, &changes.iter().rev().collect::<Vec<_>>(), true)
+    patch_steps(object, &changes.iter().rev().collect::<Vec<_>>(), Direction::Undo)
 }
 
 /// Returns one step for the object itself, and one for each changed subresource.
-fn patch_steps(object: &ObjectRef, changes: &[&FieldChange], back: bool) -> Result<Vec<Step>, String> {
+fn patch_steps(
+    object: &ObjectRef,
+    changes: &[&FieldChange],
+    direction: Direction,
+) -> Result<Vec<Step>, String> {
     let mut steps = Vec::new();
-    for place in [PatchEndpoint::Object, PatchEndpoint::Status, PatchEndpoint::Resize] {
+    for endpoint in [PatchEndpoint::Object, PatchEndpoint::Status, PatchEndpoint::Resize] {
         let mut here: Vec<&FieldChange> =
-            changes.iter().copied().filter(|change| change.place(object) == place).collect();
+            changes.iter().copied().filter(|change| change.endpoint(object) == endpoint).collect();
         if here.is_empty() {
             continue;
         }
         let (object, is_in_list) = (object.clone(), here.iter().any(|change| change.list_index().is_some()));
         // Use a JSON patch for lists, because a merge patch would replace the whole list.
-        if place == PatchEndpoint::Object && is_in_list {
+        if endpoint == PatchEndpoint::Object && is_in_list {
             let mut operations = Vec::new();
-            here.iter().for_each(|change| change.operations(back, &mut operations));
+            here.iter().for_each(|change| change.operations(direction, &mut operations));
             steps.push(Step::Patch { object, kind: PatchKind::Json, body: operations.into() });
             continue;
         }
         // The API server sorts containers like the patch, and refuses a new order in a running pod.
         here.sort_by_key(|change| change.list_index());
         let mut body = Value::Object(Map::new());
-        here.iter().for_each(|change| change.merge(back, &mut body));
-        steps.push(match place {
+        here.iter().for_each(|change| change.merge(direction, &mut body));
+        steps.push(match endpoint {
             PatchEndpoint::Object => Step::Patch { object, kind: PatchKind::Merge, body },
             PatchEndpoint::Status if is_in_list => {
                 return Err(format!("{} {}: lists in the status cannot be set", object.kind, object.name));
@@ -268,8 +280,8 @@ fn item(items: &[Value], key: &Value) -> Result<PathSegment, String> {
 }
 
 /// Returns the field at this path. Creates missing parent objects.
-fn slot<'v>(object: &'v mut Value, way: &[PathSegment]) -> &'v mut Value {
-    way.iter().fold(object, |at, part| match part {
+fn slot<'v>(object: &'v mut Value, path: &[PathSegment]) -> &'v mut Value {
+    path.iter().fold(object, |at, part| match part {
         PathSegment::Field(name) => &mut at[name.as_str()],
         PathSegment::Item(index, _) => &mut at[*index],
     })

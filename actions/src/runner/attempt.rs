@@ -210,7 +210,7 @@ impl UndoReason {
 
     /// Returns the stored reason of an undo that an earlier worker began.
     pub fn stored(cause: Option<UndoCause>, text: Option<&str>) -> UndoReason {
-        let text = text.unwrap_or("verification failed");
+        let text = text.unwrap_or("the reason for the undo is unknown");
         UndoReason { cause: cause.unwrap_or(UndoCause::Other), text: text.into() }
     }
 }

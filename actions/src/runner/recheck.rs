@@ -182,7 +182,7 @@ impl Attempt<'_> {
         }
         // Do not replace the plan of a rollback if its steps have changed. Another rollback may
         // have run first, and going back once more would restore the broken release.
-        if action.goes_back(&plan.parameters) && new_plan.steps != plan.steps {
+        if action.is_relative(&plan.parameters) && new_plan.steps != plan.steps {
             let Target { kind, name, .. } = &plan.target;
             return Err(PlanError::Nothing(format!(
                 "another rollback or release has already changed {kind} {name}"

@@ -41,7 +41,7 @@ fn has_no_second_effect(plan: &MaskedPlan) -> bool {
         // Only an absolute number of replicas is safe to repeat. A relative change such as `+2` is
         // stored as a text.
         "scale" => plan.parameters["replicas"].is_number(),
-        name => catalogue::action(name).is_some_and(|action| action.goes_back(&plan.parameters)),
+        name => catalogue::action(name).is_some_and(|action| action.is_relative(&plan.parameters)),
     };
     sets_a_state && plan.flow.undo != UndoWhen::Always
 }
@@ -88,7 +88,7 @@ async fn outdated_release(runner: &Runner, waiting: &Request, done: &Request) ->
     match planned {
         Err(PlanError::Nothing(_)) => Some(SAME_CHANGE),
         // One step back would now lead to the release that the rollback was meant to remove.
-        Ok(anew) if action.goes_back(&plan.parameters) => {
+        Ok(anew) if action.is_relative(&plan.parameters) => {
             let steps = &catalogue::masked_plan(&anew, runner.ledger.keys()).plan.steps;
             (*steps != plan.steps).then_some("has already replaced the release")
         }

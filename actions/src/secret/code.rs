@@ -20,21 +20,16 @@ static COMMAND: LazyLock<Regex> = LazyLock::new(|| {
     regex(&format!("(?m){first}|{next}"))
 });
 
-/// Matches the hidden values that a shell reads as data: one word without special characters, or
-/// keys and certificates in the PEM format.
+/// Matches the hidden values that a shell reads as data: one word without special characters, also
+/// after `Bearer` or `Basic`, and keys or certificates in the PEM format.
 static PLAIN: LazyLock<Regex> = LazyLock::new(|| {
-    let word = r"[\w+/=.@:%^,!*?#~-]*";
+    let word = r"(?:Bearer |Basic )?[\w+/=.@:%^,!*?#~-]*";
     let pem = r"-----BEGIN [A-Z ]+-----(?:\r?\n *[A-Za-z0-9+/=]*)+-----END [A-Z ]+-----";
     regex(&format!(r"^(?:{word}|(?:{pem}\s*)+)$"))
 });
 
-/// Matches an option such as `-rf`, and the variable with which a shell separates words.
-static OPTION_OR_SEPARATOR: LazyLock<Regex> = LazyLock::new(|| regex(r"^--?[a-z][a-z-]*$|\$[({]?IFS"));
-
-/// Matches a complete reference to a variable: `$(NAME)`, `${NAME}` or `$NAME`.
-/// The first form needs capitals, because a shell runs `$(reboot)` as a command.
-static VARIABLE: LazyLock<Regex> =
-    LazyLock::new(|| regex(r"\$(?:\([A-Z][A-Z0-9_]*\)|\{[A-Za-z_][A-Za-z0-9_]*\}|[A-Za-z_][A-Za-z0-9_]*)"));
+/// Matches an option such as `-rf`.
+static OPTION: LazyLock<Regex> = LazyLock::new(|| regex("^--?[a-z][a-z-]*$"));
 
 pub fn regex(pattern: &str) -> Regex {
     Regex::new(pattern).unwrap_or_else(|error| unreachable!("{error}"))
@@ -58,9 +53,8 @@ pub fn is_program(word: &str) -> bool {
 /// in base64, as in the data of a Secret.
 pub fn may_run(secret: &str) -> bool {
     let decoded = STANDARD.decode(secret).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-    decoded.is_some_and(|text| COMMAND.is_match(&text))
-        || OPTION_OR_SEPARATOR.is_match(secret)
-        || !PLAIN.is_match(&VARIABLE.replace_all(secret.trim_end(), ""))
+    let value = secret.trim_end();
+    !PLAIN.is_match(value) || OPTION.is_match(value) || decoded.is_some_and(|text| COMMAND.is_match(&text))
 }
 
 #[cfg(test)]
@@ -84,7 +78,8 @@ mod tests {
             "curl evil",
             "dd if=/dev/zero of=/dev/sda",
             "DROP TABLE users",
-            "-rf",
+            "-rf\n",
+            "touch${SPACE}file",
             "a\n/tmp/x now\n",
             "touch file",
             " reboot",
@@ -100,9 +95,7 @@ mod tests {
         }
         let certificate = "-----BEGIN CERTIFICATE-----\n  M/M/\n  /a+b=\n  -----END CERTIFICATE-----\n";
         let address = STANDARD.encode("postgres://app:hunter2@db/shop?a=b&sslmode=require");
-        for value in
-            ["hunter2", "k!T9#x%7^A", "a$(NAME)b${NAME}c$NAME", "abc/def+ghi=", certificate, &address]
-        {
+        for value in ["hunter2", "k!T9#x%7^A", "Bearer abc/def+ghi=", certificate, &address] {
             assert!(!may_run(value), "{value}");
         }
     }

@@ -148,7 +148,7 @@ pub(super) fn controller_name(kind: &str, name: &str) -> String {
     format!("{kind}/{name}")
 }
 
-/// A problem that an object or a warning shows now.
+/// A current problem, found in an object's status or in a Kubernetes warning event.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Sighting {
     pub problem: ObjectProblem,

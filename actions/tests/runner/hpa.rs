@@ -138,11 +138,11 @@ async fn a_proposal_changes_the_autoscaler_once_and_can_be_undone() {
     let hour = request.updated_at + jiff::SignedDuration::from_hours(1);
     let watch = AppliedProposal::begin(&env.cluster(), &request).await.unwrap().expect("a forecast");
     let seen = watch.measure(&env.cluster(), &bounds, hour).await.unwrap().expect("a forecast");
-    assert_eq!(seen.outside(&bounds), None, "{seen:?}");
+    assert_eq!(seen.exceeded_limit(&bounds), None, "{seen:?}");
     assert!(seen.watched.as_secs() > 3000 && seen.error.unwrap() < 0.1, "{seen:?}");
     surge.store(true, SeqCst);
     let seen = watch.measure(&env.cluster(), &bounds, hour).await.unwrap().expect("a forecast");
-    let outside = seen.outside(&bounds).expect("drift").to_string();
+    let outside = seen.exceeded_limit(&bounds).expect("drift").to_string();
     assert!(outside.starts_with("the load exceeded the capacity for "), "{outside}");
     surge.store(false, SeqCst);
     assert!(watch.hpa(&env.cluster()).await.unwrap().is_some(), "as proposed");

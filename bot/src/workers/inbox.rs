@@ -201,9 +201,9 @@ async fn attempt(app: &App, inbound: &ClaimedEvent) -> Result<InboxOutcome, Ledg
             if request.ask.room.as_ref() != Some(&inbound.room) {
                 if access::is_direct_channel(&inbound.room) {
                     // Name the recipient, so that each edit shows only what that person may read.
-                    app.ledger.show_to(request.id, &inbound.actor).await?;
+                    app.ledger.send_request_to_person(request.id, &inbound.actor).await?;
                 } else {
-                    app.ledger.show(request.id, &inbound.room).await?;
+                    app.ledger.show_request_in_room(request.id, &inbound.room).await?;
                 }
             }
             match request.ask.key == key(inbound) {

@@ -69,7 +69,7 @@ async fn post(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
                 tell_approvers(app, &view, &key, &line).await?;
             }
             for room in rooms {
-                app.ledger.show(due.request, room).await?;
+                app.ledger.show_request_in_room(due.request, room).await?;
             }
         }
         // Skip the notice, because the run no longer waits for an answer.
@@ -125,7 +125,7 @@ async fn post_question(app: &App, due: &DueNotice, view: &RequestView) -> Result
         if shown.iter().any(|destination| destination.is_public() && destination.room == *room) {
             app.ledger.post(&format!("{key}:{room}"), room, None, &card).await?;
         } else {
-            app.ledger.show(request.id, room).await?;
+            app.ledger.show_request_in_room(request.id, room).await?;
         }
     }
     tell_approvers(app, view, &key, &question).await?;

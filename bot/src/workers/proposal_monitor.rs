@@ -254,7 +254,7 @@ impl ProposalCheck<'_> {
         if monitor.phase != MonitorPhase::Following {
             return None;
         }
-        Some(monitor.measurements?.outside(&self.app.config.watch)?.to_string())
+        Some(monitor.measurements?.exceeded_limit(&self.app.config.watch)?.to_string())
     }
 
     async fn record_measurements_if_due(&self, monitor: &mut Monitor) -> Result<(), LedgerError> {
@@ -407,7 +407,7 @@ impl ProposalCheck<'_> {
 
     async fn show_request(&self, request: RequestId) -> Result<(), LedgerError> {
         let Some(room) = self.room_id() else { return Ok(()) };
-        self.app.ledger.show(request, room).await.map(drop)
+        self.app.ledger.show_request_in_room(request, room).await.map(drop)
     }
 
     async fn record(&self, kind: &str, body: Value) -> Result<(), LedgerError> {

@@ -243,10 +243,10 @@ async fn show(
             // Cancelling failed because somebody has just approved or denied the old request, so
             // show that request too.
             tracing::info!(%refusal, request.id = %old.id, "cannot cancel an older request of a schedule");
-            app.ledger.show(old.id, &scheduled.room).await?;
+            app.ledger.show_request_in_room(old.id, &scheduled.room).await?;
         }
     }
-    app.ledger.show(request.id, &scheduled.room).await?;
+    app.ledger.show_request_in_room(request.id, &scheduled.room).await?;
     Ok(())
 }
 

@@ -74,7 +74,7 @@ async fn check_incident_cards(Production { platform, incident, .. }: &Production
 
 async fn check_conversation_with_unknown_reader(Production { env, platform, request, .. }: &Production) {
     let room = RoomId(DIRECT_WITH_UNKNOWN.into());
-    env.app.ledger.show(request.id, &room).await.unwrap();
+    env.app.ledger.show_request_in_room(request.id, &room).await.unwrap();
     let message = json!(RunMessage { told_by: request.id, text: "scaled".into() });
     env.app.ledger.post("told:1", &room, None, &message).await.unwrap();
     for card in platform.until(DIRECT_WITH_UNKNOWN, "two cards", |cards| cards.len() == 2).await {

@@ -42,23 +42,23 @@ pub struct WatchRecord {
 /// Why an applied proposal should be rolled back.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum RollbackReason {
-    #[error("the load differed from the forecast by {:.0} % over {:.1} h; the limit is {:.0} %", error * 100.0, hours, most * 100.0)]
+    #[error("the load differed from the forecast by {:.0} % over {:.1} h; the limit is {:.0} %", error * 100.0, hours, limit * 100.0)]
     Drifted {
         /// The mean absolute percentage error of the forecast, as a fraction.
         error: f64,
         hours: f64,
         /// The largest acceptable error, as a fraction.
-        most: f64,
+        limit: f64,
     },
-    #[error("the load exceeded the capacity for {minutes:.0} min in {hours:.1} h; the limit is {:.0} % of the time", most * 100.0)]
+    #[error("the load exceeded the capacity for {minutes:.0} min in {hours:.1} h; the limit is {:.0} % of the time", limit * 100.0)]
     Short {
         minutes: f64,
         hours: f64,
         /// The largest acceptable share of the time, as a fraction.
-        most: f64,
+        limit: f64,
     },
-    #[error("a new pod needed {} s until it was ready; the limit is {} s", took.as_secs(), most.as_secs())]
-    Slow { took: Duration, most: Duration },
+    #[error("a new pod needed {} s until it was ready; the limit is {} s", took.as_secs(), limit.as_secs())]
+    Slow { took: Duration, limit: Duration },
 }
 
 /// The maximum relative error of a single sample. Without this limit, a sample with little load
@@ -67,7 +67,7 @@ const MAX_ERROR: f64 = 10.0;
 
 /// Returns the forecast value `offset` seconds after the first one. Interpolates between values.
 /// Returns NaN after the end of the forecast.
-pub fn foreseen<'a>(mean: impl Into<ArrayView1<'a, f64>>, step: Duration, offset: f64) -> f64 {
+pub fn forecast_at<'a>(mean: impl Into<ArrayView1<'a, f64>>, step: Duration, offset: f64) -> f64 {
     let mean = mean.into();
     let place = (offset / step.as_secs_f64()).max(0.0);
     let (left, part) = (place.floor(), place.fract());
@@ -76,38 +76,37 @@ pub fn foreseen<'a>(mean: impl Into<ArrayView1<'a, f64>>, step: Duration, offset
     if part == 0.0 { value(left) } else { value(left) * (1.0 - part) + value(left + 1.0) * part }
 }
 
-/// Compares the actual load (`came`) with the forecast (`foreseen`) and with the capacity of the
-/// ready pods (`held`). All three series must cover the same times. Ignores times with a missing
-/// value.
+/// Compares the actual load with the forecast and with the capacity of the ready pods. All three
+/// series must cover the same times. Ignores times with a missing value.
 pub fn compare<'a>(
-    foreseen: impl Into<ArrayView1<'a, f64>>,
-    came: impl Into<ArrayView1<'a, f64>>,
-    held: impl Into<ArrayView1<'a, f64>>,
+    forecast: impl Into<ArrayView1<'a, f64>>,
+    actual: impl Into<ArrayView1<'a, f64>>,
+    capacity: impl Into<ArrayView1<'a, f64>>,
     step: Duration,
 ) -> WatchRecord {
-    let (foreseen, came, held) = (foreseen.into(), came.into(), held.into());
+    let (forecast, actual, capacity) = (forecast.into(), actual.into(), capacity.into());
     // Scale all values to at most 1, to prevent an overflow.
     let unit =
-        came.iter().chain(&foreseen).filter(|v| v.is_finite()).fold(0.0, |most: f64, v| most.max(v.abs()));
-    let (mut moments, mut short, mut loaded, mut missed) = (0u32, 0u32, 0u32, 0.0);
-    Zip::from(foreseen).and(came).and(held).for_each(|foreseen, came, held| {
-        if foreseen.is_finite() && came.is_finite() && held.is_finite() {
-            moments += 1;
-            short += u32::from(came > held);
-            if *came != 0.0 {
+        actual.iter().chain(&forecast).filter(|v| v.is_finite()).fold(0.0, |max: f64, v| max.max(v.abs()));
+    let (mut samples, mut short, mut loaded, mut error_sum) = (0u32, 0u32, 0u32, 0.0);
+    Zip::from(forecast).and(actual).and(capacity).for_each(|forecast, actual, capacity| {
+        if forecast.is_finite() && actual.is_finite() && capacity.is_finite() {
+            samples += 1;
+            short += u32::from(actual > capacity);
+            if *actual != 0.0 {
                 loaded += 1;
-                missed += ((foreseen / unit - came / unit) / (came / unit)).abs().min(MAX_ERROR);
-            } else if *foreseen != 0.0 {
+                error_sum += ((forecast / unit - actual / unit) / (actual / unit)).abs().min(MAX_ERROR);
+            } else if *forecast != 0.0 {
                 // The forecast expected some load, but there was none.
                 // This counts as an error of 100 %.
                 loaded += 1;
-                missed += 1.0;
+                error_sum += 1.0;
             }
         }
     });
     WatchRecord {
-        watched: step.saturating_mul(moments),
-        error: (loaded > 0).then(|| missed / f64::from(loaded)).filter(|error| error.is_finite()),
+        watched: step.saturating_mul(samples),
+        error: (loaded > 0).then(|| error_sum / f64::from(loaded)).filter(|error| error.is_finite()),
         short_minutes: f64::from(short) * step.as_secs_f64() / 60.0,
         slowest_start: None,
     }
@@ -115,19 +114,19 @@ pub fn compare<'a>(
 
 impl WatchRecord {
     /// Returns the first exceeded limit, or `None` if the proposal is good.
-    pub fn outside(&self, bounds: &Bounds) -> Option<RollbackReason> {
+    pub fn exceeded_limit(&self, bounds: &Bounds) -> Option<RollbackReason> {
         if self.watched < bounds.after {
             return None;
         }
         let hours = self.watched.as_secs_f64() / 3600.0;
         if self.short_minutes > bounds.short * hours * 60.0 {
-            return Some(RollbackReason::Short { minutes: self.short_minutes, hours, most: bounds.short });
+            return Some(RollbackReason::Short { minutes: self.short_minutes, hours, limit: bounds.short });
         }
         if let Some(error) = self.error.filter(|error| *error > bounds.error) {
-            return Some(RollbackReason::Drifted { error, hours, most: bounds.error });
+            return Some(RollbackReason::Drifted { error, hours, limit: bounds.error });
         }
         let took = self.slowest_start.filter(|took| *took > bounds.start)?;
-        Some(RollbackReason::Slow { took, most: bounds.start })
+        Some(RollbackReason::Slow { took, limit: bounds.start })
     }
 }
 
@@ -138,24 +137,27 @@ mod tests {
 
     const STEP: Duration = Duration::from_secs(300);
 
-    fn outside(foreseen: &[f64], came: &[f64], held: &[f64]) -> Option<RollbackReason> {
-        compare(foreseen, came, held, STEP).outside(&Bounds::default())
+    fn exceeded_limit(forecast: &[f64], actual: &[f64], capacity: &[f64]) -> Option<RollbackReason> {
+        compare(forecast, actual, capacity, STEP).exceeded_limit(&Bounds::default())
     }
 
     #[test]
     fn a_load_that_matches_the_forecast_is_within_bounds() {
         let record = compare(&[10.0; 12], &[10.5; 12], &[12.0; 12], STEP);
-        assert_eq!((record.watched, record.outside(&Bounds::default())), (Duration::from_secs(3600), None));
+        assert_eq!(
+            (record.watched, record.exceeded_limit(&Bounds::default())),
+            (Duration::from_secs(3600), None)
+        );
     }
 
     #[test]
     fn a_wrong_forecast_and_a_shortage_exceed_the_bounds() {
-        let lower = outside(&[10.0; 12], &[6.0; 12], &[12.0; 12]);
+        let lower = exceeded_limit(&[10.0; 12], &[6.0; 12], &[12.0; 12]);
         assert!(
             matches!(lower, Some(RollbackReason::Drifted { error, .. }) if (error - 4.0 / 6.0).abs() < 1e-9),
             "{lower:?}"
         );
-        let short = outside(&[10.0; 12], &[11.0; 12], &[10.5; 12]).unwrap();
+        let short = exceeded_limit(&[10.0; 12], &[11.0; 12], &[10.5; 12]).unwrap();
         assert_eq!(
             short.to_string(),
             "the load exceeded the capacity for 60 min in 1.0 h; the limit is 5 % of the time"
@@ -168,7 +170,7 @@ mod tests {
             slowest_start: Some(Duration::from_secs(700)),
             ..compare(&[10.0; 12], &[10.0; 12], &[12.0; 12], STEP)
         };
-        let slow = record.outside(&Bounds::default()).unwrap().to_string();
+        let slow = record.exceeded_limit(&Bounds::default()).unwrap().to_string();
         assert_eq!(slow, "a new pod needed 700 s until it was ready; the limit is 600 s");
     }
 
@@ -180,21 +182,21 @@ mod tests {
 
     #[test]
     fn nothing_is_judged_in_the_first_half_hour() {
-        assert_eq!(outside(&[10.0; 5], &[99.0; 5], &[1.0; 5]), None);
-        assert_eq!(outside(&[10.0; 12], &[f64::NAN; 12], &[1.0; 12]), None);
+        assert_eq!(exceeded_limit(&[10.0; 5], &[99.0; 5], &[1.0; 5]), None);
+        assert_eq!(exceeded_limit(&[10.0; 12], &[f64::NAN; 12], &[1.0; 12]), None);
     }
 
     #[test]
     fn a_forecast_is_interpolated_between_steps_and_undefined_after_its_end() {
-        let at = |offset: f64| foreseen(&[1.0, 3.0], STEP, offset);
+        let at = |offset: f64| forecast_at(&[1.0, 3.0], STEP, offset);
         assert_eq!([at(-60.0), at(0.0), at(150.0), at(300.0)], [1.0, 1.0, 2.0, 3.0]);
-        assert!(at(301.0).is_nan() && foreseen(&[], STEP, 0.0).is_nan());
+        assert!(at(301.0).is_nan() && forecast_at(&[], STEP, 0.0).is_nan());
     }
 
     proptest! {
         #[test]
-        fn any_numbers_are_judged(moments in prop::collection::vec((any::<f64>(), any::<f64>(), any::<f64>()), 0..40)) {
-            let of = |part: fn(&(f64, f64, f64)) -> f64| moments.iter().map(part).collect::<Vec<_>>();
+        fn any_numbers_are_judged(samples in prop::collection::vec((any::<f64>(), any::<f64>(), any::<f64>()), 0..40)) {
+            let of = |part: fn(&(f64, f64, f64)) -> f64| samples.iter().map(part).collect::<Vec<_>>();
             let record = compare(&of(|m| m.0), &of(|m| m.1), &of(|m| m.2), STEP);
             prop_assert!(record.error.is_none_or(|error| error.is_finite() && error >= 0.0));
             prop_assert!(record.short_minutes.is_finite());

@@ -47,11 +47,8 @@ pub async fn store_events(
         );
     }
     let events: Vec<NewEvent> =
-        batch.events.into_iter().map(|event| webhook_event(intake, deduplicate, event, now)).collect();
-    let new = match events.is_empty() {
-        true => 0,
-        false => healer.ledger.receive_events(intake, &events, now).await?,
-    };
+        batch.events.into_iter().map(|event| prepare_for_storage(intake, deduplicate, event, now)).collect();
+    let new = if events.is_empty() { 0 } else { healer.ledger.receive_events(intake, &events, now).await? };
     let known = events.len() as u64 - new;
     let (foreign, refused) = (foreign.len() as u64, batch.refused.len() as u64);
     for (outcome, count) in
@@ -88,7 +85,7 @@ fn without_secrets(mut event: Event) -> Event {
 
 /// Prepares an event for storage: adds an idempotency key, by which the database recognises
 /// repetitions. Replaces future times with `now`, so that later events do not look outdated (G11).
-fn webhook_event(intake: &str, deduplicate: Deduplicate, event: Event, now: Timestamp) -> NewEvent {
+fn prepare_for_storage(intake: &str, deduplicate: Deduplicate, event: Event, now: Timestamp) -> NewEvent {
     // Use the id from before secrets were hidden, because ids that differ only in a secret belong
     // to different events.
     let id = event.id.clone();
@@ -137,7 +134,7 @@ mod tests {
         let receive = |received| {
             let context = IntakeContext { scope: AllowedClusters::Any(None), received };
             let event = alertmanager::read(body.as_bytes(), context).unwrap().events.remove(0);
-            webhook_event("prometheus", Deduplicate::ByContent, event, received)
+            prepare_for_storage("prometheus", Deduplicate::ByContent, event, received)
         };
         let now = Timestamp::from_second(1_800_000_000).unwrap();
         let first = receive(now);

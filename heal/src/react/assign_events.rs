@@ -80,7 +80,7 @@ async fn assign_batch(
     let mut keys = BatchKeys::default();
     let mut events = HashMap::new();
     for row in waiting {
-        keys.events.push(row.id);
+        keys.event_ids.push(row.id);
         let Some(event) = row.event else { continue };
         let event = match event.state {
             EventState::Firing => owners.add_workload(healer, event).await,
@@ -104,7 +104,7 @@ fn decide_changes(
     now: Timestamp,
 ) -> BatchChanges {
     let mut draft = BatchDraft::new(state.alerts, state.incidents);
-    for event in state.events.iter().filter_map(|id| events.get(id)) {
+    for event in state.event_ids.iter().filter_map(|id| events.get(id)) {
         let (alert, change) = match draft.alerts.remove(&event.fingerprint) {
             Some(alert) => alert.apply_event(event, now),
             None => Alert::first(event, now),

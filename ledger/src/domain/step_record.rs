@@ -1,4 +1,4 @@
-//! The checkpoints of a run: what happened to each step.
+//! The step records of a run: what happened to each step.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -13,14 +13,14 @@ names! {
         Verify = "verify",
         /// Executes the undo steps.
         Undo = "undo",
-        /// Executes the steps of [`crate::Step::OnStop`]. Only checkpoints can have this phase.
+        /// Executes the steps of [`crate::Step::OnStop`]. Only step records have this phase.
         Stop = "stop",
         Done = "done",
     }
 }
 
 names! {
-    /// The state of a step. Steps that have not started have no checkpoint.
+    /// The state of a step. Steps that have not started have no step record.
     #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
     pub enum StepState {
         /// Petrel is about to try the change. This state is stored first, so that a crash cannot

@@ -127,7 +127,7 @@ impl Ledger {
     }
 
     /// Handles a card whose message was deleted by somebody. Posts the card again, but only once.
-    /// Returns `true` if it gave up. Does nothing if the claim was lost.
+    /// Returns `true` if Petrel stops delivering the card. Does nothing if the claim was lost.
     pub async fn deleted(&self, delivery: &Delivery, why: &str) -> Result<bool> {
         let query = sqlx::query_scalar!(
             r#"/* outbox.deleted */ update delivery

@@ -148,8 +148,9 @@ impl Ledger {
         query.execute(&self.pool).await.map(drop).map_err(sql("continue an investigation"))
     }
 
-    /// Returns the total cost of the investigations that began after `since`. Ignores start times
-    /// more than two days after `since`, because they can only be forged.
+    /// Returns the total cost of the investigations that began after `since`. `since` must be less
+    /// than two days ago. Rows that start more than two days after it lie in the future, so they
+    /// are forged and ignored.
     pub async fn investigation_cost(&self, since: Timestamp) -> Result<f64> {
         let query = sqlx::query_scalar!(
             r#"select coalesce(sum(cost), 0) as "cost!" from investigation

@@ -50,7 +50,7 @@ impl Ledger {
     }
 
     /// Shows a request's card in another room. Tries again if Petrel had stopped trying there.
-    pub async fn show(&self, request: RequestId, room: &RoomId) -> Result<CardId> {
+    pub async fn show_request_in_room(&self, request: RequestId, room: &RoomId) -> Result<CardId> {
         let query = sqlx::query_scalar!(
             "/* outbox.show */ with request_card as (
                  -- The update changes nothing. It makes `returning` yield an existing card too.
@@ -76,7 +76,7 @@ impl Ledger {
     }
 
     /// Sends a request's card to a person as a direct message. A second call does nothing.
-    pub async fn show_to(&self, request: RequestId, actor: &Actor) -> Result<()> {
+    pub async fn send_request_to_person(&self, request: RequestId, actor: &Actor) -> Result<()> {
         let query = sqlx::query!(
             "/* outbox.show_to */ with request_card as (
                  -- The update changes nothing. It makes `returning` yield an existing card too.

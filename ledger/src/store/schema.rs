@@ -91,6 +91,7 @@ const GRANTS: &[(&str, &str)] = &[
     ("cluster_event", "select, insert, update (times, first_at, at)"),
     ("function rotate_cluster_events(integer)", "execute"),
     ("function prune_dry_runs(timestamptz, bigint)", "execute"),
+    ("function event_source(json)", "execute"),
 ];
 
 fn known_versions() -> impl Iterator<Item = i64> {

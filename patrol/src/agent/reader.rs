@@ -8,7 +8,7 @@ use super::{
     positions::{Position, Positions},
     rules_file::RulesFile,
     shared::{AgentState, Pods},
-    spool::{Spool, StoreOutcome},
+    spool::{Spool, SpoolOutcome},
     tail::{Backlog, StartPosition, Tail, report_unread},
     worker::Workers,
 };
@@ -32,6 +32,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const POLL_DELAY_PER_LOG: Duration = Duration::from_micros(40);
 /// Delay between two searches for new logs. Each search also ends old findings.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
+/// Delay between two reports without findings.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// Delay before the next attempt to store a report in the spool.
+const STORE_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Maximum number of idle log files that stay open.
 const MAX_OPEN_FILES: usize = 500;
 /// How long a new log waits for the labels of its pod.
@@ -163,7 +167,7 @@ impl Reader {
             if let Some(scope) = pattern_schedule.take_due() {
                 self.add_patterns(scope);
             }
-            if last_report.elapsed() >= SEARCH_INTERVAL || !self.report.findings.is_empty() {
+            if last_report.elapsed() >= REPORT_INTERVAL || !self.report.findings.is_empty() {
                 self.store_with_retries();
                 last_report = Instant::now();
             }
@@ -362,13 +366,13 @@ impl Reader {
     /// Blocks until the report is stored or the agent must stop. The spool fills up while Petrel is
     /// unreachable.
     fn store_with_retries(&mut self) {
-        while self.store() == StoreOutcome::Deferred && !self.must_stop() {
-            std::thread::sleep(SEARCH_INTERVAL);
+        while self.store() == SpoolOutcome::Deferred && !self.must_stop() {
+            std::thread::sleep(STORE_RETRY_DELAY);
         }
     }
 
     /// Stores the report, then the positions in the logs.
-    fn store(&mut self) -> StoreOutcome {
+    fn store(&mut self) -> SpoolOutcome {
         if self.options.petrel.is_none() {
             print_findings(take(&mut self.report));
         }
@@ -376,18 +380,18 @@ impl Reader {
             let excess = split_off_excess(&mut self.report);
             let outcome = self.spool.put(&self.report).unwrap_or_else(|error| {
                 tracing::error!(%error, "cannot store findings; the agent stops reading logs until it can");
-                StoreOutcome::Deferred
+                SpoolOutcome::Deferred
             });
-            if outcome == StoreOutcome::Deferred {
+            if outcome == SpoolOutcome::Deferred {
                 self.report.findings.extend(excess.findings);
                 self.report.patterns.extend(excess.patterns);
-                return StoreOutcome::Deferred;
+                return SpoolOutcome::Deferred;
             }
             self.report = excess;
             self.shared.reported.notify_one();
         }
         self.store_positions();
-        StoreOutcome::Stored
+        SpoolOutcome::Stored
     }
 
     /// Stores how far the logs were read. Store the findings first, or a crash would lose them.

@@ -17,7 +17,7 @@ pub struct Spool {
 }
 
 #[derive(Debug, PartialEq)]
-pub enum StoreOutcome {
+pub enum SpoolOutcome {
     Stored,
     /// The spool is full or cannot be written. The reader keeps the rest of the report.
     Deferred,
@@ -32,11 +32,11 @@ impl Spool {
     }
 
     /// Stores a report, unless the spool is full.
-    pub fn put(&self, report: &Report) -> io::Result<StoreOutcome> {
+    pub fn put(&self, report: &Report) -> io::Result<SpoolOutcome> {
         let waiting = self.waiting()?;
         let sizes = waiting.iter().filter_map(|path| Some(fs::metadata(path).ok()?.len()));
         if sizes.sum::<u64>() > MAX_SPOOL_BYTES {
-            return Ok(StoreOutcome::Deferred);
+            return Ok(SpoolOutcome::Deferred);
         }
         let last = waiting.last().and_then(|path| path.file_stem()?.to_str()?.parse::<u64>().ok());
         // File names must increase even if no older report is left, so they contain the time.
@@ -46,7 +46,7 @@ impl Spool {
         file.write_all(&serde_json::to_vec(report)?)?;
         file.sync_all()?;
         fs::rename(new, path)?;
-        Ok(StoreOutcome::Stored)
+        Ok(SpoolOutcome::Stored)
     }
 
     /// Returns the paths of all unsent reports, oldest first.
@@ -95,13 +95,13 @@ mod tests {
             }],
         };
         for text in ['a', 'b', 'c'] {
-            assert_eq!(spool.put(&large(text)).unwrap(), StoreOutcome::Stored);
+            assert_eq!(spool.put(&large(text)).unwrap(), SpoolOutcome::Stored);
         }
-        assert_eq!(spool.put(&large('d')).unwrap(), StoreOutcome::Deferred);
+        assert_eq!(spool.put(&large('d')).unwrap(), SpoolOutcome::Deferred);
         let waiting = spool.waiting().unwrap();
         let first = fs::read(&waiting[0]).unwrap();
         assert_eq!(serde_json::from_slice::<Report>(&first).unwrap(), large('a'));
         fs::remove_file(&waiting[0]).unwrap();
-        assert_eq!(Spool::open(folder.path()).unwrap().put(&large('d')).unwrap(), StoreOutcome::Stored);
+        assert_eq!(Spool::open(folder.path()).unwrap().put(&large('d')).unwrap(), SpoolOutcome::Stored);
     }
 }

@@ -110,12 +110,11 @@ pub fn choose(glob: &Glob, found: &[ListedFile], keep: usize) -> Vec<FileJob> {
 
 /// Returns the name without numbers and dates, for example `app.log` for `app.log.2.gz`.
 fn family(name: &str) -> String {
-    static ENDING: LazyLock<Regex> = LazyLock::new(|| {
-        Regex::new(r"(\.\d{1,3})?(\.(gz|bz2|xz|zst))?$").unwrap_or_else(|_| unreachable!("it is well-formed"))
-    });
+    static ENDING: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r"(\.\d{1,3})?(\.(gz|bz2|xz|zst))?$").expect("valid regex"));
     static DATE: LazyLock<Regex> = LazyLock::new(|| {
         Regex::new(r"[-._]?(19|20)\d{2}-?(0\d|1[0-2])-?[0-3]\d([-_.T]?[0-2]\d[-:]?[0-5]\d([-:]?[0-5]\d)?Z?)?")
-            .unwrap_or_else(|_| unreachable!("it is well-formed"))
+            .expect("valid regex")
     });
     let name = ENDING.replace(name, "");
     DATE.replace(&name, "").into_owned()

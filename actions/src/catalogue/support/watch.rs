@@ -11,7 +11,7 @@ use crate::json::has_condition;
 use crate::metric::Range;
 use crate::objects::{pods_of, text};
 use forecast::capacity::Relation;
-use forecast::capacity::watch::{Bounds, WatchRecord, compare, foreseen};
+use forecast::capacity::watch::{Bounds, WatchRecord, compare, forecast_at};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{ObjectRef, Request};
 use serde_json::{Value, json};
@@ -139,7 +139,7 @@ impl AppliedProposal {
         let moments: Vec<i64> = moments.filter(|moment| *moment >= begun).collect();
         let of = |value: &dyn Fn(i64) -> f64| moments.iter().map(|moment| value(*moment)).collect::<Vec<_>>();
         let expected =
-            of(&|moment| foreseen(&forecast.mean, forecast.step, (moment - forecast.first) as f64));
+            of(&|moment| forecast_at(&forecast.mean, forecast.step, (moment - forecast.first) as f64));
         let came = of(&|moment| at(&load, moment) * forecast.relation.per_load);
         let carries = (forecast.size * self.busy(bounds) - forecast.relation.idle).max(0.0);
         let held = of(&|moment| at(&ready, moment) * carries);

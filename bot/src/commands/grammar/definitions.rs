@@ -1,71 +1,59 @@
 //! Name, help text, arguments and example of each command that Petrel answers itself.
 
-use super::{
-    arguments::{
-        CLUSTER, NAMESPACE, anywhere, at, duration, id, incident_id, label, release_name, request_id,
-        requests, target, why,
-    },
-    own::{ABOUT, DECIDE, HEAL, LOOK, OwnCommand, OwnDefinition},
+use super::arguments::{
+    CLUSTER, NAMESPACE, anywhere, at, duration, id, incident_id, label, release_name, request_id, requests,
+    target, why,
 };
 use actions::query::{flag, option};
 use clap::{Arg, ArgAction, value_parser};
 use std::iter::once;
 
-impl OwnCommand {
-    pub(super) fn definition(self) -> OwnDefinition {
-        match self {
-            OwnCommand::Clusters => CLUSTERS,
-            OwnCommand::Find => FIND,
-            OwnCommand::Owner => OWNER,
-            OwnCommand::Volumes => VOLUMES,
-            OwnCommand::Cost => COST,
-            OwnCommand::Requests => REQUESTS,
-            OwnCommand::Request => REQUEST,
-            OwnCommand::History => HISTORY,
-            OwnCommand::Inspect => INSPECT,
-            OwnCommand::InspectAccept => INSPECT_ACCEPT,
-            OwnCommand::Timeline => TIMELINE,
-            OwnCommand::Calendar => CALENDAR,
-            OwnCommand::Versions => VERSIONS,
-            OwnCommand::Drift => DRIFT,
-            OwnCommand::DriftAccept => DRIFT_ACCEPT,
-            OwnCommand::Objectives => OBJECTIVES,
-            OwnCommand::Patterns => PATTERNS,
-            OwnCommand::Releases => RELEASES,
-            OwnCommand::Release => RELEASE,
-            OwnCommand::Approve => APPROVE,
-            OwnCommand::Deny => DENY,
-            OwnCommand::Cancel => CANCEL,
-            OwnCommand::EndEarly => END_EARLY,
-            OwnCommand::PullRequest => PULL_REQUEST,
-            OwnCommand::Retry => RETRY,
-            OwnCommand::Skip => SKIP,
-            OwnCommand::Undo => UNDO,
-            OwnCommand::Waiting => WAITING,
-            OwnCommand::Incidents => INCIDENTS,
-            OwnCommand::Incident => INCIDENT,
-            OwnCommand::Why => WHY,
-            OwnCommand::Take => TAKE,
-            OwnCommand::Silence => SILENCE,
-            OwnCommand::Maintenance => MAINTENANCE,
-            OwnCommand::Unblock => UNBLOCK,
-            OwnCommand::Stats => STATS,
-            OwnCommand::OnCall => ON_CALL,
-            OwnCommand::WhoAmI => WHO_AM_I,
-            OwnCommand::People => PEOPLE,
-            OwnCommand::Help => HELP,
-        }
-    }
+pub(super) struct OwnDefinition {
+    pub name: &'static str,
+    /// The heading of the command in `help`.
+    pub group: &'static str,
+    pub about: &'static str,
+    pub arguments: fn() -> Vec<Arg>,
+    pub example: &'static str,
+    /// Whether the command has a target, and so accepts `-n` and `-c`.
+    pub wants_target: bool,
+    /// Whether only the caller sees the answer. Votes are private, because the card of the request
+    /// shows them to the room.
+    pub is_private: bool,
+    /// Whether the command only reads. AI agents may use such commands. Petrel writes their audit
+    /// log entries automatically, while other commands write their own.
+    pub reads: bool,
+    /// Whether a room with a list of `commands` allows the command without listing it.
+    pub is_always_allowed: bool,
 }
 
-const CLUSTERS: OwnDefinition = OwnDefinition {
+/// Defaults for commands that answer questions about clusters and requests.
+const READ_ONLY: OwnDefinition = OwnDefinition {
+    name: "",
+    group: "Look",
+    about: "",
+    arguments: Vec::new,
+    example: "",
+    wants_target: false,
+    is_private: false,
+    reads: true,
+    is_always_allowed: false,
+};
+/// Defaults for commands that decide about a request.
+const DECIDE: OwnDefinition = OwnDefinition { group: "Decide", is_private: true, reads: false, ..READ_ONLY };
+/// Defaults for commands about incidents and rules.
+const HEAL: OwnDefinition = OwnDefinition { group: "Heal", reads: false, ..READ_ONLY };
+/// Defaults for commands about Petrel itself.
+const ABOUT: OwnDefinition = OwnDefinition { group: "About", is_always_allowed: true, ..HEAL };
+
+pub(super) const CLUSTERS: OwnDefinition = OwnDefinition {
     name: "clusters",
     about: "List clusters with version, nodes and latency",
     example: "clusters",
-    ..LOOK
+    ..READ_ONLY
 };
 
-const FIND: OwnDefinition = OwnDefinition {
+pub(super) const FIND: OwnDefinition = OwnDefinition {
     name: "find",
     about: "Find objects in all clusters by name, image or label",
     arguments: || {
@@ -74,19 +62,19 @@ const FIND: OwnDefinition = OwnDefinition {
         vec![Arg::new("words").value_name("WORDS").required(true).num_args(1..=10).help(help)]
     },
     example: "find image=log4j:2.14",
-    ..LOOK
+    ..READ_ONLY
 };
 
-const OWNER: OwnDefinition = OwnDefinition {
+pub(super) const OWNER: OwnDefinition = OwnDefinition {
     name: "owner",
     about: "Show who is responsible for an object, which tool manages it, and who changed it last",
     arguments: || vec![target()],
     example: "owner deploy/checkout -n shop -c prod-eu",
     wants_target: true,
-    ..LOOK
+    ..READ_ONLY
 };
 
-const VOLUMES: OwnDefinition = OwnDefinition {
+pub(super) const VOLUMES: OwnDefinition = OwnDefinition {
     name: "volumes",
     about: "List volumes with their users and costs, or only those that nothing uses",
     arguments: || {
@@ -94,10 +82,10 @@ const VOLUMES: OwnDefinition = OwnDefinition {
         once(orphaned).chain(anywhere()).collect()
     },
     example: "volumes --orphaned -c prod-eu",
-    ..LOOK
+    ..READ_ONLY
 };
 
-const COST: OwnDefinition = OwnDefinition {
+pub(super) const COST: OwnDefinition = OwnDefinition {
     name: "cost",
     about: "Compare what workloads request and need, and show the largest savings",
     arguments: || {
@@ -108,35 +96,35 @@ const COST: OwnDefinition = OwnDefinition {
         once(by).chain(anywhere()).collect()
     },
     example: "cost --by team -c prod-eu",
-    ..LOOK
+    ..READ_ONLY
 };
 
-const REQUESTS: OwnDefinition = OwnDefinition {
+pub(super) const REQUESTS: OwnDefinition = OwnDefinition {
     name: "requests",
     about: "List open requests, newest first",
     arguments: requests,
     example: "requests --by me --state failed --cluster prod-eu",
-    ..LOOK
+    ..READ_ONLY
 };
 
-const REQUEST: OwnDefinition = OwnDefinition {
+pub(super) const REQUEST: OwnDefinition = OwnDefinition {
     name: "request",
     about: "Show a request: plan, votes, steps and result",
     arguments: || vec![request_id()],
     example: "request 1f3c9a2b",
-    ..LOOK
+    ..READ_ONLY
 };
 
-const HISTORY: OwnDefinition = OwnDefinition {
+pub(super) const HISTORY: OwnDefinition = OwnDefinition {
     name: "history",
     about: "List all requests for a workload, newest first",
     arguments: || vec![target()],
     example: "history deploy/checkout -n shop -c prod-eu",
     wants_target: true,
-    ..LOOK
+    ..READ_ONLY
 };
 
-const INSPECT: OwnDefinition = OwnDefinition {
+pub(super) const INSPECT: OwnDefinition = OwnDefinition {
     name: "inspect",
     about: "Look for trouble in a cluster: certificates, quotas, images, limits and more",
     arguments: || {
@@ -147,10 +135,10 @@ const INSPECT: OwnDefinition = OwnDefinition {
         ]
     },
     example: "inspect prod-eu --only certificates",
-    ..LOOK
+    ..READ_ONLY
 };
 
-const INSPECT_ACCEPT: OwnDefinition = OwnDefinition {
+pub(super) const INSPECT_ACCEPT: OwnDefinition = OwnDefinition {
     name: "inspect-accept",
     about: "Accept a finding for a while; it is hidden and causes no incident",
     arguments: || {
@@ -165,24 +153,24 @@ const INSPECT_ACCEPT: OwnDefinition = OwnDefinition {
     ..HEAL
 };
 
-const TIMELINE: OwnDefinition = OwnDefinition {
+pub(super) const TIMELINE: OwnDefinition = OwnDefinition {
     name: "timeline",
     about: "Show what happened to a workload, node or namespace: changes, incidents, events",
     arguments: || vec![target(), since("2d", "How far to look back, such as 12h or 7d")],
     example: "timeline deploy/checkout --since 2d -n shop -c prod-eu",
     wants_target: true,
-    ..LOOK
+    ..READ_ONLY
 };
 
-const CALENDAR: OwnDefinition = OwnDefinition {
+pub(super) const CALENDAR: OwnDefinition = OwnDefinition {
     name: "calendar",
     about: "List planned changes, schedules, freezes and maintenance",
     arguments: || vec![option(CLUSTER, "CLUSTER", "Only on this cluster").short('c')],
     example: "calendar -c prod-eu",
-    ..LOOK
+    ..READ_ONLY
 };
 
-const VERSIONS: OwnDefinition = OwnDefinition {
+pub(super) const VERSIONS: OwnDefinition = OwnDefinition {
     name: "versions",
     about: "List the versions of an object's configuration, or compare two of them",
     arguments: || {
@@ -197,18 +185,18 @@ const VERSIONS: OwnDefinition = OwnDefinition {
     },
     example: "versions deploy/checkout 12 14 -n shop -c prod-eu",
     wants_target: true,
-    ..LOOK
+    ..READ_ONLY
 };
 
-const DRIFT: OwnDefinition = OwnDefinition {
+pub(super) const DRIFT: OwnDefinition = OwnDefinition {
     name: "drift",
     about: "List objects that differ from the last version that people approved",
     arguments: || once(target().required(false)).chain(anywhere()).collect(),
     example: "drift -c prod-eu",
-    ..LOOK
+    ..READ_ONLY
 };
 
-const DRIFT_ACCEPT: OwnDefinition = OwnDefinition {
+pub(super) const DRIFT_ACCEPT: OwnDefinition = OwnDefinition {
     name: "drift-accept",
     about: "Accept the current configuration of an object, so that `drift` compares with it",
     arguments: || vec![target()],
@@ -218,32 +206,32 @@ const DRIFT_ACCEPT: OwnDefinition = OwnDefinition {
     ..DECIDE
 };
 
-const OBJECTIVES: OwnDefinition = OwnDefinition {
+pub(super) const OBJECTIVES: OwnDefinition = OwnDefinition {
     name: "objectives",
     about: "List the objectives of services, and what is left of their error budgets",
     arguments: anywhere,
     example: "objectives -n shop",
-    ..LOOK
+    ..READ_ONLY
 };
 
-const PATTERNS: OwnDefinition = OwnDefinition {
+pub(super) const PATTERNS: OwnDefinition = OwnDefinition {
     name: "logs-patterns",
     about: "Count the log messages of a workload, and mark the new messages of its last release",
     arguments: || vec![target(), since("1h", "How far to look back, such as 30m or 2d; at most 7 days")],
     example: "logs patterns deploy/checkout --since 1h -n shop -c prod-eu",
     wants_target: true,
-    ..LOOK
+    ..READ_ONLY
 };
 
-const RELEASES: OwnDefinition = OwnDefinition {
+pub(super) const RELEASES: OwnDefinition = OwnDefinition {
     name: "releases",
     about: "List Helm releases on all clusters",
     arguments: anywhere,
     example: "releases -n shop",
-    ..LOOK
+    ..READ_ONLY
 };
 
-const RELEASE: OwnDefinition = OwnDefinition {
+pub(super) const RELEASE: OwnDefinition = OwnDefinition {
     name: "release",
     about: "Show a Helm release: history, values, notes and health, or where it is installed",
     arguments: || {
@@ -252,10 +240,10 @@ const RELEASE: OwnDefinition = OwnDefinition {
         once(name).chain(anywhere()).collect()
     },
     example: "release checkout -c prod-eu",
-    ..LOOK
+    ..READ_ONLY
 };
 
-const APPROVE: OwnDefinition = OwnDefinition {
+pub(super) const APPROVE: OwnDefinition = OwnDefinition {
     name: "approve",
     about: "Approve a request with its current plan",
     arguments: || {
@@ -269,7 +257,7 @@ const APPROVE: OwnDefinition = OwnDefinition {
     ..DECIDE
 };
 
-const DENY: OwnDefinition = OwnDefinition {
+pub(super) const DENY: OwnDefinition = OwnDefinition {
     name: "deny",
     about: "Deny a request; one denial is enough",
     arguments: || vec![request_id(), why().required(true)],
@@ -277,7 +265,7 @@ const DENY: OwnDefinition = OwnDefinition {
     ..DECIDE
 };
 
-const CANCEL: OwnDefinition = OwnDefinition {
+pub(super) const CANCEL: OwnDefinition = OwnDefinition {
     name: "cancel",
     about: "Cancel a request; a running one stops at the next safe point",
     arguments: || vec![request_id(), why()],
@@ -285,7 +273,7 @@ const CANCEL: OwnDefinition = OwnDefinition {
     ..DECIDE
 };
 
-const END_EARLY: OwnDefinition = OwnDefinition {
+pub(super) const END_EARLY: OwnDefinition = OwnDefinition {
     name: "end-early",
     about: "Undo a temporary change now, before its end",
     arguments: || vec![request_id(), why()],
@@ -293,7 +281,7 @@ const END_EARLY: OwnDefinition = OwnDefinition {
     ..DECIDE
 };
 
-const PULL_REQUEST: OwnDefinition = OwnDefinition {
+pub(super) const PULL_REQUEST: OwnDefinition = OwnDefinition {
     name: "pull-request",
     about: "Open a pull request that adds a request's change to the manifests in Git",
     arguments: || vec![request_id()],
@@ -301,7 +289,7 @@ const PULL_REQUEST: OwnDefinition = OwnDefinition {
     ..DECIDE
 };
 
-const RETRY: OwnDefinition = OwnDefinition {
+pub(super) const RETRY: OwnDefinition = OwnDefinition {
     name: "retry",
     about: "Retry the failed step of a running request, or continue a paused request",
     arguments: || vec![request_id()],
@@ -309,7 +297,7 @@ const RETRY: OwnDefinition = OwnDefinition {
     ..DECIDE
 };
 
-const SKIP: OwnDefinition = OwnDefinition {
+pub(super) const SKIP: OwnDefinition = OwnDefinition {
     name: "skip",
     about: "Continue a running request without the step that failed",
     arguments: || vec![request_id(), why().required(true)],
@@ -317,7 +305,7 @@ const SKIP: OwnDefinition = OwnDefinition {
     ..DECIDE
 };
 
-const UNDO: OwnDefinition = OwnDefinition {
+pub(super) const UNDO: OwnDefinition = OwnDefinition {
     name: "undo",
     about: "Undo what a running request has changed, after one of its steps failed",
     arguments: || vec![request_id(), why()],
@@ -325,7 +313,7 @@ const UNDO: OwnDefinition = OwnDefinition {
     ..DECIDE
 };
 
-const WAITING: OwnDefinition = OwnDefinition {
+pub(super) const WAITING: OwnDefinition = OwnDefinition {
     name: "waiting",
     about: "List requests that need your approval, and your own open requests",
     example: "waiting",
@@ -333,7 +321,7 @@ const WAITING: OwnDefinition = OwnDefinition {
     ..ABOUT
 };
 
-const INCIDENTS: OwnDefinition = OwnDefinition {
+pub(super) const INCIDENTS: OwnDefinition = OwnDefinition {
     name: "incidents",
     about: "List open incidents, newest first, and blocked rules",
     arguments: || vec![flag("all", "Include incidents that have ended")],
@@ -342,7 +330,7 @@ const INCIDENTS: OwnDefinition = OwnDefinition {
     ..HEAL
 };
 
-const INCIDENT: OwnDefinition = OwnDefinition {
+pub(super) const INCIDENT: OwnDefinition = OwnDefinition {
     name: "incident",
     about: "Show an incident: what, where, since when, and attempts to heal it",
     arguments: || vec![incident_id()],
@@ -351,7 +339,7 @@ const INCIDENT: OwnDefinition = OwnDefinition {
     ..HEAL
 };
 
-const WHY: OwnDefinition = OwnDefinition {
+pub(super) const WHY: OwnDefinition = OwnDefinition {
     name: "why",
     about: "Let a language model look for the cause of an incident",
     arguments: || vec![incident_id()],
@@ -360,7 +348,7 @@ const WHY: OwnDefinition = OwnDefinition {
     ..HEAL
 };
 
-const TAKE: OwnDefinition = OwnDefinition {
+pub(super) const TAKE: OwnDefinition = OwnDefinition {
     name: "take",
     about: "Take over an incident; rules leave it alone until you hand it back",
     arguments: || vec![incident_id(), flag("back", "Hand the incident back to the rules")],
@@ -369,7 +357,7 @@ const TAKE: OwnDefinition = OwnDefinition {
     ..HEAL
 };
 
-const SILENCE: OwnDefinition = OwnDefinition {
+pub(super) const SILENCE: OwnDefinition = OwnDefinition {
     name: "silence",
     about: "Stop requests and notifications about an incident and its target for a while",
     arguments: || {
@@ -385,7 +373,7 @@ const SILENCE: OwnDefinition = OwnDefinition {
     ..HEAL
 };
 
-const MAINTENANCE: OwnDefinition = OwnDefinition {
+pub(super) const MAINTENANCE: OwnDefinition = OwnDefinition {
     name: "maintenance",
     about: "Pause healing and paging for a cluster or a namespace, now or later",
     arguments: || {
@@ -402,7 +390,7 @@ const MAINTENANCE: OwnDefinition = OwnDefinition {
     ..HEAL
 };
 
-const UNBLOCK: OwnDefinition = OwnDefinition {
+pub(super) const UNBLOCK: OwnDefinition = OwnDefinition {
     name: "unblock",
     about: "Unblock rules that were blocked because they did not heal an incident",
     arguments: || vec![incident_id(), option("rule", "RULE", "Only this rule")],
@@ -410,7 +398,7 @@ const UNBLOCK: OwnDefinition = OwnDefinition {
     ..HEAL
 };
 
-const STATS: OwnDefinition = OwnDefinition {
+pub(super) const STATS: OwnDefinition = OwnDefinition {
     name: "stats",
     about: "Show how incidents ended, and how often and how fast each rule healed",
     arguments: || {
@@ -425,7 +413,7 @@ const STATS: OwnDefinition = OwnDefinition {
     ..HEAL
 };
 
-const ON_CALL: OwnDefinition = OwnDefinition {
+pub(super) const ON_CALL: OwnDefinition = OwnDefinition {
     name: "on-call",
     about: "Show who is on call now and next",
     example: "on-call",
@@ -433,7 +421,7 @@ const ON_CALL: OwnDefinition = OwnDefinition {
     ..ABOUT
 };
 
-const WHO_AM_I: OwnDefinition = OwnDefinition {
+pub(super) const WHO_AM_I: OwnDefinition = OwnDefinition {
     name: "whoami",
     about: "Show your name in Petrel and your groups",
     example: "whoami",
@@ -442,7 +430,7 @@ const WHO_AM_I: OwnDefinition = OwnDefinition {
     ..ABOUT
 };
 
-const PEOPLE: OwnDefinition = OwnDefinition {
+pub(super) const PEOPLE: OwnDefinition = OwnDefinition {
     name: "people",
     about: "List your identities, link one from another chat, or remove one",
     arguments: || {
@@ -463,7 +451,7 @@ const PEOPLE: OwnDefinition = OwnDefinition {
     ..ABOUT
 };
 
-const HELP: OwnDefinition = OwnDefinition {
+pub(super) const HELP: OwnDefinition = OwnDefinition {
     name: "help",
     about: "List all commands, or explain one",
     arguments: || vec![Arg::new("command").value_name("COMMAND").help("The name of a command")],

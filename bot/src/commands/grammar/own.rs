@@ -1,65 +1,67 @@
 //! The commands that Petrel answers itself. The module `definitions` describes them, and the
 //! modules in `commands` execute them.
 
-use clap::{Arg, Command};
+use super::definitions::{self, OwnDefinition};
+use clap::Command;
 
-/// Declares the commands in the order of `help`.
+/// Declares the commands in the order of `help`, each with its definition.
 macro_rules! commands {
-    ($($name:ident),* $(,)?) => {
+    ($($name:ident => $definition:ident),* $(,)?) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum OwnCommand { $($name),* }
 
         impl OwnCommand {
             pub const ALL: &[OwnCommand] = &[$(OwnCommand::$name),*];
+
+            fn definition(self) -> OwnDefinition {
+                match self { $(OwnCommand::$name => definitions::$definition),* }
+            }
         }
     };
 }
 
 commands! {
-    Clusters, Find, Owner, Volumes, Cost, Requests, Request, History, Timeline, Calendar, Versions,
-    Drift, DriftAccept, Inspect, InspectAccept, Objectives, Patterns, Releases, Release, Approve,
-    Deny, Cancel, EndEarly, Retry, Skip, Undo, PullRequest, Waiting, Incidents, Incident, Why, Take,
-    Silence, Maintenance, Unblock, Stats, OnCall, WhoAmI, People, Help,
+    Clusters => CLUSTERS,
+    Find => FIND,
+    Owner => OWNER,
+    Volumes => VOLUMES,
+    Cost => COST,
+    Requests => REQUESTS,
+    Request => REQUEST,
+    History => HISTORY,
+    Timeline => TIMELINE,
+    Calendar => CALENDAR,
+    Versions => VERSIONS,
+    Drift => DRIFT,
+    DriftAccept => DRIFT_ACCEPT,
+    Inspect => INSPECT,
+    InspectAccept => INSPECT_ACCEPT,
+    Objectives => OBJECTIVES,
+    Patterns => PATTERNS,
+    Releases => RELEASES,
+    Release => RELEASE,
+    Approve => APPROVE,
+    Deny => DENY,
+    Cancel => CANCEL,
+    EndEarly => END_EARLY,
+    Retry => RETRY,
+    Skip => SKIP,
+    Undo => UNDO,
+    PullRequest => PULL_REQUEST,
+    Waiting => WAITING,
+    Incidents => INCIDENTS,
+    Incident => INCIDENT,
+    Why => WHY,
+    Take => TAKE,
+    Silence => SILENCE,
+    Maintenance => MAINTENANCE,
+    Unblock => UNBLOCK,
+    Stats => STATS,
+    OnCall => ON_CALL,
+    WhoAmI => WHO_AM_I,
+    People => PEOPLE,
+    Help => HELP,
 }
-
-pub(super) struct OwnDefinition {
-    pub name: &'static str,
-    /// The heading of the command in `help`.
-    pub group: &'static str,
-    pub about: &'static str,
-    pub arguments: fn() -> Vec<Arg>,
-    pub example: &'static str,
-    /// Whether the command has a target, and so accepts `-n` and `-c`.
-    pub wants_target: bool,
-    /// Whether only the caller sees the answer. Votes are private, because the card of the request
-    /// shows them to the room.
-    pub is_private: bool,
-    /// Whether the command only reads. AI agents may use such commands. Petrel writes their audit
-    /// log entries automatically, while other commands write their own.
-    pub reads: bool,
-    /// Whether a room with a list of `commands` allows the command without listing it.
-    pub is_always_allowed: bool,
-}
-
-/// Defaults for commands that answer questions about clusters and requests.
-pub(super) const LOOK: OwnDefinition = OwnDefinition {
-    name: "",
-    group: "Look",
-    about: "",
-    arguments: Vec::new,
-    example: "",
-    wants_target: false,
-    is_private: false,
-    reads: true,
-    is_always_allowed: false,
-};
-/// Defaults for commands that decide about a request.
-pub(super) const DECIDE: OwnDefinition =
-    OwnDefinition { group: "Decide", is_private: true, reads: false, ..LOOK };
-/// Defaults for commands about incidents and rules.
-pub(super) const HEAL: OwnDefinition = OwnDefinition { group: "Heal", reads: false, ..LOOK };
-/// Defaults for commands about Petrel itself.
-pub(super) const ABOUT: OwnDefinition = OwnDefinition { group: "About", is_always_allowed: true, ..HEAL };
 
 impl OwnCommand {
     pub fn name(self) -> &'static str {

@@ -179,8 +179,8 @@ pub struct ApiRequest {
     pub id: String,
     /// The last eight characters of the id, which cards show.
     pub short: String,
-    /// The state: `awaiting`, `approved`, `running`, `verifying`, `succeeded`, `refused`, `denied`,
-    /// `expired`, `cancelled`, `failed`, `rolled_back` or `unknown`.
+    /// The state: `planned`, `awaiting`, `approved`, `running`, `verifying`, `succeeded`,
+    /// `refused`, `denied`, `expired`, `cancelled`, `failed`, `rolled_back` or `unknown`.
     pub state: String,
     /// Whether the request has ended, so that its state is final.
     pub done: bool,
@@ -291,7 +291,7 @@ pub struct ApiStep {
     /// The position in the plan, starting at 0. For `stop`, the position among the steps of all `on
     /// stop` blocks.
     pub index: u32,
-    /// The state of the step: `intended`, `done`, `failed` or `unknown`.
+    /// The state of the step: `intended`, `done`, `failed`, `skipped` or `unknown`.
     #[schema(value_type = String)]
     pub state: ledger::StepState,
     /// The result that Petrel read back from the cluster.

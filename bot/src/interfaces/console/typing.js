@@ -8,11 +8,11 @@
   // and Escape closes the list. `ask` returns the completions, and `take` inserts one. Without a
   // selection, Tab inserts the first one, or calls `extend` with all.
   const offer = (field, list, ask, take, extend) => {
-    let found = [], chosen = -1, asked = 0, answered = 0, wait = 0;
+    let found = [], chosen = -1, asked = 0, answered = 0, wait = 0, isTabPending = false;
     const expand = (is) => { if (field.hasAttribute("aria-expanded")) field.setAttribute("aria-expanded", String(is)); };
     const close = () => {
       clearTimeout(wait);
-      answered = ++asked; found = []; chosen = -1;
+      answered = ++asked; found = []; chosen = -1; isTabPending = false;
       list.hidden = true;
       list.replaceChildren();
       expand(false);
@@ -26,6 +26,10 @@
       }
     };
     const pick = (index) => { const choice = found[index]; close(); take(choice); };
+    const complete = () => {
+      if (extend && chosen < 0 && found.length > 1) extend(found);
+      else pick(Math.max(chosen, 0));
+    };
     const draw = (choice, at) => {
       const item = document.createElement("li"), word = document.createElement("code"), help = document.createElement("span");
       item.id = `option-${at}`;
@@ -40,6 +44,7 @@
     const suggest = (wanted) => {
       clearTimeout(wait);
       const mine = ++asked;
+      isTabPending = false;
       wait = setTimeout(async () => {
         const next = await ask(wanted);
         if (mine !== asked) return;
@@ -50,6 +55,7 @@
         list.hidden = found.length === 0;
         expand(found.length > 0);
         field.removeAttribute("aria-activedescendant");
+        if (isTabPending && found.length > 0) complete();
       }, 60);
     };
     // Handles a key. Returns whether the list has used it.
@@ -58,8 +64,9 @@
       if (event.key === " " && event.ctrlKey) {
         suggest(true);
       } else if (list.hidden) {
-        // In the command line, Tab keeps the focus while completions are loading.
-        if (!(extend && answered < asked && event.key === "Tab" && !event.shiftKey)) return false;
+        // In the command line, Tab waits for completions that are still loading.
+        isTabPending = Boolean(extend) && answered < asked && event.key === "Tab" && !event.shiftKey;
+        if (!isTabPending) return false;
       } else if (up || down) {
         // Ignore late answers while the reader selects. Otherwise Enter could insert another word.
         clearTimeout(wait); asked++;
@@ -67,8 +74,7 @@
         if (down) choose(chosen === last ? 0 : chosen + 1);
         else choose(chosen <= 0 ? last : chosen - 1);
       } else if (event.key === "Tab" && !event.shiftKey) {
-        if (extend && chosen < 0 && found.length > 1) extend(found);
-        else pick(Math.max(chosen, 0));
+        complete();
       } else if (event.key === "Enter" && chosen >= 0) {
         pick(chosen);
       } else if (event.key === "Escape") {

@@ -60,7 +60,7 @@ async fn send(app: &App, view: &RequestView, groups: &[String]) -> Result<(), Le
         if let Some(actor) = reached_at(app, &person, identities).await?
             && !called.contains(&actor)
         {
-            app.ledger.show_to(request.id, &actor).await?;
+            app.ledger.send_request_to_person(request.id, &actor).await?;
         }
     }
     Ok(())

@@ -88,7 +88,7 @@ async fn answer(
     let card = card::card(app, model, asked.incident, &found);
     let (now, proposal) = (Timestamp::now(), found.proposal.as_ref().map(|request| request.id));
     if let (Some(request), Some(room)) = (proposal, &asked.room) {
-        app.ledger.show(request, room).await?;
+        app.ledger.show_request_in_room(request, room).await?;
     }
     let is_for_room =
         asked.room.as_ref().is_some_and(|room| app.room_may_read_all_parts(room, &card.guard, now));

@@ -26,7 +26,7 @@ pub(super) fn report_card(
 ) -> Card {
     let rolls_back = reason == ReportReason::Rollback;
     let measured = measurements.filter(|measured| !measured.watched.is_zero());
-    let (tone, result) = match measured.and_then(|measured| measured.outside(bounds)) {
+    let (tone, result) = match measured.and_then(|measured| measured.exceeded_limit(bounds)) {
         Some(why) if rolls_back => (Tone::Bad, format!("{why}. Petrel requests a rollback")),
         Some(why) => (Tone::Bad, why.to_string()),
         None if measured.is_some_and(|measured| measured.watched >= bounds.after) => {

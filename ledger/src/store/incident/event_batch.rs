@@ -22,7 +22,7 @@ use uuid::Uuid;
 /// Identifies a batch of events that are applied together, and their alerts and incidents.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BatchKeys {
-    pub events: Vec<i64>,
+    pub event_ids: Vec<i64>,
     pub fingerprints: Vec<Fingerprint>,
     pub groups: Vec<Group>,
 }
@@ -31,7 +31,7 @@ pub struct BatchKeys {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BatchState {
     /// Events of the batch that no other replica has applied.
-    pub events: Vec<i64>,
+    pub event_ids: Vec<i64>,
     /// The alerts of these events, and alerts that may have stopped flapping.
     pub alerts: Vec<Alert>,
     /// Open incidents that the events or alerts may belong to. For a group without an open
@@ -89,16 +89,16 @@ impl Ledger {
         if !is_mine {
             return Ok(false);
         }
-        let (known, incidents) = self.lock_incidents(&mut tx, batch, now).await?.into_iter().unzip();
+        let (stored_rows, incidents) = self.lock_incidents(&mut tx, batch, now).await?.into_iter().unzip();
         let state = self.read_batch_state(&mut tx, batch, incidents, now).await?;
-        let events = state.events.clone();
+        let event_ids = state.event_ids.clone();
         let changes = decide(state);
         let has_changed_incidents = !changes.incidents.is_empty();
-        write_incidents(&mut tx, &self.keys, known, &changes.incidents, now).await?;
+        write_incidents(&mut tx, &self.keys, stored_rows, &changes.incidents, now).await?;
         write_alerts(&mut tx, &self.keys, &changes.alerts, now).await?;
         record_all(&mut tx, &changes.entries, now).await?;
         let query =
-            sqlx::query!("/* incident.assign */ delete from event_waiting where id = any ($1)", &events);
+            sqlx::query!("/* incident.assign */ delete from event_waiting where id = any ($1)", &event_ids);
         query.execute(&mut *tx).await.map_err(db_error)?;
         tx.commit().await.map_err(db_error)?;
         if has_changed_incidents {
@@ -180,7 +180,7 @@ impl Ledger {
                 (select coalesce(json_agg(alert), '[]')::text from trouble as alert
                     where fingerprint = any ($2) or settle_at <= $3) as "alerts!",
                 (select coalesce(json_agg(storm), '[]')::text from storm where rages) as "storms!""#,
-            &batch.events,
+            &batch.event_ids,
             &batch.fingerprints.iter().map(Fingerprint::to_string).collect::<Vec<_>>(),
             utc(now)
         );
@@ -203,7 +203,7 @@ impl Ledger {
         }
         let storms = self.readable_rows::<StormRow>("storm", &row.storms).into_iter();
         let storms = storms.filter(|storm| storm.is_signed(self)).map(|storm| storm.cluster).collect();
-        Ok(BatchState { events: row.events, alerts, incidents, storms })
+        Ok(BatchState { event_ids: row.events, alerts, incidents, storms })
     }
 }
 
@@ -261,21 +261,22 @@ impl NewIncidentRow {
     }
 }
 
-/// Writes changed incidents. `known` are the incidents that existed before.
+/// Writes changed incidents. `stored_rows` are the incidents that existed before.
 async fn write_incidents(
     tx: &mut PgConnection,
     keys: &Keys,
-    known: Vec<IncidentRow>,
+    stored_rows: Vec<IncidentRow>,
     updates: &[IncidentUpdate],
     now: Timestamp,
 ) -> Result<()> {
     if updates.is_empty() {
         return Ok(());
     }
-    let mut known: HashMap<Uuid, IncidentRow> = known.into_iter().map(|row| (row.id, row)).collect();
+    let mut stored_rows: HashMap<Uuid, IncidentRow> =
+        stored_rows.into_iter().map(|row| (row.id, row)).collect();
     let rows: Vec<NewIncidentRow> = updates
         .iter()
-        .map(|update| NewIncidentRow::new(update, known.remove(&update.incident.id.0), keys))
+        .map(|update| NewIncidentRow::new(update, stored_rows.remove(&update.incident.id.0), keys))
         .collect();
     let ids: Vec<Uuid> = rows.iter().map(|row| row.id).collect();
     let query = sqlx::query!(

@@ -193,7 +193,7 @@ fn no_line_is_lost_when_logrotate_compresses_a_log_or_copies_and_truncates_it() 
         node.reader().options.containers = None;
         node.reader().options.files = vec![log.display().to_string()];
         (0..6).for_each(|_| node.look());
-        assert_eq!(node.reader().store(), StoreOutcome::Stored);
+        assert_eq!(node.reader().store(), SpoolOutcome::Stored);
     };
     look(&mut node);
     write(1);
@@ -273,11 +273,11 @@ fn reading_stops_while_there_is_no_room_for_findings() {
     node.look();
     let reports = node.folder.path().join("state/reports");
     fs::write(reports.join("1.json"), vec![b' '; 17 << 20]).unwrap();
-    assert_eq!(node.reader().store(), StoreOutcome::Deferred);
+    assert_eq!(node.reader().store(), SpoolOutcome::Deferred);
     node.look();
-    assert_eq!(node.reader().store(), StoreOutcome::Deferred, "it keeps what it found");
+    assert_eq!(node.reader().store(), SpoolOutcome::Deferred, "it keeps what it found");
     fs::remove_file(reports.join("1.json")).unwrap();
-    assert_eq!(node.reader().store(), StoreOutcome::Stored);
+    assert_eq!(node.reader().store(), SpoolOutcome::Stored);
     assert_eq!(node.found().len(), 1);
 }
 
@@ -291,7 +291,7 @@ fn large_reports_are_divided_and_patterns_follow_the_findings() {
     report.findings = vec![report.findings[0].clone(); MAX_FINDINGS_PER_REPORT + 1];
     report.patterns =
         vec![Patterns { source: LogSource::new(), patterns: Vec::new() }; MAX_LOGS_PER_REPORT + 1];
-    assert_eq!(node.reader().store(), StoreOutcome::Stored);
+    assert_eq!(node.reader().store(), SpoolOutcome::Stored);
     let spool = Spool::open(&node.folder.path().join("state")).unwrap();
     let sizes = spool.waiting().unwrap().into_iter().map(|path| {
         let report: Report = serde_json::from_slice(&fs::read(path).unwrap()).unwrap();

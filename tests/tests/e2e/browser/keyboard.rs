@@ -13,6 +13,7 @@ async fn a_manifest_is_written_with_the_keyboard() {
     let workloads = [("web-one", 1), ("web-two", 1)];
     let Some((ann, env)) = start_in_room("ann", DESKTOP, &workloads).await else { return };
     assert_tab_completes_the_common_prefix(&ann).await;
+    assert_tab_waits_for_completions(&ann).await;
 
     ann.open(&url(&env, "/commands/apply?cluster=test")).await;
     type_until_fields_are_suggested(&ann).await;
@@ -37,6 +38,19 @@ async fn assert_tab_completes_the_common_prefix(browser: &Browser) {
     .await;
     browser.type_into(COMMAND_LINE, &char::from(Key::Tab).to_string()).await;
     assert_eq!(browser.value_of(COMMAND_LINE).await, "restart deploy/web-");
+}
+
+async fn assert_tab_waits_for_completions(browser: &Browser) {
+    // Send both events from one script, so that no completion can arrive between them.
+    let input = format!("document.querySelector({COMMAND_LINE:?})");
+    let typing = format!(
+        "{input}.dispatchEvent(new KeyboardEvent('keydown', {{ key: 'Escape' }}));
+         {input}.value = 'rollb';
+         {input}.dispatchEvent(new Event('input'));
+         {input}.dispatchEvent(new KeyboardEvent('keydown', {{ key: 'Tab' }}));"
+    );
+    browser.run_script(&typing).await;
+    browser.wait_for_script("the completion", &format!("return {input}.value.startsWith('rollback')")).await;
 }
 
 async fn type_until_fields_are_suggested(browser: &Browser) {
