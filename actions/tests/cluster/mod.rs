@@ -167,6 +167,7 @@ async fn slow_and_dead_clusters_do_not_delay_others() {
         missing,
     ]);
     slow.practice.faults().latency(Duration::from_secs(60));
+    assert!(clusters.get("dead").unwrap().health().await.latency_ms.is_some());
     dead.practice.faults().refuse(true);
 
     let slow_cluster = clusters.get("slow").unwrap();
@@ -189,6 +190,7 @@ async fn slow_and_dead_clusters_do_not_delay_others() {
     assert!(of("good").version.as_deref().unwrap().starts_with('v'));
     assert!(of("slow").trouble.is_some() && of("slow").version.is_none());
     assert!(of("dead").trouble.is_some() && of("dead").version.is_none());
+    assert_eq!(of("dead").latency_ms, None, "the latency from before the outage");
     assert!(of("missing").trouble.as_deref().unwrap().contains("kubeconfig"), "{:?}", of("missing"));
     let found = health.iter().map(|health| health.name.as_str()).collect::<Vec<_>>();
     assert_eq!(found, ["slow", "good", "dead", "missing"]);

@@ -75,8 +75,13 @@ async fn run_pods(client: Client, speed: Duration) {
                     speed,
                 };
                 tokio::spawn(async move {
-                    if let Err(error) = containers.live(receiver).await {
+                    // Like a real kubelet, try again after an error as long as the pod exists.
+                    while let Err(error) = containers.live(receiver.clone()).await {
                         eprintln!("pod {}: {error:#}", pod.name_any());
+                        tokio::time::sleep(Duration::from_secs(1)).await;
+                        if receiver.has_changed().is_err() {
+                            break;
+                        }
                     }
                 });
             }
