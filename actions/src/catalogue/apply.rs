@@ -4,7 +4,9 @@ use super::{change::undo_patch, draft::unblock, loss, manifest, prelude::*};
 use crate::cluster::{
     CONFIG_MAPS, CRON_JOBS, ClusterError, JOBS, RbacResource, SERVICES, WriteMode, normalize_target,
 };
-use crate::objects::{configured, diff, diff_new, listed, node_access, service_accounts, text};
+use crate::objects::{
+    configured, diff, diff_new, hides_command, listed, node_access, service_accounts, text,
+};
 use crate::policy::{Access, Scope};
 use futures::future::try_join_all;
 use ledger::{Flow, Target, UndoWhen};
@@ -188,12 +190,13 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     undo.reverse();
     let is_new = |change: &&ObjectChange| change.before.is_none();
     let new = changes.iter().filter(is_new).count();
-    let risk = if blast.approval_reason.is_some() || changes.iter().any(is_high_risk) {
-        Risk::High
-    } else {
-        Risk::Medium
-    };
-    blast.notes.extend(changes.iter().flat_map(new_privileges));
+    let hidden: Vec<String> = changes
+        .iter()
+        .filter_map(|change| keeps_hidden_command(&change.object, change.before.as_ref()?, &change.after))
+        .collect();
+    let is_high = blast.approval_reason.is_some() || !hidden.is_empty() || changes.iter().any(is_high_risk);
+    let risk = if is_high { Risk::High } else { Risk::Medium };
+    blast.notes.extend(changes.iter().flat_map(new_privileges).chain(hidden));
     blast.facts.push((BlastRadius::OBJECTS.into(), format!("{new} new, {} changed", changes.len() - new)));
     Ok(Plan {
         steps,
@@ -227,6 +230,15 @@ fn replaces_pods(ObjectChange { before, after, .. }: &ObjectChange) -> bool {
 pub(super) fn scales_to_zero(before: &Value, after: &Value) -> bool {
     let replicas = |object: &Value| object["spec"]["replicas"].as_u64();
     replicas(before).is_some_and(|count| count > 0) && replicas(after) == Some(0)
+}
+
+/// Returns a warning if a changed object keeps a hidden value that may be a command (G12). A change
+/// of other lines can make that command run, for example by removing the quotes around it.
+pub(super) fn keeps_hidden_command(object: &ObjectRef, before: &Value, after: &Value) -> Option<String> {
+    let ObjectRef { kind, name, .. } = object;
+    (hides_command(before) && hides_command(after)).then(|| {
+        format!("{kind} {name} has a hidden value that may be a command; check that the change cannot run it")
+    })
 }
 
 /// Returns warnings about powers that pods get through a change.

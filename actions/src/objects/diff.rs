@@ -88,6 +88,18 @@ pub fn to_approve(value: &Value) -> Value {
     value
 }
 
+/// Returns true if the configuration of an object contains a hidden value that may be a command.
+pub fn hides_command(object: &Value) -> bool {
+    let mut found = false;
+    compute(object.to_string().len(), || {
+        mask_with(&mut configured(object), &mut |secret| {
+            found |= may_run(secret);
+            String::from(HIDDEN)
+        })
+    });
+    found
+}
+
 fn unified(before: Option<&Value>, after: Option<&Value>, copies: &Secrets) -> String {
     let bytes = json!([before, after]).to_string().len();
     compute(bytes, || without_gaps(&compare(before, after, copies)))

@@ -149,6 +149,27 @@ async fn removing_all_replicas_is_a_high_risk() {
 }
 
 #[tokio::test]
+async fn a_change_beside_a_hidden_command_is_a_high_risk() {
+    let env = Environment::new("runner_apply_hidden").await;
+    for (hidden, risk, warnings) in [("hunter2", Risk::Medium, 0), ("$(/tmp/x)", Risk::High, 1)] {
+        let script = |end: &str| {
+            let mut map = settings(json!({"start.sh": format!("cat <<{end}\npassword={hidden}\nEND\n")}));
+            map["metadata"]["namespace"] = NAMESPACE.into();
+            map
+        };
+        // Without the quotes around END, the shell expands the hidden value.
+        env.practice.apply(script("'END'"));
+        let submitted = apply(&env, &[script("END")]).await;
+        let SubmitOutcome::Request { request, .. } = submitted else { panic!("{submitted:?}") };
+        let config_set = env.view(env.ask("config-set configmap/settings MODE=run").await).await.request;
+        for plan in [&request.plan, &config_set.plan] {
+            let found = plan.blast.notes.iter().filter(|note| note.contains("may be a command")).count();
+            assert_eq!((plan.risk, found), (risk, warnings), "{plan:?}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn another_image_in_a_cron_job_is_a_high_risk() {
     let env = Environment::new("runner_apply_cron").await;
     // Use an administrator, so that the test does not depend on the generated roles.
