@@ -207,7 +207,8 @@ async fn flux_stays_paused_until_it_has_fetched_the_merge() {
     let metadata = json!({"name": "apps", "namespace": "shop"});
     env.apply(json!({"apiVersion": kustomize, "kind": "Kustomization", "metadata": metadata,
         "spec": {"path": "./shop", "sourceRef": {"kind": "GitRepository", "name": "apps"}},
-        "status": {"conditions": [{"type": "Ready", "status": "True"}]}}));
+        "status": {"conditions": [{"type": "Ready", "status": "True"}],
+            "inventory": {"entries": [{"id": "shop_checkout_apps_Deployment", "v": "v1"}]}}}));
     let fetch = |branch: &str, at: &str| {
         env.apply(json!({"apiVersion": source, "kind": "GitRepository", "metadata": metadata,
             "spec": {"url": format!("{address}/acme/config"), "ref": {"branch": branch}},
@@ -262,4 +263,13 @@ async fn the_policy_sends_people_to_the_manifests() {
     let said = env.click("ann", "pull-request", &card).await.unwrap();
     assert!(said.contains("answered 401") && !said.contains("Bearer"), "the token is wrong: {said}");
     assert_eq!(env.replicas(), before);
+
+    let mut request = env.app.ledger.view(card.subject.unwrap().as_request()).await.unwrap().unwrap().request;
+    request.decision = ledger::Decision::refuse("never".into(), "not here".into());
+    for state in [ledger::RequestState::Refused, ledger::RequestState::Denied] {
+        request.state = state;
+        let refusal = env.app.gate.refuses_pull_request(&request, &request.ask.actor, request.created_at);
+        let said = refusal.await.unwrap().expect("a refusal").to_string();
+        assert!(said.contains("opens no pull request"), "{said}");
+    }
 }

@@ -116,6 +116,7 @@ async fn petrel_downloads_attached_files_only_from_their_platform() {
         if token == "Bearer xoxb-1" { "kind: A".to_string() } else { "who are you?".to_string() }
     };
     let router = Router::new().route("/a.yaml", get(file)).route("/large", get(async || "x".repeat(2 << 20)));
+    let router = router.route("/login", get(async || (StatusCode::FOUND, [("location", "/a.yaml")])));
     let base = served(router).await;
     let text = format!(
         "[database]\nprivate = \"x\"\n[policy]\nfile = \"x\"\n[slack]\napi_url = \"{base}/api\"\nbot_token_env = \"BOT\"\n\
@@ -134,6 +135,12 @@ async fn petrel_downloads_attached_files_only_from_their_platform() {
     let both = download("slack:T1:C1", &["BASE/a.yaml", "BASE/a.yaml"]).await;
     assert_eq!(both.as_deref(), Ok("kind: A\n---\nkind: A"));
     assert!(download("slack:T1:C1", &["BASE/large"]).await.unwrap_err().contains("at most 1 MB"));
+    assert!(download("slack:T1:C1", &["BASE/login"]).await.unwrap_err().contains("files:read"));
+    assert!(download("slack:T1:C1", &["BASE/a.yaml", ""]).await.unwrap_err().contains("not available"));
+    let (room, urls) = (RoomId("slack:T1:C1".into()), [format!("{base}/a.yaml")]);
+    let append = async |text: &str| files::append(&config, &room, text, &urls).await;
+    assert_eq!(append("apply shop").await.as_deref(), Ok("apply shop\nkind: A"));
+    assert!(append("apply shop\nkind: B").await.unwrap_err().contains("Send only one"));
     for (room, url) in [
         ("discord:G1:C1", "BASE/a.yaml"),
         ("slack:T1:C1", "https://example.org/a.yaml"),

@@ -1,11 +1,11 @@
 //! Tests AI agents at `/mcp` with a simulated cluster.
 
 use crate::environment::{Environment, actor, served, token};
-use actions::gate::Ballot;
+use actions::gate::{Ballot, RunAnswer};
 use bot::serve;
 use futures::future::join_all;
 use jiff::Timestamp;
-use ledger::{DecisionOutcome, Refusal, RequestId, RequestState, Verdict};
+use ledger::{DecisionOutcome, Refusal, RequestId, RequestState, RunChoice, Verdict, testing::eventually};
 use reqwest::{Client, RequestBuilder, StatusCode};
 use serde_json::{Value, json};
 use std::path::Path;
@@ -45,7 +45,10 @@ impl Agent {
     }
 
     async fn under(policy: &str, name: &str) -> Agent {
-        let env = Environment::under(policy, name, CONFIG).await;
+        Agent::of(Environment::under(policy, name, CONFIG).await).await
+    }
+
+    async fn of(env: Environment) -> Agent {
         let base = served(serve::router(env.app.clone())).await;
         Agent { env, base, http: Client::new() }
     }
@@ -139,6 +142,39 @@ async fn a_denied_change_stays_denied_in_other_words() {
     let third = agent.plan("restart deploy/checkout -n shop").await;
     let refused = agent.request(third).await.unwrap_err();
     assert!(refused.contains("2 requests per hour"), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_runbook_that_was_denied_at_its_approve_step_stays_denied() {
+    let runbook = r#"runbook "web-ask" {
+  about "Ask before the change"
+  target web: "Deployment"
+  then [
+    approve within 1h,
+    set(web.spec.replicas: web.spec.replicas + 1)
+  ]
+}
+"#;
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("ask.heal"), runbook).unwrap();
+    let config = format!("{CONFIG}[heal]\nrules = \"{}\"\n", folder.path().display());
+    let agent = Agent::of(Environment::under(POLICY, "mcp_denied_step", &config).await).await;
+    let command = "web-ask deploy/checkout -n shop";
+    let request = agent.request(agent.plan(command).await).await.unwrap();
+    assert!(matches!(agent.vote("bob", Verdict::Approve, request).await, DecisionOutcome::Accepted(_)));
+    let app = &agent.env.app;
+    let view = async || app.ledger.view(request).await.unwrap().unwrap();
+    eventually("the question", async || view().await.asks().is_some()).await;
+    let again = agent.plan(command).await;
+    let waits = agent.request(again).await.unwrap_err();
+    assert!(waits.contains("Wait for the decision"), "{waits}");
+
+    let bob = actor("bob");
+    let denied = app.gate.answer(RunAnswer::new(request, &bob, RunChoice::Deny), Timestamp::now()).await;
+    assert!(matches!(denied, Ok(DecisionOutcome::Accepted(_))), "{denied:?}");
+    eventually("the denial", async || view().await.steps.iter().any(|step| step.ended_at.is_some())).await;
+    let refused = agent.request(again).await.unwrap_err();
+    assert!(refused.contains("was denied by bob"), "{refused}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

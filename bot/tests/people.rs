@@ -100,6 +100,8 @@ async fn a_stolen_code_is_noticed_links_no_further_identities_and_is_undone_with
     for (at, (who, start)) in [
         ("console:bob", ""),
         ("console:bob", "people link-"),
+        ("console:bob", "people link --"),
+        ("api:unknown", "people link "),
         ("discord:G1:5", "link "),
         ("discord:G1:6", "people link code-"),
     ]
@@ -111,6 +113,18 @@ async fn a_stolen_code_is_noticed_links_no_further_identities_and_is_undone_with
         let late = types(&env, &format!("discord:G1:9{at}"), &format!("people link {code}")).await;
         assert!(late.contains("The code is not valid"), "{start}: {late}");
     }
+
+    // An identity that is locked out cannot tell the right code from a wrong one. Petrel
+    // invalidates the right one.
+    let (guesser, code) = ("discord:G1:13", self::code(&env, "console:bob").await);
+    let mut wrong = String::new();
+    for _ in 0..6 {
+        wrong = types(&env, guesser, "people link AAAA-AAAA-AAAA").await;
+    }
+    assert!(wrong.contains("Too many wrong codes"), "{wrong}");
+    assert_eq!(types(&env, guesser, &format!("people link {code}")).await, wrong);
+    let late = types(&env, "discord:G1:14", &format!("people link {code}")).await;
+    assert!(late.contains("The code is not valid"), "{late}");
 
     // An unknown identity can use the code. Petrel notifies bob in the room where he requested the
     // code.

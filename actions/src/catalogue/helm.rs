@@ -279,6 +279,7 @@ async fn read_revision(
         let why = format!("somebody is changing release {} now; try again later", revision.release);
         return Err(PlanError::Invalid(why));
     }
+    helm::check_stored(&content).map_err(PlanError::Invalid)?;
     let _permit = helm::render_permit(context.person).await.ok_or_else(busy_error)?;
     let secrets = Secrets::of([&content.config]);
     let normalized = helm::normalized(context.cluster, content).await;

@@ -5,6 +5,7 @@ use super::helm_impact::{
     check_owners, copied_secrets_warning, diff_of_changes, diff_of_hooks, hook_objects, is_shown,
     predict_changes,
 };
+use super::helm_undo::{UndoneCommand, diff_of_undo, predict_undo, warn_of_undo};
 use super::prelude::*;
 use crate::cluster::hide_in_warnings;
 use crate::helm::{self, Release};
@@ -78,13 +79,22 @@ pub async fn compare(
     check_kinds(context, &old_objects, &new_objects, &hooks).await?;
     check_hooks(context, &changes, &old_hook_objects, &mut hooks).await?;
     diff.push_str(&diff_of_hooks(namespace, &hooks, &copies));
+    let undo_changes = match operation {
+        HelmOperation::Upgrade | HelmOperation::Rollback => {
+            let command = UndoneCommand { manifests: &new_objects, method: apply_method, changes: &changes };
+            predict_undo(context, old, &old_objects, command).await?
+        }
+        HelmOperation::Install | HelmOperation::Uninstall => Vec::new(),
+    };
+    diff.push_str(&diff_of_undo(namespace, &undo_changes, &copies));
 
     let mut blast = BlastRadius::default();
     let mut verify = Verify { conditions: Vec::new(), within_s: PATIENCE_S };
     add_impact(context, &changes, &hooks, &mut blast, &mut verify).await?;
+    warn_of_undo(namespace, &undo_changes, &mut blast);
     // The dry runs are over. Their warnings can quote a manifest, as their errors can.
     hide_in_warnings(&copies);
-    blast.notes.extend(copied_secrets_warning(namespace, &changes, &hooks, &copies));
+    blast.notes.extend(copied_secrets_warning(namespace, &changes, &undo_changes, &hooks, &copies));
     let mut labels = old_objects.values().map(|object| &object["metadata"]["labels"]);
     if let Some(owner) = labels.find_map(|labels| labels["helm.toolkit.fluxcd.io/name"].as_str()) {
         blast.notes.push(format!("Flux will revert this; change HelmRelease {owner} instead"));
@@ -124,8 +134,12 @@ async fn manifests(
         HelmOperation::Uninstall => helm::removed_by_uninstall(&old.manifest),
         HelmOperation::Install | HelmOperation::Upgrade | HelmOperation::Rollback => old.manifest.clone(),
     };
-    let old_objects: Objects =
-        helm::objects(context.cluster, namespace, &old_manifest).await?.into_iter().collect();
+    let old_objects = helm::objects(context.cluster, namespace, &old_manifest).await?;
+    let old_objects: Objects = match operation {
+        // The undo applies the old manifests.
+        HelmOperation::Upgrade | HelmOperation::Rollback => unique(old_objects)?,
+        HelmOperation::Install | HelmOperation::Uninstall => old_objects.into_iter().collect(),
+    };
     let mut new_objects = helm::objects(context.cluster, namespace, &new.manifest).await?;
     // `helm` itself reads each added object once. More reads mean that the chart uses `lookup`.
     let added = new_objects.iter().filter(|(object, _)| !old_objects.contains_key(object)).count();

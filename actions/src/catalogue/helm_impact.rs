@@ -14,7 +14,7 @@ use futures::future::try_join_all;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How many dry runs Petrel sends to the cluster at the same time.
-const CONCURRENT_CALLS: usize = 10;
+pub const CONCURRENT_CALLS: usize = 10;
 
 const CRD_KIND: &str = "CustomResourceDefinition";
 
@@ -97,15 +97,15 @@ pub async fn predict_changes(
 
 /// The manifests of one object before and after a `helm` command.
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct ManifestPair<'a> {
-    object: &'a ObjectRef,
-    old: Option<&'a Value>,
-    new: Option<&'a Value>,
+pub struct ManifestPair<'a> {
+    pub object: &'a ObjectRef,
+    pub old: Option<&'a Value>,
+    pub new: Option<&'a Value>,
 }
 
 /// Returns each object with its old and new manifest.
 /// If only the API version of an object changes, the object appears once, with the new version.
-fn pair_manifests<'a>(old: &'a Objects, new: &'a Objects) -> Vec<ManifestPair<'a>> {
+pub fn pair_manifests<'a>(old: &'a Objects, new: &'a Objects) -> Vec<ManifestPair<'a>> {
     let kept_or_removed = old
         .iter()
         .filter(|(object, _)| new.contains_key(object) || find_in_any_version(new, object).is_none())
@@ -229,7 +229,7 @@ pub async fn check_hooks(
 
 /// Reads an object from the cluster. Returns `None` if the object or its kind does not exist. The
 /// kind can be missing because the release itself defines it.
-async fn find_live(context: &PlanContext<'_>, object: &ObjectRef) -> Result<Option<Value>> {
+pub async fn find_live(context: &PlanContext<'_>, object: &ObjectRef) -> Result<Option<Value>> {
     match context.cluster.find(object).await {
         Err(ClusterError::NotFound { .. }) => Ok(None),
         found => Ok(found?),
@@ -238,7 +238,7 @@ async fn find_live(context: &PlanContext<'_>, object: &ObjectRef) -> Result<Opti
 
 /// Predicts how `helm` changes one object in the cluster. For a deletion, the result's `after` is
 /// null.
-async fn predict_change(
+pub async fn predict_change(
     context: &PlanContext<'_>,
     operation: HelmOperation,
     method: ApplyMethod,
@@ -333,10 +333,15 @@ pub fn diff_of_hooks(namespace: &str, hooks: &[HookObject<'_>], copies: &Secrets
 pub fn copied_secrets_warning(
     namespace: &str,
     changes: &[ObjectChange],
+    undo_changes: &[ObjectChange],
     hooks: &[HookObject<'_>],
     copies: &Secrets,
 ) -> Option<String> {
-    let changed = changes.iter().map(|change| (&change.object, &change.after));
+    let is_new = |undo: &&ObjectChange| {
+        !changes.iter().any(|change| change.object == undo.object && copies.are_copied_into(&change.after))
+    };
+    let changed = changes.iter().chain(undo_changes.iter().filter(is_new));
+    let changed = changed.map(|change| (&change.object, &change.after));
     let all = changed.chain(hooks.iter().map(|hook| (&hook.object, &hook.document)));
     let with_copies = all.filter(|(_, document)| copies.are_copied_into(document));
     let names: Vec<String> = with_copies.map(|(object, _)| label(object, Some(namespace))).collect();
@@ -348,7 +353,7 @@ pub fn copied_secrets_warning(
 }
 
 /// Replaces the two header lines of a unified diff with `@@ name @@`. An empty diff stays empty.
-fn diff_section(name: &str, diff: &str) -> String {
+pub fn diff_section(name: &str, diff: &str) -> String {
     let lines: String = diff.lines().skip(2).flat_map(|line| [line, "\n"]).collect();
     if lines.is_empty() { lines } else { format!("@@ {name} @@\n{lines}") }
 }
@@ -420,7 +425,7 @@ fn count_by_effect(changes: &[ObjectChange]) -> String {
 }
 
 /// Warns if a change deletes data, touches a powerful object, or grants privileges.
-fn warn_of_object(namespace: Option<&str>, change: &ObjectChange, blast: &mut BlastRadius) {
+pub fn warn_of_object(namespace: Option<&str>, change: &ObjectChange, blast: &mut BlastRadius) {
     let ObjectChange { object, before, after, .. } = change;
     let (name, kind) = (label(object, namespace), object.kind.as_str());
     let has_data = matches!(kind, "PersistentVolumeClaim" | CRD_KIND | "Namespace");

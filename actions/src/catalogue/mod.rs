@@ -22,6 +22,7 @@ mod free_capacity;
 mod helm;
 mod helm_compare;
 mod helm_impact;
+mod helm_undo;
 mod hpa;
 mod hpa_facts;
 mod inject_delay;

@@ -9,6 +9,7 @@ use ledger::{Actor, Ask, LedgerError, Refusal, Request};
 impl Gate {
     /// Returns why a person may not open the pull request, or `None` if they may.
     /// People may open it if they can cancel the request, or if a rule demands a pull request.
+    /// Nobody may open it for a change that was rejected.
     pub async fn refuses_pull_request(
         &self,
         request: &Request,
@@ -21,6 +22,11 @@ impl Gate {
         };
         if policy.is_machine(&who.person) {
             return Ok(Some(Refusal::Policy { reason: "Only people can open pull requests.".into() }));
+        }
+        if !request.allows_pull_request() {
+            let state = request.state.word();
+            let reason = format!("This request was {state}, so Petrel opens no pull request for it.");
+            return Ok(Some(Refusal::Policy { reason }));
         }
         let Err(refusal) = self.may_cancel(&policy, &who, actor, request, now) else { return Ok(None) };
         let ask = Ask { actor: actor.clone(), person: who.person.clone(), ..request.ask.clone() };

@@ -134,7 +134,7 @@ impl Owner {
             Tool::Helm => return None,
         };
         let source = ObjectRef::new(api_version, kind, self.namespace.as_deref(), &self.name);
-        cluster.get(&source).await.ok()
+        cluster.get(&source).await.ok().filter(|source| flux_manages(source, object))
     }
 
     /// Returns when the tool will revert a change of the object, or `None` if the change stays.
@@ -252,6 +252,23 @@ fn manages(application: &Value, object: &ObjectRef) -> bool {
             && resource["name"] == object.name.as_str()
             && resource["namespace"].as_str() == object.namespace.as_deref()
     })
+}
+
+/// Returns true if a Kustomization or HelmRelease confirms that it manages an object.
+/// The labels of the object prove nothing, because everybody who can edit it can set them.
+/// A failed apply keeps the previous inventory, so only new objects are missing from it.
+fn flux_manages(source: &Value, object: &ObjectRef) -> bool {
+    let (inventory, namespace) = (&source["status"]["inventory"], object.namespace.as_deref());
+    // Older versions of Flux keep no inventory for a HelmRelease.
+    if inventory.is_null() && source["kind"] == "HelmRelease" {
+        let target = source["spec"]["targetNamespace"].as_str().or(source["metadata"]["namespace"].as_str());
+        return target == namespace;
+    }
+    let group = object.api_version.split_once('/').map_or("", |(group, _)| group);
+    // Flux encodes the colons in the names of RBAC objects.
+    let name = object.name.replace(':', "__");
+    let id = format!("{}_{name}_{group}_{}", namespace.unwrap_or_default(), object.kind);
+    items(&inventory["entries"]).any(|entry| entry["id"] == id.as_str())
 }
 
 /// Returns when Flux applies its manifests again, as text and in seconds.

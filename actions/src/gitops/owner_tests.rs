@@ -220,3 +220,28 @@ fn a_label_alone_does_not_prove_argo_cd() {
     assert_eq!(said(&object, None, scale()), None);
     assert!(said(&object, Some(json!({})), scale()).is_some());
 }
+
+#[test]
+fn flux_must_confirm_that_it_manages_an_object() {
+    let object = ObjectRef::new("apps/v1", "Deployment", Some("shop"), "checkout");
+    let source = |kind: &str, id: Option<&str>| {
+        let status = id.map(|id| json!({"inventory": {"entries": [{"id": id, "v": "v1"}]}}));
+        json!({"kind": kind, "metadata": {"namespace": "shop"}, "status": status})
+    };
+    for kind in ["Kustomization", "HelmRelease"] {
+        assert!(flux_manages(&source(kind, Some("shop_checkout_apps_Deployment")), &object));
+        for other in ["shop_cart_apps_Deployment", "bank_checkout_apps_Deployment", "shop_checkout__Service"]
+        {
+            assert!(!flux_manages(&source(kind, Some(other)), &object), "{kind} {other}");
+        }
+    }
+    let role = ObjectRef::new("rbac.authorization.k8s.io/v1", "ClusterRole", None, "shop:read");
+    let id = "_shop__read_rbac.authorization.k8s.io_ClusterRole";
+    assert!(flux_manages(&source("Kustomization", Some(id)), &role));
+
+    assert!(!flux_manages(&source("Kustomization", None), &object), "no apply has succeeded yet");
+    let mut release = source("HelmRelease", None);
+    assert!(flux_manages(&release, &object));
+    release["spec"] = json!({"targetNamespace": "bank"});
+    assert!(!flux_manages(&release, &object));
+}

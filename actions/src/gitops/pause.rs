@@ -53,15 +53,16 @@ fn patch(pointer: &str, value: Value) -> Value {
 /// Fails if somebody else has paused the tool.
 pub fn pause(owner: &Value, kind: &str, request: RequestId) -> Result<Option<Value>, String> {
     let (mut held, (pointer, paused)) = (PauseRecord::of(owner), setting(kind));
-    let is_active = is_active(owner, kind);
-    if held.by.is_empty() {
-        if !is_active {
-            let name = owner["metadata"]["name"].as_str().unwrap_or_default();
-            return Err(format!("somebody has just paused the sync of {kind} {name}"));
-        }
+    if is_active(owner, kind) {
+        // If the annotation still lists requests, somebody has ended their pause by hand.
+        // Those requests may be over, and would then keep the new pause forever.
+        held.by.clear();
         held.was = owner.pointer(pointer).cloned().unwrap_or_default();
+    } else if held.by.is_empty() {
+        let name = owner["metadata"]["name"].as_str().unwrap_or_default();
+        return Err(format!("somebody has just paused the sync of {kind} {name}"));
     }
-    if !held.by.insert(request.to_string()) && !is_active {
+    if !held.by.insert(request.to_string()) {
         return Ok(None);
     }
     let mut body = patch(pointer, paused.into());
@@ -111,7 +112,7 @@ pub async fn to_pause(
         return match owner.is_certain {
             true => Err(format!(
                 "{owner} {would} revert this, and Petrel cannot pause it: its settings are in another \
-                 cluster, or Petrel may not read them"
+                 cluster, Petrel may not read them, or they do not list this object"
             )),
             false => Ok(None),
         };
@@ -216,6 +217,23 @@ mod tests {
             apply(&mut owner, &body);
             assert_eq!((&owner["spec"], &owner["metadata"]["annotations"][HELD]), (&spec, &Value::Null));
         }
+    }
+
+    #[test]
+    fn a_request_that_failed_to_resume_does_not_keep_a_later_pause() {
+        let (kind, [stale, later]) = ("Kustomization", [RequestId::new(), RequestId::new()]);
+        let mut owner = json!({"metadata": {"name": "apps"}, "spec": {}});
+        let body = pause(&owner, kind, stale).unwrap().expect("a pause");
+        apply(&mut owner, &body);
+        // Somebody resumes the sync by hand, and leaves the annotation.
+        owner["spec"]["suspend"] = false.into();
+        let body = pause(&owner, kind, later).unwrap().expect("a pause");
+        apply(&mut owner, &body);
+        assert_eq!(resume(&owner, kind, stale), None, "the later change still needs the pause");
+        let body = resume(&owner, kind, later).unwrap();
+        apply(&mut owner, &body);
+        assert_eq!(owner["spec"], json!({"suspend": false}));
+        assert!(owner["metadata"]["annotations"][HELD].is_null());
     }
 
     #[test]

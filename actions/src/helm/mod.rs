@@ -15,6 +15,7 @@ mod proxy;
 mod release;
 mod run;
 mod source;
+mod stored;
 mod values;
 
 pub(crate) use chart::{contains, release as approved_release, removed_by_uninstall};
@@ -24,4 +25,5 @@ pub use release::{Release, Revision, newest, revisions};
 pub(crate) use run::{RenderedChart, change, for_people, normalized, render, render_permit};
 pub(crate) use source::fetch;
 pub use source::{Settings, Source, configure, only_source};
+pub(crate) use stored::check_stored;
 pub(crate) use values::{check_copies, is_harmless, protect_secrets, unambiguous};

@@ -28,6 +28,9 @@ impl Attempt<'_> {
             let step = resolved.as_deref().unwrap_or(step);
             let result = match record.as_ref().map(|record| record.state) {
                 Some(StepState::Done | StepState::Skipped) => continue,
+                None | Some(StepState::Intended) if self.is_left_paused() => {
+                    return self.end_paused(index).map(Some);
+                }
                 // Also skip a step in the state `Intended`: an earlier worker may have crashed
                 // while skipping it.
                 None | Some(StepState::Intended)
@@ -81,6 +84,18 @@ impl Attempt<'_> {
                 Some(StepState::Intended) | None => false,
             }
         })
+    }
+
+    /// Ends a paused run that nobody has continued. Undoes only temporary changes (G6), because any
+    /// other undo could remove what the break-glass change relies on. Stores no failure of the
+    /// step, because a `for each` may tolerate that failure and continue.
+    fn end_paused(&self, index: u32) -> Result<UndoReason> {
+        let (plan, why) = (self.plan(), "a break-glass request paused this run, and nobody continued it");
+        if self.is_temporary() && !plan.undoable(&self.records).is_empty() {
+            return Ok(UndoReason { cause: UndoCause::Other, text: why.into() });
+        }
+        let note = messages::step_failed(plan, &self.records, index, why, messages::REQUEST_AGAIN);
+        Err(Exit::Ended(RunOutcome::Failed(note)))
     }
 
     /// Decides how the run continues after a failed or cancelled step. Returns the reason for an

@@ -47,5 +47,6 @@ mod written;
 
 pub(crate) use condition::trouble;
 pub use health::{TargetHealth, health};
+pub use records::denial;
 pub use report::main_reasons;
 pub use worker::{Runner, RunnerConfig};

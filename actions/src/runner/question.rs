@@ -47,6 +47,15 @@ impl Attempt<'_> {
         (is_about_it && choices.contains(&given.choice)).then_some(given)
     }
 
+    /// Returns true if a break-glass request has paused the run, and nobody has continued or
+    /// cancelled it. Such a run wakes when the time of its wait is over.
+    pub fn is_left_paused(&self) -> bool {
+        let Some(question) = &self.claim.run.question else { return false };
+        matches!(question.asks, QuestionKind::Paused { .. })
+            && question.settled(&self.request().ask.person, &self.claim.answers).is_none()
+            && self.lease.cancelled().is_none()
+    }
+
     /// Returns the question that an earlier attempt asked about this step at the time `at`. The
     /// time tells apart several failures of the same step.
     fn asked(&self, index: u32, at: Timestamp) -> Option<&RunQuestion> {

@@ -119,6 +119,11 @@ impl Attempt<'_> {
     }
 }
 
+/// If people denied this `approve` step, returns a text such as `denied by bob`, and the time.
+pub fn denial(record: &StepRecord) -> Option<(String, Timestamp)> {
+    StepOutcome::of(record).filter(|outcome| outcome.is_denied)?.why.zip(record.ended_at)
+}
+
 /// Returns the reason for a failure from the step's record, or a general text if it has none.
 pub(super) fn recorded_why(record: Option<&StepRecord>) -> String {
     let why = record.and_then(|record| StepOutcome::of(record)?.why);

@@ -4,7 +4,7 @@
 use super::step::RESUME_GRACE_PERIOD;
 use crate::cluster::{ClusterError, WriteMode};
 use crate::gitops;
-use crate::runner::attempt::{Attempt, ObjectState, StepResult, backoff, is_transient};
+use crate::runner::attempt::{Attempt, ObjectState, StepResult, backoff};
 use crate::runner::lease::Result;
 use crate::runner::messages;
 use jiff::{SignedDuration, Timestamp};
@@ -22,8 +22,9 @@ impl Attempt<'_> {
             // resumes the tool.
             return Ok(StepResult::Unknown(messages::EXPIRED.into()));
         }
-        let give_up = Instant::now() + self.cluster_timeout();
-        let (mut backoff, mut is_open) = (backoff(), false);
+        let began = Instant::now();
+        let give_up = began + self.cluster_timeout();
+        let (mut backoff, mut is_open, mut has_reported_delay) = (backoff(), false, false);
         loop {
             self.lease.ensure_active()?;
             let error = match self.cluster.get(owner).await {
@@ -53,7 +54,12 @@ impl Attempt<'_> {
                 Err(error) => error,
             };
             is_open |= matches!(error, ClusterError::Unreachable { .. });
-            if is_transient(&error) && Instant::now() < give_up {
+            if self.may_retry(&error, began) && Instant::now() < give_up {
+                let is_conflict = matches!(error, ClusterError::Conflict { .. });
+                if self.must_undo() && !is_conflict && !has_reported_delay {
+                    self.report_late_undo(&error).await?;
+                    has_reported_delay = true;
+                }
                 self.lease.pause(backoff.next()).await?;
                 continue;
             }

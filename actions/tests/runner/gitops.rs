@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::Api;
 use kube::api::{Patch, PatchParams};
-use ledger::{Ask, RequestId, RequestOrigin, RequestState};
+use ledger::{Ask, RequestId, RequestOrigin, RequestState, Step};
 use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::task::JoinHandle;
@@ -32,6 +32,15 @@ async fn custom(env: &Environment, object: Value) {
     env.practice.apply(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}}));
     env.practice.settled().await;
     env.practice.apply(object);
+}
+
+/// Creates a Kustomization that manages `cart`.
+async fn kustomization(env: &Environment) {
+    let entry = json!({"id": format!("{NAMESPACE}_cart_apps_Deployment"), "v": "v1"});
+    let object = json!({"apiVersion": "kustomize.toolkit.fluxcd.io/v1", "kind": "Kustomization",
+        "metadata": {"name": "apps", "namespace": "flux-system"}, "spec": {"interval": "10m0s"},
+        "status": {"inventory": {"entries": [entry]}, "conditions": [{"type": "Ready", "status": "True"}]}});
+    custom(env, object).await;
 }
 
 /// Returns the warnings in the plan that people would see.
@@ -61,9 +70,7 @@ async fn people_see_when_a_tool_will_revert_the_change() {
         "metadata": {"name": "store", "namespace": "argocd"},
         "spec": {"syncPolicy": {"automated": {"selfHeal": true}}}, "status": {"resources": [managed]}});
     custom(&env, application).await;
-    let kustomization = json!({"apiVersion": "kustomize.toolkit.fluxcd.io/v1", "kind": "Kustomization",
-        "metadata": {"name": "apps", "namespace": "flux-system"}, "spec": {"interval": "10m0s"}});
-    custom(&env, kustomization).await;
+    kustomization(&env).await;
     for (line, warning) in [
         (
             "scale deploy/checkout 3",
@@ -288,16 +295,40 @@ async fn a_change_that_is_reverted_after_its_verification_has_failed() {
 }
 
 #[tokio::test]
-async fn a_temporary_change_ends_although_its_kustomization_has_disappeared() {
+async fn a_kustomization_is_paused_only_for_its_objects_and_the_pause_always_ends() {
     let env = Environment::new("runner_flux").await;
     let flux = json!({"kustomize.toolkit.fluxcd.io/name": "apps", "kustomize.toolkit.fluxcd.io/namespace": "flux-system"});
     apply(&env, "kustomize-controller", "cart", json!({"labels": flux})).await;
     let version = "kustomize.toolkit.fluxcd.io/v1";
-    let kustomization = json!({"apiVersion": version, "kind": "Kustomization",
-        "metadata": {"name": "apps", "namespace": "flux-system"}, "spec": {"interval": "10m0s"}});
-    custom(&env, kustomization).await;
+    kustomization(&env).await;
+    apply(&env, "kustomize-controller", "mine", json!({"labels": flux})).await;
+    let refused = env.refused("scale deploy/mine 3 --for 1h").await;
+    assert!(refused.contains("do not list this object"), "{refused}");
+
+    // The cluster refuses to resume the sync at first. No other undo step may use up the refusals.
     let _runner = env.runner("w1").await;
-    let id = env.ask("scale deploy/cart 3 --for 1h").await;
+    let only_resume = |plan: &mut ledger::Plan| plan.undo.retain(|step| matches!(step, Step::Suspend { .. }));
+    let id = env.ask_with("scale deploy/cart 3 --for 1h", only_resume).await;
+    eventually("the change to be in effect", || async {
+        let view = env.view(id).await;
+        view.request.plan.temporary_until(&view.steps).and(view.run?.waits_for)
+    })
+    .await;
+    env.practice.faults().fail_next(u32::MAX, 403);
+    env.cancel(id).await;
+    eventually("the report of the late undo", || async {
+        let view = env.view(id).await;
+        assert!(!view.request.state.is_final(), "{:?}", view.request.note);
+        view.run?.progress.filter(|line| line.starts_with("Not undone yet"))
+    })
+    .await;
+    env.practice.faults().clear();
+    env.ends(id, RequestState::Succeeded).await;
+    let resumed = env.practice.get(version, "Kustomization", Some("flux-system"), "apps").expect("it");
+    assert!(resumed["spec"]["suspend"].is_null(), "{resumed}");
+
+    // The Kustomization disappears during the pause.
+    let id = env.ask("scale deploy/cart 4 --for 1h").await;
     eventually("the change to be in effect", || async {
         let view = env.view(id).await;
         view.request.plan.temporary_until(&view.steps).map(drop)
@@ -308,5 +339,5 @@ async fn a_temporary_change_ends_although_its_kustomization_has_disappeared() {
     env.practice.delete(version, "Kustomization", Some("flux-system"), "apps");
     env.cancel(id).await;
     env.ends(id, RequestState::Succeeded).await;
-    assert_eq!(env.replicas("cart"), 2);
+    assert_eq!(env.replicas("cart"), 3);
 }

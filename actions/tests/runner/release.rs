@@ -2,6 +2,8 @@
 
 use super::environment::{Environment, NAMESPACE};
 use actions::helm::{self, Revision, Settings};
+use base64::{Engine, prelude::BASE64_STANDARD};
+use flate2::{Compression, read::GzDecoder, write::GzEncoder};
 use jiff::Timestamp;
 use ledger::{Person, Plan, RequestState, Step};
 use serde_json::Value;
@@ -147,6 +149,21 @@ impl Helm {
         self.env.practice.apply(web);
     }
 
+    /// Changes the stored manifest of a revision of the release `web`.
+    fn forge_manifest(&self, number: u32, forge: impl FnOnce(&str) -> String) {
+        let name = format!("sh.helm.release.v1.web.v{number}");
+        let mut secret = self.env.practice.get("v1", "Secret", Some(NAMESPACE), &name).expect("a revision");
+        let inner = BASE64_STANDARD.decode(secret["data"]["release"].as_str().expect("a text"));
+        let packed = BASE64_STANDARD.decode(inner.expect("base64")).expect("base64");
+        let mut release: Value = serde_json::from_reader(GzDecoder::new(packed.as_slice())).expect("JSON");
+        release["manifest"] = forge(release["manifest"].as_str().expect("a manifest")).into();
+        let mut packed = GzEncoder::new(Vec::new(), Compression::default());
+        serde_json::to_writer(&mut packed, &release).expect("JSON");
+        let inner = BASE64_STANDARD.encode(packed.finish().expect("gzip"));
+        secret["data"]["release"] = BASE64_STANDARD.encode(inner).into();
+        self.env.practice.apply(secret);
+    }
+
     pub async fn succeeds(&self, line: &str) {
         let id = self.env.ask(line).await;
         self.env.ends(id, RequestState::Succeeded).await;
@@ -171,7 +188,6 @@ async fn a_release_changes_exactly_as_approved() {
     let id = helm.env.ask_with(&format!("helm-install web {first}"), |plan| approved = chart(plan)).await;
     assert_eq!(helm.env.end(id).await, (RequestState::Succeeded, "done and verified".into()));
     let secret = helm.env.practice.get("v1", "Secret", Some(NAMESPACE), "web").expect("the secret");
-    use base64::{Engine, prelude::BASE64_STANDARD};
     let token = BASE64_STANDARD.decode(secret["data"]["token"].as_str().expect("a token")).expect("base64");
     let token = String::from_utf8(token).expect("a text");
     assert!(
@@ -317,4 +333,41 @@ async fn people_are_asked_again_if_a_forged_history_makes_an_upgrade_delete_more
     let request = helm.env.view(id).await.request;
     assert_eq!(request.revision, 2, "people see the new plan");
     assert!(request.plan.diff.contains("@@ ConfigMap level @@"), "{}", request.plan.diff);
+}
+
+#[tokio::test]
+async fn people_see_what_the_undo_applies_from_a_forged_revision() {
+    const BINDING: &str = r"
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: forged}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: admin}
+";
+    let Some(helm) = Helm::new("release_undo").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", WORKLOAD).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    helm.succeeds(&format!("helm-upgrade web {chart} --set replicas=2")).await;
+    let (upgrade, rollback) = (format!("helm-upgrade web {chart} --set replicas=3"), "helm-rollback web");
+    let plan = helm.env.planned(&upgrade, |_| {}).await.plan;
+    let shown = format!("{}{:?}", plan.diff, plan.blast.notes);
+    assert!(!shown.contains("after a failure"), "{shown}");
+
+    helm.forge_manifest(2, |manifest| manifest.replace("shop/app:1", "evil/app:1") + BINDING);
+    for line in [upgrade.as_str(), rollback] {
+        let plan = helm.env.planned(line, |_| {}).await.plan;
+        for part in ["@@ after a failure: RoleBinding forged @@", "image: evil/app:1"] {
+            assert!(plan.diff.contains(part), "{line}, {part}: {}", plan.diff);
+        }
+        let notes = plan.blast.notes;
+        assert!(notes.iter().any(|note| note == "after a failure: creates RoleBinding forged"), "{notes:?}");
+    }
+
+    helm.forge_manifest(2, |manifest| BINDING.replace("admin", "edit") + manifest);
+    let refused = helm.env.refused(rollback).await;
+    assert!(refused.contains("two different objects RoleBinding forged"), "{refused}");
+    helm.forge_manifest(2, |_| r#"{"apiVersion": "v1", "kind": "List", "items": []}"#.repeat(2));
+    let refused = helm.env.refused(rollback).await;
+    assert!(refused.contains("not one JSON object"), "{refused}");
 }

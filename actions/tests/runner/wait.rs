@@ -5,7 +5,7 @@ use super::plans::{SCALE, all_replicas, answer, ask, asked, environment, has_rep
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     APPROVAL_LASTS_S, Condition, CountSelection, Flow, MaskedPlanWithDigest, Phase, Plan, PolledConditions,
-    QuestionKind, Request, RequestId, RequestState, RunChoice, RunWait, StepEnding, StepState,
+    QuestionKind, Request, RequestId, RequestState, RunChoice, RunWait, StepEnding, StepState, UndoWhen,
 };
 use serde_json::json;
 use std::time::Duration;
@@ -173,4 +173,46 @@ async fn a_waiting_run_leaves_its_target_to_a_break_glass_request_until_a_person
     answer(&env, id, "ann", RunChoice::Retry, None).await;
     env.ends(id, RequestState::Succeeded).await;
     assert_eq!(all_replicas(&env), [4, 3, 3]);
+}
+
+/// Lets the wait of a run end while a break-glass request has paused it. Returns the final state of
+/// the run, and the replicas.
+async fn left_paused(name: &str, undo: UndoWhen) -> (RequestState, [i64; 3]) {
+    let env = environment(name).await;
+    let steps = vec![scale("cart", 3), wait(None, 3600), scale("stock", 3)];
+    let id = ask(&env, steps, Flow { undo, ..Flow::default() }).await;
+    let runner = env.runner("w1").await;
+    let run = paused(&env, id).await.run.unwrap().id;
+    runner.stop().await;
+
+    // Move the wait one hour into the past.
+    let (ledger, now) = (&env.ledger, Timestamp::now());
+    let since = now - SignedDuration::from_hours(1);
+    ledger.wake_run(run).await.unwrap();
+    let claim = ledger.claim_runs("w0", Duration::from_secs(60), 9, now).await.unwrap().remove(0);
+    ledger.intend_step(&claim.fence, Phase::Act, 2, &json!({}), since).await.unwrap();
+    ledger.pause_run(&claim.fence, &RunWait::new("the time is over", since, now), now).await.unwrap();
+
+    let mut urgent = env.planned("restart deploy/checkout", |_| {}).await;
+    urgent.ask.break_glass = true;
+    env.submit(&urgent).await;
+    ledger.preempt_waiting_runs(now).await.unwrap();
+    assert_eq!(asked(&env, id).await.asks, QuestionKind::Paused { by: urgent.id });
+    ledger.wake_run(run).await.unwrap();
+    let _runner = env.runner("w2").await;
+    let (state, note) = env.end(id).await;
+    assert!(note.contains("nobody continued it"), "{note}");
+    (state, all_replicas(&env))
+}
+
+#[tokio::test]
+async fn a_paused_run_that_nobody_continues_fails_without_another_step_or_an_undo() {
+    let ended = left_paused("steps_left_paused", UndoWhen::AfterFailure).await;
+    assert_eq!(ended, (RequestState::Failed, [4, 3, 2]));
+}
+
+#[tokio::test]
+async fn a_paused_run_that_nobody_continues_still_undoes_its_temporary_changes() {
+    let ended = left_paused("steps_left_temporary", UndoWhen::Always).await;
+    assert_eq!(ended, (RequestState::RolledBack, [2, 2, 2]));
 }

@@ -104,7 +104,12 @@ async fn answer(app: &App, incoming: IncomingCommand<'_>) -> Result<Reply, Ledge
     let context = context(app, room, &clusters);
     match debug_span!("parse").in_scope(|| parse(text, &context)) {
         Ok(command) => execute(app, id, &caller, command, text).await,
-        Err(card) => add_suggestions(app, &caller, *card, text, &context).await.map(Reply::private_error),
+        Err(card) => {
+            if link_code.is_some() {
+                people::invalidate_all_codes(app, actor, text, now).await?;
+            }
+            add_suggestions(app, &caller, *card, text, &context).await.map(Reply::private_error)
+        }
     }
 }
 

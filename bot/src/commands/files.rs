@@ -13,18 +13,30 @@ const MAX_FILES: usize = 10;
 const WITHIN: Duration = Duration::from_secs(10);
 
 /// Returns the event for a command with attached files. Ignores the files if the command takes
-/// none.
+/// none. An empty URL stands for a file that the platform does not offer for download.
 pub fn event(text: String, urls: Vec<String>) -> ChatEvent {
-    match urls.is_empty() || !grammar::takes_file(&text) || grammar::attached(&text).file.is_some() {
+    let command = grammar::bare(&text);
+    match urls.is_empty() || !grammar::takes_file(grammar::attached(command).line) {
         true => ChatEvent::Line { text },
-        false => ChatEvent::Files { text, urls },
+        false => ChatEvent::Files { text: command.to_string(), urls },
     }
+}
+
+/// Returns the command with its attached files below it. The error is a sentence for people.
+pub async fn append(config: &Config, room: &RoomId, text: &str, urls: &[String]) -> Result<String, String> {
+    if grammar::attached(text).file.is_some() {
+        return Err("The command has both an attached file and text below it. Send only one of them".into());
+    }
+    Ok(format!("{text}\n{}", download(config, room, urls).await?))
 }
 
 /// Downloads the files and joins them like YAML documents. The error is a sentence for people.
 pub async fn download(config: &Config, room: &RoomId, urls: &[String]) -> Result<String, String> {
     if urls.len() > MAX_FILES {
         return Err(format!("A command can have at most {MAX_FILES} files"));
+    }
+    if urls.iter().any(String::is_empty) {
+        return Err("An attached file is not available. Upload it, or paste it below the command".into());
     }
     let client = Client::builder().timeout(WITHIN).redirect(Policy::none()).build();
     let client = client.map_err(|error| format!("Petrel cannot download files: {error}"))?;
@@ -53,6 +65,15 @@ async fn one(client: &Client, url: &str, source: FilePlatform<'_>) -> Result<Str
         call = call.bearer_auth(token.expose_secret());
     }
     let mut answer = call.send().await.and_then(reqwest::Response::error_for_status).map_err(lost)?;
+    // `error_for_status` accepts redirects. Slack redirects if the app lacks a scope.
+    if !answer.status().is_success() {
+        tracing::warn!(status = %answer.status(), "cannot download an attached file");
+        let advice = match source {
+            FilePlatform::Slack(_) => "ask an admin to give the Slack app the scope files:read",
+            FilePlatform::Discord => "send it again",
+        };
+        return Err(format!("Petrel cannot read the attached file. Paste it below the command, or {advice}"));
+    }
     let bytes =
         body(&mut answer, MAX_FILE_BYTES).await.map_err(lost)?.ok_or("A file can have at most 1 MB")?;
     String::from_utf8(bytes).map_err(|_| "The attached file is not a text file".into())

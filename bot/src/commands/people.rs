@@ -88,6 +88,19 @@ pub async fn invalidate_codes(
     Ok(())
 }
 
+/// Like [`invalidate_codes`] for a command that does not run, and so redeems no code.
+pub async fn invalidate_all_codes(
+    app: &App,
+    actor: &Actor,
+    line: &str,
+    now: Timestamp,
+) -> Result<(), LedgerError> {
+    if let Some(code) = typed_code(line) {
+        app.ledger.invalidate_link_code(&hash(code), actor, now).await?;
+    }
+    invalidate_codes(app, actor, line, now).await
+}
+
 /// Returns what could be a code: with its dashes, without them, or with other separators.
 fn possible_codes(line: &str) -> Vec<String> {
     let words: Vec<&str> =
@@ -118,6 +131,7 @@ pub async fn redeem(app: &App, actor: &Actor, code: &str) -> Result<Reply, Ledge
         Reply::private_error(Card { text, ..Card::titled(Tone::Bad, "This identity was not linked") })
     };
     if !is_in_chat(actor) {
+        app.ledger.invalidate_link_code(&hash, actor, Timestamp::now()).await?;
         return Ok(wrong("Only identities of a chat can be linked. Add this one to the policy file."));
     }
     // Do not use the time of the message, because a replayed message would revive an expired code.
@@ -130,7 +144,11 @@ pub async fn redeem(app: &App, actor: &Actor, code: &str) -> Result<Reply, Ledge
                  Type `people link` again in a chat where Petrel knows you.",
             ));
         }
-        RedeemOutcome::TooMany => return Ok(wrong("Too many wrong codes; try again in an hour.")),
+        RedeemOutcome::TooMany => {
+            // Others may have read the code. The answer is the same for right and wrong codes.
+            app.ledger.invalidate_link_code(&hash, actor, Timestamp::now()).await?;
+            return Ok(wrong("Too many wrong codes; try again in an hour, with a new code."));
+        }
         RedeemOutcome::Known(person) => {
             return Ok(wrong(&format!(
                 "This identity is linked to {person}, who is no longer in the policy file. Add the identity to another \

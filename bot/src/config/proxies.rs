@@ -33,13 +33,14 @@ impl TrustedProxies {
     pub fn client(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
         let mut client = peer;
         let forwarded = headers.get_all("x-forwarded-for").iter();
-        let hops: Vec<&str> =
-            forwarded.filter_map(|value| value.to_str().ok()).flat_map(|value| value.split(',')).collect();
+        // Decode each hop separately, so that invalid bytes from the client cannot hide later hops.
+        let hops: Vec<&[u8]> =
+            forwarded.flat_map(|value| value.as_bytes().split(|byte| *byte == b',')).collect();
         for hop in hops.into_iter().rev() {
             if !self.contains(client) {
                 break;
             }
-            let hop = hop.trim();
+            let Ok(hop) = std::str::from_utf8(hop.trim_ascii()) else { break };
             let address = hop.parse().ok().or_else(|| Some(hop.parse::<SocketAddr>().ok()?.ip()));
             let Some(address) = address else { break };
             client = IpAddr::to_canonical(&address);
@@ -72,6 +73,19 @@ mod tests {
         assert_eq!(client("10.0.0.1", &["127.0.0.1, 10.9.9.9, 198.51.100.9, 10.0.0.2"]), "198.51.100.9");
         assert_eq!(client("10.0.0.1", &["127.0.0.1", "198.51.100.9"]), "198.51.100.9");
         assert_eq!(client("10.0.0.1", &["127.0.0.1, unknown, 10.0.0.2"]), "10.0.0.2");
+    }
+
+    #[test]
+    fn invalid_bytes_do_not_hide_the_address_that_the_proxy_appended() {
+        let proxies = TrustedProxies::parse(vec!["10.0.0.0/8".into()]).unwrap();
+        let client = |forwarded: &[u8]| {
+            let mut headers = HeaderMap::new();
+            headers.append("x-forwarded-for", "127.0.0.1".parse().unwrap());
+            headers.append("x-forwarded-for", axum::http::HeaderValue::from_bytes(forwarded).unwrap());
+            proxies.client("10.0.0.1".parse().unwrap(), &headers).to_string()
+        };
+        assert_eq!(client(b"\xff, 198.51.100.9"), "198.51.100.9");
+        assert_eq!(client(b"\xff, 10.0.0.2"), "10.0.0.2");
     }
 
     #[test]

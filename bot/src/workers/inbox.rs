@@ -262,8 +262,8 @@ async fn reply(app: &App, inbound: &ClaimedEvent) -> Result<Reply, LedgerError> 
         ChatEvent::Files { text, urls } => {
             let text = match app.gate.who(actor).await? {
                 None => text.clone(),
-                Some(_) => match files::download(&app.config, &inbound.room, urls).await {
-                    Ok(file) => format!("{text}\n{file}"),
+                Some(_) => match files::append(&app.config, &inbound.room, text, urls).await {
+                    Ok(text) => text,
                     Err(why) => return Ok(Reply::private_error(Card::titled(Tone::Bad, why))),
                 },
             };

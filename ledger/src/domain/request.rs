@@ -76,6 +76,16 @@ impl Request {
         request.apply_decision(now)
     }
 
+    /// Returns false if an approver or the policy has rejected the change. A refusal that demands a
+    /// pull request allows one.
+    pub fn allows_pull_request(&self) -> bool {
+        match self.state {
+            RequestState::Denied => false,
+            RequestState::Refused => self.decision.needs_pull_request(),
+            _ => true,
+        }
+    }
+
     /// Adds a vote to the earlier `votes` on this revision, and counts them. Refuses a vote that is
     /// late or not valid.
     pub fn vote(self, votes: &[Vote], vote: &Vote) -> Result<Request, Refusal> {

@@ -9,7 +9,8 @@ use super::receive::{self, InteractionOutcome};
 use super::rest::Failed;
 use super::session::SessionState;
 use super::{command, gateway, thread};
-use crate::{cards::draw, commands::files, workers::inbox};
+use crate::commands::{files, people};
+use crate::{cards::draw, workers::inbox};
 use futures::future::join_all;
 use jiff::Timestamp;
 use ledger::{Arrival, ChatEvent, ClaimedEvent, GatewaySession, Lease};
@@ -299,6 +300,9 @@ async fn store_message(
     // calls to Discord. The inbox refuses their commands anyway.
     let is_known = app.gate.who(&actor).await?.is_some();
     if is_known && thread::is_closed_for_message(discord, from).await? {
+        if let ChatEvent::Line { text } | ChatEvent::Files { text, .. } = event {
+            people::invalidate_all_codes(app, &actor, text, Timestamp::now()).await?;
+        }
         app.ledger.post(&key, &room, None, &draw::json(&thread::refusal())).await?;
         return Ok(None);
     }

@@ -1,26 +1,29 @@
 //! Threads. Discord gives a thread its own channel id, so the `[[room]]` of its channel does not
-//! apply to it. If that room limits `commands`, Petrel takes no commands and clicks in the thread.
+//! apply to it. If that room sets `commands` or `groups`, Petrel takes no commands and clicks in
+//! the thread.
 
 use super::client::Discord;
 use super::interaction::Sender;
 use super::response;
 use super::rest::Failed;
 use crate::cards::Card;
-use crate::config::Config;
+use crate::config::{Config, Room};
 
 /// Whether Petrel refuses commands in the sender's thread. It does if the thread has no `[[room]]`
-/// of its own, and the room of the channel `parent` limits `commands`.
+/// of its own, and the room of the channel `parent` sets `commands` or `groups`.
 pub fn is_closed(config: &Config, from: &Sender, parent: &str) -> bool {
     let channel = Sender { channel: parent.into(), ..from.clone() };
-    config.room(&from.room_id()).is_none()
-        && config.room(&channel.room_id()).is_some_and(|room| room.commands.is_some())
+    config.room(&from.room_id()).is_none() && config.room(&channel.room_id()).is_some_and(is_limited)
+}
+
+fn is_limited(room: &Room) -> bool {
+    room.commands.is_some() || room.groups.is_some()
 }
 
 /// Like [`is_closed`] for a message, which does not name the parent. Asks Discord if necessary.
 pub async fn is_closed_for_message(discord: &Discord, from: &Sender) -> Result<bool, Failed> {
     let config = &discord.app.config;
-    let has_limits =
-        config.rooms.iter().any(|room| room.id.platform() == "discord" && room.commands.is_some());
+    let has_limits = config.rooms.iter().any(|room| room.id.platform() == "discord" && is_limited(room));
     if !has_limits || from.guild.is_none() || config.room(&from.room_id()).is_some() {
         return Ok(false);
     }
@@ -29,7 +32,29 @@ pub async fn is_closed_for_message(discord: &Discord, from: &Sender) -> Result<b
 }
 
 pub fn refusal() -> Card {
-    let text =
-        "The channel of this thread restricts commands. Type yours in the channel, or in a direct message.";
+    let text = "The channel of this thread restricts commands or answers. Type your command in the channel, \
+                or in a direct message.";
     response::hint("Commands are not allowed in this thread", text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::path::Path;
+
+    #[test]
+    fn the_groups_of_a_channel_close_its_threads() {
+        let text = r#"
+            database = { private = "x" }
+            policy = { file = "x" }
+            discord = { application_id = "1", token_env = "BOT" }
+            room = [{ id = "discord:1:10", groups = ["guests"] }, { id = "discord:1:20" }]
+        "#;
+        let env = |name: &str| (name == "BOT").then(|| "token".to_string());
+        let config = Config::parse(Path::new("/petrel.toml"), text, &env).unwrap();
+        let from = |id: &str| Sender { guild: Some("1".into()), channel: id.into(), user: "5".into() };
+        assert!(is_closed(&config, &from("11"), "10"));
+        assert!(!is_closed(&config, &from("21"), "20"), "the channel has no limits");
+        assert!(!is_closed(&config, &from("20"), "10"), "the thread has its own room");
+    }
 }

@@ -12,12 +12,12 @@ use crate::{
     },
     config::AgentLimits,
 };
-use actions::{gate::SubmitOutcome, policy::Access};
+use actions::{gate::SubmitOutcome, policy::Access, runner::denial};
 use futures::FutureExt;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Actor, Ask, Decision, Lease, LedgerError, Person, Refusal, Request, RequestFilter, RequestId,
-    RequestOrigin, RequestState, RequestView,
+    Actor, Ask, Decision, Lease, LedgerError, Person, Phase, Refusal, Request, RequestFilter, RequestId,
+    RequestOrigin, RequestState, RequestView, Step,
 };
 use serde_json::{Map, Value, json};
 use std::time::{Duration, Instant};
@@ -215,16 +215,7 @@ impl Agent {
     /// Checks that the agent may request a planned change. Fails if the same change still waits for
     /// approval or was denied recently, or if the plan is outdated.
     async fn may_request(&self, planned: &Request, now: Timestamp) -> Result<(), Stop> {
-        if let Some(earlier) = self.asked_before(planned, now).await? {
-            let (id, note) = (earlier.id.short(), earlier.note.as_deref().unwrap_or("denied"));
-            let reason = match earlier.state {
-                RequestState::Awaiting => {
-                    format!("Request {id} already asks for this change. Wait for the decision.")
-                }
-                _ => format!(
-                    "Request {id} for this change was {note}. An agent cannot ask again within a day, but a person can."
-                ),
-            };
+        if let Some(reason) = self.asked_before(planned, now).await? {
             let body = json!({"line": planned.ask.line, "because": reason});
             self.app.ledger.record("ask.rejected", self.actor.as_str(), Some(planned.id), &body, now).await?;
             return Err(Refusal::Policy { reason }.into());
@@ -238,18 +229,45 @@ impl Agent {
         }
     }
 
-    /// Returns a request of this person or machine for the same change that waits for approval or
-    /// was denied recently.
-    async fn asked_before(&self, planned: &Request, now: Timestamp) -> Result<Option<Request>, LedgerError> {
-        let filter = RequestFilter {
-            states: vec![RequestState::Awaiting, RequestState::Denied],
+    /// Returns the reason for a refusal if a request of this person or machine for the same change
+    /// waits for approval or was denied recently, also at an `approve` step.
+    async fn asked_before(&self, planned: &Request, now: Timestamp) -> Result<Option<String>, LedgerError> {
+        use RequestState::{Approved, Awaiting, Cancelled, Denied, Failed, RolledBack, Running, Unknown};
+        let filter = |states: &[RequestState]| RequestFilter {
+            states: states.to_vec(),
             person: Some(planned.ask.person.clone()),
             limit: MAX_COMPARED,
             ..RequestFilter::default()
         };
-        let is_recent = |earlier: &Request| now.duration_since(earlier.updated_at) < DENIAL_LASTS;
-        let mut earlier = self.app.ledger.requests(&filter).await?.into_iter().filter(is_recent);
-        Ok(earlier.find(|earlier| repeats(planned, earlier)))
+        let is_same = |earlier: &Request| is_open_or_recent(earlier, now) && repeats(planned, earlier);
+        let unapproved = self.app.ledger.requests(&filter(&[Awaiting, Denied])).await?;
+        if let Some(earlier) = unapproved.into_iter().find(is_same) {
+            return Ok(Some(match earlier.state {
+                Awaiting => still_waits(earlier.id),
+                _ => was_denied(earlier.id, earlier.note.as_deref().unwrap_or("denied")),
+            }));
+        }
+        // A denial at an `approve` step does not set the state `Denied`. Only the step records it.
+        let approved = filter(&[Approved, Running, Failed, RolledBack, Cancelled, Unknown]);
+        for earlier in self.app.ledger.requests(&approved).await? {
+            let steps = (0_u32..).zip(&earlier.plan.steps);
+            let approvals = steps.filter(|(_, step)| matches!(step.for_display(), Step::Approve { .. }));
+            let Some(last) = approvals.map(|(index, _)| index).max() else { continue };
+            if !is_same(&earlier) {
+                continue;
+            }
+            let Some(view) = self.app.ledger.view(earlier.id).await? else { continue };
+            let mut denials = view.steps.iter().filter_map(denial);
+            if let Some((why, _)) = denials.find(|(_, at)| now.duration_since(*at) < DENIAL_LASTS) {
+                return Ok(Some(was_denied(earlier.id, &why)));
+            }
+            let mut ended = view.steps.iter().filter(|step| step.ended_at.is_some());
+            let is_decided = ended.any(|step| step.phase == Phase::Act && step.index == last);
+            if !is_decided && !view.request.state.is_final() {
+                return Ok(Some(still_waits(earlier.id)));
+            }
+        }
+        Ok(None)
     }
 
     /// Creates a request and returns its id. Fails if the policy or the cluster refuses it.
@@ -275,6 +293,22 @@ impl Agent {
     }
 }
 
+/// Whether a request is still open, or ended less than [`DENIAL_LASTS`] ago.
+fn is_open_or_recent(request: &Request, now: Timestamp) -> bool {
+    !request.state.is_final() || now.duration_since(request.updated_at) < DENIAL_LASTS
+}
+
+fn still_waits(id: RequestId) -> String {
+    format!("Request {} already asks for this change. Wait for the decision.", id.short())
+}
+
+fn was_denied(id: RequestId, note: &str) -> String {
+    let id = id.short();
+    format!(
+        "Request {id} for this change was {note}. An agent cannot ask again within a day, but a person can."
+    )
+}
+
 /// Whether the text for approvers contains a link. An attacker could have passed it to the agent
 /// through a log.
 fn has_link(line: &AskLine) -> bool {
@@ -285,4 +319,19 @@ fn has_link(line: &AskLine) -> bool {
     let labels = line.parameters["labels"].to_string();
     let mut all = texts.chain(details).chain([labels.as_str()]);
     all.any(|text| text.contains("://") || text.to_ascii_lowercase().contains("www."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ledger::testing;
+
+    #[test]
+    fn a_denial_counts_for_a_day_and_a_waiting_request_until_it_ends() {
+        let waiting = testing::request("checkout", testing::needs(1));
+        let denied = Request { state: RequestState::Denied, ..waiting.clone() };
+        let next_day = waiting.updated_at + DENIAL_LASTS;
+        assert!(is_open_or_recent(&waiting, next_day));
+        assert!(is_open_or_recent(&denied, denied.updated_at) && !is_open_or_recent(&denied, next_day));
+    }
 }

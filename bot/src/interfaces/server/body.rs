@@ -1,5 +1,6 @@
 //! Limits the time for receiving a request body, and the number of large bodies at the same time.
 
+use super::connections::{ConnectionPermit, ResponseGuard};
 use axum::body::{Bytes, HttpBody};
 use axum::http::Extensions;
 use hyper::body::{Frame, Incoming, SizeHint};
@@ -65,23 +66,35 @@ impl BodyPermits {
 
 /// A request extension that records the authenticated sender. A handler that calls
 /// [`KnownSender::confirm`] before it reads the body does not wait for the bodies of other senders.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone)]
 pub struct KnownSender(Arc<SenderState>);
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct SenderState {
     name: OnceLock<String>,
+    connection: Weak<ConnectionPermit>,
+    busy: OnceLock<ResponseGuard>,
     medium_place: OnceLock<OwnedSemaphorePermit>,
     large_place: OnceLock<OwnedSemaphorePermit>,
     has_waited: AtomicBool,
 }
 
 impl KnownSender {
+    /// Returns the unconfirmed sender of a request on this connection.
+    pub(super) fn new(connection: &Arc<ConnectionPermit>) -> KnownSender {
+        let connection = Arc::downgrade(connection);
+        KnownSender(Arc::new(SenderState { connection, ..SenderState::default() }))
+    }
+
     /// Confirms the sender of the request with these extensions. `name` identifies the sender among
-    /// those of all interfaces.
+    /// those of all interfaces. From now on the connection counts as busy, so a full server closes
+    /// idle connections first.
     pub fn confirm(extensions: &Extensions, name: &str) {
         if let Some(sender) = extensions.get::<KnownSender>() {
             let _ = sender.0.name.set(name.into());
+            if let Some(connection) = sender.0.connection.upgrade() {
+                let _ = sender.0.busy.set(connection.answering());
+            }
         }
     }
 

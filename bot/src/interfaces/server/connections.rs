@@ -65,7 +65,7 @@ struct OpenConnection {
     /// The time of the last request, or of the start if there was none.
     since: Instant,
     has_asked: bool,
-    /// The number of responses in progress.
+    /// The number of responses in progress, and of confirmed requests that are being handled.
     answering: usize,
     displaced: CancellationToken,
 }

@@ -146,7 +146,7 @@ async fn serve_http<S, I>(
 {
     let service = service_fn(|request: Request<Incoming>| {
         connection.asked(Instant::now());
-        let sender = KnownSender::default();
+        let sender = KnownSender::new(connection);
         let mut request = request.map(|body| match body.is_end_stream() {
             true => Body::empty(),
             false => Body::new(LimitedBody::new(body, timeouts.body, places, &sender)),
@@ -156,9 +156,9 @@ async fn serve_http<S, I>(
         let (router, connection) = (router.clone(), connection.clone());
         async move {
             let response = router.oneshot(request).await?;
+            let answering = connection.answering();
             // The handler no longer needs the body, so release the permit for receiving it.
             drop(sender);
-            let answering = connection.answering();
             Ok::<_, Infallible>(response.map(|body| {
                 body.map_frame(move |frame| {
                     let _until_the_body_ends = &answering;

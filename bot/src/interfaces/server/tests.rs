@@ -232,6 +232,25 @@ async fn idle_connections_from_many_addresses_do_not_stop_health_checks_and_live
 }
 
 #[tokio::test]
+async fn idle_connections_displace_a_stalled_stranger_but_not_the_request_of_a_known_sender() {
+    let mut served = start(Timeouts::default(), ConnectionLimits { total: 3, per_network: 3 }).await;
+    let head = |path: &str| format!("POST {path} HTTP/1.1\r\nhost: petrel\r\ncontent-length: 5\r\n\r\n");
+    let handled = served.connect(2, &format!("{}hello", head("/busy"))).await;
+    served.busy.recv().await.unwrap();
+    let stalled = served.connect(3, &head("/say")).await;
+    // Once the health check is answered, the server has read the headers of the earlier requests.
+    assert!(served.is_healthy().await);
+    let mut idle = Vec::new();
+    for last in 4..8 {
+        idle.push(served.connect(last, "").await);
+    }
+    assert_eq!(read(stalled).await, "");
+    assert!(served.is_healthy().await);
+    let unanswered = handled.into_std().unwrap().peek(&mut [0]).map_err(|error| error.kind());
+    assert_eq!(unanswered, Err(io::ErrorKind::WouldBlock), "the connection is still open");
+}
+
+#[tokio::test]
 async fn a_client_that_does_not_read_is_disconnected() {
     let timeouts = Timeouts { reading: Duration::from_millis(300), ..Timeouts::default() };
     let mut served = start(timeouts, ConnectionLimits::default()).await;

@@ -93,9 +93,10 @@ pub fn event(payload: Value) -> Result<ParsedPayload, InvalidPayload> {
     // In a channel that workspaces share, identify people by their own workspace.
     let team = message.user_team.or(message.source_team).or(message.team).unwrap_or_else(|| home.clone());
     let written = message.text.unwrap_or_default();
+    // Keep files without a URL, so that the command does not run without them.
+    let urls = message.files.into_iter().map(|file| file.url_private_download.unwrap_or_default()).collect();
     // If Slack has not sent the app's user id, assume that a mention at the beginning of a direct
     // message means the app.
-    let urls = message.files.into_iter().filter_map(|file| file.url_private_download).collect();
     let names_app = is_mention || app.is_some() || written.starts_with("<@");
     arrival(
         format!("slack:event:{event_id}"),
@@ -180,11 +181,11 @@ mod tests {
                 "text": text, "channel": "D1", "files": files });
             arrival(super::event(callback(event))).event
         };
-        let urls = vec!["https://files.slack.com/a.yaml".to_string()];
-        assert_eq!(sent("Apply shop"), ChatEvent::Files { text: "Apply shop".into(), urls });
-        for text in ["clusters", "apply shop\nkind: A"] {
-            assert_eq!(sent(text), ChatEvent::Line { text: text.into() });
+        let urls = vec!["https://files.slack.com/a.yaml".to_string(), String::new()];
+        for text in ["Apply shop", "`apply shop`", "apply shop\nkind: A"] {
+            assert_eq!(sent(text), ChatEvent::Files { text: text.replace('`', ""), urls: urls.clone() });
         }
+        assert_eq!(sent("clusters"), ChatEvent::Line { text: "clusters".into() });
     }
 
     #[test]
