@@ -215,10 +215,17 @@ async fn operations_above_the_limit_of_a_user_wait() {
     let cluster = Cluster::new("operations_limit").await;
     let app = &cluster.0.app;
     app.rates.admit("kubernetes:prod-eu:ann@example.org", 1_000_000, 100, Instant::now());
-    cluster.0.apply(cluster.admit("ann@example.org", more_replicas("more"), Value::Null).await.unwrap());
+    let mut waiting = cluster.admit("ann@example.org", more_replicas("more"), Value::Null).await.unwrap();
+    for number in 0..1_000 {
+        waiting["metadata"]["name"] = format!("more-{number}").into();
+        cluster.0.apply(waiting.clone());
+    }
+    cluster.0.apply(more_replicas("unsigned"));
     workers::operations::look(app, "prod-eu").await.unwrap();
-    assert_eq!(cluster.0.object(API, "Operation", "more")["status"], Value::Null);
+    assert_eq!(cluster.0.object(API, "Operation", "more-0")["status"], Value::Null);
     assert!(cluster.requests().await.is_empty());
+    let last = cluster.0.object(API, "Operation", "unsigned");
+    assert_eq!(last["status"]["state"], "refused", "waiting objects do not hide later ones");
 }
 
 #[test]

@@ -79,19 +79,20 @@ pub async fn compare(
     check_kinds(context, &old_objects, &new_objects, &hooks).await?;
     check_hooks(context, &changes, &old_hook_objects, &mut hooks).await?;
     diff.push_str(&diff_of_hooks(namespace, &hooks, &copies));
+    let command = UndoneCommand { manifests: &new_objects, method: apply_method, changes: &changes };
     let undo_changes = match operation {
         HelmOperation::Upgrade | HelmOperation::Rollback => {
-            let command = UndoneCommand { manifests: &new_objects, method: apply_method, changes: &changes };
-            predict_undo(context, old, &old_objects, command).await?
+            let predicted = predict_undo(context, old, &old_objects, command).await;
+            predicted.map_err(|error| without_copies(error, &copies))?
         }
         HelmOperation::Install | HelmOperation::Uninstall => Vec::new(),
     };
-    diff.push_str(&diff_of_undo(namespace, &undo_changes, &copies));
+    diff.push_str(&diff_of_undo(namespace, command, &undo_changes, &copies));
 
     let mut blast = BlastRadius::default();
     let mut verify = Verify { conditions: Vec::new(), within_s: PATIENCE_S };
     add_impact(context, &changes, &hooks, &mut blast, &mut verify).await?;
-    warn_of_undo(namespace, &undo_changes, &mut blast);
+    warn_of_undo(namespace, command, &undo_changes, &mut blast);
     // The dry runs are over. Their warnings can quote a manifest, as their errors can.
     hide_in_warnings(&copies);
     blast.notes.extend(copied_secrets_warning(namespace, &changes, &undo_changes, &hooks, &copies));

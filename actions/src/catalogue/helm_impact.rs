@@ -117,7 +117,7 @@ pub fn pair_manifests<'a>(old: &'a Objects, new: &'a Objects) -> Vec<ManifestPai
 }
 
 /// Finds the manifest of an object in any version of its API group.
-fn find_in_any_version<'a>(all: &'a Objects, object: &ObjectRef) -> Option<&'a Value> {
+pub fn find_in_any_version<'a>(all: &'a Objects, object: &ObjectRef) -> Option<&'a Value> {
     let is_same = |other: &ObjectRef| {
         ledger::api_group(&other.api_version) == ledger::api_group(&object.api_version)
             && other.kind == object.kind
@@ -246,6 +246,9 @@ pub async fn predict_change(
 ) -> Result<Option<ObjectChange>> {
     let ManifestPair { object, old, new } = manifests;
     let live = find_live(context, object).await?;
+    let is_unowned = operation == HelmOperation::Install && object.kind == CRD_KIND;
+    let as_sent =
+        |new: &Value| if is_unowned { new.clone() } else { with_release_metadata(new, context.target) };
     let after = match (&live, new) {
         (None, None) => return Ok(None),
         (None, Some(new)) => new.clone(),
@@ -260,12 +263,10 @@ pub async fn predict_change(
         }
         // Send the same call as `helm`, because only the API server knows how it merges each list.
         (Some(_), Some(new)) if method == ApplyMethod::ServerSide => {
-            let is_unowned = operation == HelmOperation::Install && object.kind == CRD_KIND;
-            let manifest = if is_unowned { new.clone() } else { with_release_metadata(new, context.target) };
-            context.cluster.try_helm_apply(object, &manifest).await?
+            context.cluster.try_helm_apply(object, &as_sent(new)).await?
         }
         (Some(live), Some(new)) => {
-            let wanted = three_way("", old.unwrap_or(&Value::Null), new, live);
+            let wanted = three_way("", old.unwrap_or(&Value::Null), &as_sent(new), live);
             let patch = merge_patch(&configured(live), &configured(&wanted));
             if patch == json!({}) {
                 return Ok(None);
@@ -280,7 +281,7 @@ pub async fn predict_change(
 }
 
 /// Returns a manifest with the label and the annotations that `helm` adds to it.
-fn with_release_metadata(manifest: &Value, release: &ledger::Target) -> Value {
+pub fn with_release_metadata(manifest: &Value, release: &ledger::Target) -> Value {
     let marks = json!({"metadata": {
         "labels": {MANAGED_BY_LABEL: MANAGED_BY_HELM},
         "annotations": {

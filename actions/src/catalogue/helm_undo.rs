@@ -4,12 +4,13 @@
 //! failed, because people have changed objects by hand, or because somebody has forged it.
 
 use super::apply::{ObjectChange, label};
+use super::change::merge_patch;
 use super::helm_impact::{
-    ApplyMethod, CONCURRENT_CALLS, HelmOperation, ManifestPair, Objects, diff_section, find_live,
-    pair_manifests, predict_change, warn_of_object,
+    ApplyMethod, CONCURRENT_CALLS, HelmOperation, ManifestPair, Objects, diff_section, find_in_any_version,
+    find_live, pair_manifests, predict_change, warn_of_object, with_release_metadata,
 };
 use super::prelude::*;
-use crate::cluster::with_warnings;
+use crate::cluster::{ClusterError, with_warnings};
 use crate::helm::Release;
 use crate::objects::{Secrets, configured, diff_with_copies};
 use futures::future::try_join_all;
@@ -17,10 +18,33 @@ use futures::future::try_join_all;
 const AFTER_FAILURE: &str = "after a failure";
 
 /// The command that an undo takes back.
+#[derive(Clone, Copy)]
 pub struct UndoneCommand<'a> {
     pub manifests: &'a Objects,
     pub method: ApplyMethod,
     pub changes: &'a [ObjectChange],
+}
+
+impl UndoneCommand<'_> {
+    /// Returns the live object if the command deletes it.
+    fn deleted(&self, object: &ObjectRef) -> Option<&Value> {
+        self.changes.iter().find(|change| change.object == *object && change.after.is_null())?.before.as_ref()
+    }
+
+    fn sets_replicas(&self, object: &ObjectRef) -> bool {
+        find_in_any_version(self.manifests, object).is_some_and(has_replicas)
+    }
+}
+
+fn has_replicas(object: &Value) -> bool {
+    !object["spec"]["replicas"].is_null()
+}
+
+fn without_replicas(mut object: Value) -> Value {
+    if let Some(spec) = object.get_mut("spec").and_then(Value::as_object_mut) {
+        spec.remove("replicas");
+    }
+    object
 }
 
 /// Returns how the objects after a rollback to the `stored` revision differ from the live objects.
@@ -42,9 +66,9 @@ pub async fn predict_undo(
     };
     let mut all = Vec::new();
     for batch in pairs.chunks(CONCURRENT_CALLS) {
-        let predictions = try_join_all(batch.iter().map(|&pair| predict_restore(context, method, pair)));
+        let predictions = batch.iter().map(|&pair| predict_restore(context, command, method, pair));
         // Drop the cluster's warnings. People would think that they are about the new manifests.
-        let (changes, _) = with_warnings(predictions).await;
+        let (changes, _) = with_warnings(try_join_all(predictions)).await;
         all.extend(changes?.into_iter().flatten().filter(|undo| !is_shown(undo)));
     }
     Ok(all)
@@ -53,35 +77,84 @@ pub async fn predict_undo(
 /// Predicts how the undo changes one object. `pair.new` is its stored manifest.
 async fn predict_restore(
     context: &PlanContext<'_>,
+    command: UndoneCommand<'_>,
     method: ApplyMethod,
     pair: ManifestPair<'_>,
 ) -> Result<Option<ObjectChange>> {
-    let mut change = match predict_change(context, HelmOperation::Rollback, method, pair).await {
-        // Show the manifest itself if its dry run fails. People must be able to roll back an
-        // invalid revision, and the cluster may accept the manifest after the command.
-        Err(PlanError::Cluster(_)) => Some(ObjectChange {
-            object: pair.object.clone(),
-            before: find_live(context, pair.object).await?,
-            after: pair.new.cloned().unwrap_or_default(),
-            body: Value::Null,
-        }),
-        change => change?,
+    let (object, manifest) = (pair.object, pair.new.unwrap_or(&Value::Null));
+    let before = if let Some(live) = command.deleted(object) {
+        // The undo creates the object again, so no field of the live object survives.
+        if recreates_unchanged(context, object, manifest, live).await? {
+            return Ok(None);
+        }
+        None
+    } else {
+        match predict_change(context, HelmOperation::Rollback, method, pair).await {
+            // Show the manifest itself if the cluster refuses its dry run. People must be able to
+            // roll back an invalid revision, and the cluster may accept it after the command.
+            Err(PlanError::Cluster(error)) if is_refusal(&error) => {}
+            change => return change,
+        }
+        let live = find_live(context, object).await?;
+        // If neither manifest sets replicas, their number does not change.
+        let changes_replicas = command.sets_replicas(object) || has_replicas(manifest);
+        if changes_replicas { live } else { live.map(without_replicas) }
     };
-    // If the command sets no replicas, an autoscaler may change them at any time. Leave out the
-    // live number, so that people need not approve again.
-    if pair.old.is_none_or(|manifest| manifest["spec"]["replicas"].is_null())
-        && let Some(ObjectChange { before: Some(live), after, .. }) = &mut change
-        && live["spec"]["replicas"] != after["spec"]["replicas"]
-        && let Some(spec) = live.get_mut("spec").and_then(Value::as_object_mut)
-    {
-        spec.remove("replicas");
+    Ok(Some(ObjectChange { object: object.clone(), before, after: manifest.clone(), body: Value::Null }))
+}
+
+/// Returns true if the manifest alone, with the defaults of the API server, gives the live object.
+/// The dry run replaces the object, because the API server refuses to create an object that exists.
+async fn recreates_unchanged(
+    context: &PlanContext<'_>,
+    object: &ObjectRef,
+    manifest: &Value,
+    live: &Value,
+) -> Result<bool> {
+    let live = configured(live);
+    let mut wanted = configured(&with_release_metadata(manifest, context.target));
+    if let Some(namespace) = live["metadata"].get("namespace") {
+        wanted["metadata"]["namespace"] = namespace.clone();
     }
-    Ok(change)
+    match context.cluster.try_merge(object, &merge_patch(&live, &wanted)).await {
+        Ok(replaced) => Ok(configured(&replaced) == live),
+        Err(error) if is_refusal(&error) => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Returns true if the cluster would refuse the same dry run again. A transient error must not
+/// change the diff, because people would have to approve again.
+fn is_refusal(error: &ClusterError) -> bool {
+    match error {
+        ClusterError::Invalid { .. }
+        | ClusterError::Forbidden { .. }
+        | ClusterError::Terminating { .. }
+        | ClusterError::Conflict { .. }
+        | ClusterError::NotFound { .. } => true,
+        // Server-side apply answers with status 500 if a manifest does not match its schema.
+        ClusterError::Other { status: Some(500), message, .. } => {
+            message.contains("failed to create typed patch object")
+        }
+        ClusterError::Other { status: Some(status @ 400..=499), .. } => !matches!(*status, 408 | 429),
+        _ => false,
+    }
 }
 
 /// Returns a section of the diff for each change of [`predict_undo`].
-pub fn diff_of_undo(namespace: &str, changes: &[ObjectChange], copies: &Secrets) -> String {
+pub fn diff_of_undo(
+    namespace: &str,
+    command: UndoneCommand<'_>,
+    changes: &[ObjectChange],
+    copies: &Secrets,
+) -> String {
     let section = |ObjectChange { object, before, after, .. }: &ObjectChange| {
+        // If the command sets no replicas, an autoscaler may change them at any time. Leave out the
+        // live number, so that people need not approve again.
+        let before = before.clone().map(|live| {
+            let differs = live["spec"]["replicas"] != after["spec"]["replicas"];
+            if differs && !command.sets_replicas(object) { without_replicas(live) } else { live }
+        });
         let name = format!("{AFTER_FAILURE}: {}", label(object, Some(namespace)));
         diff_section(&name, &diff_with_copies(before.as_ref(), after, copies))
     };
@@ -89,16 +162,64 @@ pub fn diff_of_undo(namespace: &str, changes: &[ObjectChange], copies: &Secrets)
 }
 
 /// Adds the warnings about the changes of [`predict_undo`].
-pub fn warn_of_undo(namespace: &str, changes: &[ObjectChange], blast: &mut BlastRadius) {
-    if changes.is_empty() {
-        return;
-    }
+pub fn warn_of_undo(
+    namespace: &str,
+    command: UndoneCommand<'_>,
+    changes: &[ObjectChange],
+    blast: &mut BlastRadius,
+) {
     let first = blast.notes.len();
-    blast.notes.push("Petrel applies a stored revision that differs from the cluster; see the diff".into());
+    let is_recreated = |change: &ObjectChange| command.deleted(&change.object).is_some();
+    if !changes.iter().all(is_recreated) {
+        let warning = "Petrel applies a stored revision that differs from the cluster; see the diff";
+        blast.notes.push(warning.into());
+    }
+    if changes.iter().any(is_recreated) {
+        blast.notes.push("Petrel creates deleted objects again from a stored revision; see the diff".into());
+    }
     for change in changes {
         warn_of_object(Some(namespace), change, blast);
     }
     for note in &mut blast.notes[first..] {
         *note = format!("{AFTER_FAILURE}: {note}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_live_replicas_count_for_the_warning_but_not_for_the_diff() {
+        let set = |replicas: u32| {
+            json!({"spec": {"replicas": replicas, "volumeClaimTemplates": [{}],
+                "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"}}})
+        };
+        let object = ObjectRef::new("apps/v1", "StatefulSet", Some("shop"), "db");
+        let manifests = Objects::from([(object.clone(), json!({"spec": {}}))]);
+        let command = UndoneCommand { manifests: &manifests, method: ApplyMethod::ServerSide, changes: &[] };
+        let undo = |live: u32| {
+            let before = Some(set(live));
+            [ObjectChange { object: object.clone(), before, after: set(2), body: Value::Null }]
+        };
+        let diff = |live: u32| diff_of_undo("shop", command, &undo(live), &Secrets::default());
+        assert_eq!(diff(4), diff(5));
+        let mut blast = BlastRadius::default();
+        warn_of_undo("shop", command, &undo(5), &mut blast);
+        let warning = "after a failure: StatefulSet db deletes the volume claims of 3 pods";
+        assert!(blast.notes.iter().any(|note| note.starts_with(warning)), "{blast:?}");
+    }
+
+    #[test]
+    fn a_transient_error_is_not_a_refusal() {
+        let other = |status: Option<u16>, message: &str| {
+            is_refusal(&ClusterError::Other { cluster: "prod".into(), message: message.into(), status })
+        };
+        assert!(is_refusal(&ClusterError::Invalid { message: "field is immutable".into() }));
+        assert!(other(Some(500), "failed to create typed patch object") && other(Some(405), "denied"));
+        assert!(!is_refusal(&ClusterError::Unreachable { cluster: "prod".into(), why: "no answer".into() }));
+        for status in [None, Some(408), Some(429), Some(500), Some(503)] {
+            assert!(!other(status, "try again"), "{status:?}");
+        }
     }
 }

@@ -120,8 +120,7 @@ async fn propose(context: PlanContext<'_>) -> Result<Plan> {
         blast.notes.push(format!("Prometheus warns that data may be missing: {warning}"));
     }
     let from = if found.hpa.is_some() { format!(" from {before}") } else { String::new() };
-    let mut risk =
-        if wanted.max < found.proposal.current.max.max(replicas) { Risk::Medium } else { Risk::Low };
+    let mut risk = risk_of_maximum(replicas, found.proposal.current.max, wanted.max);
     if let Some(warning) = loss::by_autoscaler(&subject.object, &mut blast) {
         loss::demand_approval(warning, &mut blast);
         risk = Risk::High;
@@ -139,6 +138,11 @@ async fn propose(context: PlanContext<'_>) -> Result<Plan> {
         verify: Verify { conditions, within_s: subject.rollout_within_s(wanted.min) },
         ..subject.blank_plan(&context, summary)
     })
+}
+
+/// Returns a medium risk if the new maximum is below the old one, or below the running replicas.
+fn risk_of_maximum(replicas: u32, old: u32, new: u32) -> Risk {
+    if new < old.max(replicas) { Risk::Medium } else { Risk::Low }
 }
 
 /// Returns the immediate effect of the autoscaler on a workload with `replicas` pods.
@@ -315,7 +319,6 @@ async fn rollback(context: PlanContext<'_>) -> Result<Plan> {
     let mut plan = Plan {
         prior: hpa["spec"].clone(),
         blast: BlastRadius { total_pods: replicas, ..BlastRadius::default() },
-        risk: Risk::Low,
         verify: Verify { conditions: Vec::new(), within_s: subject.rollout_within_s(replicas) },
         ..subject.blank_plan(&context, String::new())
     };
@@ -329,6 +332,12 @@ async fn rollback(context: PlanContext<'_>) -> Result<Plan> {
         plan.steps = vec![Step::Delete { object: object.clone(), grace_period_seconds: None }];
         plan.verify.conditions = vec![Condition::Gone { object }];
         return Ok(plan);
+    }
+    // Anyone who can edit the HPA can write the annotation. The policy sees only this workload.
+    if previous["scaleTargetRef"] != hpa["spec"]["scaleTargetRef"] {
+        return Err(PlanError::Invalid(format!(
+            "cannot restore HPA {name}: its annotation {PREVIOUS} has a different scaleTargetRef"
+        )));
     }
     let body = json!({
         "metadata": {"annotations": {PREVIOUS: null, FLOORS: null}},
@@ -349,6 +358,9 @@ async fn rollback(context: PlanContext<'_>) -> Result<Plan> {
     plan.diff = diff(hpa, &after);
     plan.steps = vec![patch(body)];
     plan.undo = vec![patch(undo)];
+    plan.blast = impact(replicas, &then, false);
+    let old_max = hpa["spec"]["maxReplicas"].as_u64().and_then(|max| u32::try_from(max).ok());
+    plan.risk = risk_of_maximum(replicas, old_max.unwrap_or(replicas), then.max);
     if let Some(warning) = loss::by_autoscaler(&subject.object, &mut plan.blast) {
         loss::demand_approval(warning, &mut plan.blast);
         plan.risk = Risk::High;

@@ -2,7 +2,8 @@
 //! Petrel removes the delay after its time, when the request is cancelled, and after a crash.
 //!
 //! Like a drill, it also ends when somebody else removes the delay ([`Condition::Changed`]).
-//! If the Service has a VirtualService, Petrel adds the delay to its HTTP routes.
+//! If the Service has a VirtualService, Petrel adds the delay to the HTTP routes that lead only
+//! to Services of the workload.
 //! Without a VirtualService, Petrel creates one and deletes it at the end.
 
 use super::prelude::*;
@@ -89,7 +90,8 @@ pub(super) async fn inject(context: PlanContext<'_>, delay: Delay<'_>) -> Result
     let Delay { ms: delay_ms, lasts_s, percent, service: named } = delay;
     let subject = LiveTarget::read(&context).await?;
     let namespace = subject.reference.namespace.clone().unwrap_or_default();
-    let service = service(&subject, named).await?;
+    let services = services(&subject).await?;
+    let service = service(&subject, &services, named)?;
     let fault = json!({"delay": {"fixedDelay": seconds(delay_ms), "percentage": {"value": percent}}});
     let routing = routing(&subject, &namespace, &service).await?;
     let mut blast = subject.blast().await?;
@@ -99,8 +101,8 @@ pub(super) async fn inject(context: PlanContext<'_>, delay: Delay<'_>) -> Result
         seconds(delay_ms)
     ));
     blast.notes.push("Petrel removes the delay when the time is up or the request is cancelled".into());
-    let DelayChange { object, step, undo, diff, prior } = match routing {
-        Some(found) => amend(&subject, &found, &fault).await?,
+    let DelayChange { object, step, undo, diff, prior, first_route } = match routing {
+        Some(found) => amend(&subject, &found, &services, &fault, &mut blast.notes).await?,
         None => make(&subject, &namespace, &service, &fault).await?,
     };
     let (whom, by) = (subject.kind_and_name(), seconds(delay_ms));
@@ -115,7 +117,7 @@ pub(super) async fn inject(context: PlanContext<'_>, delay: Delay<'_>) -> Result
         prior,
         undo: vec![undo],
         verify: Verify {
-            conditions: vec![Condition::Changed { object, pointer: pointer(0), from: fault }],
+            conditions: vec![Condition::Changed { object, pointer: pointer(first_route), from: fault }],
             within_s: lasts_s as u32,
         },
         ..subject.blank_plan(&context, summary)
@@ -132,8 +134,8 @@ fn pointer(route: usize) -> String {
     format!("/spec/http/{route}/fault")
 }
 
-/// Returns the Service that leads to the workload.
-async fn service(subject: &LiveTarget, wanted: Option<&str>) -> Result<String> {
+/// Returns the names of the Services that lead to the workload.
+async fn services(subject: &LiveTarget) -> Result<Vec<String>> {
     let namespace = subject.reference.namespace.as_deref();
     let all = subject.cluster.list("v1", "Service", namespace, None, None, MAX_OBJECTS).await?;
     let labels = &subject.template()["metadata"]["labels"];
@@ -141,9 +143,12 @@ async fn service(subject: &LiveTarget, wanted: Option<&str>) -> Result<String> {
         let selector = service["spec"]["selector"].as_object().filter(|selector| !selector.is_empty());
         selector.is_some_and(|selector| selector.iter().all(|(key, value)| labels.get(key) == Some(value)))
     };
-    let names: Vec<String> =
-        all.iter().filter(leads_here).map(|service| text(service, "/metadata/name")).collect();
-    match (wanted, &names[..]) {
+    Ok(all.iter().filter(leads_here).map(|service| text(service, "/metadata/name")).collect())
+}
+
+/// Chooses the Service to delay from the Services of the workload.
+fn service(subject: &LiveTarget, names: &[String], wanted: Option<&str>) -> Result<String> {
+    match (wanted, names) {
         (Some(name), _) if names.iter().any(|known| known == name) => Ok(name.to_string()),
         (None, [only]) => Ok(only.clone()),
         (_, []) => Err(PlanError::Invalid(format!("no Service leads to {}", subject.kind_and_name()))),
@@ -164,14 +169,7 @@ async fn routing(subject: &LiveTarget, namespace: &str, service: &str) -> Result
         }
         all => all?,
     };
-    let names = [
-        service.to_string(),
-        format!("{service}.{namespace}"),
-        format!("{service}.{namespace}.svc"),
-        format!("{service}.{namespace}.svc.cluster.local"),
-    ];
-    let is_named = |host: &Value| host.as_str().is_some_and(|host| names.iter().any(|name| name == host));
-    let is_its = |found: &Value| items(&found["spec"]["hosts"]).any(is_named);
+    let is_its = |found: &Value| items(&found["spec"]["hosts"]).any(|host| is_host(host, namespace, service));
     let mut its: Vec<Value> = all.into_iter().filter(is_its).collect();
     match its.len() {
         0 | 1 => Ok(its.pop()),
@@ -181,25 +179,57 @@ async fn routing(subject: &LiveTarget, namespace: &str, service: &str) -> Result
     }
 }
 
+/// Returns true if `host` is a name of this Service.
+fn is_host(host: &Value, namespace: &str, service: &str) -> bool {
+    let names = [
+        service.to_string(),
+        format!("{service}.{namespace}"),
+        format!("{service}.{namespace}.svc"),
+        format!("{service}.{namespace}.svc.cluster.local"),
+    ];
+    host.as_str().is_some_and(|host| names.iter().any(|name| name == host))
+}
+
+/// Returns true if an HTTP route has destinations, and each is one of these Services.
+fn leads_only_to(route: &Value, namespace: &str, services: &[String]) -> bool {
+    let is_service =
+        |to: &Value| services.iter().any(|service| is_host(&to["destination"]["host"], namespace, service));
+    route["route"].as_array().is_some_and(|all| !all.is_empty() && all.iter().all(is_service))
+}
+
 struct DelayChange {
     object: ObjectRef,
     step: Step,
     undo: Step,
     diff: String,
     prior: Value,
+    /// Index of the first HTTP route that gets the fault.
+    first_route: usize,
 }
 
 fn reference(namespace: Option<String>, name: String, uid: Option<String>) -> ObjectRef {
     ObjectRef { api_version: ISTIO.into(), kind: KIND.into(), namespace, name, uid }
 }
 
-/// Adds the fault to the existing HTTP routes.
+/// Adds the fault to the HTTP routes that lead only to `services`. Fails if there is no such route.
 /// Undo removes the fault only from routes that still have it, in case somebody changed them.
-async fn amend(subject: &LiveTarget, found: &Value, fault: &Value) -> Result<DelayChange> {
+async fn amend(
+    subject: &LiveTarget,
+    found: &Value,
+    services: &[String],
+    fault: &Value,
+    notes: &mut Vec<String>,
+) -> Result<DelayChange> {
     let name = text(found, "/metadata/name");
     let routes = found["spec"]["http"].as_array().map_or(&[][..], Vec::as_slice);
-    if routes.is_empty() {
-        return Err(PlanError::Invalid(format!("{KIND} {name} has no HTTP routes")));
+    let (namespace, whom) = (text(found, "/metadata/namespace"), subject.kind_and_name());
+    let delayed: Vec<usize> =
+        (0..routes.len()).filter(|route| leads_only_to(&routes[*route], &namespace, services)).collect();
+    let Some(&first_route) = delayed.first() else {
+        return Err(PlanError::Invalid(format!("{KIND} {name} has no HTTP route that leads only to {whom}")));
+    };
+    if delayed.len() < routes.len() {
+        notes.push(format!("Petrel does not delay the routes of {KIND} {name} that have other destinations"));
     }
     if routes.iter().any(|route| !route["fault"].is_null()) {
         return Err(PlanError::Invalid(format!(
@@ -210,7 +240,7 @@ async fn amend(subject: &LiveTarget, found: &Value, fault: &Value) -> Result<Del
     if !found["metadata"]["annotations"].is_object() {
         ops.push(json!({"op": "add", "path": "/metadata/annotations", "value": {}}));
     }
-    for route in 0..routes.len() {
+    for route in delayed {
         ops.push(json!({"op": "add", "path": pointer(route), "value": fault}));
         back.push(json!({"op": "test", "path": pointer(route), "value": fault}));
         back.push(json!({"op": "remove", "path": pointer(route)}));
@@ -225,6 +255,7 @@ async fn amend(subject: &LiveTarget, found: &Value, fault: &Value) -> Result<Del
         undo: patch(back),
         diff: diff_without_replicas(found, &after),
         prior: json!({"http": routes.len(), "fault": null}),
+        first_route,
         object,
     })
 }
@@ -244,6 +275,7 @@ async fn make(subject: &LiveTarget, namespace: &str, service: &str, fault: &Valu
         undo: Step::Delete { object: object.clone(), grace_period_seconds: None },
         diff: diff_new(&created),
         prior: Value::Null,
+        first_route: 0,
         object,
     })
 }

@@ -40,6 +40,25 @@ impl Endpoint {
         &self.config.name
     }
 
+    /// Returns the namespaces whose objects may be the target of a runbook that calls the service.
+    /// Returns `None` if the configuration sets no limit and has no default.
+    pub fn namespaces(&self) -> Option<Vec<String>> {
+        self.config.allowed_namespaces()
+    }
+
+    /// Fails if a runbook whose target is in this namespace may not call the service. The policy
+    /// sees only the target, so any object could otherwise serve as a decoy.
+    pub(crate) fn check_namespace(&self, namespace: &str) -> Result<(), String> {
+        match self.namespaces() {
+            Some(allowed) if !allowed.iter().any(|one| one == "*" || one == namespace) => Err(format!(
+                "the service {} is not for targets in the namespace {namespace}; \
+                 see `namespaces` of its [[cluster.endpoint]] in petrel.toml",
+                self.name()
+            )),
+            _ => Ok(()),
+        }
+    }
+
     /// Returns the Secret whose content `Endpoint::call` needs.
     pub fn secret(&self) -> Option<&SecretKey> {
         self.config.secret.as_ref()

@@ -11,6 +11,10 @@ pub struct EndpointConfig {
     pub name: String,
     /// The URL, such as `https://logs-es-http.logs:9200`. It may contain a path prefix.
     pub url: String,
+    /// The namespaces whose objects may be the target of a runbook that calls the service.
+    /// `"*"` allows all. The default is the namespace of the Kubernetes Service in `url`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub namespaces: Option<Vec<String>>,
     /// Path of a file with a bearer token. Petrel reads the file for every call.
     pub token_file: Option<PathBuf>,
     /// Name of an environment variable with a bearer token.
@@ -47,6 +51,23 @@ impl EndpointConfig {
         }
     }
 
+    /// Returns the configured namespaces, or their default. Returns `None` if there is no default.
+    pub(super) fn allowed_namespaces(&self) -> Option<Vec<String>> {
+        if self.namespaces.is_some() {
+            return self.namespaces.clone();
+        }
+        let url: http::Uri = self.url.parse().ok()?;
+        let host = url.host()?.to_ascii_lowercase();
+        let labels: Vec<&str> = host.trim_end_matches('.').split('.').collect();
+        match labels.as_slice() {
+            // The last form names one pod of a headless Service.
+            [_, namespace] | [_, namespace, "svc", ..] | [_, _, namespace, "svc", ..] => {
+                Some(vec![String::from(*namespace)])
+            }
+            _ => None,
+        }
+    }
+
     /// Checks the configuration without calling the service.
     pub fn check(&self) -> Result<(), String> {
         let is_name = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
@@ -67,5 +88,26 @@ impl EndpointConfig {
     /// Returns all file paths. They are relative to the folder of the configuration file.
     pub fn files(&mut self) -> impl Iterator<Item = &mut PathBuf> {
         [&mut self.token_file, &mut self.password_file, &mut self.ca_file].into_iter().flatten()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_namespace_is_that_of_the_service_in_the_url() {
+        let allowed = |url: &str, more: &str| {
+            let text = format!("name = 'es'\nurl = '{url}'\n{more}");
+            let config: EndpointConfig = toml::from_str(&text).unwrap();
+            config.allowed_namespaces().map(|all| all.join(","))
+        };
+        for url in ["http://es.logs:9200/a", "http://es.logs.svc", "http://es-0.es.logs.svc.cluster.local."] {
+            assert_eq!(allowed(url, "").as_deref(), Some("logs"), "{url}");
+        }
+        for url in ["http://es:9200", "https://es.example.org", "http://10.0.0.1", "http://[::1]:9200"] {
+            assert_eq!(allowed(url, ""), None, "{url}");
+        }
+        assert_eq!(allowed("http://es.logs", "namespaces = ['a', 'b']").as_deref(), Some("a,b"));
     }
 }

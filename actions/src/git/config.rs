@@ -86,6 +86,7 @@ impl GitConfig {
         Ok(EndpointConfig {
             name: "git".into(),
             url,
+            namespaces: None,
             token_file: self.token_file.clone(),
             token_env: self.token_env.clone(),
             user: None,

@@ -1,7 +1,7 @@
 //! Input and output of policy decisions.
 
 use jiff::Timestamp;
-use ledger::{Activity, Ask, Decision, MaskedPlan, Person, Target};
+use ledger::{Activity, Ask, Decision, MaskedPlan, ObjectRef, Person, Step, Target};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -64,6 +64,18 @@ impl Facts<'_> {
         if targets.is_empty() {
             targets.push(ask.target.clone());
         }
+        // Permission for one namespace must not reach the nodes, which all namespaces share.
+        if plan.target.namespace.is_some() {
+            let steps = plan.steps.iter().flat_map(|step| step.for_display().with_inner());
+            for node in steps.flat_map(changed_nodes) {
+                let (cluster, kind, name) =
+                    (plan.target.cluster.clone(), node.kind.clone(), node.name.clone());
+                let target = Target { cluster, namespace: None, kind, name, uid: None };
+                if !targets.contains(&target) {
+                    targets.push(target);
+                }
+            }
+        }
         targets.into_iter().map(|target| Ask { target, ..(*ask).clone() }).collect()
     }
 
@@ -77,6 +89,17 @@ impl Facts<'_> {
         }
         asks
     }
+}
+
+/// Returns the nodes that a step changes, drains, or runs a program on.
+fn changed_nodes(step: &Step) -> Vec<&ObjectRef> {
+    let mut objects = match step {
+        Step::Drain { nodes, .. } => nodes.iter().collect(),
+        Step::OnHost { node, .. } => vec![node],
+        step => step.changes(),
+    };
+    objects.retain(|object| object.kind == "Node" && object.namespace.is_none());
+    objects
 }
 
 /// A decision with its explanation, for `policy explain` and the details of a card.

@@ -128,7 +128,6 @@ impl Planner<'_> {
             [(None, body), (Some(name), undo)] if name == "undo" => (Some(body), Some(undo)),
             _ => return invalid("http(…) takes a method, an address, a body, and `undo`"),
         };
-        self.scope.context.cluster.service(template).map_err(PlanError::Invalid)?;
         let address = self.scope.address(template).await?;
         let call = |body: Value, answer: Option<String>| Step::Http {
             method: method.to_string(),

@@ -256,8 +256,13 @@ impl<'a> VariableScope<'a> {
         }
     }
 
-    /// Fills the variables into a service address. Fails if the address would contain a secret.
+    /// Fills the variables into a service address. Fails if the address would contain a secret,
+    /// or if the service is unknown or not meant for the target's namespace.
     pub async fn address(&mut self, template: &str) -> Result<Formula> {
+        let (service, _) = self.context.cluster.service(template).map_err(PlanError::Invalid)?;
+        if let Some(namespace) = &self.context.target.namespace {
+            service.check_namespace(namespace).map_err(PlanError::Invalid)?;
+        }
         let resolved = self.resolve(&template::address(template)).await?;
         let address = resolved.fold(&|name| self.meaning(name)).map_err(PlanError::Invalid)?;
         match resolved.fold(&|name| self.masked_meaning(name)) {

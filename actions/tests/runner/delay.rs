@@ -1,7 +1,7 @@
 //! Tests that delays in the service mesh are always removed, even after a crash.
 
 use super::environment::{Environment, NAMESPACE, eventually};
-use ledger::{RequestId, RequestState};
+use ledger::{Condition, RequestId, RequestState, Step};
 use serde_json::{Value, json};
 
 const ISTIO: &str = "networking.istio.io/v1";
@@ -105,11 +105,32 @@ async fn a_delay_drill_changes_the_route_and_restores_it() {
 }
 
 #[tokio::test]
-async fn a_route_with_a_fault_of_somebody_else_is_refused() {
+async fn faults_of_somebody_else_and_routes_to_other_services_are_left_alone() {
     let env = env("delay_other").await;
     let mut other = routes();
     other["spec"]["http"][0]["fault"] = json!({"abort": {"httpStatus": 500}});
     env.practice.apply(other);
     let refused = env.refused(LINE).await;
     assert!(refused.contains("already injects a fault"), "{refused}");
+
+    let to = |host: &str| json!({"destination": {"host": host}});
+    let mut shared = routes();
+    shared["spec"]["http"] = json!([
+        {"route": [to("cart")]},
+        {"route": [to("checkout"), to("checkout.other.svc.cluster.local")]},
+        {"redirect": {"uri": "/"}},
+        {"route": [to("checkout.shop.svc.cluster.local")]},
+    ]);
+    env.practice.apply(shared.clone());
+    let plan = env.plan_at(LINE, jiff::Timestamp::now()).await.1.expect("a plan");
+    let Step::Patch { body, .. } = &plan.steps[0] else { panic!("{:?}", plan.steps) };
+    let paths = body.as_array().expect("a JSON patch").iter().filter_map(|op| op["path"].as_str());
+    assert_eq!(paths.filter(|path| path.starts_with("/spec")).collect::<Vec<_>>(), ["/spec/http/3/fault"]);
+    let Condition::Changed { pointer, .. } = &plan.verify.conditions[0] else { panic!("{:?}", plan.verify) };
+    assert_eq!(pointer, "/spec/http/3/fault");
+
+    shared["spec"]["http"][3]["route"] = json!([to("cart")]);
+    env.practice.apply(shared);
+    let refused = env.refused(LINE).await;
+    assert!(refused.contains("has no HTTP route that leads only to"), "{refused}");
 }

@@ -4,7 +4,7 @@ use super::environment::{Environment, NAMESPACE, deployment};
 use crate::metric::standin::StandIn;
 use actions::catalogue::{AppliedProposal, PlanError};
 use forecast::capacity::watch::Bounds;
-use ledger::{Plan, RequestState};
+use ledger::{Plan, PodChange, RequestState, Risk};
 use serde_json::{Value, json};
 use std::f64::consts::TAU;
 use std::sync::{
@@ -190,6 +190,31 @@ async fn a_missing_autoscaler_is_created_and_its_rollback_deletes_it() {
     let back = env.ask("hpa rollback deploy/checkout").await;
     env.ends(back, RequestState::Succeeded).await;
     assert_eq!(spec(&env, "checkout"), None);
+}
+
+#[tokio::test]
+async fn a_rollback_reports_its_impact_and_never_changes_the_scaled_workload() {
+    let env = Environment::new("runner_hpa_rollback").await;
+    shop(&env, None).await;
+    let rollback = async |pointer: &str, value: Value| {
+        let mut previous = generous();
+        *previous.pointer_mut(pointer).expect("a field") = value;
+        let annotations = json!({"petrel.dev/previous-hpa": previous.to_string()});
+        // The minimum and the maximum keep the workload at its 6 replicas.
+        let mut spec = generous();
+        spec["minReplicas"] = json!(6);
+        spec["maxReplicas"] = json!(6);
+        env.practice.apply(json!({"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler",
+            "metadata": {"name": "checkout-hpa", "namespace": NAMESPACE, "annotations": annotations},
+            "spec": spec}));
+        plan(&env, "hpa rollback deploy/checkout", "2026-11-21T12:00:00Z").await
+    };
+    let fewer = rollback("/maxReplicas", json!(2)).await.expect("a plan");
+    assert_eq!((fewer.risk, fewer.blast.pods, fewer.blast.change), (Risk::Medium, 4, PodChange::Removed));
+    let more = rollback("/minReplicas", json!(9)).await.expect("a plan");
+    assert_eq!((more.risk, more.blast.pods, more.blast.change), (Risk::Low, 3, PodChange::Added));
+    let refused = rollback("/scaleTargetRef/name", json!("payroll")).await.unwrap_err().to_string();
+    assert!(refused.contains("has a different scaleTargetRef"), "{refused}");
 }
 
 #[tokio::test]

@@ -151,12 +151,17 @@ impl Helm {
 
     /// Changes the stored manifest of a revision of the release `web`.
     fn forge_manifest(&self, number: u32, forge: impl FnOnce(&str) -> String) {
+        self.forge_field(number, "manifest", forge);
+    }
+
+    /// Changes a text field of a stored revision of the release `web`.
+    fn forge_field(&self, number: u32, field: &str, forge: impl FnOnce(&str) -> String) {
         let name = format!("sh.helm.release.v1.web.v{number}");
         let mut secret = self.env.practice.get("v1", "Secret", Some(NAMESPACE), &name).expect("a revision");
         let inner = BASE64_STANDARD.decode(secret["data"]["release"].as_str().expect("a text"));
         let packed = BASE64_STANDARD.decode(inner.expect("base64")).expect("base64");
         let mut release: Value = serde_json::from_reader(GzDecoder::new(packed.as_slice())).expect("JSON");
-        release["manifest"] = forge(release["manifest"].as_str().expect("a manifest")).into();
+        release[field] = forge(release[field].as_str().expect("a text")).into();
         let mut packed = GzEncoder::new(Vec::new(), Compression::default());
         serde_json::to_writer(&mut packed, &release).expect("JSON");
         let inner = BASE64_STANDARD.encode(packed.finish().expect("gzip"));
@@ -344,15 +349,46 @@ kind: RoleBinding
 metadata: {name: forged}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: admin}
 ";
+    const OPTIONAL: &str = r"
+{{ if not .Values.bare }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: level
+  {{ if .Values.team }}annotations: {team: shop}{{ end }}
+data: {LEVEL: info}
+{{ end }}
+";
     let Some(helm) = Helm::new("release_undo").await else { return };
     let _runner = helm.env.runner("w1").await;
-    let chart = helm.upload("1.0.0", WORKLOAD).await;
+    let chart = helm.upload("1.0.0", &format!("{WORKLOAD}{OPTIONAL}")).await;
     helm.succeeds(&format!("helm-install web {chart}")).await;
     helm.succeeds(&format!("helm-upgrade web {chart} --set replicas=2")).await;
-    let (upgrade, rollback) = (format!("helm-upgrade web {chart} --set replicas=3"), "helm-rollback web");
-    let plan = helm.env.planned(&upgrade, |_| {}).await.plan;
-    let shown = format!("{}{:?}", plan.diff, plan.blast.notes);
-    assert!(!shown.contains("after a failure"), "{shown}");
+    let upgrade = format!("helm-upgrade web {chart} --set replicas=3,bare=true");
+    let rollback = "helm-rollback web";
+    let preview = async |line: &str| {
+        let plan = helm.env.planned(line, |_| {}).await.plan;
+        format!("{}{:?}", plan.diff, plan.blast.notes)
+    };
+    let shown = preview(&upgrade).await;
+    assert!(shown.contains("@@ ConfigMap level @@") && !shown.contains("after a failure"), "{shown}");
+
+    // The undo of the first annotation keeps Helm's own annotations, also with client-side apply.
+    helm.forge_field(2, "apply_method", |_| "csa".into());
+    let shown = preview(&format!("helm-upgrade web {chart} --set team=true")).await;
+    assert!(shown.contains("team: shop") && !shown.contains("after a failure: ConfigMap"), "{shown}");
+    helm.forge_field(2, "apply_method", |_| "ssa".into());
+
+    // The undo creates a deleted object without the fields that only the live object has.
+    let mut live = helm.env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "level").expect("it");
+    live["data"]["MODE"] = "safe".into();
+    helm.env.practice.apply(live);
+    let shown = preview(&upgrade).await;
+    for part in ["@@ after a failure: ConfigMap level @@", "+  LEVEL: info", "creates deleted objects"] {
+        assert!(shown.contains(part), "{part}: {shown}");
+    }
+    assert!(!shown.contains("differs from the cluster"), "{shown}");
 
     helm.forge_manifest(2, |manifest| manifest.replace("shop/app:1", "evil/app:1") + BINDING);
     for line in [upgrade.as_str(), rollback] {

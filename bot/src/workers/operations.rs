@@ -11,9 +11,9 @@ use anyhow::{Result, bail};
 use jiff::Timestamp;
 use ledger::{ObjectRef, PatchKind, Request, RequestState, Ticker};
 use serde_json::{Value, json};
+use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
-const MAX_OPERATIONS: u32 = 1_000;
 /// Maximum number of new `Operation` objects per user and minute. Petrel handles further ones
 /// later.
 const PER_MINUTE: u32 = 100;
@@ -46,13 +46,27 @@ async fn poll_regularly(app: &App, cluster: &str) {
 pub async fn look(app: &App, cluster: &str) -> Result<(), ClusterError> {
     let cluster = app.clusters.get(cluster)?;
     let selector = format!("!{ENDED}");
-    for object in cluster.list(API, KIND, None, Some(&selector), None, MAX_OPERATIONS).await? {
+    let mut logged = HashSet::new();
+    // List all objects. With a limit, the waiting objects of one user could hide all later ones.
+    for object in cluster.list_parts(API, KIND, Some(&selector), None, without_managed_fields).await? {
         if let Err(error) = handle(app, &cluster, &object).await {
             let (name, error) = (object["metadata"]["name"].as_str(), format!("{error:#}"));
+            // All objects of a user above the rate limit have the same error.
+            if !logged.insert(error.clone()) {
+                continue;
+            }
             tracing::warn!(cluster = cluster.name(), name, error, "cannot handle an Operation; trying again");
         }
     }
     Ok(())
+}
+
+/// Removes the largest part of a typical object, so that a long list needs less memory.
+fn without_managed_fields(mut object: Value) -> Value {
+    if let Some(metadata) = object["metadata"].as_object_mut() {
+        metadata.remove("managedFields");
+    }
+    object
 }
 
 async fn handle(app: &App, cluster: &Cluster, object: &Value) -> Result<()> {

@@ -34,6 +34,7 @@ fn incident_with_fix(request: Request, stop_reason: Option<&str>) -> Card {
         rule: "crash loop".into(),
         version: String::new(),
         fingerprint: Fingerprint::try_from("0".repeat(32)).unwrap(),
+        event_name: None,
         then: Vec::new(),
         verify: None,
         otherwise: Vec::new(),

@@ -1,6 +1,8 @@
 //! Tests maintenance windows, during which no rule acts.
 
 use super::Simulation;
+use crate::environment::actor;
+use heal::react::people::Intervention;
 use ledger::{Entry, EntryFilter};
 
 const BEGIN_IN_CLUSTER: &str =
@@ -8,6 +10,13 @@ const BEGIN_IN_CLUSTER: &str =
 const BEGIN_IN_SHOP: &str = r#"maintenance 1h -c dead -n shop --why "new checkout""#;
 const END_IN_CLUSTER: &str = "maintenance --end -c dead";
 const END_IN_SHOP: &str = "maintenance --end -c dead -n shop";
+
+const RULE_WITH_COMMAND: &str = r#"rule "restart" {
+  on alert "Sick"
+  when exec in pod("db-0") "df" -> parse("([0-9]+)%") > 95
+  then [ restart(workload) ]
+}
+"#;
 
 async fn with_maintenance_of_cluster_and_shop(name: &str) -> Simulation {
     let sim = Simulation::new(name).await;
@@ -49,6 +58,27 @@ async fn nothing_is_healed_during_maintenance_until_somebody_ends_it() {
     let entries = audit_entries(&sim).await;
     assert_eq!(entries.len(), 4, "two beginnings and two ends");
     assert!(!format!("{entries:?}").contains("hunter22"), "the audit log keeps no secret");
+}
+
+async fn reconcile_and_count_commands(sim: &Simulation) -> usize {
+    sim.reconcile().await;
+    let filter = EntryFilter { kind: Some("script.".into()), limit: 9, ..EntryFilter::default() };
+    sim.app.ledger.entries(&filter).await.unwrap().len()
+}
+
+#[tokio::test]
+async fn no_command_of_a_condition_runs_during_maintenance_or_after_a_takeover() {
+    let mut sim = Simulation::new("healing_maintenance_commands").await;
+    std::fs::write(sim.rules.path().join("a.heal"), RULE_WITH_COMMAND).unwrap();
+    sim.restart();
+    sim.expect_reply("bob", BEGIN_IN_SHOP, "Maintenance of dead/shop").await;
+    sim.fire_alert().await;
+    assert_eq!(reconcile_and_count_commands(&sim).await, 0, "the namespace is in maintenance");
+    sim.intervene(&actor("bob"), Intervention::TakeOver).await;
+    sim.expect_reply("bob", END_IN_SHOP, "has ended").await;
+    assert_eq!(reconcile_and_count_commands(&sim).await, 0, "bob has taken over");
+    sim.intervene(&actor("bob"), Intervention::HandBack).await;
+    assert_ne!(reconcile_and_count_commands(&sim).await, 0, "healing is allowed again");
 }
 
 #[tokio::test]

@@ -59,14 +59,16 @@ async fn a_rule_is_blocked_after_three_ineffective_healings_until_a_person_unblo
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rule_does_not_wait_for_the_end_of_its_temporary_change() {
+async fn a_rule_acts_as_its_own_alert_and_does_not_wait_for_the_end_of_its_temporary_change() {
     let rules = folder_with_rule(TEMPORARY_RULE);
     let env = Environment::under(POLICY, "healing_temporary", &heal_config(rules.path())).await;
     env.app.healer.rules.reload().unwrap();
     let (now, ledger) = (Timestamp::now(), &env.app.ledger);
     let alert =
         json!({"status": "firing", "startsAt": now, "endsAt": now, "labels": alert_labels("prod-eu")});
-    environment::report(&env.app, json!([alert]), now).await;
+    let mut other = alert.clone();
+    other["labels"]["alertname"] = json!("Aaa");
+    environment::report(&env.app, json!([other, alert]), now).await;
     let id = eventually("the end of the rule", async || {
         let incidents = ledger.incidents(true, 10).await.unwrap();
         let done = incidents.first().filter(|(_, handling)| handling.execution.is_none());
@@ -75,4 +77,9 @@ async fn a_rule_does_not_wait_for_the_end_of_its_temporary_change() {
     .await;
     let request = ledger.view(id).await.unwrap().unwrap().request;
     assert_eq!(request.state, RequestState::Running, "{:?}", request.note);
+    assert_eq!(request.ask.actor.as_str(), "alert:Sick");
+    for kind in ["incident.proposed", "incident.helped"] {
+        let filter = EntryFilter { kind: Some(kind.into()), limit: 1, ..EntryFilter::default() };
+        assert_eq!(ledger.entries(&filter).await.unwrap()[0].actor, "alert:Sick", "{kind}");
+    }
 }

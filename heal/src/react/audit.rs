@@ -2,7 +2,7 @@
 
 use ledger::Actor;
 use ledger::event::Event;
-use ledger::incident::Incident;
+use ledger::incident::{Incident, RuleExecution};
 
 /// Returns the actor that submits requests for an event, such as `alert:DiskFull`. Event names are
 /// untrusted input, so `_` replaces each character that is invalid in an actor.
@@ -15,8 +15,15 @@ pub fn actor(event_name: &str) -> Actor {
 }
 
 /// Returns the actor for an incident. It has the name of one of the incident's alerts.
+/// For the actor of a rule, use [`matched_name`].
 pub fn actor_of(incident: &Incident) -> Actor {
     actor(incident.names.first().map_or("", String::as_str))
+}
+
+/// Returns the name of the alert that a rule matched. A rule that an earlier version of Petrel has
+/// stored lacks this name, and keeps the name that this version used.
+pub fn matched_name<'a>(incident: &'a Incident, execution: &'a RuleExecution) -> &'a str {
+    execution.event_name.as_ref().or(incident.names.first()).map_or("", String::as_str)
 }
 
 /// Returns the summary of an event. If it has none, returns the name.

@@ -3,7 +3,7 @@
 //! The decision is a pure function. Conditions are evaluated before it,
 //! and the stored state is read in the same transaction that writes the decision.
 
-use super::audit::actor_of;
+use super::audit::{actor, matched_name};
 use super::update::{escalate, submits_next};
 use crate::healer::Rooms;
 use crate::incident::{Caps, Reaction, Reason, Situation, hides, past, react};
@@ -15,7 +15,7 @@ use ledger::incident::{
 };
 use ledger::{HealingChange, HealingEntry, HealingState, RequestId};
 use serde_json::json;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 /// When to check an incident again if no rule can act now. Its conditions may have changed by then.
 const RETRY: SignedDuration = SignedDuration::from_secs(60);
@@ -29,6 +29,8 @@ pub struct HealingFacts {
     pub answers: HashMap<(Fingerprint, String), Vec<ConditionResult>>,
     /// Number of replicas of the workload of each alert.
     pub replicas: HashMap<Fingerprint, u32>,
+    /// Alerts whose `exec` conditions were skipped, because people had stopped healing.
+    pub skipped: HashSet<Fingerprint>,
 }
 
 pub enum HealingDecision {
@@ -120,6 +122,10 @@ impl Decider<'_> {
                 let due_at = ends_at(&reason, silence.map(|silence| silence.until)).unwrap_or(change.due_at);
                 HealingDecision::Wait(HealingChange { breaker: changed_breaker, due_at, ..change })
             }
+            // People have just allowed healing again. Run the skipped commands before deciding.
+            _ if self.facts.skipped.contains(&event.fingerprint) => {
+                HealingDecision::Wait(self.change(handling, SignedDuration::ZERO))
+            }
             Reaction::Escalate(reason) => {
                 let why = format!("rule \"{rule}\": {reason}");
                 self.escalate_once(handling, changed_breaker, reason_key(&reason, rule), why)
@@ -186,6 +192,7 @@ impl Decider<'_> {
             rule: rule.to_string(),
             version: self.rules.version().to_string(),
             fingerprint: alert.fingerprint,
+            event_name: Some(alert.name.clone()),
             then: proposal.then.clone(),
             verify: verify
                 .map(|verify| VerifyClause { within: verify.within.value, checks: json!(verify.checks) }),
@@ -215,7 +222,7 @@ impl Decider<'_> {
             "incident": incident.id, "rule": rule, "place": judgement.place, "where": incident.group.to_string(),
             "healing": id, "with_person": execution.approval_reason, "because": because.collect::<Vec<_>>(),
         });
-        let actor = actor_of(incident).to_string();
+        let actor = actor(matched_name(incident, &execution)).to_string();
         let entry = HealingEntry { kind: "incident.proposed", actor, request: None, body };
         let handling = Handling { note: None, execution: Some(execution), ..self.state.handling.clone() };
         let mut change = HealingChange::new(incident.clone(), handling, now);

@@ -1,7 +1,7 @@
 //! Records the result of a rule's step, and decides what follows: the next step,
 //! or the end of the rule. Writes nothing if another replica has already done this.
 
-use super::audit::actor_of;
+use super::audit::{actor, matched_name};
 use super::drill;
 use super::notice::HealingNotice;
 use super::since::since;
@@ -326,7 +326,7 @@ fn conclusion_entries(
         HealingResult::Ineffective => "incident.not_helped",
         HealingResult::NotDone => "incident.not_done",
     };
-    let actor = actor_of(incident).to_string();
+    let actor = actor(matched_name(incident, execution)).to_string();
     let entry = |kind, body| HealingEntry { kind, actor: actor.clone(), request: Some(execution.id), body };
     // Log the note only if it is about the rule's first request. Everybody who may read that
     // request sees this entry, but may not be allowed to see the targets of later steps.

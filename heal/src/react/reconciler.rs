@@ -7,7 +7,8 @@ use super::since::since;
 use super::update::LEASE;
 use super::{condition, evidence, step};
 use crate::healer::Healer;
-use crate::rules::Rules;
+use crate::language::ast::RuleCondition;
+use crate::rules::{ConditionResult, Rules, Truth};
 use jiff::Timestamp;
 use ledger::event::Event;
 use ledger::incident::{Alert, Handling, Incident};
@@ -120,7 +121,8 @@ pub async fn reconcile(
         let next = match &handling.execution {
             None => {
                 is_new = true;
-                Box::pin(try_rules(healer, incident.id, now)).await?
+                let is_stopped = handling.stop_reason.is_some() || incident.attended_by().is_some();
+                Box::pin(try_rules(healer, incident.id, is_stopped, now)).await?
             }
             Some(execution) => {
                 let step = step::run(healer, &incident, execution, std::mem::take(&mut is_new), now);
@@ -139,10 +141,16 @@ pub async fn reconcile(
 }
 
 /// Tries the rules for an incident. If a rule has started, returns the updated incident.
-async fn try_rules(healer: &Healer, id: IncidentId, now: Timestamp) -> Result<Option<(Incident, Handling)>> {
+/// `is_stopped` means that a person has taken over, or that no rule handles the incident any more.
+async fn try_rules(
+    healer: &Healer,
+    id: IncidentId,
+    is_stopped: bool,
+    now: Timestamp,
+) -> Result<Option<(Incident, Handling)>> {
     let alerts = healer.ledger.alerts(id).await?;
     let rules = healer.rules.current();
-    let (facts, titles) = evaluate_conditions(healer, &rules, &alerts).await;
+    let (facts, titles) = evaluate_conditions(healer, &rules, &alerts, is_stopped, now).await?;
     let started = healer
         .ledger
         .change_incident(id, &since(&rules, titles, now), now, |state| {
@@ -169,11 +177,14 @@ async fn try_rules(healer: &Healer, id: IncidentId, now: Timestamp) -> Result<Op
 
 /// Evaluates the conditions of all rules that match an alert.
 /// Also returns the titles of these rules.
+/// Runs no commands if `is_stopped`, or if a silence or a maintenance covers the alert.
 async fn evaluate_conditions(
     healer: &Healer,
     rules: &Rules,
     alerts: &[(Alert, Event)],
-) -> (HealingFacts, Vec<String>) {
+    is_stopped: bool,
+    now: Timestamp,
+) -> Result<(HealingFacts, Vec<String>)> {
     let (mut facts, mut titles) = (HealingFacts::default(), Vec::new());
     for (_, event) in alerts {
         let concerned = rules.concerned(event);
@@ -182,8 +193,14 @@ async fn evaluate_conditions(
         {
             facts.replicas.insert(event.fingerprint, replicas);
         }
+        let has_commands =
+            concerned.iter().any(|rule| rule.text.when.iter().any(|when| is_command(&when.value)));
+        let skips_commands = has_commands && (is_stopped || is_silenced(healer, event, now).await?);
+        if skips_commands {
+            facts.skipped.insert(event.fingerprint);
+        }
         for rule in concerned {
-            let asked = rule.text.when.iter().map(|when| condition::answer(healer, &when.value, event));
+            let asked = rule.text.when.iter().map(|when| answer(healer, &when.value, event, skips_commands));
             let answers = futures::future::join_all(asked).await;
             facts.answers.insert((event.fingerprint, rule.title.clone()), answers);
             titles.push(rule.title.clone());
@@ -191,5 +208,27 @@ async fn evaluate_conditions(
     }
     titles.sort_unstable();
     titles.dedup();
-    (facts, titles)
+    Ok((facts, titles))
+}
+
+fn is_command(when: &RuleCondition) -> bool {
+    matches!(when, RuleCondition::Exec { .. })
+}
+
+async fn is_silenced(healer: &Healer, event: &Event, now: Timestamp) -> Result<bool> {
+    let silences = healer.ledger.silences(now).await?;
+    Ok(silences.iter().any(|silence| silence.covers(event, now)))
+}
+
+/// Evaluates a condition. A skipped command counts as unknown.
+async fn answer(
+    healer: &Healer,
+    when: &RuleCondition,
+    event: &Event,
+    skips_commands: bool,
+) -> ConditionResult {
+    if skips_commands && is_command(when) {
+        return ConditionResult { outcome: Truth::Unknown, why: "healing is stopped".into() };
+    }
+    condition::answer(healer, when, event).await
 }

@@ -1,7 +1,7 @@
 //! Runs the current step of a rule.
 //! The step can submit a request and wait for it, notify people, pause, or verify the healing.
 
-use super::audit::actor_of;
+use super::audit::{actor, matched_name};
 use super::condition;
 use super::outcome::{NextMove, REQUEST_POLL, StepEvent, pause, record};
 use super::request::asked;
@@ -81,8 +81,8 @@ async fn submit(
         _ => Storm::Calm,
     };
     let stormy = || (!storm.allows_acting_alone()).then(|| Reason::Storm.to_string());
-    let (id, actor) = (incident.id, actor_of(incident));
-    let name = incident.names.first().map_or("", String::as_str);
+    let name = matched_name(incident, execution);
+    let (id, actor) = (incident.id, actor(name));
     let note = if note.is_empty() { String::new() } else { format!(" ({note})") };
     let why =
         format!("incident {}: {name} at {}, rule \"{}\"{note}", id.short(), incident.group, execution.rule);

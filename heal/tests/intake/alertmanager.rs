@@ -125,6 +125,14 @@ fn the_fingerprint_is_stored_so_it_must_never_change() {
 }
 
 #[test]
+fn rules_read_the_exported_namespace_but_the_stored_label_stays_as_sent() {
+    let event = event(json!({"alertname": "A", "namespace": "shop", "exported_namespace": "payroll"}));
+    assert_eq!(event.subject.namespace.as_deref(), Some("payroll"));
+    assert_eq!(event.text("labels", Some("namespace")), "payroll");
+    assert_eq!(event.labels["namespace"], "shop");
+}
+
+#[test]
 fn long_labels_are_cut_but_their_alerts_stay_different() {
     let long = |end: &str| event(json!({"alertname": "A", "x": "é".repeat(LONGEST_VALUE) + end}));
     let (one, two) = (long("1"), long("2"));

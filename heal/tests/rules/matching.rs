@@ -50,6 +50,17 @@ fn labels_are_compared_like_in_prometheus() {
 }
 
 #[test]
+fn a_filter_on_labels_checks_the_object_that_the_steps_act_on() {
+    for label in ["cluster", "namespace", "pod", "node"] {
+        let exported = format!("exported_{label}");
+        let labels = [(label, "shop"), (exported.as_str(), "payroll")];
+        assert!(!passes(&format!("labels.{label} == \"shop\""), &labels), "{label}");
+        assert!(passes(&format!("labels.{label} == \"payroll\""), &labels), "{label}");
+        assert!(!passes(&format!("labels.{label} != \"payroll\""), &labels[1..]), "{label}");
+    }
+}
+
+#[test]
 fn matching_rules_are_found_in_the_order_of_the_file() {
     let rules = rules(&[
         "severity > 1",

@@ -107,6 +107,7 @@ async fn a_rebalance_moves_data_and_not_only_proposes_it() {
     let (env, cruise_control) = environment("cc_rebalance", &["Active", "InExecution", "Completed"]).await;
     env.succeeds("cruise-control-rebalance sts/kafka").await;
     assert_eq!(cruise_control.lock().unwrap().started, ["rebalance?dryrun=false&json=true"]);
+    env.assert_decoy_is_refused("StatefulSet", "kafka", "cruise-control-rebalance sts/kafka").await;
 }
 
 #[tokio::test]

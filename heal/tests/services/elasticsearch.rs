@@ -101,6 +101,7 @@ async fn a_drained_node_gets_its_shards_back_when_somebody_stops_the_run() {
     let (state, note) = env.end(id).await;
     assert_eq!(state, RequestState::Succeeded, "{note}");
     assert_eq!(elasticsearch.lock().unwrap().settings, Map::new());
+    env.assert_decoy_is_refused("Pod", "es-1", "elasticsearch-drain pod/es-1").await;
 }
 
 #[tokio::test]

@@ -37,6 +37,13 @@ name = "ann"
 identities = ["console:ann"]
 
 [[rule]]
+name = "node-9 stays"
+action = "*"
+when = 'action.startsWith("node-") && target.kind == "Node" && target.name == "node-9"'
+decide = "refuse"
+message = "This node is protected."
+
+[[rule]]
 name = "everything at once"
 action = "*"
 decide = "allow"
@@ -67,9 +74,9 @@ impl Environment {
         let kubeconfig = folder.path().join("kubeconfig");
         std::fs::write(&kubeconfig, practice.kubeconfig()).expect("a kubeconfig");
         let prometheus = (service.0 == "prometheus").then(|| json!({"url": service.1}));
+        let endpoint = json!({"name": service.0, "url": service.1, "namespaces": ["default"]});
         let config: ClusterConfig = serde_json::from_value(json!({
-            "name": "prod", "kubeconfig": kubeconfig, "endpoint": [{"name": service.0, "url": service.1}],
-            "prometheus": prometheus,
+            "name": "prod", "kubeconfig": kubeconfig, "endpoint": [endpoint], "prometheus": prometheus,
         }))
         .expect("a configuration");
         let clusters = Clusters::new(vec![config]);
@@ -97,11 +104,28 @@ impl Environment {
     /// Submits a command, which must not contain `-n` and `-c`.
     /// If Petrel cannot create a plan, returns the reason.
     async fn ask(&self, line: &str) -> Result<RequestId, String> {
+        self.ask_in("default", line).await
+    }
+
+    /// Copies an object to the namespace `dev`. Asserts that a command for the copy is refused.
+    async fn assert_decoy_is_refused(&self, kind: &str, name: &str, line: &str) {
+        self.practice.apply(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "dev"}}));
+        self.practice.settled().await;
+        let real = self.get(kind, name);
+        self.practice.apply(json!({
+            "apiVersion": real["apiVersion"], "kind": kind, "metadata": {"name": name, "namespace": "dev"},
+            "spec": real["spec"],
+        }));
+        let refused = self.ask_in("dev", line).await.expect_err("a refusal");
+        assert!(refused.contains("is not for targets in the namespace dev"), "{refused}");
+    }
+
+    async fn ask_in(&self, namespace: &str, line: &str) -> Result<RequestId, String> {
         let words: Vec<&str> = line.split(' ').collect();
         let action = action(words[0]).expect("a runbook");
         let matches = action.command().try_get_matches_from(&words).map_err(|error| error.to_string())?;
         let (named, parameters) = action.parse(&matches)?;
-        let (cluster, namespace) = ("prod".into(), Some("default".into()));
+        let (cluster, namespace) = ("prod".into(), Some(namespace.into()));
         let ask = Ask {
             key: RequestId::new().to_string(),
             room: None,

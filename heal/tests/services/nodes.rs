@@ -89,6 +89,32 @@ async fn a_node_with_a_pod_that_would_be_lost_is_removed_only_with_force() {
     env.ask("node-reset cm/inventory --machines node-7 --force").await.unwrap();
 }
 
+#[tokio::test]
+async fn the_policy_decides_about_the_nodes_and_the_jobs_carry_the_inventory() {
+    let env = environment("nodes_inventory", &["never"]).await;
+    env.practice.apply(practice::node(9));
+    env.practice.apply(json!({
+        "apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "some", "namespace": "default"},
+        "data": {"hosts.yaml": "all: {}"},
+    }));
+    for runbook in ["node-add", "node-reset"] {
+        let id = env.ask(&format!("{runbook} cm/some --machines node-9")).await.unwrap();
+        let request = env.until(id, |_| true).await.request;
+        assert_eq!(request.state, RequestState::Refused, "{runbook}");
+        // The digest covers the steps.
+        let pods = request.plan.steps.iter().filter_map(|step| match step.for_display() {
+            Step::Create { body, .. } => Some(&body["spec"]["template"]),
+            _ => None,
+        });
+        let pods: Vec<_> = pods.filter(|pod| pod["spec"]["volumes"].is_array()).collect();
+        assert!(!pods.is_empty());
+        for pod in pods {
+            assert_eq!(pod["metadata"]["annotations"]["hosts"], "all: {}");
+            assert_eq!(pod["spec"]["volumes"][0]["downwardAPI"]["items"][0]["path"], "hosts.yaml");
+        }
+    }
+}
+
 /// Kubernetes stores 1024Gi as 1Ti, and providers round sizes up. A practice cluster does neither.
 #[tokio::test]
 async fn a_volume_is_expanded_when_it_has_at_least_the_new_size() {

@@ -125,6 +125,14 @@ async fn prometheus(cluster: &Cluster, report: &mut CheckReport) {
 async fn services(cluster: &Cluster, report: &mut CheckReport) {
     for service in cluster.endpoints() {
         let what = format!("service {} of {}", service.name(), cluster.name());
+        match service.namespaces() {
+            Some(all) => report.ok(&what, &format!("is for targets in the namespaces {all:?}")),
+            None => report.warn(
+                &what,
+                "runbooks can call it with a target in any namespace",
+                "set namespaces in its [[cluster.endpoint]] (docs/RUNBOOKS.md#services)",
+            ),
+        }
         match cluster.call_service(Method::GET, &format!("{}/", service.name()), &Value::Null).await {
             Ok(_) => report.ok(&what, "answers"),
             Err(CallError::Failed(why)) => {

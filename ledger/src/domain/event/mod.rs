@@ -58,7 +58,16 @@ pub struct Evidence {
 
 impl Event {
     /// Returns an attribute for a rule's `where` clause. Empty if the event does not have it.
+    ///
+    /// The labels `cluster`, `namespace`, `pod` and `node` return the values of the subject, which
+    /// may come from other labels, such as `exported_namespace`. Otherwise a filter could check one
+    /// namespace while the steps act on another.
     pub fn text(&self, attribute: &str, key: Option<&str>) -> &str {
+        if let ("labels", Some(label @ ("cluster" | "namespace" | "pod" | "node"))) = (attribute, key)
+            && !self.own_text(label).is_empty()
+        {
+            return self.own_text(label);
+        }
         let map = match attribute {
             "labels" => &self.labels,
             "annotations" => &self.annotations,

@@ -25,6 +25,10 @@ pub struct RuleExecution {
     pub version: String,
     /// The alert that the rule matched.
     pub fingerprint: Fingerprint,
+    /// The name of that alert, which decides the identity of the rule's requests. `None` if an
+    /// earlier version of Petrel stored the execution.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub event_name: Option<String>,
     /// Steps of `then`.
     pub then: Vec<ProposedStep>,
     pub verify: Option<VerifyClause>,
@@ -310,6 +314,7 @@ mod tests {
             rule: "fix".into(),
             version: String::new(),
             fingerprint: Fingerprint::try_from("0".repeat(32)).unwrap(),
+            event_name: None,
             then: then.iter().copied().map(step).collect(),
             verify: Some(VerifyClause { within: Duration::ZERO, checks: Value::Null }),
             otherwise: vec![step("rollback")],

@@ -53,7 +53,10 @@ async fn nodes(env: &Environment) -> Result<()> {
 
 /// Measures the time for adding machines, and for removing them again, five at once.
 async fn machines(env: &Environment) -> Result<()> {
-    let inventory = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "inventory"}});
+    let inventory = json!({
+        "apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "inventory"},
+        "data": {"hosts.yaml": ""},
+    });
     env.cluster.create(inventory).await?;
     let names: Vec<String> = (1..=MACHINES).map(|index| format!("machine-{index}")).collect();
     for (verb, runbook) in [("add", "node-add"), ("remove", "node-reset")] {
