@@ -18,8 +18,9 @@ const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
 /// Creates a migrated database. Returns a connection as the serving role, and the owner's URL.
 pub async fn fresh(name: &str) -> (Ledger, String) {
     let (url, owner_url) = test_database(name).await.expect("a fresh database");
-    // Each connection starts a process of Postgres, which takes longer than most statements.
-    let connect = ConnectSettings { url, connections: 5, keys: test_keys() };
+    // Each connection starts a process of Postgres, which plans every statement again. That takes
+    // longer than running the statements of a test.
+    let connect = ConnectSettings { url, connections: 3, keys: test_keys() };
     (Ledger::connect(&connect).await.expect("a connection"), owner_url)
 }
 

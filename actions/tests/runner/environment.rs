@@ -388,7 +388,7 @@ impl Environment {
 }
 
 async fn connect(url: &str, keys: Keys) -> Ledger {
-    Ledger::connect(&ConnectSettings { url: url.into(), connections: 4, keys }).await.expect("a connection")
+    Ledger::connect(&ConnectSettings { url: url.into(), connections: 3, keys }).await.expect("a connection")
 }
 
 /// API version and kind of [`broken_webhook`].

@@ -2,12 +2,13 @@
 
 use super::environment::{Environment, NAMESPACE, deployment, eventually};
 use super::plans::writes;
+use crate::environment::{all_rights, with_rights};
 use actions::gate::{Explanation, SubmitOutcome};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::Api;
 use kube::api::{Patch, PatchParams};
-use ledger::{Ask, RequestId, RequestOrigin, RequestState, Step};
+use ledger::{Ask, RequestId, RequestOrigin, RequestState};
 use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::task::JoinHandle;
@@ -305,16 +306,22 @@ async fn a_kustomization_is_paused_only_for_its_objects_and_the_pause_always_end
     let refused = env.refused("scale deploy/mine 3 --for 1h").await;
     assert!(refused.contains("do not list this object"), "{refused}");
 
-    // The cluster refuses to resume the sync at first. No other undo step may use up the refusals.
-    let _runner = env.runner("w1").await;
-    let only_resume = |plan: &mut ledger::Plan| plan.undo.retain(|step| matches!(step, Step::Suspend { .. }));
-    let id = env.ask_with("scale deploy/cart 3 --for 1h", only_resume).await;
+    let runner = env.runner("w1").await;
+    let id = env.ask("scale deploy/cart 3 --for 1h").await;
     eventually("the change to be in effect", || async {
         let view = env.view(id).await;
         view.request.plan.temporary_until(&view.steps).and(view.run?.waits_for)
     })
     .await;
-    env.practice.faults().fail_next(u32::MAX, 403);
+    runner.stop().await;
+
+    // The next worker may undo the change, but may not resume the sync.
+    let kubeconfig = env.config.kubeconfig.clone().expect("a file");
+    let (limited, mut rights) = (kubeconfig.with_file_name("limited"), all_rights());
+    rights.retain(|right| right.resource.1 != "kustomizations");
+    std::fs::write(&limited, with_rights(&env.practice, &rights)).expect("a kubeconfig");
+    let env = env.configured(|config| config.kubeconfig = Some(limited));
+    let runner = env.runner("w2").await;
     env.cancel(id).await;
     eventually("the report of the late undo", || async {
         let view = env.view(id).await;
@@ -322,7 +329,9 @@ async fn a_kustomization_is_paused_only_for_its_objects_and_the_pause_always_end
         view.run?.progress.filter(|line| line.starts_with("Not undone yet"))
     })
     .await;
-    env.practice.faults().clear();
+    runner.stop().await;
+    let env = env.configured(|config| config.kubeconfig = Some(kubeconfig));
+    let _runner = env.runner("w3").await;
     env.ends(id, RequestState::Succeeded).await;
     let resumed = env.practice.get(version, "Kustomization", Some("flux-system"), "apps").expect("it");
     assert!(resumed["spec"]["suspend"].is_null(), "{resumed}");
@@ -339,5 +348,5 @@ async fn a_kustomization_is_paused_only_for_its_objects_and_the_pause_always_end
     env.practice.delete(version, "Kustomization", Some("flux-system"), "apps");
     env.cancel(id).await;
     env.ends(id, RequestState::Succeeded).await;
-    assert_eq!(env.replicas("cart"), 3);
+    assert_eq!(env.replicas("cart"), 2);
 }

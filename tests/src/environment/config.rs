@@ -33,6 +33,8 @@ impl ReplicaConfig {
         let ReplicaConfig { database_url, extra_sections, chat_sections, .. } = self;
         let kubeconfig = self.kubeconfig.display();
         let lease = if self.has_short_leases { r#"lease = "2s""# } else { "" };
+        // New connections are slow, so only replicas under high load get many.
+        let connections = if self.has_short_leases { 5 } else { 8 };
         format!(
             r#"
 [server]
@@ -41,7 +43,7 @@ listen = "127.0.0.1:0"
 [database]
 url = "{database_url}"
 key_file = "petrel.key"
-connections = 8
+connections = {connections}
 
 [policy]
 file = "policy.toml"
