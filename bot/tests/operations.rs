@@ -216,7 +216,7 @@ async fn operations_above_the_limit_of_a_user_wait() {
     let app = &cluster.0.app;
     app.rates.admit("kubernetes:prod-eu:ann@example.org", 1_000_000, 100, Instant::now());
     let mut waiting = cluster.admit("ann@example.org", more_replicas("more"), Value::Null).await.unwrap();
-    for number in 0..1_000 {
+    for number in 0..workers::operations::PAGE {
         waiting["metadata"]["name"] = format!("more-{number}").into();
         cluster.0.apply(waiting.clone());
     }

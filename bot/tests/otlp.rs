@@ -76,7 +76,7 @@ fn unix_nano(at: Timestamp) -> String {
 /// Returns events that wait for their assignment to incidents. Omits those about new error
 /// messages.
 async fn waiting(app: &App) -> Vec<Event> {
-    let waiting = app.ledger.waiting_events(10).await.unwrap().into_iter();
+    let waiting = app.ledger.waiting_events(10, Timestamp::now()).await.unwrap().into_iter();
     waiting.filter_map(|event| event.event).filter(|event| event.name != NEW_ERROR).collect()
 }
 

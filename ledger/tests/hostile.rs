@@ -235,10 +235,33 @@ async fn a_forged_alert_is_ignored_and_no_alert_counts_twice() {
          select source, body, at, 'forged', signature from event_waiting; commit",
     )
     .await;
-    let waiting = ledger.waiting_events(ALL).await.unwrap();
+    let waiting = ledger.waiting_events(ALL, Timestamp::now()).await.unwrap();
     let events: Vec<_> = waiting.into_iter().map(|row| row.event).collect();
     assert_eq!(events, [Some(reported.event), None], "the forged row has no event");
     assert_refused(&pool, "delete from event", "could be handled again").await;
+}
+
+#[tokio::test]
+async fn an_alert_cannot_be_replayed_after_its_key_is_deleted() {
+    let (ledger, pool) = fresh_with_sql("hostileoldalert").await;
+    // The database allows deleting the key, because this time is long ago.
+    let received = Timestamp::UNIX_EPOCH;
+    let reported = NewEvent { key: "k".into(), event: firing("web") };
+    ledger.receive_events("watch/prod", &[reported], received).await.unwrap();
+    write(
+        &pool,
+        "begin; delete from event; insert into event (key, at) values ('k', now());
+         with old as (delete from event_waiting returning source, body, at, key, signature)
+         insert into event_waiting (source, body, at, key, signature) select * from old; commit",
+    )
+    .await;
+    for (hours, counts) in [(5 * 24, true), (5 * 24 + 1, false)] {
+        let now = received + SignedDuration::from_hours(hours);
+        let waiting = ledger.waiting_events(ALL, now).await.unwrap();
+        assert_eq!(waiting[0].event.is_some(), counts, "after {hours} hours");
+        let active = ledger.active_reports("prod", "watch/prod", now).await.unwrap();
+        assert_eq!(active.len(), usize::from(counts), "after {hours} hours");
+    }
 }
 
 #[tokio::test]
@@ -248,13 +271,13 @@ async fn a_character_that_the_database_cannot_read_does_not_stop_other_alerts() 
     event.labels.insert("says".into(), "a\0b".into());
     ledger.receive_events("watch/prod", &[NewEvent { key: "k".into(), event }], NOW).await.unwrap();
     // `active_reports` reads JSON fields of all waiting events, and must not fail on NUL.
-    let active = ledger.active_reports("prod", "watch/prod").await.unwrap();
+    let active = ledger.active_reports("prod", "watch/prod", NOW).await.unwrap();
     assert_eq!(active[0].labels["says"], "a\u{fffd}b");
     // An event that resolves the alert counts even before it is applied to incidents.
     let mut event = active[0].clone();
     event.state = ledger::event::EventState::Resolved;
     ledger.receive_events("watch/prod", &[NewEvent { key: "end".into(), event }], NOW).await.unwrap();
-    assert!(ledger.active_reports("prod", "watch/prod").await.unwrap().is_empty());
+    assert!(ledger.active_reports("prod", "watch/prod", NOW).await.unwrap().is_empty());
 }
 
 #[tokio::test]

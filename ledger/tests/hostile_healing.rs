@@ -53,8 +53,9 @@ async fn alerts_are_selected_by_their_source_whatever_their_labels_contain() {
     store_batch(&ledger, &[&incident], vec![row]).await;
     assert!(ledger.reported_clusters("label/", &[]).await.unwrap().is_empty());
     assert_eq!(ledger.reported_clusters("watch/", &[]).await.unwrap(), [cluster.as_str()]);
-    let active = ledger.active_reports(&cluster, &event.source).await.unwrap();
-    assert_eq!(active, [event]);
+    let much_later = NOW + SignedDuration::from_hours(30 * 24);
+    let active = ledger.active_reports(&cluster, &event.source, much_later).await.unwrap();
+    assert_eq!(active, [event], "an active alert has no age limit");
 }
 
 #[tokio::test]

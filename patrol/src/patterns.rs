@@ -1,6 +1,7 @@
 //! Groups log messages that differ only in their variable parts.
 //! This is a simple form of Drain: <https://jiemingzhu.github.io/pub/pjhe_icws2017.pdf>.
 
+use crate::engine::personal;
 use memchr::memchr;
 use std::collections::HashMap;
 
@@ -63,9 +64,9 @@ impl MessagePatterns {
         // Hide secrets before a line becomes a pattern, because a pattern can lack the name or the
         // end of a secret (G12). A known pattern needs no hiding: it takes no words from the line.
         if known.is_none() {
-            let hidden = hide(line);
-            if hidden != line {
-                message = pattern(&hidden);
+            let hidden = pattern(&mask_long_words(&hide(line)));
+            if hidden != message {
+                message = hidden;
                 known = find(&message);
             }
         }
@@ -101,6 +102,16 @@ pub fn pattern(message: &str) -> String {
         }
         _ if has_digit(word.as_bytes()) => ANY.into(),
         _ => word[..word.floor_char_boundary(MAX_WORD_BYTES)].into(),
+    };
+    message.split_ascii_whitespace().take(WORDS).map(word).collect::<Vec<String>>().join(" ")
+}
+
+/// Masks personal data in the words that [`pattern`] truncates, because a truncated e-mail address
+/// is not recognised later. The engine masks the other words when it reports the pattern.
+fn mask_long_words(message: &str) -> String {
+    let word = |word: &str| match word.len() > MAX_WORD_BYTES && !has_digit(word.as_bytes()) {
+        true => personal(word),
+        false => word.to_string(),
     };
     message.split_ascii_whitespace().take(WORDS).map(word).collect::<Vec<String>>().join(" ")
 }

@@ -220,6 +220,11 @@ fn secrets_and_personal_data_do_not_leave_the_node() {
     let patterns =
         serde_json::to_string(&log.log.patterns(|text| text.replace("hunter2", "(hidden)"))).unwrap();
     assert!(patterns.contains("login of (email) with (hidden)"), "{patterns}");
+
+    // A pattern keeps 60 bytes of a word. Here, they end after `ann.lee@shop`.
+    log.read("cannot open https://shop.example/accounts/password-reset?to=ann.lee@shop.example\n", at(1));
+    let patterns = serde_json::to_string(&log.log.patterns(str::to_string)).unwrap();
+    assert!(patterns.contains("?to=(email)") && !patterns.contains("ann.lee"), "{patterns}");
 }
 
 #[test]

@@ -83,6 +83,25 @@ impl Cluster {
         Ok(self.pages(OBJECTS, &path, kind, selectors, u32::MAX, part).await?.1)
     }
 
+    /// Returns up to `limit` objects of a kind from all namespaces, and the token for the next page
+    /// if there is one. `token` is `None` for the first page. Fails if the token has expired, which
+    /// usually takes five minutes.
+    pub async fn list_page(
+        &self,
+        api_version: &str,
+        kind: &str,
+        labels: &str,
+        limit: u32,
+        token: Option<String>,
+    ) -> Result<(Vec<Value>, Option<String>)> {
+        let path = path::path(&self.served(api_version, kind).await?, None, None)?;
+        let mut pairs = vec![("limit", limit.to_string()), ("labelSelector", labels.to_string())];
+        pairs.extend(token.map(|text| ("continue", text)));
+        let page = format!("{path}{}", path::query(&pairs));
+        let mut page = self.read_as(JSON, page, &format!("{kind} list")).await?;
+        Ok((entries(&mut page["items"]), continue_token(&page)))
+    }
+
     /// Lists objects that Petrel may not be allowed to read.
     /// `called` is the name of these objects in messages.
     pub async fn list_readable(
@@ -161,13 +180,17 @@ impl Cluster {
                 page => page?,
             };
             all.extend(entries(&mut page[field]).into_iter().map(&part));
-            token = page["metadata"]["continue"].as_str().filter(|token| !token.is_empty()).map(String::from);
+            token = continue_token(&page);
             if token.is_none() || all.len() >= limit as usize {
                 all.truncate(limit as usize);
                 return Ok((page, all));
             }
         }
     }
+}
+
+fn continue_token(page: &Value) -> Option<String> {
+    page["metadata"]["continue"].as_str().filter(|token| !token.is_empty()).map(String::from)
 }
 
 fn entries(list: &mut Value) -> Vec<Value> {

@@ -90,6 +90,10 @@ async fn answer(context: QueryContext<'_>) -> Result<Answer> {
     }
     let selector = selector::given(matches)?;
     let what = what(cluster, word).await?;
+    // The policy has checked `get`, but measured usage needs the query `top`.
+    if ledger::api_group(&what.api_version) == "metrics.k8s.io" {
+        return Err(QueryError::Invalid("`get` does not show measured usage; use `top`".into()));
+    }
     if what.kind == "Event" {
         if name.is_some() || selector.is_some() {
             return Err(QueryError::Invalid("select events by their object: events deploy/checkout".into()));

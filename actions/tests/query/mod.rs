@@ -345,6 +345,16 @@ async fn get_works_for_every_kind_that_the_cluster_serves() {
     assert_eq!(rows(&bindings, &["NAME", "ROLE"]), ["deployers Role/deploy"]);
     let error = environment.ask("get clusterroles", Some("shop")).await.unwrap_err().to_string();
     assert_eq!(error, "clusterroles do not belong to a namespace; use -A");
+    // Measured usage needs the query `top`, which the policy can refuse (G13).
+    for (line, namespace, why) in [
+        ("get podmetrics", Some("shop"), "use `top`"),
+        ("get pods.metrics.k8s.io", Some("shop"), "use `top`"),
+        ("get nodemetrics", None, "use `top`"),
+        ("describe podmetrics/db-0", Some("shop"), "is not a known kind"),
+    ] {
+        let error = environment.ask(line, namespace).await.unwrap_err().to_string();
+        assert!(error.contains(why), "{line}: {error}");
+    }
 }
 
 #[tokio::test]

@@ -43,7 +43,11 @@ pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
         [one] => card(app, one).await?,
         several => table(several),
     };
-    Ok(Reply::public(app.with_age(answer, &filter.clusters, caller.now).await?))
+    // `-c` accepts any name, and the age of an inventory would reveal that a hidden cluster exists.
+    let visible = app.clusters_for(&caller.who, caller.now);
+    let mut known = filter.clusters;
+    known.retain(|name| visible.listed.contains(name) || visible.unlisted.contains(name));
+    Ok(Reply::public(app.with_age(answer, &known, caller.now).await?))
 }
 
 async fn readable(app: &App, caller: &Caller, filter: &DriftFilter) -> Result<Vec<Drift>, Stop> {

@@ -17,6 +17,8 @@ use std::time::{Duration, Instant};
 /// Maximum number of new `Operation` objects per user and minute. Petrel handles further ones
 /// later.
 const PER_MINUTE: u32 = 100;
+/// Number of objects per page. An object can have 1.5 MiB, and a response at most 64 MiB.
+pub const PAGE: u32 = 20;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay before retrying if the cluster does not respond, or does not know the kind `Operation`.
 const AFTER_ERROR: Duration = Duration::from_secs(5);
@@ -47,9 +49,13 @@ pub async fn look(app: &App, cluster: &str) -> Result<(), ClusterError> {
     let cluster = app.clusters.get(cluster)?;
     let selector = format!("!{ENDED}");
     let mut logged = HashSet::new();
-    // List all objects. With a limit, the waiting objects of one user could hide all later ones.
-    for object in cluster.list_parts(API, KIND, Some(&selector), None, without_managed_fields).await? {
-        if let Err(error) = handle(app, &cluster, &object).await {
+    let mut token = None;
+    // Read all pages, so that the waiting objects of one user cannot hide later ones.
+    // Keep only one page in memory, because users decide how many objects exist.
+    loop {
+        let (objects, next) = cluster.list_page(API, KIND, &selector, PAGE, token).await?;
+        for object in objects {
+            let Err(error) = handle(app, &cluster, &object).await else { continue };
             let (name, error) = (object["metadata"]["name"].as_str(), format!("{error:#}"));
             // All objects of a user above the rate limit have the same error.
             if !logged.insert(error.clone()) {
@@ -57,16 +63,11 @@ pub async fn look(app: &App, cluster: &str) -> Result<(), ClusterError> {
             }
             tracing::warn!(cluster = cluster.name(), name, error, "cannot handle an Operation; trying again");
         }
+        if next.is_none() {
+            return Ok(());
+        }
+        token = next;
     }
-    Ok(())
-}
-
-/// Removes the largest part of a typical object, so that a long list needs less memory.
-fn without_managed_fields(mut object: Value) -> Value {
-    if let Some(metadata) = object["metadata"].as_object_mut() {
-        metadata.remove("managedFields");
-    }
-    object
 }
 
 async fn handle(app: &App, cluster: &Cluster, object: &Value) -> Result<()> {

@@ -13,7 +13,11 @@ use actions::{
 use axum::{body::Body, http::Request as HttpRequest};
 use bot::{
     cards::{ButtonToken, Card, Tone, draw},
-    commands::{grammar::OwnCommand, reply::Reply},
+    commands::{
+        answer::{IncomingCommand, answer_line},
+        grammar::OwnCommand,
+        reply::Reply,
+    },
     config::AgentLimits,
     interfaces::{
         mcp::agent::Agent,
@@ -26,7 +30,7 @@ use bot::{
     serve,
     workers::outbox,
 };
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use ledger::{ObjectRef, PatchKind, Plan, Request, RequestId, RequestOrigin, RoomId, Step, testing};
 use serde_json::json;
 use std::sync::Arc;
@@ -83,6 +87,36 @@ async fn a_cluster_in_which_a_person_may_read_nothing_looks_as_if_it_did_not_exi
     for (hidden, missing) in hidden.iter().zip(&missing) {
         // Ignore the name of the cluster, which examples in help texts contain.
         assert_eq!(*hidden, missing.replace("prod-eu", "CLUSTER"));
+    }
+
+    // The age of an outdated inventory does not reveal the cluster either.
+    env.is_known().await;
+    let now = Timestamp::now() + SignedDuration::from_mins(5);
+    let said = async |command: &str, cluster: &str| {
+        let (id, actor) = (RequestId::new(), actor("eve"));
+        let (key, text) = (id.to_string(), format!("{command} deploy/cart -n shop -c {cluster}"));
+        let incoming = IncomingCommand { id, actor: &actor, room: None, key: &key, text: &text, now };
+        let reply = answer_line(&env.app, incoming).await.unwrap();
+        format!("{reply:?}").replace(cluster, "CLUSTER").replace("prod-eu", "CLUSTER")
+    };
+    for command in ["drift", "owner", "versions", "timeline"] {
+        assert_eq!(said(command, "prod-eu").await, said(command, "prod-xx").await, "{command}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_chart_needs_a_target_that_exists_in_the_named_namespace() {
+    let env = Environment::under(POLICY, "access_charts", CONFIG).await;
+    let ann = sign_in(&env, "ann").await;
+    for (subject, exists) in [
+        ("namespace=shop&target=deploy/checkout", true),
+        ("namespace=shop&target=namespace/shop", true),
+        ("namespace=default&target=deploy/checkout", false),
+        ("namespace=checkout&target=namespace/checkout", false),
+    ] {
+        let path = format!("/charts/usage.svg?cluster=prod-eu&{subject}&metric=cpu&range=6h");
+        let chart = ann.get(&path).await.text;
+        assert_eq!(chart.contains("does not exist"), !exists, "{subject}: {chart}");
     }
 }
 

@@ -1,9 +1,11 @@
 //! Tests maintenance windows, during which no rule acts.
 
-use super::Simulation;
-use crate::environment::actor;
+use super::{Simulation, alert_labels};
+use crate::environment::{self, actor};
 use heal::react::people::Intervention;
+use jiff::SignedDuration;
 use ledger::{Entry, EntryFilter};
+use serde_json::json;
 
 const BEGIN_IN_CLUSTER: &str =
     r#"maintenance 2h -c dead --why "database upgrade to postgres://app:hunter22@db""#;
@@ -77,6 +79,19 @@ async fn no_command_of_a_condition_runs_during_maintenance_or_after_a_takeover()
     sim.intervene(&actor("bob"), Intervention::TakeOver).await;
     sim.expect_reply("bob", END_IN_SHOP, "has ended").await;
     assert_eq!(reconcile_and_count_commands(&sim).await, 0, "bob has taken over");
+
+    sim.advance_minutes(1);
+    sim.resolve_alert().await;
+    sim.advance_minutes(1);
+    let alert = json!({"status": "firing", "labels": alert_labels("dead"), "startsAt": sim.now});
+    environment::report(&sim.app, json!([alert]), sim.now).await;
+    assert_eq!(reconcile_and_count_commands(&sim).await, 0, "the new incident inherits the takeover");
+    let incident = sim.open_incident().await;
+    assert!(incident.taken.is_some() && incident.attended_by().is_none(), "{incident:?}");
+    assert!(incident.escalated.is_some(), "people hear that the problem is back");
+    let due = sim.app.ledger.claim_incidents(10, &[], None, SignedDuration::ZERO, sim.now).await.unwrap();
+    assert!(due.is_empty(), "the reconciler waits before it tries the rules again");
+
     sim.intervene(&actor("bob"), Intervention::HandBack).await;
     assert_ne!(reconcile_and_count_commands(&sim).await, 0, "healing is allowed again");
 }

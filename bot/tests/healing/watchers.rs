@@ -41,7 +41,7 @@ async fn close_unwatched(sim: &Simulation) -> u64 {
 async fn a_problem_can_begin_again_and_the_next_watcher_knows_whether_it_fires() {
     let sim = Simulation::new("healing_flapping_problem").await;
     let active_reports =
-        async || sim.app.ledger.active_reports("gone", "kubernetes/gone").await.unwrap().len();
+        async || sim.app.ledger.active_reports("gone", "kubernetes/gone", sim.now).await.unwrap().len();
     // After the third round, the alert is flapping.
     for round in 0..4 {
         report_problem(&sim, ProblemChange::Began, 1).await;

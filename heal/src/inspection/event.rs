@@ -65,7 +65,7 @@ pub async fn report(
     accepted: &BTreeSet<Fingerprint>,
     now: Timestamp,
 ) -> Result<()> {
-    let active = ledger.active_reports(cluster, &source(cluster)).await?;
+    let active = ledger.active_reports(cluster, &source(cluster), now).await?;
     let reported: BTreeSet<Fingerprint> = active.iter().map(|event| event.fingerprint).collect();
     let mut present = BTreeSet::new();
     let mut new = Vec::new();
@@ -92,7 +92,7 @@ pub async fn end(
     is_gone: impl Fn(&Event) -> bool,
     now: Timestamp,
 ) -> Result<()> {
-    let active = ledger.active_reports(cluster, &source(cluster)).await?;
+    let active = ledger.active_reports(cluster, &source(cluster), now).await?;
     let ended = active.into_iter().filter(is_gone).map(|event| {
         let id = format!("{}/{now}/ended", event.fingerprint);
         watcher_event(Event { id, state: EventState::Resolved, ended: Some(now), ..event })

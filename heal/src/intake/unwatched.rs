@@ -36,7 +36,7 @@ pub async fn close(healer: &Healer, now: Timestamp) -> Result<u64, LedgerError> 
             continue;
         };
         let source = kubernetes::source(&cluster);
-        let reported = healer.ledger.active_reports(&cluster, &source).await?;
+        let reported = healer.ledger.active_reports(&cluster, &source, now).await?;
         let closed_event = |event| kubernetes::watcher_event(resolved(event, lease.epoch));
         let events: Vec<NewEvent> = reported.into_iter().map(closed_event).collect();
         let fresh = healer.ledger.receive_events(&source, &events, now).await?;

@@ -123,8 +123,9 @@ async fn watch(healer: &Healer, cluster: &Cluster, epoch: i64, restarted: &LastR
         }
     }
     let source = kubernetes::source(name);
-    let known = ledger.known_digests(name, Timestamp::now());
-    let (reported, digests) = match futures::try_join!(ledger.active_reports(name, &source), known) {
+    let now = Timestamp::now();
+    let known = ledger.known_digests(name, now);
+    let (reported, digests) = match futures::try_join!(ledger.active_reports(name, &source, now), known) {
         Ok(stored) => stored,
         Err(error) => return error.to_string(),
     };

@@ -93,7 +93,7 @@ fn event(
 pub(super) async fn end_removed(ledger: &Ledger, clusters: &[String], now: Timestamp) -> Result<()> {
     let clusters: Vec<&str> = clusters.iter().map(String::as_str).collect();
     for cluster in ledger.reported_clusters(&source(""), &clusters).await? {
-        let active = ledger.active_reports(&cluster, &source(&cluster)).await?;
+        let active = ledger.active_reports(&cluster, &source(&cluster), now).await?;
         report(ledger, &cluster, &active, Vec::new(), &BTreeSet::new(), now).await?;
     }
     Ok(())

@@ -124,7 +124,7 @@ async fn measure_cluster(
     let Ok(here) = healer.clusters.get(cluster) else { return Ok(true) };
     let ledger = &healer.ledger;
     let objectives = Objective::all(&healer.rules.current().objectives, &[cluster.to_string()]);
-    let active = ledger.active_reports(cluster, &event::source(cluster)).await?;
+    let active = ledger.active_reports(cluster, &event::source(cluster), Timestamp::now()).await?;
     if objectives.is_empty() && active.is_empty() {
         return Ok(true);
     }

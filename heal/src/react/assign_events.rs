@@ -57,9 +57,9 @@ pub struct EventAssigner {
 impl EventAssigner {
     /// Applies the next batch of waiting events. Returns how many events it applied.
     /// Returns 0 if another replica is applying events.
-    pub async fn next_batch(&mut self, healer: &Healer, clock: impl FnOnce() -> Timestamp) -> Result<u32> {
+    pub async fn next_batch(&mut self, healer: &Healer, clock: impl Fn() -> Timestamp) -> Result<u32> {
         let began = Instant::now();
-        let waiting = healer.ledger.waiting_events(BATCH_SIZE).await?;
+        let waiting = healer.ledger.waiting_events(BATCH_SIZE, clock()).await?;
         // An empty batch only ends the flapping of alerts, so one per `POLL_INTERVAL` is enough.
         if waiting.is_empty() && self.last_batch.is_some_and(|last| last.elapsed() < POLL_INTERVAL) {
             return Ok(0);

@@ -29,8 +29,8 @@ pub struct HealingFacts {
     pub answers: HashMap<(Fingerprint, String), Vec<ConditionResult>>,
     /// Number of replicas of the workload of each alert.
     pub replicas: HashMap<Fingerprint, u32>,
-    /// Alerts whose `exec` conditions were skipped, because people had stopped healing.
-    pub skipped: HashSet<Fingerprint>,
+    /// Alerts and rule titles whose `exec` conditions were skipped, because healing was stopped.
+    pub skipped: HashSet<(Fingerprint, String)>,
 }
 
 pub enum HealingDecision {
@@ -115,6 +115,8 @@ impl Decider<'_> {
             limits_forged: state.limits_forged,
         };
         let changed_breaker = (breaker != stored).then(|| breaker.clone());
+        let is_skipped = self.facts.skipped.contains(&(event.fingerprint, rule.clone()));
+        let inherited = self.inherited();
         match react(situation) {
             Reaction::Rest(reason) => {
                 let note = Some(format!("rule \"{rule}\" waits: {reason}"));
@@ -123,7 +125,9 @@ impl Decider<'_> {
                 HealingDecision::Wait(HealingChange { breaker: changed_breaker, due_at, ..change })
             }
             // People have just allowed healing again. Run the skipped commands before deciding.
-            _ if self.facts.skipped.contains(&event.fingerprint) => {
+            // Every reason to skip commands must bypass this arm, or the arm repeats without delay.
+            // `decide` handles a stop reason, and `Reaction::Rest` handles a silence.
+            _ if is_skipped && inherited.is_none() => {
                 HealingDecision::Wait(self.change(handling, SignedDuration::ZERO))
             }
             Reaction::Escalate(reason) => {
@@ -133,8 +137,10 @@ impl Decider<'_> {
             Reaction::Propose { proposal, approval_reasons } => {
                 let reasons: Vec<String> = approval_reasons.iter().map(Reason::to_string).collect();
                 let approval_reason = (!reasons.is_empty()).then(|| reasons.join("; "));
+                // A rule that only notifies may run, unless its commands were skipped.
+                let must_wait = |execution: &RuleExecution| is_skipped || !execution.only_notifies();
                 match self.execution(rule, alert, proposal, approval_reason).begin(now) {
-                    Next::Go(execution) => match self.inherited().filter(|_| !execution.only_notifies()) {
+                    Next::Go(execution) => match inherited.filter(|_| must_wait(&execution)) {
                         Some(why) => {
                             let why = format!("rule \"{rule}\" waits: {why}");
                             self.escalate_once(handling, changed_breaker, "inherited".into(), why)

@@ -121,7 +121,8 @@ pub async fn reconcile(
         let next = match &handling.execution {
             None => {
                 is_new = true;
-                let is_stopped = handling.stop_reason.is_some() || incident.attended_by().is_some();
+                let is_stopped =
+                    handling.stop_reason.is_some() || incident.taken.is_some() || incident.denied;
                 Box::pin(try_rules(healer, incident.id, is_stopped, now)).await?
             }
             Some(execution) => {
@@ -141,7 +142,8 @@ pub async fn reconcile(
 }
 
 /// Tries the rules for an incident. If a rule has started, returns the updated incident.
-/// `is_stopped` means that a person has taken over, or that no rule handles the incident any more.
+/// `is_stopped` means that no rule handles the incident any more, or that a takeover or a denial
+/// applies, even an inherited one.
 async fn try_rules(
     healer: &Healer,
     id: IncidentId,
@@ -196,10 +198,10 @@ async fn evaluate_conditions(
         let has_commands =
             concerned.iter().any(|rule| rule.text.when.iter().any(|when| is_command(&when.value)));
         let skips_commands = has_commands && (is_stopped || is_silenced(healer, event, now).await?);
-        if skips_commands {
-            facts.skipped.insert(event.fingerprint);
-        }
         for rule in concerned {
+            if skips_commands && rule.text.when.iter().any(|when| is_command(&when.value)) {
+                facts.skipped.insert((event.fingerprint, rule.title.clone()));
+            }
             let asked = rule.text.when.iter().map(|when| answer(healer, &when.value, event, skips_commands));
             let answers = futures::future::join_all(asked).await;
             facts.answers.insert((event.fingerprint, rule.title.clone()), answers);

@@ -92,15 +92,20 @@ async fn a_node_with_a_pod_that_would_be_lost_is_removed_only_with_force() {
 #[tokio::test]
 async fn the_policy_decides_about_the_nodes_and_the_jobs_carry_the_inventory() {
     let env = environment("nodes_inventory", &["never"]).await;
-    env.practice.apply(practice::node(9));
     env.practice.apply(json!({
         "apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "some", "namespace": "default"},
         "data": {"hosts.yaml": "all: {}"},
     }));
-    for runbook in ["node-add", "node-reset"] {
+    // The node has no pods, so `drain` has nothing to do once the node is cordoned.
+    for (runbook, is_cordoned) in [("node-add", false), ("node-reset", false), ("node-reset", true)] {
+        let mut node = practice::node(9);
+        node["spec"]["unschedulable"] = is_cordoned.into();
+        env.practice.apply(node);
         let id = env.ask(&format!("{runbook} cm/some --machines node-9")).await.unwrap();
         let request = env.until(id, |_| true).await.request;
-        assert_eq!(request.state, RequestState::Refused, "{runbook}");
+        assert_eq!(request.state, RequestState::Refused, "{runbook}, cordoned: {is_cordoned}");
+        let drains = request.plan.steps.iter().any(|step| matches!(step.for_display(), Step::Drain { .. }));
+        assert_eq!(drains, runbook == "node-reset" && !is_cordoned);
         // The digest covers the steps.
         let pods = request.plan.steps.iter().filter_map(|step| match step.for_display() {
             Step::Create { body, .. } => Some(&body["spec"]["template"]),

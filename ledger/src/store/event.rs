@@ -5,6 +5,7 @@
 //! The table `trouble` contains alerts, and its column `going_on` means that an alert is active.
 
 use crate::event::{Event, EventState};
+use crate::store::inbox::OLDEST;
 use crate::store::rows::without_nul;
 use crate::store::time::{micros, utc};
 use crate::{Ledger, Result, Wake, sql};
@@ -28,7 +29,7 @@ pub struct WaitingEvent {
     pub id: i64,
     /// The name of the intake that received the event.
     pub intake: String,
-    /// The event, or `None` if it is forged or this version of Petrel cannot read it.
+    /// The event, or `None` if it is forged, too old, or unreadable for this version of Petrel.
     pub event: Option<Event>,
 }
 
@@ -43,9 +44,10 @@ struct EventRow {
 }
 
 impl EventRow {
-    fn is_signed(&self, ledger: &Ledger) -> bool {
+    /// Returns true if the row is signed, and too recent to be a replay (G10).
+    fn is_usable(&self, ledger: &Ledger, now: Timestamp) -> bool {
         let fields = signed(&self.key, &self.intake, &self.body, self.at.timestamp_micros());
-        ledger.is_signed("event", &self.key, &fields, &self.signature)
+        ledger.is_signed("event", &self.key, &fields, &self.signature) && self.at >= utc(now - OLDEST)
     }
 }
 
@@ -86,8 +88,9 @@ impl Ledger {
     }
 
     /// Lists events that have not been applied to incidents, oldest first. A row without a valid
-    /// signature has no event. [`Ledger::apply_event_batch`] deletes it like every other row.
-    pub async fn waiting_events(&self, limit: u32) -> Result<Vec<WaitingEvent>> {
+    /// signature has no event, and neither has a row that is more than five days old.
+    /// [`Ledger::apply_event_batch`] deletes them like every other row.
+    pub async fn waiting_events(&self, limit: u32, now: Timestamp) -> Result<Vec<WaitingEvent>> {
         let query = sqlx::query_as!(
             EventRow,
             r#"select id, key, source as intake, body::text as "body!", at, signature from event_waiting
@@ -99,7 +102,7 @@ impl Ledger {
         let rows = query.fetch_all(&self.pool).await.map_err(sql("read events"))?;
         let waiting = |row: EventRow| WaitingEvent {
             id: row.id,
-            event: if row.is_signed(self) { self.readable("event", &row.body) } else { None },
+            event: if row.is_usable(self, now) { self.readable("event", &row.body) } else { None },
             intake: row.intake,
         };
         Ok(rows.into_iter().map(waiting).collect())
@@ -121,7 +124,10 @@ impl Ledger {
     /// Returns the last event of each active alert from this cluster and source. Also considers
     /// stored events that are not yet applied to incidents. Use this function only for Petrel's own
     /// intakes, whose name is also the [`Event::source`] of their events.
-    pub async fn active_reports(&self, cluster: &str, source: &str) -> Result<Vec<Event>> {
+    ///
+    /// Ignores the same events as [`Ledger::waiting_events`]. Active alerts have no age limit,
+    /// because a watcher reports a problem only once.
+    pub async fn active_reports(&self, cluster: &str, source: &str, now: Timestamp) -> Result<Vec<Event>> {
         let db_error = sql("read the active alerts of a cluster");
         // Read the unapplied events before the alerts. In the other order, an event that is applied
         // between the two queries would be missed.
@@ -140,7 +146,7 @@ impl Ledger {
             source
         );
         let alerts = query.fetch_all(&self.pool).await.map_err(db_error)?;
-        let waiting = waiting.iter().filter(|row| row.is_signed(self));
+        let waiting = waiting.iter().filter(|row| row.is_usable(self, now));
         let waiting = waiting.filter_map(|row| self.readable("event", &row.body));
         let alerts = alerts.iter().filter_map(|alert| self.last_event(alert));
         let mut last = BTreeMap::new();

@@ -12,9 +12,9 @@ use sqlx::PgConnection;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Older inbox messages are rejected. Otherwise an attacker could replay a signed message after
-/// Petrel has deleted the original (`migrations/0026_signed.sql`).
-const OLDEST: SignedDuration = SignedDuration::from_hours(5 * 24);
+/// Older inbox messages and waiting events are rejected. Otherwise an attacker could replay a
+/// signed one after Petrel has deleted the original (migrations 0026 and 0028).
+pub(super) const OLDEST: SignedDuration = SignedDuration::from_hours(5 * 24);
 
 /// A command or a click of a person.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

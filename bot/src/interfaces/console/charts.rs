@@ -11,7 +11,7 @@ use crate::{
     app::App,
     cards::{chart::Chart, sketch::Sketch, visible},
 };
-use actions::cluster::Cluster;
+use actions::cluster::{Cluster, by_word};
 use actions::metric::{CLUSTER, MetricScope, Range};
 use actions::objects::{KindAndName, parse_target};
 use actions::policy::{Access, Scope};
@@ -19,6 +19,7 @@ use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
 use jiff::{Timestamp, tz::TimeZone};
+use ledger::ObjectRef;
 use maud::html;
 use serde::Deserialize;
 use std::time::Duration;
@@ -111,7 +112,7 @@ async fn read(cluster: &Cluster, subject: &ChartQuery, now: Timestamp) -> Result
         "" => KindAndName { kind: CLUSTER.into(), name: String::new() },
         _ => parse_target(&subject.target)?,
     };
-    // Check that the chart's target is in the namespace that the viewer may read. A configured
+    // Check that the chart's target exists in the namespace that the viewer may read. A configured
     // query may ignore the namespace and select by the target's name alone.
     let is_there = match target.kind.as_str() {
         "Namespace" => target.name == subject.namespace,
@@ -120,6 +121,12 @@ async fn read(cluster: &Cluster, subject: &ChartQuery, now: Timestamp) -> Result
     };
     if !is_there {
         return Err("There are no metrics for this object.".into());
+    }
+    if target.kind != CLUSTER {
+        let kind = by_word(&target.kind).ok_or("There are no metrics for this object.")?;
+        let namespace = kind.namespaced.then_some(subject.namespace.as_str());
+        let object = ObjectRef::new(kind.api_version, kind.kind, namespace, target.name.as_str());
+        cluster.get(&object).await.map_err(|error| error.to_string())?;
     }
     let scope = MetricScope { kind: &target.kind, namespace: &subject.namespace, name: &target.name };
     let prometheus = cluster.prometheus().map_err(|error| error.to_string())?;

@@ -54,9 +54,15 @@ struct NewEvents {
 impl NewEvents {
     /// Decides whether a value becomes an event.
     /// If a series has several values, only the last one counts.
-    async fn add(&mut self, healer: &Healer, cluster: String, event: Event) -> Result<(), LedgerError> {
+    async fn add(
+        &mut self,
+        healer: &Healer,
+        cluster: String,
+        event: Event,
+        now: Timestamp,
+    ) -> Result<(), LedgerError> {
         if !self.active.contains_key(&cluster) {
-            let known = healer.ledger.active_reports(&cluster, &source(&cluster)).await?.into_iter();
+            let known = healer.ledger.active_reports(&cluster, &source(&cluster), now).await?.into_iter();
             let known = known.map(|event| (event.fingerprint, event)).collect();
             self.active.insert(cluster.clone(), known);
         }
@@ -115,7 +121,7 @@ pub(super) async fn receive(
                     continue;
                 }
                 match event(name, kind, point, &own, &about, context) {
-                    Ok(Some((cluster, event))) => news.add(healer, cluster, event).await?,
+                    Ok(Some((cluster, event))) => news.add(healer, cluster, event, context.received).await?,
                     Ok(None) => {}
                     Err(why) => news.rejected.add(1, why),
                 }
@@ -130,7 +136,7 @@ pub(super) async fn receive(
 /// Ends problems if their metrics no longer arrive.
 pub(super) async fn end_silent(healer: &Healer, now: Timestamp) -> Result<(), LedgerError> {
     for cluster in healer.ledger.reported_clusters(&source(""), &[]).await? {
-        let active = healer.ledger.active_reports(&cluster, &source(&cluster)).await?;
+        let active = healer.ledger.active_reports(&cluster, &source(&cluster), now).await?;
         let silent = active.into_iter().filter(|event| now.duration_since(measured(event)) > SILENT);
         let ended: Vec<_> = silent.map(|event| watcher_event(ended(&event, measured(&event), now))).collect();
         healer.ledger.receive_events(&source(&cluster), &ended, now).await?;
