@@ -32,6 +32,9 @@ pub(crate) async fn read(cluster: &Cluster, reads: BTreeSet<Read>) -> LiveValues
 pub(crate) async fn read_one(cluster: &Cluster, read: &Read) -> Result<Value, String> {
     let failed = |why: String| format!("cannot read {read}: {why}");
     match read {
+        Read::Object(object) if object.api_version == "v1" && object.kind.eq_ignore_ascii_case("Secret") => {
+            Err(failed("runbooks cannot read Secrets".into()))
+        }
         Read::Object(object) => {
             let found = cluster.find(object).await.map_err(|error| failed(error.to_string()))?;
             Ok(found.unwrap_or_default())

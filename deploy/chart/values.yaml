@@ -16,8 +16,8 @@ people:
 autoHeal: [petrel-try]
 
 # The rest of the policy as TOML: first settings such as `timezone` and `oidc_groups`, then rules.
-# The first matching rule decides. The chart adds the people above, and a rule that protects Petrel.
-# docs/POLICY.md explains all keys.
+# The first matching rule decides. The chart adds the people above, and a rule that refuses all
+# changes in Petrel's namespace and in `patrol.namespace`. docs/POLICY.md explains all keys.
 policy: |
   [[rule]]
   name = "automatic changes need one approval"

@@ -262,6 +262,9 @@ fn edits_in_kustomization(
     change: &ManifestChange,
 ) -> Result<Vec<Edit>, String> {
     let (file, root) = (document.file, &document.root);
+    if root.text("namespace").zip(object.namespace.as_deref()).is_some_and(|(own, wanted)| own != wanted) {
+        return Ok(Vec::new());
+    }
     if change.path == ["spec", "replicas"] {
         let count = root.at(["replicas", object.name.as_str(), "count"].into_iter());
         return Ok(replace_scalar(file, count, change.new.clone()));
@@ -394,6 +397,14 @@ mod tests {
         let expected = own.replace("1.42", "1.50").replace("count: 3", "count: 6");
         assert_eq!(after, Ok(format!("shop/kustomization.yaml\n{expected}")));
         assert!(edited(&files, &[image("other/app:1")], &[]).unwrap_err().contains("by hand"));
+        for (namespace, path) in [("shop", "a/kustomization.yaml"), ("test", "base.yaml")] {
+            let overlay = format!("namespace: {namespace}\n{own}");
+            let files = [("base.yaml", MANIFEST), ("a/kustomization.yaml", overlay.as_str())];
+            for change in [replicas(6), image("example/app:1.50")] {
+                let after = edited(&files, &[change], &[]).unwrap();
+                assert_eq!(after.lines().next(), Some(path), "{namespace}");
+            }
+        }
     }
 
     #[test]

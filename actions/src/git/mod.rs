@@ -45,8 +45,13 @@ pub async fn open(
         };
         let fields: Vec<String> =
             changes.iter().map(|change| format!("{} to {}", change.path.join("."), change.new)).collect();
-        let title = format!("{} {}: set {}", object.kind, object.name, fields.join(", "));
-        let text = format!("Applies the change from [this Petrel request]({link}) to the manifests.");
+        let place = match &object.namespace {
+            Some(namespace) => format!("{}/{namespace}", cluster.name()),
+            None => cluster.name().to_string(),
+        };
+        let target = format!("{} {} in {place}", object.kind, object.name);
+        let title = format!("{target}: set {}", fields.join(", "));
+        let text = format!("Applies the change from [this Petrel request]({link}) to {target}.");
         repository.commit(&branch, &files, &format!("{title}\n\n{link}")).await?;
         return repository.open(&branch, &title, &text).await;
     }

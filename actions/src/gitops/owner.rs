@@ -8,7 +8,7 @@ use ledger::ObjectRef;
 use serde_json::Value;
 use std::fmt;
 
-/// Maximum number of Applications with the same name in different namespaces.
+/// Limit for listing Applications with the same name in different namespaces.
 const MAX_APPLICATIONS: u32 = 20;
 /// The annotation with the last manifest from Argo CD. It is missing with server-side apply.
 const APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -118,7 +118,8 @@ impl Owner {
     }
 
     /// Reads the Application, Kustomization or HelmRelease.
-    /// Returns `None` if Petrel cannot read it, or if it does not manage the object.
+    /// Returns `None` if Petrel cannot read it, if it does not manage the object, or if several
+    /// Applications claim the object.
     pub async fn source(&self, cluster: &Cluster, object: &ObjectRef) -> Option<Value> {
         let (api_version, kind) = match self.tool {
             Tool::ArgoCd => {
@@ -127,7 +128,7 @@ impl Owner {
                 let found = cluster
                     .list(version, "Application", namespace, None, Some(&name), MAX_APPLICATIONS)
                     .await;
-                return found.ok()?.into_iter().find(|application| manages(application, object));
+                return only_manager(found.ok()?, object);
             }
             Tool::Kustomization => ("kustomize.toolkit.fluxcd.io/v1", "Kustomization"),
             Tool::HelmRelease => ("helm.toolkit.fluxcd.io/v2", "HelmRelease"),
@@ -246,9 +247,26 @@ fn next_self_heal(application: &Value) -> (String, Option<u32>) {
     (format!("{when}, because self-heal is on"), Some(backoff_s + 10))
 }
 
+/// Returns the Application that manages an object, or `None` unless there is exactly one.
+/// Petrel does not know Argo CD's own namespace, so it cannot recognize a look-alike.
+fn only_manager(applications: Vec<Value>, object: &ObjectRef) -> Option<Value> {
+    // A list that has reached its limit may lack the real Application.
+    let is_complete = applications.len() < MAX_APPLICATIONS as usize;
+    let mut managers = applications.into_iter().filter(|application| manages(application, object));
+    let first = managers.next()?;
+    (is_complete && managers.next().is_none()).then_some(first)
+}
+
+/// Returns true if the manifests of an Application contain an object, and not as a hook.
+/// Argo CD also lists objects that only have its tracking id, with `requiresPruning`. They prove
+/// nothing, because everybody who can edit an object can set the id.
 fn manages(application: &Value, object: &ObjectRef) -> bool {
+    let group = object.api_version.split_once('/').map_or("", |(group, _)| group);
     items(&application["status"]["resources"]).any(|resource| {
-        resource["kind"] == object.kind.as_str()
+        resource["requiresPruning"] != true
+            && resource["hook"] != true
+            && resource["group"].as_str().unwrap_or_default() == group
+            && resource["kind"] == object.kind.as_str()
             && resource["name"] == object.name.as_str()
             && resource["namespace"].as_str() == object.namespace.as_deref()
     })

@@ -222,6 +222,31 @@ fn a_label_alone_does_not_prove_argo_cd() {
 }
 
 #[test]
+fn exactly_one_application_must_confirm_that_it_manages_an_object() {
+    let object = ObjectRef::new("apps/v1", "Deployment", Some("shop"), "checkout");
+    let listing = |field: &str, value: Value| {
+        let mut entry = json!({"group": "apps", "kind": "Deployment", "namespace": "shop"});
+        entry["name"] = json!("checkout");
+        entry[field] = value;
+        json!({"status": {"resources": [entry]}})
+    };
+    for (field, value) in [("requiresPruning", json!(true)), ("hook", json!(true)), ("group", json!("x.io"))]
+    {
+        assert!(!manages(&listing(field, value), &object), "{field}");
+    }
+    let core = ObjectRef::new("v1", "Deployment", Some("shop"), "checkout");
+    assert!(manages(&listing("group", Value::Null), &core), "Argo CD omits the core group");
+
+    let (real, unrelated) = (listing("status", json!("Synced")), listing("name", json!("cart")));
+    assert_eq!(only_manager(vec![unrelated.clone(), real.clone()], &object).as_ref(), Some(&real));
+    let look_alike = listing("status", json!("OutOfSync"));
+    assert_eq!(only_manager(vec![look_alike.clone(), real], &object), None);
+    let mut truncated = vec![unrelated; MAX_APPLICATIONS as usize];
+    truncated[0] = look_alike;
+    assert_eq!(only_manager(truncated, &object), None);
+}
+
+#[test]
 fn flux_must_confirm_that_it_manages_an_object() {
     let object = ObjectRef::new("apps/v1", "Deployment", Some("shop"), "checkout");
     let source = |kind: &str, id: Option<&str>| {

@@ -112,7 +112,7 @@ pub async fn to_pause(
         return match owner.is_certain {
             true => Err(format!(
                 "{owner} {would} revert this, and Petrel cannot pause it: its settings are in another \
-                 cluster, Petrel may not read them, or they do not list this object"
+                 cluster, Petrel may not read them, they do not list this object, or they are ambiguous"
             )),
             false => Ok(None),
         };

@@ -5,7 +5,7 @@ use super::lease::{Backoff, Exit, Result, RunLease};
 use super::messages;
 use super::worker::Runner;
 use crate::cluster::{Cluster, ClusterError};
-use crate::identity;
+use crate::{catalogue, identity};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Actor, Claim, Phase, Plan, Request, RunOutcome, Step, StepRecord, StepState, UndoCause, UndoWhen,
@@ -64,6 +64,13 @@ impl<'a> Attempt<'a> {
     /// Returns true if the changes are temporary, so that the run undoes them at the end.
     pub fn is_temporary(&self) -> bool {
         self.plan().flow.undo == UndoWhen::Always
+    }
+
+    /// Returns true if the plan comes from a built-in action. Such a plan copies data from people
+    /// and clusters into objects unchecked, so a key `$` in them is not a placeholder (G12).
+    /// Does not look for a runbook, because somebody can remove its file during the run.
+    pub fn writes_plain_data(&self) -> bool {
+        catalogue::built_in().iter().any(|action| action.name() == self.plan().action)
     }
 
     pub fn request(&self) -> &'a Request {

@@ -42,6 +42,9 @@ impl<'a> Attempt<'a> {
     /// Replaces the placeholders in a step by the responses of earlier service calls. The error
     /// says which value is missing.
     pub fn with_answers<'s>(&self, step: &'s Step) -> Result<Cow<'s, Step>, String> {
+        if step.object().is_some() && self.writes_plain_data() {
+            return Ok(Cow::Borrowed(step));
+        }
         let known = self.answers(step.reads());
         if known.is_empty() { Ok(Cow::Borrowed(step)) } else { step.with_known(&known).map(Cow::Owned) }
     }
@@ -163,7 +166,8 @@ impl<'a> Attempt<'a> {
         let mut reads = BTreeSet::new();
         placeholders(body, &mut reads);
         if reads.is_empty() {
-            return Ok(body.clone());
+            // Secrets are placeholders too, but need no read.
+            return filled(body, &LiveValues::new()).map_err(CallError::Failed);
         }
         // Use the requester's permissions, so that they do not learn what only Petrel may read.
         let cluster = self.cluster_as_requester().map_err(|error| CallError::NotSent(error.to_string()))?;

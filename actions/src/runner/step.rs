@@ -252,7 +252,7 @@ impl Attempt<'_> {
             Step::Patch { body, .. } | Step::Create { body, .. } if call == Call::SendChange => body,
             _ => return Ok(Cow::Borrowed(step)),
         };
-        if !has_placeholder(body) {
+        if self.writes_plain_data() || !has_placeholder(body) {
             return Ok(Cow::Borrowed(step));
         }
         let filled_body = self.fill_body(body).await?;

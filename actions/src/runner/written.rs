@@ -94,7 +94,7 @@ pub(super) fn has_values(step: &Step, seen: &Value) -> bool {
 fn fields(kind: PatchKind, path: &str, wanted: &Value, found: &Value) -> Vec<WrittenField> {
     let single = |is_same: bool| vec![WrittenField { path: path.into(), found: found.clone(), is_same }];
     match wanted {
-        Value::Object(parts) if parts.contains_key("$") => single(true),
+        _ if is_formula(wanted) => single(true),
         Value::Object(_) if wanted["$patch"] == "delete" => single(found.is_null()),
         Value::Object(parts) => parts
             .iter()
@@ -140,6 +140,11 @@ fn order(path: String, wanted: &Value, list: &Value) -> WrittenField {
     WrittenField { path, is_same: found == expected, found: json!(found) }
 }
 
+/// Returns true for a placeholder. The key `$` alone can be plain data of a built-in action.
+fn is_formula(value: &Value) -> bool {
+    value.get("$").is_some_and(|formula| serde_json::from_value::<ledger::Formula>(formula.clone()).is_ok())
+}
+
 fn child(path: &str, name: &str) -> String {
     format!("{path}/{}", name.replace('~', "~0").replace('/', "~1"))
 }
@@ -151,7 +156,7 @@ fn is_within(path: &str, parent: &str) -> bool {
 /// Returns true if a value has all wanted fields with their values. List items are matched by name.
 pub(super) fn contains(seen: &Value, wanted: &Value) -> bool {
     match (seen, wanted) {
-        (_, Value::Object(fields)) if fields.contains_key("$") => true,
+        _ if is_formula(wanted) => true,
         (_, Value::Object(fields)) => {
             fields.iter().all(|(name, wanted)| contains(seen.get(name).unwrap_or(&Value::Null), wanted))
         }
@@ -249,5 +254,12 @@ mod tests {
         assert_eq!(state("k", &pod("mirror/app:2", "2")), (false, true));
         assert_eq!(state("k", &pod("mirror/app:3", "2")), (false, false));
         assert!(!state("another step", &stored).0);
+    }
+
+    #[test]
+    fn only_a_formula_matches_any_value() {
+        let formula = ledger::placeholder(&ledger::Formula::Value(1.into()));
+        assert!(contains(&json!({"$": "new"}), &formula));
+        assert!(!contains(&json!({"$": "new"}), &json!({"$": "old"})));
     }
 }

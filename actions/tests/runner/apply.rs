@@ -61,6 +61,35 @@ async fn a_file_creates_and_changes_objects_and_the_next_one_removes_what_it_no_
 }
 
 #[tokio::test]
+async fn a_formula_in_a_file_is_plain_data() {
+    const ROUTE: &str = "gateway.networking.k8s.io/v1";
+    let env = Environment::new("runner_apply_formula").await;
+    // Use an administrator, who can read the Secret.
+    env.admin();
+    let env = env.configured(|config| config.kubeconfig.as_mut().expect("a file").set_file_name("admin"));
+    for definition in practice::definitions(practice::Product::GatewayApi) {
+        env.practice.apply(definition);
+    }
+    let metadata = json!({"name": "db-login", "namespace": NAMESPACE});
+    env.practice.apply(json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata}));
+    env.practice.settled().await;
+    let _runner = env.runner("w1").await;
+    let secret = json!({
+        "api_version": "v1", "kind": "Secret", "namespace": NAMESPACE, "name": "db-login", "uid": null,
+    });
+    // The first file creates the object, and the second one patches it.
+    for read in [json!({"object": secret}), json!({"answer": "task"})] {
+        let spec = json!({"note": {"$": {"read": read}}});
+        let route =
+            json!({"apiVersion": ROUTE, "kind": "HTTPRoute", "metadata": {"name": "web"}, "spec": spec});
+        let (_, state, note) = applied(&env, &[route]).await;
+        assert_eq!(state, RequestState::Succeeded, "{note}");
+        let route = env.practice.get(ROUTE, "HTTPRoute", Some(NAMESPACE), "web").expect("the route");
+        assert_eq!(route["spec"], spec);
+    }
+}
+
+#[tokio::test]
 async fn nobody_sees_the_data_of_a_secret() {
     let env = Environment::new("runner_apply_secret").await;
     // Use an administrator, because the generated roles do not include Secrets.

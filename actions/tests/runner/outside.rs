@@ -91,6 +91,22 @@ async fn a_password_from_a_secret_is_sent_and_shown_nowhere() {
 }
 
 #[tokio::test]
+async fn a_hidden_value_in_a_body_is_sent_as_the_value() {
+    let stand_in = StandIn::start(|_| (200, "{}".into())).await;
+    let body = object([("a", at("it.metadata.annotations>db-password"))]);
+    let steps = vec![step("http", [value("POST"), value("es/_user"), body])];
+    let env = environment("outside_hidden", &stand_in.url, runbook("send-it", "Deployment", steps)).await;
+    let mut checkout = env.get("Deployment", "checkout").unwrap();
+    checkout["metadata"]["annotations"]["db-password"] = "hunter2".into();
+    env.practice.apply(checkout);
+    let id = env.ask("send-it deploy/checkout").await;
+    let _runner = env.runner("w1").await;
+    env.ends(id, RequestState::Succeeded).await;
+    let length = format!("content-length: {}\r\n", json!({"a": "hunter2"}).to_string().len());
+    assert!(stand_in.asked()[0].contains(&length), "{:?}", stand_in.asked());
+}
+
+#[tokio::test]
 async fn a_put_without_an_answer_is_sent_again() {
     let calls = AtomicU32::new(0);
     let stand_in = StandIn::start(move |_| match calls.fetch_add(1, Ordering::Relaxed) {

@@ -1,31 +1,34 @@
 //! Tests runs with several steps, which fail, ask people, and undo their changes.
 
-use super::environment::{deployment, eventually};
+use super::environment::{NAMESPACE, deployment, eventually};
 use super::plans::{
-    SCALE, all_replicas, answer, approve, ask, asked, environment, has_replicas, object, paused, replicas,
-    scale, wait, writes,
+    SCALE, all_replicas, answer, approve, ask, asked, environment, has_replicas, object, paused, scale, wait,
+    writes,
 };
 use actions::gate::RunAnswer;
 use jiff::Timestamp;
 use ledger::{
-    DecisionOutcome, Flow, Formula, FormulaOperation, Item, PatchKind, Phase, QuestionKind, Refusal,
+    DecisionOutcome, Flow, Formula, Item, ObjectRef, PatchKind, Phase, QuestionKind, Read, Refusal,
     RequestState, Run, RunChoice, Step, StepEnding, StepState, UndoWhen, placeholder,
 };
 use serde_json::{Value, json};
 use std::time::Duration;
 
 #[tokio::test]
-async fn a_step_writes_values_that_are_read_when_it_runs() {
-    let env = environment("steps_live").await;
-    let more = Formula::Operation(
-        Box::new(replicas("checkout")),
-        FormulaOperation::Plus,
-        Box::new(Formula::Value(1.into())),
-    );
-    let id = ask(&env, vec![scale("cart", placeholder(&more))], Flow::default()).await;
+async fn no_formula_reads_a_secret() {
+    let env = environment("steps_secret").await;
+    // Use an administrator, who can read the Secret.
+    env.admin();
+    let env = env.configured(|config| config.kubeconfig.as_mut().expect("a file").set_file_name("admin"));
+    let metadata = json!({"name": "db", "namespace": NAMESPACE, "labels": {"team": "billing"}});
+    env.practice.apply(json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata}));
+    let secret = Formula::Read(Read::Object(ObjectRef::new("v1", "Secret", Some(NAMESPACE), "db")));
+    let field = |from, name: &str| Formula::Field(Box::new(from), Box::new(Formula::Value(name.into())));
+    let team = ["metadata", "labels", "team"].into_iter().fold(secret, field);
+    let id = ask(&env, vec![approve(&["sre"], placeholder(&team))], Flow::default()).await;
     let _runner = env.runner("w1").await;
-    env.ends(id, RequestState::Succeeded).await;
-    assert_eq!(all_replicas(&env), [4, 5, 2]);
+    let question = format!("{:?}", asked(&env, id).await);
+    assert!(!question.contains("billing"), "{question}");
 }
 
 #[tokio::test]

@@ -169,7 +169,8 @@ async fn only_in_drill(
         ..RequestFilter::default()
     };
     for drill in app.ledger.requests(&filter).await? {
-        if app.ledger.drill(drill.id).await?.is_some_and(|report| report.ended_at >= fix.last.1) {
+        let report = app.ledger.drill(drill.id).await?;
+        if report.is_some_and(|report| !report.is_placeholder() && report.ended_at >= fix.last.1) {
             return Ok(true);
         }
     }

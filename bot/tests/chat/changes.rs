@@ -1,12 +1,14 @@
 //! Tests how people request, approve and deny changes.
 
 use super::{private_answer, records_an_hour_later};
-use crate::environment::{Environment, POLICY, ROOM};
+use crate::environment::{Environment, POLICY, ROOM, actor};
 use bot::{
     access::GuardedPart,
     cards::{Card, CardField, StepLineState, draw},
+    workers::drill::{self, DrillReport},
 };
-use ledger::testing::eventually;
+use jiff::Timestamp;
+use ledger::{DrillRow, testing::eventually};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_allowed_restart_runs_and_its_card_shows_the_progress() {
@@ -123,4 +125,27 @@ async fn the_room_of_a_drill_reads_how_it_ended() {
     .await;
     assert_eq!(report.title, "Drill pod-kill: Deployment checkout");
     assert!(report.text.unwrap().starts_with("Not detected; fixed after "));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_drill_without_a_fault_or_with_an_unreadable_report_blocks_no_other_drill() {
+    let env = Environment::new("chat_drill_no_fault").await;
+    let ledger = &env.app.ledger;
+    let card = env.ask("drill crash-loop deploy/checkout").await;
+    let failed = card.subject.unwrap().as_request();
+    assert_eq!(env.post("ann", "drill oom deploy/checkout").await, None);
+    let unreadable = env.titled("ops", "ann", "Drill oom").await.subject.unwrap().as_request();
+    let (key, now) = ("oom".to_string(), Timestamp::now());
+    ledger.keep_drill(&DrillRow { request: unreadable, key, doc: 7.into(), ended_at: now }).await.unwrap();
+
+    env.delete("apps/v1", "Deployment", Some("shop"), "checkout");
+    assert_eq!(env.click("bob", "approve", &card).await, None);
+    let row = eventually("the placeholder", async || ledger.drill(failed).await.unwrap()).await;
+    assert!(row.is_placeholder() && ledger.drills_to_report(1).await.unwrap().is_empty());
+    serde_json::from_value::<DrillReport>(row.doc).expect("the previous version can read the row");
+
+    let ann = env.app.gate.who(&actor("ann")).await.unwrap().unwrap();
+    let listed = drill::newest(&env.app, &ann, 10, now).await.unwrap();
+    let reports: Vec<_> = listed.into_iter().map(|(_, report)| report).collect();
+    assert_eq!(reports, [None, None]);
 }

@@ -126,13 +126,14 @@ name = "petrel"
 identities = ["alert:*", "schedule:*", "forecast:*"]
 groups = ["machines"]
 
-# Petrel's pods contain its keys and the credentials of all clusters. Another image could read them.
+# Any pod in Petrel's namespace can mount its keys and the credentials of all clusters. Any pod in
+# the namespace of log patrol can mount the files of its node.
 [[rule]]
 name = "Petrel does not change itself"
 action = ["*", "break-glass"]
-when = 'target.namespace == {{ .Release.Namespace | toJson }} && target.name.startsWith({{ include "petrel.name" . | toJson }})'
+when = 'target.namespace in {{ list .Release.Namespace .Values.patrol.namespace | compact | toJson }}'
 decide = "refuse"
-message = "Petrel does not change its own pods, which hold its keys. Use helm or kubectl."
+message = "Petrel changes nothing in its own namespaces, because pods there can read its keys. Use helm or kubectl."
 {{ if .Values.autoHeal }}
 [[rule]]
 name = "automatic rollbacks in these namespaces need no approval"

@@ -41,6 +41,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn every_query_selects_the_namespace_of_the_target() {
+        for line in FILES.iter().flat_map(|file| file.lines()).filter(|line| line.contains("promql(")) {
+            assert_eq!(line.matches("namespace='$place'").count(), line.matches('{').count(), "{line}");
+        }
+    }
+
+    #[test]
     fn every_file_is_built_in_and_can_be_replaced() {
         let folder = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/runbooks")).unwrap();
         assert_eq!(folder.count(), FILES.len(), "add the file to FILES");

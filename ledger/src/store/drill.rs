@@ -17,6 +17,13 @@ pub struct DrillRow {
     pub ended_at: Timestamp,
 }
 
+impl DrillRow {
+    /// Whether the row only marks a drill that gets no report. Such a row has an empty key.
+    pub fn is_placeholder(&self) -> bool {
+        self.key.is_empty()
+    }
+}
+
 struct Columns {
     request: Uuid,
     key: String,

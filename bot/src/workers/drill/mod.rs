@@ -34,7 +34,13 @@ pub async fn work(app: App) {
 async fn store(app: &App, now: Timestamp) -> Result<(), LedgerError> {
     for id in app.ledger.drills_to_report(BATCH).await? {
         let Some(view) = app.ledger.view(id).await? else { continue };
-        let Some(report) = make(app, &view, now).await? else { continue };
+        let Some(report) = make(app, &view, now).await? else {
+            // Mark a drill that has ended without a fault, so that it does not block later drills.
+            if let Some(row) = report::placeholder(&view) {
+                app.ledger.keep_drill(&row).await?;
+            }
+            continue;
+        };
         let Some(ended_at) = report.ended.filter(|_| report.outcome != DrillOutcome::UnderWay) else {
             continue;
         };
@@ -47,15 +53,12 @@ async fn store(app: &App, now: Timestamp) -> Result<(), LedgerError> {
 }
 
 /// Returns the stored report of a drill, or creates it from the current state. Returns `None` if
-/// the request is no drill, or if Petrel has not created its fault yet.
+/// the request is no drill, or if Petrel has not created its fault yet. Ignores a stored report
+/// that is unreadable (G10).
 async fn of(app: &App, id: RequestId, now: Timestamp) -> Result<Option<DrillReport>, LedgerError> {
-    if let Some(row) = app.ledger.drill(id).await? {
-        let read = serde_json::from_value(row.doc);
-        let corrupt = |error: serde_json::Error| LedgerError::Corrupt {
-            what: "read a drill's report",
-            why: error.to_string(),
-        };
-        return read.map(Some).map_err(corrupt);
+    let stored = app.ledger.drill(id).await?.filter(|row| !row.is_placeholder());
+    if let Some(report) = stored.and_then(|row| serde_json::from_value::<DrillReport>(row.doc).ok()) {
+        return Ok(Some(report));
     }
     match app.ledger.view(id).await? {
         Some(view) if view.request.plan.action == "drill" => make(app, &view, now).await,

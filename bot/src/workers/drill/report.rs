@@ -2,7 +2,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 use ledger::incident::{End, HealingResult, Incident};
-use ledger::{Phase, RequestId, RequestState, RequestView, StepState};
+use ledger::{DrillRow, Phase, RequestId, RequestState, RequestView, StepState};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -105,6 +105,29 @@ fn fault(view: &RequestView) -> &str {
 pub fn began(view: &RequestView) -> Option<Timestamp> {
     let first = view.steps.iter().find(|step| step.phase == Phase::Act && step.state == StepState::Done);
     first.and_then(|step| step.ended_at)
+}
+
+/// Returns the row to store for a drill without a fault. Returns `None` while the drill can still
+/// create its fault.
+pub fn placeholder(view: &RequestView) -> Option<DrillRow> {
+    let ended_at = view.run.as_ref()?.ended_at.filter(|_| view.request.state.is_final())?;
+    // The previous version of Petrel cannot list drills if a row holds no valid report.
+    let report = DrillReport {
+        request: view.request.id,
+        fault: fault(view).to_string(),
+        target: view.request.plan.target.to_string(),
+        began: ended_at,
+        ended: Some(ended_at),
+        outcome: DrillOutcome::Failed,
+        seconds: Seconds::default(),
+        incident: None,
+        noticed_as: Vec::new(),
+        rule: None,
+        healing: None,
+        healed_before: None,
+    };
+    let doc = serde_json::to_value(report).unwrap_or_default();
+    Some(DrillRow { request: view.request.id, key: String::new(), doc, ended_at })
 }
 
 /// Creates the current report of a drill. Returns `None` if Petrel has not created the fault yet.

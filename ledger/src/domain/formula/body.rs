@@ -1,6 +1,6 @@
 //! Formulas in the bodies of steps. `{"$": formula}` is a placeholder for a value that the runner
-//! computes. The planner refuses values from a cluster that contain a key `$`, so that objects
-//! cannot inject formulas.
+//! computes. The planner of runbooks refuses values from a cluster that contain a key `$`, so that
+//! objects cannot inject formulas. In the plans of built-in actions, the key is plain data.
 
 use super::{Formula, LiveValues, Read, no_value};
 use serde_json::{Value, json};

@@ -42,6 +42,11 @@ fn the_agents_of_log_patrol_have_their_own_namespace_and_the_token_of_their_inta
     let intakes = config["intake"].as_array().expect("intakes");
     let names: Vec<&str> = intakes.iter().filter_map(|intake| intake["name"].as_str()).collect();
     assert_eq!(names, ["prom", "nodes"]);
+
+    let policy: toml::Table = toml::from_str(data_entry(&objects, "policy.toml")).expect("TOML");
+    let first = &policy["rule"][0];
+    assert_eq!(first["when"].as_str(), Some(r#"target.namespace in ["petrel","petrel-patrol"]"#));
+    assert_eq!(first["decide"].as_str(), Some("refuse"), "any pod in these namespaces can read secrets");
 }
 
 #[test]
