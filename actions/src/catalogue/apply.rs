@@ -190,13 +190,13 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     undo.reverse();
     let is_new = |change: &&ObjectChange| change.before.is_none();
     let new = changes.iter().filter(is_new).count();
-    let hidden: Vec<String> = changes
+    let warnings: Vec<String> = changes
         .iter()
-        .filter_map(|change| keeps_hidden_command(&change.object, change.before.as_ref()?, &change.after))
+        .filter_map(|change| hidden_command_warning(&change.object, change.before.as_ref()?, &change.after))
         .collect();
-    let is_high = blast.approval_reason.is_some() || !hidden.is_empty() || changes.iter().any(is_high_risk);
+    let is_high = blast.approval_reason.is_some() || !warnings.is_empty() || changes.iter().any(is_high_risk);
     let risk = if is_high { Risk::High } else { Risk::Medium };
-    blast.notes.extend(changes.iter().flat_map(new_privileges).chain(hidden));
+    blast.notes.extend(changes.iter().flat_map(new_privileges).chain(warnings));
     blast.facts.push((BlastRadius::OBJECTS.into(), format!("{new} new, {} changed", changes.len() - new)));
     Ok(Plan {
         steps,
@@ -234,7 +234,7 @@ pub(super) fn scales_to_zero(before: &Value, after: &Value) -> bool {
 
 /// Returns a warning if a changed object keeps a hidden value that may be a command (G12). A change
 /// of other lines can make that command run, for example by removing the quotes around it.
-pub(super) fn keeps_hidden_command(object: &ObjectRef, before: &Value, after: &Value) -> Option<String> {
+pub(super) fn hidden_command_warning(object: &ObjectRef, before: &Value, after: &Value) -> Option<String> {
     let ObjectRef { kind, name, .. } = object;
     (hides_command(before) && hides_command(after)).then(|| {
         format!("{kind} {name} has a hidden value that may be a command; check that the change cannot run it")

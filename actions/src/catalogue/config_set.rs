@@ -1,6 +1,6 @@
 //! `config-set` changes values of a ConfigMap and restarts the workloads that read them.
 
-use super::{apply::keeps_hidden_command, draft::unblock, prelude::*};
+use super::{apply::hidden_command_warning, draft::unblock, prelude::*};
 use crate::cluster::CONFIG_MAPS;
 use crate::objects::{listed, text};
 use crate::secret::{hide, is_secret_name};
@@ -120,10 +120,10 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     draft.summary = format!("set {} of {}", listed(&keys, " and "), subject.kind_and_name());
     draft.conditions = keys.iter().map(field).collect();
     draft.within_s = 300;
-    let hidden = keeps_hidden_command(&map, &subject.object, &draft.after);
+    let warning = hidden_command_warning(&map, &subject.object, &draft.after);
     // Restarting a workload also raises the risk.
-    draft.risk = Some(if hidden.is_some() { Risk::High } else { Risk::Medium });
-    draft.blast.notes.extend(hidden);
+    draft.risk = Some(if warning.is_some() { Risk::High } else { Risk::Medium });
+    draft.blast.notes.extend(warning);
     let mut plan = draft.plan(context, &subject)?;
     // The plan also depends on workloads, so the runner must always plan again (G3).
     plan.resource_version.clear();

@@ -338,10 +338,10 @@ pub fn copied_secrets_warning(
     hooks: &[HookObject<'_>],
     copies: &Secrets,
 ) -> Option<String> {
-    let is_new = |undo: &&ObjectChange| {
+    let is_not_yet_listed = |undo: &&ObjectChange| {
         !changes.iter().any(|change| change.object == undo.object && copies.are_copied_into(&change.after))
     };
-    let changed = changes.iter().chain(undo_changes.iter().filter(is_new));
+    let changed = changes.iter().chain(undo_changes.iter().filter(is_not_yet_listed));
     let changed = changed.map(|change| (&change.object, &change.after));
     let all = changed.chain(hooks.iter().map(|hook| (&hook.object, &hook.document)));
     let with_copies = all.filter(|(_, document)| copies.are_copied_into(document));

@@ -4,7 +4,7 @@
 //! failed, because people have changed objects by hand, or because somebody has forged it.
 
 use super::apply::{ObjectChange, label};
-use super::change::merge_patch;
+use super::change::{are_unique, merge_key, merge_patch};
 use super::helm_impact::{
     ApplyMethod, CONCURRENT_CALLS, HelmOperation, ManifestPair, Objects, diff_section, find_in_any_version,
     find_live, pair_manifests, predict_change, warn_of_object, with_release_metadata,
@@ -12,6 +12,7 @@ use super::helm_impact::{
 use super::prelude::*;
 use crate::cluster::{ClusterError, with_warnings};
 use crate::helm::Release;
+use crate::json::items;
 use crate::objects::{Secrets, configured, diff_with_copies};
 use futures::future::try_join_all;
 
@@ -84,12 +85,14 @@ async fn predict_restore(
     let (object, manifest) = (pair.object, pair.new.unwrap_or(&Value::Null));
     let before = if let Some(live) = command.deleted(object) {
         // The undo creates the object again, so no field of the live object survives.
-        if recreates_unchanged(context, object, manifest, live).await? {
+        if !loses_address(object, manifest, live)
+            && recreates_unchanged(context, object, manifest, live).await?
+        {
             return Ok(None);
         }
         None
     } else {
-        match predict_change(context, HelmOperation::Rollback, method, pair).await {
+        match predict_update(context, command, method, pair).await {
             // Show the manifest itself if the cluster refuses its dry run. People must be able to
             // roll back an invalid revision, and the cluster may accept it after the command.
             Err(PlanError::Cluster(error)) if is_refusal(&error) => {}
@@ -101,6 +104,78 @@ async fn predict_restore(
         if changes_replicas { live } else { live.map(without_replicas) }
     };
     Ok(Some(ObjectChange { object: object.clone(), before, after: manifest.clone(), body: Value::Null }))
+}
+
+/// Predicts how the undo changes an object that the command does not delete.
+async fn predict_update(
+    context: &PlanContext<'_>,
+    command: UndoneCommand<'_>,
+    method: ApplyMethod,
+    pair: ManifestPair<'_>,
+) -> Result<Option<ObjectChange>> {
+    let undo = predict_change(context, HelmOperation::Rollback, method, pair).await?;
+    let change = command.changes.iter().find(|change| change.object == *pair.object);
+    let (ApplyMethod::ServerSide, Some(ObjectChange { object, before: Some(live), after, .. })) =
+        (method, change)
+    else {
+        return Ok(undo);
+    };
+    // The dry run has used today's field owners. But Helm owns each field that the command changes,
+    // so the undo removes the field unless the stored manifest sets it.
+    let restored = configured(undo.as_ref().map_or(live, |undo| &undo.after));
+    let [stored, new] = [pair.new, pair.old].map(|manifest| manifest.unwrap_or(&Value::Null));
+    // A Secret can set its `data` under another name.
+    if !stored["stringData"].is_null() {
+        return Ok(undo);
+    }
+    let wanted = without_taken_over("", &restored, [stored, new, live, after]);
+    let Some(wanted) = wanted.filter(|wanted| *wanted != restored) else { return Ok(undo) };
+    // Another dry run adds the defaults of the removed fields.
+    let current = configured(live);
+    let after = context.cluster.try_merge(object, &merge_patch(&current, &wanted)).await?;
+    if configured(&after) == current {
+        return Ok(None);
+    }
+    Ok(Some(ObjectChange { object: object.clone(), before: Some(live.clone()), after, body: Value::Null }))
+}
+
+/// Returns the `value` of a field without the parts that the new manifest changes and the stored
+/// manifest lacks. Returns `None` if that is the whole field. `versions` contains the same field in
+/// both manifests, and in the object before and after the command.
+fn without_taken_over(field: &str, value: &Value, versions: [&Value; 4]) -> Option<Value> {
+    let [stored, new, before, after] = versions;
+    if new.is_null() || before == after {
+        return Some(value.clone());
+    }
+    if let Value::Object(fields) = value {
+        let kept = fields.iter().filter_map(|(name, value)| {
+            let value = without_taken_over(name, value, versions.map(|version| &version[name]))?;
+            Some((name.clone(), value))
+        });
+        return Some(Value::Object(kept.collect()));
+    }
+    let mut keys = merge_key(field).into_iter().chain((field == "ports").then_some("port"));
+    if let Value::Array(list) = value
+        && let Some(key) = keys.find(|key| are_unique(list, key))
+    {
+        let kept = list.iter().filter_map(|item| {
+            let same = versions.map(|version| items(version).find(|other| other[key] == item[key]));
+            without_taken_over("", item, same.map(|found| found.unwrap_or(&Value::Null)))
+        });
+        return Some(Value::Array(kept.collect()));
+    }
+    (!stored.is_null()).then(|| value.clone())
+}
+
+/// Returns true if a live Service has an address or a node port that its manifest lacks. A dry run
+/// cannot show this, because an update keeps allocated values.
+fn loses_address(object: &ObjectRef, manifest: &Value, live: &Value) -> bool {
+    let (stored, live) = (&manifest["spec"], &live["spec"]);
+    let lacks = |field: &str| !live[field].is_null() && live[field] != stored[field];
+    let lacks_port = |port: &Value| !items(&stored["ports"]).any(|other| other["nodePort"] == *port);
+    let mut node_ports = items(&live["ports"]).filter_map(|port| port.get("nodePort"));
+    let is_service = object.api_version == "v1" && object.kind == "Service";
+    is_service && (lacks("clusterIP") || lacks("healthCheckNodePort") || node_ports.any(lacks_port))
 }
 
 /// Returns true if the manifest alone, with the defaults of the API server, gives the live object.
@@ -178,6 +253,11 @@ pub fn warn_of_undo(
         blast.notes.push("Petrel creates deleted objects again from a stored revision; see the diff".into());
     }
     for change in changes {
+        let ObjectChange { object, after, .. } = change;
+        if command.deleted(object).is_some_and(|live| loses_address(object, after, live)) {
+            let name = label(object, Some(namespace));
+            blast.notes.push(format!("{name} returns with another IP address or node port"));
+        }
         warn_of_object(Some(namespace), change, blast);
     }
     for note in &mut blast.notes[first..] {
@@ -208,6 +288,40 @@ mod tests {
         warn_of_undo("shop", command, &undo(5), &mut blast);
         let warning = "after a failure: StatefulSet db deletes the volume claims of 3 pods";
         assert!(blast.notes.iter().any(|note| note.starts_with(warning)), "{blast:?}");
+    }
+
+    #[test]
+    fn the_undo_removes_only_fields_that_the_command_takes_over() {
+        let object = |replicas: u32, image: &str, value: &str| {
+            let env = json!([{"name": "X", "value": value}, {"name": "Y", "value": "hand"}]);
+            json!({"replicas": replicas, "containers": [{"name": "app", "image": image, "env": env}]})
+        };
+        let stored = json!({"containers": [{"name": "app", "image": "app:1"}]});
+        let (live, new) = (object(5, "app:1", "hand"), object(6, "app:2", "foo"));
+        let env = json!([{"name": "X"}, {"name": "Y", "value": "hand"}]);
+        let left = json!({"containers": [{"name": "app", "image": "app:1", "env": env}]});
+        assert_eq!(without_taken_over("", &live, [&stored, &new, &live, &new]), Some(left));
+    }
+
+    #[test]
+    fn people_are_warned_if_a_deleted_service_returns_with_another_address() {
+        let service = |address: Option<&str>, port: Option<u32>| {
+            let ports = json!([{"port": 80, "nodePort": port}]);
+            json!({"spec": {"clusterIP": address, "ports": ports}})
+        };
+        let object = ObjectRef::new("v1", "Service", Some("shop"), "web");
+        let change = |before: Option<Value>, after: Value| {
+            [ObjectChange { object: object.clone(), before, after, body: Value::Null }]
+        };
+        let (address, port) = (Some("10.0.0.1"), Some(30080));
+        let (manifests, changes) = (Objects::new(), change(Some(service(address, port)), Value::Null));
+        let method = ApplyMethod::ServerSide;
+        let command = UndoneCommand { manifests: &manifests, method, changes: &changes };
+        for (address, port, warns) in [(None, port, true), (address, None, true), (address, port, false)] {
+            let mut blast = BlastRadius::default();
+            warn_of_undo("shop", command, &change(None, service(address, port)), &mut blast);
+            assert_eq!(blast.notes.iter().any(|note| note.contains("another IP")), warns, "{blast:?}");
+        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! `restore` returns an object to a version that the inventory has stored.
 
-use super::apply::{NO_REPLICA, keeps_hidden_command, scales_to_zero};
+use super::apply::{NO_REPLICA, hidden_command_warning, scales_to_zero};
 use super::{change::undo_patch, prelude::*};
 use crate::cluster::{CONFIG_MAPS, CRON_JOBS, ClusterError, RbacResource, SERVICES};
 use crate::json::any_text;
@@ -102,9 +102,9 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     }
     draft.summary = format!("restore version {number} of {}", subject.kind_and_name());
     draft.about_replicas = true;
-    let hidden = keeps_hidden_command(&subject.reference, &subject.object, &draft.after);
-    draft.risk = Some(if is_workload || hidden.is_some() { Risk::High } else { Risk::Medium });
-    draft.blast.notes.extend(hidden);
+    let warning = hidden_command_warning(&subject.reference, &subject.object, &draft.after);
+    draft.risk = Some(if is_workload || warning.is_some() { Risk::High } else { Risk::Medium });
+    draft.blast.notes.extend(warning);
     draft.plan(context, &subject)
 }
 

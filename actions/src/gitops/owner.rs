@@ -4,7 +4,7 @@ use super::fields::{differs, may_override, overrides};
 use crate::cluster::{Cluster, is_dns_subdomain};
 use crate::json::items;
 use jiff::SignedDuration;
-use ledger::ObjectRef;
+use ledger::{ObjectRef, api_group};
 use serde_json::Value;
 use std::fmt;
 
@@ -261,7 +261,7 @@ fn only_manager(applications: Vec<Value>, object: &ObjectRef) -> Option<Value> {
 /// Argo CD also lists objects that only have its tracking id, with `requiresPruning`. They prove
 /// nothing, because everybody who can edit an object can set the id.
 fn manages(application: &Value, object: &ObjectRef) -> bool {
-    let group = object.api_version.split_once('/').map_or("", |(group, _)| group);
+    let group = api_group(&object.api_version);
     items(&application["status"]["resources"]).any(|resource| {
         resource["requiresPruning"] != true
             && resource["hook"] != true
@@ -282,7 +282,7 @@ fn flux_manages(source: &Value, object: &ObjectRef) -> bool {
         let target = source["spec"]["targetNamespace"].as_str().or(source["metadata"]["namespace"].as_str());
         return target == namespace;
     }
-    let group = object.api_version.split_once('/').map_or("", |(group, _)| group);
+    let group = api_group(&object.api_version);
     // Flux encodes the colons in the names of RBAC objects.
     let name = object.name.replace(':', "__");
     let id = format!("{}_{name}_{group}_{}", namespace.unwrap_or_default(), object.kind);

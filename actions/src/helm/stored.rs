@@ -6,7 +6,7 @@
 use super::release::Release;
 use serde::de::IgnoredAny;
 
-/// Line breaks of YAML that are none for Kubernetes, and the byte order mark.
+/// Characters that YAML treats as line breaks but Kubernetes does not, and the byte order mark.
 const AMBIGUOUS_CHARS: [char; 5] = ['\r', '\u{85}', '\u{2028}', '\u{2029}', '\u{feff}'];
 
 /// Fails if `helm` could read the manifests or hooks of a revision differently than Petrel.

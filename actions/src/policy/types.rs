@@ -1,9 +1,10 @@
 //! Input and output of policy decisions.
 
+use crate::catalogue::built_in;
 use jiff::Timestamp;
 use ledger::{Activity, Ask, Decision, MaskedPlan, ObjectRef, Person, Step, Target};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 /// The person or machine behind an identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,32 +51,26 @@ impl Facts<'_> {
     /// Returns only the request itself if the plan needs no separate decisions.
     pub(super) fn each(&self) -> Vec<Ask> {
         let Facts { asked: RequestFacts { ask, .. }, plan } = self;
+        let steps = plan.steps.iter().flat_map(|step| step.for_display().with_inner());
+        let changed = steps.flat_map(changed_objects).map(|object| {
+            Target::new(&plan.target.cluster, object.namespace.as_deref(), &object.kind, &object.name)
+        });
         let mut targets: Vec<Target> = Vec::new();
-        let changed_objects = plan.steps.iter().flat_map(|step| step.for_display().changes());
-        for object in changed_objects.filter(|_| plan.flow.policy_per_object) {
-            let (cluster, uid) = (plan.target.cluster.clone(), None);
-            let (namespace, kind, name) =
-                (object.namespace.clone(), object.kind.clone(), object.name.clone());
-            let target = Target { cluster, namespace, kind, name, uid };
-            if !targets.contains(&target) {
-                targets.push(target);
-            }
+        if plan.flow.policy_per_object {
+            targets.extend(changed);
+        } else if built_in().iter().all(|action| action.name() != ask.action) {
+            // Permission for the target of a runbook must not reach beyond its namespace. Built-in
+            // actions are exempt: the cluster-wide webhook of a drill affects only its target.
+            let scope = |one: &Target| Scope::of_object(&one.kind, one.namespace.as_deref(), &one.name);
+            let own = scope(&ask.target);
+            targets.push(ask.target.clone());
+            targets.extend(changed.filter(|target| scope(target) != own));
         }
         if targets.is_empty() {
             targets.push(ask.target.clone());
         }
-        // Permission for one namespace must not reach the nodes, which all namespaces share.
-        if plan.target.namespace.is_some() {
-            let steps = plan.steps.iter().flat_map(|step| step.for_display().with_inner());
-            for node in steps.flat_map(changed_nodes) {
-                let (cluster, kind, name) =
-                    (plan.target.cluster.clone(), node.kind.clone(), node.name.clone());
-                let target = Target { cluster, namespace: None, kind, name, uid: None };
-                if !targets.contains(&target) {
-                    targets.push(target);
-                }
-            }
-        }
+        let mut seen = HashSet::new();
+        targets.retain(|target| seen.insert(target.clone()));
         targets.into_iter().map(|target| Ask { target, ..(*ask).clone() }).collect()
     }
 
@@ -91,15 +86,14 @@ impl Facts<'_> {
     }
 }
 
-/// Returns the nodes that a step changes, drains, or runs a program on.
-fn changed_nodes(step: &Step) -> Vec<&ObjectRef> {
-    let mut objects = match step {
+/// Returns the objects that a step changes, and the nodes that it drains or runs a program on.
+/// Omits evicted pods, and the GitOps owner that a temporary change pauses.
+fn changed_objects(step: &Step) -> Vec<&ObjectRef> {
+    match step {
         Step::Drain { nodes, .. } => nodes.iter().collect(),
         Step::OnHost { node, .. } => vec![node],
         step => step.changes(),
-    };
-    objects.retain(|object| object.kind == "Node" && object.namespace.is_none());
-    objects
+    }
 }
 
 /// A decision with its explanation, for `policy explain` and the details of a card.

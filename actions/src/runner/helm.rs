@@ -3,7 +3,7 @@
 
 use super::effect::step_key;
 use super::helm_guard::CallGuard;
-use super::messages::EXPIRED;
+use super::messages::{EXPIRED, plain};
 use super::step::RESUME_GRACE_PERIOD;
 use crate::cluster::{Cluster, ClusterError};
 use crate::helm::names::{DEPLOYED, UNINSTALLING};
@@ -128,6 +128,50 @@ impl Attempt<'_> {
             // The change can take longer than Petrel waits for the cluster.
             retry_until = Instant::now() + self.cluster_timeout();
         }
+    }
+
+    /// Checks the objects that a Helm change has deleted and its undo should have restored. Returns
+    /// the problem and advice, if any. `helm` also reports success for an object that is still
+    /// terminating, such as a volume claim that a pod mounts.
+    pub async fn check_helm_undo(&self) -> Result<Option<String>> {
+        let plan = self.plan();
+        let (Some(Step::Helm { deletes, .. }), Some(Step::Helm { release, command, deletes: hooks, .. })) =
+            (plan.steps.first(), plan.undo.first())
+        else {
+            return Ok(None);
+        };
+        // The undo of an installation has no revision, and restores nothing.
+        let Some(revision) = command.get(1) else { return Ok(None) };
+        let retry_until = Instant::now() + self.cluster_timeout();
+        let mut backoff = backoff();
+        let mut problems = Vec::new();
+        // Both steps may delete the objects of hooks.
+        for object in deletes.iter().filter(|object| !hooks.contains(object)) {
+            let found = loop {
+                match self.cluster.find(object).await {
+                    Err(error) if is_transient(&error) && Instant::now() < retry_until => {
+                        self.lease.pause(backoff.next()).await?;
+                    }
+                    found => break found,
+                }
+            };
+            let problem = match found {
+                Ok(Some(live)) if live["metadata"]["deletionTimestamp"].is_null() => continue,
+                Ok(Some(_)) => "is still being deleted".to_string(),
+                // Kubernetes can delete a Job as soon as it ends.
+                Ok(None) if object.kind == "Job" => continue,
+                Ok(None) => "is gone".to_string(),
+                Err(error) => format!("cannot be checked: {error}"),
+            };
+            problems.push(format!("{} {} {problem}", object.kind, object.name));
+        }
+        let message = format!(
+            "Petrel rolled the release back, but {}. Nobody can stop a deletion, so save any data now. \
+             When an object is gone, create it again with `helm-rollback {} --to {revision}`.",
+            plain(&problems.join("; ")),
+            release.name
+        );
+        Ok((!problems.is_empty()).then_some(message))
     }
 
     /// Runs `helm`. It can make only approved changes, and only while this worker holds the lease.

@@ -179,6 +179,10 @@ impl Attempt<'_> {
     /// Checks the effect of an undo that met no obstacle, and returns the outcome of the run.
     async fn verify_undo(&self, context: &UndoContext, results: &UndoResults) -> Result<RunOutcome> {
         let (plan, reason) = (self.plan(), &context.reason);
+        if let Some(problem) = Box::pin(self.check_helm_undo()).await? {
+            let cause = messages::plain(reason.text.trim_end_matches('.'));
+            return Ok(RunOutcome::Unknown(format!("{cause}. {problem}")));
+        }
         let problem = self.watch_undo_rollouts(context, &results.done).await?;
         if let Some(mut obstacle) = self.pods_with_change_after_rollouts(results).await? {
             if let Some(problem) = &problem {

@@ -126,6 +126,43 @@ fn the_strictest_decision_about_an_object_of_a_file_counts() {
 }
 
 #[test]
+fn the_policy_decides_about_objects_that_a_runbook_changes_outside_the_namespace_of_its_target() {
+    // The catalogue has no runbooks here, and only rules for break-glass apply to unknown actions.
+    let policy = policy(
+        r#"rule = [
+            { name = "closed", action = "break-glass", decide = "refuse",
+              when = 'target.namespace == "vault" || target.name == "a"' },
+            { name = "all", action = "break-glass", decide = "allow" },
+        ]"#,
+    );
+    // Each step creates an object named `a`, so the rule refuses every object that it sees.
+    let decision_on = |action: &str, target: &Target, object: (&str, Option<&str>)| {
+        let mut case = Case::new("console:ann", action).break_glass().why("outage").creates(&[object]);
+        case.plan.flow.policy_per_object = false;
+        (case.ask.target, case.plan.target) = (target.clone(), target.clone());
+        case.short(&policy)
+    };
+    let node = Target::new("lab", None, "Node", "n1");
+    let shop = Target::new("lab", None, "Namespace", "shop");
+    let web = Target::new("lab", Some("shop"), "Deployment", "web");
+    let hidden = Target::new("lab", Some("vault"), "Deployment", "web");
+    for (target, object, expected) in [
+        (&node, ("Job", Some("kube-system")), "refuse by closed"),
+        (&node, ("Namespace", None), "refuse by closed"),
+        (&node, ("NodeClaim", None), "allow by all"),
+        (&web, ("Job", Some("data")), "refuse by closed"),
+        (&web, ("ClusterRole", None), "refuse by closed"),
+        (&web, ("Job", Some("shop")), "allow by all"),
+        (&shop, ("Node", None), "refuse by closed"),
+        (&shop, ("Job", Some("shop")), "allow by all"),
+        (&hidden, ("Job", Some("vault")), "refuse by closed"),
+    ] {
+        assert_eq!(decision_on("a-runbook", target, object), expected, "{target:?}, {object:?}");
+    }
+    assert_eq!(decision_on("drill", &shop, ("ValidatingWebhookConfiguration", None)), "allow by all");
+}
+
+#[test]
 fn a_custom_resource_named_namespace_does_not_escape_the_rules_of_its_namespace() {
     let policy = allowing_all_after(
         r#"

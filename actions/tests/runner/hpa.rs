@@ -193,7 +193,7 @@ async fn a_missing_autoscaler_is_created_and_its_rollback_deletes_it() {
 }
 
 #[tokio::test]
-async fn a_rollback_reports_its_impact_and_never_changes_the_scaled_workload() {
+async fn a_rollback_reports_its_impact_and_refuses_another_scale_target() {
     let env = Environment::new("runner_hpa_rollback").await;
     shop(&env, None).await;
     let rollback = async |pointer: &str, value: Value| {

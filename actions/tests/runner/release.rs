@@ -374,11 +374,26 @@ data: {LEVEL: info}
     let shown = preview(&upgrade).await;
     assert!(shown.contains("@@ ConfigMap level @@") && !shown.contains("after a failure"), "{shown}");
 
-    // The undo of the first annotation keeps Helm's own annotations, also with client-side apply.
+    // The upgrade adds the object's only custom annotation. Its undo must keep Helm's annotations,
+    // also with client-side apply.
     helm.forge_field(2, "apply_method", |_| "csa".into());
     let shown = preview(&format!("helm-upgrade web {chart} --set team=true")).await;
     assert!(shown.contains("team: shop") && !shown.contains("after a failure: ConfigMap"), "{shown}");
     helm.forge_field(2, "apply_method", |_| "ssa".into());
+
+    // The upgrade takes over a field that the stored revision lacks. Its undo returns to the
+    // default, which matters only if somebody has set the field by hand.
+    let limited = WORKLOAD.replace("  selector:", "  revisionHistoryLimit: 6\n  selector:");
+    let limited = helm.upload("1.1.0", &format!("{limited}{OPTIONAL}")).await;
+    let limit = format!("helm-upgrade web {limited} --version 1.1.0");
+    let shown = preview(&limit).await;
+    assert!(!shown.contains("after a failure"), "{shown}");
+    let mut live = helm.env.get("Deployment", "web").expect("it");
+    let default = std::mem::replace(&mut live["spec"]["revisionHistoryLimit"], 5.into());
+    helm.env.practice.apply(live);
+    let shown = preview(&limit).await;
+    let (_, undo) = shown.split_once("@@ after a failure: Deployment web @@").expect(&shown);
+    assert!(undo.contains(&format!("+  revisionHistoryLimit: {default}")), "{shown}");
 
     // The undo creates a deleted object without the fields that only the live object has.
     let mut live = helm.env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "level").expect("it");

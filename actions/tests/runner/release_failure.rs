@@ -10,11 +10,21 @@ use std::time::Duration;
 async fn an_upgrade_whose_pods_do_not_start_is_rolled_back() {
     let Some(helm) = Helm::new("release_fails").await else { return };
     let _runner = helm.env.runner("w1").await;
-    let chart = helm.upload("1.0.0", WORKLOAD).await;
+    let template = [WORKLOAD, "{{ if not .Values.bare }}\n---", LEVEL, "{{ end }}"].concat();
+    let chart = helm.upload("1.0.0", &template).await;
     helm.succeeds(&format!("helm-install web {chart}")).await;
-    let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=crash")).await;
+    let upgrade = format!("helm-upgrade web {chart} --set image=crash,bare=true");
+    let id = helm.env.ask(&upgrade).await;
     helm.env.ends(id, RequestState::RolledBack).await;
     assert_eq!(helm.env.image("web"), "shop/app:1");
+
+    // The rollback cannot restore an object whose deletion waits for a finalizer.
+    let mut level = helm.env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "level").expect("it");
+    level["metadata"]["finalizers"] = vec!["example.org/in-use"].into();
+    helm.env.practice.apply(level);
+    let id = helm.env.ask(&upgrade).await;
+    let note = helm.env.ends(id, RequestState::Unknown).await;
+    assert!(note.contains("ConfigMap level is still being deleted") && note.contains("--to 3"), "{note}");
 }
 
 #[tokio::test]

@@ -169,8 +169,8 @@ async fn only_in_drill(
         ..RequestFilter::default()
     };
     for drill in app.ledger.requests(&filter).await? {
-        let report = app.ledger.drill(drill.id).await?;
-        if report.is_some_and(|report| !report.is_placeholder() && report.ended_at >= fix.last.1) {
+        let row = app.ledger.drill(drill.id).await?;
+        if row.is_some_and(|row| !row.has_no_report() && row.ended_at >= fix.last.1) {
             return Ok(true);
         }
     }

@@ -140,8 +140,8 @@ async fn a_drill_without_a_fault_or_with_an_unreadable_report_blocks_no_other_dr
 
     env.delete("apps/v1", "Deployment", Some("shop"), "checkout");
     assert_eq!(env.click("bob", "approve", &card).await, None);
-    let row = eventually("the placeholder", async || ledger.drill(failed).await.unwrap()).await;
-    assert!(row.is_placeholder() && ledger.drills_to_report(1).await.unwrap().is_empty());
+    let row = eventually("the row of the drill", async || ledger.drill(failed).await.unwrap()).await;
+    assert!(row.has_no_report() && ledger.drills_to_report(1).await.unwrap().is_empty());
     serde_json::from_value::<DrillReport>(row.doc).expect("the previous version can read the row");
 
     let ann = env.app.gate.who(&actor("ann")).await.unwrap().unwrap();

@@ -20,8 +20,8 @@ pub fn actor_of(incident: &Incident) -> Actor {
     actor(incident.names.first().map_or("", String::as_str))
 }
 
-/// Returns the name of the alert that a rule matched. A rule that an earlier version of Petrel has
-/// stored lacks this name, and keeps the name that this version used.
+/// Returns the name of the alert that a rule matched. Executions stored by earlier versions lack
+/// it, and use the incident's first name.
 pub fn matched_name<'a>(incident: &'a Incident, execution: &'a RuleExecution) -> &'a str {
     execution.event_name.as_ref().or(incident.names.first()).map_or("", String::as_str)
 }

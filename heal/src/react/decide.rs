@@ -125,7 +125,8 @@ impl Decider<'_> {
                 HealingDecision::Wait(HealingChange { breaker: changed_breaker, due_at, ..change })
             }
             // People have just allowed healing again. Run the skipped commands before deciding.
-            // Every reason to skip commands must bypass this arm, or the arm repeats without delay.
+            // This arm retries without delay, so it must not match while commands are still
+            // skipped.
             // `decide` handles a stop reason, and `Reaction::Rest` handles a silence.
             _ if is_skipped && inherited.is_none() => {
                 HealingDecision::Wait(self.change(handling, SignedDuration::ZERO))

@@ -44,6 +44,12 @@ decide = "refuse"
 message = "This node is protected."
 
 [[rule]]
+name = "kube-system stays"
+action = "*"
+when = 'target.namespace == "kube-system"'
+decide = "refuse"
+
+[[rule]]
 name = "everything at once"
 action = "*"
 decide = "allow"

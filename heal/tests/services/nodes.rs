@@ -118,6 +118,9 @@ async fn the_policy_decides_about_the_nodes_and_the_jobs_carry_the_inventory() {
             assert_eq!(pod["spec"]["volumes"][0]["downwardAPI"]["items"][0]["path"], "hosts.yaml");
         }
     }
+    // The target has no namespace, but the policy refuses the Job in `kube-system`.
+    let id = env.ask("etcd-snapshot node/node-9 --to s3:backups/etcd").await.unwrap();
+    assert_eq!(env.until(id, |_| true).await.request.state, RequestState::Refused);
 }
 
 /// Kubernetes stores 1024Gi as 1Ti, and providers round sizes up. A practice cluster does neither.

@@ -19,7 +19,7 @@ pub struct DrillRow {
 
 impl DrillRow {
     /// Whether the row only marks a drill that gets no report. Such a row has an empty key.
-    pub fn is_placeholder(&self) -> bool {
+    pub fn has_no_report(&self) -> bool {
         self.key.is_empty()
     }
 }

@@ -36,7 +36,7 @@ async fn store(app: &App, now: Timestamp) -> Result<(), LedgerError> {
         let Some(view) = app.ledger.view(id).await? else { continue };
         let Some(report) = make(app, &view, now).await? else {
             // Mark a drill that has ended without a fault, so that it does not block later drills.
-            if let Some(row) = report::placeholder(&view) {
+            if let Some(row) = report::row_without_report(&view) {
                 app.ledger.keep_drill(&row).await?;
             }
             continue;
@@ -56,7 +56,7 @@ async fn store(app: &App, now: Timestamp) -> Result<(), LedgerError> {
 /// the request is no drill, or if Petrel has not created its fault yet. Ignores a stored report
 /// that is unreadable (G10).
 async fn of(app: &App, id: RequestId, now: Timestamp) -> Result<Option<DrillReport>, LedgerError> {
-    let stored = app.ledger.drill(id).await?.filter(|row| !row.is_placeholder());
+    let stored = app.ledger.drill(id).await?.filter(|row| !row.has_no_report());
     if let Some(report) = stored.and_then(|row| serde_json::from_value::<DrillReport>(row.doc).ok()) {
         return Ok(Some(report));
     }

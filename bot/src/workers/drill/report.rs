@@ -109,7 +109,7 @@ pub fn began(view: &RequestView) -> Option<Timestamp> {
 
 /// Returns the row to store for a drill without a fault. Returns `None` while the drill can still
 /// create its fault.
-pub fn placeholder(view: &RequestView) -> Option<DrillRow> {
+pub fn row_without_report(view: &RequestView) -> Option<DrillRow> {
     let ended_at = view.run.as_ref()?.ended_at.filter(|_| view.request.state.is_final())?;
     // The previous version of Petrel cannot list drills if a row holds no valid report.
     let report = DrillReport {
