@@ -158,19 +158,30 @@ fn find_edits(
     change: &ManifestChange,
     helm_value: Option<&str>,
 ) -> Result<Vec<Vec<Edit>>, String> {
-    let (mut kustomizations, mut others) = (Vec::new(), Vec::new());
+    let (mut kustomizations, mut others, mut skipped) = (Vec::new(), Vec::new(), None);
     for document in documents {
-        let name = files[document.file].path.rsplit('/').next().unwrap_or_default();
+        let file = &files[document.file].path;
+        let name = file.rsplit('/').next().unwrap_or_default();
         match helm_value {
             Some(path) => others.push(edits_in_values(document, path, change)?),
             None if KUSTOMIZATIONS.contains(&name) => {
-                kustomizations.push(edits_in_kustomization(document, object, change)?);
+                let edits = edits_in_kustomization(document, object, change);
+                let namespaces = document.root.text("namespace").zip(object.namespace.as_deref());
+                if namespaces.is_none_or(|(own, wanted)| own == wanted) {
+                    kustomizations.push(edits?);
+                } else if !edits.is_ok_and(|edits| edits.is_empty()) {
+                    skipped = Some(file);
+                }
             }
             None => others.push(edits_in_manifest(document, object, change)),
         }
     }
     kustomizations.retain(|edits| !edits.is_empty());
     others.retain(|edits| !edits.is_empty());
+    // A GitOps tool or an overlay can replace the namespace, so the skipped file may still apply.
+    if let Some(file) = skipped.filter(|_| kustomizations.is_empty()) {
+        return Err(format!("{file} sets this value for another namespace; change the manifests by hand"));
+    }
     // If a Kustomization sets the field, change only that, because it overrides the manifests.
     Ok(if kustomizations.is_empty() { others } else { kustomizations })
 }
@@ -262,9 +273,6 @@ fn edits_in_kustomization(
     change: &ManifestChange,
 ) -> Result<Vec<Edit>, String> {
     let (file, root) = (document.file, &document.root);
-    if root.text("namespace").zip(object.namespace.as_deref()).is_some_and(|(own, wanted)| own != wanted) {
-        return Ok(Vec::new());
-    }
     if change.path == ["spec", "replicas"] {
         let count = root.at(["replicas", object.name.as_str(), "count"].into_iter());
         return Ok(replace_scalar(file, count, change.new.clone()));
@@ -397,13 +405,16 @@ mod tests {
         let expected = own.replace("1.42", "1.50").replace("count: 3", "count: 6");
         assert_eq!(after, Ok(format!("shop/kustomization.yaml\n{expected}")));
         assert!(edited(&files, &[image("other/app:1")], &[]).unwrap_err().contains("by hand"));
-        for (namespace, path) in [("shop", "a/kustomization.yaml"), ("test", "base.yaml")] {
-            let overlay = format!("namespace: {namespace}\n{own}");
-            let files = [("base.yaml", MANIFEST), ("a/kustomization.yaml", overlay.as_str())];
-            for change in [replicas(6), image("example/app:1.50")] {
-                let after = edited(&files, &[change], &[]).unwrap();
-                assert_eq!(after.lines().next(), Some(path), "{namespace}");
-            }
+        let [test, shop] = ["test", "shop"].map(|namespace| format!("namespace: {namespace}\n{own}"));
+        let files =
+            [("base.yaml", MANIFEST), ("a/kustomization.yaml", &test), ("b/kustomization.yaml", &shop)];
+        for change in [[replicas(6)], [image("example/app:1.50")]] {
+            let after = edited(&files, &change, &[]).unwrap();
+            assert!(
+                after.starts_with("b/kustomization.yaml") && !after.contains("a/kustomization"),
+                "{after}"
+            );
+            assert!(edited(&files[..2], &change, &[]).unwrap_err().contains("for another namespace"));
         }
     }
 
