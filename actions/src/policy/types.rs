@@ -1,6 +1,5 @@
 //! Input and output of policy decisions.
 
-use crate::catalogue::built_in;
 use jiff::Timestamp;
 use ledger::{Activity, Ask, Decision, MaskedPlan, ObjectRef, Person, Step, Target};
 use serde::{Deserialize, Serialize};
@@ -58,9 +57,9 @@ impl Facts<'_> {
         let mut targets: Vec<Target> = Vec::new();
         if plan.flow.policy_per_object {
             targets.extend(changed);
-        } else if built_in().iter().all(|action| action.name() != ask.action) {
-            // Permission for the target of a runbook must not reach beyond its namespace. Built-in
-            // actions are exempt: the cluster-wide webhook of a drill affects only its target.
+        } else if ask.action != "drill" {
+            // Permission for the target must not reach beyond its namespace. Drills are exempt,
+            // because their cluster-wide webhook affects only their target.
             let scope = |one: &Target| Scope::of_object(&one.kind, one.namespace.as_deref(), &one.name);
             let own = scope(&ask.target);
             targets.push(ask.target.clone());

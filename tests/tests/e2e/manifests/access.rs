@@ -118,17 +118,16 @@ fn nobody_replaces_petrels_own_pods_through_petrel() {
     let policy = policy_of(&helm.render("{}"));
 
     for break_glass in [false, true] {
-        for (deployment, is_protected) in [("petrel", true), ("petrel-trial-database", true), ("web", false)]
-        {
-            let ask = Ask { break_glass, ..set_image_as_admin(deployment) };
-            assert_eq!(is_refused(&policy, &ask), is_protected, "{deployment}, break-glass: {break_glass}");
+        for (namespace, is_protected) in [("petrel", true), ("petrel-patrol", true), ("shop", false)] {
+            let ask = Ask { break_glass, ..set_image_as_admin(namespace) };
+            assert_eq!(is_refused(&policy, &ask), is_protected, "{namespace}, break-glass: {break_glass}");
         }
     }
 }
 
-fn set_image_as_admin(deployment: &str) -> Ask {
+fn set_image_as_admin(namespace: &str) -> Ask {
     let admin: Actor = "console:admin".parse().expect("an actor");
-    let target = Target::new("main", Some("petrel"), "Deployment", deployment);
+    let target = Target::new("main", Some(namespace), "Deployment", "web");
     Ask { why: Some("a test".into()), ..Ask::new("key".into(), admin, "set-image", target) }
 }
 
