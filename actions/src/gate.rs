@@ -4,6 +4,7 @@
 mod answer;
 mod cancel;
 mod explain;
+mod late;
 mod namespace;
 mod plan;
 mod pull_request;
@@ -56,6 +57,9 @@ pub enum SubmitOutcome {
     NotFound(String),
     /// Planning failed, for example because of an invalid parameter. The text is for people.
     NoPlan(String),
+    /// Planning failed because the cluster or Petrel is down or busy, so a retry can succeed. The
+    /// text is for people.
+    Unavailable(String),
     /// The cluster is already in the requested state. The text is for people.
     NoChange(String),
     /// The gate stored no request. For example, the identity is unknown, or the policy refuses

@@ -1,17 +1,80 @@
-//! Parses and searches JSON from other services.
+//! Parses, searches and formats JSON from other services.
 
+use serde::Serialize;
 use serde::de::{DeserializeOwned, Error as _};
-use serde_json::Value;
+use serde_json::ser::PrettyFormatter;
+use serde_json::{Serializer, Value};
+use std::io;
 
 /// Maximum number of values in a JSON text. Limiting the text's size is not enough, because 7 bytes
 /// of JSON can need 600 bytes of memory.
 const MAX_VALUES: usize = 500_000;
+/// How many times longer indentation can make a text for people. Deep nesting could otherwise turn
+/// 1 MB into 200 MB.
+const MAX_GROWTH: usize = 8;
+/// The limit for an indented text is at least this many bytes.
+const MIN_INDENTED_BYTES: usize = 4 << 10;
+const MAX_INDENTED_BYTES: usize = 8 << 20;
 
 /// Parses JSON like `serde_json::from_slice`, but fails if parsing would need too much memory.
 pub fn read<T: DeserializeOwned>(text: &[u8]) -> serde_json::Result<T> {
     match values(text) > MAX_VALUES {
         true => Err(serde_json::Error::custom(format!("the JSON text has more than {MAX_VALUES} values"))),
         false => serde_json::from_slice(text),
+    }
+}
+
+/// Returns indented JSON, or `None` if it has more than `limit` bytes.
+pub(crate) fn indented(value: &Value, limit: usize) -> Option<String> {
+    written(limit, |out| serde_json::to_writer_pretty(out, value))
+}
+
+/// Formats JSON for people. Leaves out the indentation if it needs too much memory.
+pub fn pretty(value: &Value) -> String {
+    formatted(value, |out| serde_json::to_writer_pretty(out, value)).unwrap_or_else(|| flat(value))
+}
+
+/// Returns the text that `write` produces for a value. Returns `None` if `write` fails or its text
+/// is much longer than that of [`flat`].
+pub(crate) fn formatted<E>(
+    value: &Value,
+    write: impl FnOnce(&mut LimitedWriter) -> Result<(), E>,
+) -> Option<String> {
+    written((flat(value).len() * MAX_GROWTH).clamp(MIN_INDENTED_BYTES, MAX_INDENTED_BYTES), write)
+}
+
+/// Returns JSON with one field per line, without indentation.
+pub(crate) fn flat(value: &Value) -> String {
+    let text = written(usize::MAX, |out| {
+        value.serialize(&mut Serializer::with_formatter(out, PrettyFormatter::with_indent(b"")))
+    });
+    text.expect("every value can be written as JSON") + "\n"
+}
+
+/// Returns the text that `write` produces. Returns `None` if it fails or exceeds `limit` bytes.
+fn written<E>(limit: usize, write: impl FnOnce(&mut LimitedWriter) -> Result<(), E>) -> Option<String> {
+    let mut out = LimitedWriter { bytes: Vec::new(), limit };
+    write(&mut out).ok()?;
+    String::from_utf8(out.bytes).ok()
+}
+
+/// Collects bytes, and fails before they exceed the limit.
+pub(crate) struct LimitedWriter {
+    bytes: Vec<u8>,
+    limit: usize,
+}
+
+impl io::Write for LimitedWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.bytes.len() + bytes.len() > self.limit {
+            return Err(io::Error::other("the text is too long"));
+        }
+        self.bytes.extend_from_slice(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 
@@ -53,6 +116,16 @@ fn values(text: &[u8]) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_deeply_nested_json_loses_its_indentation() {
+        let nested =
+            |depth: usize| (0..depth).fold(Value::from(vec![0; 1_000]), |inner, _| Value::Array(vec![inner]));
+        assert_eq!(pretty(&nested(2)), format!("{:#}", nested(2)));
+        let text = pretty(&nested(100));
+        assert!(text.len() < 4_000, "{}", text.len());
+        assert_eq!(read::<Value>(text.as_bytes()).unwrap(), nested(100));
+    }
 
     #[test]
     fn texts_inside_strings_do_not_count_as_values() {

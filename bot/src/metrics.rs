@@ -10,7 +10,8 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Metric, Registry, Unit};
-use std::{sync::atomic::AtomicU64, time::Duration};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct InState {
@@ -55,6 +56,7 @@ pub struct Metrics {
     /// Gauges from the database. They are left out while it does not answer.
     stored: Registry,
     database_up: Gauge,
+    disk_full_errors: Counter,
     /// Metrics whose names do not begin with `petrel_`.
     others: Registry,
     inspections: Family<Inspected, Counter>,
@@ -83,11 +85,14 @@ pub struct Metrics {
     storms: Gauge,
     unreachable: LateGauge,
     unwatchable: LateGauge,
+    unreadable_schedules: LateGauge,
     refused_files: Family<OfFile, Gauge>,
     panics: Counter,
     unsealed_age: Gauge<f64, AtomicU64>,
     forged_rows: Gauge,
     pub checkpoint_failures: Counter,
+    pub checkpoint_position: Gauge,
+    pub checkpoint_overdue: Gauge<f64, AtomicU64>,
     pub pager_failures: Counter,
     /// How long the oldest unsent audit log entry has been waiting.
     pub audit_stream_delay: Gauge<f64, AtomicU64>,
@@ -173,7 +178,22 @@ impl Default for Metrics {
                 "unwatchable_clusters",
                 "Watched clusters in which Petrel may not list or watch pods, nodes or events",
             ),
+            unreadable_schedules: add(
+                r,
+                "unreadable_schedules",
+                "On-call lists whose schedule this replica could not read at its last attempt",
+            ),
             checkpoint_failures: add(r, "checkpoint_failures", "Failed attempts to write a checkpoint"),
+            checkpoint_position: add(
+                r,
+                "checkpoint_position",
+                "Position in the audit log of the last checkpoint that this replica wrote",
+            ),
+            checkpoint_overdue: age(
+                s,
+                "checkpoint_overdue",
+                "How long a checkpoint of this replica is overdue. Only one replica writes, so use the minimum",
+            ),
             pager_failures: add(r, "pager_failures", "Failed attempts to send or resolve a page"),
             refused_files: add(
                 r,
@@ -196,7 +216,12 @@ impl Default for Metrics {
                 "forged_rows",
                 "Database rows without a valid signature, which Petrel ignored",
             ),
-            database_up: add(r, "database_up", "Whether this replica can write to the database"),
+            database_up: add(r, "database_up", "Whether the database answers and is not read-only"),
+            disk_full_errors: add(
+                r,
+                "disk_full_errors",
+                "Statements that failed because the disk of the database is full",
+            ),
             registry,
             stored,
         }
@@ -293,6 +318,10 @@ impl Metrics {
         self.unwatchable.get_or_create(&[]).set(i64::try_from(count).unwrap_or(i64::MAX));
     }
 
+    pub fn unreadable_schedules(&self, count: i64) {
+        self.unreadable_schedules.get_or_create(&[]).set(count);
+    }
+
     /// Records whether the changed policy or rule file has errors. `file` is `policy` or `rules`.
     pub fn refused_file(&self, file: &'static str, is_refused: bool) {
         self.refused_files.get_or_create(&OfFile { file }).set(is_refused.into());
@@ -329,13 +358,17 @@ impl Metrics {
         let mut text = String::new();
         // Writing to a String cannot fail.
         let _ = encode_registry(&mut text, &self.stored);
-        let _ = encode(&mut text, &self.registry);
-        text
+        text + &self.process_text()
     }
 
     /// Returns only the metrics of this process, and reports that the database does not answer.
     pub fn text_without_database(&self) -> String {
         self.database_up.set(0);
+        self.process_text()
+    }
+
+    fn process_text(&self) -> String {
+        self.disk_full_errors.inner().store(ledger::disk_full_errors(), Relaxed);
         let mut text = String::new();
         // Writing to a String cannot fail.
         let _ = encode(&mut text, &self.registry);
@@ -346,7 +379,6 @@ impl Metrics {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::atomic::Ordering::Relaxed;
 
     #[tokio::test]
     async fn a_background_worker_that_panics_is_counted() {
@@ -389,6 +421,7 @@ mod tests {
             "petrel_unreachable_clusters{} 1",
             "petrel_unwatchable_clusters{} 2",
             "petrel_checkpoint_failures_total 0",
+            "petrel_disk_full_errors_total 0",
             "\ninspection_success_total{host=\"prod-eu\",check_type=\"nodes\"} 1",
             "\ninspection_duration_seconds{host=\"prod-eu\",check_type=\"nodes\"} 0.5",
             "petrel_query_duration_seconds_bucket{le=\"0.005\"} 1",

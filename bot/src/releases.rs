@@ -7,6 +7,7 @@ use actions::cluster::{Cluster, ClusterError};
 use actions::helm::{self, Release, Revision};
 use actions::identity;
 use actions::policy::{Access, Principal, Scope};
+use actions::shorten::cut;
 use futures::future::{BoxFuture, join_all};
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
@@ -17,7 +18,16 @@ use tokio::time::timeout;
 
 /// Maximum number of releases per cluster.
 const MAX_RELEASES: usize = 100;
+/// How many releases of one cluster are read at the same time.
 const AT_ONCE: usize = 8;
+/// How many releases of all clusters are read at the same time. Each cluster gets at least one.
+const AT_ONCE_IN_ALL: usize = 64;
+/// Maximum length of a name or a version in characters.
+const LONGEST_NAME: usize = 200;
+/// Maximum length of a description or a health text in characters.
+const LONGEST_LINE: usize = 4_000;
+/// Maximum length of the values and notes of a release in characters.
+const LONGEST_DETAILS: usize = 200_000;
 /// Maximum number of unhealthy objects that the answer names.
 const MAX_TROUBLES: usize = 10;
 
@@ -40,10 +50,42 @@ pub struct InstalledRelease {
     pub cluster: Cluster,
     /// The revisions of the release, newest first.
     pub history: Vec<Revision>,
-    /// The content of the newest revision, or `None` if Petrel cannot read it.
-    pub content: Option<Release>,
+    /// The summary of the newest revision, or `None` if Petrel cannot read it.
+    pub content: Option<ReleaseSummary>,
     /// The health of the release's objects. `None` if the filter has no name.
     pub health: Option<ReleaseHealth>,
+}
+
+/// The parts of a revision that people see. A whole revision can have 32 MiB, and everybody who may
+/// write Secrets can create many of them.
+#[derive(Clone, Default)]
+pub struct ReleaseSummary {
+    /// The name of the chart: `checkout`.
+    pub chart: String,
+    /// The name and version of the chart: `checkout-1.4.0`.
+    pub chart_with_version: String,
+    pub app_version: String,
+    /// Empty unless the filter has a name, and only one release of the cluster matches.
+    pub description: String,
+    /// Empty in the same cases as `description`.
+    pub values_and_notes: String,
+}
+
+impl ReleaseSummary {
+    fn of(release: &Release, with_details: bool) -> ReleaseSummary {
+        let field = |name: &str| cut(release.chart.metadata[name].as_str().unwrap_or_default(), LONGEST_NAME);
+        let mut summary = ReleaseSummary {
+            chart: field("name"),
+            chart_with_version: cut(&release.chart_name(), LONGEST_NAME),
+            app_version: field("appVersion"),
+            ..ReleaseSummary::default()
+        };
+        if with_details {
+            summary.description = cut(&release.description(), LONGEST_LINE);
+            summary.values_and_notes = cut(&release.values_and_notes(), LONGEST_DETAILS);
+        }
+        summary
+    }
 }
 
 pub struct ReleaseHealth {
@@ -78,13 +120,14 @@ pub async fn find(
         }
     };
     let guard = Guard::all(clusters.iter().map(|cluster| access(cluster, asked.namespace).into()));
+    let at_once = (AT_ONCE_IN_ALL / clusters.len().max(1)).clamp(1, AT_ONCE);
     let mut reading: Vec<BoxFuture<'_, Result<ClusterReleases, String>>> = Vec::new();
     for cluster in &clusters {
         reading.push(Box::pin(async move {
             let read = async {
                 let cluster = app.clusters.get(cluster)?;
                 let cluster = identity::cluster_for(&who.person, &app.policy.current(), &cluster)?;
-                on_cluster(app, who, &cluster, asked, now).await
+                on_cluster(app, who, &cluster, asked, at_once, now).await
             };
             match timeout(asked.within, read).await {
                 Ok(read) => read.map_err(|error| format!("{cluster}: {error}")),
@@ -123,6 +166,7 @@ async fn on_cluster(
     who: &Principal,
     cluster: &Cluster,
     asked: &ReleaseFilter<'_>,
+    at_once: usize,
     now: Timestamp,
 ) -> Result<ClusterReleases, ClusterError> {
     let revisions = helm::revisions(cluster, asked.namespace, asked.name).await?;
@@ -130,15 +174,21 @@ async fn on_cluster(
     let releases: Vec<Vec<Revision>> =
         revisions.chunk_by(Revision::is_same_release).take(MAX_RELEASES).map(<[Revision]>::to_vec).collect();
     let read = releases.into_iter().map(|history| async move {
+        // Drop the whole revision before the next `await`. All clusters share one task, so it holds
+        // only one revision at a time.
+        let reduce = |release: Release| {
+            let summary = ReleaseSummary::of(&release, asked.name.is_some() && all == 1);
+            (summary, asked.name.map(|_| helm::object_names(&release)))
+        };
         // Ignore errors, because Helm may have deleted this revision in the meantime.
-        let content = history[0].read(cluster).await.ok();
-        let health = match content.as_ref().filter(|_| asked.name.is_some()) {
-            Some(content) => Some(health(app, who, cluster, &history[0].namespace, content, now).await),
+        let (content, names) = history[0].read(cluster).await.ok().map(reduce).unzip();
+        let health = match names.flatten() {
+            Some(names) => Some(health(app, who, cluster, &history[0].namespace, names, now).await),
             None => None,
         };
         InstalledRelease { cluster: cluster.clone(), history, content, health }
     });
-    Ok(ClusterReleases { releases: stream::iter(read).buffered(AT_ONCE).collect().await, all })
+    Ok(ClusterReleases { releases: stream::iter(read).buffered(at_once).collect().await, all })
 }
 
 async fn health(
@@ -146,7 +196,7 @@ async fn health(
     who: &Principal,
     cluster: &Cluster,
     namespace: &str,
-    content: &Release,
+    names: Result<Vec<ObjectRef>, ClusterError>,
     now: Timestamp,
 ) -> ReleaseHealth {
     let read: Mutex<Vec<Guard>> = Mutex::default();
@@ -159,7 +209,10 @@ async fn health(
         }
         may
     };
-    let found = helm::health(cluster, namespace, content, &may_read).await;
+    let found = match names {
+        Ok(names) => helm::health(cluster, namespace, names, &may_read).await,
+        Err(error) => Err(error),
+    };
     let guard = Guard::all(read.into_inner().unwrap_or_else(PoisonError::into_inner));
     let (count, troubles) = match found {
         Ok(found) => found,
@@ -173,22 +226,21 @@ async fn health(
     let named: Vec<String> =
         named.map(|(object, why)| format!("{} {}: {why}", object.kind, object.name)).collect();
     let text = format!("{} of {count} objects are not ready: {}", troubles.len(), named.join("; "));
-    ReleaseHealth { is_good: false, text, guard }
+    ReleaseHealth { is_good: false, text: cut(&text, LONGEST_LINE), guard }
 }
 
 pub fn table(found: &[InstalledRelease]) -> Table {
     let with_health = found.iter().any(|one| one.health.is_some());
     let row = |one: &InstalledRelease| {
         let (newest, content) = (&one.history[0], one.content.as_ref());
-        let app_version = content.and_then(|content| content.chart.metadata["appVersion"].as_str());
         let mut row = vec![
             newest.release.clone(),
             one.cluster.name().to_string(),
             newest.namespace.clone(),
             newest.number.to_string(),
             newest.status.clone(),
-            content.map_or_else(|| "?".into(), Release::chart_name),
-            app_version.unwrap_or_default().to_string(),
+            content.map_or_else(|| "?".into(), |content| content.chart_with_version.clone()),
+            content.map(|content| content.app_version.clone()).unwrap_or_default(),
             newest.at.map(draw::time).unwrap_or_default(),
         ];
         row.extend(one.health.as_ref().map(|health| health.text.clone()));
@@ -210,4 +262,26 @@ pub fn history(revisions: &[Revision]) -> Table {
     };
     let header = ["revision", "status", "updated"].map(String::from).into();
     Table { header, rows: revisions.iter().map(row).collect(), links: Vec::new() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn petrel_keeps_little_of_a_large_release() {
+        let long = "x".repeat(600_000);
+        let manifest = format!("{{apiVersion: v1, kind: Pod, metadata: {{name: {long}}}}}");
+        let mut release = Release { manifest, ..Release::default() };
+        release.chart.metadata = json!({"name": long, "version": long, "appVersion": long});
+        release.info.notes = "a note".into();
+        let listed = ReleaseSummary::of(&release, false);
+        for text in [&listed.chart, &listed.chart_with_version, &listed.app_version] {
+            assert_eq!(text.chars().count(), LONGEST_NAME);
+        }
+        assert_eq!(listed.values_and_notes, "");
+        assert!(ReleaseSummary::of(&release, true).values_and_notes.contains("a note"));
+        assert!(helm::object_names(&release).unwrap_err().to_string().contains("too many objects"));
+    }
 }

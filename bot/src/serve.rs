@@ -139,8 +139,7 @@ fn start_checkpoints(app: &App, tasks: &TaskTracker) {
         return;
     };
     tasks.spawn(supervise((app.clone(), audit), |(app, audit)| {
-        let failures = app.metrics.checkpoint_failures.clone();
-        checkpoint::work(app.ledger.clone(), audit, app.worker.clone(), failures, app.stop.clone())
+        checkpoint::work(app.ledger.clone(), audit, app.worker.clone(), app.metrics.clone(), app.stop.clone())
     }));
 }
 
@@ -255,6 +254,8 @@ async fn load_policy(config: &Config) -> Result<PolicyHandle> {
 
 /// Starts the background workers, and the connections to chat platforms.
 pub fn start_workers(app: &App, tasks: &TaskTracker) {
+    // Do this before any worker can count a vote or send a direct message.
+    app.config.call.schedules.iter().for_each(|(name, _)| app.policy.expect_schedule(name));
     spawn_worker(app, tasks, listen_for_notifications);
     start_messaging(app, tasks);
     start_cluster_workers(app, tasks);

@@ -92,6 +92,36 @@ tests:
     alert_rule_test:
       - {alertname: PetrelCardsNotDelivered, eval_time: 8m, exp_alerts: []}
 
+  - name: the disk of the database is full for a moment
+    interval: 1m
+    input_series:
+      - {series: petrel_disk_full_errors_total, values: 0x4 3x20}
+    alert_rule_test:
+      - {alertname: PetrelDatabaseFull, eval_time: 4m}
+      - alertname: PetrelDatabaseFull
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: The disk of Petrel's database is full
+              description: Writes to the database fail, so people may be unable to approve changes, and Petrel may heal nothing. Enlarge the disk. Petrel then continues by itself.
+      - {alertname: PetrelDatabaseFull, eval_time: 21m}
+
+  - name: one replica writes checkpoints, and then none does
+    interval: 1m
+    input_series:
+      - {series: 'petrel_checkpoint_overdue_seconds{pod="idle"}', values: 9000+60x40}
+      - {series: 'petrel_checkpoint_overdue_seconds{pod="writer"}', values: 0x14 0+60x25}
+    alert_rule_test:
+      - {alertname: PetrelCheckpointOverdue, eval_time: 30m}
+      - alertname: PetrelCheckpointOverdue
+        eval_time: 37m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: New entries of the audit log get no checkpoint
+              description: "No replica writes checkpoints, so nobody would notice if the newest entries were deleted. If Petrel's log names no error, somebody may hold the row `checkpoint` of the table `lease`. Then change the database's passwords, and end that session."
+
   - name: Petrel has lost its rights in a cluster, and cannot write checkpoints
     interval: 1m
     input_series:
@@ -142,6 +172,20 @@ tests:
             exp_annotations:
               summary: Petrel cannot page people
               description: "The paging service does not accept Petrel's events, so nobody may know about an incident. `incidents` lists them. Petrel's log says why paging fails."
+
+  - name: an on-call schedule is unreadable for a moment, and later for a long time
+    interval: 1m
+    input_series:
+      - {series: petrel_unreadable_schedules, values: 1 1 0 0 1x10}
+    alert_rule_test:
+      - {alertname: PetrelCannotReadSchedule, eval_time: 6m}
+      - alertname: PetrelCannotReadSchedule
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: Petrel cannot read who is on call
+              description: "Everybody who can be on call may approve until Petrel can read the schedule again. `on-call` and `petrel check` name the schedule and the reason."
 
   - name: no replica is connected to Slack, and one replica is connected to Discord
     interval: 1m

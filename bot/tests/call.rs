@@ -12,8 +12,8 @@ use heal::react::{
 };
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Actor, Ask, CardDestination, CardSubject, Delivery, DeliveryLimits, Person, Request, RequestId,
-    RequestOrigin, RoomId,
+    Actor, Ask, CardDestination, CardSubject, Decision, Delivery, DeliveryLimits, Person, Quorum, Request,
+    RequestId, RequestOrigin, RoomId,
     testing::{self, eventually},
 };
 use serde_json::{Value, json};
@@ -241,8 +241,21 @@ async fn people_read_how_their_request_ended_wherever_they_asked() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn approvers_get_direct_messages_about_every_cluster() {
     let app = app(ledger("call_approvers").await, SLACK, POLICY);
-    let (ask, plan) = (testing::ask("checkout"), testing::plan("checkout"));
-    let (decision, now) = (testing::needs(1), Timestamp::now());
+    bob_gets_a_direct_message(app, testing::ask("checkout"), testing::needs(1)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_next_group_is_called_at_once_if_only_the_requester_is_on_call() {
+    let app = app(ledger("call_next_group").await, SLACK, POLICY);
+    let cat = Person("cat".into());
+    app.policy.set_on_call("on-call", Some([cat.clone()].into()));
+    let ask = Ask { actor: testing::actor("cat"), person: cat, ..testing::ask("checkout") };
+    let quorum = Quorum { groups: vec!["on-call".into(), "sre".into()], ..testing::quorum(1) };
+    bob_gets_a_direct_message(app, ask, Decision::Needs { rule: "prod".into(), quorum }).await;
+}
+
+async fn bob_gets_a_direct_message(app: App, ask: Ask, decision: Decision) {
+    let (plan, now) = (testing::plan("checkout"), Timestamp::now());
     let request = Request::new(RequestId::new(), ask, testing::masked_plan(&plan), decision, "1".into(), now);
     app.ledger.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
     tokio::spawn(call::work(app.clone()));
@@ -285,6 +298,20 @@ async fn a_calendar_selects_the_approvers_and_cards_name_them() {
     let refused = env.click("cat", "approve", &card).await.expect("a refusal");
     assert!(refused.contains("Ask someone in on-call") && refused.contains("bob"), "{refused}");
     env.approve(&card).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_schedule_that_is_unreadable_at_the_start_is_counted_and_puts_nobody_on_call() {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("calendar"), "http://127.0.0.1:9/calendar").unwrap();
+    let config = format!(
+        "{ROOM}[[call.schedule]]\non_call = \"on-call\"\ncalendar_file = \"{}/calendar\"\n",
+        folder.path().display()
+    );
+    let env = Environment::under(POLICY, "call_unreadable", &config).await;
+    let metrics = || env.app.metrics.text_without_database();
+    eventually("the gauge", async || metrics().contains("petrel_unreadable_schedules{} 1")).await;
+    assert!(env.app.policy.current().voters(&["on-call".to_string()]).is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

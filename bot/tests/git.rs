@@ -194,6 +194,24 @@ async fn the_merge_of_a_merge_request_on_gitlab_makes_a_temporary_change_permane
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_merge_that_a_dead_process_has_stored_ends_the_temporary_change() {
+    let env = Environment::with("git_stored_merge", ROOM).await;
+    let card = env.ask("scale deploy/checkout 6 --for 1h").await;
+    assert_eq!(env.click("bob", "approve", &card).await, None);
+    let id = env.card("ops", "In effect").await.subject.unwrap().as_request();
+    let pull = PullRequest {
+        repository: "https://git.example/acme/config".into(),
+        number: 7,
+        url: "https://git.example/7".into(),
+        state: PullState::Merged,
+        base: None,
+    };
+    env.app.ledger.keep_pull_request(id, &pull, "git:merge", jiff::Timestamp::now()).await.unwrap();
+    env.card("ops", "Succeeded").await;
+    assert_eq!(env.replicas(), 6);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn flux_stays_paused_until_it_has_fetched_the_merge() {
     let (address, repository) = host().await;
     let folder = tempfile::tempdir().unwrap();

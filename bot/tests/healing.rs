@@ -6,6 +6,7 @@ mod rules;
 mod watchers;
 
 use crate::environment::{self, actor};
+use axum::Router;
 use bot::{
     app::App,
     cards::{Card, incident},
@@ -17,7 +18,10 @@ use bot::{
 };
 use heal::react::{people::Intervention, reconciler};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Actor, Ledger, RequestId, incident::Incident};
+use ledger::{
+    Actor, Ledger, RequestId,
+    incident::{Handling, Incident},
+};
 use serde_json::{Value, json};
 use std::path::Path;
 use tempfile::TempDir;
@@ -46,12 +50,10 @@ const RESTART_RULE: &str = r#"rule "restart" {
 }
 "#;
 
-/// A cluster that does not respond, so that every healing fails, and a room for incidents.
-const CONFIG: &str = r#"
-[[cluster]]
-name = "dead"
-server = "http://127.0.0.1:9"
-timeout_s = 1
+/// The address of a cluster that does not respond.
+const NO_SERVER: &str = "http://127.0.0.1:9";
+
+const ROOM: &str = r#"
 [[room]]
 id = "console:alerts"
 notices = ["incidents"]
@@ -61,6 +63,8 @@ notices = ["incidents"]
 struct Simulation {
     app: App,
     rules: TempDir,
+    /// The table `[[cluster]]` of the configuration.
+    cluster: String,
     now: Timestamp,
     reports: u32,
 }
@@ -68,8 +72,9 @@ struct Simulation {
 impl Simulation {
     async fn new(name: &str) -> Simulation {
         let rules = folder_with_rule(RESTART_RULE);
-        let app = start_app(environment::ledger(name).await, rules.path());
-        Simulation { app, rules, now: "2026-03-01T12:00:00Z".parse().unwrap(), reports: 0 }
+        let cluster = cluster_config("dead", NO_SERVER);
+        let app = start_app(environment::ledger(name).await, rules.path(), &cluster);
+        Simulation { app, rules, cluster, now: "2026-03-01T12:00:00Z".parse().unwrap(), reports: 0 }
     }
 
     async fn with_firing_alert(name: &str) -> Simulation {
@@ -80,7 +85,17 @@ impl Simulation {
 
     fn restart(&mut self) {
         self.app.stop.cancel();
-        self.app = start_app(self.app.ledger.clone(), self.rules.path());
+        self.app = start_app(self.app.ledger.clone(), self.rules.path(), &self.cluster);
+    }
+
+    fn use_cluster(&mut self, config: String) {
+        self.cluster = config;
+        self.restart();
+    }
+
+    /// Makes the cluster answer every call with "not found", so that every healing fails.
+    async fn fail_healings(&mut self) {
+        self.use_cluster(cluster_config("dead", &environment::served(Router::new()).await));
     }
 
     fn advance_minutes(&mut self, minutes: i64) {
@@ -123,6 +138,12 @@ impl Simulation {
         let mut open = self.app.ledger.incidents(true, 10).await.unwrap();
         assert_eq!(open.len(), 1, "one open incident");
         open.remove(0).0
+    }
+
+    /// Runs the reconciler. Returns the only incident, which may have ended.
+    async fn reconciled_incident(&self) -> (Incident, Handling) {
+        self.reconcile().await;
+        self.app.ledger.incidents(false, 10).await.unwrap().remove(0)
     }
 
     async fn incident_card(&self) -> Card {
@@ -176,8 +197,12 @@ fn heal_config(rules: &Path) -> String {
     format!("[heal]\nrules = \"{}\"\n", rules.display())
 }
 
-fn start_app(ledger: Ledger, rules: &Path) -> App {
-    let app = environment::app(ledger, &(heal_config(rules) + CONFIG), POLICY);
+fn cluster_config(name: &str, server: &str) -> String {
+    format!("[[cluster]]\nname = \"{name}\"\nserver = \"{server}\"\ntimeout_s = 1\n")
+}
+
+fn start_app(ledger: Ledger, rules: &Path, cluster: &str) -> App {
+    let app = environment::app(ledger, &(heal_config(rules) + cluster + ROOM), POLICY);
     app.healer.rules.reload().unwrap();
     app
 }

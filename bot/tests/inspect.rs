@@ -95,6 +95,20 @@ rule = [
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_manual_inspection_posts_the_news_of_scheduled_checks() {
+    let folder = tempfile::tempdir().unwrap();
+    let rules = "inspection \"rarely\" {\n  every \"0 0 6 1 1 *\"\n  check images\n}\n";
+    std::fs::write(folder.path().join("a.heal"), rules).unwrap();
+    let config = format!("{ROOM}[heal]\nrules = {:?}\n", folder.path());
+    let env = Environment::with("inspect_manual", &config).await;
+    env.app.healer.rules.reload().unwrap();
+    deploy(&env, "registry.shop.example/site:latest");
+    env.said("ann", "inspect").await;
+    let news = env.titled("ops", "ann", "inspection results").await;
+    assert!(news.text.as_deref().is_some_and(|text| text.starts_with("1 new, 0 solved")), "{news:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_scheduled_inspection_tells_the_room_only_what_has_changed() {
     let folder = tempfile::tempdir().unwrap();
     let rules = "inspection \"often\" {\n  in \"prod-*\"\n  every \"* * * * * *\"\n  check images\n  check promql(\"up\") == 1\n}\n";

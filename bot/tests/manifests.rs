@@ -108,6 +108,26 @@ async fn people_restore_or_accept_a_change_that_nobody_approved() {
     assert!(versions.rows.iter().any(|row| row[2].starts_with("ann, request")), "{versions:?}");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn people_can_accept_a_change_of_a_kind_that_cannot_be_restored() {
+    let env = Environment::new("manifests_accept").await;
+    let (ledger, target) = (&env.app.ledger, Target::new("prod-eu", Some("shop"), "ResourceQuota", "pods"));
+    let change = async |pods: &str, number: u32| {
+        env.apply(serde_json::json!({"apiVersion": "v1", "kind": "ResourceQuota",
+            "metadata": {"name": "pods", "namespace": "shop"}, "spec": {"hard": {"pods": pods}}}));
+        testing::eventually("a version", async || {
+            let newest = ledger.versions(&VersionFilter::of(&target, 1)).await.unwrap();
+            newest.into_iter().find(|version| version.number == number)
+        })
+        .await
+    };
+    let (first, ann) = (change("50", 1).await, ledger::Person("ann".into()));
+    ledger.accept_version(&first, &testing::actor("ann"), &ann, jiff::Timestamp::now()).await.unwrap();
+    change("60", 2).await;
+    let answer = env.said("ann", "drift accept resourcequota/pods").await;
+    assert!(answer.contains("ann accepted version 2"), "{answer}");
+}
+
 #[tokio::test]
 async fn petrel_downloads_attached_files_only_from_their_platform() {
     actions::cluster::install_tls();

@@ -27,6 +27,7 @@ fn the_dashboard_and_the_alerts_use_metrics_that_exist() {
     metrics.refused_file("policy", true);
     metrics.unreachable_clusters(0);
     metrics.unwatchable_clusters(0);
+    metrics.unreadable_schedules(0);
     let gauges = Gauges { open_requests: vec![(RequestState::Awaiting, 1)], ..Gauges::default() };
     let text = metrics.text(&gauges);
     let exist = names(&text);

@@ -180,6 +180,7 @@ async fn a_code_is_deleted_from_the_outbox_after_delivery() {
         room: room.clone(),
         event: ChatEvent::Line { text: "people link".into() },
         reply_to: None,
+        sent_at: None,
     };
     let app = &env.app;
     let inbound =

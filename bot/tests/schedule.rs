@@ -113,6 +113,8 @@ async fn a_schedule_with_nothing_to_do_is_silent_and_a_denial_lasts() {
     nightly.next().await;
     assert_eq!(nightly.states().await, [], "there is nothing to do");
     nightly.env.scale_by_hand(replicas);
+    nightly.again().await;
+    assert_eq!(nightly.states().await, [], "another replica does not repeat this time");
     nightly.next().await;
     let card = nightly.card_from(replicas).await;
     assert_eq!(nightly.env.click("bob", "deny", &card).await, None);

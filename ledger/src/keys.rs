@@ -18,6 +18,7 @@ const KEY_BYTES: usize = 32;
 #[derive(Clone)]
 pub struct Keys(Arc<[Key]>);
 
+#[derive(Clone)]
 struct Key {
     id: String,
     encrypt: hkdf::Prk,
@@ -73,6 +74,11 @@ impl Keys {
     /// Names of the keys, newest first. They are safe to store and to show.
     pub fn ids(&self) -> Vec<String> {
         self.0.iter().map(|key| key.id.clone()).collect()
+    }
+
+    /// Returns each key except the first, as a key file of its own.
+    pub fn others(&self) -> impl Iterator<Item = Keys> + '_ {
+        self.0[1..].iter().map(|key| Keys(vec![key.clone()].into()))
     }
 
     /// Signs the `fields` (a struct or a tuple) of a row of the given `kind`, such as `vote`. The

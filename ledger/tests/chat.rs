@@ -110,7 +110,14 @@ async fn deliveries_are_claimed_oldest_first_and_by_one_worker_each() {
 }
 
 fn arrival(key: &str, event: &ChatEvent) -> Arrival {
-    Arrival { key: key.into(), actor: ann(), room: ops(), event: event.clone(), reply_to: None }
+    Arrival {
+        key: key.into(),
+        actor: ann(),
+        room: ops(),
+        event: event.clone(),
+        reply_to: None,
+        sent_at: None,
+    }
 }
 
 #[tokio::test]

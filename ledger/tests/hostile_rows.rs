@@ -363,6 +363,40 @@ async fn verification_names_each_forged_row_that_speaks_for_a_person() {
 }
 
 #[tokio::test]
+async fn large_entries_are_read_in_small_pages_or_without_their_bodies() {
+    let (ledger, sql) = fresh_with_sql("rowslarge").await;
+    let id = submitted(&ledger, "web", needs(1)).await.id;
+    write(
+        &sql,
+        &format!(
+            "insert into entry (at, kind, actor, request, body) values
+                 (now(), 'vote.approved', 'x:y', '{id}', to_json(repeat('x', 17000000))),
+                 (now(), repeat('x', 2000), 'x:y', null, '1');
+             insert into entry (at, kind, actor, body)
+             select now(), 'x', 'x:y', to_json(repeat('x', 900000)) from generate_series(1, 5)"
+        ),
+    )
+    .await;
+    ledger.seal().await.unwrap();
+    let page = ledger.sealed_after(0, 1_000_000).await.unwrap();
+    let is_cut = |line: &str| serde_json::from_str::<Value>(line).unwrap()["too_large"].is_u64();
+    let cut: Vec<bool> = page.iter().map(|entry| is_cut(&entry.line)).collect();
+    assert_eq!(cut, [false, true, true, false, false, false]);
+    let stub: Value = serde_json::from_str(&page[1].line).unwrap();
+    assert_eq!(json!([stub["kind"], stub["actor"], stub["request"]]), json!(["vote.approved", "x:y", id.0]));
+    assert_eq!(ledger.export(None, |_| Ok(())).await.unwrap(), 8);
+
+    let listed = ledger.entries(&EntryFilter { limit: 9, ..EntryFilter::default() }).await.unwrap();
+    let cut: Vec<bool> = listed.iter().map(|entry| entry.body["too_large"].is_u64()).collect();
+    assert_eq!(cut, [false, false, true, true, true, false, true, false]);
+
+    let what = "its entries in the audit log are too large to compare".into();
+    assert_eq!(verify(&ledger).await.faults, [Fault::Unexplained { request: id, what }]);
+    let huge = "insert into entry (at, kind, actor, body) values (now(), 'x', repeat('x', 1 << 27), '1')";
+    assert!(refused(&sql, huge).await.contains("entry_size"));
+}
+
+#[tokio::test]
 async fn a_truncated_log_is_found_if_a_receiver_has_more() {
     let (ledger, owner_url) = fresh("rowscut").await;
     for _ in 0..2 {

@@ -1,6 +1,6 @@
 //! Tests of the inventory and of the versions of configurations.
 
-use crate::support::{LEASE, NOW, allow, at, claimed, fresh, fresh_with_sql, submitted, write};
+use crate::support::{LEASE, NOW, allow, at, claimed, firing, fresh, fresh_with_sql, submitted, write};
 use jiff::SignedDuration;
 use ledger::*;
 use serde_json::{Value, json};
@@ -26,6 +26,7 @@ fn seen(kind: &str, name: &str, uid: u128, doc: Value, second: i64) -> SeenObjec
     };
     let configuration = SeenConfiguration {
         doc,
+        other_docs: Vec::new(),
         is_scaled: false,
         at: at(second),
         manager: "kubectl-edit".into(),
@@ -37,7 +38,8 @@ fn seen(kind: &str, name: &str, uid: u128, doc: Value, second: i64) -> SeenObjec
 
 async fn store(ledger: &Ledger, seen: Vec<SeenObject>, gone: &[u128], second: i64) {
     let gone = gone.iter().map(|uid| Uuid::from_u128(*uid)).collect();
-    ledger.store_inventory("prod-eu", &SeenObjects { seen, gone }, at(second)).await.unwrap();
+    let lease = ledger.take_lease("watcher", "first", LEASE).await.unwrap().unwrap();
+    ledger.store_inventory(&lease, "prod-eu", &SeenObjects { seen, gone }, at(second)).await.unwrap();
 }
 
 fn deployment(image: &str, replicas: u32) -> Value {
@@ -47,6 +49,89 @@ fn deployment(image: &str, replicas: u32) -> Value {
 fn cart() -> Target {
     let (namespace, kind) = (Some("shop".into()), "Deployment".into());
     Target { cluster: "prod-eu".into(), namespace, kind, name: "cart".into(), uid: None }
+}
+
+/// Begins the only step of a request that changes a Deployment.
+async fn begun(ledger: &Ledger, name: &str) -> (RequestId, Fence) {
+    let request = submitted(ledger, name, allow()).await.id;
+    let fence = claimed(ledger, "worker", LEASE).await.fence;
+    ledger.intend_step(&fence, Phase::Act, 0, &json!({}), at(2)).await.unwrap();
+    (request, fence)
+}
+
+/// Stores a change of `cart` whose annotation names a request. Returns the newest version.
+async fn change_cart(ledger: &Ledger, image: &str, request: Option<RequestId>) -> ObjectVersion {
+    let mut changed = seen("Deployment", "cart", 1, deployment(image, 2), 3);
+    changed.configurations[0].request = request;
+    store(ledger, vec![changed], &[], 3).await;
+    ledger.versions(&VersionFilter::of(&cart(), 1)).await.unwrap().remove(0)
+}
+
+/// Returns the approved version of the only object, if the object differs from it.
+async fn drifted_from(ledger: &Ledger) -> Option<u32> {
+    let filter = DriftFilter { clusters: vec!["prod-eu".into()], ..DriftFilter::default() };
+    ledger.drift(&filter).await.unwrap().first().map(|drift| drift.approved)
+}
+
+async fn accept(ledger: &Ledger, version: &ObjectVersion) {
+    let (actor, person): (Actor, _) = ("console:ann".parse().unwrap(), Person("ann".into()));
+    assert!(ledger.accept_version(version, &actor, &person, at(3)).await.unwrap());
+}
+
+#[tokio::test]
+async fn a_version_names_a_request_only_once_for_a_recent_step_on_its_object() {
+    let (ledger, _) = fresh("inventory_forged_author").await;
+    let (other, _) = begun(&ledger, "web").await;
+    let (request, fence) = begun(&ledger, "cart").await;
+    let ending = StepEnding { state: StepState::Done, outcome: &json!({}), at: at(3) };
+    ledger.finish_step(&fence, Phase::Act, 0, ending).await.unwrap();
+    let author = async |image: &str, request| change_cart(&ledger, image, Some(request)).await.request;
+    assert_eq!(author("cart:1", other).await, None, "another object");
+    ledger.mark_inventory_current("prod-eu", &[], at(DAY)).await.unwrap();
+    assert_eq!(author("cart:2", request).await, None, "too late");
+    ledger.mark_inventory_current("prod-eu", &[], at(0)).await.unwrap();
+    assert_eq!(author("cart:3", request).await, Some(request));
+    assert_eq!(author("cart:4", request).await, None, "the step has its version");
+    assert_eq!(drifted_from(&ledger).await, Some(3));
+}
+
+#[tokio::test]
+async fn a_new_key_makes_no_version_and_hides_no_change_of_a_secret() {
+    let (ledger, _) = fresh("inventory_new_key").await;
+    // Stores `cart` as a watcher with these keys sees it. Returns the newest version.
+    let see = async |keys: &[&str], secret: u32| {
+        let doc = |key: &&str| json!({"args": [format!("--api-token=(hidden {key}.{secret:08})")]});
+        let mut object = seen("Deployment", "cart", 1, doc(&keys[0]), 3);
+        object.configurations[0].other_docs = keys[1..].iter().map(doc).collect();
+        store(&ledger, vec![object], &[], 3).await;
+        ledger.versions(&VersionFilter::of(&cart(), 1)).await.unwrap().remove(0)
+    };
+    accept(&ledger, &see(&["a1"], 1).await).await;
+    assert_eq!(see(&["b2", "a1"], 1).await.number, 1);
+    assert_eq!((see(&["b2", "a1"], 2).await.number, drifted_from(&ledger).await), (2, Some(1)));
+    assert_eq!(see(&["a1", "b2"], 2).await.number, 2, "a replica that still signs with the old key");
+    assert_eq!((see(&["b2", "a1"], 1).await.number, drifted_from(&ledger).await), (3, None));
+}
+
+#[tokio::test]
+async fn the_last_requested_and_the_last_accepted_version_are_kept() {
+    let (ledger, _) = fresh("inventory_baseline").await;
+    let (request, _) = begun(&ledger, "cart").await;
+    change_cart(&ledger, "cart:1", Some(request)).await;
+    for image in ["cart:2", "cart:3"] {
+        accept(&ledger, &change_cart(&ledger, image, None).await).await;
+    }
+    let kept = async || {
+        let versions = ledger.versions(&VersionFilter::of(&cart(), 9)).await.unwrap();
+        versions.iter().map(|one| one.number).collect::<Vec<_>>()
+    };
+    for number in 4..6 {
+        change_cart(&ledger, &format!("cart:{number}"), None).await;
+    }
+    change_cart(&ledger, &"x".repeat(2_000_000), None).await;
+    assert_eq!(kept().await, [6, 5, 4, 3, 1]);
+    ledger.prune(Retention::default(), 100, at(40 * DAY)).await.unwrap();
+    assert_eq!((kept().await, drifted_from(&ledger).await), (vec![6, 3, 1], Some(3)));
 }
 
 #[tokio::test]
@@ -105,8 +190,7 @@ async fn a_version_is_stored_only_if_the_configuration_has_changed() {
 #[tokio::test]
 async fn only_signed_versions_are_approved_or_can_be_restored() {
     let (ledger, sql) = fresh_with_sql("inventory_signed").await;
-    let request = submitted(&ledger, "cart", allow()).await.id;
-    claimed(&ledger, "worker", LEASE).await;
+    let (request, _) = begun(&ledger, "cart").await;
     let change = async |image: &str, request, second| {
         let mut cart = seen("Deployment", "cart", 1, deployment(image, 2), second);
         (cart.configurations[0].request, cart.configurations[0].is_scaled) = (request, true);
@@ -250,4 +334,19 @@ async fn the_last_user_of_a_disk_is_known_while_the_disk_exists() {
         while ledger.prune(Retention::default(), 100, later).await.unwrap() > 0 {}
         assert_eq!(users().await, expected);
     }
+}
+
+#[tokio::test]
+async fn a_watcher_that_has_lost_its_lease_stores_no_objects_and_no_problems() {
+    let (ledger, _) = fresh("inventory_lost_lease").await;
+    let lost = ledger.take_lease("watcher", "first", LEASE).await.unwrap().unwrap();
+    ledger.give_lease(&lost).await.unwrap();
+    let held = ledger.take_lease("watcher", "second", LEASE).await.unwrap().unwrap();
+    let batch = SeenObjects { seen: vec![seen("Pod", "cart", 1, Value::Null, 0)], gone: Vec::new() };
+    let stored = ledger.store_inventory(&lost, "prod-eu", &batch, NOW).await;
+    assert!(matches!(stored, Err(LedgerError::LeaseLost(_))), "{stored:?}");
+    let events = [NewEvent { key: "k".into(), event: firing("web") }];
+    let stored = ledger.receive_events_with_lease(&lost, "test", &events, NOW).await;
+    assert!(matches!(stored, Err(LedgerError::LeaseLost(_))), "{stored:?}");
+    assert_eq!(ledger.receive_events_with_lease(&held, "test", &events, NOW).await.unwrap(), 1);
 }

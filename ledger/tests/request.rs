@@ -162,7 +162,7 @@ async fn requests_are_found_by_person_target_and_state() {
 async fn requests_with_a_sequel_are_found_when_they_have_ended() {
     let (ledger, _) = fresh("ended").await;
     let mut ids = Vec::new();
-    for action in ["external", "helm-upgrade", "scale", "external"] {
+    for action in ["helm-install", "helm-upgrade", "external", "helm-upgrade"] {
         let ask = Ask { action: action.into(), ..ask("web") };
         let shown = masked_plan(&plan("web"));
         let request = Request::new(RequestId::new(), ask, shown, needs(1), "policy-1".into(), NOW);
@@ -175,6 +175,23 @@ async fn requests_with_a_sequel_are_found_when_they_have_ended() {
     let ended = ledger.ended_since(at(60)).await.unwrap();
     assert_eq!(ended.iter().map(|request| request.id).collect::<Vec<_>>(), ids[..2]);
     assert!(ledger.ended_since(at(61)).await.unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn requesters_take_turns_in_the_list_of_pending_callbacks() {
+    let (ledger, _) = fresh("callbacks").await;
+    let mut ids = Vec::new();
+    for (person, second) in [("bob", 60), ("ann", 61), ("ann", 62), ("ann", 63)] {
+        let (person, parameters) = (Person(person.into()), json!({"callback": "https://ci.example.org/"}));
+        let ask = Ask { action: "external".into(), person, parameters, ..ask("web") };
+        let shown = masked_plan(&plan("web"));
+        let request = Request::new(RequestId::new(), ask, shown, needs(1), "policy-1".into(), NOW);
+        store(&ledger, &request, &plan("web")).await;
+        cancel(&ledger, request.id, "ann", None, at(second)).await.unwrap();
+        ids.push(request.id);
+    }
+    ledger.record("callback.posted", "petrel", Some(ids[3]), &json!({}), at(64)).await.unwrap();
+    assert_eq!(ledger.pending_callbacks(at(60)).await.unwrap(), [ids[0], ids[2], ids[1]]);
 }
 
 const ALL: CountSelection =

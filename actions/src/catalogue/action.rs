@@ -171,6 +171,17 @@ pub enum PlanError {
     Cluster(#[from] ClusterError),
 }
 
+impl PlanError {
+    /// Returns true if the cluster or Petrel is down or busy, so planning can succeed later.
+    pub fn is_unavailable(&self) -> bool {
+        match self {
+            PlanError::Unavailable(_) => true,
+            PlanError::Cluster(error) => error.is_unavailable(),
+            _ => false,
+        }
+    }
+}
+
 impl From<ProposalError> for PlanError {
     fn from(error: ProposalError) -> Self {
         match error {

@@ -57,6 +57,7 @@ pub use definition::{Definition, Targets, quote};
 pub use external::EXTERNAL;
 pub(crate) use external::shorten_approval_timeout;
 pub use parameter::{Kind, Parameter, ParameterPosition};
+pub use previous_release::is_release_newer;
 pub(crate) use support::chosen::{count_fact, select_objects};
 pub use support::loaded::{generation, load_runbooks};
 pub(crate) use support::loss;

@@ -5,11 +5,14 @@
 
 use super::change::merge_key;
 use super::prelude::*;
+use crate::cluster::{Cluster, ClusterError};
 use crate::json::items;
-use crate::objects::{PodRevision, STEP_ANNOTATION, canonical};
+use crate::objects::{self, PodRevision, STEP_ANNOTATION, canonical};
+use crate::owner;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    LedgerError, Phase, RequestFilter, RequestId, RequestState, RequestView, StepRecord, StepState, UndoWhen,
+    LedgerError, Phase, RequestFilter, RequestId, RequestState, RequestView, StepRecord, StepState, Target,
+    UndoWhen,
 };
 
 /// How many of a workload's newest requests Petrel compares with its revisions.
@@ -214,6 +217,26 @@ impl OwnChanges {
     }
 }
 
+/// Returns true if the workload's current release did not exist yet at the time `at`.
+/// A restart does not count as a release.
+pub async fn is_release_newer(
+    cluster: &Cluster,
+    target: &Target,
+    at: Timestamp,
+) -> Result<bool, ClusterError> {
+    let Some(reference) = owner::object(target.namespace.as_deref(), &target.kind, &target.name) else {
+        return Ok(false);
+    };
+    let workload = cluster.get(&reference).await?;
+    let revisions = objects::revisions(cluster, &workload).await?;
+    Ok(!release_existed(&canonical(&workload["spec"]["template"]), &revisions, at))
+}
+
+fn release_existed(template: &Value, revisions: &[PodRevision], at: Timestamp) -> bool {
+    let release = without_restart(template);
+    revisions.iter().any(|revision| revision.made <= at && without_restart(&revision.template) == release)
+}
+
 /// Reverts the change from `before` to `tried` in the value `now`. Keeps fields that somebody has
 /// changed again since.
 fn revert(now: &Value, tried: &Value, before: &Value) -> Value {
@@ -305,6 +328,25 @@ mod tests {
         let workload = json!({"kind": kind, "metadata": {"annotations": {STEP_ANNOTATION: step}}});
         let previous = previous_release(&workload, &revisions, &attempts)?;
         (!is_uncertain(&workload, &revisions, previous.revision)).then_some(previous.template)
+    }
+
+    #[test]
+    fn a_release_is_as_old_as_its_first_revision_even_after_a_restart() {
+        let at = |second: u64| Timestamp::from_second(second as i64).unwrap();
+        let revision = |(number, text): (u64, &str)| PodRevision {
+            name: String::new(),
+            number,
+            earlier: Vec::new(),
+            template: template(text),
+            cause: String::new(),
+            pods: 0,
+            made: at(number),
+        };
+        let revisions = [(1, "1"), (2, "2"), (3, "2+restart"), (4, "3")].map(revision);
+        let existed = |text: &str| release_existed(&template(text), &revisions, at(2));
+        assert!(existed("2") && existed("2+restart"));
+        assert!(!existed("3"));
+        assert!(!existed("4"), "the controller has not created the revision yet");
     }
 
     #[test]

@@ -80,7 +80,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         None => approved(&context, ledger, &subject).await?,
     };
     let wanted = signed_version(&context, ledger, &subject, number).await?;
-    let now = watcher::configuration(context.cluster.name(), &subject.object, ledger.keys());
+    let now =
+        watcher::comparable_configuration(context.cluster.name(), &subject.object, ledger.keys(), &wanted);
     let mut kept = Vec::new();
     let mut new = restored(&subject.object, &now, &wanted, "", &mut kept).map_err(|field| {
         let why = format!("version {number} had a secret in {field}, and Petrel keeps no secrets");
@@ -236,30 +237,31 @@ mod tests {
     fn a_version_comes_back_with_the_secrets_that_are_still_the_same() {
         let mut live = deployment("app:2", "debug", "hunter2");
         live["metadata"] = json!({"uid": "u1"});
-        let now = deployment("app:2", "debug", "(hidden a1.1f3c)");
-        let (mut new, kept) = back(&live, &now, &deployment("app:1", "info", "(hidden a1.1f3c)")).unwrap();
+        let now = deployment("app:2", "debug", "(hidden a1.1f3c9a2b)");
+        let (mut new, kept) =
+            back(&live, &now, &deployment("app:1", "info", "(hidden a1.1f3c9a2b)")).unwrap();
         assert_eq!((new["metadata"].take(), kept), (json!({"uid": "u1"}), vec![]));
         new.as_object_mut().unwrap().remove("metadata");
         assert_eq!(new, deployment("app:1", "info", "hunter2"));
         let url =
             |password: &str, host: &str| json!({"url": format!("postgres://app:{password}@{host}/shop")});
-        let now = url("(hidden a1.1f3c)", "db2");
-        let new = back(&url("hunter2", "db2"), &now, &url("(hidden a1.1f3c)", "db1"));
+        let now = url("(hidden a1.1f3c9a2b)", "db2");
+        let new = back(&url("hunter2", "db2"), &now, &url("(hidden a1.1f3c9a2b)", "db1"));
         assert_eq!(new, Ok((url("hunter2", "db1"), vec![])));
-        let new = back(&url("hunter2", "db2"), &now, &url("(hidden a1.ffff)", "db1"));
+        let new = back(&url("hunter2", "db2"), &now, &url("(hidden a1.ffffffff)", "db1"));
         assert_eq!(new, Err("url".into()), "another password, perhaps for another host");
     }
 
     #[test]
     fn a_secret_that_has_changed_since_keeps_its_present_value() {
         let (live, now) =
-            (deployment("app:2", "debug", "hunter3"), deployment("app:2", "debug", "(hidden a1.2b)"));
-        let new = back(&live, &now, &deployment("app:1", "info", "(hidden a1.1f3c)"));
+            (deployment("app:2", "debug", "hunter3"), deployment("app:2", "debug", "(hidden a1.2b2b2b2b)"));
+        let new = back(&live, &now, &deployment("app:1", "info", "(hidden a1.1f3c9a2b)"));
         let field = "spec.template.spec.containers.app.env.TOKEN.value".to_string();
         assert_eq!(new, Ok((deployment("app:1", "info", "hunter3"), vec![field])));
         let config = |data: Value| json!({ "data": data });
         let (live, now) = (config(json!({"a": "1"})), config(json!({"a": "1"})));
-        let gone = back(&live, &now, &config(json!({"KEY": "(hidden a1.1f3c)"})));
+        let gone = back(&live, &now, &config(json!({"KEY": "(hidden a1.1f3c9a2b)"})));
         assert_eq!(gone, Err("data.KEY".into()));
     }
 }

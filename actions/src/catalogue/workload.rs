@@ -18,6 +18,8 @@ pub const ROLLOUT: &[RbacResource] =
 const MAX_OBJECTS: u32 = 5_000;
 /// Default of `progressDeadlineSeconds` in Deployments.
 const USUAL_PROGRESS_S: u32 = 600;
+/// The time in which most pods stop and start again.
+const USUAL_POD_S: u32 = 60;
 const LONGEST_VERIFY_S: u32 = 2 * 3600;
 
 /// The target of an action, as planning has read it.
@@ -228,20 +230,41 @@ impl LiveTarget {
         ]
     }
 
-    /// Returns how many seconds a rollout of this many pods may go without progress. Deployments
-    /// have a progress deadline. For other workloads, the limit is a minute per pod. The result
-    /// includes a minute for the controller to report the failure.
+    /// Returns how many seconds a rollout of this many pods may go without progress.
     pub fn rollout_within_s(&self, pods: u32) -> u32 {
-        let spec = &self.object["spec"];
-        let number =
-            |field: &str| spec[field].as_u64().map(|value| value.min(u64::from(LONGEST_VERIFY_S)) as u32);
-        let least = number("minReadySeconds").unwrap_or(0);
-        let seconds = match self.reference.kind.as_str() {
-            "Deployment" => number("progressDeadlineSeconds").unwrap_or(USUAL_PROGRESS_S) + least,
-            _ => pods.max(1).saturating_mul(60 + least).max(USUAL_PROGRESS_S / 2),
-        };
-        (seconds + 60).min(LONGEST_VERIFY_S)
+        rollout_limit_s(&self.reference.kind, &self.object["spec"], pods)
     }
+}
+
+/// Deployments have a progress deadline. For other workloads, the limit is a minute per pod, plus
+/// the time that one slow pod needs beyond that minute. The result includes a minute for the
+/// controller to report the failure.
+fn rollout_limit_s(kind: &str, spec: &Value, pods: u32) -> u32 {
+    let least = number_or(&spec["minReadySeconds"], 0);
+    let seconds = match kind {
+        "Deployment" => number_or(&spec["progressDeadlineSeconds"], USUAL_PROGRESS_S) + least,
+        _ => {
+            let usual = pods.max(1).saturating_mul(USUAL_POD_S + least).max(USUAL_PROGRESS_S / 2);
+            usual.saturating_add(stop_and_start_s(&spec["template"]["spec"]).saturating_sub(USUAL_POD_S))
+        }
+    };
+    seconds.saturating_add(60).min(LONGEST_VERIFY_S)
+}
+
+/// Returns how many seconds the grace period and the startup probes in a pod's spec allow.
+fn stop_and_start_s(pod: &Value) -> u32 {
+    let containers = items(&pod["initContainers"]).chain(items(&pod["containers"]));
+    let probes = containers.filter_map(|container| container.get("startupProbe"));
+    let starts = probes.filter(|probe| probe.is_object()).map(|probe| {
+        let attempts = number_or(&probe["failureThreshold"], 3) * number_or(&probe["periodSeconds"], 10);
+        number_or(&probe["initialDelaySeconds"], 0) + attempts
+    });
+    starts.fold(number_or(&pod["terminationGracePeriodSeconds"], 30), u32::saturating_add)
+}
+
+/// Reads a number of a spec. Limits it to [`LONGEST_VERIFY_S`], so that products cannot overflow.
+fn number_or(value: &Value, default: u32) -> u32 {
+    value.as_u64().map_or(default, |value| value.min(u64::from(LONGEST_VERIFY_S)) as u32)
 }
 
 pub struct DisruptionBudgets(PartialList);
@@ -317,4 +340,22 @@ pub fn pods(count: u32) -> String {
 /// pods, but replaces none.
 pub fn replaced_pods(count: u32) -> String {
     if count == 0 { "replaces no pods now".into() } else { pods(count) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn pods_that_stop_or_start_slowly_get_more_time() {
+        let limit = |kind: &str, pod: Value| rollout_limit_s(kind, &json!({"template": {"spec": pod}}), 3);
+        let stops = |seconds: u32| json!({"terminationGracePeriodSeconds": seconds});
+        let starts = |probe: Value| json!({"containers": [{"startupProbe": probe}]});
+        assert_eq!(limit("StatefulSet", stops(30)), 360);
+        assert_eq!(limit("StatefulSet", starts(json!({}))), 360);
+        assert_eq!(limit("StatefulSet", stops(600)), 900);
+        assert_eq!(limit("DaemonSet", starts(json!({"failureThreshold": 60}))), 930);
+        assert_eq!(limit("Deployment", stops(600)), 660);
+    }
 }

@@ -51,3 +51,16 @@ pub enum ClusterError {
         status: Option<u16>,
     },
 }
+
+impl ClusterError {
+    /// Returns true if the cluster is down or overloaded, so the same call can succeed later.
+    pub fn is_unavailable(&self) -> bool {
+        match self {
+            ClusterError::Unreachable { .. } | ClusterError::CircuitOpen { .. } => true,
+            // Server-side apply answers with status 500 if a manifest does not match its schema.
+            ClusterError::Other { message, .. } if message.contains("failed to create typed patch") => false,
+            ClusterError::Other { status, .. } => matches!(status, None | Some(408 | 429 | 500..)),
+            _ => false,
+        }
+    }
+}

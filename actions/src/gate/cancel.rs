@@ -74,11 +74,14 @@ impl Gate {
         }
         match &request.decision {
             Decision::Needs { quorum, .. } => {
-                policy.may_vote(who, asker, quorum).map_err(|_| Refusal::Policy {
-                    reason: format!(
-                        "Only {asker}, who asked for it, or someone in {} may cancel this.",
-                        quorum.groups.join(" or ")
-                    ),
+                policy.may_vote(who, asker, quorum).map_err(|refusal| match refusal {
+                    Refusal::NotEntitled { groups } => Refusal::Policy {
+                        reason: format!(
+                            "Only {asker}, who asked for it, or someone in {} may cancel this.",
+                            groups.join(" or ")
+                        ),
+                    },
+                    other => other,
                 })
             }
             Decision::Allow { .. } | Decision::Refuse { .. } => {

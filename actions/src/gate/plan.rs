@@ -71,9 +71,9 @@ impl Submission<'_> {
             tokio::time::timeout(PLAN_DEADLINE, cluster::with_warnings(action.plan(context))).await
         else {
             let (name, limit) = (cluster.name(), PLAN_DEADLINE.as_secs());
-            return Err(Unplanned::no_plan(format!(
+            return Err(Unplanned::Rejected(Rejection::Unavailable(format!(
                 "cluster {name} did not respond within {limit} s; check it with `clusters`, then try again"
-            )));
+            ))));
         };
         let mut plan = planned?;
         cluster::add_warnings(&mut plan, warnings);
@@ -157,6 +157,7 @@ pub(super) enum Unplanned {
 pub(super) enum Rejection {
     NotFound(String),
     NoPlan(String),
+    Unavailable(String),
     NoChange(String),
     Refused(Refusal),
 }
@@ -164,7 +165,10 @@ pub(super) enum Rejection {
 impl Rejection {
     pub(super) fn reason(&self) -> String {
         match self {
-            Rejection::NotFound(why) | Rejection::NoPlan(why) | Rejection::NoChange(why) => why.clone(),
+            Rejection::NotFound(why)
+            | Rejection::NoPlan(why)
+            | Rejection::Unavailable(why)
+            | Rejection::NoChange(why) => why.clone(),
             Rejection::Refused(refusal) => refusal.to_string(),
         }
     }
@@ -175,6 +179,7 @@ impl From<Rejection> for SubmitOutcome {
         match rejection {
             Rejection::NotFound(why) => SubmitOutcome::NotFound(why),
             Rejection::NoPlan(why) => SubmitOutcome::NoPlan(why),
+            Rejection::Unavailable(why) => SubmitOutcome::Unavailable(why),
             Rejection::NoChange(why) => SubmitOutcome::NoChange(why),
             Rejection::Refused(refusal) => SubmitOutcome::Refused(refusal),
         }
@@ -208,6 +213,7 @@ impl From<PlanError> for Unplanned {
                 Rejection::NotFound(why)
             }
             PlanError::Occupied(reason) => Rejection::Refused(Refusal::Policy { reason }),
+            error if error.is_unavailable() => Rejection::Unavailable(why),
             _ => Rejection::NoPlan(why),
         })
     }

@@ -105,7 +105,12 @@ impl Gate {
             _ => Ok(Start::immediately()),
         };
         match start {
-            Ok(start) => self.ledger.vote(ballot.request, &vote, &start).await,
+            Ok(start) => match self.ledger.vote(ballot.request, &vote, &start).await? {
+                DecisionOutcome::Refused(Refusal::NotEntitled { groups }) => {
+                    refused(policy.not_entitled(&vote.person, groups))
+                }
+                outcome => Ok(outcome),
+            },
             Err(refusal) => refused(refusal),
         }
     }

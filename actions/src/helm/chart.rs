@@ -15,6 +15,14 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io::Write;
 
+/// Maximum size of all manifests of a release in bytes, both as rendered and as JSON.
+/// People must be able to read the plan.
+pub const LARGEST_MANIFESTS: usize = 8 << 20;
+
+pub fn too_large() -> String {
+    format!("the release has more than {} MB of manifests", LARGEST_MANIFESTS >> 20)
+}
+
 /// Returns the parts of a rendered chart that a plan stores.
 pub fn approved(rendered: &Release) -> Value {
     let hooks: String = rendered.hooks.iter().map(|hook| hook.manifest.as_str()).collect();
@@ -65,7 +73,8 @@ pub fn reader(template: &str) -> std::io::Result<Vec<u8>> {
     ])
 }
 
-/// Returns the manifests that [`MANIFESTS`] has printed, as JSON. Fails if one is not valid.
+/// Returns the manifests that [`MANIFESTS`] has printed, as JSON. Fails if one is not valid, or if
+/// they exceed [`LARGEST_MANIFESTS`] together.
 pub fn manifests(printed: &[u8]) -> Result<Vec<String>, String> {
     #[derive(Deserialize)]
     struct Printed {
@@ -73,9 +82,16 @@ pub fn manifests(printed: &[u8]) -> Result<Vec<String>, String> {
     }
     let printed: Printed =
         crate::json::read(printed).map_err(|error| format!("helm did not print manifests: {error}"))?;
-    let write = |document: &Value| check(document).map(|()| format!("---\n{}\n", exact(&cleaned(document))));
+    let mut bytes_left = LARGEST_MANIFESTS;
     let manifest = |documents: Vec<Value>| -> Result<String, String> {
-        documents.iter().filter(|document| **document != json!({})).map(write).collect()
+        let mut manifest = String::new();
+        for document in documents.iter().filter(|document| **document != json!({})) {
+            check(document)?;
+            let text = exact(&cleaned(document), bytes_left).ok_or_else(too_large)?;
+            bytes_left -= text.len();
+            manifest.extend(["---\n", text.as_str(), "\n"]);
+        }
+        Ok(manifest)
     };
     printed.texts.into_iter().map(manifest).collect()
 }
@@ -145,9 +161,11 @@ pub fn check_places(release: &Release) -> Result<(), String> {
 /// Returns the documents that `helm uninstall` deletes: all without the resource policy `keep`.
 /// Like `helm`, ignores the policy on the items of a list. The input must come from [`manifests`].
 pub fn removed_by_uninstall(manifests: &str) -> String {
-    let is_removed =
-        |document: &Value| document["metadata"]["annotations"][RESOURCE_POLICY_ANNOTATION] != KEEP;
-    parsed(manifests).filter(is_removed).map(|document| format!("---\n{}\n", exact(&document))).collect()
+    let is_removed = |text: &&str| {
+        serde_json::from_str::<Value>(text)
+            .is_ok_and(|document| document["metadata"]["annotations"][RESOURCE_POLICY_ANNOTATION] != KEEP)
+    };
+    documents(manifests).filter(is_removed).map(|text| format!("---\n{text}\n")).collect()
 }
 
 /// Parses manifests that [`manifests`] has written.
@@ -176,20 +194,23 @@ fn cleaned(document: &Value) -> Value {
     document
 }
 
-/// Returns JSON text that YAML parsers read in the same way.
+/// Returns JSON text that YAML parsers read in the same way, or `None` if it exceeds `limit` bytes.
 /// Escapes characters that YAML 1.1 does not accept or reads as line breaks.
-pub fn exact(value: &Value) -> String {
+pub fn exact(value: &Value, limit: usize) -> Option<String> {
     let mut text = String::new();
-    for c in format!("{value:#}").chars() {
+    for c in crate::json::indented(value, limit)?.chars() {
         match c {
             '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' => {
                 text.push_str(&format!("\\u{:04x}", u32::from(c)));
             }
             c => text.push(c),
         }
+        if text.len() > limit {
+            return None;
+        }
     }
     // Escape `<no value>`, because `helm` removes it from everything that a template prints.
-    text.replace("<no value>", r"\u003cno value>")
+    Some(text.replace("<no value>", r"\u003cno value>")).filter(|text| text.len() <= limit)
 }
 
 /// Returns the packed chart for `helm`. `key` identifies the step that applies it.
@@ -323,7 +344,7 @@ mod tests {
     #[test]
     fn hooks_and_definitions_are_only_in_their_own_places() {
         let hook = json!({"kind": "List", "metadata": {"annotations": {"helm.sh/hook": "pre-install"}}, "items": []});
-        let manifest = format!("---\n{}\n", exact(&hook));
+        let manifest = format!("---\n{hook:#}\n");
         assert!(check_places(&Release { manifest, ..Release::default() }).unwrap_err().contains("a hook"));
         let definitions = format!("---\n{}\n", json!({"apiVersion": "v1", "kind": "Secret"}));
         assert!(check_places(&Release { definitions, ..Release::default() }).unwrap_err().contains("crds"));
@@ -341,12 +362,23 @@ mod tests {
     fn an_uninstall_keeps_only_whole_documents() {
         let kept =
             json!({"kind": "Secret", "metadata": {"annotations": {"helm.sh/resource-policy": "keep"}}});
-        let list = format!("---\n{}\n", exact(&json!({"kind": "List", "items": [kept]})));
+        let list = format!("---\n{:#}\n", json!({"kind": "List", "items": [kept]}));
         assert_eq!(removed_by_uninstall(&format!("---\n{kept}\n{list}")), list);
     }
 
     #[test]
+    fn all_manifests_share_one_limit_that_includes_their_indentation() {
+        // This document has 50 kB, and 5 MB with indentation.
+        let spec = (0..100).fold(json!(vec![0; 25_000]), |inner, _| Value::Array(vec![inner]));
+        let document = json!({"apiVersion": "v1", "kind": "Any", "spec": spec});
+        let read =
+            |count: usize| manifests(json!({"texts": vec![[&document]; count]}).to_string().as_bytes());
+        assert!(read(1) == Ok(vec![format!("---\n{document:#}\n")]));
+        assert_eq!(read(2).err(), Some(too_large()));
+    }
+
+    #[test]
     fn json_stays_the_same_in_yaml() {
-        assert_eq!(exact(&json!("ä\n\u{2028}b: c")), r#""ä\n\u2028b: c""#);
+        assert_eq!(exact(&json!("ä\n\u{2028}b: c"), 100).unwrap(), r#""ä\n\u2028b: c""#);
     }
 }

@@ -19,7 +19,7 @@ mod stored;
 mod values;
 
 pub(crate) use chart::{contains, release as approved_release, removed_by_uninstall};
-pub use health::health;
+pub use health::{health, object_names};
 pub(crate) use release::{HistoryEntry, Hook, history, objects};
 pub use release::{Release, Revision, newest, revisions};
 pub(crate) use run::{RenderedChart, change, for_people, normalized, render, render_permit};

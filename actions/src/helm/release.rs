@@ -280,6 +280,15 @@ pub async fn objects(
     release_namespace: &str,
     manifest: &str,
 ) -> Result<Vec<(ObjectRef, Value)>> {
+    let mut objects = Vec::new();
+    for (object, document) in parse_objects(manifest)? {
+        objects.push((with_namespace(cluster, release_namespace, object).await?, document));
+    }
+    Ok(objects)
+}
+
+/// Returns the objects in a manifest, with the namespaces that the manifest gives them.
+pub(super) fn parse_objects(manifest: &str) -> Result<Vec<(ObjectRef, Value)>> {
     let options = serde_saphyr::options! {
         // Accept duplicate keys like Helm, because charts often set a label twice.
         duplicate_keys: serde_saphyr::DuplicateKeyPolicy::LastWins,
@@ -289,26 +298,35 @@ pub async fn objects(
     let documents: Vec<Value> = compute(manifest.len(), read).map_err(|_| ClusterError::Invalid {
         message: "the manifest of the release is not valid YAML".into(),
     })?;
-    let mut objects = Vec::new();
-    for document in without_lists(documents).into_iter().filter(|document| document["kind"].is_string()) {
-        let (api_version, kind) = (text(&document, "/apiVersion"), text(&document, "/kind"));
-        let namespaced = match cluster.kind_in(&api_version, &kind).await {
-            Ok(served) => served.namespaced,
-            // Assume that an unknown kind has namespaces. The release itself may define the kind.
-            Err(ClusterError::NotFound { .. }) => true,
-            Err(error) => return Err(error),
-        };
-        let own = Some(text(&document, "/metadata/namespace")).filter(|namespace| !namespace.is_empty());
+    let with_name = |document: Value| {
         let object = ObjectRef {
-            api_version,
-            kind,
-            namespace: namespaced.then(|| own.unwrap_or_else(|| release_namespace.into())),
+            api_version: text(&document, "/apiVersion"),
+            kind: text(&document, "/kind"),
+            namespace: Some(text(&document, "/metadata/namespace")).filter(|namespace| !namespace.is_empty()),
             name: text(&document, "/metadata/name"),
             uid: None,
         };
-        objects.push((object, document));
-    }
-    Ok(objects)
+        (object, document)
+    };
+    let documents = without_lists(documents).into_iter();
+    Ok(documents.filter(|document| document["kind"].is_string()).map(with_name).collect())
+}
+
+/// Gives an object from [`parse_objects`] the namespace that it has in the cluster.
+pub(super) async fn with_namespace(
+    cluster: &Cluster,
+    release_namespace: &str,
+    mut object: ObjectRef,
+) -> Result<ObjectRef> {
+    let namespaced = match cluster.kind_in(&object.api_version, &object.kind).await {
+        Ok(served) => served.namespaced,
+        // Assume that an unknown kind has namespaces. The release itself may define the kind.
+        Err(ClusterError::NotFound { .. }) => true,
+        Err(error) => return Err(error),
+    };
+    let own = object.namespace.take();
+    object.namespace = namespaced.then(|| own.unwrap_or_else(|| release_namespace.into()));
+    Ok(object)
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! Runs the program `helm`. Its errors can contain secrets, so callers must use [`for_people`].
 
 use super::chart::{
-    MANIFESTS, VALUES, approved, archive, check_places, exact, manifests, only_values, reader, schema,
+    LARGEST_MANIFESTS, MANIFESTS, VALUES, approved, archive, check_places, exact, manifests, only_values,
+    reader, schema, too_large,
 };
 use super::proxy::{ApiProxy, CallFilter, RevisionFilter};
 use super::release::{REPLACES, Release};
@@ -41,8 +42,6 @@ const CONTAINER_LIMITS: [&str; 2] =
     ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
 /// Maximum output of `helm` in bytes.
 const LARGEST_ANSWER: u64 = 32 << 20;
-/// Maximum size of all manifests of a release in bytes. People must be able to read the plan.
-const LARGEST_MANIFESTS: usize = 8 << 20;
 /// Maximum time to wait for a [`render_permit`].
 /// This time plus `RENDER_WITHIN` must fit into the 10 s that planning may take.
 const PERMIT_WITHIN: Duration = Duration::from_secs(3);
@@ -137,9 +136,11 @@ pub async fn normalized(cluster: &Cluster, mut release: Release) -> Result<Relea
     let texts: Vec<&mut String> =
         [&mut release.manifest, &mut release.definitions].into_iter().chain(hooks).collect();
     if texts.iter().map(|text| text.len()).sum::<usize>() > LARGEST_MANIFESTS {
-        return Err(format!("the release has more than {} MB of manifests", LARGEST_MANIFESTS >> 20));
+        return Err(too_large());
     }
-    let printed = convert(cluster, MANIFESTS, &[], &exact(&json!({ "texts": texts }))).await?;
+    // Leave room for the escapes of line breaks and quotes.
+    let values = exact(&json!({ "texts": texts }), 2 * LARGEST_MANIFESTS).ok_or_else(too_large)?;
+    let printed = convert(cluster, MANIFESTS, &[], &values).await?;
     texts.into_iter().zip(manifests(&printed)?).for_each(|(text, read)| *text = read);
     Ok(release)
 }

@@ -13,13 +13,17 @@ use crate::objects::{Secrets, masked};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
+/// Maximum size of the values of a request in bytes, as indented JSON.
+const LARGEST_VALUES: usize = 8 << 20;
+
 /// Returns YAML values as JSON, which `helm` reads in the same way each time. If the original has
 /// the keys `1` and `"1"`, `helm` chooses one at random, so a check could see the other value.
 pub async fn unambiguous(cluster: &Cluster, values: &str) -> Result<String, String> {
     if values.is_empty() {
         return Ok(String::new());
     }
-    Ok(exact(&given_values(cluster, &[], values).await.map_err(without_values)?))
+    let given = given_values(cluster, &[], values).await.map_err(without_values)?;
+    exact(&given, LARGEST_VALUES).ok_or_else(|| "the values are too large or too deeply nested".into())
 }
 
 /// Keeps only the line number of an error about the values. The parser's message can quote a
@@ -39,7 +43,7 @@ fn without_values(error: String) -> String {
 /// `helm` does not render them.
 pub fn is_harmless(chart: &HelmChart, before: &Release, revision: &Release) -> bool {
     let is_unused = revision.version < before.version && revision.info.status == SUPERSEDED;
-    !chart.may_look_up || is_unused || !exact(&revision.config).contains("{{")
+    !chart.may_look_up || is_unused || !revision.config.to_string().contains("{{")
 }
 
 /// Checks that templates written by the requester can read neither the cluster nor the release's
@@ -59,7 +63,7 @@ pub async fn protect_secrets(
     let given = given_values(cluster, set, values).await?;
     // Refuse template syntax in values, because many charts execute values as templates, with the
     // function `tpl`.
-    if chart.may_look_up && exact(&given).contains("{{") {
+    if chart.may_look_up && given.to_string().contains("{{") {
         return Err("values cannot contain {{, because this chart may read Secrets of the cluster".into());
     }
     if !is_harmless(chart, before, before) {

@@ -5,6 +5,7 @@ use super::image::is_image;
 use super::mask::mask_with;
 use super::secrets::{Secrets, free_texts};
 use crate::compute::compute;
+use crate::json::{flat, formatted};
 use crate::secret::{HIDDEN, may_run, placeholder_prefix};
 use ledger::ImageChange;
 use regex::{Captures, Regex};
@@ -125,8 +126,8 @@ fn compare(before: Option<&Value>, after: Option<&Value>, copies: &Secrets) -> S
     {
         keep_hidden(before, masked_before, after, masked_after);
     }
-    let [old, new] =
-        [masked_before, masked_after].map(|object| MaskedLines::of(object.as_ref(), &mark, &secrets));
+    let texts = in_same_format([masked_before, masked_after]);
+    let [old, new] = texts.map(|text| MaskedLines::of(&text, &mark, &secrets));
     let partners = align_lines(&old, &new);
     let old_text = old.write(&mark, |line, _| line.to_string());
     let new_text = new.write(&mark, |line, at| {
@@ -146,6 +147,15 @@ fn compare(before: Option<&Value>, after: Option<&Value>, copies: &Secrets) -> S
         Some(_) => [HIDDEN, text],
     });
     shown.collect()
+}
+
+/// Formats both objects as YAML, or both as JSON. With two formats every line would differ, and
+/// approvers could not find the change. A missing object gives an empty text.
+fn in_same_format(objects: [Option<Value>; 2]) -> [String; 2] {
+    match objects.each_ref().map(|object| object.as_ref().map_or(Some(String::new()), limited_yaml)) {
+        [Some(before), Some(after)] => [before, after],
+        _ => objects.map(|object| object.as_ref().map(flat).unwrap_or_default()),
+    }
 }
 
 /// Returns for each new line the index of its old line, if it has one. Aligns the lines without
@@ -249,11 +259,10 @@ struct MaskedLines {
 }
 
 impl MaskedLines {
-    /// Splits an object that [`marked`] has returned into lines of YAML and their secrets.
-    fn of(object: Option<&Value>, mark: &str, all: &[String]) -> MaskedLines {
+    /// Splits the text of an object that [`marked`] has returned into lines and their secrets.
+    fn of(text: &str, mark: &str, all: &[String]) -> MaskedLines {
         let mut lines = MaskedLines { texts: Vec::new(), secrets: Vec::new() };
-        let Some(object) = object else { return lines };
-        for line in yaml(object).split_inclusive('\n') {
+        for line in text.split_inclusive('\n') {
             let secret = |label: &str| label.parse().ok().and_then(|number: usize| all.get(number)).cloned();
             let labels = marked_parts(line, mark).filter_map(|(label, _)| label);
             lines.secrets.push(labels.map(|label| secret(label).unwrap_or_default()).collect());
@@ -288,10 +297,14 @@ fn marked_parts<'a>(text: &'a str, mark: &'a str) -> impl Iterator<Item = (Optio
 }
 
 /// Formats a value as YAML with sorted keys. Does not wrap long strings.
+/// Returns JSON without indentation if the YAML needs too much memory.
 pub fn yaml(value: &Value) -> String {
+    limited_yaml(value).unwrap_or_else(|| flat(value))
+}
+
+fn limited_yaml(value: &Value) -> Option<String> {
     let options = serde_saphyr::ser_options! { min_fold_chars: usize::MAX, folded_wrap_chars: usize::MAX };
-    // YAML can represent every JSON value. If the YAML writer fails anyway, show JSON.
-    serde_saphyr::to_string_with_options(value, options).unwrap_or_else(|_| format!("{value:#}\n"))
+    formatted(value, |out| serde_saphyr::to_io_writer_with_options(out, value, options))
 }
 
 /// Returns the configured part of an object, without fields that the server or controllers set.
@@ -387,6 +400,26 @@ mod tests {
         assert!(text.contains("-") && text.contains("image: a:1") && text.contains("image: a:2"), "{text}");
         assert!(!text.contains("hunter"), "{text}");
         assert!(text.contains("(hidden, changed)"), "{text}");
+    }
+
+    #[test]
+    fn the_diff_of_a_deeply_nested_object_is_small_and_has_no_secrets() {
+        let inner = json!({"list": vec![0; 1_000], "password": "hunter2", "last": "reboot"});
+        let shown = diff_new(&(0..40).fold(inner, |inner, _| json!({"a": inner})));
+        assert!(shown.len() < 10_000, "{}", shown.len());
+        assert!(shown.contains("reboot") && shown.contains(HIDDEN) && !shown.contains("hunter2"), "{shown}");
+    }
+
+    #[test]
+    fn a_deeply_nested_field_does_not_make_other_lines_differ() {
+        let before = json!({"image": "a:1", "password": "hunter2", "token": "hunter3", "user": "app"});
+        let deep = (0..40).fold(json!(vec![0; 1_000]), |inner, _| json!({"a": inner}));
+        let after =
+            json!({"deep": deep, "image": "a:2", "password": "hunter2", "token": "hunter4", "user": "app"});
+        let shown = diff(&before, &after);
+        let removed: Vec<&str> = shown.lines().skip(2).filter(|line| line.starts_with('-')).collect();
+        assert_eq!(removed, [r#"-"image": "a:1","#, r#"-"token": "(hidden)","#]);
+        assert!(shown.contains(r#"+"token": "(hidden, changed)""#) && !shown.contains("hunter"), "{shown}");
     }
 
     #[test]

@@ -58,6 +58,8 @@ pub(super) struct Rotation {
     /// True if a schedule names members who are on call now.
     /// If no schedule names a member, all members count as on call.
     pub is_selected: bool,
+    /// True until this replica has read the schedule or has given up. Meanwhile nobody is on call.
+    pub is_unread: bool,
 }
 
 impl Rotation {

@@ -105,15 +105,24 @@ impl PolicyHandle {
         Ok(is_new)
     }
 
+    /// Marks the schedule of an `[[on_call]]` as not read yet. Nobody is on call for it until the
+    /// first call of [`PolicyHandle::set_on_call`].
+    pub fn expect_schedule(&self, rotation: &str) {
+        let mut on_call = self.lock();
+        on_call.entry(rotation.to_string()).or_default();
+        self.inner.current.store(Arc::new(self.current().with_on_call(&on_call)));
+    }
+
     /// Stores the people who are on call now according to a schedule. `None` means unknown.
     /// Returns true if that has changed.
     pub fn set_on_call(&self, rotation: &str, people: Option<BTreeSet<Person>>) -> bool {
         let mut on_call = self.lock();
-        if on_call.get(rotation) == people.as_ref() {
+        let entry = people.map(Some);
+        if on_call.get(rotation) == entry.as_ref() {
             return false;
         }
-        match people {
-            Some(people) => on_call.insert(rotation.to_string(), people),
+        match entry {
+            Some(entry) => on_call.insert(rotation.to_string(), entry),
             None => on_call.remove(rotation),
         };
         self.inner.current.store(Arc::new(self.current().with_on_call(&on_call)));

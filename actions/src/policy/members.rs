@@ -122,7 +122,7 @@ pub fn rotations(
             }
         }
         let from = from.iter().map(|group| group.get_ref().clone()).collect();
-        rotations.push(Rotation { name, from, is_selected: false });
+        rotations.push(Rotation { name, from, is_selected: false, is_unread: false });
     }
     Ok(rotations)
 }

@@ -3,6 +3,7 @@
 //! The policy file says who can be on call.
 //! On-call schedules select some of these people ([`super::PolicyHandle::set_on_call`]).
 //! If a schedule is missing or names none of them, all of them count as on call.
+//! While Petrel waits for the first read of a schedule, none of them does.
 
 use super::compiled::{Member, Policy, Rotation};
 use super::types::Principal;
@@ -10,22 +11,24 @@ use ledger::{Actor, Person, Quorum, Refusal};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maps the name of each `[[on_call]]` to the people who are on call now according to schedules.
-pub type OnCall = BTreeMap<String, BTreeSet<Person>>;
+/// `None` means that Petrel has not read the schedule yet.
+pub type OnCall = BTreeMap<String, Option<BTreeSet<Person>>>;
 
 /// Updates which members are on call now.
 pub(super) fn select(members: &mut [Member], rotations: &mut [Rotation], on_call: &OnCall) {
     members.iter_mut().for_each(|member| member.on_call.clear());
     for rotation in rotations {
-        let named = |member: &Member| {
-            on_call.get(&rotation.name).is_some_and(|people| people.contains(&member.person))
-        };
+        let entry = on_call.get(&rotation.name);
+        let is_unread = matches!(entry, Some(None));
+        let named = |member: &Member| matches!(entry, Some(Some(people)) if people.contains(&member.person));
         let is_selected = members.iter().any(|member| rotation.includes(member) && named(member));
         for member in members.iter_mut() {
-            if rotation.includes(member) && (!is_selected || named(member)) {
+            if !is_unread && rotation.includes(member) && (!is_selected || named(member)) {
                 member.on_call.push(rotation.name.clone());
             }
         }
         rotation.is_selected = is_selected;
+        rotation.is_unread = is_unread;
     }
 }
 
@@ -52,6 +55,17 @@ impl Policy {
     /// Returns the names of all `[[on_call]]` entries.
     pub fn rotations(&self) -> Vec<String> {
         self.rotations.iter().map(|rotation| rotation.name.clone()).collect()
+    }
+
+    /// Returns true if `group` is an `[[on_call]]` whose schedule Petrel has not read yet.
+    pub fn is_unread(&self, group: &str) -> bool {
+        self.rotations.iter().any(|rotation| rotation.is_unread && rotation.name == group)
+    }
+
+    /// Returns true if a schedule that Petrel has not read yet can put this member into `groups`.
+    fn awaits_schedule(&self, member: &Member, groups: &[String]) -> bool {
+        let mut unread = self.rotations.iter().filter(|rotation| rotation.is_unread);
+        unread.any(|rotation| groups.contains(&rotation.name) && rotation.includes(member))
     }
 
     /// Returns the people in an `[[on_call]]` entry, each with their name in schedules.
@@ -94,7 +108,18 @@ impl Policy {
         let is_member = self.voting_groups(who).iter().any(|group| quorum.groups.contains(group));
         let entitled =
             is_member || !self.stands_in_for(who, requester, &quorum.groups, quorum.votes).is_empty();
-        if entitled { Ok(()) } else { Err(Refusal::NotEntitled { groups: quorum.groups.clone() }) }
+        if entitled { Ok(()) } else { Err(self.not_entitled(&who.person, quorum.groups.clone())) }
+    }
+
+    /// Returns the refusal for a person who is in none of the groups that may vote.
+    pub(crate) fn not_entitled(&self, person: &Person, groups: Vec<String>) -> Refusal {
+        if self.members.iter().any(|member| member.person == *person && self.awaits_schedule(member, &groups))
+        {
+            let reason = "Petrel has just started and does not know yet who is on call. Try again in a \
+                          moment. This takes at most about five minutes.";
+            return Refusal::Policy { reason: reason.into() };
+        }
+        Refusal::NotEntitled { groups }
     }
 
     /// Returns the groups for which this person may vote.
@@ -150,10 +175,12 @@ impl Policy {
     }
 
     /// Returns true if enough people besides the requester can vote. A group of the identity
-    /// provider always counts as enough, because Petrel does not know its members.
+    /// provider always counts as enough, because Petrel does not know its members. Everybody who
+    /// can be on call counts until Petrel has read the schedule, so the quorum stays as written.
     pub(super) fn has_enough_voters(&self, requester: &Person, groups: &[String], votes: u32) -> bool {
-        groups.iter().any(|group| self.oidc_groups.contains(group))
-            || self.other_voters(requester, groups).len() >= votes as usize
+        let others = self.members.iter().filter(|member| member.person != *requester);
+        let voters = others.filter(|member| member.may_vote(groups) || self.awaits_schedule(member, groups));
+        groups.iter().any(|group| self.oidc_groups.contains(group)) || voters.count() >= votes as usize
     }
 
     /// Returns the people besides the requester whose votes count for a quorum from these groups.

@@ -66,6 +66,11 @@ impl<'a> Attempt<'a> {
         self.plan().flow.undo == UndoWhen::Always
     }
 
+    /// Returns true if the plan applies a file of manifests. Such a change is never temporary.
+    pub fn applies_file(&self) -> bool {
+        self.plan().action == "apply"
+    }
+
     /// Returns true if the plan comes from a built-in action. Such a plan copies data from people
     /// and clusters into objects unchecked, so a key `$` in them is not a placeholder (G12).
     /// Does not look for a runbook, because somebody can remove its file during the run.

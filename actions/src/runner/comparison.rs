@@ -9,7 +9,7 @@ use super::written::WrittenValues;
 use crate::gitops;
 use crate::objects::WORKLOADS;
 use jiff::Timestamp;
-use ledger::{Condition, ObjectRef, Phase, Step, StepRecord, StepState};
+use ledger::{Condition, ObjectRef, PatchKind, Phase, Step, StepRecord, StepState};
 use serde_json::{Value, json};
 
 /// Whether an undo step may restore its object.
@@ -20,6 +20,8 @@ pub(super) enum RestoreCheck {
     /// Somebody else has already done what the undo step does.
     Restored,
     NotChangedByRun,
+    /// The undo step would delete a bound volume or volume claim, which may have data.
+    MayHaveData,
     /// The object must not be restored, for this reason.
     Changed(String),
     /// Somebody has changed the object, and a part of the change may remain. The text says why.
@@ -67,9 +69,11 @@ impl Attempt<'_> {
             return Ok(check);
         }
         Ok(match self.compare_with_run(undo, object, &seen) {
+            ObjectComparison::NotChangedByRun => RestoreCheck::NotChangedByRun,
+            // This does not apply to runbooks, which can create claims as helpers.
+            _ if self.applies_file() && deletes_bound_volume(undo, &seen) => RestoreCheck::MayHaveData,
             ObjectComparison::AsLeftByRun => RestoreCheck::AsLeftByRun(seen),
             ObjectComparison::ChangedByOthers => changed_by_others(&name),
-            ObjectComparison::NotChangedByRun => RestoreCheck::NotChangedByRun,
         })
     }
 
@@ -100,7 +104,7 @@ impl Attempt<'_> {
         {
             return Some(RestoreCheck::AsLeftByRun(seen.clone()));
         }
-        if StepOutcome::of(change).is_none_or(|outcome| outcome.mutated_signatures.is_none()) {
+        if !knows_stored_values(change) {
             return Some(RestoreCheck::ChangedInPart(format!(
                 "{name} has changed in the meantime, and may still have the temporary values"
             )));
@@ -114,9 +118,20 @@ impl Attempt<'_> {
         ours.differ_in_metadata().then(|| changed_by_others(&name))
     }
 
+    /// Compares an object with the values that a step sends. Returns `None` unless the step is a
+    /// patch, or creates a workload that is meant to stay.
+    pub fn values_of(&self, step: &Step, seen: &Value) -> Option<WrittenValues> {
+        match step {
+            Step::Create { object, body } if self.is_lasting() && is_workload(object) => {
+                Some(WrittenValues::of_manifest(body, seen))
+            }
+            _ => WrittenValues::of(step, seen),
+        }
+    }
+
     /// Compares an object with the values that the API server stored for a step of this run.
     pub fn written_values(&self, record: &StepRecord, seen: &Value) -> Option<WrittenValues> {
-        let values = WrittenValues::of(self.step_of(record), seen)?;
+        let values = self.values_of(self.step_of(record), seen)?;
         let mutated =
             StepOutcome::of(record).and_then(|outcome| outcome.mutated_signatures).unwrap_or_default();
         let key = effect::step_key(self.request(), record.phase, record.index);
@@ -183,7 +198,9 @@ impl Attempt<'_> {
         let has_same_replicas = outcome.replicas.is_some() && outcome.replicas == replicas.as_i64();
         // A workload without replicas was stopped on purpose, so Petrel leaves it alone.
         let is_autoscaled = effect::is_scaled(seen) && *replicas != 0;
-        is_rest_unchanged && (has_same_replicas || is_autoscaled && is_patch_without_replicas(step))
+        let ignores_replicas =
+            matches!(step, Step::Patch { .. } | Step::Delete { .. }) && !step.sets_replicas();
+        is_rest_unchanged && (has_same_replicas || is_autoscaled && ignores_replicas)
     }
 
     /// Returns the tool, such as Argo CD, that has overwritten this run's last change of an object.
@@ -197,17 +214,21 @@ impl Attempt<'_> {
         is_changed.then(|| gitops::reverted_by(step, seen)).flatten()
     }
 
-    /// Returns true if somebody else has overwritten this run's last patch of a workload, so that
-    /// its rollout cannot verify the run. Ignores temporary changes, and patches of the replicas,
-    /// which autoscalers change.
+    /// Returns true if somebody else has overwritten this run's last change of a workload, so that
+    /// its rollout cannot verify the run. Ignores temporary changes. Also ignores the metadata and
+    /// the number of replicas, which controllers and autoscalers change.
     pub fn is_overwritten(&self, object: &ObjectRef, seen: &Value) -> bool {
         let Some(change) = self.changes_of(object).next() else { return false };
         let step = self.step_of(change);
+        // A manifest rarely equals the stored object: the API server drops values such as `false`,
+        // and webhooks change others. Without the signatures, that looks like a change by others.
+        let is_manifest = matches!(step, Step::Create { .. } | Step::Patch { kind: PatchKind::Apply, .. });
         self.is_lasting()
-            && WORKLOADS.contains(&object.kind.as_str())
-            && is_patch_without_replicas(step)
+            && is_workload(object)
+            && !is_subresource(step)
+            && (!is_manifest || knows_stored_values(change))
             && self.compare_with_run(step, object, seen) == ObjectComparison::ChangedByOthers
-            && !self.has_written_values(change, seen)
+            && self.written_values(change, seen).is_some_and(|values| values.differ_in_unscaled_spec())
     }
 
     /// Returns true if somebody else has scaled a workload to 0 since this run's last change of it.
@@ -269,12 +290,28 @@ fn check_drill(fault: &Condition, seen: Value) -> RestoreCheck {
     }
 }
 
+/// Returns false if Petrel does not know which values the API server stored for a step. That can
+/// happen after a crash, and for steps that an earlier version of Petrel has executed.
+fn knows_stored_values(record: &StepRecord) -> bool {
+    StepOutcome::of(record).is_some_and(|outcome| outcome.mutated_signatures.is_some())
+}
+
 fn is_subresource(step: &Step) -> bool {
     matches!(step, Step::Subresource { .. })
 }
 
-fn is_patch_without_replicas(step: &Step) -> bool {
-    matches!(step, Step::Patch { .. }) && !step.sets_replicas()
+fn is_workload(object: &ObjectRef) -> bool {
+    WORKLOADS.contains(&object.kind.as_str())
+}
+
+/// Returns true if a step deletes a volume claim that has a volume, or a volume that has a claim.
+fn deletes_bound_volume(step: &Step, seen: &Value) -> bool {
+    let Step::Delete { object, .. } = step else { return false };
+    match object.kind.as_str() {
+        "PersistentVolumeClaim" => seen["spec"]["volumeName"].is_string(),
+        "PersistentVolume" => seen["spec"]["claimRef"]["uid"].is_string(),
+        _ => false,
+    }
 }
 
 /// Returns the kind and the name of a step's object, such as `Deployment checkout`.

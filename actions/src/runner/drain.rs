@@ -21,6 +21,7 @@ const MAX_PENDING: u32 = 5_000;
 impl Attempt<'_> {
     /// Drains nodes.
     /// A drain can be repeated after a crash, because it evicts only the pods that are left.
+    /// After `until`, it only counts them.
     pub async fn drain(
         &self,
         cluster: &Cluster,
@@ -32,8 +33,9 @@ impl Attempt<'_> {
         let (mut first, mut is_first) = (BTreeSet::new(), true);
         let must_stop = || self.lease.ensure_active().is_err() || self.lease.cancelled().is_some();
         loop {
+            let may_evict = Timestamp::now() < until;
             let found = match schedulable(cluster, nodes, &must_stop).await {
-                Ok(None) => evict(cluster, nodes, &mut first, is_first, &must_stop).await,
+                Ok(None) => evict(cluster, nodes, &mut first, is_first, may_evict, &must_stop).await,
                 // Fail if a node is no longer cordoned. Evicted pods could return to it, and the
                 // drain would never end.
                 Ok(Some(name)) => {
@@ -53,6 +55,8 @@ impl Attempt<'_> {
                 Err(error) => return Ok(StepResult::Failed(error.to_string())),
             };
             if Timestamp::now() >= until {
+                // Only a round with evictions shows why the pods remain.
+                let line = if may_evict || shown.is_empty() { line } else { shown };
                 return Ok(StepResult::Failed(format!("time is up: {line}")));
             }
             if line != shown {
@@ -114,6 +118,7 @@ async fn schedulable(
 
 /// Evicts as many pods as the disruption budgets allow now. Returns the numbers of remaining pods
 /// and of refused evictions, but no names (G13). Stops early if `must_stop` returns true.
+/// Without `may_evict`, only counts the pods.
 ///
 /// Pods that tolerate a cordon come back after an eviction. So later calls evict them only if the
 /// first call recorded their uids in `first`.
@@ -122,6 +127,7 @@ async fn evict(
     nodes: &[ObjectRef],
     first: &mut BTreeSet<String>,
     is_first: bool,
+    may_evict: bool,
     must_stop: &(dyn Fn() -> bool + Sync),
 ) -> Result<(u32, u32), ClusterError> {
     let (mut left, mut refused, mut trouble) = (0, 0, None);
@@ -138,7 +144,7 @@ async fn evict(
                 continue;
             }
             left += 1;
-            if pod["metadata"]["deletionTimestamp"].is_string() {
+            if !may_evict || pod["metadata"]["deletionTimestamp"].is_string() {
                 continue;
             }
             let (namespace, name) = (text(&pod, "/metadata/namespace"), text(&pod, "/metadata/name"));

@@ -1,7 +1,7 @@
 //! Messages about the end of a run. They say what was done, what was not, and what to do next.
 
 use super::report::NotUndoneReport;
-use crate::objects::{STEP_ANNOTATION, masked};
+use crate::objects::{STEP_ANNOTATION, listed, masked};
 use crate::words;
 use ledger::{
     GivenChoice, ObjectRef, PatchKind, Phase, Plan, Step, StepRecord, StepState, Target, UndoCause, api_group,
@@ -330,6 +330,15 @@ pub(super) fn changed_by_others(
 
 fn undo_progress(completed_steps: usize) -> String {
     format!("Undone in part. Completed undo steps: {completed_steps}")
+}
+
+/// Returns a sentence about new objects that an undo has not deleted, or `None` if there are none.
+pub(super) fn kept(names: &[String], why: &str) -> Option<String> {
+    let mut shown: Vec<String> = names.iter().take(MAX_LISTED_CHANGES).map(|name| plain(name)).collect();
+    if names.len() > MAX_LISTED_CHANGES {
+        shown.push(format!("{} more", names.len() - MAX_LISTED_CHANGES));
+    }
+    (!names.is_empty()).then(|| format!("Petrel kept {}, {why}", listed(&shown, " and ")))
 }
 
 /// Returns the message for a run whose objects were deleted.

@@ -299,7 +299,8 @@ impl Attempt<'_> {
         let is_own_write = |values: &WrittenValues| {
             context.call == Call::SendChange || (has_own_spec && !values.differ_in_metadata())
         };
-        outcome.mutated_signatures = WrittenValues::of(context.step, seen)
+        outcome.mutated_signatures = self
+            .values_of(context.step, seen)
             .filter(|values| is_own_write(values) || values.are_all_same())
             .map(|values| values.sign_mutated(keys, &context.intent.key));
         outcome

@@ -15,6 +15,8 @@ use ledger::{Condition, ObjectRef, Phase, RunFailure, RunOutcome, Step, StepStat
 
 /// How long to wait until a resumed GitOps tool has synced.
 const SYNC_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
+/// The kinds that run pods, apart from [`WORKLOADS`].
+const OTHER_WORKLOADS: [&str; 3] = ["Job", "CronJob", "Pod"];
 
 /// The circumstances in which an undo begins.
 struct UndoContext {
@@ -36,6 +38,12 @@ struct UndoResults {
     overwritten: Vec<Step>,
     /// The objects that no longer exist.
     gone: Vec<ObjectRef>,
+    /// The objects that keep the change, or may keep it.
+    remaining: Vec<ObjectRef>,
+    /// The names of new objects that Petrel keeps, because a remaining object may need them.
+    kept_as_needed: Vec<String>,
+    /// The names of new volumes and volume claims that Petrel keeps, because they may have data.
+    kept_for_data: Vec<String>,
     /// The steps that people must decide about.
     undecided: Vec<UnresolvedStep>,
     first_unknown: Option<UnresolvedStep>,
@@ -54,7 +62,8 @@ struct UnresolvedStep {
 
 impl Attempt<'_> {
     /// Undoes the changes of this run, and returns the outcome of the run.
-    /// If one undo step is not possible, the others still run.
+    /// If one undo step is not possible, the others still run, unless they delete an object of an
+    /// applied file that is still needed.
     #[tracing::instrument(level = "debug", skip_all)]
     pub async fn undo(&mut self, reason: UndoReason) -> Result<RunOutcome> {
         let context = UndoContext {
@@ -76,6 +85,8 @@ impl Attempt<'_> {
         if results.obstacles.is_empty() && has_reached_goal {
             return self.verify_undo(&context, &results).await;
         }
+        let kept = results.kept();
+        results.obstacles.extend(kept);
         let outcome = self.incomplete_undo_outcome(&context.reason, &results);
         self.escalate_if_pods_keep_change(outcome, results).await
     }
@@ -93,6 +104,11 @@ impl Attempt<'_> {
                 results.why_needless.push("the manifests contain the change now".into());
                 continue;
             }
+            let has_begun = self.record(Phase::Undo, index as u32).is_some();
+            if self.applies_file() && !has_begun && results.deletes_needed_object(step) {
+                results.kept_as_needed.push(object_name(step));
+                continue;
+            }
             let result = Box::pin(self.execute_undo_step(index as u32, step, &mut start)).await?;
             results.add(index as u32, step, result);
         }
@@ -108,7 +124,8 @@ impl Attempt<'_> {
             let key = effect::step_key(self.request(), Phase::Undo, *index);
             let details = messages::unknown(self.plan(), Phase::Undo, &self.records, *index, &key, why);
             let cause = messages::plain(&reason.text);
-            return Some(RunOutcome::Unknown(format!("{cause}. While undoing, {details}")));
+            let note = format!("{cause}. While undoing, {details}");
+            return Some(RunOutcome::Unknown(results.with_kept(note)));
         }
         // A failed undo of a temporary change or a drill is always reported as "Not undone".
         if !results.has_failed || self.must_undo() {
@@ -116,7 +133,7 @@ impl Attempt<'_> {
         }
         // The undo has failed, but the change itself may not have happened.
         messages::unknown_and_undo_failed(self.plan(), &self.records, &reason.text, &results.obstacles)
-            .map(RunOutcome::Unknown)
+            .map(|note| RunOutcome::Unknown(results.with_kept(note)))
     }
 
     /// Returns the outcome of an undo that met an obstacle, or that found nothing to restore.
@@ -188,13 +205,13 @@ impl Attempt<'_> {
             if let Some(problem) = &problem {
                 obstacle = format!("{obstacle}; {problem}");
             }
-            return Ok(not_undone_in_pods(&messages::plain(&reason.text), &obstacle));
+            return Ok(not_undone_in_pods(&results.with_kept(messages::plain(&reason.text)), &obstacle));
         }
         let is_healthy = problem.is_none();
         if context.is_planned_end && is_healthy {
             return Ok(RunOutcome::Succeeded);
         }
-        let note = messages::rolled_back(plan, reason.cause, &reason.text, problem);
+        let note = results.with_kept(messages::rolled_back(plan, reason.cause, &reason.text, problem));
         // A drill that nobody repairs fails its verification, which is a normal end.
         if reason.cause != UndoCause::VerificationFailed || plan.is_drill() {
             return Ok(RunOutcome::RolledBack(note));
@@ -236,6 +253,9 @@ impl Attempt<'_> {
 
 impl UndoResults {
     fn add(&mut self, index: u32, step: &Step, result: UndoStepResult) {
+        if !matches!(result, UndoStepResult::Done | UndoStepResult::Needless(_) | UndoStepResult::Gone) {
+            self.remaining.extend(step.object().cloned());
+        }
         match result {
             UndoStepResult::Done => self.done.push(step.clone()),
             UndoStepResult::Needless(why) => {
@@ -246,6 +266,7 @@ impl UndoResults {
                 self.gone.extend(step.object().cloned());
                 self.why_needless.push(format!("{} no longer exists", object_name(step)));
             }
+            UndoStepResult::MayHaveData => self.kept_for_data.push(object_name(step)),
             UndoStepResult::Refused(why) => self.obstacles.push(why),
             UndoStepResult::ChangedByOthers(why) => {
                 self.overwritten.push(step.clone());
@@ -265,6 +286,30 @@ impl UndoResults {
             }
             UndoStepResult::Undecided(why) => self.undecided.push(UnresolvedStep { index, why }),
         }
+    }
+
+    /// Returns true if a step deletes an object that a remaining one may need. Each object needs its
+    /// namespace, and a workload may need any object of its file. Workloads are undone first.
+    fn deletes_needed_object(&self, step: &Step) -> bool {
+        let Step::Delete { object, .. } = step else { return false };
+        self.remaining.iter().any(|remaining| {
+            let kind = remaining.kind.as_str();
+            WORKLOADS.contains(&kind)
+                || OTHER_WORKLOADS.contains(&kind)
+                || (object.kind == "Namespace" && remaining.namespace.as_ref() == Some(&object.name))
+        })
+    }
+
+    /// Returns the sentences that name the new objects that Petrel keeps on purpose.
+    fn kept(&self) -> Vec<String> {
+        let data = messages::kept(&self.kept_for_data, "because deleting a bound volume can lose data");
+        let needed = messages::kept(&self.kept_as_needed, "which the remaining objects may need");
+        data.into_iter().chain(needed).collect()
+    }
+
+    /// Appends the sentences of [`UndoResults::kept`] to a message.
+    fn with_kept(&self, note: String) -> String {
+        self.kept().into_iter().fold(note, |note, kept| format!("{}. {kept}", note.trim_end_matches('.')))
     }
 }
 
@@ -291,4 +336,22 @@ fn rollout_conditions(undone: &[Step]) -> Vec<Condition> {
             [Condition::RolloutComplete { object: object.clone() }, Condition::NotCrashLooping { object }]
         })
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn delete(kind: &str, namespace: Option<&str>, name: &str) -> Step {
+        Step::Delete { object: ObjectRef::new("v1", kind, namespace, name), grace_period_seconds: None }
+    }
+
+    #[test]
+    fn the_namespace_of_a_kept_volume_claim_is_not_deleted() {
+        let mut results = UndoResults::default();
+        results.add(0, &delete("PersistentVolumeClaim", Some("shop"), "data"), UndoStepResult::MayHaveData);
+        assert!(results.deletes_needed_object(&delete("Namespace", None, "shop")));
+        assert!(!results.deletes_needed_object(&delete("Namespace", None, "tools")));
+        assert!(!results.deletes_needed_object(&delete("ConfigMap", Some("shop"), "settings")));
+    }
 }

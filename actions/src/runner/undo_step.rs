@@ -17,6 +17,8 @@ pub(super) enum UndoStepResult {
     Needless(String),
     /// There is nothing to restore, because the object no longer exists.
     Gone,
+    /// Petrel keeps the new volume or volume claim, because it may have data.
+    MayHaveData,
     Refused(String),
     /// Somebody else has changed the object since.
     ChangedByOthers(String),
@@ -125,6 +127,7 @@ impl Attempt<'_> {
                 RestoreCheck::Restored => break UndoStepResult::Done,
                 RestoreCheck::Missing => break self.result_for_missing_object(step),
                 RestoreCheck::NotChangedByRun => break not_changed_by_run(step),
+                RestoreCheck::MayHaveData => break UndoStepResult::MayHaveData,
                 RestoreCheck::Stuck(why) => break UndoStepResult::Failed(why),
                 RestoreCheck::Unclear(why) => break UndoStepResult::Unknown(why),
             }

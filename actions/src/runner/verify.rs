@@ -47,7 +47,7 @@ impl Attempt<'_> {
 
     /// Checks the conditions repeatedly until they hold, fail, or time out at `until`. Progress of
     /// a rollout extends the deadline. So does an outage of the cluster, which must not undo a good
-    /// change.
+    /// change. If a worker takes over after `until`, a rollout gets its time limit once more.
     pub async fn watch(
         &self,
         conditions: &[Condition],
@@ -56,12 +56,13 @@ impl Attempt<'_> {
     ) -> Result<VerifyOutcome> {
         let began = Instant::now();
         let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
-        let mut watched = VerifyState::default();
         let (mut shown, mut shown_at) = ((String::new(), until), began);
         let (mut warnings, mut ask_at) = (String::new(), PODS_EVERY);
         // Temporary changes and drills do not wait for the end of a cluster outage, because their
         // undo must begin on time (G6).
         let may_wait = !self.is_undoing && !self.is_temporary() && !self.plan().is_drill();
+        let began_late = may_wait && Timestamp::now() >= until;
+        let mut watched = VerifyState { began_late, ..VerifyState::default() };
         let mut give_up: Option<Instant> = None;
         loop {
             self.lease.ensure_active()?;
@@ -275,6 +276,9 @@ struct VerifyState {
     progress: RolloutProgress,
     /// True after a rollout has made progress, until the deadline is extended.
     advanced: bool,
+    /// True if this worker took over after the deadline, until it first sees a rollout. The worker
+    /// has no earlier state to compare with, so it assumes that the rollout has made progress.
+    began_late: bool,
     /// True while the fault of a drill is in place.
     has_fault: bool,
     /// True if a Job was deleted before Petrel read its result.
@@ -296,6 +300,7 @@ impl VerifyState {
         });
         if let Some((generation, left)) = rollouts.reduce(|a, b| (a.0 + b.0, a.1 + b.1)) {
             self.advanced |= self.progress.advances(generation, left);
+            self.advanced |= std::mem::take(&mut self.began_late);
         }
     }
 
@@ -373,5 +378,20 @@ mod tests {
         assert_eq!(deadline(false, 60), at(110));
         assert_eq!(deadline(true, 60), at(60));
         assert_eq!(deadline(true, 100), at(60), "the undo of a repair has brought the fault back");
+    }
+
+    #[test]
+    fn a_worker_that_takes_over_after_the_deadline_extends_it_once_for_a_rollout() {
+        let at = |second| Timestamp::from_second(second).unwrap();
+        let object = ledger::testing::object("checkout");
+        let rollout = serde_json::json!({"metadata": {"generation": 2}, "status": {"observedGeneration": 2}});
+        let mut state = VerifyState { began_late: true, ..VerifyState::default() };
+        let mut check = |seen: ReadResult, until, now| {
+            state.record_progress(&[(&object, seen)]);
+            state.deadline(at(until), Some(at(0)), SignedDuration::from_secs(60), at(now))
+        };
+        assert_eq!(check(Err("no answer".into()), 60, 90), at(60));
+        assert_eq!(check(Ok(Some(rollout.clone())), 60, 100), at(160));
+        assert_eq!(check(Ok(Some(rollout)), 160, 170), at(160), "the rollout is stuck");
     }
 }

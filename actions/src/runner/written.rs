@@ -46,6 +46,11 @@ impl WrittenValues {
         Some(WrittenValues(all))
     }
 
+    /// Compares an object with the manifest from which a step created it.
+    pub fn of_manifest(manifest: &Value, seen: &Value) -> WrittenValues {
+        WrittenValues(fields(PatchKind::Apply, "", manifest, seen))
+    }
+
     /// Returns a signature of each value that differs from the patch. The signatures include the
     /// step's key, so that nobody can confirm a guessed secret with another request.
     pub fn sign_mutated(&self, keys: &Keys, step_key: &str) -> Vec<String> {
@@ -65,6 +70,11 @@ impl WrittenValues {
 
     pub fn are_all_same(&self) -> bool {
         self.different().next().is_none()
+    }
+
+    /// Returns true if a value of the spec differs from the patch. Ignores the number of replicas.
+    pub fn differ_in_unscaled_spec(&self) -> bool {
+        self.different().any(|field| is_within(&field.path, "/spec") && field.path != "/spec/replicas")
     }
 
     /// Returns true if a label, an annotation or other metadata differs from the patch.
@@ -95,6 +105,9 @@ fn fields(kind: PatchKind, path: &str, wanted: &Value, found: &Value) -> Vec<Wri
     let single = |is_same: bool| vec![WrittenField { path: path.into(), found: found.clone(), is_same }];
     match wanted {
         _ if is_formula(wanted) => single(true),
+        // Templates often render `annotations: null` or `env: []`. Controllers may fill them.
+        Value::Null if kind == PatchKind::Apply => Vec::new(),
+        Value::Array(all) if kind == PatchKind::Apply && all.is_empty() => Vec::new(),
         Value::Object(_) if wanted["$patch"] == "delete" => single(found.is_null()),
         Value::Object(parts) => parts
             .iter()
@@ -254,6 +267,23 @@ mod tests {
         assert_eq!(state("k", &pod("mirror/app:2", "2")), (false, true));
         assert_eq!(state("k", &pod("mirror/app:3", "2")), (false, false));
         assert!(!state("another step", &stored).0);
+    }
+
+    #[test]
+    fn controllers_that_scale_label_or_fill_empty_fields_do_not_overwrite_a_manifest() {
+        let workload = |number: u32, annotations: Value, env: Value, image: &str| {
+            let pod = json!({"containers": [{"name": "app", "image": image, "env": env}]});
+            let template = json!({"metadata": {"annotations": annotations}, "spec": pod});
+            let metadata = json!({"labels": {"shard": number.to_string()}});
+            json!({"metadata": metadata, "spec": {"replicas": number, "template": template}})
+        };
+        let manifest = workload(1, Value::Null, json!([]), "app:2");
+        let is_overwritten = |image: &str| {
+            let seen = workload(2, json!({"reloaded": "now"}), json!([{"name": "HASH"}]), image);
+            WrittenValues::of_manifest(&manifest, &seen).differ_in_unscaled_spec()
+        };
+        assert!(!is_overwritten("app:2"));
+        assert!(is_overwritten("app:1"));
     }
 
     #[test]

@@ -1,12 +1,15 @@
 //! Extracts the configuration of an object, who changed it, and when. Does no I/O.
 
 use crate::cluster::FIELD_MANAGER;
-use crate::json::items;
+use crate::json::{any_text, items};
 use crate::objects::STEP_ANNOTATION;
 use crate::objects::{controller, masked, text};
 use crate::secret::{HIDDEN, find, hide};
 use jiff::Timestamp;
-use ledger::{Keys, RequestId, SECRET_HASH_PREFIX, SeenConfiguration};
+use ledger::{
+    Keys, RequestId, SECRET_HASH_DIGITS, SECRET_HASH_PREFIX, SECRET_KEY_DIGITS, SeenConfiguration,
+    with_key_of,
+};
 use serde_json::{Value, json};
 
 /// Kinds of objects whose versions Petrel stores.
@@ -40,20 +43,32 @@ const NOTES: [&str; 11] = [
     "volume.kubernetes.io/selected-node",
 ];
 const AUTOSCALER: &str = "kube-controller-manager";
-/// Number of characters of the hash, and of the key id, that are shown for a hidden value.
-/// These characters show that a secret changed, but are too few to check a guess without the key.
-const HASH: usize = 8;
-const KEY: usize = 2;
 
 /// Returns the configuration of an object, without its status and the fields that the API server
 /// adds. Replaces each secret by a keyed hash, so that changes remain visible. The hash differs per
 /// object, so nobody can test guesses in an object of their own.
-pub fn configuration(cluster: &str, object: &Value, keys: &Keys) -> Value {
+fn configuration(cluster: &str, object: &Value, keys: &Keys) -> Value {
     let plain = plain(object);
     let mut hashed = masked(&plain);
     let place = json!([cluster, plain["metadata"]["namespace"], plain["metadata"]["name"]]).to_string();
     hash_hidden(&plain, &mut hashed, &|secrets| keys.sign("hidden value", &(&place, secrets)));
     hashed
+}
+
+/// Returns the configuration `doc` of an object again, with the hashes of each other key.
+fn other_docs(cluster: &str, object: &Value, keys: &Keys, doc: &Value) -> Vec<Value> {
+    if !any_text(doc, |text| text.contains(SECRET_HASH_PREFIX)) {
+        return Vec::new();
+    }
+    keys.others().map(|key| configuration(cluster, object, &key)).collect()
+}
+
+/// Returns the configuration of an object. Hashes its secrets with the key of the stored version
+/// `earlier`, so that the two can be compared.
+pub fn comparable_configuration(cluster: &str, object: &Value, keys: &Keys, earlier: &Value) -> Value {
+    let doc = configuration(cluster, object, keys);
+    let others = other_docs(cluster, object, keys, &doc);
+    with_key_of(earlier, doc, others)
 }
 
 /// Returns the configuration including its secrets, or `None` for kinds without versions.
@@ -86,8 +101,10 @@ pub(super) fn seen(
         object["metadata"]["annotations"][STEP_ANNOTATION].as_str().filter(|_| manager == FIELD_MANAGER);
     let request = step.and_then(|key| key.split('/').next()?.parse::<RequestId>().ok());
     let mut scaled = changes.filter(|entry| entry["fieldsV1"]["f:spec"]["f:replicas"].is_object());
+    let doc = configuration(cluster, object, keys);
     SeenConfiguration {
-        doc: configuration(cluster, object, keys),
+        other_docs: other_docs(cluster, object, keys, &doc),
+        doc,
         is_scaled: scaled.any(|entry| entry["manager"] == AUTOSCALER),
         at: last.and_then(time).unwrap_or(now),
         manager,
@@ -131,7 +148,8 @@ fn hash_hidden(plain: &Value, masked: &mut Value, sign: &dyn Fn(&[&str]) -> Stri
             }
             let signature = sign(&secrets);
             let (key, hash) = signature.split_once(':').unwrap_or_default();
-            let [key, hash] = [(key, KEY), (hash, HASH)].map(|(text, end)| text.get(..end).unwrap_or(text));
+            let [key, hash] = [(key, SECRET_KEY_DIGITS), (hash, SECRET_HASH_DIGITS)]
+                .map(|(text, end)| text.get(..end).unwrap_or(text));
             *masked = masked.replace(HIDDEN, &format!("{SECRET_HASH_PREFIX}{key}.{hash})"));
         }
         _ => {}
@@ -141,7 +159,7 @@ fn hash_hidden(plain: &Value, masked: &mut Value, sign: &dyn Fn(&[&str]) -> Stri
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ledger::private::test_keys;
+    use ledger::private::{TEST_KEY, test_keys};
 
     fn deployment(password: &str, url: &str) -> Value {
         let env = json!([{"name": "DB_PASSWORD", "value": password}, {"name": "URL", "value": url}]);
@@ -175,6 +193,15 @@ mod tests {
             configuration("prod", &json!({"data": {"a": text}}), &test_keys())
         };
         assert_ne!(inside("a"), inside("b"));
+    }
+
+    #[test]
+    fn an_unchanged_secret_has_the_same_hash_after_a_change_of_the_key() {
+        let object = deployment("hunter2", "postgres://app:pw1@db1/shop");
+        let stored = configuration("prod", &object, &test_keys());
+        let keys = Keys::parse(&format!("{}\n{TEST_KEY}", "ab".repeat(32))).unwrap();
+        assert_eq!(comparable_configuration("prod", &object, &keys, &stored), stored);
+        assert_eq!(seen("prod", &object, &keys, Timestamp::UNIX_EPOCH, true).other_docs, [stored]);
     }
 
     #[test]

@@ -154,7 +154,7 @@ pub(super) fn recoveries(pod: &Value, now: Timestamp) -> Vec<Recovery> {
         name: name.into(),
     };
     let mut found: Vec<Recovery> = Vec::new();
-    if text(pod, "/status/phase") == "Running" {
+    if matches!(text(pod, "/status/phase"), "Running" | "Succeeded") {
         let pod = object(ObjectKind::Pod, text(pod, "/metadata/name"));
         found.push((pod, &[ProblemKind::FailedMount, ProblemKind::FailedCreatePodSandBox], now));
     }
@@ -308,6 +308,7 @@ mod tests {
         };
         let created = ("ReplicaSet/cart-5f".to_string(), NOW.to_string());
         assert_eq!(recovered("Pending"), std::slice::from_ref(&created));
+        assert_eq!(recovered("Succeeded"), recovered("Running"));
         assert_eq!(recovered("Running"), [("cart-5f-x".into(), Timestamp::MAX.to_string()), created]);
     }
 

@@ -85,7 +85,7 @@ impl Inventory {
             plain.map(|_| configuration::seen(&self.cluster, object, &self.keys, now, is_new_step));
         let is_new = |one: &SeenConfiguration| configurations.last().is_none_or(|last| last.doc != one.doc);
         if let Some(configuration) = configuration.filter(is_new) {
-            self.pending_bytes += configuration.doc.to_string().len();
+            self.pending_bytes += configuration.doc.to_string().len() * (1 + configuration.other_docs.len());
             configurations.push(configuration);
         }
         self.pending.insert(known.uid, SeenObject { object: known, digest, configurations });

@@ -5,6 +5,7 @@
 //!
 //! Two watchers of a cluster would report each problem twice, so callers must start only one.
 
+mod backoff;
 mod configuration;
 mod detect;
 mod facts;
@@ -13,7 +14,7 @@ mod inventory;
 mod problem;
 mod tracker;
 
-pub use configuration::configuration;
+pub use configuration::comparable_configuration;
 pub use detect::CONTROLLERS;
 pub use facts::CONTACTS;
 pub use feed::Feed;
@@ -21,13 +22,14 @@ pub use problem::{ObjectProblem, ProblemKey, ProblemKind};
 pub use tracker::ProblemChange;
 
 use crate::{cluster::*, objects::controller, owner};
+use backoff::{MAX_PAUSE, is_refused, proves_success, with_backoff};
 use futures::stream::BoxStream;
 use futures::{StreamExt, stream};
 use inventory::Inventory;
 use jiff::Timestamp;
 use kube::Api;
 use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
-use kube::runtime::{WatchStreamExt, watcher};
+use kube::runtime::watcher;
 use ledger::{ClusterEvent, Keys, KnownDigest, SeenObject, SeenObjects};
 use problem::{ObjectKey, ObjectKind};
 use serde_json::{Value, json};
@@ -115,14 +117,11 @@ struct Failure {
 }
 
 impl Failure {
-    /// A watch retries after a minute at the latest, so a longer pause ends the series.
-    const MAX_PAUSE: Duration = Duration::from_secs(90);
-
     /// Returns true if the watch may still be failing. A recovered watch stays silent until an
     /// object changes, so Petrel assumes recovery once the backoff has passed without a new error.
     fn lasts(self, now: Instant) -> bool {
         let backoff = self.last.duration_since(self.first) * 2 + Duration::from_secs(5);
-        now.duration_since(self.last) < backoff.min(Failure::MAX_PAUSE)
+        now.duration_since(self.last) < backoff.min(MAX_PAUSE)
     }
 }
 
@@ -162,7 +161,7 @@ impl Watcher {
             let api: Api<DynamicObject> = Api::all_with(client.clone(), &resource);
             let page = if kind.kind == "ConfigMap" { PAGE_OF_CONFIG_MAPS } else { PAGE };
             let config = watcher::Config::default().page_size(page).timeout(WATCH_S);
-            watcher(api, config).default_backoff().map(move |message| (watched, message)).boxed()
+            with_backoff(watcher(api, config).boxed()).map(move |message| (watched, message)).boxed()
         };
         let (pods, others): (Vec<_>, Vec<_>) = kinds().partition(|kind| kind.kind == "Pod");
         let pods =
@@ -245,7 +244,7 @@ impl Watcher {
                 }
                 let last = Instant::now();
                 let earlier = self.failing.get(what).copied();
-                let series = earlier.filter(|failure| last.duration_since(failure.last) < Failure::MAX_PAUSE);
+                let series = earlier.filter(|failure| last.duration_since(failure.last) < MAX_PAUSE);
                 let first = series.map_or(last, |failure| failure.first);
                 self.failing.insert(what, Failure { first, last });
                 // The stream retries automatically, with backoff. Log only the first failure.
@@ -261,9 +260,7 @@ impl Watcher {
                 return Vec::new();
             }
         };
-        // The watcher sends `Init` before each attempt to list objects, so this event does not
-        // prove that the cluster answers.
-        if !matches!(event, watcher::Event::Init) {
+        if proves_success(&event) {
             self.refused.remove(what);
             if self.failing.remove(what).is_some() {
                 tracing::info!(cluster = self.cluster, what, "a watch that had failed works again");
@@ -372,13 +369,6 @@ pub async fn find_workload(cluster: &Cluster, problem: &mut ObjectProblem, give_
             tracing::info!(%error, cluster = cluster.name(), "cannot read a pod's controller to find its workload");
         }
     }
-}
-
-/// Returns true if the cluster does not serve a kind, or if Petrel may not watch it.
-fn is_refused(error: &watcher::Error) -> bool {
-    use watcher::Error::{InitialListFailed, WatchStartFailed};
-    let (InitialListFailed(error) | WatchStartFailed(error)) = error else { return false };
-    matches!(error, kube::Error::Api(status) if matches!(status.code, 403..=405))
 }
 
 fn object_key(kind: ObjectKind, object: &DynamicObject) -> ObjectKey {

@@ -32,6 +32,9 @@ pub(super) struct Tracker {
     count: usize,
     /// Objects that the current list has returned so far.
     listed: BTreeMap<ObjectKind, BTreeSet<ObjectKey>>,
+    /// The recoveries of the last [`MAX_AGE`]: the kinds of problems, and when the object worked.
+    /// Pods and events have separate watches, so an outdated warning can arrive after its recovery.
+    recovered: BTreeMap<ObjectKey, (&'static [ProblemKind], Timestamp)>,
     /// True if a problem was ignored because there are too many.
     pub full: bool,
 }
@@ -64,6 +67,8 @@ impl Tracker {
         sightings: Vec<Sighting>,
         now: Timestamp,
     ) -> Vec<ProblemChange> {
+        // This may be a new pod with the name of one that worked.
+        self.recovered.remove(object);
         let (mut changes, mut seen) = (Vec::new(), BTreeSet::new());
         for sighting in sightings {
             seen.insert(sighting.problem.key.clone());
@@ -95,7 +100,7 @@ impl Tracker {
             open.warned_at = open.warned_at.max(warned_at);
             return None;
         }
-        if warned_at.is_some_and(|warned_at| now.duration_since(warned_at) > MAX_AGE) {
+        if warned_at.is_some_and(|warned_at| self.is_outdated(&problem.key, warned_at, now)) {
             return None;
         }
         if self.count >= MAX_OPEN_PROBLEMS {
@@ -108,14 +113,23 @@ impl Tracker {
         began
     }
 
+    /// Returns true if a warning is too old, or if its object has worked since.
+    fn is_outdated(&self, key: &ProblemKey, warned_at: Timestamp, now: Timestamp) -> bool {
+        let recovery = self.recovered.get(&key.object_key());
+        now.duration_since(warned_at) > MAX_AGE
+            || recovery.is_some_and(|(kinds, at)| kinds.contains(&key.kind) && warned_at < *at)
+    }
+
     /// Ends an object's problems of the given kinds, because the object worked at the time `at`.
-    /// Keeps problems with a newer warning.
+    /// Keeps problems with a newer warning, and ignores older warnings that arrive later.
     pub fn recover(
         &mut self,
         object: &ObjectKey,
-        kinds: &[ProblemKind],
+        kinds: &'static [ProblemKind],
         at: Timestamp,
     ) -> Vec<ProblemChange> {
+        let (_, latest) = self.recovered.entry(object.clone()).or_insert((kinds, at));
+        *latest = at.max(*latest);
         if !self.open.contains_key(object) {
             return Vec::new();
         }
@@ -150,6 +164,7 @@ impl Tracker {
 
     /// Reports problems that are due, and ends expired ones.
     pub fn tick(&mut self, now: Timestamp) -> Vec<ProblemChange> {
+        self.recovered.retain(|_, (_, at)| now.duration_since(*at) <= MAX_AGE);
         let mut changes = Vec::new();
         for open in self.open.values_mut().flat_map(BTreeMap::values_mut) {
             if open.report_at.is_some_and(|report_at| report_at <= now) {
@@ -303,13 +318,10 @@ mod tests {
         let controller = ObjectKey { kind: ObjectKind::Controller, ..pod("app/a") };
         tracker.see_problem(warning(ProblemKind::FailedCreate, "a", 100), at(100));
         assert_eq!(names(tracker.tick(at(130))), ["+a"]);
-        let kinds = [ProblemKind::FailedCreate];
-        assert!(
-            tracker.recover(&controller, &kinds, at(99)).is_empty(),
-            "this pod is older than the warning"
-        );
-        assert!(tracker.recover(&pod("a"), &kinds, at(200)).is_empty(), "another object with the same name");
-        assert_eq!(names(tracker.recover(&controller, &kinds, at(101))), ["-a"]);
+        let kinds = &[ProblemKind::FailedCreate];
+        assert!(tracker.recover(&controller, kinds, at(99)).is_empty(), "this pod is older than the warning");
+        assert!(tracker.recover(&pod("a"), kinds, at(200)).is_empty(), "another object with the same name");
+        assert_eq!(names(tracker.recover(&controller, kinds, at(101))), ["-a"]);
         assert_eq!(tracker.count, 0);
         // The next watcher first reads the warnings, even old ones, and then the pods.
         let reported =
@@ -320,12 +332,28 @@ mod tests {
                 let repeated = warning(ProblemKind::FailedCreate, "a", second);
                 assert_eq!(tracker.see_problem(repeated, at(1001)), None);
             }
-            assert_eq!(
-                !tracker.recover(&controller, &kinds, at(400)).is_empty(),
-                recovers,
-                "{repeated_at:?}"
-            );
+            assert_eq!(!tracker.recover(&controller, kinds, at(400)).is_empty(), recovers, "{repeated_at:?}");
         }
+    }
+
+    #[test]
+    fn a_warning_that_arrives_after_its_object_works_again_is_ignored() {
+        let mut tracker = Tracker::default();
+        for name in ["healthy", "fails-again", "replaced"] {
+            tracker.recover(&pod(name), &[ProblemKind::FailedMount], at(60));
+        }
+        tracker.see_object(&pod("replaced"), Vec::new(), at(61));
+        let controller = ObjectKey { kind: ObjectKind::Controller, ..pod("app/set") };
+        for created in [60, 0] {
+            tracker.recover(&controller, &[ProblemKind::FailedCreate], at(created));
+        }
+        tracker.tick(at(62));
+        tracker.see_problem(warning(ProblemKind::FailedCreate, "set", 50), at(70));
+        for (name, second) in [("healthy", 50), ("fails-again", 65), ("replaced", 50)] {
+            tracker.see_problem(warning(ProblemKind::FailedMount, name, second), at(70));
+        }
+        assert_eq!(names(tracker.tick(at(181))), ["+fails-again", "+replaced"]);
+        assert!(tracker.recovered.is_empty(), "old recoveries are forgotten");
     }
 
     #[test]

@@ -284,7 +284,7 @@ async fn a_request_for_a_dead_cluster_is_answered_in_time() {
     the_ask.target.cluster = "dead".to_string();
     let start = Instant::now();
     let answer = env.gate.submit(the_ask, &RequestOrigin::Other, env.now).await.unwrap();
-    assert!(matches!(&answer, SubmitOutcome::NoPlan(why) if why.contains("dead")), "{answer:?}");
+    assert!(matches!(&answer, SubmitOutcome::Unavailable(why) if why.contains("dead")), "{answer:?}");
     assert!(start.elapsed() < Duration::from_secs(12), "{:?}", start.elapsed());
 }
 

@@ -41,6 +41,24 @@ async fn votes_of_unknown_people_other_groups_and_machines_are_refused_and_recor
 }
 
 #[tokio::test]
+async fn votes_of_people_who_can_be_on_call_wait_for_the_first_read_of_the_schedule() {
+    let rules = RULES.replace("from = [\"sre\"]", "from = [\"on-call\"]")
+        + "[[on_call]]\nname = \"on-call\"\nfrom = [\"sre\"]\n";
+    let env = Environment::new("unread_schedule", &rules).await;
+    env.gate.policy.expect_schedule("on-call");
+    let request = env.awaiting().await;
+    let early = env.click(&request, "console:ann", Verdict::Approve).await.unwrap_err();
+    assert!(early.to_string().contains("Try again"), "{early}");
+    let not_entitled = Err(Refusal::NotEntitled { groups: vec!["on-call".to_string()] });
+    assert_eq!(env.click(&request, "console:eve", Verdict::Approve).await, not_entitled);
+
+    let on_call = ["ann", "bob"].map(|name| ledger::Person(name.into()));
+    env.gate.policy.set_on_call("on-call", Some(on_call.into()));
+    assert_eq!(env.click(&request, "console:cat", Verdict::Approve).await, not_entitled);
+    env.click(&request, "console:ann", Verdict::Approve).await.unwrap();
+}
+
+#[tokio::test]
 async fn a_long_reason_or_confirmation_is_refused_and_not_stored() {
     let env = Environment::new("long_reason", RULES).await;
     let request = env.awaiting().await;

@@ -45,6 +45,15 @@ fn a_schedule_selects_approvers_and_without_one_all_of_them_may_approve() {
 }
 
 #[test]
+fn nobody_is_on_call_until_petrel_reads_the_schedule_or_gives_up() {
+    let handle = PolicyHandle::fixed(policy(RULES));
+    handle.expect_schedule("on-call");
+    assert!(voters(&handle.current()).is_empty());
+    assert!(handle.set_on_call("on-call", None));
+    assert_eq!(voters(&handle.current()), ["ann", "bob", "eve"]);
+}
+
+#[test]
 fn if_only_the_requester_is_on_call_the_others_may_approve() {
     let handle = PolicyHandle::fixed(policy(RULES));
     handle.set_on_call("on-call", Some(people(&["bob"])));

@@ -3,6 +3,8 @@
 use super::environment::{Environment, NAMESPACE, STEP, deployment, eventually};
 use actions::gate::SubmitOutcome;
 use jiff::Timestamp;
+use k8s_openapi::api::apps::v1::Deployment;
+use kube::api::{Api, Patch, PatchParams};
 use ledger::{Ask, RequestId, RequestOrigin, RequestState, Risk, Target, VersionFilter, testing};
 use serde_json::{Value, json};
 
@@ -25,6 +27,13 @@ async fn applied(env: &Environment, objects: &[Value]) -> (RequestId, RequestSta
     let SubmitOutcome::Request { request, .. } = apply(env, objects).await else { panic!("no request") };
     let (state, note) = env.end(request.id).await;
     (request.id, state, note)
+}
+
+/// Applies a file whose pods do not become ready at once, and waits for the verification.
+async fn verifying(env: &Environment, objects: &[Value]) -> RequestId {
+    let SubmitOutcome::Request { request, .. } = apply(env, objects).await else { panic!("no request") };
+    env.until(request.id, &[RequestState::Verifying]).await;
+    request.id
 }
 
 fn settings(data: Value) -> Value {
@@ -225,6 +234,44 @@ async fn if_a_rollout_fails_new_objects_are_deleted_and_others_are_restored() {
     let (_, state, note) = applied(&env, &objects).await;
     assert_eq!(state, RequestState::RolledBack, "{note}");
     assert_eq!((data(&env), env.image("checkout").as_str()), (None, "shop/app:1"));
+}
+
+#[tokio::test]
+async fn a_file_fails_if_somebody_repairs_its_workload_and_its_new_objects_stay() {
+    let env = Environment::new("runner_apply_repaired").await;
+    env.deployment("checkout", 1).await;
+    let _runner = env.runner("w1").await;
+    // The first file changes a Deployment, and the second one creates one.
+    for name in ["checkout", "web"] {
+        let objects = [settings(json!({"LOG_LEVEL": "info"})), deployment(name, 1, "crash")];
+        let id = verifying(&env, &objects).await;
+        let mut repaired = env.get("Deployment", name).expect("it");
+        repaired["spec"]["template"]["spec"]["containers"][0]["image"] = json!("shop/app:1");
+        env.practice.apply(repaired);
+        let note = env.ends(id, RequestState::Failed).await;
+        assert!(note.contains("Petrel kept ConfigMap settings"), "{note}");
+        assert_eq!(env.image(name), "shop/app:1");
+        assert!(env.practice.delete("v1", "ConfigMap", Some(NAMESPACE), "settings"));
+    }
+}
+
+#[tokio::test]
+async fn an_undo_deletes_a_new_workload_that_was_autoscaled_and_keeps_a_bound_claim() {
+    let env = Environment::new("runner_apply_controllers").await;
+    let _runner = env.runner("w1").await;
+    let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    let kind = "PersistentVolumeClaim";
+    let claim = json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": "data"}, "spec": spec});
+    let id = verifying(&env, &[claim, deployment("web", 1, "crash")]).await;
+    let deployments: Api<Deployment> = Api::namespaced(env.client().await, NAMESPACE);
+    let scale = Patch::Merge(json!({"spec": {"replicas": 2}}));
+    let autoscaler =
+        PatchParams { field_manager: Some("kube-controller-manager".into()), ..PatchParams::default() };
+    deployments.patch_scale("web", &autoscaler, &scale).await.expect("scaled");
+    let note = env.ends(id, RequestState::RolledBack).await;
+    assert!(note.contains("Undone. Petrel kept PersistentVolumeClaim data, because"), "{note}");
+    assert_eq!(env.get("Deployment", "web"), None);
+    assert!(env.practice.get("v1", kind, Some(NAMESPACE), "data").is_some());
 }
 
 #[tokio::test]

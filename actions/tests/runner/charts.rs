@@ -326,7 +326,7 @@ async fn one_person_cannot_block_the_charts_of_others() {
     let mut all: FuturesUnordered<_> = (0..8).map(|_| install(&helm.env, "ann", &endless, "")).collect();
     let first = all.next().await;
     assert!(
-        matches!(&first, Some(SubmitOutcome::NoPlan(why)) if why.contains("only one at a time")),
+        matches!(&first, Some(SubmitOutcome::Unavailable(why)) if why.contains("only one at a time")),
         "{first:?}"
     );
     // Keep polling ann's requests, because they may hold connections to the database.

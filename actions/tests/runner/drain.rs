@@ -2,7 +2,8 @@
 
 use super::environment::{CLUSTER, Environment, NAMESPACE, WEBHOOK, broken_webhook, deployment, eventually};
 use super::plans::{answer, asked};
-use ledger::{ObjectRef, RequestState, RunChoice};
+use jiff::Timestamp;
+use ledger::{ObjectRef, Phase, RequestState, RunChoice, Step};
 use practice::PracticeConfig;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -52,6 +53,30 @@ async fn a_cancelled_drain_evicts_no_more_pods() {
     let note = env.ends(id, RequestState::Cancelled).await;
     assert!(note.contains("was not completed"), "{note}");
     assert!(evicted() < 60, "all pods were evicted");
+}
+
+#[tokio::test]
+async fn a_drain_that_another_worker_continues_after_its_time_limit_evicts_no_pod() {
+    let config = PracticeConfig { name: CLUSTER.into(), nodes: 1, ..PracticeConfig::default() };
+    let env = Environment::with("runner_drain_late", config).await;
+    env.deployment("checkout", 2).await;
+    // The node is cordoned already, so the drain is the only step.
+    let mut node = env.practice.get("v1", "Node", None, "node-1").expect("the node");
+    node["spec"]["unschedulable"] = true.into();
+    env.practice.apply(node);
+    env.practice.settled().await;
+    let without_time = |plan: &mut ledger::Plan| {
+        let Step::Drain { within_s, .. } = &mut plan.steps[0] else { panic!("no drain") };
+        *within_s = 0;
+    };
+    let id = env.ask_with("drain node/node-1", without_time).await;
+    let now = Timestamp::now();
+    let claims = env.ledger.claim_runs("dead", Duration::ZERO, 1, now).await.expect("a claim");
+    env.ledger.intend_step(&claims[0].fence, Phase::Act, 0, &json!({}), now).await.expect("an intent");
+    let _runner = env.runner("w1").await;
+    let note = env.ends(id, RequestState::Failed).await;
+    assert!(note.contains("time is up"), "{note}");
+    assert!(env.effects().iter().all(|call| call.subresource != "eviction"));
 }
 
 #[tokio::test]

@@ -76,8 +76,9 @@ impl App {
         let filter = IncidentFilter { open: true, limit: MAX_ITEMS, ..IncidentFilter::default() };
         let mut needs = AttentionItems::default();
         for (incident, handling) in self.incidents_for(who, filter, now).await? {
-            // Checking the rules for an incident leaves a note, or a reason why no rule acts.
-            let rules_were_checked = handling.note.is_some() || handling.stop_reason.is_some();
+            // Checking the rules for an incident starts one, or leaves a note or a stop reason.
+            let rules_were_checked =
+                handling.execution.is_some() || handling.note.is_some() || handling.stop_reason.is_some();
             let needs_person = rules_were_checked && is_unattended(&incident, &handling, &silences, now);
             if needs_person && may_take(&incident) {
                 needs.incidents.push(incident);
@@ -90,10 +91,11 @@ impl App {
 }
 
 /// Whether an active incident has neither a running rule nor a person who has taken it over.
+/// A rule that cannot plan its step does not count as running.
 fn is_unattended(incident: &Incident, handling: &Handling, silences: &[Silence], now: Timestamp) -> bool {
     incident.active > 0
         && incident.attended_by().is_none()
-        && handling.execution.is_none()
+        && handling.execution.as_ref().is_none_or(|execution| execution.retrying_since.is_some())
         && !is_silenced(handling, silences, now)
 }
 

@@ -46,10 +46,19 @@ pub fn answer_line<'a>(
     app: &'a App,
     incoming: IncomingCommand<'a>,
 ) -> BoxFuture<'a, Result<Reply, LedgerError>> {
+    answer_message(app, incoming, None)
+}
+
+/// Like [`answer_line`], for a chat message that may have arrived long after `sent_at`.
+pub fn answer_message<'a>(
+    app: &'a App,
+    incoming: IncomingCommand<'a>,
+    sent_at: Option<Timestamp>,
+) -> BoxFuture<'a, Result<Reply, LedgerError>> {
     let IncomingCommand { id, actor, now, .. } = incoming;
     let span = trace::part_of(id, debug_span!("answer"));
     Box::pin(async move {
-        let reply = answer(app, incoming).instrument(span).await?;
+        let reply = answer(app, incoming, sent_at).instrument(span).await?;
         let trace_name = match &reply {
             Reply::Request(request) if request.id == id => &request.plan.action,
             _ => "command",
@@ -83,7 +92,11 @@ pub fn preview<'a>(
 
 /// Parses and executes a command. Refuses people who are not in the policy file before parsing
 /// their text. The only exception is a code for `people link`.
-async fn answer(app: &App, incoming: IncomingCommand<'_>) -> Result<Reply, LedgerError> {
+async fn answer(
+    app: &App,
+    incoming: IncomingCommand<'_>,
+    sent_at: Option<Timestamp>,
+) -> Result<Reply, LedgerError> {
     let IncomingCommand { id, actor, room, text, now, .. } = incoming;
     let text = command_in(text, room);
     people::invalidate_codes(app, actor, attached(text).line, now).await?;
@@ -100,6 +113,7 @@ async fn answer(app: &App, incoming: IncomingCommand<'_>) -> Result<Reply, Ledge
     let Some(caller) = admit(app, IncomingCommand { text, ..incoming }).await? else {
         return Ok(Reply::Refused(app.gate.unknown_identity(actor)));
     };
+    let caller = Caller { sent_at, ..caller };
     let clusters = app.clusters_for(&caller.who, now);
     let context = context(app, room, &clusters);
     match debug_span!("parse").in_scope(|| parse(text, &context)) {
@@ -118,7 +132,8 @@ async fn admit(app: &App, incoming: IncomingCommand<'_>) -> Result<Option<Caller
     let IncomingCommand { actor, room, key, text, now, .. } = incoming;
     // Log and store the command without its attached file, which only the parser needs.
     let who = app.gate.admit(actor, room, attached(text).line, now).await?;
-    Ok(who.map(|who| Caller { actor: actor.clone(), who, room: room.cloned(), key: key.to_string(), now }))
+    let (actor, room, key) = (actor.clone(), room.cloned(), key.to_string());
+    Ok(who.map(|who| Caller { actor, who, room, key, now, sent_at: None }))
 }
 
 /// Adds what the caller probably meant to the card about the invalid command `text`.

@@ -2,7 +2,7 @@
 //! `undo`.
 
 use super::grammar::OwnLine;
-use super::reply::{Caller, CommandResult, Reply};
+use super::reply::{Caller, CommandResult, Reply, Stop};
 use super::requests::named;
 use super::undo;
 use crate::app::App;
@@ -13,7 +13,7 @@ use ledger::{Actor, DecisionOutcome, Digest, LedgerError, RequestId, RunChoice, 
 /// Handles `approve <ID>` and `deny <ID>`.
 pub async fn typed_vote(app: &App, caller: &Caller, command: &OwnLine, verdict: Verdict) -> CommandResult {
     let ballot = Ballot {
-        request: named(app, caller, command).await?,
+        request: named_in_time(app, caller, command).await?,
         actor: caller.actor.clone(),
         verdict,
         // Without a digest, the vote applies to the current plan.
@@ -32,7 +32,7 @@ pub async fn typed_cancel(app: &App, caller: &Caller, command: &OwnLine) -> Comm
 
 /// Handles `retry <ID>`, `skip <ID>` and `undo <ID>`.
 pub async fn typed_answer(app: &App, caller: &Caller, command: &OwnLine, choice: RunChoice) -> CommandResult {
-    let request = named(app, caller, command).await?;
+    let request = named_in_time(app, caller, command).await?;
     let reply =
         answer(app, &caller.actor, request, choice, None, command.why().as_deref(), caller.now).await?;
     if choice == RunChoice::Undo
@@ -43,6 +43,18 @@ pub async fn typed_answer(app: &App, caller: &Caller, command: &OwnLine, choice:
         return Ok(Reply::private_error(undo::advice(&view.request)));
     }
     Ok(reply)
+}
+
+/// Returns the request that a typed vote or answer names. Refuses a command that the person sent
+/// before the request got its current plan or question.
+async fn named_in_time(app: &App, caller: &Caller, command: &OwnLine) -> Result<RequestId, Stop> {
+    let request = named(app, caller, command).await?;
+    if let Some(sent_at) = caller.sent_at
+        && let Some(refusal) = app.gate.refuse_late(request, &caller.actor, sent_at, caller.now).await?
+    {
+        return Err(refusal.into());
+    }
+    Ok(request)
 }
 
 /// Answers the question of a started run. `seen` is the digest of the question on the clicked card.

@@ -1,22 +1,26 @@
 //! The command `drift` lists objects that differ from their last approved version. People can
 //! accept the difference or restore the approved version.
 
-use super::grammar::{CLUSTER, NAMESPACE, OwnLine, ParsedCommand, command_help, parse};
-use super::line::{ask_without_room, context, target};
+use super::grammar::{CLUSTER, NAMESPACE, OwnLine};
+use super::line::target;
 use super::reply::{Caller, CommandResult, Reply, Stop};
 use super::versions::may_read;
 use crate::access::{Guard, guard};
 use crate::app::App;
 use crate::cards::{Button, ButtonAction, ButtonStyle, Card, CardField, Code, Table, Tone, draw};
+use actions::catalogue;
 use actions::objects::{KindAndName, diff};
 use actions::policy::RequestFacts;
-use ledger::{Activity, Decision, Digest, Drift, DriftFilter, ObjectVersion, Refusal, SubjectId};
+use ledger::{
+    Activity, Ask, Decision, Digest, Drift, DriftFilter, ObjectVersion, Refusal, SubjectId, Target,
+};
 use serde_json::json;
 use uuid::Uuid;
 
 const MAX_ROWS: usize = 100;
 /// Maximum number of objects with buttons.
 const BUTTONS: usize = 5;
+const WHY: &str = "undo a change that nobody approved";
 
 pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     let clusters = match command.text(CLUSTER) {
@@ -100,10 +104,7 @@ async fn card(app: &App, drift: &Drift) -> Result<Card, Stop> {
             CardField::new("Changed at", draw::time(newest.at)),
         ],
         code: Some(Code::diff(draw::head(&diff(&approved, &now)))),
-        buttons: vec![
-            Button::action(ButtonAction::AcceptDrift, "Accept", ButtonStyle::Plain),
-            Button::action(ButtonAction::Restore, "Restore", ButtonStyle::Plain),
-        ],
+        buttons: buttons(&target.kind),
         subject: Some(SubjectId::of_object(drift.uid)),
         digest: Some(seen(drift).to_string()),
         guard: Guard::configuration(&target),
@@ -114,6 +115,15 @@ async fn card(app: &App, drift: &Drift) -> Result<Card, Stop> {
     })
 }
 
+/// Returns "Accept", and "Restore" if `restore` supports the kind.
+fn buttons(kind: &str) -> Vec<Button> {
+    let mut buttons = vec![Button::action(ButtonAction::AcceptDrift, "Accept", ButtonStyle::Plain)];
+    if catalogue::action("restore").is_some_and(|action| action.definition().targets.kinds.contains(&kind)) {
+        buttons.push(Button::action(ButtonAction::Restore, "Restore", ButtonStyle::Plain));
+    }
+    buttons
+}
+
 /// Returns a digest of the difference, which identifies it on a card.
 fn seen(drift: &Drift) -> Digest {
     Digest::of(&json!([drift.uid, drift.approved, drift.newest.number]))
@@ -122,7 +132,7 @@ fn seen(drift: &Drift) -> Digest {
 fn restore(drift: &Drift) -> String {
     let newest = &drift.newest;
     format!(
-        "restore {}/{} {} -n {} -c {} --why \"undo a change that nobody approved\"",
+        "restore {}/{} {} -n {} -c {} --why \"{WHY}\"",
         newest.kind.to_lowercase(),
         newest.name,
         drift.approved,
@@ -176,16 +186,13 @@ pub async fn click(
 async fn accept(app: &App, caller: &Caller, drift: &Drift) -> CommandResult {
     let policy = app.policy.current();
     policy.require_person(&caller.who.person)?;
-    let clusters = app.clusters_for(&caller.who, caller.now);
-    let ask = match parse(&restore(drift), &context(app, None, &clusters)) {
-        // Clear the command text. Otherwise a refusal would suggest `break-glass restore`, which
-        // reverts the difference instead of accepting it.
-        Ok(ParsedCommand::Ask(command)) => ledger::Ask {
-            line: String::new(),
-            ..ask_without_room(&caller.actor, caller.key.clone(), command)
-        },
-        Ok(_) => return Ok(Reply::private_error(command_help(Some("drift-accept")))),
-        Err(card) => return Ok(Reply::PrivateError(card)),
+    // Leave the command text empty. Otherwise a refusal would suggest `break-glass restore`, which
+    // reverts the difference instead of accepting it.
+    let target = Target { uid: None, ..drift.target() };
+    let ask = Ask {
+        parameters: json!({ "version": drift.approved }),
+        why: Some(WHY.into()),
+        ..Ask::new(caller.key.clone(), caller.actor.clone(), "restore", target)
     };
     let (labels, activity) = (app.labels(&ask.target.cluster), Activity::default());
     let asked = RequestFacts {
@@ -218,6 +225,11 @@ async fn accept(app: &App, caller: &Caller, drift: &Drift) -> CommandResult {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_kinds_that_can_be_restored_have_a_button_for_it() {
+        assert_eq!((buttons("Deployment").len(), buttons("ResourceQuota").len()), (2, 1));
+    }
 
     #[test]
     fn a_button_shows_each_of_the_first_objects() {

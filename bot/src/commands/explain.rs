@@ -48,7 +48,8 @@ pub async fn explain(
     };
     let groups = if who.groups.is_empty() { "no groups".to_string() } else { who.groups.join(", ") };
     let mut lines = vec![format!("{actor} is {} ({groups})", who.person)];
-    let caller = Caller { actor: actor.clone(), who, room: None, key: RequestId::new().to_string(), now };
+    let key = RequestId::new().to_string();
+    let caller = Caller { actor: actor.clone(), who, room: None, key, now, sent_at: None };
     let ask = match ask_from_person(&app.policy.current(), &caller, parsed, command) {
         Ok(ask) => ask,
         Err(refusal) => {

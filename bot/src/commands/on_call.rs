@@ -9,7 +9,7 @@ use chrono::TimeDelta;
 use futures::future::join_all;
 use jiff::{SignedDuration, Timestamp};
 use ledger::Person;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// How far ahead to search for the next shift.
 const AHEAD: TimeDelta = TimeDelta::days(14);
@@ -65,8 +65,9 @@ async fn row(app: &App, name: &str, now: Timestamp) -> Vec<String> {
         })
         .collect();
     let service = services.into_iter().collect::<Vec<_>>().join(", ");
-    let shifts = if service.is_empty() { Ok(BTreeMap::new()) } else { shifts(app, name, AHEAD).await };
     let policy = app.policy.current();
+    let shifts = shifts(&app.config.call, &policy, name, AHEAD).await;
+    let is_unknown = shifts.is_err() && policy.is_unread(name);
     let mut people: BTreeSet<Person> = match &shifts {
         Ok(shifts) => shifts.range(..=now).flat_map(|(_, people)| people.clone()).collect(),
         Err(_) => policy.on_call(&[name.to_string()]).into_iter().collect(),
@@ -83,7 +84,7 @@ async fn row(app: &App, name: &str, now: Timestamp) -> Vec<String> {
         |(start, others): &(Timestamp, BTreeSet<Person>)| *start > now && !others.is_subset(&people);
     let next = shifts.unwrap_or_default().into_iter().find(is_next);
     let next = next.map(|(start, people)| format!("{} from {}", names(&people), draw::time(start)));
-    if people.is_empty() {
+    if people.is_empty() && !is_unknown {
         people.extend(policy.rotation(name).into_iter().flatten().map(|(person, _)| person));
     }
     vec![name.into(), names(&people), next.unwrap_or_default(), source]

@@ -61,16 +61,16 @@ fn details(release: &InstalledRelease) -> Card {
     let (newest, content) = (&release.history[0], release.content.clone().unwrap_or_default());
     let health = release.health.as_ref().map(|health| health.text.clone());
     let fields = [
-        ("Chart", content.chart_name()),
+        ("Chart", content.chart_with_version),
         ("Namespace", newest.namespace.clone()),
-        ("Status", format!("{}: {}", newest.status, content.description())),
+        ("Status", format!("{}: {}", newest.status, content.description)),
         ("Health", health.unwrap_or_default()),
     ];
     Card {
         cluster: Some(draw::badge(release.cluster.name(), release.cluster.labels())),
         fields: fields.map(|(label, value)| CardField::new(label, value)).into(),
         table: Some(history(&release.history)),
-        code: Some(Code::plain(content.values_and_notes())),
+        code: Some(Code::plain(content.values_and_notes)),
         link: Some(format!("/releases/{}/{}", newest.namespace, newest.release)),
         ..Card::titled(Tone::Neutral, format!("Release {}, revision {}", newest.release, newest.number))
     }

@@ -4,6 +4,7 @@
 use crate::app::App;
 use crate::interfaces::api::ApiProblem;
 use crate::interfaces::{bearer, server};
+use crate::workers::checkpoint;
 use axum::Router;
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
@@ -37,6 +38,9 @@ async fn read_database(app: &App) -> Result<Gauges, LedgerError> {
     app.ledger.ping().await?;
     if let Some(stream) = &app.config.audit_stream {
         app.metrics.audit_stream_delay.set(app.ledger.audit_delay_s(&stream.to.url).await?);
+    }
+    if let Some(audit) = &app.config.audit {
+        app.metrics.checkpoint_overdue.set(checkpoint::overdue_s(&app.ledger, audit, &app.metrics).await?);
     }
     app.ledger.gauges().await
 }

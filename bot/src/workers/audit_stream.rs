@@ -28,6 +28,8 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 const WITHIN: Duration = Duration::from_secs(30);
 /// Maximum size of a batch in bytes, unless its first entry alone is larger.
 const BATCH_BYTES: usize = 512 * 1024;
+/// Petrel sends a larger entry without its body. Otherwise a receiver could refuse it for ever.
+const MAX_ENTRY_BYTES: i64 = 256 * 1024;
 
 enum AuditSink {
     Http(Webhook),
@@ -80,7 +82,8 @@ async fn send_next(
         Some(position) => position,
         None => app.ledger.audit_position(address).await.map_err(|error| error.to_string())?,
     };
-    let mut batch = app.ledger.sealed_after(after).await.map_err(|error| error.to_string())?;
+    let mut batch =
+        app.ledger.sealed_after(after, MAX_ENTRY_BYTES).await.map_err(|error| error.to_string())?;
     let mut bytes = 0;
     let fits = batch.iter().take_while(|entry| {
         let is_first = bytes == 0;
@@ -164,6 +167,8 @@ async fn deliver(mut stream: impl AsyncRead + AsyncWrite + Unpin, text: &str) ->
 /// Formats an entry as a CloudEvent 1.0. Copies the hashed text of the entry without changes.
 fn cloud_event(SealedEntry { seq, at, kind, line }: &SealedEntry, source: &str) -> String {
     let time = at.map(|at| format!(r#""time":"{at}","#)).unwrap_or_default();
+    // A forged kind can be long, or contain characters that CloudEvents forbid.
+    let kind: String = kind.chars().filter(char::is_ascii_graphic).take(100).collect();
     let (source, kind) = (serde_json::json!(source), serde_json::json!(format!("petrel.{kind}")));
     // Add a digest to the event's id, because new entries reuse sequence numbers after a backup is
     // restored.

@@ -5,18 +5,52 @@ use crate::{app::App, interfaces::api::Approval, workers::checkpoint};
 use actions::{catalogue::EXTERNAL, webhook};
 use anyhow::{Context, Error, Result, anyhow};
 use ed25519_dalek::Signer;
-use futures::{FutureExt, future::join_all};
+use futures::{FutureExt, StreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{EntryFilter, LedgerError, Request, RequestId, Ticker};
+use ledger::{LedgerError, RequestId, Ticker};
 use reqwest::redirect::Policy;
 use serde_json::json;
-use std::{collections::HashSet, time::Duration};
+use std::{collections::HashMap, time::Duration};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How long Petrel keeps trying to post a decision.
 const PATIENCE: SignedDuration = SignedDuration::from_hours(1);
 /// The kind of the audit log entry for a decision that a pipeline has accepted.
 const POSTED: &str = "callback.posted";
+/// Maximum number of callbacks in a round. Slow receivers delay the next round.
+const PER_ROUND: usize = 32;
+/// Maximum number of callbacks at the same time.
+const CONCURRENCY: usize = 8;
+const MAX_BACKOFF: SignedDuration = SignedDuration::from_mins(5);
+
+/// When to try a callback again.
+#[derive(Clone, Copy)]
+struct NextAttempt {
+    delay: SignedDuration,
+    until: Timestamp,
+}
+
+impl NextAttempt {
+    /// For a request that needs no further attempt.
+    const FOR_EVER: NextAttempt = NextAttempt { delay: MAX_BACKOFF, until: Timestamp::MAX };
+
+    fn after_failure(previous: Option<&NextAttempt>, now: Timestamp) -> NextAttempt {
+        let delay = previous.map_or(SignedDuration::from_secs(2), |previous| previous.delay * 2);
+        let delay = delay.min(MAX_BACKOFF);
+        NextAttempt { delay, until: now + delay }
+    }
+}
+
+/// Returns the first callbacks that are due. Forgets the backoff of those that are not pending.
+fn next_round(
+    pending: Vec<RequestId>,
+    backoffs: &mut HashMap<RequestId, NextAttempt>,
+    now: Timestamp,
+) -> Vec<RequestId> {
+    *backoffs = pending.iter().filter_map(|id| backoffs.remove_entry(id)).collect();
+    let is_due = |id: &RequestId| backoffs.get(id).is_none_or(|backoff| backoff.until <= now);
+    pending.into_iter().filter(is_due).take(PER_ROUND).collect()
+}
 
 pub async fn work(app: App) {
     if !app.config.callbacks.is_empty() {
@@ -32,48 +66,46 @@ async fn post_regularly(app: &App) {
         }
     };
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
-    let mut posted = HashSet::new();
+    let mut backoffs = HashMap::new();
     while ticker.next().await {
-        if let Err(error) = post_all(app, &http, &mut posted, Timestamp::now()).await {
+        if let Err(error) = post_round(app, &http, &mut backoffs, Timestamp::now()).await {
             tracing::warn!(%error, "cannot read the pending approval callbacks; trying again");
         }
     }
 }
 
-async fn post_all(
+async fn post_round(
     app: &App,
     http: &reqwest::Client,
-    posted: &mut HashSet<RequestId>,
+    backoffs: &mut HashMap<RequestId, NextAttempt>,
     now: Timestamp,
 ) -> Result<(), LedgerError> {
-    let mut due = app.ledger.ended_since(now - PATIENCE).await?;
-    due.retain(|request| request.ask.action == EXTERNAL && !posted.contains(&request.id));
-    let results = join_all(due.iter().map(|request| post(app, http, request).boxed())).await;
-    for (request, result) in due.iter().zip(results) {
-        match result {
-            Ok(()) => drop(posted.insert(request.id)),
+    let due = next_round(app.ledger.pending_callbacks(now - PATIENCE).await?, backoffs, now);
+    let posts: Vec<_> =
+        due.into_iter().map(|id| async move { (id, post(app, http, id).await) }.boxed()).collect();
+    let mut results = stream::iter(posts).buffer_unordered(CONCURRENCY).boxed();
+    while let Some((id, result)) = results.next().await {
+        let backoff = match result {
+            Ok(()) => NextAttempt::FOR_EVER,
             Err(error) => {
                 let error = format!("{error:#}");
-                tracing::warn!(request.id = %request.id, error, "cannot send an approval callback; trying again");
+                tracing::warn!(request.id = %id, error, "cannot send an approval callback; trying again");
+                NextAttempt::after_failure(backoffs.get(&id), now)
             }
-        }
+        };
+        backoffs.insert(id, backoff);
     }
     Ok(())
 }
 
-/// Posts the decision about a request to its callback URL, if it has an allowed one. Skips
-/// decisions that were already posted.
-async fn post(app: &App, http: &reqwest::Client, request: &Request) -> Result<()> {
-    let address = request.plan.parameters["callback"].as_str();
+/// Posts the decision about a request to its callback URL, if it has an allowed one.
+async fn post(app: &App, http: &reqwest::Client, id: RequestId) -> Result<()> {
+    let view = app.ledger.view(id).await?.context("cannot read the request")?;
+    let request = &view.request;
+    let address = request.plan.parameters["callback"].as_str().filter(|_| request.ask.action == EXTERNAL);
     let Some(address) = address.and_then(|address| app.config.callbacks.allowed(address)) else {
         return Ok(());
     };
-    let (kind, id) = (Some(POSTED.to_string()), Some(request.id));
-    let filter = EntryFilter { request: id, kind, limit: 1, ..EntryFilter::default() };
-    if !app.ledger.entries(&filter).await?.is_empty() {
-        return Ok(());
-    }
-    let view = app.ledger.view(request.id).await?.context("the request is gone")?;
     let approval = Approval::of(app, &view).map_err(|problem| anyhow!(problem.detail))?;
     let audit = app.config.audit.as_ref().context(
         "cannot sign the callback: add [audit] with checkpoint_dir and signing_key_file to petrel.toml",
@@ -82,6 +114,29 @@ async fn post(app: &App, http: &reqwest::Client, request: &Request) -> Result<()
     let signature = hex::encode(key.sign(&body).to_bytes());
     let call = http.post(address).header("Content-Type", "application/json");
     webhook::send(call.header("Petrel-Signature", signature).body(body)).await.map_err(Error::msg)?;
-    app.ledger.record(POSTED, "petrel", id, &json!({ "state": approval.state }), Timestamp::now()).await?;
+    let entry = json!({ "state": approval.state });
+    app.ledger.record(POSTED, "petrel", Some(id), &entry, Timestamp::now()).await?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_callbacks_wait_longer_each_time_and_make_room_for_others() {
+        let pending: Vec<RequestId> = (0..=PER_ROUND).map(|_| RequestId::new()).collect();
+        let (now, mut backoffs) = (Timestamp::UNIX_EPOCH, HashMap::new());
+        let first = next_round(pending.clone(), &mut backoffs, now);
+        assert_eq!(first, pending[..PER_ROUND]);
+        let once = NextAttempt::after_failure(None, now);
+        backoffs.extend(first.iter().map(|id| (*id, once)));
+        assert_eq!(next_round(pending.clone(), &mut backoffs, now), pending[PER_ROUND..]);
+        assert_eq!(next_round(pending, &mut backoffs, once.until), first);
+        assert!(next_round(Vec::new(), &mut backoffs, now).is_empty() && backoffs.is_empty());
+
+        assert_eq!(NextAttempt::after_failure(Some(&once), now).delay, once.delay * 2);
+        let last = (0..99).fold(once, |previous, _| NextAttempt::after_failure(Some(&previous), now));
+        assert_eq!(last.until, now + MAX_BACKOFF);
+    }
 }

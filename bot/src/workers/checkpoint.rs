@@ -1,17 +1,17 @@
 //! Writes signed checkpoints of the audit log. Store them in a folder that database administrators
 //! cannot change.
 
-use crate::config::Audit;
+use crate::{config::Audit, metrics::Metrics};
 use anyhow::{Context, Result};
 use ed25519_dalek::SigningKey;
 use jiff::Timestamp;
-use ledger::{Checkpoint, Ledger, Ticker};
-use prometheus_client::metrics::counter::Counter;
+use ledger::{Checkpoint, Ledger, LedgerError, Ticker};
 use serde_json::json;
 use std::fs;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
@@ -139,13 +139,28 @@ pub fn read_one(file: &Path) -> Result<Checkpoint> {
 }
 
 /// Writes a checkpoint at once and then every `audit.every`, in one replica at a time, until `stop`
-/// is cancelled. Counts failed attempts in `failures`.
-pub async fn work(ledger: Ledger, audit: Audit, worker: String, failures: Counter, stop: CancellationToken) {
-    let write = |_| write_regularly(&ledger, &audit, &failures, &stop);
+/// is cancelled.
+pub async fn work(
+    ledger: Ledger,
+    audit: Audit,
+    worker: String,
+    metrics: Arc<Metrics>,
+    stop: CancellationToken,
+) {
+    let write = |_| write_regularly(&ledger, &audit, &metrics, &stop);
     ledger.alone("checkpoint", &worker, stop.cancelled(), write).await;
 }
 
-async fn write_regularly(ledger: &Ledger, audit: &Audit, failures: &Counter, stop: &CancellationToken) {
+/// Returns how many seconds longer than `audit.every` a sealed entry has waited for a checkpoint of
+/// this process. The minimum of all replicas counts, because only one of them writes.
+///
+/// Ignores the lease, which an attacker can hold, and the folder, which replicas may not share.
+pub async fn overdue_s(ledger: &Ledger, audit: &Audit, metrics: &Metrics) -> Result<f64, LedgerError> {
+    let waited = ledger.sealed_age_s(metrics.checkpoint_position.get()).await?;
+    Ok((waited - audit.every.as_secs_f64()).max(0.0))
+}
+
+async fn write_regularly(ledger: &Ledger, audit: &Audit, metrics: &Metrics, stop: &CancellationToken) {
     let mut last = 0;
     let mut ticker = Ticker::new(audit.every, stop);
     while ticker.next().await {
@@ -153,13 +168,14 @@ async fn write_regularly(ledger: &Ledger, audit: &Audit, failures: &Counter, sto
             Ok(Some((checkpoint, file))) => {
                 tracing::info!(seq = checkpoint.seq, file = %file.display(), "wrote a checkpoint of the audit log");
                 last = checkpoint.seq;
+                metrics.checkpoint_position.set(last);
                 audit.every
             }
             // A new database has no sealed entry yet, so retry soon.
             Ok(None) if last == 0 => audit.every.min(NOTHING_YET),
             Ok(None) => audit.every,
             Err(error) => {
-                failures.inc();
+                metrics.checkpoint_failures.inc();
                 tracing::warn!(
                     error = format!("{error:#}"),
                     "cannot write a checkpoint of the audit log; trying again"
@@ -210,13 +226,18 @@ mod tests {
             ledger.seal().await.unwrap();
             let worker = format!("replica {position}");
             let stop = CancellationToken::new();
-            let writer = tokio::spawn(work(ledger.clone(), audit.clone(), worker, Counter::default(), stop));
+            let metrics = Arc::new(Metrics::default());
+            let at_once = Audit { every: Duration::ZERO, ..audit.clone() };
+            assert_eq!(overdue_s(&ledger, &audit, &metrics).await.unwrap(), 0.0);
+            assert!(overdue_s(&ledger, &at_once, &metrics).await.unwrap() > 0.0);
+            let writer = tokio::spawn(work(ledger.clone(), audit.clone(), worker, metrics.clone(), stop));
             let written = async {
-                while !read(folder.path()).unwrap().iter().any(|checkpoint| checkpoint.seq == position) {
+                while overdue_s(&ledger, &at_once, &metrics).await.unwrap() > 0.0 {
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }
             };
             tokio::time::timeout(Duration::from_secs(20), written).await.expect("a checkpoint");
+            assert!(read(folder.path()).unwrap().iter().any(|checkpoint| checkpoint.seq == position));
             // Simulate `kill -9`, after which nobody releases the lease.
             writer.abort();
             ledger.close().await;
@@ -242,10 +263,10 @@ mod tests {
         fs::write(&audit.checkpoint_dir, "").unwrap();
         assert!(test_write(&audit.checkpoint_dir).is_err());
 
-        let (failures, stop): (Counter, _) = (Counter::default(), CancellationToken::new());
-        let writer = tokio::spawn(work(ledger, audit, "replica".into(), failures.clone(), stop));
+        let (metrics, stop) = (Arc::new(Metrics::default()), CancellationToken::new());
+        let writer = tokio::spawn(work(ledger, audit, "replica".into(), metrics.clone(), stop));
         let counted = async {
-            while failures.get() == 0 {
+            while metrics.checkpoint_failures.get() == 0 {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };

@@ -8,7 +8,7 @@ use crate::{
     app::App,
     cards::{self, ButtonAction, Card, CardField, Tone, draw, incident},
     commands::{
-        answer::{IncomingCommand, answer_line},
+        answer::{IncomingCommand, answer_line, answer_message},
         decide::{answer, cancel, vote},
         drift::{self, DriftClickOutcome},
         files,
@@ -58,15 +58,42 @@ pub enum InboxOutcome {
 /// Handles an event that `Ledger::receive` has returned. Can wait for slow clusters, so interfaces
 /// that must acknowledge an event within seconds call [`spawn`].
 pub async fn handle(app: &App, inbound: &ClaimedEvent) -> InboxOutcome {
+    let outcome = begin(app, inbound).await;
+    if matches!(outcome, Some(InboxOutcome::Private(_))) {
+        finish(app, inbound, None).await;
+    }
+    outcome.unwrap_or_else(|| InboxOutcome::Private(retry_card()))
+}
+
+/// Handles an event like [`handle`], but an event with a private answer stays in the inbox until
+/// the caller calls [`finish`]. Returns `None` if the database fails. The inbox then tries again.
+pub async fn begin(app: &App, inbound: &ClaimedEvent) -> Option<InboxOutcome> {
     match attempt(app, inbound).await {
-        Ok(handled) => handled,
+        Ok(outcome) => Some(outcome),
         Err(error) => {
             put_back(app, inbound, &error).await;
-            InboxOutcome::Private(Card {
-                text: Some("Petrel stored your command and tries again soon.".into()),
-                ..Card::titled(Tone::Bad, "The database does not answer")
-            })
+            None
         }
+    }
+}
+
+/// Marks an event with a private answer as handled. Pass the answer as `unsent` if the person does
+/// not have it, so that the outbox delivers it. If the database fails, the inbox tries again.
+pub async fn finish(app: &App, inbound: &ClaimedEvent, unsent: Option<&Card>) {
+    let finished = match unsent {
+        Some(card) => answer_privately(app, inbound, card).await,
+        None => app.ledger.handled(inbound).await,
+    };
+    if let Err(error) = finished {
+        put_back(app, inbound, &error).await;
+    }
+}
+
+/// Returns the card that tells a person that the inbox tries their command again.
+pub fn retry_card() -> Card {
+    Card {
+        text: Some("Petrel stored your command and tries again soon.".into()),
+        ..Card::titled(Tone::Bad, "The database does not answer")
     }
 }
 
@@ -144,15 +171,22 @@ async fn give_up(app: &App, inbound: &ClaimedEvent) -> Result<(), LedgerError> {
 
 async fn through_outbox(app: &App, inbound: &ClaimedEvent) -> Result<(), LedgerError> {
     if let InboxOutcome::Private(card) = attempt(app, inbound).await? {
-        app.ledger.post(&key(inbound), &inbound.room, Some(&inbound.actor), &draw::json(&card)).await?;
+        answer_privately(app, inbound, &card).await?;
     }
     Ok(())
+}
+
+/// Stores a private answer before it marks the event as handled, so that a crash loses no answer.
+async fn answer_privately(app: &App, inbound: &ClaimedEvent, card: &Card) -> Result<(), LedgerError> {
+    app.ledger.post(&key(inbound), &inbound.room, Some(&inbound.actor), &draw::json(card)).await?;
+    app.ledger.handled(inbound).await
 }
 
 fn key(inbound: &ClaimedEvent) -> String {
     format!("inbox:{}", inbound.id)
 }
 
+/// Handles an event. Marks it as handled, unless the caller must still deliver a private answer.
 async fn attempt(app: &App, inbound: &ClaimedEvent) -> Result<InboxOutcome, LedgerError> {
     let reply = reply(app, inbound);
     tokio::pin!(reply);
@@ -219,7 +253,9 @@ async fn attempt(app: &App, inbound: &ClaimedEvent) -> Result<InboxOutcome, Ledg
         Reply::Private(card) | Reply::PrivateError(card) => InboxOutcome::Private(*card),
         Reply::Refused(refusal) => InboxOutcome::Private(refused(app, inbound, &refusal).await?),
     };
-    app.ledger.handled(inbound).await?;
+    if matches!(handled, InboxOutcome::Shown) {
+        app.ledger.handled(inbound).await?;
+    }
     app.metrics.event(Timestamp::now().duration_since(inbound.at).try_into().unwrap_or_default());
     Ok(handled)
 }
@@ -257,7 +293,7 @@ async fn reply(app: &App, inbound: &ClaimedEvent) -> Result<Reply, LedgerError> 
             let id = RequestId(inbound.id.0);
             let incoming =
                 IncomingCommand { id, actor, room: Some(&inbound.room), key: &key(inbound), text, now };
-            return answer_line(app, incoming).await;
+            return answer_message(app, incoming, inbound.sent_at).await;
         }
         ChatEvent::Files { text, urls } => {
             let text = match app.gate.who(actor).await? {
@@ -276,7 +312,7 @@ async fn reply(app: &App, inbound: &ClaimedEvent) -> Result<Reply, LedgerError> 
                 text: &text,
                 now,
             };
-            return answer_line(app, incoming).await;
+            return answer_message(app, incoming, inbound.sent_at).await;
         }
         ChatEvent::Click { button, subject, digest, reason, typed } => {
             (button, *subject, digest, reason, typed)
@@ -338,7 +374,7 @@ async fn click_on_drift(
         return Ok(Reply::Refused(app.gate.unknown_identity(actor)));
     };
     let (key, room) = (key(inbound), Some(inbound.room.clone()));
-    let caller = Caller { actor: actor.clone(), who, room, key, now };
+    let caller = Caller { actor: actor.clone(), who, room, key, now, sent_at: inbound.sent_at };
     match drift::click(app, &caller, action, subject.as_object(), digest).await {
         Ok(DriftClickOutcome::Command(typed)) => {
             let (id, room) = (RequestId(inbound.id.0), caller.room.as_ref());

@@ -47,7 +47,7 @@ async fn run_when_due(app: &App) {
             }
         };
         let running = futures::stream::iter(due).for_each_concurrent(AT_ONCE, |(cluster, selection)| async move {
-            if let Err(error) = run_and_tell(app, &cluster, &selection, Timestamp::now()).await {
+            if let Err(error) = run(app, &cluster, &selection, Timestamp::now()).await {
                 let cluster = cluster.name();
                 tracing::warn!(%error, cluster, "cannot inspect a cluster; trying again at the next scheduled time");
             }
@@ -93,18 +93,28 @@ async fn due(
     Ok(due)
 }
 
-/// Inspects a cluster and posts the changes since the last inspection in the configured rooms.
-async fn run_and_tell(
+fn scheduled_checks(app: &App, cluster: &str) -> Vec<String> {
+    let rules = app.healer.rules.current();
+    let scheduled = rules.inspections.iter().filter(|one| one.every.is_some() && one.covers(cluster));
+    scheduled.flat_map(|one| Selection::of(one).names()).collect()
+}
+
+/// Posts the changes since the last inspection in the configured rooms. Covers only checks that run
+/// on a schedule.
+async fn tell(
     app: &App,
     cluster: &Cluster,
-    selection: &Selection,
+    results: &[CheckResult],
     now: Timestamp,
-) -> Result<(), InspectionError> {
-    let name = cluster.name();
-    let results = run(app, cluster, selection, now).await?;
+) -> Result<(), LedgerError> {
+    let (name, checks) = (cluster.name(), scheduled_checks(app, cluster.name()));
     let accepted = app.ledger.accepted_findings(name, now).await?;
     let is_open = |one: &StoredFinding| accepted.iter().all(|accepted| accepted.finding != one.id);
-    let results: Vec<CheckResult> = results.into_iter().map(|one| one.only(is_open)).collect();
+    let results: Vec<CheckResult> = results
+        .iter()
+        .filter(|one| checks.contains(&one.check))
+        .map(|one| one.clone().only(is_open))
+        .collect();
     let Some(news) = inspection::news(name, &results) else { return Ok(()) };
     let mut card = Card { cluster: Some(draw::badge(name, cluster.labels())), ..news };
     if cluster.impersonates() {
@@ -120,6 +130,8 @@ async fn run_and_tell(
     Ok(())
 }
 
+/// Inspects a cluster and posts the news. A manual inspection must post them, too, because the next
+/// scheduled one compares with its results.
 pub async fn run(
     app: &App,
     cluster: &Cluster,
@@ -137,5 +149,6 @@ pub async fn run(
             Duration::from_millis(one.took_ms),
         );
     }
+    tell(app, cluster, &results, now).await?;
     Ok(results)
 }

@@ -26,7 +26,8 @@ use tracing::{Instrument, Span, debug_span};
 
 /// Duration of a worker's claim on a delivery. Then another replica takes over.
 const LEASE: Duration = Duration::from_secs(10);
-/// Timeout of a delivery. Shorter than [`LEASE`], so that the delivery ends before its claim.
+/// Timeout of a delivery, counted from its claim. Shorter than [`LEASE`], so that a replica cannot
+/// send an old card after another replica has sent a newer one.
 const DEADLINE: Duration = Duration::from_secs(8);
 const POLL: Duration = Duration::from_secs(1);
 /// How long to collect database notifications before one query handles them all. Every step of a
@@ -65,6 +66,7 @@ pub async fn work(app: App, chat: Arc<dyn ChatPlatform>) {
             }
         }
         let limit = PARALLEL - tasks.len();
+        let claimed_at = Instant::now();
         let claimed = if limit == 0 { Vec::new() } else { claim(&app, &*chat, &rooms, limit).await };
         for delivery in claimed {
             rooms.begin(&delivery.room);
@@ -72,7 +74,8 @@ pub async fn work(app: App, chat: Arc<dyn ChatPlatform>) {
             tasks.spawn(async move {
                 let room = delivery.room.clone();
                 // A panic while drawing a card must not end the worker. The card's claim expires.
-                let deliver = deliver(&app, &*chat, &last_drawn, &delivery).instrument(span(&delivery));
+                let deliver =
+                    deliver(&app, &*chat, &last_drawn, &delivery, claimed_at).instrument(span(&delivery));
                 let pause = AssertUnwindSafe(deliver).catch_unwind().await;
                 FinishedDelivery { room, pause: pause.unwrap_or_default() }
             });
@@ -168,22 +171,21 @@ async fn deliver(
     chat: &dyn ChatPlatform,
     last_drawn: &LastDrawn,
     delivery: &Delivery,
+    claimed_at: Instant,
 ) -> Option<Duration> {
     let started = Instant::now();
+    // The deadline does not interrupt drawing. So a slow picture is stored, and the next attempt
+    // reuses it. Waiting for the metrics of a picture takes at most half of the time.
     let outcome = match draw_card(app, delivery).await {
         Ok(card) => {
             let sent = match last_drawn.message(delivery, &card) {
-                Some(message) => Ok(Ok(message.to_string())),
-                None => tokio::time::timeout(DEADLINE, chat.deliver(delivery, &card)).await,
+                Some(message) => Ok(message.to_string()),
+                None => send_in_time(claimed_at.elapsed(), chat.deliver(delivery, &card)).await,
             };
-            match sent {
-                Ok(Ok(message)) => {
-                    last_drawn.remember(delivery, &card);
-                    Ok((message, card.has_secret))
-                }
-                Ok(Err(undelivered)) => Err(undelivered),
-                Err(_) => Err(DeliveryError::later(format!("no answer within {} s", DEADLINE.as_secs()))),
-            }
+            sent.map(|message| {
+                last_drawn.remember(delivery, &card);
+                (message, card.has_secret)
+            })
         }
         Err(why) => Err(DeliveryError::later(why)),
     };
@@ -203,6 +205,20 @@ async fn deliver(
         tracing::warn!(card.id = %delivery.card, %error, "cannot store the outcome of a delivery; delivering again");
     }
     pause
+}
+
+/// Runs `send` for the rest of [`DEADLINE`]. Does not start it if no time is left.
+async fn send_in_time(
+    since_claim: Duration,
+    send: impl Future<Output = Result<String, DeliveryError>>,
+) -> Result<String, DeliveryError> {
+    let seconds = DEADLINE.as_secs();
+    let Some(left) = DEADLINE.checked_sub(since_claim) else {
+        let late = DeliveryError::later(format!("the card was not ready within {seconds} s"));
+        return Err(DeliveryError { posted_nothing: true, ..late });
+    };
+    let sent = tokio::time::timeout(left, send).await;
+    sent.unwrap_or_else(|_| Err(DeliveryError::later(format!("no answer within {seconds} s"))))
 }
 
 async fn delivered(
@@ -374,6 +390,14 @@ fn long_back_off(attempts: u32) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_card_is_not_sent_after_the_deadline_of_its_claim() {
+        let send = async || Ok::<_, DeliveryError>("message".to_string());
+        assert!(send_in_time(Duration::ZERO, send()).await.is_ok());
+        assert!(send_in_time(LEASE, send()).await.unwrap_err().posted_nothing);
+        assert!(!send_in_time(DEADLINE, std::future::pending()).await.unwrap_err().posted_nothing);
+    }
 
     #[test]
     fn retries_back_off_from_200_ms_to_a_minute() {

@@ -306,7 +306,10 @@ impl ProposalCheck<'_> {
             SubmitOutcome::Refused(refusal) => {
                 self.post(&key, refused_rollback_card(self.request, why, &refusal.to_string())).await?;
             }
-            SubmitOutcome::NotFound(_) | SubmitOutcome::NoPlan(_) | SubmitOutcome::NoChange(_) => {
+            SubmitOutcome::NotFound(_)
+            | SubmitOutcome::NoPlan(_)
+            | SubmitOutcome::Unavailable(_)
+            | SubmitOutcome::NoChange(_) => {
                 return Ok(());
             }
         }
@@ -329,7 +332,7 @@ impl ProposalCheck<'_> {
                 monitor.open_requests.push(OpenFloorRequest { floor: due, id: request.id });
             }
             SubmitOutcome::Refused(refusal) => self.report_failed_floor(due, &refusal.to_string()).await?,
-            SubmitOutcome::NotFound(why) | SubmitOutcome::NoPlan(why) => {
+            SubmitOutcome::NotFound(why) | SubmitOutcome::NoPlan(why) | SubmitOutcome::Unavailable(why) => {
                 let since = earlier_failure.map_or(self.now, |failing| failing.since);
                 monitor.failing_floor = Some(FailingFloor { floor: due, since });
                 if self.now.duration_since(since) >= REPORT_NO_PLAN_AFTER {
@@ -423,7 +426,7 @@ fn log_unless_requested(outcome: &SubmitOutcome, line: &str) {
         SubmitOutcome::Refused(refusal) => {
             tracing::warn!(%refusal, line, "the policy refused a forecast-based autoscaler change; see docs/FORECAST.md");
         }
-        SubmitOutcome::NotFound(why) | SubmitOutcome::NoPlan(why) => {
+        SubmitOutcome::NotFound(why) | SubmitOutcome::NoPlan(why) | SubmitOutcome::Unavailable(why) => {
             tracing::warn!(why, line, "cannot plan a forecast-based autoscaler change; trying again");
         }
         SubmitOutcome::NoChange(why) => {

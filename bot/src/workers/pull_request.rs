@@ -17,6 +17,9 @@ pub async fn work(app: App) {
         if let Err(error) = look(&app, &merge, Timestamp::now()).await {
             tracing::warn!(%error, "cannot check open pull requests; trying again");
         }
+        if let Err(error) = end_merged_changes(&app, &merge, Timestamp::now()).await {
+            tracing::warn!(%error, "cannot end the temporary changes of merged pull requests; trying again");
+        }
     }
 }
 
@@ -35,18 +38,25 @@ async fn look(app: &App, merge: &Actor, now: Timestamp) -> Result<(), LedgerErro
         // the pull request again later.
         if let Some(merged_at) = merged_at
             && let Some(view) = app.ledger.view(id).await?
-            && view.request.plan.temporary_until(&view.steps).is_some()
+            && !view.request.state.is_final()
             && let Ok(cluster) = app.clusters.get(&view.request.plan.target.cluster)
             && git::is_flux_behind(&app.config.git, &cluster, &view.request, &pull, merged_at).await
         {
             continue;
         }
-        // Store the state of the pull request first, because the run reads it before undoing the
-        // temporary change.
         app.ledger.keep_pull_request(id, &PullRequest { state, ..known }, merge.as_str(), now).await?;
-        let view = app.ledger.view(id).await?;
-        let is_in_effect = view.is_some_and(|view| view.request.plan.temporary_until(&view.steps).is_some());
-        if state == PullState::Merged && is_in_effect {
+    }
+    Ok(())
+}
+
+/// Ends the temporary changes whose pull requests were merged. Uses the stored state, so it also
+/// works after a crash, and for a change that takes effect only after the merge.
+async fn end_merged_changes(app: &App, merge: &Actor, now: Timestamp) -> Result<(), LedgerError> {
+    for id in app.ledger.merged_with_open_run().await? {
+        if let Some(view) = app.ledger.view(id).await?
+            && view.request.cancel.is_none()
+            && view.request.plan.temporary_until(&view.steps).is_some()
+        {
             app.ledger.cancel(id, merge, None, Some("its pull request was merged"), now).await?;
         }
     }

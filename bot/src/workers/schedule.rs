@@ -114,17 +114,31 @@ fn next<'a>(earlier: &'a [Request], actor: &Actor, now: Timestamp) -> ScheduleAc
     }
 }
 
-/// Runs a scheduled command for the time `tick`. Repeated calls for the same time create only one
-/// request.
+/// Runs a scheduled command for the time `tick`. After one call has succeeded, further calls for
+/// the same time do nothing in any replica, even if the first call made no request.
 pub async fn run(
     app: &App,
     scheduled: &ScheduledCommand,
     tick: DateTime<Utc>,
     now: Timestamp,
 ) -> Result<(), LedgerError> {
+    let key = format!("schedule/{}/{}", scheduled.name, tick.timestamp());
+    if app.ledger.is_key_used(&key).await? {
+        return Ok(());
+    }
+    run_line(app, scheduled, key.clone(), now).await?;
+    app.ledger.use_key(&key).await
+}
+
+/// Runs the command of a schedule. Repeated calls with the same key create only one request.
+async fn run_line(
+    app: &App,
+    scheduled: &ScheduledCommand,
+    key: String,
+    now: Timestamp,
+) -> Result<(), LedgerError> {
     let clusters = app.clusters.names();
     let context = ParseContext { clusters: &clusters, ..ParseContext::default() };
-    let key = format!("schedule/{}/{}", scheduled.name, tick.timestamp());
     let line = match parse(&scheduled.line, &context) {
         Ok(ParsedCommand::Ask(line)) => line,
         Ok(ParsedCommand::Query(_) | ParsedCommand::Own(_)) => {
@@ -176,7 +190,9 @@ pub async fn run(
             tracing::info!(why, schedule = scheduled.name, "a scheduled command has nothing to do");
             Ok(())
         }
-        SubmitOutcome::NotFound(why) | SubmitOutcome::NoPlan(why) => not_run(app, scheduled, &why, now).await,
+        SubmitOutcome::NotFound(why) | SubmitOutcome::NoPlan(why) | SubmitOutcome::Unavailable(why) => {
+            not_run(app, scheduled, &why, now).await
+        }
         SubmitOutcome::Refused(refusal) => not_run(app, scheduled, &refusal.to_string(), now).await,
     }
 }

@@ -4,7 +4,10 @@ use crate::environment::{self, Environment, actor, ops};
 use crate::platforms::typed;
 use bot::{
     serve,
-    workers::{inbox::LEASE, prune::prune},
+    workers::{
+        inbox::{self, InboxOutcome, LEASE},
+        prune::prune,
+    },
 };
 use jiff::{SignedDuration, Timestamp};
 use ledger::{testing::eventually, *};
@@ -16,7 +19,8 @@ const DEAD_PROCESS: &str = "dead";
 const RESTART: &str = "restart deploy/checkout";
 
 fn typed_by_ann(key: &str, line: &str) -> Arrival {
-    Arrival { key: key.into(), actor: actor("ann"), room: ops(), event: typed(line), reply_to: None }
+    let event = typed(line);
+    Arrival { key: key.into(), actor: actor("ann"), room: ops(), event, reply_to: None, sent_at: None }
 }
 
 /// Stores a command whose lease has already expired. The command is also its key.
@@ -64,6 +68,46 @@ async fn events_of_a_dead_process_are_handled_once_by_another() {
     lines.sort();
     assert_eq!(lines, [RESTART, "whoami"], "each line is there, once");
     assert_eq!(request_count(ledger).await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_event_stays_in_the_inbox_until_its_private_answer_is_stored() {
+    let ledger = environment::ledger("chat_private_answer").await;
+    let app = environment::app(ledger.clone(), "[[room]]\nid = \"console:ops\"\n", environment::POLICY);
+    let claim = async || ledger.claim_inbox(DEAD_PROCESS, Duration::ZERO, 9).await.unwrap().pop();
+    receive_and_crash(&ledger, "whoami").await;
+    let first = claim().await.unwrap();
+    let outcome = Box::pin(inbox::begin(&app, &first)).await;
+    let Some(InboxOutcome::Private(card)) = outcome else { panic!("{outcome:?}") };
+
+    let second = claim().await.expect("after a crash, another process can answer");
+    inbox::finish(&app, &second, Some(&card)).await;
+    assert_eq!(claim().await, None);
+    assert!(ledger.is_key_used(&format!("inbox:{}", second.id)).await.unwrap(), "the outbox has the answer");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_late_typed_vote_counts_at_its_arrival_and_never_for_a_newer_plan() {
+    let env = Environment::new("chat_late_vote").await;
+    let (app, replicas) = (&env.app, env.replicas());
+    let id = env.ask("scale deploy/checkout 9").await.subject.unwrap().as_request();
+    let view = async || app.ledger.view(id).await.unwrap().unwrap();
+    let approve = async |key: &str, sent_at: Timestamp| {
+        let line = typed_by_ann(key, &format!("approve {id}"));
+        let arrival = Arrival { actor: actor("bob"), sent_at: Some(sent_at), ..line };
+        let inbound = app.ledger.receive(&arrival, &app.worker, LEASE, Timestamp::now()).await.unwrap();
+        format!("{:?}", Box::pin(inbox::handle(app, &inbound.unwrap())).await)
+    };
+    let long_ago = Timestamp::now() - SignedDuration::from_hours(1);
+    env.scale_by_hand(replicas + 1);
+    approve("first plan", long_ago).await;
+    eventually("a new plan", async || view().await.request.revision == 2).await;
+    assert!(env.records("vote.approved").await[0].at > long_ago + SignedDuration::from_mins(30));
+
+    let refusal = approve("late", long_ago).await;
+    assert!(refusal.contains("The plan has changed"), "{refusal}");
+    approve("slow clock", Timestamp::now() - SignedDuration::from_secs(1)).await;
+    assert_ne!(view().await.request.state, RequestState::Awaiting);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

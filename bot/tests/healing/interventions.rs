@@ -106,6 +106,7 @@ async fn a_card_shows_a_silence_and_has_a_button_that_ends_it() {
 #[tokio::test]
 async fn a_rule_acts_when_the_silence_ends() {
     let mut sim = Simulation::with_firing_alert("healing_silence").await;
+    sim.fail_healings().await;
     let start = sim.now;
     sim.intervene(&actor("bob"), silence(30)).await;
     assert_eq!(sim.reconcile_and_count_healings().await, 0, "the incident is silenced");

@@ -99,6 +99,7 @@ async fn no_command_of_a_condition_runs_during_maintenance_or_after_a_takeover()
 #[tokio::test]
 async fn planned_maintenance_is_announced_and_stops_healing_when_it_begins() {
     let mut sim = Simulation::with_firing_alert("healing_planned_maintenance").await;
+    sim.fail_healings().await;
     assert_eq!(sim.reconcile_and_count_healings().await, 1);
     let begin_later = r#"maintenance 1h --at "in 2h" -c dead --why "new disks""#;
     sim.expect_reply("bob", begin_later, "2026-03-01 14:00:00 UTC").await;

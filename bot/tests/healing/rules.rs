@@ -1,9 +1,11 @@
 //! Tests when a rule acts, stops acting and finishes.
 
-use super::{POLICY, Simulation, alert_labels, folder_with_rule, heal_config};
-use crate::environment::{self, Environment, actor};
+use super::{NO_SERVER, POLICY, Simulation, alert_labels, cluster_config, folder_with_rule, heal_config};
+use crate::environment::{self, Environment, Shop, actor};
 use bot::commands::reply::Reply;
+use heal::react::people::Intervention;
 use jiff::Timestamp;
+use ledger::incident::HealingResult;
 use ledger::{testing::eventually, *};
 use serde_json::json;
 use std::time::Duration;
@@ -13,6 +15,21 @@ const TEMPORARY_RULE: &str = r#"rule "grow" {
   then [ scale(workload, replicas: +1, for: 1h) ]
 }
 "#;
+
+const ROLLBACK_RULE: &str = r#"rule "back" {
+  on alert "Sick"
+  then [ rollback(workload) ]
+  verify within 5m { alert resolved }
+}
+"#;
+
+/// Reports an alert in the cluster of [`Shop`]. The alert is older than every release.
+async fn report_in_shop(sim: &Simulation, status: &str) {
+    let labels = alert_labels("prod-eu");
+    let alert =
+        json!({"status": status, "startsAt": "2020-01-01T00:00:00Z", "endsAt": sim.now, "labels": labels});
+    environment::report(&sim.app, json!([alert]), sim.now).await;
+}
 
 /// Returns the number of messages that ask people to act.
 async fn escalations(sim: &Simulation) -> usize {
@@ -30,6 +47,7 @@ async fn escalations(sim: &Simulation) -> usize {
 #[tokio::test]
 async fn a_rule_is_blocked_after_three_ineffective_healings_until_a_person_unblocks_it() {
     let mut sim = Simulation::with_firing_alert("healing_brake").await;
+    sim.fail_healings().await;
     assert_eq!(sim.reconcile_and_count_healings().await, 1);
     sim.advance_minutes(4);
     sim.fire_alert().await;
@@ -56,6 +74,66 @@ async fn a_rule_is_blocked_after_three_ineffective_healings_until_a_person_unblo
     sim.advance_minutes(1);
     assert_eq!(sim.reconcile_and_count_healings().await, 4, "a person unblocked the rule");
     assert_eq!(sim.incident_card().await.steps.len(), 4, "the card shows every attempt");
+}
+
+#[tokio::test]
+async fn a_rule_that_cannot_reach_its_cluster_retries_and_then_calls_people_without_failing() {
+    let mut sim = Simulation::with_firing_alert("healing_outage").await;
+    for minutes in [0, 14] {
+        sim.advance_minutes(minutes);
+        let (_, handling) = sim.reconciled_incident().await;
+        assert!(handling.execution.is_some_and(|execution| !execution.failed), "after {minutes} minutes");
+    }
+    sim.advance_minutes(1);
+    let (incident, _) = sim.reconciled_incident().await;
+    assert_eq!(incident.healings[0].result, Some(HealingResult::NotDone));
+    assert_eq!(escalations(&sim).await, 1);
+}
+
+#[tokio::test]
+async fn a_takeover_ends_the_retries_of_a_step() {
+    let sim = Simulation::with_firing_alert("healing_outage_taken").await;
+    sim.reconcile().await;
+    let bob = sim.app.gate.who(&actor("bob")).await.unwrap().unwrap();
+    let waiting = sim.app.needs(&bob, sim.now).await.unwrap();
+    assert_eq!(waiting.incidents.len(), 1, "the incident needs a person");
+    sim.intervene(&actor("bob"), Intervention::TakeOver).await;
+    let (incident, _) = sim.reconciled_incident().await;
+    assert_eq!((incident.healings[0].result, incident.escalated), (Some(HealingResult::NotDone), None));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_step_is_requested_after_an_outage_and_cancelled_if_the_alert_resolves_before_its_start() {
+    let (mut sim, shop) = (Simulation::new("healing_outage_ends").await, Shop::start().await);
+    sim.use_cluster(cluster_config("prod-eu", NO_SERVER));
+    report_in_shop(&sim, "firing").await;
+    let id = sim.reconciled_incident().await.0.healings[0].request;
+    let ledger = sim.app.ledger.clone();
+    let state = async || ledger.view(id).await.unwrap().map(|view| view.request.state);
+    assert_eq!(state().await, None);
+
+    sim.use_cluster(shop.config());
+    sim.advance_minutes(1);
+    let (_, handling) = sim.reconciled_incident().await;
+    assert_eq!(state().await, Some(RequestState::Approved));
+    assert_eq!(handling.execution.unwrap().retrying_since, None);
+
+    // The simulation has no runner, so the request waits as if its target were busy.
+    sim.advance_minutes(1);
+    report_in_shop(&sim, "resolved").await;
+    sim.reconcile().await;
+    assert_eq!(state().await, Some(RequestState::Cancelled));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rollback_of_a_release_that_is_newer_than_the_incident_needs_approval() {
+    let (mut sim, shop) = (Simulation::new("healing_newer_release").await, Shop::start().await);
+    std::fs::write(sim.rules.path().join("a.heal"), ROLLBACK_RULE).unwrap();
+    sim.use_cluster(shop.config());
+    report_in_shop(&sim, "firing").await;
+    // The policy has no rule that asks for approval, so it refuses the rollback.
+    let refusal = sim.reconciled_incident().await.1.stop_reason.unwrap();
+    assert!(refusal.contains("the current release is newer than the incident"), "{refusal}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

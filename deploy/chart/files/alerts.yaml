@@ -53,6 +53,14 @@ groups:
           summary: Petrel's database does not answer or is read-only
           description: No replica can write to the database, so people cannot approve changes and Petrel heals nothing. Petrel's log says why. Petrel continues when the database is back.
 
+      # A database with a full disk still answers, so it does not count as down.
+      - alert: PetrelDatabaseFull
+        expr: sum(increase(petrel_disk_full_errors_total[15m])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: The disk of Petrel's database is full
+          description: Writes to the database fail, so people may be unable to approve changes, and Petrel may heal nothing. Enlarge the disk. Petrel then continues by itself.
+
       # The gauge drops while another replica takes a run over. `max_over_time` covers that gap.
       - alert: PetrelUndoOverdue
         expr: max(max_over_time(petrel_overdue_undos[2m])) > 0
@@ -145,6 +153,16 @@ groups:
           summary: Petrel cannot page people
           description: "The paging service does not accept Petrel's events, so nobody may know about an incident. `incidents` lists them. Petrel's log says why paging fails."
 
+      # After 5 minutes, Petrel stops using the last known people on call. `last_over_time` covers
+      # the gap after a restart, in which a replica has no value for this gauge.
+      - alert: PetrelCannotReadSchedule
+        expr: max(last_over_time(petrel_unreadable_schedules[3m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Petrel cannot read who is on call
+          description: "Everybody who can be on call may approve until Petrel can read the schedule again. `on-call` and `petrel check` name the schedule and the reason."
+
       - alert: PetrelHealingBlocked
         expr: max(petrel_blocked_rules) > 0
         labels: {severity: warning}
@@ -200,6 +218,15 @@ groups:
         annotations:
           summary: Petrel cannot write checkpoints of the audit log
           description: "Without checkpoints, nobody would notice if the newest entries were deleted. Look at the volume of [audit] checkpoint_dir. Petrel's log says why writing fails."
+
+      # Each replica counts only its own checkpoints, and one replica that writes is enough.
+      - alert: PetrelCheckpointOverdue
+        expr: min(petrel_checkpoint_overdue_seconds) > 600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: New entries of the audit log get no checkpoint
+          description: "No replica writes checkpoints, so nobody would notice if the newest entries were deleted. If Petrel's log names no error, somebody may hold the row `checkpoint` of the table `lease`. Then change the database's passwords, and end that session."
 
       - alert: PetrelAuditLogNotSent
         expr: min(petrel_audit_stream_delay_seconds) > 300

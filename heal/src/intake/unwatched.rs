@@ -39,7 +39,7 @@ pub async fn close(healer: &Healer, now: Timestamp) -> Result<u64, LedgerError> 
         let reported = healer.ledger.active_reports(&cluster, &source, now).await?;
         let closed_event = |event| kubernetes::watcher_event(resolved(event, lease.epoch));
         let events: Vec<NewEvent> = reported.into_iter().map(closed_event).collect();
-        let fresh = healer.ledger.receive_events(&source, &events, now).await?;
+        let fresh = healer.ledger.receive_events_with_lease(&lease, &source, &events, now).await?;
         healer.ledger.give_lease(&lease).await?;
         if fresh > 0 {
             tracing::info!(

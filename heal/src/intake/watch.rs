@@ -9,7 +9,7 @@ use crate::healer::Healer;
 use actions::cluster::Cluster;
 use actions::watcher::{ProblemChange, WatchUpdate, Watcher, find_workload};
 use jiff::Timestamp;
-use ledger::{ClusterEvent, Lease, NewEvent, Ticker, supervise};
+use ledger::{ClusterEvent, Lease, LedgerError, NewEvent, Ticker, supervise};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio_util::{
@@ -61,10 +61,9 @@ async fn follow_registry(healer: Healer, tasks: TaskTracker) {
             let state = (healer.clone(), cluster.clone(), stop);
             tasks.spawn(supervise(state, |(healer, cluster, stop)| async move {
                 let restarted = LastRestart::default();
-                // Two replicas may watch the cluster for a moment and report the same problem. This
-                // is harmless, because both reports belong to the same alert.
-                let watch =
-                    |lease: Lease| watch_until_stopped(&healer, &cluster, lease.epoch, &restarted, &stop);
+                // Two replicas may watch the cluster for a moment. Only the holder of the lease can
+                // store problems and objects, because it reads the stored ones only at its start.
+                let watch = |lease: Lease| watch_until_stopped(&healer, &cluster, lease, &restarted, &stop);
                 // A cluster without `watch = true` only needs its inventory updated. Use a separate
                 // lease for that, because the module `unwatched` needs the watcher's lease to close
                 // old problems.
@@ -97,20 +96,20 @@ impl LastRestart {
 async fn watch_until_stopped(
     healer: &Healer,
     cluster: &Cluster,
-    epoch: i64,
+    lease: Lease,
     restarted: &LastRestart,
     stop: &CancellationToken,
 ) {
     tokio::select! {
         () = stop.cancelled() => {}
-        error = watch(healer, cluster, epoch, restarted) => {
+        error = watch(healer, cluster, &lease, restarted) => {
             tracing::warn!(cluster = cluster.name(), error, "cannot watch a cluster; trying again");
         }
     }
 }
 
 /// Watches a cluster until an error occurs. Returns the error.
-async fn watch(healer: &Healer, cluster: &Cluster, epoch: i64, restarted: &LastRestart) -> String {
+async fn watch(healer: &Healer, cluster: &Cluster, lease: &Lease, restarted: &LastRestart) -> String {
     let (ledger, name) = (&healer.ledger, cluster.name());
     // Before starting the watcher, probe the cluster with single requests until it answers.
     if !cluster.answers().await {
@@ -146,12 +145,18 @@ async fn watch(healer: &Healer, cluster: &Cluster, epoch: i64, restarted: &LastR
             problem.key.kind.is_of_controller()
         });
         for problems in [first, last] {
-            if cluster.is_watched() && !problems.is_empty() {
-                report(healer, cluster, &source, problems, epoch).await;
+            if cluster.is_watched()
+                && !problems.is_empty()
+                && let Err(error) = report(healer, cluster, &source, problems, lease).await
+            {
+                return error.to_string();
             }
         }
         // While the database is unavailable, do not read more changes. The cluster keeps them.
-        while let Err(error) = ledger.store_inventory(name, &inventory, Timestamp::now()).await {
+        while let Err(error) = ledger.store_inventory(lease, name, &inventory, Timestamp::now()).await {
+            if matches!(error, LedgerError::LeaseLost(_)) {
+                return error.to_string();
+            }
             tracing::warn!(%error, cluster = name, "cannot store the inventory of a cluster");
             if !error.is_transient() {
                 has_lost_objects = true;
@@ -193,13 +198,14 @@ async fn store_events(healer: &Healer, events: &[ClusterEvent]) {
     }
 }
 
+/// Stores problems, and tries again until it succeeds. Fails only if the lease is lost.
 async fn report(
     healer: &Healer,
     cluster: &Cluster,
     source: &str,
     mut problems: Vec<ProblemChange>,
-    epoch: i64,
-) {
+    lease: &Lease,
+) -> Result<(), LedgerError> {
     let give_up = Instant::now() + FIND_WITHIN;
     for change in &mut problems {
         if let ProblemChange::Began(problem) = change {
@@ -207,9 +213,12 @@ async fn report(
         }
     }
     let now = Timestamp::now();
-    let event = |change| kubernetes::watcher_event(kubernetes::event(cluster.name(), change, epoch));
+    let event = |change| kubernetes::watcher_event(kubernetes::event(cluster.name(), change, lease.epoch));
     let events: Vec<NewEvent> = problems.iter().map(event).collect();
-    while let Err(error) = healer.ledger.receive_events(source, &events, now).await {
+    while let Err(error) = healer.ledger.receive_events_with_lease(lease, source, &events, now).await {
+        if matches!(error, LedgerError::LeaseLost(_)) {
+            return Err(error);
+        }
         tracing::warn!(%error, cluster = cluster.name(), "cannot store the problems of a cluster; trying again");
         tokio::time::sleep(RETRY).await;
     }
@@ -217,6 +226,7 @@ async fn report(
     // read metrics without signing in (G13).
     let labels = EventLabels { intake: "kubernetes".into(), outcome: "new" };
     healer.events.get_or_create(&labels).inc_by(events.len() as u64);
+    Ok(())
 }
 
 #[cfg(test)]

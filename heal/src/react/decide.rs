@@ -210,6 +210,7 @@ impl Decider<'_> {
             task: Task::Tell,
             acted: false,
             rolled_back: false,
+            retrying_since: None,
         }
     }
 

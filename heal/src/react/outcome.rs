@@ -20,6 +20,9 @@ use serde_json::{Value, json};
 /// How often to check a pending request, in case a notification was lost.
 pub const REQUEST_POLL: SignedDuration = SignedDuration::from_secs(30);
 
+/// How long a rule retries a step whose planning fails with a temporary error.
+pub const RETRY_FOR: SignedDuration = SignedDuration::from_mins(15);
+
 /// What happened to the current step of a rule.
 pub enum StepEvent {
     /// The request of the step waits for approval, or is running.
@@ -36,6 +39,13 @@ pub enum StepEvent {
         /// The action and target that the note is about.
         about: Option<(String, Target)>,
     },
+    /// Planning failed with a temporary error, so the rule tries the step again later.
+    Retry,
+    /// The rule stops retrying the step. Nothing was tried, so the step has not failed.
+    Abandoned {
+        note: Option<String>,
+        about: Option<(String, Target)>,
+    },
     /// The step notifies people.
     Notify,
     /// The checks of `verify` were evaluated. `failed` describes the failed ones.
@@ -49,7 +59,7 @@ impl StepEvent {
     fn next(&self, execution: RuleExecution, incident: &Incident, fresh: RequestId, now: Timestamp) -> Next {
         let is_taken = incident.attended_by().is_some();
         let next = match self {
-            StepEvent::RequestPending(_) => return Next::Go(execution),
+            StepEvent::RequestPending(_) | StepEvent::Retry => return Next::Go(execution),
             // The current request was not executed, but an earlier request of `then` has already
             // changed the cluster.
             StepEvent::RequestEnded { end: StepEnd::NotDone, view, .. }
@@ -67,6 +77,11 @@ impl StepEvent {
             StepEvent::RequestEnded { end, .. } | StepEvent::Ended { end, .. } => {
                 execution.ended(*end, fresh, now)
             }
+            StepEvent::Abandoned { .. } if execution.failed => execution.ended(StepEnd::NotDone, fresh, now),
+            StepEvent::Abandoned { .. } if execution.acted && incident.active == 0 => {
+                execution.skip_to_verify(now)
+            }
+            StepEvent::Abandoned { .. } => Next::Over(HealingResult::NotDone),
             StepEvent::Notify => execution.ended(StepEnd::Done, fresh, now),
             StepEvent::Verified { failed } => execution.verified(failed.is_empty(), fresh, now),
         };
@@ -150,8 +165,15 @@ fn follow_up(
     match &event {
         StepEvent::RequestPending(view) => {
             let waits_for = Some((view.request.id, Some(view.request.state)));
+            handling.execution = Some(RuleExecution { retrying_since: None, ..ending });
             let change = HealingChange::new(state.incident, handling, now + REQUEST_POLL);
             return HealingChange { waits_for, ..change };
+        }
+        StepEvent::Retry => {
+            ending.retrying_since.get_or_insert(now);
+            handling.execution = Some(ending);
+            let change = submits_next(HealingChange::new(state.incident, handling, now), now);
+            return HealingChange { due_at: now + REQUEST_POLL, ..change };
         }
         StepEvent::RequestEnded { end, note, view } => {
             handling.note = Some(note.clone());
@@ -159,7 +181,7 @@ fn follow_up(
             ending.acted |= *end == StepEnd::Done;
             ending.rolled_back |= *end == StepEnd::Failed && view.request.state == RequestState::RolledBack;
         }
-        StepEvent::Ended { note, about, .. } => {
+        StepEvent::Ended { note, about, .. } | StepEvent::Abandoned { note, about } => {
             if note.is_some() {
                 (handling.note, handling.unplanned) = (note.clone(), about.clone());
             }
@@ -193,8 +215,20 @@ fn follow_up(
     };
     match event {
         StepEvent::Notify => with_notification(change, rooms, execution, group.cluster()),
+        StepEvent::Abandoned { .. } if !execution.failed => escalate_abandoned(change, rooms, execution),
         _ => change,
     }
+}
+
+/// Notifies people of a rule that has stopped without its `else`, if the problem still needs them.
+fn escalate_abandoned(change: HealingChange, rooms: &Rooms, execution: &RuleExecution) -> HealingChange {
+    if change.incident.active == 0 || change.incident.attended_by().is_some() {
+        return change;
+    }
+    // Leave out the error, because it can name a target that some readers may not see (G13).
+    let why =
+        format!("rule \"{}\" has stopped: Petrel could not plan its step for {RETRY_FOR:#}", execution.rule);
+    escalate(change, rooms, &format!("{}:abandoned", execution.id), &why, None)
 }
 
 /// Adds the messages of the current step, which notifies a room or escalates the incident.

@@ -1,12 +1,21 @@
 //! Converts a step of a rule to a request for the gate.
 
+use super::audit::matched_name;
+use crate::healer::Healer;
 use crate::language::action_of;
 use crate::rules::ANY;
-use actions::catalogue::action;
+use actions::catalogue::{PlanError, action, is_release_newer};
 use actions::cluster::{Clusters, by_word};
 use actions::owner;
+use jiff::{SignedDuration, Timestamp};
+use ledger::incident::{Incident, RuleExecution};
 use ledger::{Result, Target};
 use serde_json::{Map, Value};
+
+/// How far the clock of a cluster may be ahead of the clock of an alert's source.
+const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(10);
+/// An alert that begins this long after its incident counts as a separate problem.
+const SEPARATE_AFTER: SignedDuration = SignedDuration::from_hours(1);
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct StepRequest {
@@ -23,8 +32,8 @@ pub async fn asked(
     step: &str,
     target: Option<&Target>,
     parameters: &Map<String, Value>,
-) -> Result<StepRequest, String> {
-    let target = target.ok_or_else(|| format!("`{step}` needs a target"))?;
+) -> Result<StepRequest, PlanError> {
+    let target = target.ok_or_else(|| PlanError::Invalid(format!("`{step}` needs a target")))?;
     let runbook = action(&step.replace('_', "-")).filter(|action| action.is_runbook());
     let kind = match (target.kind.as_str(), runbook) {
         (ANY, Some(runbook)) => runbook.definition().targets.kinds[0],
@@ -32,11 +41,13 @@ pub async fn asked(
         (kind, _) => kind,
     };
     let named = format!("{kind}/{}", target.name);
-    let (action, parameters) = action_of(step, &named, parameters)?;
-    let (named, parameters) = action.read(&named, &parameters)?;
+    let (action, parameters) = action_of(step, &named, parameters).map_err(PlanError::Invalid)?;
+    let (named, parameters) =
+        action.read(&named, &parameters).map_err(|why| PlanError::Invalid(why.into()))?;
     let is_namespaced = by_word(&named.kind.to_ascii_lowercase()).is_none_or(|kind| kind.namespaced);
     if is_namespaced && target.namespace.is_none() {
-        return Err(format!("the event names no namespace for {} {}", named.kind, named.name));
+        let why = format!("the event names no namespace for {} {}", named.kind, named.name);
+        return Err(PlanError::Invalid(why));
     }
     let namespace = target.namespace.as_deref().filter(|_| is_namespaced);
     let target = Target::new(target.cluster.as_str(), namespace, named.kind, named.name);
@@ -44,25 +55,54 @@ pub async fn asked(
     Ok(StepRequest { action: action.name(), parameters, target, line })
 }
 
+/// Returns why a person must approve the step, if it rolls back a release that is newer than the
+/// problem. That release may be the fix, and the one before it the cause of the problem.
+pub async fn rollback_approval_reason(
+    healer: &Healer,
+    incident: &Incident,
+    execution: &RuleExecution,
+    asked: &StepRequest,
+) -> Result<Option<String>, PlanError> {
+    if asked.action != "rollback" || !asked.parameters["to"].is_null() {
+        return Ok(None);
+    }
+    let cluster = healer.clusters.get(&asked.target.cluster)?;
+    let alerts = healer.ledger.alerts(incident.id).await;
+    let alerts = alerts.map_err(|error| PlanError::Unavailable(error.to_string()))?;
+    let name = matched_name(incident, execution);
+    let first = alerts.iter().filter(|(alert, _)| alert.name == name).map(|(alert, _)| alert.since).min();
+    let began = problem_start(incident.times.began, first);
+    let began = began.saturating_add(CLOCK_SKEW).unwrap_or(Timestamp::MAX);
+    let why = "the current release is newer than the incident, so the rollback may restore the faulty one";
+    Ok(is_release_newer(&cluster, &asked.target, began).await?.then(|| why.to_string()))
+}
+
+/// Returns when the problem of a rule began. An unrelated alert can keep an incident open for days,
+/// so the rule's own alert counts if it began much later.
+fn problem_start(incident_began: Timestamp, alert_began: Option<Timestamp>) -> Timestamp {
+    let is_separate = |began: &Timestamp| began.duration_since(incident_began) > SEPARATE_AFTER;
+    alert_began.filter(is_separate).unwrap_or(incident_began)
+}
+
 /// Returns the kind of a workload that a rule gives only by name.
 /// Fails if several workloads have this name.
-async fn kind_of(clusters: &Clusters, target: &Target) -> Result<&'static str, String> {
-    let cluster = clusters.get(&target.cluster).map_err(|error| error.to_string())?;
+async fn kind_of(clusters: &Clusters, target: &Target) -> Result<&'static str, PlanError> {
+    let cluster = clusters.get(&target.cluster)?;
     let namespace = target.namespace.as_deref();
-    let kinds = owner::called(&cluster, namespace, &target.name).await.map_err(|error| error.to_string())?;
+    let kinds = owner::called(&cluster, namespace, &target.name).await?;
     match &kinds[..] {
         [kind] => Ok(*kind),
-        [] => Err(format!(
+        [] => Err(PlanError::NotFound(format!(
             "there is no Deployment, StatefulSet, DaemonSet, CronJob or Job {} in {}",
             target.name,
             namespace.unwrap_or("the cluster")
-        )),
-        several => Err(format!(
+        ))),
+        several => Err(PlanError::Invalid(format!(
             "{} is the name of a {}; write the kind, such as \"deploy/{}\"",
             target.name,
             several.join(" and a "),
             target.name
-        )),
+        ))),
     }
 }
 
@@ -74,7 +114,8 @@ mod tests {
     async fn line(step: &str, kind: &str, parameters: Value) -> Result<String, String> {
         let target = Target::new("prod", Some("shop"), kind, "x");
         let parameters = parameters.as_object().cloned().unwrap_or_default();
-        asked(&Clusters::new(Vec::new()), step, Some(&target), &parameters).await.map(|asked| asked.line)
+        let asked = asked(&Clusters::new(Vec::new()), step, Some(&target), &parameters).await;
+        asked.map(|asked| asked.line).map_err(|error| error.to_string())
     }
 
     #[tokio::test]
@@ -97,6 +138,14 @@ mod tests {
         ] {
             assert_eq!(line(step, kind, parameters).await.as_deref(), Ok(typed));
         }
+    }
+
+    #[test]
+    fn an_alert_that_joins_an_old_incident_is_a_new_problem() {
+        let at = |minute: i64| Timestamp::from_second(minute * 60).unwrap();
+        assert_eq!(problem_start(at(0), Some(at(61))), at(61));
+        assert_eq!(problem_start(at(0), Some(at(15))), at(0));
+        assert_eq!(problem_start(at(0), None), at(0));
     }
 
     #[tokio::test]

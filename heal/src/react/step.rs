@@ -3,12 +3,13 @@
 
 use super::audit::{actor, matched_name};
 use super::condition;
-use super::outcome::{NextMove, REQUEST_POLL, StepEvent, pause, record};
-use super::request::asked;
+use super::outcome::{NextMove, REQUEST_POLL, RETRY_FOR, StepEvent, pause, record};
+use super::request::{StepRequest, asked, rollback_approval_reason};
 use crate::healer::Healer;
 use crate::incident::Reason;
 use crate::language::ast::{List, VerifyCheck};
 use crate::rules::Truth;
+use actions::catalogue::PlanError;
 use actions::gate::SubmitOutcome;
 use jiff::{SignedDuration, Timestamp};
 use ledger::incident::{Alert, Incident, ProposedStep, RuleExecution, StepEnd, Storm, Task};
@@ -16,9 +17,12 @@ use ledger::{
     Ask, Decision, DecisionOutcome, IncidentId, LedgerError, QuestionKind, Request, RequestId, RequestOrigin,
     RequestState, RequestView, Result, Run, Target, WaitingIncident, request_note,
 };
+use serde_json::{Map, Value};
 
 /// Time between two evaluations of `verify`.
 const VERIFY_EVERY: SignedDuration = SignedDuration::from_secs(2);
+/// An approved request that no worker has claimed after this time waits, usually for its target.
+const STARTS_WITHIN: SignedDuration = SignedDuration::from_secs(5);
 
 /// Runs the current step.
 /// `is_new` means that the rule has just started, so its request cannot exist yet.
@@ -33,9 +37,13 @@ pub async fn run(
     match execution.task {
         Task::Ask { request } => {
             let view = if is_new { None } else { healer.ledger.view(request).await? };
-            match view {
-                None => Box::pin(submit(healer, incident, execution, request, is_new, now)).await,
-                Some(view) => follow(healer, incident, execution, view, now).await,
+            match (view, why_stop_retrying(incident, execution)) {
+                (Some(view), _) => follow(healer, incident, execution, view, now).await,
+                (None, Some(why)) => {
+                    let abandoned = StepEvent::Abandoned { note: Some(why), about: None };
+                    record(healer, incident, execution, abandoned, now).await
+                }
+                (None, None) => Box::pin(submit(healer, incident, execution, request, is_new, now)).await,
             }
         }
         Task::Tell => record(healer, incident, execution, StepEvent::Notify, now).await,
@@ -48,6 +56,15 @@ pub async fn run(
             }
             pause(healer, incident.id, execution, (now + VERIFY_EVERY).min(until), now).await
         }
+    }
+}
+
+/// Returns why a step that waits for a retry must not submit its request any more.
+fn why_stop_retrying(incident: &Incident, execution: &RuleExecution) -> Option<String> {
+    execution.retrying_since?;
+    match incident.attended_by() {
+        Some(by) => Some(Reason::TakenOver { by: by.to_string() }.to_string()),
+        None => (incident.active == 0 && !execution.failed).then(|| "the alert has resolved".to_string()),
     }
 }
 
@@ -67,11 +84,15 @@ async fn submit(
     let Some(ProposedStep::Action { action, target, parameters, note }) = execution.current() else {
         return ended(StepEnd::Failed, "the rule has no such step".into(), None).await;
     };
-    let asked = match asked(&healer.clusters, action, target.as_ref(), parameters).await {
-        Ok(asked) => asked,
-        Err(why) => {
+    let prepared = prepare(healer, incident, execution, action, target.as_ref(), parameters).await;
+    let (asked, doubt) = match prepared {
+        Ok(prepared) => prepared,
+        Err(error) => {
             let about = target.clone().map(|target| (action.clone(), target));
-            return ended(StepEnd::Failed, why, about).await;
+            if error.is_unavailable() {
+                return retry(healer, incident, execution, error.to_string(), about, now).await;
+            }
+            return ended(StepEnd::Failed, error.to_string(), about).await;
         }
     };
     let about = Some((asked.action.to_string(), asked.target.clone()));
@@ -91,7 +112,8 @@ async fn submit(
         parameters: asked.parameters,
         why: Some(why),
         healing_rule: Some(execution.rule.clone()),
-        approval_reason: execution.approval_reason.clone().or_else(stormy),
+        // The doubt about a rollback comes first, because approvers must see it.
+        approval_reason: doubt.or_else(|| execution.approval_reason.clone()).or_else(stormy),
         ..Ask::new(format!("incident:{id}:{request}"), actor, asked.action, asked.target)
     };
     let rooms = healer.rooms.of(incident.group.cluster());
@@ -99,7 +121,9 @@ async fn submit(
     match healer.gate.submit(ask, &RequestOrigin::Rule(waiting), now).await? {
         SubmitOutcome::Request { request, .. } => {
             // When the request changes, the reconciler checks the incident again.
-            if matches!(request.state, RequestState::Awaiting | RequestState::Approved) {
+            // After a retry, `follow` must record at once that the request exists.
+            let is_pending = matches!(request.state, RequestState::Awaiting | RequestState::Approved);
+            if is_pending && execution.retrying_since.is_none() {
                 return Ok(NextMove::Wait);
             }
             match healer.ledger.view(request.id).await? {
@@ -108,9 +132,44 @@ async fn submit(
             }
         }
         SubmitOutcome::NotFound(why) | SubmitOutcome::NoPlan(why) => ended(StepEnd::Failed, why, about).await,
+        SubmitOutcome::Unavailable(why) => retry(healer, incident, execution, why, about, now).await,
         SubmitOutcome::NoChange(why) => ended(StepEnd::Nothing, why, about).await,
         SubmitOutcome::Refused(refusal) => ended(StepEnd::NotDone, refusal.to_string(), about).await,
     }
+}
+
+/// Returns the request of a step, and the reason if the step itself needs approval.
+async fn prepare(
+    healer: &Healer,
+    incident: &Incident,
+    execution: &RuleExecution,
+    action: &str,
+    target: Option<&Target>,
+    parameters: &Map<String, Value>,
+) -> Result<(StepRequest, Option<String>), PlanError> {
+    let asked = asked(&healer.clusters, action, target, parameters).await?;
+    let reason = rollback_approval_reason(healer, incident, execution, &asked).await?;
+    Ok((asked, reason))
+}
+
+/// Schedules another attempt after a temporary planning error. Gives up after [`RETRY_FOR`].
+async fn retry(
+    healer: &Healer,
+    incident: &Incident,
+    execution: &RuleExecution,
+    why: String,
+    about: Option<(String, Target)>,
+    now: Timestamp,
+) -> Result<NextMove> {
+    if execution.retrying_since.is_some_and(|since| now.duration_since(since) >= RETRY_FOR) {
+        let abandoned = StepEvent::Abandoned { note: Some(why), about };
+        return record(healer, incident, execution, abandoned, now).await;
+    }
+    if execution.retrying_since.is_none() {
+        let (id, rule) = (incident.id, &execution.rule);
+        tracing::warn!(incident.id = %id, %rule, error = %why, "cannot plan a step of a rule; trying again");
+    }
+    record(healer, incident, execution, StepEvent::Retry, now).await.map(|_| NextMove::Wait)
 }
 
 /// Returns the incident for which a rule submitted this request.
@@ -151,7 +210,7 @@ async fn follow(
         | RequestState::Cancelled
         | RequestState::Refused
         | RequestState::Planned => StepEnd::NotDone,
-        RequestState::Awaiting if incident.active == 0 && !execution.failed => {
+        _ if incident.active == 0 && !execution.failed && waits_to_start(&view, now) => {
             let why = Some("the alert has resolved");
             if let DecisionOutcome::Refused(refusal) =
                 healer.gate.cancel(request.id, &request.ask.actor, why, now).await?
@@ -176,6 +235,19 @@ async fn follow(
     let note = format!("{}: {result}", request.plan.summary);
     record(healer, incident, execution, StepEvent::RequestEnded { end, note, view: Box::new(view) }, now)
         .await
+}
+
+/// Whether a request waits for approval, a freeze, a cap or its target. A request that is about to
+/// start does not count: a cancellation would race with the runner, and could undo the change.
+fn waits_to_start(view: &RequestView, now: Timestamp) -> bool {
+    match view.request.state {
+        RequestState::Awaiting => true,
+        RequestState::Approved => {
+            view.run.as_ref().is_some_and(|run| run.waits_for.is_some())
+                || now.duration_since(view.request.updated_at) >= STARTS_WITHIN
+        }
+        _ => false,
+    }
 }
 
 /// Returns the failed checks of `verify`. A check that cannot be evaluated counts as failed.

@@ -1,7 +1,7 @@
 //! The objects of the clusters as their watchers last saw them, with the versions of their
 //! configuration.
 
-use super::difference::{FieldDifference, differences};
+use super::difference::{FieldDifference, differences, with_key_of};
 use crate::RequestId;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -99,10 +99,14 @@ pub struct SeenObject {
 #[derive(Clone, Debug, PartialEq)]
 pub struct SeenConfiguration {
     pub doc: Value,
+    /// `doc` with the hashes of each other key in the key file. Empty if it has no secrets.
+    pub other_docs: Vec<Value>,
     /// Whether an autoscaler sets the replicas. If so, they are not part of the configuration.
     pub is_scaled: bool,
     pub at: Timestamp,
     pub manager: String,
+    /// The request that the object's annotation names. Everybody who can change the object can
+    /// forge it, so the ledger checks it against the steps of the request.
     pub request: Option<RequestId>,
 }
 
@@ -171,13 +175,22 @@ pub(crate) struct NewVersion {
 }
 
 /// Returns a version for each seen configuration that differs from the previous one, oldest first.
-pub(crate) fn new_versions(stored: &NewestVersion, seen: &SeenObject) -> Vec<NewVersion> {
+///
+/// `open_steps` has the request of each step that can be the author of one more version.
+pub(crate) fn new_versions(
+    stored: &NewestVersion,
+    seen: &SeenObject,
+    mut open_steps: Vec<RequestId>,
+) -> Vec<NewVersion> {
     let mut versions: Vec<NewVersion> = Vec::new();
     for mut configuration in seen.configurations.iter().cloned() {
         let (previous_number, previous_doc, is_trusted) = match versions.last() {
             Some(previous) => (previous.number, &previous.configuration.doc, true),
             None => (stored.number, &stored.doc, stored.is_signed),
         };
+        // An object keeps the key of its hashes, so that all of its versions can be compared.
+        let others = std::mem::take(&mut configuration.other_docs);
+        configuration.doc = with_key_of(previous_doc, configuration.doc.take(), others);
         // Never copy the number of replicas from an unsigned version, because it may be forged.
         if is_trusted {
             configuration.inherit_replicas(previous_doc);
@@ -186,6 +199,8 @@ pub(crate) fn new_versions(stored: &NewestVersion, seen: &SeenObject) -> Vec<New
         if previous_number > 0 && changes.is_empty() {
             continue;
         }
+        let step = open_steps.iter().position(|request| Some(*request) == configuration.request);
+        configuration.request = step.map(|at| open_steps.swap_remove(at));
         // If the entry in `managedFields` is older than the stored version, it describes an earlier
         // change. The author of this change is then unknown.
         if configuration.at < stored.at && configuration.request.is_none() {
@@ -206,7 +221,8 @@ mod tests {
         let deployment = |replicas: u32| json!({"spec": {"replicas": replicas}});
         let changes = |is_scaled| {
             let (at, manager) = (Timestamp::UNIX_EPOCH, String::new());
-            let new = SeenConfiguration { doc: deployment(5), is_scaled, at, manager, request: None };
+            let (doc, other_docs) = (deployment(5), Vec::new());
+            let new = SeenConfiguration { doc, other_docs, is_scaled, at, manager, request: None };
             new.changes(&deployment(2)).into_iter().map(|change| change.text).collect::<Vec<_>>()
         };
         assert_eq!(changes(false), ["replicas: 2 → 5"]);

@@ -118,7 +118,7 @@ impl Request {
         }
         // A typed vote does not say which plan it is for. It may have waited in the inbox while the
         // plan changed, so refuse a vote that is older than the current plan.
-        if vote.digest != self.digest || self.vote_predates_plan(vote, quorum) {
+        if vote.digest != self.digest || self.was_replanned_after(vote.at) {
             return Err(Refusal::PlanChanged);
         }
         if !vote.is_entitled(quorum) {
@@ -135,12 +135,15 @@ impl Request {
         Ok(())
     }
 
-    /// Whether the vote was cast before the current plan replaced an earlier plan.
-    fn vote_predates_plan(&self, vote: &Vote, quorum: &Quorum) -> bool {
+    /// Whether the request waits for votes on a plan that replaced an earlier plan after `at`.
+    pub fn was_replanned_after(&self, at: Timestamp) -> bool {
+        let (RequestState::Awaiting, Decision::Needs { quorum, .. }) = (self.state, &self.decision) else {
+            return false;
+        };
         // The voting period starts when the plan is made. A planned start can shorten the period,
         // and then `planned_at` is earlier than the true time.
         let planned_at = self.expires_at.map(|end| add_seconds(end, -i64::from(quorum.within_s)));
-        self.revision > 1 && planned_at.is_some_and(|planned_at| vote.at < planned_at)
+        self.revision > 1 && planned_at.is_some_and(|planned_at| at < planned_at)
     }
 
     /// Cancels the request. If it is already running, the runner stops at the next safe point.

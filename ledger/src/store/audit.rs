@@ -9,6 +9,9 @@ use serde_json::{Value, json};
 use sqlx::{FromRow, Postgres, QueryBuilder};
 use uuid::Uuid;
 
+/// Limits the bytes of entries that one statement returns, because forged entries can be huge.
+const PAGE_BYTES: i64 = 2 << 20;
+
 #[derive(Clone, Debug, PartialEq)]
 pub struct Entry {
     /// Increases with each entry. Transactions that were rolled back leave gaps.
@@ -31,7 +34,7 @@ pub struct SealedEntry {
     /// The time of the entry, or `None` if the entry is missing in the database.
     pub at: Option<Timestamp>,
     pub kind: String,
-    /// The complete entry as JSON, with its hash.
+    /// The entry as JSON, with its hash.
     pub line: String,
 }
 
@@ -86,11 +89,16 @@ impl Ledger {
         query.fetch_one(&self.pool).await.map_err(sql("record an entry"))
     }
 
-    /// Lists entries, newest first.
+    /// Lists entries, newest first. After the first 2 MiB, each body that exceeds its equal share
+    /// of another 2 MiB is replaced by `{"too_large": bytes}`.
     pub async fn entries(&self, filter: &EntryFilter) -> Result<Vec<Entry>> {
-        let mut query = QueryBuilder::<Postgres>::new(
-            "select e.id, s.seq, e.at, e.kind, e.actor, e.request, e.body::text body from (select * from entry where true",
-        );
+        let share = PAGE_BYTES / i64::from(filter.limit.max(1));
+        let mut query = QueryBuilder::<Postgres>::new(format!(
+            "select e.id, s.seq, e.at, left(e.kind, 1000) kind, left(e.actor, 1000) actor, e.request,
+                 case when e.bytes <= {share} or sum(e.bytes) over (order by e.id desc) <= {PAGE_BYTES}
+                     then e.body::text else json_build_object('too_large', e.bytes)::text end body
+             from (select *, octet_length(body::text) bytes from entry where true"
+        ));
         if let Some(request) = filter.request {
             query.push(" and request = ").push_bind(request.0);
         }
@@ -142,7 +150,7 @@ impl Ledger {
     }
 
     /// Writes all sealed entries after position `since` as JSON lines, with position and hash. A
-    /// missing entry gets a line that says so. Returns the number of lines.
+    /// missing or too large entry gets a line that says so. Returns the number of lines.
     pub async fn export(
         &self,
         since: Option<i64>,
@@ -150,7 +158,7 @@ impl Ledger {
     ) -> Result<u64> {
         let (mut after, mut count) = (since.unwrap_or(0), 0);
         loop {
-            let page = self.sealed_after(after).await?;
+            let page = self.sealed_after(after, PAGE_BYTES).await?;
             for entry in &page {
                 line(&entry.line).map_err(|error| sql("write the export")(error.into()))?;
             }
@@ -162,30 +170,53 @@ impl Ledger {
         }
     }
 
-    /// Returns the next sealed entries after a position, at most 1,000, in order.
-    pub async fn sealed_after(&self, after: i64) -> Result<Vec<SealedEntry>> {
-        // Each seal covers at least one position, so reading 1,000 seals is enough.
+    /// Returns the next sealed entries after a position, in order: at most 1,000, and about 2 MiB.
+    /// An entry of more than `max_entry_bytes` has its size in `too_large` instead of its body. So
+    /// has an entry whose kind and actor exceed 1,000 bytes.
+    pub async fn sealed_after(&self, after: i64, max_entry_bytes: i64) -> Result<Vec<SealedEntry>> {
+        // Each seal covers at least one position, so reading 1,000 seals is enough. `offset 0`
+        // makes Postgres measure each body only once.
         let query = sqlx::query!(
-            r#"/* audit.sealed */ select s.first_seq + p.nth - 1 as "seq!", p.id as "id!",
-                 encode(substring(s.hash from (32 * (p.nth - 1) + 1)::integer for 32), 'hex') as "hash!",
-                 e.at as "at?", e.kind as "kind?", e.actor as "actor?", e.request as "request?", e.body::text as "body?"
-             from (select first_seq, entry_id, hash from seal where last_seq > $1 order by last_seq limit 1000) s
-             cross join unnest(s.entry_id) with ordinality p (id, nth)
-             left join entry e on e.id = p.id
-             where s.first_seq + p.nth - 1 between $1 + 1 and $1 + 1000
+            r#"/* audit.sealed */ select seq as "seq!", id as "id!", hash as "hash!", at as "at?",
+                 left(kind, 1000) as "kind?", left(actor, 1000) as "actor?", request as "request?",
+                 case when fits then body::text end as "body?", bytes as "bytes?"
+             from (
+                 select s.first_seq + p.nth - 1 as seq, p.id,
+                     encode(substring(s.hash from (32 * (p.nth - 1) + 1)::integer for 32), 'hex') as hash,
+                     e.at, e.kind, e.actor, e.request, e.body, e.bytes, f.fits,
+                     sum(e.bytes) filter (where f.fits) over (
+                         order by s.first_seq + p.nth - 1 rows between unbounded preceding and 1 preceding
+                     ) as earlier_bytes
+                 from (select first_seq, entry_id, hash from seal where last_seq > $1 order by last_seq limit 1000) s
+                 cross join unnest(s.entry_id) with ordinality p (id, nth)
+                 left join lateral (
+                     select *, octet_length(kind)::bigint + octet_length(actor) + octet_length(body::text) as bytes
+                     from entry where id = p.id offset 0
+                 ) e on true
+                 cross join lateral (
+                     select e.bytes <= $2 and octet_length(e.kind) + octet_length(e.actor) <= 1000 as fits
+                 ) f
+                 where s.first_seq + p.nth - 1 between $1 + 1 and $1 + 1000
+             ) page
+             where coalesce(earlier_bytes, 0) < $3::bigint
              order by 1"#,
-            after
+            after,
+            max_entry_bytes,
+            PAGE_BYTES
         );
         let rows = query.fetch_all(&self.pool).await.map_err(sql("read the sealed entries"))?;
         let sealed = rows.into_iter().map(|row| {
             let (seq, id, hash, at) = (row.seq, row.id, row.hash, row.at.map(timestamp));
-            let line = match (at, &row.kind, row.body) {
-                (Some(at), Some(kind), Some(body)) => format!(
-                    r#"{{"seq":{seq},"id":{id},"at":"{at}","kind":{},"actor":{},"request":{},"body":{},"hash":"{hash}"}}"#,
-                    json!(kind),
+            let line = match (at, row.bytes) {
+                (Some(at), Some(bytes)) => format!(
+                    r#"{{"seq":{seq},"id":{id},"at":"{at}","kind":{},"actor":{},"request":{},{},"hash":"{hash}"}}"#,
+                    json!(row.kind),
                     json!(row.actor),
                     json!(row.request),
-                    exported(body),
+                    match row.body {
+                        Some(body) => format!(r#""body":{}"#, exported(body)),
+                        None => format!(r#""too_large":{bytes}"#),
+                    },
                 ),
                 _ => format!(r#"{{"seq":{seq},"id":{id},"missing":true,"hash":"{hash}"}}"#),
             };

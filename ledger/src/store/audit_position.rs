@@ -40,14 +40,17 @@ impl Ledger {
 
     /// Returns how many seconds the receiver is behind. 0 if it has accepted all entries.
     pub async fn audit_delay_s(&self, receiver: &str) -> Result<f64> {
-        let position = self.audit_position(receiver).await?;
+        self.sealed_age_s(self.audit_position(receiver).await?).await
+    }
+
+    /// Returns how many seconds ago the entry after `position` was sealed. 0 if there is none.
+    pub async fn sealed_age_s(&self, position: i64) -> Result<f64> {
         let query = sqlx::query_scalar!(
             r#"select extract(epoch from clock_timestamp() - sealed_at)::float8 as "delay!" from seal
                where last_seq > $1 order by last_seq limit 1"#,
             position
         );
-        let delay =
-            query.fetch_optional(&self.pool).await.map_err(sql("read the delay of the audit stream"))?;
+        let delay = query.fetch_optional(&self.pool).await.map_err(sql("read the age of a seal"))?;
         Ok(delay.unwrap_or(0.0))
     }
 }

@@ -1,3 +1,5 @@
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
 pub type Result<T, E = LedgerError> = std::result::Result<T, E>;
 
 /// Log filter directives that turn off the warnings of the connection pool. In an outage, the pool
@@ -5,9 +7,21 @@ pub type Result<T, E = LedgerError> = std::result::Result<T, E>;
 /// more context.
 pub const QUIET_POOL: [&str; 2] = ["sqlx_core::pool=error", "sqlx::pool=error"];
 
+static DISK_FULL_ERRORS: AtomicU64 = AtomicU64::new(0);
+
+/// Returns how many statements of this process have failed because the database's disk was full.
+pub fn disk_full_errors() -> u64 {
+    DISK_FULL_ERRORS.load(Relaxed)
+}
+
 /// Returns a function for `map_err` that converts driver errors. `what` names the operation.
 pub(crate) fn sql(what: &'static str) -> impl Fn(sqlx::Error) -> LedgerError + Copy {
-    move |source| LedgerError::Sql { what, source }
+    move |source: sqlx::Error| {
+        if source.as_database_error().and_then(|error| error.code()).as_deref() == Some("53100") {
+            DISK_FULL_ERRORS.fetch_add(1, Relaxed);
+        }
+        LedgerError::Sql { what, source }
+    }
 }
 
 /// Returns the error for a stored value that this version cannot read.
@@ -27,6 +41,9 @@ pub enum LedgerError {
     /// Another worker has taken over the run. The caller must stop and write nothing.
     #[error("the lease on run {0} was lost to another worker")]
     Fenced(crate::RunId),
+    /// Another replica has taken the [`crate::Lease`] with this name. Nothing was written.
+    #[error("another replica has taken the lease {0}")]
+    LeaseLost(String),
     /// The database schema has another version than this program.
     #[error("the database schema is at version {found}, this build needs {needed}; {}", schema_advice(*.found, *.needed))]
     Schema { found: i64, needed: i64 },
@@ -121,6 +138,16 @@ mod tests {
         let (connected, _) = tokio::join!(sqlx::PgConnection::connect(&url), close);
         let error = sql("connect")(connected.unwrap_err());
         assert!(error.is_transient() && error.to_string().contains("may be down"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn only_errors_of_a_full_disk_are_counted() {
+        let (url, _) = crate::private::test_database("disk_full").await.unwrap();
+        let pool = sqlx::PgPool::connect(&url).await.unwrap();
+        for statement in ["do $$ begin raise disk_full; end $$", "select 1 / 0"] {
+            sqlx::raw_sql(statement).execute(&pool).await.map_err(sql("test")).unwrap_err();
+            assert_eq!(disk_full_errors(), 1);
+        }
     }
 
     #[test]

@@ -6,6 +6,7 @@
 
 use crate::event::{Event, EventState};
 use crate::store::inbox::OLDEST;
+use crate::store::lease::{Lease, lock_lease};
 use crate::store::rows::without_nul;
 use crate::store::time::{micros, utc};
 use crate::{Ledger, Result, Wake, sql};
@@ -13,6 +14,7 @@ use chrono::{DateTime, Utc};
 use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::json;
+use sqlx::PgConnection;
 use std::collections::{BTreeMap, HashSet};
 
 #[derive(Clone, Debug, PartialEq)]
@@ -59,6 +61,40 @@ impl Ledger {
     /// Stores events in one statement, and ignores keys that are already stored. Returns the number
     /// of new events.
     pub async fn receive_events(&self, intake: &str, events: &[NewEvent], now: Timestamp) -> Result<u64> {
+        let mut connection = self.pool.acquire().await.map_err(sql("receive events"))?;
+        let new = self.insert_events(&mut connection, intake, events, now).await?;
+        if new > 0 {
+            self.wake(Wake::Event);
+        }
+        Ok(new)
+    }
+
+    /// Like [`Ledger::receive_events`], but fails if another process has taken the lease.
+    pub async fn receive_events_with_lease(
+        &self,
+        lease: &Lease,
+        intake: &str,
+        events: &[NewEvent],
+        now: Timestamp,
+    ) -> Result<u64> {
+        let db_error = sql("receive events");
+        let mut tx = self.begin().await.map_err(db_error)?;
+        lock_lease(&mut tx, lease).await?;
+        let new = self.insert_events(&mut tx, intake, events, now).await?;
+        tx.commit().await.map_err(db_error)?;
+        if new > 0 {
+            self.wake(Wake::Event);
+        }
+        Ok(new)
+    }
+
+    async fn insert_events(
+        &self,
+        connection: &mut PgConnection,
+        intake: &str,
+        events: &[NewEvent],
+        now: Timestamp,
+    ) -> Result<u64> {
         let mut seen_keys = HashSet::new();
         let events = events.iter().filter(|event| seen_keys.insert(event.key.as_str()));
         let (mut keys, mut bodies, mut signatures) = (Vec::new(), Vec::new(), Vec::new());
@@ -80,10 +116,7 @@ impl Ledger {
             &bodies,
             &signatures
         );
-        let done = query.execute(&self.pool).await.map_err(sql("receive events"))?;
-        if done.rows_affected() > 0 {
-            self.wake(Wake::Event);
-        }
+        let done = query.execute(connection).await.map_err(sql("receive events"))?;
         Ok(done.rows_affected())
     }
 

@@ -55,6 +55,8 @@ pub struct Arrival {
     /// The platform's address for a quick answer: the `response_url` of Slack, or the interaction
     /// token of Discord. It expires soon.
     pub reply_to: Option<String>,
+    /// When the person sent the event, by the platform's clock. Platforms can deliver minutes late.
+    pub sent_at: Option<Timestamp>,
 }
 
 /// An event that a worker has claimed.
@@ -68,7 +70,10 @@ pub struct ClaimedEvent {
     pub event: ChatEvent,
     /// The platform's address for a quick answer.
     pub reply_to: Option<String>,
+    /// When Petrel received the event. Expiry, freezes and the audit log use this time.
     pub at: Timestamp,
+    /// See [`Arrival::sent_at`].
+    pub sent_at: Option<Timestamp>,
     /// The fencing token of the claim.
     pub token: i64,
 }
@@ -93,6 +98,15 @@ struct InboxRow {
     at: DateTime<Utc>,
     token: i64,
     signature: String,
+}
+
+/// The content of the column `event`. Older versions ignore `sent_at`.
+#[derive(Serialize, Deserialize)]
+struct StoredChatEvent {
+    #[serde(flatten)]
+    event: ChatEvent,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    sent_at: Option<Timestamp>,
 }
 
 /// The signed fields of a message. Petrel signs it after the platform or session authenticated it.
@@ -137,14 +151,16 @@ impl InboxRow {
 
     fn inbound(self, keys: &Keys) -> Result<ClaimedEvent, String> {
         let reply_to = reply_address(keys, self.id, &self.place, self.reply_to.as_deref());
+        let StoredChatEvent { event, sent_at } = decrypt(keys, &("message", self.id), &self.event)?;
         Ok(ClaimedEvent {
             id: InboxId(self.id),
             key: self.key,
             actor: self.actor.parse().map_err(|error: NotAnActor| error.to_string())?,
             room: RoomId(self.place),
-            event: decrypt(keys, &("message", self.id), &self.event)?,
+            event,
             reply_to,
             at: timestamp(self.at),
+            sent_at,
             token: self.token,
         })
     }
@@ -166,7 +182,8 @@ impl Ledger {
         }
         let corrupt = |why: String| LedgerError::Corrupt { what: "receive an event", why };
         let id = InboxId::new().0;
-        let event = encrypt(&self.keys, &("message", id), &arrival.event);
+        let stored = StoredChatEvent { event: arrival.event.clone(), sent_at: arrival.sent_at };
+        let event = encrypt(&self.keys, &("message", id), &stored);
         let reply_to =
             arrival.reply_to.as_ref().map(|to| encrypt(&self.keys, &reply_of(id, &arrival.room.0), to));
         let signed = SignedMessage {
@@ -304,5 +321,20 @@ impl Ledger {
             event.token
         );
         query.execute(&self.pool).await.map(drop).map_err(sql("mark an event handled"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{from_value, json};
+
+    #[test]
+    fn versions_with_and_without_sent_at_read_the_same_events() {
+        let event = ChatEvent::Line { text: "help".into() };
+        let stored = StoredChatEvent { event: event.clone(), sent_at: Some(Timestamp::UNIX_EPOCH) };
+        assert_eq!(from_value::<ChatEvent>(json!(stored)).unwrap(), event);
+        let old: StoredChatEvent = from_value(json!(event)).unwrap();
+        assert_eq!((old.event, old.sent_at), (event, None));
     }
 }

@@ -1,9 +1,11 @@
 //! The inventory: all objects of the clusters.
 
 use super::filter::{push_equals, push_one_of};
+use super::lease::{Lease, lock_lease};
 use super::object_version::store_versions;
 use super::rows::without_nul;
 use super::time::{timestamp, utc};
+use super::version_author::OpenSteps;
 use crate::{KnownObject, Ledger, Result, SeenObject, SeenObjects, sql};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
@@ -73,15 +75,28 @@ pub struct WatchedCluster {
 
 impl Ledger {
     /// Stores objects that the watcher of a cluster has seen. Repeating the call changes nothing.
-    pub async fn store_inventory(&self, cluster: &str, batch: &SeenObjects, now: Timestamp) -> Result<()> {
+    /// Fails if another process has taken the watcher's lease.
+    pub async fn store_inventory(
+        &self,
+        lease: &Lease,
+        cluster: &str,
+        batch: &SeenObjects,
+        now: Timestamp,
+    ) -> Result<()> {
         if batch.seen.is_empty() && batch.gone.is_empty() {
             return Ok(());
         }
+        let mut open_steps = OpenSteps::new();
+        if batch.seen.iter().flat_map(|one| &one.configurations).any(|one| one.request.is_some()) {
+            let watched = self.watched_clusters().await?.into_iter().find(|one| one.cluster == cluster);
+            open_steps = self.open_steps(&batch.seen, watched.map(|one| one.at)).await?;
+        }
         let db_error = sql("store the inventory");
         let mut tx = self.begin().await.map_err(db_error)?;
+        lock_lease(&mut tx, lease).await?;
         upsert_objects(&mut tx, &batch.seen).await?;
         mark_gone(&mut tx, cluster, &batch.gone, now).await?;
-        store_versions(self, &mut tx, cluster, &batch.seen).await?;
+        store_versions(self, &mut tx, cluster, &batch.seen, open_steps).await?;
         tx.commit().await.map_err(db_error)
     }
 

@@ -4,7 +4,8 @@
 //! dies, another replica takes over within seconds. Expiry uses the clock of the database, because
 //! the clocks of replicas differ.
 
-use crate::{Ledger, Result, sql};
+use crate::{Ledger, LedgerError, Result, sql};
+use sqlx::PgConnection;
 use std::future::Future;
 use std::pin::pin;
 use std::time::Duration;
@@ -161,4 +162,17 @@ impl Ledger {
         );
         query.execute(&self.pool).await.map(drop).map_err(sql("return a lease"))
     }
+}
+
+/// Fails if another process has taken the lease. Otherwise nobody can take it until the transaction
+/// ends, so the next holder sees what the transaction writes.
+pub(super) async fn lock_lease(tx: &mut PgConnection, lease: &Lease) -> Result<()> {
+    let query = sqlx::query_scalar!(
+        "select epoch from lease where name = $1 and holder = $2 and epoch = $3 for share",
+        lease.name,
+        lease.holder,
+        lease.epoch
+    );
+    let held = query.fetch_optional(tx).await.map_err(sql("check a lease"))?;
+    held.map(drop).ok_or_else(|| LedgerError::LeaseLost(lease.name.clone()))
 }

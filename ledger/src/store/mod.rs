@@ -63,6 +63,7 @@ mod time;
 mod transaction;
 mod unknown_identity;
 mod verify;
+mod version_author;
 mod version_row;
 mod view;
 mod waiting;
@@ -76,7 +77,7 @@ pub use delivery::{CardSubject, Delivery, DeliveryLimits, ReplyTo};
 pub use drift::{Drift, DriftFilter};
 pub use drill::DrillRow;
 pub(crate) use error::sql;
-pub use error::{LedgerError, QUIET_POOL, Result};
+pub use error::{LedgerError, QUIET_POOL, Result, disk_full_errors};
 pub use event::{NewEvent, WaitingEvent};
 pub use gateway::GatewaySession;
 pub use gauge::Gauges;
@@ -185,6 +186,7 @@ impl Ledger {
     }
 
     /// Returns the server's version. Fails if the database does not answer or is read-only.
+    /// Writes nothing, so it does not notice a full disk: see [`disk_full_errors`].
     pub async fn ping(&self) -> Result<String> {
         // Refer to a table, so that the check also fails if the schema is missing.
         let query = sqlx::query!(

@@ -3,6 +3,7 @@
 use super::filter::push_equals;
 use super::rows::without_nul;
 use super::time::{timestamp, utc};
+use super::version_author::OpenSteps;
 use super::version_row::VersionRow;
 use crate::{
     KnownObject, Ledger, NewVersion, NewestVersion, ObjectVersion, Result, SeenConfiguration, SeenObject,
@@ -15,7 +16,7 @@ use sha2::{Digest, Sha256};
 use sqlx::{PgConnection, Postgres, QueryBuilder};
 use uuid::Uuid;
 
-/// Maximum number of versions that Petrel keeps of one object.
+/// Maximum number of versions that Petrel keeps of one object, besides the last approved ones.
 const MAX_VERSIONS: i32 = 100;
 /// Approximate limit for the total size of one object's versions.
 const MAX_VERSION_BYTES: i32 = 5_000_000;
@@ -68,8 +69,9 @@ pub(super) fn config_hash(text: &str) -> String {
 impl Ledger {
     /// Stores versions of objects that no watcher sees, such as Secrets.
     pub async fn store_unwatched(&self, cluster: &str, seen: &[SeenObject]) -> Result<()> {
+        let open_steps = self.open_steps(seen, None).await?;
         let mut connection = self.pool.acquire().await.map_err(sql("store versions"))?;
-        store_versions(self, &mut connection, cluster, seen).await
+        store_versions(self, &mut connection, cluster, seen, open_steps).await
     }
 
     /// Lists versions, newest first.
@@ -215,6 +217,7 @@ pub(super) async fn store_versions(
     tx: &mut PgConnection,
     cluster: &str,
     seen: &[SeenObject],
+    mut open_steps: OpenSteps,
 ) -> Result<()> {
     let (keys, objects): (Vec<VersionKey<'_>>, Vec<&SeenObject>) = seen
         .iter()
@@ -224,7 +227,8 @@ pub(super) async fn store_versions(
     let stored = newest_versions(ledger, tx, cluster, &keys).await?;
     let mut rows = Vec::new();
     for ((key, object), stored) in keys.into_iter().zip(objects).zip(stored) {
-        let versions = new_versions(&stored, object);
+        let steps = open_steps.remove(&object.object.uid).unwrap_or_default();
+        let versions = new_versions(&stored, object, steps);
         rows.extend(versions.iter().map(|version| signed_row(ledger, cluster, key, version)));
     }
     if rows.is_empty() { Ok(()) } else { insert_versions(tx, rows).await }
@@ -249,7 +253,19 @@ async fn insert_versions(tx: &mut PgConnection, rows: Vec<Value>) -> Result<()> 
          where stored.cluster = inserted.cluster and stored.kind = inserted.kind
            and stored.namespace = inserted.namespace and stored.name = inserted.name
            -- Keeps as many versions of this size as fit into $4 bytes, at least $2 and at most $3.
-           and stored.number <= inserted.number - greatest($2::int, least($3::int, $4::int / bytes))",
+           and stored.number <= inserted.number - greatest($2::int, least($3::int, $4::int / bytes))
+           -- Keeps the versions that `drift` compares with, as `prune.rs` does.
+           and (not exists (select from request r
+                   where r.id = stored.request and r.state in ('running', 'verifying', 'succeeded'))
+               or exists (select from object_version n join request r on r.id = n.request
+                   where (n.cluster, n.kind, n.namespace, n.name)
+                       = (stored.cluster, stored.kind, stored.namespace, stored.name)
+                     and n.number > stored.number and n.signature is not null and r.state = 'succeeded'))
+           and (stored.accept_signature is null
+               or exists (select from object_version n
+                   where (n.cluster, n.kind, n.namespace, n.name)
+                       = (stored.cluster, stored.kind, stored.namespace, stored.name)
+                     and n.number > stored.number and n.accept_signature is not null))",
         without_nul(&Value::from(rows).to_string()),
         MIN_VERSIONS,
         MAX_VERSIONS,

@@ -49,6 +49,23 @@ impl Ledger {
         Ok(CardId(id))
     }
 
+    /// Whether [`Ledger::post`] or [`Ledger::use_key`] has used this idempotency key.
+    pub async fn is_key_used(&self, key: &str) -> Result<bool> {
+        let query = sqlx::query_scalar!("select id from card where key = $1", key);
+        let id = query.fetch_optional(&self.pool).await.map_err(sql("find the key of a card"))?;
+        Ok(id.is_some())
+    }
+
+    /// Uses an idempotency key without posting anything: it stores a card that no room gets.
+    pub async fn use_key(&self, key: &str) -> Result<()> {
+        let query = sqlx::query!(
+            "/* outbox.use_key */ insert into card (id, said, key) values ($1, '{}', $2) on conflict (key) do nothing",
+            CardId::new().0,
+            key
+        );
+        query.execute(&self.pool).await.map(drop).map_err(sql("store the key of a card"))
+    }
+
     /// Shows a request's card in another room. Tries again if Petrel had stopped trying there.
     pub async fn show_request_in_room(&self, request: RequestId, room: &RoomId) -> Result<CardId> {
         let query = sqlx::query_scalar!(

@@ -64,13 +64,23 @@ fn old_rows(Retention { rooms, events }: Retention) -> [(&'static str, &'static 
             "changed_at < $1 and cluster in (select w.cluster from watched_cluster w where w.at < $1)",
             inventory::RETENTION,
         ),
-        // Versions that were replaced long ago, and versions of deleted objects.
+        // Versions that were replaced long ago, and versions of deleted objects. `drift` needs the
+        // last requested and the last accepted version, which `insert_versions` keeps, too.
         (
             "object_version",
             "at < $1 and (
                  exists (select from object_version n
                      where (n.cluster, n.kind, n.namespace, n.name) = (t.cluster, t.kind, t.namespace, t.name)
                        and n.number > t.number and n.at < $1)
+                 and (not exists (select from request r
+                         where r.id = t.request and r.state in ('running', 'verifying', 'succeeded'))
+                     or exists (select from object_version n join request r on r.id = n.request
+                         where (n.cluster, n.kind, n.namespace, n.name) = (t.cluster, t.kind, t.namespace, t.name)
+                           and n.number > t.number and n.signature is not null and r.state = 'succeeded'))
+                 and (t.accept_signature is null
+                     or exists (select from object_version n
+                         where (n.cluster, n.kind, n.namespace, n.name) = (t.cluster, t.kind, t.namespace, t.name)
+                           and n.number > t.number and n.accept_signature is not null))
                  or not exists (select from known_object o
                      where (o.cluster, o.kind, o.namespace, o.name) = (t.cluster, t.kind, t.namespace, t.name)))",
             inventory::RETENTION,

@@ -95,6 +95,17 @@ impl Ledger {
         Ok(rows.iter().filter_map(|row| self.signed_pull(row)).collect())
     }
 
+    /// Lists the requests whose pull request was merged, and whose run has not ended.
+    pub async fn merged_with_open_run(&self) -> Result<Vec<RequestId>> {
+        let query = sqlx::query_scalar!(
+            r#"/* pull_request.merged */ select row_to_json(p)::text as "row!" from pull_request p
+               where p.state = 'merged'
+                 and exists (select from run u where u.request = p.request and u.ended_at is null)"#
+        );
+        let rows = query.fetch_all(&self.pool).await.map_err(sql("find merged pull requests"))?;
+        Ok(rows.iter().filter_map(|row| self.signed_pull(row)).map(|(id, _)| id).collect())
+    }
+
     /// Whether the pull request of this request was merged.
     pub async fn is_merged(&self, request: RequestId) -> Result<bool> {
         let query = sqlx::query_scalar!(

@@ -253,15 +253,14 @@ impl Ledger {
         query.fetch_all(&self.pool).await.map_err(sql("list requests"))
     }
 
-    /// Returns requests that ended after a time and may need a follow-up, oldest first. These are
-    /// approvals for pipelines, and changes of Helm releases.
+    /// Returns the changes of Helm releases that ended after a time, oldest first.
     pub async fn ended_since(&self, since: Timestamp) -> Result<Vec<Request>> {
         // Skip requests that were created more than 40 days before `since`. They have ended
         // earlier, because a request waits at most 31 days for its planned start, plus some days
         // for a freeze.
         let query = sqlx::query_scalar!(
             r#"/* request.ended */ select row_to_json(r)::text as "request!" from request r
-               where action in ('external', 'helm-install', 'helm-upgrade')
+               where action in ('helm-install', 'helm-upgrade')
                  and created_at > $1::timestamptz - interval '40 days' and updated_at >= $1
                  and state not in ('planned', 'awaiting', 'approved', 'running', 'verifying')
                order by id"#,
@@ -269,6 +268,24 @@ impl Ledger {
         );
         let rows = query.fetch_all(&self.pool).await.map_err(sql("list requests that have ended"))?;
         Ok(rows.iter().filter_map(|row| self.parse_signed_request(row)).collect())
+    }
+
+    /// Returns up to 10,000 approvals for pipelines that name a callback, ended after a time, and
+    /// have no entry `callback.posted`. Requesters take turns, each with the latest decision first.
+    /// Does not check signatures.
+    pub async fn pending_callbacks(&self, since: Timestamp) -> Result<Vec<RequestId>> {
+        // See `ended_since` for the 40 days.
+        let query = sqlx::query_scalar!(
+            r#"/* request.callbacks */ select id as "id!" from request r
+               where action = 'external' and position('"callback"' in parameters::text) > 0
+                 and created_at > $1::timestamptz - interval '40 days' and updated_at >= $1
+                 and state not in ('planned', 'awaiting', 'approved', 'running', 'verifying')
+                 and not exists (select from entry e where e.request = r.id and e.kind = 'callback.posted' offset 0)
+               order by row_number() over (partition by person order by updated_at desc), id limit 10000"#,
+            utc(since)
+        );
+        let ids = query.fetch_all(&self.pool).await.map_err(sql("list pending callbacks"))?;
+        Ok(ids.into_iter().map(RequestId).collect())
     }
 
     /// Counts requests for the caps of the policy. Ignores dry runs. Also ignores forged requests

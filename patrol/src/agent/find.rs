@@ -70,6 +70,7 @@ pub fn workload_of(pod: &str) -> LogSource {
     let is_random = |text: &str| text.bytes().all(|byte| b"bcdfghjklmnpqrstvwxz2456789".contains(&byte));
     let parts = pod.rsplit_once('-').map(|(rest, last)| (rest, last, rest.rsplit_once('-')));
     let (workload, release) = match parts {
+        Some((_, last, Some((name, minute)))) if last.len() == 5 && is_scheduled_time(minute) => (name, None),
         Some((_, last, Some((name, hash))))
             if last.len() == 5 && (6..=10).contains(&hash.len()) && is_random(hash) =>
         {
@@ -82,6 +83,13 @@ pub fn workload_of(pod: &str) -> LogSource {
     let mut source = LogSource::from([("workload".to_string(), workload.to_string())]);
     source.extend(release.map(|release| ("release".to_string(), release.to_string())));
     source
+}
+
+/// Returns true for the end of the name of a CronJob's Job: a time in minutes since 1970.
+/// The range covers the years 2010 to 2045. It excludes dates such as `20260131`, and the hashes of
+/// ReplicaSets, which contain no digit below 4.
+pub fn is_scheduled_time(text: &str) -> bool {
+    text.parse::<u32>().is_ok_and(|minute| (21_000_000..40_000_000).contains(&minute))
 }
 
 /// Returns all logs that match a pattern such as `/var/log/*.log`, without rotated files.
@@ -113,6 +121,8 @@ mod tests {
     fn workload_and_release_follow_from_the_name_of_a_pod() {
         for (pod, workload, release) in [
             ("checkout-7d4b9c8f5d-x2x7k", "checkout", Some("7d4b9c8f5d")),
+            ("backup-29381234-x2x7k", "backup", None),
+            ("backup-29456789-x2x7k", "backup", None),
             ("db-0", "db", None),
             ("node-agent-x2x7k", "node-agent", None),
             ("etcd", "etcd", None),

@@ -2,18 +2,21 @@
 
 use super::positions::Position;
 use crate::{
-    engine::{AfterInput, Engine, Framing, Log, MAX_RECORD_BYTES, Memory, ReadChunk},
+    engine::{AfterInput, CompiledRules, Engine, Framing, Log, MAX_RECORD_BYTES, Memory, ReadChunk},
     report::Finding,
     rule::LogSource,
 };
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use serde::Deserialize;
 use serde_json::Value;
 use std::{
     collections::HashMap,
     io::{self, Read},
     process::{Child, Command, Stdio},
-    sync::mpsc::{Receiver, TryRecvError, sync_channel},
+    sync::{
+        Arc,
+        mpsc::{Receiver, TryRecvError, sync_channel},
+    },
 };
 
 /// How many chunks can wait for the engine. If the queue is full, the sender waits.
@@ -24,6 +27,8 @@ const LONGEST_ENTRY: usize = 1024 * 1024;
 /// Maximum number of systemd units that the agent follows at the same time. The limit is needed
 /// because each login and each cron job has its own unit.
 const UNITS: usize = 500;
+/// `journalctl --follow` has no backlog if it writes nothing for this long.
+const DRAINED_AFTER: SignedDuration = SignedDuration::from_secs(5);
 
 pub struct Pipe {
     chunks: Receiver<Vec<u8>>,
@@ -35,6 +40,10 @@ pub struct Pipe {
     file: u64,
     logs: HashMap<String, Log>,
     kind: PipeSource,
+    /// The engine has processed all records up to this time. `None` if no such time is known.
+    caught_up: Option<Timestamp>,
+    /// No bytes have arrived from `journalctl` since this time.
+    quiet_since: Option<Timestamp>,
     pub has_ended: bool,
     pub has_changed: bool,
 }
@@ -46,6 +55,8 @@ enum PipeSource {
         journalctl: Child,
         cursor: String,
         node: String,
+        /// False while `journalctl` writes only the stored entries, after which it exits.
+        is_following: bool,
     },
 }
 
@@ -65,6 +76,12 @@ struct JournalEntry {
     message: Value,
 }
 
+impl JournalEntry {
+    fn written(&self) -> Option<Timestamp> {
+        Timestamp::from_microsecond(self.time.parse().ok()?).ok()
+    }
+}
+
 pub const JOURNAL: &str = "journal";
 
 impl Pipe {
@@ -73,25 +90,33 @@ impl Pipe {
         Pipe::new(io::stdin(), PipeSource::Input, logs, now.as_microsecond() as u64)
     }
 
-    /// Follows journald after the entry `cursor`. An empty cursor means: only new entries.
+    /// Reads journald after the entry `cursor`. An empty cursor means: only new entries.
+    ///
+    /// With a cursor, the pipe ends after the stored entries, and [`Pipe::restart`] follows from
+    /// there. Since systemd 250, `--follow` skips earlier boots, and some versions do so even with
+    /// `--boot=all`.
     pub fn journal(node: &str, cursor: String, logs: HashMap<String, Log>) -> io::Result<Pipe> {
-        let mut command = Command::new("journalctl");
-        command.args(["--follow", "--output=json", "--all"]);
-        command.arg("--output-fields=MESSAGE,PRIORITY,_SYSTEMD_UNIT,SYSLOG_IDENTIFIER");
-        match cursor.is_empty() {
-            true => command.arg("--lines=0"),
-            false => command.arg(format!("--after-cursor={cursor}")),
-        };
+        let is_following = cursor.is_empty();
+        Pipe::start_journalctl(node, cursor, logs, is_following)
+    }
+
+    fn start_journalctl(
+        node: &str,
+        cursor: String,
+        logs: HashMap<String, Log>,
+        is_following: bool,
+    ) -> io::Result<Pipe> {
+        let mut command = journalctl_command(&cursor, is_following);
         let mut journalctl = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
         let output = journalctl.stdout.take().ok_or_else(|| io::Error::other("journalctl has no output"))?;
-        let kind = PipeSource::Journal { journalctl, cursor, node: node.into() };
+        let kind = PipeSource::Journal { journalctl, cursor, node: node.into(), is_following };
         Ok(Pipe::new(output, kind, logs, 0))
     }
 
-    /// Starts `journalctl` again. Does nothing for standard input.
+    /// Starts `journalctl` again, to follow new entries. Does nothing for standard input.
     pub fn restart(&mut self) -> io::Result<()> {
         let PipeSource::Journal { cursor, node, .. } = &self.kind else { return Ok(()) };
-        let mut new = Pipe::journal(node, cursor.clone(), HashMap::new())?;
+        let mut new = Pipe::start_journalctl(node, cursor.clone(), HashMap::new(), true)?;
         std::mem::swap(&mut new.logs, &mut self.logs);
         new.has_changed = self.has_changed;
         *self = new;
@@ -112,7 +137,18 @@ impl Pipe {
                 && send.send(chunk[..length].to_vec()).is_ok()
             {}
         });
-        Pipe { chunks, rest: Vec::new(), offset: 0, file, logs, kind, has_ended: false, has_changed: false }
+        Pipe {
+            chunks,
+            rest: Vec::new(),
+            offset: 0,
+            file,
+            logs,
+            kind,
+            caught_up: None,
+            quiet_since: None,
+            has_ended: false,
+            has_changed: false,
+        }
     }
 
     /// Processes the received bytes. Returns true if there may be more.
@@ -126,8 +162,9 @@ impl Pipe {
             Err(TryRecvError::Disconnected) => AfterInput::End,
         };
         self.has_ended = next == AfterInput::End;
+        self.detect_drained(next, now);
         let done = match &mut self.kind {
-            PipeSource::Journal { cursor, node, .. } => {
+            PipeSource::Journal { cursor, node, is_following, .. } => {
                 let mut done = 0;
                 for line in
                     self.rest.split_inclusive(|byte| *byte == b'\n').filter(|line| line.ends_with(b"\n"))
@@ -144,6 +181,8 @@ impl Pipe {
                     let (bytes, framing) = (text.as_deref().unwrap_or(line), Framing::Lines);
                     let (offset, next) = (entry.time.parse().unwrap_or(0), AfterInput::End);
                     engine.read(log, ReadChunk { bytes, framing, file: 0, offset, next, now }, out);
+                    // Entries arrive in order, so all earlier ones are processed.
+                    self.caught_up = entry.written().filter(|_| *is_following).map(|time| time.min(now));
                     *cursor = entry.cursor;
                 }
                 // Drop an entry that is too long. Its remainder arrives later, and is skipped as
@@ -168,6 +207,29 @@ impl Pipe {
         self.offset += done as u64;
         self.has_changed |= done > 0;
         next == AfterInput::More
+    }
+
+    /// Updates `caught_up` if the writer has nothing more to send.
+    fn detect_drained(&mut self, next: AfterInput, now: Timestamp) {
+        match self.kind {
+            PipeSource::Input => self.caught_up = (next != AfterInput::More).then_some(now),
+            // The queue is also empty while `journalctl` starts, or is slower than the agent.
+            PipeSource::Journal { is_following: true, .. } if next == AfterInput::Quiet => {
+                let since = *self.quiet_since.get_or_insert(now);
+                if now.duration_since(since).abs() >= DRAINED_AFTER {
+                    (self.caught_up, self.quiet_since) = (Some(since), Some(now));
+                }
+            }
+            PipeSource::Journal { .. } => self.quiet_since = None,
+        }
+    }
+
+    /// Reports missing records and findings that have ended, as far as the stream was read.
+    pub fn tick(&mut self, rules: &Arc<CompiledRules>, out: &mut Vec<Finding>) {
+        let Some(caught_up) = self.caught_up else { return };
+        for log in self.logs.values_mut() {
+            log.tick(rules, caught_up, out);
+        }
     }
 
     pub fn logs(&mut self) -> impl Iterator<Item = &mut Log> {
@@ -199,9 +261,24 @@ impl Drop for Pipe {
     }
 }
 
+fn journalctl_command(cursor: &str, is_following: bool) -> Command {
+    let mut command = Command::new("journalctl");
+    command.args(["--output=json", "--all"]);
+    command.arg("--output-fields=MESSAGE,PRIORITY,_SYSTEMD_UNIT,SYSLOG_IDENTIFIER");
+    command.args(is_following.then_some("--follow"));
+    match cursor.is_empty() {
+        true => command.arg("--lines=0"),
+        // Without `--no-tail`, `--follow` can stall after ten entries.
+        false => command.arg("--no-tail").arg(format!("--after-cursor={cursor}")),
+    };
+    command
+}
+
 /// Stops following the unit that was silent for longest, and ends its findings.
+/// Units with an active finding come later, and units with a `missing` rule come last.
 fn forget(logs: &mut HashMap<String, Log>, now: Timestamp, out: &mut Vec<Finding>) {
-    let oldest = logs.iter().min_by_key(|(_, log)| log.last_read).map(|(unit, _)| unit.clone());
+    let rank = |log: &Log| (!log.memory.missing.is_empty(), log.memory.has_active_count(), log.last_read);
+    let oldest = logs.iter().min_by_key(|(_, log)| rank(log)).map(|(unit, _)| unit.clone());
     if let Some(mut log) = oldest.and_then(|unit| logs.remove(&unit)) {
         log.end(now, out);
     }
@@ -237,8 +314,57 @@ mod tests {
 
     fn journal(text: String) -> Pipe {
         let journalctl = Command::new("true").spawn().unwrap();
-        let kind = PipeSource::Journal { journalctl, cursor: String::new(), node: "worker-1".into() };
+        let (cursor, node) = (String::new(), "worker-1".into());
+        let kind = PipeSource::Journal { journalctl, cursor, node, is_following: true };
         Pipe::new(io::Cursor::new(text), kind, HashMap::new(), 0)
+    }
+
+    #[test]
+    fn an_empty_queue_does_not_prove_that_the_journal_was_read_to_its_end() {
+        let mut pipe = journal(String::new());
+        let (send, chunks) = sync_channel(1);
+        pipe.chunks = chunks;
+        let mut engine = Engine::new(Default::default(), str::to_string);
+        let at = |second| Timestamp::from_second(second).unwrap();
+        let mut read = |pipe: &mut Pipe, second| {
+            pipe.read(&mut engine, at(second), &mut Vec::new());
+            pipe.caught_up
+        };
+        assert_eq!(read(&mut pipe, 600), None);
+        send.send(entry(7_000_000, "heartbeat").into_bytes()).unwrap();
+        assert_eq!(read(&mut pipe, 601), Some(at(7)), "the time of the entry");
+        assert_eq!(read(&mut pipe, 610), Some(at(7)));
+        assert_eq!(read(&mut pipe, 615), Some(at(610)));
+        let PipeSource::Journal { is_following, .. } = &mut pipe.kind else { unreachable!() };
+        *is_following = false;
+        assert_eq!(read(&mut pipe, 900), Some(at(610)), "more stored entries may come");
+    }
+
+    #[test]
+    fn stored_entries_are_read_without_follow_which_would_skip_earlier_boots() {
+        let has = |is_following, argument: &str| {
+            journalctl_command("s=1", is_following).get_args().any(|own| own == argument)
+        };
+        assert!(has(false, "--after-cursor=s=1") && !has(false, "--follow"));
+        assert!(has(true, "--after-cursor=s=1") && has(true, "--follow") && has(true, "--no-tail"));
+    }
+
+    #[test]
+    fn units_with_a_heartbeat_or_an_active_finding_are_forgotten_last() {
+        let mut pipe = journal(entry(1, "an error") + &entry(2, "hello"));
+        let mut heartbeat = unit_log("worker-1", "backup.service");
+        let memory = r#"{"missing": {"heartbeat": {"severity": 3, "last": "2026-01-31T12:00:00Z"}}}"#;
+        heartbeat.memory = serde_json::from_str(memory).unwrap();
+        pipe.logs.insert("backup.service".into(), heartbeat);
+        let (mut engine, mut found) = (Engine::new(Default::default(), str::to_string), Vec::new());
+        while !pipe.has_ended {
+            pipe.read(&mut engine, Timestamp::now(), &mut found);
+        }
+        pipe.logs.get_mut("session-2.scope").unwrap().last_read = Timestamp::MAX;
+        for unit in ["session-2.scope", "session-1.scope"] {
+            forget(&mut pipe.logs, Timestamp::now(), &mut found);
+            assert!(!pipe.logs.contains_key(unit), "{unit}");
+        }
     }
 
     #[test]

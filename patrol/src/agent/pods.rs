@@ -1,6 +1,7 @@
 //! Asks the Kubernetes API for the labels and workloads of this node's pods.
 
 use super::{
+    find::is_scheduled_time,
     petrel::describe,
     shared::{AgentState, Pods},
 };
@@ -134,21 +135,33 @@ async fn keep_current(shared: &AgentState, list: impl AsyncFn() -> Result<Pods, 
 fn source(pod: PodMeta) -> (String, LogSource) {
     let mut source = LogSource::new();
     let release = RELEASE.iter().find_map(|label| pod.labels.get(*label)).cloned();
-    if let Some(owner) = pod.owner_references.into_iter().next() {
-        // A ReplicaSet is named after its Deployment, followed by the release
-        // (`pod-template-hash`).
-        let deployment =
-            release.as_ref().and_then(|release| owner.name.strip_suffix(release)?.strip_suffix('-'));
-        let (kind, name) = match deployment {
-            Some(name) if owner.kind == "ReplicaSet" => ("Deployment".to_string(), name.to_string()),
-            _ => (owner.kind, owner.name.clone()),
-        };
-        source.extend([("kind".to_string(), kind), ("workload".to_string(), name)]);
+    if let Some(owner) = pod.owner_references.first() {
+        let (kind, name) = workload(&pod.name, owner, release.as_deref());
+        source.extend([("kind".to_string(), kind.to_string()), ("workload".to_string(), name.to_string())]);
     }
     source.extend(release.map(|release| ("release".to_string(), release)));
     let labels = pod.labels.into_iter().filter(|(name, _)| !RELEASE.contains(&name.as_str()));
     source.extend(labels.map(|(name, value)| (format!("labels.{name}"), value)));
     (format!("{}/{}", pod.namespace, pod.name), source)
+}
+
+/// Returns the kind and name of a pod's workload. The result relies on names that the pod's author
+/// chooses, so it identifies a workload only within the pod's namespace.
+fn workload<'a>(pod: &'a str, owner: &'a OwnerReference, release: Option<&str>) -> (&'a str, &'a str) {
+    let before = |name: &'a str, end: &str| name.strip_suffix(end)?.strip_suffix('-');
+    let resolved = match owner.kind.as_str() {
+        // A ReplicaSet is named after its Deployment, followed by the release
+        // (`pod-template-hash`).
+        "ReplicaSet" => release.and_then(|hash| before(&owner.name, hash)).map(|name| ("Deployment", name)),
+        "Job" => {
+            let parts = owner.name.rsplit_once('-');
+            parts.filter(|(_, end)| is_scheduled_time(end)).map(|(name, _)| ("CronJob", name))
+        }
+        // The name of a static pod ends with the name of its node.
+        "Node" => Some(("Node", before(pod, &owner.name).unwrap_or(pod))),
+        _ => None,
+    };
+    resolved.unwrap_or((owner.kind.as_str(), owner.name.as_str()))
 }
 
 #[cfg(test)]
@@ -169,6 +182,19 @@ mod tests {
         tokio::select! {
             () = keep_current(&shared, list) => {}
             asked = tokio::time::timeout(AFTER_FAILURE * 6, again.notified()) => asked.unwrap(),
+        }
+    }
+
+    #[test]
+    fn runs_of_a_cron_job_share_a_workload_and_static_pods_of_a_node_do_not() {
+        for (pod, kind, name, expected) in [
+            ("backup-29381234-x2x7k", "Job", "backup-29381234", ("CronJob", "backup")),
+            ("migrate-20260131-x2x7k", "Job", "migrate-20260131", ("Job", "migrate-20260131")),
+            ("etcd-master-1", "Node", "master-1", ("Node", "etcd")),
+            ("kube-scheduler-master-1", "Node", "master-1", ("Node", "kube-scheduler")),
+        ] {
+            let owner = OwnerReference { kind: kind.into(), name: name.into() };
+            assert_eq!(workload(pod, &owner, None), expected);
         }
     }
 

@@ -312,8 +312,14 @@ impl Reader {
                 found.source.extend(labels.clone());
                 continue;
             }
+            // Keep the last known labels while the API is unreachable or the pod is deleted.
+            let tail = self.tails.iter().find(|tail| tail.log.name == found.name);
+            let stored = self.unclaimed_positions.get(&found.name).map(|position| &position.source);
+            if let Some(known) = tail.map(|tail| &tail.log.source).or(stored) {
+                found.source.clone_from(known);
+            }
             let since = waiting_since.get(&found.name).copied().unwrap_or_else(Instant::now);
-            if since.elapsed() < LABEL_TIMEOUT && !self.tails.iter().any(|tail| tail.log.name == found.name) {
+            if since.elapsed() < LABEL_TIMEOUT && tail.is_none() {
                 self.awaiting_labels.insert(found.name.clone(), since);
                 self.shared.pods_wanted.notify_one();
             }
@@ -335,18 +341,18 @@ impl Reader {
         of_pipes.max(of_files)
     }
 
-    /// Reports missing records and findings that have ended.
+    /// Reports missing records and findings that have ended. Each log uses the time up to which it
+    /// was read, because the clock also advances while the agent does not read.
     fn tick(&mut self) {
         // Without rules, a tick would end all findings.
         if !self.has_rules {
             return;
         }
-        let now = Timestamp::now();
-        for tail in self.tails.iter_mut().filter(|tail| tail.is_done()) {
-            tail.tick(&self.rules, now, &mut self.report.findings);
+        for tail in &mut self.tails {
+            tail.tick(&self.rules, &mut self.report.findings);
         }
-        for log in self.pipes.iter_mut().flat_map(Pipe::logs) {
-            log.tick(&self.rules, now, &mut self.report.findings);
+        for pipe in &mut self.pipes {
+            pipe.tick(&self.rules, &mut self.report.findings);
         }
     }
 

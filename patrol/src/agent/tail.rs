@@ -62,6 +62,8 @@ pub struct Tail {
     modified: SystemTime,
     /// The file was read to its end, and has not changed since.
     is_done: bool,
+    /// The engine has processed all records up to this time. `None` while the log has a backlog.
+    caught_up: Option<Timestamp>,
     /// Something has changed since the position was stored.
     pub has_changed: bool,
     has_failed: bool,
@@ -82,6 +84,7 @@ impl Tail {
             size: 0,
             modified: UNIX_EPOCH,
             is_done: false,
+            caught_up: None,
             has_changed: true,
             has_failed: false,
         };
@@ -118,13 +121,16 @@ impl Tail {
             newest.len() == self.size && newest.modified().is_ok_and(|modified| modified == self.modified)
         });
         if is_newest && is_same && self.is_done {
+            self.caught_up = Some(now);
             return Ok(Backlog::Empty);
         }
+        // Forget the old time. A tick before the newest record would look like a clock change.
+        self.caught_up = None;
         self.open(is_newest)?;
         // Look for the next file first, then read the current one. If the program already writes to
         // the next file, this read gets the last lines of the current one.
         let following = if is_newest { None } else { self.following() };
-        let Some(content) = &mut self.open else { return Ok(self.advance(following)) };
+        let Some(content) = &mut self.open else { return Ok(self.advance(following, now)) };
         self.has_failed = false;
         let metadata = content.metadata()?;
         let length = content.fill(buffer, self.offset)?;
@@ -166,8 +172,15 @@ impl Tail {
         (self.size, self.modified) = (size, modified.unwrap_or(self.modified));
         self.is_done = next == AfterInput::Quiet;
         self.has_changed |= done > 0;
+        if end >= size && following.is_none() {
+            // The engine holds back a last record that may continue. That record can be a
+            // heartbeat, so the log is complete only up to the time of the last write.
+            let is_held_back = !self.is_done && self.offset < end;
+            let written = modified.and_then(|modified| Timestamp::try_from(modified).ok());
+            self.caught_up = if is_held_back { written.map(|written| written.min(now)) } else { Some(now) };
+        }
         Ok(match next {
-            AfterInput::End => self.advance(following),
+            AfterInput::End => self.advance(following, now),
             AfterInput::More if end < size => Backlog::Unread,
             AfterInput::More | AfterInput::Quiet => Backlog::Empty,
         })
@@ -209,20 +222,17 @@ impl Tail {
         }
     }
 
-    pub fn is_done(&self) -> bool {
-        self.is_done
-    }
-
     /// Returns true if the log has ended: only compressed files are left.
     /// Returns false if the folder cannot be read.
     pub fn is_gone(&self) -> bool {
         parts(&self.path, self.framing).is_ok_and(|parts| parts.iter().all(LogPart::is_compressed))
     }
 
-    /// Reports missing records and findings that have ended.
-    pub fn tick(&mut self, rules: &Arc<CompiledRules>, now: Timestamp, out: &mut Vec<Finding>) {
+    /// Reports missing records and findings that have ended, as far as the log was read.
+    pub fn tick(&mut self, rules: &Arc<CompiledRules>, out: &mut Vec<Finding>) {
+        let Some(caught_up) = self.caught_up else { return };
         let before = (out.len(), self.log.memory.missing.len());
-        self.log.tick(rules, now, out);
+        self.log.tick(rules, caught_up, out);
         self.has_changed |= before != (out.len(), self.log.memory.missing.len());
     }
 
@@ -311,8 +321,9 @@ impl Tail {
     }
 
     /// Continues with the next file, if there is one.
-    fn advance(&mut self, next: Option<LogPart>) -> Backlog {
+    fn advance(&mut self, next: Option<LogPart>, now: Timestamp) -> Backlog {
         self.is_done = next.is_none();
+        self.caught_up = self.is_done.then_some(now);
         let Some(next) = next else { return Backlog::Empty };
         (self.file, self.offset, self.size) = (next.id, 0, 0);
         (self.open, self.copy, self.has_changed) = (None, None, true);

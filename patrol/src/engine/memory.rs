@@ -132,6 +132,11 @@ impl Memory {
         }))
     }
 
+    /// Returns true if a rule that counts records has an active finding.
+    pub(crate) fn has_active_count(&self) -> bool {
+        self.counts.values().any(|count| count.open.is_some())
+    }
+
     /// Ends findings without recent records, and removes old counts.
     pub fn settle(&mut self, source: &LogSource, now: Timestamp, out: &mut Vec<Finding>) {
         for count in self.counts.values_mut() {

@@ -309,6 +309,9 @@ fn text(incident: &Incident, handling: &Handling, fix: Fix, has_reason_field: bo
         (_, Some(execution)) if matches!(fix, Some((_, RequestState::Awaiting))) => {
             Some(format!("Rule \"{}\" proposes a fix. It starts after an approval.", execution.rule))
         }
+        (_, Some(execution)) if execution.retrying_since.is_some() => {
+            Some(format!("Rule \"{}\" cannot plan its step now, and is trying again.", execution.rule))
+        }
         (_, Some(execution)) => Some(format!("Rule \"{}\" is running.", execution.rule)),
         (None, None) => why_no_fix(handling).map(|(words, why)| match has_reason_field {
             true => format!("{words}."),

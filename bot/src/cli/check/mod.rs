@@ -32,7 +32,7 @@ pub async fn check(file: &Path) -> Result<ExitCode> {
         let fix = "remove this setting, unless you are restoring a backup or other replicas make the changes";
         report.warn("runner", "[runner] concurrency is 0, so this replica makes no changes", fix);
     }
-    policy::check(&config, &mut report);
+    policy::check(&config, &mut report).await;
     rooms(&config, &report);
     healing(&config, &mut report);
     if config.slack.is_some() {

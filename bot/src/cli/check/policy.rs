@@ -1,13 +1,16 @@
-//! Checks the policy file against the configuration: people with tokens, machines, and readers of
-//! rooms.
+//! Checks the policy file against the configuration: people with tokens, machines, readers of
+//! rooms, and on-call schedules.
 
 use super::report::CheckReport;
-use crate::{access::guard, config::Config};
+use crate::config::{Config, call::CallSettings};
+use crate::{access::guard, workers::on_call::shifts};
 use actions::policy::{Policy, PolicyHandle};
+use chrono::TimeDelta;
 use jiff::Timestamp;
 use ledger::Actor;
+use std::collections::BTreeSet;
 
-pub fn check(config: &Config, report: &mut CheckReport) {
+pub async fn check(config: &Config, report: &mut CheckReport) {
     let policy = match PolicyHandle::load(&config.policy) {
         Ok(handle) => handle.current(),
         Err(error) => {
@@ -25,6 +28,26 @@ pub fn check(config: &Config, report: &mut CheckReport) {
     tokens(config, &policy, report);
     machines(config, &policy, report);
     readers(config, &policy, report);
+    on_call(&config.call, &policy, report).await;
+}
+
+/// Checks that each `[[call.schedule]]` names an `[[on_call]]`, and that Petrel can read it.
+async fn on_call(call: &CallSettings, policy: &Policy, report: &mut CheckReport) {
+    let names: BTreeSet<&str> = call.schedules.iter().map(|(name, _)| name.as_str()).collect();
+    for name in names {
+        let what = format!("on call {name}");
+        match shifts(call, policy, name, TimeDelta::zero()).await {
+            Ok(shifts) if shifts.values().all(BTreeSet::is_empty) => report.warn(
+                &what,
+                "the schedule names nobody that Petrel knows, so everybody who can be on call may approve",
+                "add a shift, or set `on_call_as` in the policy file",
+            ),
+            Ok(_) => report.ok(&what, "the schedule can be read"),
+            Err(why) => {
+                report.error(&what, &format!("cannot use the schedule: {why}"), "see docs/ON-CALL.md");
+            }
+        }
+    }
 }
 
 fn tokens(config: &Config, policy: &Policy, report: &CheckReport) {
@@ -97,4 +120,31 @@ fn readers(config: &Config, policy: &Policy, report: &CheckReport) {
 
 fn is_unknown_identity(policy: &Policy, actor: &str) -> bool {
     actor.parse::<Actor>().is_ok_and(|actor| policy.who(&actor).is_none())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::call::Schedule;
+    use std::time::Duration;
+
+    #[tokio::test]
+    async fn an_unreadable_schedule_and_one_with_an_unknown_name_are_errors() {
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let text = "person = [{ name = 'ann', identities = ['console:ann'], groups = ['sre'] }]\n\
+                    on_call = [{ name = 'duty', from = ['sre'] }]";
+        let policy = Policy::parse("policy.toml", text).unwrap();
+        let schedule = |name: &str| (name.to_string(), Schedule::Calendar("http://127.0.0.1:9".into()));
+        let call = CallSettings {
+            direct_messages: true,
+            approvers_after: Duration::ZERO,
+            next_group_after: Duration::ZERO,
+            incidents_after: Duration::ZERO,
+            pager: None,
+            schedules: vec![schedule("duty"), schedule("unknown")],
+        };
+        let mut report = CheckReport::default();
+        on_call(&call, &policy, &mut report).await;
+        assert_eq!(report.errors, 2);
+    }
 }

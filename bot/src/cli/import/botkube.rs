@@ -1,5 +1,6 @@
 //! Translates a configuration of Botkube 1.x: <https://docs.botkube.io/configuration/>.
 
+use actions::json::items;
 use actions::query::queries;
 use serde_json::{Map, Value, json};
 
@@ -23,15 +24,15 @@ pub fn translate(text: &str) -> Result<ImportedConfig, String> {
     let mut to_do = vec![
         "Add the people to policy.toml. Botkube gives rights to channels, but Petrel gives them to people."
             .to_string(),
+        "Botkube's RBAC limits on reading are not imported. To limit reading, add policy rules with action = \"query\"."
+            .to_string(),
     ];
     let cluster = name(from["settings"]["clusterName"].as_str().unwrap_or_default());
     let mut settings = json!({"name": cluster, "watch": true});
     let sources: Vec<Plugin> = plugins(&from["sources"]).collect();
     translate_sources(&sources, &mut settings, &mut to_do);
     let executors: Vec<Plugin> = plugins(&from["executors"]).collect();
-    for executor in executors.iter().filter(|executor| executor.name != "kubectl") {
-        to_do.push(format!("Executor {} ({}) has no counterpart.", executor.alias, executor.name));
-    }
+    to_do.extend(executors.iter().filter_map(|executor| executor_to_do(&from["rbac"], executor)));
     let mut config = json!({
         "database": {"private": "petrel-data"}, "policy": {"file": "policy.toml"}, "cluster": [settings],
     });
@@ -89,12 +90,37 @@ fn translate_sources(sources: &[Plugin], settings: &mut Value, to_do: &mut Vec<S
             other => to_do.push(format!("Source {} ({other}) has no counterpart.", source.alias)),
         }
     }
-    let is_filtered = |source: &Plugin| source.config["namespaces"]["include"] != json!([".*"]);
-    if sources.iter().any(|source| source.name == "kubernetes" && is_filtered(source)) {
+    if sources.iter().any(|source| source.name == "kubernetes" && is_filtered(source.config)) {
         to_do.push(
             "Petrel reports problems of all namespaces. To hide some, add a policy rule with action = \"query\".".into(),
         );
     }
+}
+
+/// Whether a Kubernetes source leaves out namespaces, for all resources or for some.
+fn is_filtered(config: &Value) -> bool {
+    let excludes = |namespaces: &Value| items(&namespaces["exclude"]).any(Value::is_string);
+    let includes_all = |namespaces: &Value| items(&namespaces["include"]).any(|name| name == ".*");
+    let filters = |namespaces: &Value| excludes(namespaces) || !includes_all(namespaces);
+    // A resource without its own list uses the namespaces of the source.
+    let overrides = |own: &Value| excludes(own) || items(&own["include"]).next().is_some() && filters(own);
+    filters(&config["namespaces"]) || items(&config["resources"]).any(|one| overrides(&one["namespaces"]))
+}
+
+/// Returns what a person must do about an executor, if anything.
+fn executor_to_do(rbac: &Value, executor: &Plugin) -> Option<String> {
+    let Plugin { alias, name, context, .. } = executor;
+    if *name != "kubectl" {
+        return Some(format!("Executor {alias} ({name}) has no counterpart."));
+    }
+    let groups = groups(rbac, &context["rbac"]);
+    let has_user = context["rbac"]["user"]["type"].as_str().is_some_and(|mapping| !mapping.is_empty());
+    (has_user || groups.is_empty() || groups.contains(&None)).then(|| {
+        format!(
+            "The file does not show all rights of executor {alias}, so its rooms may allow only reading. \
+             Check `commands` in petrel.toml and the rule in policy.toml."
+        )
+    })
 }
 
 /// An enabled Botkube source or executor.
@@ -125,15 +151,24 @@ fn platforms(communications: &Value) -> impl Iterator<Item = (&String, &Value)> 
     groups.filter_map(Value::as_object).flatten().filter(|(_, platform)| platform["enabled"] == true)
 }
 
-/// Whether a Botkube plugin may change objects through its Kubernetes groups. `rbac` is the value
-/// of that name in Botkube's Helm chart.
+/// Returns the static Kubernetes groups of a Botkube plugin, with `None` for each group that the
+/// file does not define. `rbac` is the value of that name in Botkube's Helm chart.
+fn groups<'a>(rbac: &'a Value, context: &Value) -> Vec<Option<&'a Value>> {
+    let mapping = &context["group"];
+    let find = |name: &str| {
+        let name = format!("{}{name}", mapping["prefix"].as_str().unwrap_or_default());
+        // `groups` is a map in newer versions of Botkube, and a list in older ones.
+        let listed = items(&rbac["groups"]).find(|group| group["name"] == name.as_str());
+        rbac["groups"].get(name.as_str()).or(listed).filter(|group| group["create"] != false)
+    };
+    let names = items(&mapping["static"]["values"]).filter_map(Value::as_str);
+    names.filter(|_| mapping["type"] != "ChannelName").map(find).collect()
+}
+
+/// Whether a Botkube plugin may change objects through its Kubernetes groups.
 fn changes(rbac: &Value, context: &Value) -> bool {
-    let groups = rbac["groups"].as_array().into_iter().flatten();
-    let mine = context["group"]["static"]["values"].as_array().cloned().unwrap_or_default();
-    let rules =
-        groups.filter(|group| mine.contains(&group["name"])).filter_map(|group| group["rules"].as_array());
-    let mut verbs = rules.flatten().filter_map(|rule| rule["verbs"].as_array()).flatten();
-    verbs.any(|verb| !READS.iter().any(|reads| *verb == *reads))
+    let rules = groups(rbac, context).into_iter().flatten().flat_map(|group| items(&group["rules"]));
+    rules.flat_map(|rule| items(&rule["verbs"])).any(|verb| !READS.iter().any(|reads| *verb == *reads))
 }
 
 /// Translates a channel to a `[[room]]`. Botkube stores the channel's name, but Petrel needs its
@@ -264,6 +299,34 @@ communications:
     }
 
     #[test]
+    fn groups_can_be_a_map_and_unknown_rights_are_listed() {
+        let rbac = json!({"groups": {"ops": {"create": true, "rules": [{"verbs": ["patch"]}]}}});
+        let group = |mapping: &str, name: &str| json!({"type": mapping, "static": {"values": [name]}});
+        for (rights, may_change, is_listed) in [
+            (json!({"group": group("Static", "ops")}), true, false),
+            (json!({"group": group("Static", "other")}), false, true),
+            (json!({"group": group("ChannelName", "ops")}), false, true),
+            (json!({"group": group("Static", "ops"), "user": {"type": "Static"}}), true, true),
+            (Value::Null, false, true),
+        ] {
+            let context = json!({"rbac": rights});
+            let executor = Plugin { alias: "k", name: "kubectl", config: &Value::Null, context: &context };
+            assert_eq!(changes(&rbac, &rights), may_change, "{rights}");
+            assert_eq!(executor_to_do(&rbac, &executor).is_some(), is_listed, "{rights}");
+        }
+    }
+
+    #[test]
+    fn excluded_namespaces_and_those_of_one_resource_are_filters() {
+        let all = json!({"include": [".*"], "exclude": []});
+        let resource = |own: Value| json!({"namespaces": all, "resources": [{"namespaces": own}]});
+        assert!(!is_filtered(&resource(Value::Null)) && !is_filtered(&resource(all.clone())));
+        assert!(is_filtered(&json!({"namespaces": {"include": [".*"], "exclude": ["vault"]}})));
+        assert!(is_filtered(&resource(json!({"include": ["shop"]}))));
+        assert!(is_filtered(&resource(json!({"exclude": ["vault"]}))));
+    }
+
+    #[test]
     fn what_has_no_counterpart_is_listed() {
         let to_do = translate(BOTKUBE).unwrap().to_do.join("\n");
         for words in [
@@ -273,6 +336,7 @@ communications:
             "the actions logs:",
             "Aliases",
             "(channel ops-eu)",
+            "limits on reading are not imported",
         ] {
             assert!(to_do.contains(words), "{words}: {to_do}");
         }

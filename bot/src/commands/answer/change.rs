@@ -52,7 +52,10 @@ pub(super) async fn submit_change(
         SubmitOutcome::Request { request, .. } => {
             already_requested(app, caller, &request, "makes the same change").await
         }
-        SubmitOutcome::NotFound(why) | SubmitOutcome::NoPlan(why) | SubmitOutcome::NoChange(why) => {
+        SubmitOutcome::NotFound(why)
+        | SubmitOutcome::NoPlan(why)
+        | SubmitOutcome::Unavailable(why)
+        | SubmitOutcome::NoChange(why) => {
             let mut card = no_plan_card(app, &ask.target, &canonical, why);
             let access = guard::no_plan(&ask.action, &ask.target);
             // A public error needs a guard, which must not hide the error from its own caller. An

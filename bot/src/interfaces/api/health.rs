@@ -18,7 +18,7 @@ pub fn while_starting() -> Router {
     Router::new().route("/healthz", get(alive)).fallback(not_ready)
 }
 
-/// Returns 200 if the database accepts writes and Petrel is not stopping.
+/// Returns 200 if the database answers and is not read-only, and Petrel is not stopping.
 pub(super) async fn ready(State(app): State<App>) -> (StatusCode, &'static str) {
     if app.stop.is_cancelled() {
         return (StatusCode::SERVICE_UNAVAILABLE, "stopping\n");

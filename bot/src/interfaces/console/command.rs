@@ -138,7 +138,7 @@ async fn draw(
     let mut without_why = values.clone();
     without_why.retain(|name, _| name != WHY && name != DRY_RUN);
     let (actor, room_id) = (viewer.actor.clone(), Some(room.id.clone()));
-    let caller = Caller { actor, who: viewer.who(), room: room_id, key: String::new(), now };
+    let caller = Caller { actor, who: viewer.who(), room: room_id, key: String::new(), now, sent_at: None };
     let needs_why =
         grammar::line(name, &without_why).is_some_and(|line| nearest::needs_why(app, &caller, &line));
     let fields = fields.into_iter().map(|field| {

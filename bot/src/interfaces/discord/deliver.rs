@@ -16,6 +16,7 @@ use super::{
     failure::{NO_DIRECT_MESSAGES, UNKNOWN_MESSAGE, undelivered},
     response::{self, Acknowledged, DiscordReplyTarget},
     rest::{Failed, Post},
+    snowflake,
 };
 use crate::{
     access::Guard,
@@ -323,16 +324,11 @@ fn made_at(delivery: &Delivery) -> Option<Timestamp> {
     Timestamp::new(i64::try_from(seconds).ok()?, i32::try_from(nanos).ok()?).ok()
 }
 
-/// Whether a message is as new as the card or newer. Discord's ids contain the milliseconds since
-/// 2015. Returns true for ids with another format.
+/// Whether a message is as new as the card or newer. Returns true if its id contains no time.
 fn is_later(id: &str, delivery: &Delivery) -> bool {
-    let at = id
-        .parse::<u64>()
-        .ok()
-        .and_then(|id| Timestamp::from_millisecond(i64::try_from((id >> 22) + 1_420_070_400_000).ok()?).ok());
-    match (at, made_at(delivery)) {
+    match (snowflake::created_at(id), made_at(delivery)) {
         // Allow a difference of one minute between the clocks.
-        (Some(at), Some(made)) if id.len() >= 15 => at.duration_since(made) > SignedDuration::from_secs(-60),
+        (Some(at), Some(made)) => at.duration_since(made) > SignedDuration::from_secs(-60),
         _ => true,
     }
 }

@@ -44,10 +44,15 @@ async fn receive_interaction(State(app): State<App>, headers: HeaderMap, body: B
         }
     };
     let id = interaction.id.clone();
-    match tokio::time::timeout(RECEIVE_WITHIN, receive::receive(&app, interaction, now)).await {
+    let received = tokio::time::timeout(RECEIVE_WITHIN, receive::receive(&app, interaction, now)).await;
+    match received {
         Ok(Ok(received)) => {
             if let Some(inbound) = received.then {
                 inbox::spawn(&app, inbound);
+            }
+            // Discord does not confirm that it has received an HTTP response.
+            if let Some((inbound, _)) = received.answered {
+                tokio::spawn(async move { inbox::finish(&app, &inbound, None).await });
             }
             Json(received.response).into_response()
         }

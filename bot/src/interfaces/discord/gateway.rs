@@ -116,13 +116,14 @@ async fn connection(
     let url = match resume {
         Some(url) => url,
         None => match discord.api.gateway().await {
-            Ok(gateway) if gateway.session_start_limit.remaining == 0 => {
+            // The limit applies only to new sessions.
+            Ok(gateway) if gateway.session_start_limit.remaining == 0 && session.to_store().is_none() => {
                 return Disconnect::NoSessionsLeft(Duration::from_millis(
                     gateway.session_start_limit.reset_after,
                 ));
             }
             Ok(gateway) => gateway.url,
-            Err(error) => return Disconnect::Lost(error.to_string()),
+            Err(error) => return Disconnect::Unreachable(error.to_string()),
         },
     };
     let mut socket = tokio::select! {

@@ -8,7 +8,7 @@ use super::pending::UnstoredEvents;
 use super::receive::{self, InteractionOutcome};
 use super::rest::Failed;
 use super::session::SessionState;
-use super::{command, gateway, thread};
+use super::{command, gateway, snowflake, thread};
 use crate::commands::{files, people};
 use crate::{cards::draw, workers::inbox};
 use futures::future::join_all;
@@ -238,15 +238,14 @@ async fn on_interaction(discord: &Discord, data: Value) {
     };
     let InteractionOutcome { response, then, answered, is_repeated } = received;
     // Only the replica that received the event first responds.
-    if !is_repeated && let Err(error) = respond(discord, &id, &token, &response).await {
-        // Sending the response to Discord failed, but the event is stored and will still be
-        // handled. If the response contained a private answer, send the answer through the outbox.
+    let responded = if is_repeated { Ok(()) } else { respond(discord, &id, &token, &response).await };
+    if let Err(error) = &responded {
+        // The event is stored and will still be handled. The outbox delivers a private answer.
         tracing::warn!(%error, interaction.id = id, "cannot respond to an interaction");
-        if let Some((inbound, card)) = answered
-            && let Err(error) = receive::answer_later(&discord.app, &inbound, &card).await
-        {
-            tracing::warn!(%error, inbox.id = %inbound.id, "cannot store a private answer");
-        }
+    }
+    if let Some((inbound, card)) = answered {
+        let unsent = responded.is_err().then_some(&card);
+        inbox::finish(&discord.app, &inbound, unsent).await;
     }
     if let Some(inbound) = then {
         inbox::spawn(&discord.app, inbound);
@@ -306,6 +305,7 @@ async fn store_message(
         app.ledger.post(&key, &room, None, &draw::json(&thread::refusal())).await?;
         return Ok(None);
     }
-    let arrival = Arrival { key, actor, room, event: event.clone(), reply_to: None };
+    let sent_at = snowflake::created_at(id);
+    let arrival = Arrival { key, actor, room, event: event.clone(), reply_to: None, sent_at };
     Ok(app.ledger.receive(&arrival, &app.worker, inbox::LEASE, Timestamp::now()).await?)
 }

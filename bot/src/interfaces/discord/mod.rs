@@ -30,6 +30,7 @@ mod response;
 mod rest;
 mod session;
 pub mod signature;
+mod snowflake;
 mod thread;
 
 use crate::{app::App, workers::outbox};

@@ -8,9 +8,9 @@
 
 use super::interaction::{Interaction, InteractionSource, Sender};
 use super::response::{self, Acknowledged, DiscordReplyTarget};
-use super::{choices, command, thread};
+use super::{choices, command, snowflake, thread};
 use crate::app::App;
-use crate::cards::{Card, draw};
+use crate::cards::Card;
 use crate::commands::line::{self, ExpectedAudience};
 use crate::config::discord::DIRECT;
 use crate::workers::inbox::{self, InboxOutcome};
@@ -30,8 +30,8 @@ pub struct InteractionOutcome {
     pub response: Value,
     /// The event to handle afterwards with `inbox::spawn`.
     pub then: Option<ClaimedEvent>,
-    /// The event and its answer, if `response` already contains the answer. If sending the response
-    /// fails, the caller must deliver the answer with [`answer_later`].
+    /// The event and its answer, if `response` already contains the answer. The caller sends the
+    /// response, and then calls [`inbox::finish`].
     pub answered: Option<(ClaimedEvent, Card)>,
     /// Whether Petrel has received the interaction before.
     pub is_repeated: bool,
@@ -101,7 +101,8 @@ pub async fn receive(
         _ => (Acknowledged::Silent, true),
     };
     let reply_to = Some(DiscordReplyTarget { acknowledged, token }.encode());
-    let arrival = Arrival { key: format!("discord:{id}"), actor, room, event, reply_to };
+    let sent_at = snowflake::created_at(&id);
+    let arrival = Arrival { key: format!("discord:{id}"), actor, room, event, reply_to, sent_at };
     Ok(match app.ledger.receive(&arrival, &app.worker, inbox::LEASE, now).await? {
         None => InteractionOutcome {
             is_repeated: true,
@@ -131,20 +132,21 @@ async fn handle(app: &App, inbound: ClaimedEvent, acknowledged: Acknowledged) ->
     let address = |path: &str| app.config.address(path);
     let mut task = tokio::spawn({
         let (app, inbound) = (app.clone(), inbound.clone());
-        async move { inbox::handle(&app, &inbound).await }
+        async move { inbox::begin(&app, &inbound).await }
     });
     match tokio::time::timeout(HANDLE_WITHIN, &mut task).await {
-        Ok(Ok(InboxOutcome::Private(card))) => {
+        Ok(Ok(Some(InboxOutcome::Private(card)))) => {
             let response = response::private(&card, &address);
             InteractionOutcome { answered: Some((inbound, card)), ..InteractionOutcome::only(response) }
         }
-        Ok(Ok(InboxOutcome::Shown)) if acknowledged == Acknowledged::Silent => {
+        Ok(Ok(Some(InboxOutcome::Shown))) if acknowledged == Acknowledged::Silent => {
             InteractionOutcome::only(acknowledged.response())
         }
-        Ok(Ok(InboxOutcome::Shown)) => {
+        Ok(Ok(Some(InboxOutcome::Shown))) => {
             let card = response::hint("Done", "See the card in the channel.");
             InteractionOutcome::only(response::private(&card, &address))
         }
+        Ok(Ok(None)) => InteractionOutcome::only(response::private(&inbox::retry_card(), &address)),
         Ok(Err(error)) => {
             tracing::error!(inbox.id = %inbound.id, %error, "handling an event failed; the inbox will retry");
             InteractionOutcome::only(acknowledged.response())
@@ -152,19 +154,11 @@ async fn handle(app: &App, inbound: ClaimedEvent, acknowledged: Acknowledged) ->
         Err(_) => {
             let app = app.clone();
             tokio::spawn(async move {
-                if let Ok(InboxOutcome::Private(card)) = task.await
-                    && let Err(error) = answer_later(&app, &inbound, &card).await
-                {
-                    tracing::warn!(inbox.id = %inbound.id, %error, "cannot store a private answer");
+                if let Ok(Some(InboxOutcome::Private(card))) = task.await {
+                    inbox::finish(&app, &inbound, Some(&card)).await;
                 }
             });
             InteractionOutcome::only(acknowledged.response())
         }
     }
-}
-
-/// Sends a private answer through the outbox.
-pub async fn answer_later(app: &App, inbound: &ClaimedEvent, card: &Card) -> Result<(), LedgerError> {
-    let key = format!("inbox:{}", inbound.id);
-    app.ledger.post(&key, &inbound.room, Some(&inbound.actor), &draw::json(card)).await.map(drop)
 }

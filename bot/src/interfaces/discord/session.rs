@@ -12,8 +12,8 @@ const FIRST_DELAY: Duration = Duration::from_millis(500);
 const LONGEST_DELAY: Duration = Duration::from_secs(60);
 /// A connection that was ready and lasted longer than this does not count as a failure.
 const LASTING: Duration = Duration::from_secs(10);
-/// After this many consecutive failures, Petrel starts a new session at the URL from the REST API.
-/// The URL for resuming the old session may no longer work.
+/// After this many consecutive failures, Petrel connects to the URL from the REST API, because the
+/// URL for resuming may no longer work. It keeps the session if it could not connect at all.
 const RESUME_ATTEMPTS: u32 = 3;
 
 /// A session with Discord's gateway, and the number of failed connections.
@@ -25,8 +25,10 @@ pub struct SessionState {
     ready: bool,
     /// The number of consecutive failed connections, which determines the delay.
     failures: u32,
-    /// The number of consecutive failed connections of this session.
+    /// The number of consecutive failed connections of this session that reached Discord.
     session_failures: u32,
+    /// How often Petrel could not connect since a connection was last ready.
+    unreachable: u32,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -90,12 +92,12 @@ impl SessionState {
         let bot = ready["user"]["id"].as_str().unwrap_or_default().to_string();
         self.known =
             text("session_id").map(|id| ResumableSession { id, bot, url: text("resume_gateway_url") });
-        (self.ready, self.session_failures) = (true, 0);
+        (self.ready, self.session_failures, self.unreachable) = (true, 0, 0);
     }
 
     /// Marks the connection as ready after Discord has sent `RESUMED`.
     pub fn resumed(&mut self) {
-        self.ready = true;
+        (self.ready, self.unreachable) = (true, 0);
     }
 
     /// Whether the session has started or resumed on the current connection.
@@ -111,7 +113,7 @@ impl SessionState {
     /// Returns the URL for resuming the session. Without one, the caller connects to the URL from
     /// the REST API.
     pub fn resume_url(&self) -> Option<&str> {
-        self.known.as_ref().and_then(|known| known.url.as_deref())
+        self.known.as_ref()?.url.as_deref().filter(|_| self.unreachable < RESUME_ATTEMPTS)
     }
 
     /// Returns the payload that resumes the session, if there is a session.
@@ -139,7 +141,12 @@ impl SessionState {
         self.failures = if lasted { 0 } else { self.failures + 1 };
         // A request for a new connection (`Reconnect`) does not mean that the session has failed.
         let is_fine = lasted || (was_ready && *ended == Disconnect::Reconnect);
-        self.session_failures = if is_fine { 0 } else { self.session_failures + 1 };
+        match ended {
+            // The network may be down. A new session would lose the messages that people send now.
+            Disconnect::Unreachable(_) => self.unreachable += 1,
+            _ if is_fine => self.session_failures = 0,
+            _ => self.session_failures += 1,
+        }
         let gone = match ended {
             Disconnect::Invalid { resumable } => !resumable,
             Disconnect::Closed(Some(code)) => {
@@ -231,8 +238,20 @@ mod tests {
     }
 
     #[test]
-    fn after_three_failures_of_any_kind_a_new_session_begins_at_the_address_from_the_api() {
-        for ended in failures() {
+    fn while_discord_is_unreachable_the_session_is_kept_and_the_address_comes_from_the_api() {
+        let mut session = begun();
+        for failures in 1..9 {
+            session.after(&Disconnect::Unreachable("no route".into()), AT_ONCE, 0.5);
+            assert_eq!(session.resume_url().is_some(), failures < 3, "{failures}");
+            assert_eq!(session.resume("t"), begun().resume("t"), "{failures}");
+        }
+        session.resumed();
+        assert_eq!(session.resume_url(), Some("wss://resume.example"));
+    }
+
+    #[test]
+    fn after_three_failed_connections_a_new_session_begins_at_the_address_from_the_api() {
+        for ended in failures().into_iter().filter(|ended| !matches!(ended, Disconnect::Unreachable(_))) {
             for lasted in [AT_ONCE, AN_HOUR] {
                 let mut session = SessionState::stored(begun().to_store().unwrap());
                 for _ in 0..2 {

@@ -145,7 +145,7 @@ impl Agent {
             ));
         }
         let key = format!("{}:{}", self.actor, RequestId::new());
-        let caller = Caller { actor: self.actor.clone(), who, room: None, key, now };
+        let caller = Caller { actor: self.actor.clone(), who, room: None, key, now, sent_at: None };
         let ask = ask_from_person(&app.policy.current(), &caller, line, command)?;
         let approval_reason = Some(format!("asked through {}", self.name));
         let id =
@@ -280,7 +280,10 @@ impl Agent {
                 }
                 Decision::Allow { .. } | Decision::Needs { .. } => Ok(request.id),
             },
-            SubmitOutcome::NotFound(why) | SubmitOutcome::NoPlan(why) | SubmitOutcome::NoChange(why) => {
+            SubmitOutcome::NotFound(why)
+            | SubmitOutcome::NoPlan(why)
+            | SubmitOutcome::Unavailable(why)
+            | SubmitOutcome::NoChange(why) => {
                 let text = Some("Nothing was changed.".into());
                 Err(Stop::Reply(Reply::public_error(Card { guard, text, ..Card::titled(Tone::Bad, why) })))
             }

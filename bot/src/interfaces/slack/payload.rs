@@ -6,6 +6,7 @@
 use super::received::{InvalidPayload, ParsedPayload, arrival, room_id};
 use super::text;
 use crate::commands::files;
+use jiff::Timestamp;
 use ledger::ChatEvent;
 use serde::Deserialize;
 use serde_json::Value;
@@ -105,6 +106,12 @@ pub fn event(payload: Value) -> Result<ParsedPayload, InvalidPayload> {
         files::event(text::typed(&written, app, names_app), urls),
         None,
     )
+}
+
+/// Returns when the message of an event was sent. A repeated event has the same `ts`.
+pub fn sent_at(payload: &Value) -> Option<Timestamp> {
+    let seconds: f64 = payload["event"]["ts"].as_str()?.parse().ok()?;
+    Timestamp::from_millisecond((seconds * 1_000.0) as i64).ok()
 }
 
 /// The fields of a slash command. Slack sends them as a form over HTTP, and as JSON over a socket.
@@ -213,6 +220,13 @@ mod tests {
         );
         assert!(is_ignored(json!({ "type": "member_joined_channel", "user": "U1", "channel": "C1" })));
         assert!(is_ignored(json!({ "type": "channel_rename", "channel": { "id": "C1" } })));
+    }
+
+    #[test]
+    fn an_event_has_the_time_of_its_message() {
+        let sent = sent_at(&callback(json!({ "ts": "1700000000.250100" })));
+        assert_eq!(sent, Timestamp::from_millisecond(1_700_000_000_250).ok());
+        assert_eq!(sent_at(&callback(json!({}))), None);
     }
 
     #[test]

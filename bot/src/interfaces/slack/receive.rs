@@ -68,10 +68,11 @@ impl Receiver {
     /// it.
     pub async fn receive(&self, incoming: SlackPayload) -> Acknowledgement {
         let started = Instant::now();
-        let kind = match &incoming {
-            SlackPayload::Event(_) => "event",
-            SlackPayload::Command(_) => "command",
-            SlackPayload::Interaction(_) => "interaction",
+        // Slack repeats only events, so commands and clicks need no time from Slack.
+        let (kind, sent_at) = match &incoming {
+            SlackPayload::Event(event) => ("event", payload::sent_at(event)),
+            SlackPayload::Command(_) => ("command", None),
+            SlackPayload::Interaction(_) => ("interaction", None),
         };
         let is_form =
             matches!(&incoming, SlackPayload::Interaction(payload) if payload["type"] == "view_submission");
@@ -82,6 +83,7 @@ impl Receiver {
         };
         match received {
             Ok(ParsedPayload::Event(arrival)) => {
+                let arrival = Arrival { sent_at, ..*arrival };
                 if is_form && let Some(why) = self.wrong_cluster(&arrival).await {
                     return keep_form_open(&why);
                 }

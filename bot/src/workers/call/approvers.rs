@@ -2,6 +2,7 @@
 //! once, and Petrel keeps it up to date.
 
 use crate::{access::needs::wanted_votes, app::App, config::call::CallSettings};
+use actions::policy::Policy;
 use jiff::Timestamp;
 use ledger::{Actor, LedgerError, Person, RequestState, RequestView, Run};
 use std::{collections::BTreeSet, time::Duration};
@@ -13,18 +14,28 @@ pub async fn call(app: &App, now: Timestamp) -> Result<(), LedgerError> {
     }
     for view in app.ledger.undecided().await? {
         let Some(quorum) = wanted_votes(&view, now) else { continue };
-        let quorum = app.policy.current().quorum_for(&view.request.ask.person, quorum);
-        let waited = now.duration_since(asked_at(&view)).try_into().unwrap_or_default();
-        let groups = due(&quorum.groups, waited, &app.config.call);
-        if !groups.is_empty() {
-            send(app, &view, groups).await?;
+        let policy = app.policy.current();
+        let quorum = policy.quorum_for(&view.request.ask.person, quorum);
+        let waited: Duration = now.duration_since(asked_at(&view)).try_into().unwrap_or_default();
+        if waited < app.config.call.approvers_after {
+            continue;
         }
+        let mut groups = Vec::new();
+        for group in &quorum.groups {
+            let members = reachable(app, &policy, &view, group).await?;
+            // Skip a group in which nobody can get a message. A group keeps its turn until Petrel
+            // has read who is on call.
+            if !members.is_empty() || policy.is_unread(group) {
+                groups.push(members);
+            }
+        }
+        send(app, &view, due(&groups, waited, &app.config.call)).await?;
     }
     Ok(())
 }
 
 /// Returns the groups whose members get a message after a request has waited this long.
-fn due<'a>(groups: &'a [String], waited: Duration, call: &CallSettings) -> &'a [String] {
+fn due<'a, T>(groups: &'a [T], waited: Duration, call: &CallSettings) -> &'a [T] {
     let mut at = call.approvers_after;
     let mut due = 0;
     while due < groups.len() && waited >= at {
@@ -45,22 +56,36 @@ fn asked_at(view: &RequestView) -> Timestamp {
     }
 }
 
-/// Sends the card to each member of these groups who can still vote and has not received it yet.
-async fn send(app: &App, view: &RequestView, groups: &[String]) -> Result<(), LedgerError> {
-    let request = &view.request;
-    let shown = app.ledger.shown_in(request.id.0).await?;
-    let called: BTreeSet<Actor> = shown.into_iter().filter_map(|destination| destination.only_for).collect();
+/// Returns the chat identities of the members of a group who can still vote.
+async fn reachable(
+    app: &App,
+    policy: &Policy,
+    view: &RequestView,
+    group: &str,
+) -> Result<Vec<Actor>, LedgerError> {
+    let ask = &view.request.ask;
     // Ignore earlier votes if a started run needs a new decision.
-    let votes = if request.state == RequestState::Awaiting { view.votes.as_slice() } else { &[] };
-    for (person, identities) in app.policy.current().voters(groups) {
-        let is_asker = person == request.ask.person || identities.contains(&request.ask.actor);
-        if is_asker || votes.iter().any(|vote| vote.person == person) {
-            continue;
+    let votes = if view.request.state == RequestState::Awaiting { view.votes.as_slice() } else { &[] };
+    let mut actors = Vec::new();
+    for (person, identities) in policy.voters(&[group.to_string()]) {
+        let is_asker = person == ask.person
+            || identities.contains(&ask.actor)
+            || ask.started_by() == Some(person.0.as_str());
+        if !is_asker && votes.iter().all(|vote| vote.person != person) {
+            actors.extend(reached_at(app, &person, identities).await?);
         }
-        if let Some(actor) = reached_at(app, &person, identities).await?
-            && !called.contains(&actor)
-        {
-            app.ledger.send_request_to_person(request.id, &actor).await?;
+    }
+    Ok(actors)
+}
+
+/// Sends the card to each identity in these groups that has not received it yet.
+async fn send(app: &App, view: &RequestView, groups: &[Vec<Actor>]) -> Result<(), LedgerError> {
+    let shown = app.ledger.shown_in(view.request.id.0).await?;
+    let mut called: BTreeSet<Actor> =
+        shown.into_iter().filter_map(|destination| destination.only_for).collect();
+    for actor in groups.concat() {
+        if called.insert(actor.clone()) {
+            app.ledger.send_request_to_person(view.request.id, &actor).await?;
         }
     }
     Ok(())

@@ -1,5 +1,6 @@
 //! Finds the current shifts in an iCalendar file (RFC 5545). Supports single events and events that
-//! repeat daily or weekly. Ignores others, such as "the first Monday of each month".
+//! repeat daily or weekly. Refuses shifts with other rules, such as "the first Monday of each
+//! month".
 
 use super::zones;
 use chrono::{DateTime, Datelike, Days, NaiveDate, NaiveDateTime, TimeDelta, TimeZone, Utc, Weekday};
@@ -18,8 +19,13 @@ pub type Shift = (Timestamp, Vec<String>);
 
 /// Returns the calendar's events between `from` and `until`, with their titles and the mail
 /// addresses of their attendees. If neither an event nor the calendar has a time zone, `local`
-/// applies.
-pub fn shifts(text: &str, [from, until]: [DateTime<Utc>; 2], local: Tz) -> Result<Vec<Shift>, String> {
+/// applies. `names_member` says whether these texts of an event name somebody who can be on call.
+pub fn shifts(
+    text: &str,
+    [from, until]: [DateTime<Utc>; 2],
+    local: Tz,
+    names_member: impl Fn(&[String]) -> bool,
+) -> Result<Vec<Shift>, String> {
     if !text.contains("BEGIN:VCALENDAR") {
         return Err("it is not an iCalendar file".into());
     }
@@ -36,7 +42,11 @@ pub fn shifts(text: &str, [from, until]: [DateTime<Utc>; 2], local: Tz) -> Resul
     let zone = usual.and_then(zones::named).unwrap_or(local);
     let events: Vec<CalendarEvent<'_>> =
         components(&properties).into_iter().filter_map(|event| CalendarEvent::read(&event, zone)).collect();
-    let shifts = events.iter().flat_map(|event| {
+    // Other events must not make the calendar unreadable, because all members could then approve.
+    for event in events.iter().filter(|event| event.unsupported.is_some() && names_member(&event.texts)) {
+        event.check_rule(from)?;
+    }
+    let shifts = events.iter().filter(|event| event.unsupported.is_none()).flat_map(|event| {
         let moved = events.iter().filter(|other| other.uid == event.uid).filter_map(|other| other.replaces);
         let starts = event.starts([from, until], &moved.collect::<Vec<_>>()).into_iter();
         starts
@@ -80,6 +90,8 @@ struct CalendarEvent<'a> {
     start: NaiveDateTime,
     lasts: TimeDelta,
     repeats: Option<Repeats>,
+    /// The repetition rule, if Petrel does not support it.
+    unsupported: Option<&'a str>,
     except: Vec<DateTime<Utc>>,
     /// The original start of the occurrence that this event replaces.
     replaces: Option<DateTime<Utc>>,
@@ -90,12 +102,13 @@ struct Repeats {
     every: i64,
     /// The weekdays of a weekly event.
     on: Option<Vec<Weekday>>,
+    week_start: Weekday,
     count: Option<usize>,
     until: Option<DateTime<Utc>>,
 }
 
 impl<'a> CalendarEvent<'a> {
-    /// Parses a calendar event. Returns `None` if Petrel does not support it. A cancelled event
+    /// Parses a calendar event. Returns `None` if it has no valid times. A cancelled event
     /// names nobody, but is kept because it can remove one occurrence of a repeating event.
     fn read(properties: &[Property<'a>], usual: Tz) -> Option<CalendarEvent<'a>> {
         let all = |wanted: &'static str| properties.iter().filter(move |(name, ..)| *name == wanted);
@@ -111,12 +124,11 @@ impl<'a> CalendarEvent<'a> {
             (None, None) if value.len() == 8 => TimeDelta::days(1),
             (None, None) => TimeDelta::zero(),
         };
-        let repeats = match one("RRULE") {
-            Some((.., rule)) => Some(Repeats::read(rule, usual)?),
-            None => None,
-        };
+        let rule = one("RRULE").map(|(.., rule)| *rule);
+        let repeats = rule.and_then(|rule| Repeats::read(rule, usual));
         let title = one("SUMMARY").map(|(.., title)| title.replace("\\,", ",").replace("\\;", ";"));
-        let attendees = all("ATTENDEE").map(|(.., address)| {
+        let attendees = all("ATTENDEE").filter(|(_, parameters, _)| !has_declined(parameters));
+        let attendees = attendees.map(|(.., address)| {
             address.trim_start_matches("mailto:").trim_start_matches("MAILTO:").to_string()
         });
         let except = all("EXDATE").flat_map(|(_, parameters, values)| {
@@ -126,8 +138,9 @@ impl<'a> CalendarEvent<'a> {
             uid: one("UID").map_or("", |(.., uid)| uid),
             texts: title.into_iter().chain(attendees).filter(|_| !is_cancelled).collect(),
             zone,
-            start: start.with_timezone(&zone).naive_local(),
+            start: local_time(value)?,
             lasts,
+            unsupported: rule.filter(|_| repeats.is_none()),
             repeats,
             except: except.collect(),
             replaces: one("RECURRENCE-ID")
@@ -135,13 +148,23 @@ impl<'a> CalendarEvent<'a> {
         })
     }
 
+    /// Fails if the event has an unsupported rule, unless it has ended by `now`.
+    /// Without its shifts, the calendar could name the wrong people.
+    fn check_rule(&self, now: DateTime<Utc>) -> Result<(), String> {
+        let Some(rule) = self.unsupported else { return Ok(()) };
+        let until = rule.split(';').find_map(|part| part.strip_prefix("UNTIL="));
+        let last = until.and_then(|until| moment("", until, self.zone));
+        if last.is_some_and(|last| now - last >= self.lasts) {
+            return Ok(());
+        }
+        Err(format!("the event of {} repeats by the unsupported rule '{rule}'", self.start.date()))
+    }
+
     /// Returns the start times of this event's occurrences between `from` and `until`. Skips the
     /// occurrences in `moved`, which other events replace.
     fn starts(&self, [from, until]: [DateTime<Utc>; 2], moved: &[DateTime<Utc>]) -> Vec<DateTime<Utc>> {
         let is_between = |start: &DateTime<Utc>| *start <= until && from < *start + self.lasts;
-        let instant = |start: NaiveDateTime| {
-            self.zone.from_local_datetime(&start).earliest().map(|start| start.with_timezone(&Utc))
-        };
+        let instant = |start: NaiveDateTime| to_utc(start, self.zone);
         let Some(repeats) = &self.repeats else {
             return instant(self.start).filter(is_between).into_iter().collect();
         };
@@ -158,8 +181,8 @@ impl<'a> CalendarEvent<'a> {
 impl Repeats {
     /// Parses a repetition rule. Returns `None` if Petrel does not support it.
     fn read(rule: &str, usual: Tz) -> Option<Repeats> {
-        let mut repeats = Repeats { every: 1, on: None, count: None, until: None };
-        for part in rule.split(';') {
+        let mut repeats = Repeats { every: 1, on: None, week_start: Weekday::Mon, count: None, until: None };
+        for part in rule.split_terminator(';') {
             match part.split_once('=')? {
                 ("FREQ", "DAILY") => {}
                 ("FREQ", "WEEKLY") => drop(repeats.on.get_or_insert_default()),
@@ -169,9 +192,7 @@ impl Repeats {
                 }
                 ("COUNT", count) => repeats.count = Some(count.parse().ok()?),
                 ("UNTIL", until) => repeats.until = Some(moment("", until, usual)?),
-                // Ignore `WKST` (the first day of the week) and assume Monday. The difference
-                // matters only for shifts that begin on several days of every second week.
-                ("WKST", _) => {}
+                ("WKST", day) => repeats.week_start = weekday(day)?,
                 _ => return None,
             }
         }
@@ -180,7 +201,7 @@ impl Repeats {
 
     /// Whether the event takes place on this day.
     fn includes(&self, first: NaiveDate, day: NaiveDate) -> bool {
-        let monday = |day: NaiveDate| day - TimeDelta::days(day.weekday().num_days_from_monday().into());
+        let week = |day: NaiveDate| day - TimeDelta::days(day.weekday().days_since(self.week_start).into());
         match &self.on {
             None => (day - first).num_days() % self.every == 0,
             Some(on) => {
@@ -189,7 +210,7 @@ impl Repeats {
                 } else {
                     on.contains(&day.weekday())
                 };
-                is_day && (monday(day) - monday(first)).num_weeks() % self.every == 0
+                is_day && (week(day) - week(first)).num_weeks() % self.every == 0
             }
         }
     }
@@ -199,6 +220,10 @@ fn weekday(name: &str) -> Option<Weekday> {
     let names = ["MO", "TU", "WE", "TH", "FR", "SA", "SU"];
     let index = names.iter().position(|known| *known == name)?;
     Weekday::try_from(index as u8).ok()
+}
+
+fn has_declined(parameters: &str) -> bool {
+    parameters.split(';').any(|parameter| parameter.eq_ignore_ascii_case("PARTSTAT=DECLINED"))
 }
 
 fn zone_name(parameters: &str) -> Option<&str> {
@@ -214,15 +239,25 @@ fn zone(parameters: &str, value: &str, usual: Tz) -> Tz {
     zone_name(parameters).and_then(zones::named).unwrap_or(usual)
 }
 
-/// Parses a time such as `20261123T080000Z`, or a date such as `20261123`, which means midnight.
 fn moment(parameters: &str, value: &str, usual: Tz) -> Option<DateTime<Utc>> {
+    to_utc(local_time(value)?, zone(parameters, value, usual))
+}
+
+/// Parses a time such as `20261123T080000Z`, or a date such as `20261123`, which means midnight.
+fn local_time(value: &str) -> Option<NaiveDateTime> {
     let text = value.trim_end_matches('Z');
-    let time = match text.len() {
-        8 => NaiveDate::parse_from_str(text, "%Y%m%d").ok()?.and_hms_opt(0, 0, 0)?,
-        _ => NaiveDateTime::parse_from_str(text, "%Y%m%dT%H%M%S").ok()?,
-    };
-    let time = zone(parameters, value, usual).from_local_datetime(&time).earliest()?;
-    Some(time.with_timezone(&Utc))
+    match text.len() {
+        8 => NaiveDate::parse_from_str(text, "%Y%m%d").ok()?.and_hms_opt(0, 0, 0),
+        _ => NaiveDateTime::parse_from_str(text, "%Y%m%dT%H%M%S").ok(),
+    }
+}
+
+/// Converts a local time. A time that the clock skips in spring has the offset from before the
+/// change, so 2:30 means 3:30 (RFC 5545, section 3.3.5).
+fn to_utc(time: NaiveDateTime, zone: Tz) -> Option<DateTime<Utc>> {
+    let exact = |time: NaiveDateTime| zone.from_local_datetime(&time).earliest().map(|time| time.to_utc());
+    let day = TimeDelta::days(1);
+    exact(time).or_else(|| Some(exact(time - day)? + day))
 }
 
 /// Parses a duration, such as `PT12H`, `P7D` or `P1W`.
@@ -243,7 +278,7 @@ mod tests {
     fn between(events: &str, times: [&str; 2]) -> Vec<Shift> {
         let text = format!("BEGIN:VCALENDAR\r\nX-WR-TIMEZONE:Europe/Berlin\r\n{events}END:VCALENDAR\r\n");
         let text = text.replace("\r\n", "\n").replace('\n', "\r\n");
-        shifts(&text, times.map(|time| time.parse().unwrap()), Tz::UTC).unwrap()
+        shifts(&text, times.map(|time| time.parse().unwrap()), Tz::UTC, |_| true).unwrap()
     }
 
     fn event(properties: &str) -> String {
@@ -279,6 +314,61 @@ mod tests {
         assert_eq!(at(&(shifts.clone() + &event(swap)), "2026-11-03T12:00:00Z"), ["Bob instead"]);
         let cancelled = event(&format!("{swap}\nSTATUS:CANCELLED"));
         assert!(at(&(shifts + &cancelled), "2026-11-03T12:00:00Z").is_empty(), "only this week is cancelled");
+    }
+
+    #[test]
+    fn the_first_day_of_the_week_decides_which_weeks_have_shifts() {
+        // The example is from RFC 5545, section 3.8.5.3.
+        let days = |week_start: &str| -> Vec<String> {
+            let rule = format!("FREQ=WEEKLY;INTERVAL=2;COUNT=4;BYDAY=TU,SU;WKST={week_start}");
+            let ann = event(&format!("SUMMARY:Ann\nDTSTART:19970805T090000Z\nRRULE:{rule}"));
+            let found = between(&ann, ["1997-08-01T00:00:00Z", "1997-09-01T00:00:00Z"]);
+            found.iter().map(|(start, _)| start.strftime("%d").to_string()).collect()
+        };
+        assert_eq!(days("MO"), ["05", "10", "19", "24"]);
+        assert_eq!(days("SU"), ["05", "17", "19", "31"]);
+    }
+
+    #[test]
+    fn an_unsupported_rule_is_an_error_until_its_event_has_ended() {
+        let is_readable = |rule: &str, now: &str| {
+            let ann = event(&format!("SUMMARY:Ann\nDTSTART:20260101T080000Z\nDURATION:P1W\nRRULE:{rule}"));
+            let now: DateTime<Utc> = now.parse().unwrap();
+            shifts(&format!("BEGIN:VCALENDAR\n{ann}END:VCALENDAR\n"), [now; 2], Tz::UTC, |_| true).is_ok()
+        };
+        assert!(!is_readable("FREQ=MONTHLY", "2026-06-08T08:00:00Z"));
+        assert!(!is_readable("FREQ=MONTHLY;UNTIL=20260601T080000Z", "2026-06-08T07:59:59Z"));
+        assert!(is_readable("FREQ=MONTHLY;UNTIL=20260601T080000Z", "2026-06-08T08:00:00Z"));
+    }
+
+    #[test]
+    fn an_unsupported_rule_is_ignored_if_its_event_names_no_member() {
+        let events = event("SUMMARY:Ann\nDTSTART:20260101\nRRULE:FREQ=DAILY")
+            + &event("SUMMARY:Patch day\nDTSTART:20260101\nRRULE:FREQ=MONTHLY");
+        let text = format!("BEGIN:VCALENDAR\n{events}END:VCALENDAR\n");
+        let now: DateTime<Utc> = "2026-06-01T12:00:00Z".parse().unwrap();
+        let found = shifts(&text, [now; 2], Tz::UTC, |texts| texts == ["Ann"]).unwrap();
+        assert_eq!(found.into_iter().flat_map(|(_, texts)| texts).collect::<Vec<_>>(), ["Ann"]);
+    }
+
+    #[test]
+    fn an_attendee_who_has_declined_is_not_on_call() {
+        let shift = event(
+            "DTSTART:20261123\nATTENDEE;CN=Ann;PARTSTAT=DECLINED:mailto:ann@example.org\n\
+             ATTENDEE;PARTSTAT=ACCEPTED:mailto:bob@example.org",
+        );
+        assert_eq!(at(&shift, "2026-11-23T12:00:00Z"), ["bob@example.org"]);
+    }
+
+    #[test]
+    fn a_shift_whose_start_the_clock_skips_begins_an_hour_later() {
+        // On 28 March 2027, clocks in Berlin jump from 2:00 to 3:00.
+        for first in ["20270327", "20270328"] {
+            let ann = event(&format!("SUMMARY:Ann\nDTSTART:{first}T023000\nDURATION:PT1H\nRRULE:FREQ=DAILY"));
+            let found = between(&ann, ["2027-03-28T00:00:00Z", "2027-03-29T12:00:00Z"]);
+            let starts: Vec<String> = found.iter().map(|(start, _)| start.to_string()).collect();
+            assert_eq!(starts, ["2027-03-28T01:30:00Z", "2027-03-29T00:30:00Z"], "{first}");
+        }
     }
 
     #[test]

@@ -4,8 +4,9 @@
 mod calendar;
 mod zones;
 
-use crate::{app::App, config::call::Schedule};
-use actions::{cluster::error_chain, json, outside::body};
+use crate::app::App;
+use crate::config::call::{CallSettings, Schedule};
+use actions::{cluster::error_chain, json, outside::body, policy::Policy};
 use calendar::Shift;
 use chrono::{TimeDelta, Utc};
 use chrono_tz::Tz;
@@ -19,7 +20,8 @@ use std::time::{Duration, Instant};
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
 const WITHIN: Duration = Duration::from_secs(10);
 const MAX_RESPONSE_BYTES: usize = 8 << 20;
-/// How long Petrel keeps the last known people on call if it cannot read a schedule.
+/// How long Petrel keeps the last known people on call if it cannot read a schedule. After a
+/// start, Petrel waits as long for the first read.
 const TRUSTED: Duration = Duration::from_secs(5 * 60);
 
 pub async fn work(app: App) {
@@ -27,17 +29,21 @@ pub async fn work(app: App) {
     if rotations.is_empty() {
         return;
     }
-    let mut known_since: BTreeMap<&str, Instant> = BTreeMap::new();
+    let mut known_since: BTreeMap<&str, Instant> =
+        rotations.iter().map(|name| (*name, Instant::now())).collect();
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
     while ticker.next().await {
+        let mut unreadable = 0;
         for name in &rotations {
-            let on_call = match shifts(&app, name, TimeDelta::zero()).await {
+            let policy = app.policy.current();
+            let on_call = match shifts(&app.config.call, &policy, name, TimeDelta::zero()).await {
                 Ok(shifts) => {
                     known_since.insert(name, Instant::now());
                     Some(shifts.into_values().flatten().collect())
                 }
                 Err(why) => {
                     tracing::warn!(on_call = name, why, "cannot read who is on call; trying again");
+                    unreadable += 1;
                     if known_since.get(name).is_some_and(|since| since.elapsed() < TRUSTED) {
                         continue;
                     }
@@ -48,23 +54,24 @@ pub async fn work(app: App) {
                 tracing::warn!(%error, "cannot redraw cards that name who is on call");
             }
         }
+        app.metrics.unreadable_schedules(unreadable);
     }
 }
 
 /// Reads who is on call for an `[[on_call]]`, now and within the time `ahead`. Groups the people by
 /// the start of their shift.
 pub async fn shifts(
-    app: &App,
+    call: &CallSettings,
+    policy: &Policy,
     name: &str,
     ahead: TimeDelta,
 ) -> Result<BTreeMap<Timestamp, BTreeSet<Person>>, String> {
-    let policy = app.policy.current();
     let people = policy.rotation(name);
     let people =
         people.ok_or_else(|| format!("the policy file has no [[on_call]] with name = \"{name}\""))?;
     let mut shifts: BTreeMap<_, BTreeSet<Person>> = BTreeMap::new();
-    for (_, schedule) in app.config.call.schedules.iter().filter(|(of, _)| of == name) {
-        for (start, texts) in read(schedule, ahead, policy.zone()).await? {
+    for (_, schedule) in call.schedules.iter().filter(|(of, _)| of == name) {
+        for (start, texts) in read(schedule, &people, ahead, policy.zone()).await? {
             shifts.entry(start).or_default().extend(named(&people, &texts));
         }
     }
@@ -101,7 +108,12 @@ async fn store(app: &App, name: &str, on_call: Option<BTreeSet<Person>>) -> Resu
 }
 
 /// Returns the current shifts of a schedule, and those that begin within the time `ahead`.
-async fn read(schedule: &Schedule, ahead: TimeDelta, local: Tz) -> Result<Vec<Shift>, String> {
+async fn read(
+    schedule: &Schedule,
+    people: &[(Person, String)],
+    ahead: TimeDelta,
+    local: Tz,
+) -> Result<Vec<Shift>, String> {
     // Remove the URL from errors, because it can contain a secret.
     let failed = |error: reqwest::Error| error_chain(&error.without_url());
     let http = reqwest::Client::builder().timeout(WITHIN).build().map_err(failed)?;
@@ -124,7 +136,10 @@ async fn read(schedule: &Schedule, ahead: TimeDelta, local: Tz) -> Result<Vec<Sh
     let text =
         body(&mut response, MAX_RESPONSE_BYTES).await.map_err(failed)?.ok_or("the schedule is too large")?;
     match schedule {
-        Schedule::Calendar(_) => calendar::shifts(&String::from_utf8_lossy(&text), [now, until], local),
+        Schedule::Calendar(_) => {
+            let names_member = |texts: &[String]| !named(people, texts).is_empty();
+            calendar::shifts(&String::from_utf8_lossy(&text), [now, until], local, names_member)
+        }
         Schedule::PagerDuty { .. } => pagerduty(&text),
     }
 }

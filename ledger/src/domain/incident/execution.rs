@@ -48,6 +48,10 @@ pub struct RuleExecution {
     /// Whether one of the requests was rolled back because its verification failed.
     #[serde(default)]
     pub rolled_back: bool,
+    /// When planning the current step first failed with a temporary error. `None` once the step has
+    /// a request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retrying_since: Option<Timestamp>,
 }
 
 /// A step of a rule with its actual target and numbers.
@@ -232,6 +236,7 @@ impl RuleExecution {
             let length = SignedDuration::try_from(length).unwrap_or(SignedDuration::MAX);
             now.saturating_add(length).unwrap_or(Timestamp::MAX)
         };
+        self.retrying_since = None;
         self.task = match (self.current(), &self.verify) {
             (Some(ProposedStep::Wait(length)), _) => Task::Wait { until: later(*length) },
             (Some(ProposedStep::Action { action, .. }), _) if asks(action) => Task::Ask { request: fresh },
@@ -324,6 +329,7 @@ mod tests {
             task: Task::Tell,
             acted: false,
             rolled_back: false,
+            retrying_since: None,
         };
         running(running(execution.begin(NOW)).ended(end, RequestId::new(), NOW))
     }

@@ -18,6 +18,8 @@ use serde_json::value::RawValue;
 use sqlx::PgConnection;
 
 const COMPARE: &str = "compare requests with the audit log";
+/// Maximum size of the entries about votes and states of one request. Only forged entries reach it.
+const MAX_ENTRIES_BYTES: i64 = 16 << 20;
 
 /// A run, and the signed approval that it needs to start.
 #[derive(Deserialize)]
@@ -123,11 +125,15 @@ impl Ledger {
                 (select coalesce(json_agg(u), '[]')::text from run u where u.request = r.id) as "runs!",
                 (select count(*) from run u join step s on s.run = u.id where u.request = r.id) as "step_count!",
                 (select coalesce(json_agg(s), '[]')::text from run u join step s on s.run = u.id where u.request = r.id) as "steps!",
-                (select coalesce(json_agg(json_build_object('kind', e.kind, 'actor', e.actor, 'body', e.body) order by e.id), '[]')::text
-                    from entry e where e.request = r.id
-                        and (e.kind in ('vote.approved', 'vote.denied', 'run.answered', 'request.expired', 'request.forged')
-                            or position('"state"' in e.body::text) > 0)) as "entries!"
-               from request r order by r.id"#
+                (select case when coalesce(max(bytes), 0) <= $1::bigint
+                        then coalesce(json_agg(doc order by id) filter (where bytes <= $1::bigint), '[]')::text end
+                    from (select e.id, doc, sum(octet_length(doc::text)) over (order by e.id) as bytes
+                        from entry e, json_build_object('kind', e.kind, 'actor', e.actor, 'body', e.body) doc
+                        where e.request = r.id
+                            and (e.kind in ('vote.approved', 'vote.denied', 'run.answered', 'request.expired', 'request.forged')
+                                or position('"state"' in e.body::text) > 0)) sized) as "entries?"
+               from request r order by r.id"#,
+            MAX_ENTRIES_BYTES
         )
         .fetch(&mut conn);
         while let Some(row) = requests.try_next().await.map_err(sql(COMPARE))? {
@@ -139,7 +145,11 @@ impl Ledger {
                 }
                 continue;
             };
-            let entries: Vec<Recorded> = self.readable_rows("entry", &row.entries);
+            let Some(entries) = &row.entries else {
+                fault("its entries in the audit log are too large to compare".into());
+                continue;
+            };
+            let entries: Vec<Recorded> = self.readable_rows("entry", entries);
             if !entries.iter().any(|entry| entry.kind == "request.submitted") {
                 fault("the audit log does not say who requested it".into());
             }

@@ -96,6 +96,16 @@ impl Node {
         while reader.read(Backlog::Empty) == Backlog::Unread {}
     }
 
+    /// Reads once as if the time were `now`, then ticks. Returns true if a finding has ended.
+    fn read_and_tick(&mut self, now: Timestamp) -> bool {
+        let reader = self.reader();
+        reader.search();
+        reader.workers.read_files(&mut reader.tails, 1, now);
+        reader.workers.move_findings_to(&mut reader.report.findings);
+        reader.tick();
+        reader.report.findings.iter().any(|finding| finding.ended.is_some())
+    }
+
     /// Returns all reported line numbers and the ids of their findings.
     fn found(&self) -> BTreeMap<String, usize> {
         let spool = Spool::open(&self.folder.path().join("state")).unwrap();
@@ -243,6 +253,53 @@ fn findings_end_when_their_pod_is_gone() {
 }
 
 #[test]
+fn findings_end_in_a_log_that_grows_between_all_polls() {
+    let mut node = Node::new();
+    node.write(1);
+    node.look();
+    node.look();
+    let later = Timestamp::now() + SignedDuration::from_mins(10);
+    node.write(1);
+    assert!(!node.read_and_tick(later), "the engine still holds back a line that is ten minutes old");
+    node.write(1);
+    File::open(node.container().join("0.log")).unwrap().set_modified(later.into()).unwrap();
+    assert!(node.read_and_tick(later));
+}
+
+#[test]
+fn time_does_not_pass_for_a_log_while_the_agent_does_not_read() {
+    let mut node = Node::new();
+    node.look();
+    node.write(1);
+    let earlier = Timestamp::now() - SignedDuration::from_mins(10);
+    for _ in 0..2 {
+        assert!(!node.read_and_tick(earlier));
+    }
+    assert!(node.read_and_tick(Timestamp::now()));
+}
+
+#[test]
+fn a_log_keeps_its_labels_when_the_api_does_not_list_its_pod() {
+    let mut node = Node::new();
+    node.write(1);
+    let labels = LogSource::from([("labels.app".into(), "web".into())]);
+    node.reader().pods = Some(Pods::from([("shop/web-0".into(), labels)]));
+    node.look();
+    node.reader().store();
+    let (name, source) = (node.reader().tails[0].log.name.clone(), node.reader().tails[0].log.source.clone());
+    assert_eq!(source["labels.app"], "web");
+    for is_restarted in [false, true] {
+        if is_restarted {
+            node.reader = None;
+            node.reader().awaiting_labels.insert(name.clone(), Instant::now() - LABEL_TIMEOUT);
+        }
+        node.reader().pods = Some(Pods::new());
+        node.look();
+        assert_eq!(node.reader().tails[0].log.source, source);
+    }
+}
+
+#[test]
 fn logs_go_on_after_their_folder_could_not_be_listed() {
     let mut node = Node::new();
     node.write(1);
@@ -301,9 +358,10 @@ fn large_reports_are_divided_and_patterns_follow_the_findings() {
 }
 
 #[test]
-fn a_hundred_thousand_idle_files_are_followed() {
+fn more_idle_files_are_followed_than_stay_open() {
+    let files = if std::env::var_os("PETREL_TEST_LONG").is_some() { 100_000 } else { MAX_OPEN_FILES + 100 };
     let folder = tempfile::tempdir().unwrap();
-    for number in 0..100_000 {
+    for number in 0..files {
         fs::write(folder.path().join(format!("{number:06}.log")), "").unwrap();
     }
     let mut node = Node::new();
@@ -311,7 +369,9 @@ fn a_hundred_thousand_idle_files_are_followed() {
     node.reader().options.containers = None;
     node.look();
     node.look();
-    fs::write(folder.path().join("070000.log"), "needle 1\n").unwrap();
+    assert_eq!(node.reader().tails.len(), files);
+    let closed = node.reader().tails.iter().find(|tail| !tail.is_open()).unwrap();
+    fs::write(&closed.path, "needle 1\n").unwrap();
     let begun = std::time::Instant::now();
     while node.reader().report.findings.is_empty() && begun.elapsed().as_secs() < 30 {
         node.reader().read(Backlog::Empty);

@@ -124,9 +124,9 @@ fn on_cluster(found: &InstalledRelease, forms: &Forms) -> Markup {
                 @if forms.uninstall { a.button.danger href=(form("helm-uninstall")) { "Uninstall" } }
             }
             dl.facts {
-                div { dt { "Chart" } dd { (visible::line(&content.chart_name())) ", revision " (newest.number) } }
+                div { dt { "Chart" } dd { (visible::line(&content.chart_with_version)) ", revision " (newest.number) } }
                 div { dt { "Last change" } dd {
-                    (without_code(&content.description())) @if let Some(at) = newest.at { ", " (time(at)) }
+                    (without_code(&content.description)) @if let Some(at) = newest.at { ", " (time(at)) }
                 } }
                 @if let Some(health) = &found.health { div { dt { "Health" } dd {
                     span class={ "pill tone-" (if health.is_good { "good" } else { "bad" }) } {
@@ -141,7 +141,7 @@ fn on_cluster(found: &InstalledRelease, forms: &Forms) -> Markup {
             }
             details.fold data-keep={ "values-" (cluster) } {
                 summary { "Values and notes" }
-                (code(CodeLanguage::Text, &content.values_and_notes()))
+                (code(CodeLanguage::Text, &content.values_and_notes))
             }
         }
     }
@@ -150,7 +150,7 @@ fn on_cluster(found: &InstalledRelease, forms: &Forms) -> Markup {
 /// Returns the URL of the form that upgrades a release, first in one cluster and then in others.
 fn upgrade(first: &InstalledRelease, then: &[InstalledRelease]) -> String {
     let newest = &first.history[0];
-    let chart = first.content.as_ref().and_then(|content| content.chart.metadata["name"].as_str());
+    let chart = first.content.as_ref().map(|content| content.chart.as_str());
     let chart = chart.and_then(only_source).unwrap_or_default();
     let then = then.iter().map(|one| one.cluster.name()).collect::<Vec<_>>().join(",");
     let more = [("chart", chart.as_str()), ("then", then.as_str())];

@@ -210,9 +210,7 @@ fn step_body(step: &Step) -> Option<String> {
         | Step::Subresource { body, .. }
         | Step::Http { body, .. }
         | Step::Notify { text: body, .. }
-        | Step::Approve { show: body, .. } => {
-            serde_json::to_string_pretty(&actions::objects::masked(body)).ok()
-        }
+        | Step::Approve { show: body, .. } => Some(actions::json::pretty(&actions::objects::masked(body))),
         Step::Wait { .. } | Step::Delete { .. } | Step::Drain { .. } | Step::NoUndo => None,
         Step::Unblock { .. } | Step::Suspend { .. } | Step::Helm { .. } => None,
         Step::OnStop { steps, .. } => {
@@ -347,7 +345,7 @@ pub fn entries(entries: &[Entry], requests: &[Request], incidents: &[Incident]) 
                             td { (visible::line(&entry.actor)) }
                             td { details data-keep={ "entry-" (entry.id) } {
                                 summary { "JSON" }
-                                pre.code { (visible::block(&serde_json::to_string_pretty(&entry.body).unwrap_or_default())) }
+                                pre.code { (visible::block(&actions::json::pretty(&entry.body))) }
                             } }
                         }
                     }

@@ -1,0 +1,34 @@
+//! Refuses typed votes and answers that a chat platform has delivered too late (G3, G4).
+
+use super::Gate;
+use jiff::{SignedDuration, Timestamp};
+use ledger::{Actor, LedgerError, Refusal, RequestId};
+use serde_json::json;
+
+/// How far Petrel's clock may be ahead of a chat platform's clock.
+const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(2);
+
+impl Gate {
+    /// Refuses a typed vote or answer if the request got its current plan or question after
+    /// `sent_at`, which is a time of the platform's clock. The person meant an earlier one.
+    pub async fn refuse_late(
+        &self,
+        request: RequestId,
+        actor: &Actor,
+        sent_at: Timestamp,
+        now: Timestamp,
+    ) -> Result<Option<Refusal>, LedgerError> {
+        let Some(view) = self.ledger.view(request).await? else { return Ok(None) };
+        let latest = sent_at.checked_add(CLOCK_SKEW).unwrap_or(sent_at);
+        let (kind, refusal) = if view.request.was_replanned_after(latest) {
+            ("vote.refused", Refusal::PlanChanged)
+        } else if view.asks().is_some_and(|question| latest < question.asked_at) {
+            ("answer.refused", Refusal::Answered)
+        } else {
+            return Ok(None);
+        };
+        let body = json!({ "refusal": refusal, "sent_at": sent_at });
+        self.record_refusal(kind, actor, Some(request), body, now).await?;
+        Ok(Some(refusal))
+    }
+}
