@@ -2,6 +2,7 @@
 
 use crate::support::{NOW, connect, fresh, owner};
 use ledger::private::{PrivateError, PrivatePostgres};
+use ledger::testing::eventually;
 use ledger::{ConnectSettings, EntryFilter, Ledger};
 use sqlx::AssertSqlSafe;
 
@@ -81,9 +82,13 @@ async fn the_database_of_an_ended_test_is_reused_empty_unless_its_schema_has_cha
         assert_eq!((before.replace(oid) == Some(oid), rows), (is_reused, 0));
         sqlx::raw_sql(change).execute(&database).await.unwrap();
         database.close().await;
-        // No process has such a large id.
-        let ended = format!("alter database {name} rename to test_999999999_reuse");
-        sqlx::raw_sql(AssertSqlSafe(ended)).execute(&admin).await.unwrap();
+        let connections = "select from pg_stat_activity where datname = $1";
+        eventually("the end of the connection", async || {
+            sqlx::query(connections).bind(&name).fetch_optional(&admin).await.unwrap().is_none()
+        })
+        .await;
+        // Deleting the locked file has the same effect as the end of this process.
+        std::fs::remove_file(dir.path().join(name)).unwrap();
     }
     server.stop().await.unwrap();
 }

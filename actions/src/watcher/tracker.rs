@@ -26,6 +26,12 @@ struct OpenProblem {
     warned_at: Option<Timestamp>,
 }
 
+impl OpenProblem {
+    fn has_expired(&self, now: Timestamp) -> bool {
+        self.expires_at.is_some_and(|end| end <= now)
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Tracker {
     open: BTreeMap<ObjectKey, BTreeMap<ProblemKey, OpenProblem>>,
@@ -85,7 +91,7 @@ impl Tracker {
         if let Some(listed) = self.listed.get_mut(&object.kind) {
             listed.insert(object.clone());
         }
-        changes.extend(self.close(|at, open| at == object && open.expires_at.is_some_and(|end| end <= now)));
+        changes.extend(self.close_of(object, |open| open.has_expired(now)));
         changes
     }
 
@@ -130,16 +136,13 @@ impl Tracker {
     ) -> Vec<ProblemChange> {
         let (_, latest) = self.recovered.entry(object.clone()).or_insert((kinds, at));
         *latest = at.max(*latest);
-        if !self.open.contains_key(object) {
-            return Vec::new();
-        }
-        self.close(|key, OpenProblem { problem, warned_at, .. }| {
-            key == object && kinds.contains(&problem.key.kind) && warned_at.is_some_and(|warned| warned < at)
+        self.close_of(object, |OpenProblem { problem, warned_at, .. }| {
+            kinds.contains(&problem.key.kind) && warned_at.is_some_and(|warned| warned < at)
         })
     }
 
     pub fn delete_object(&mut self, object: &ObjectKey) -> Vec<ProblemChange> {
-        if self.open.contains_key(object) { self.close(|at, _| at == object) } else { Vec::new() }
+        self.close_of(object, |_| true)
     }
 
     pub fn begin_list(&mut self, kind: ObjectKind) {
@@ -172,25 +175,34 @@ impl Tracker {
                 changes.push(ProblemChange::Began(open.problem.clone()));
             }
         }
-        changes.extend(self.close(|_, open| open.expires_at.is_some_and(|end| end <= now)));
+        changes.extend(self.close(|_, open| open.has_expired(now)));
         changes
     }
 
     /// Removes problems that have ended. Returns those that had been reported.
     fn close(&mut self, has_ended: impl Fn(&ObjectKey, &OpenProblem) -> bool) -> Vec<ProblemChange> {
-        let mut changes = Vec::new();
-        self.open.retain(|object, problems| {
-            problems.retain(|_, open| {
-                let ended = has_ended(object, open);
-                if ended && open.report_at.is_none() {
-                    changes.push(ProblemChange::Ended(open.problem.clone()));
-                }
-                self.count -= usize::from(ended);
-                !ended
-            });
-            !problems.is_empty()
-        });
-        changes
+        let has_one = |(object, problems): (&ObjectKey, &BTreeMap<_, _>)| {
+            problems.values().any(|open| has_ended(object, open)).then(|| object.clone())
+        };
+        let objects: Vec<ObjectKey> = self.open.iter().filter_map(has_one).collect();
+        objects.iter().flat_map(|object| self.close_of(object, |open| has_ended(object, open))).collect()
+    }
+
+    /// Like [`Tracker::close`], for the problems of one object.
+    fn close_of(
+        &mut self,
+        object: &ObjectKey,
+        has_ended: impl Fn(&OpenProblem) -> bool,
+    ) -> Vec<ProblemChange> {
+        let Some(problems) = self.open.get_mut(object) else { return Vec::new() };
+        let ended: Vec<_> =
+            problems.extract_if(.., |_, open| has_ended(open)).map(|(_, open)| open).collect();
+        if problems.is_empty() {
+            self.open.remove(object);
+        }
+        self.count -= ended.len();
+        let reported = ended.into_iter().filter(|open| open.report_at.is_none());
+        reported.map(|open| ProblemChange::Ended(open.problem)).collect()
     }
 }
 

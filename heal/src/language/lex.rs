@@ -7,7 +7,7 @@ use super::{Problem, Span, duration, size};
 use std::{fmt, time::Duration};
 use winnow::combinator::opt;
 use winnow::error::EmptyError;
-use winnow::stream::Location;
+use winnow::stream::{Location, Stream};
 use winnow::token::{any, one_of, take_while};
 use winnow::{LocatingSlice, Parser};
 
@@ -144,10 +144,10 @@ fn token<'s>(input: &mut LexerInput<'s>, problems: &mut Problems) -> TokenKind<'
     if first.is_alphabetic() || first == '_' {
         return word(input).map_or(TokenKind::Bad, TokenKind::Word);
     }
-    for sign in SIGNS {
-        if opt::<_, _, EmptyError, _>(sign).parse_next(input).unwrap_or_default().is_some() {
-            return TokenKind::Sign(sign);
-        }
+    let rest: &str = input;
+    if let Some(sign) = SIGNS.iter().find(|sign| rest.starts_with(**sign)) {
+        input.next_slice(sign.len());
+        return TokenKind::Sign(sign);
     }
     let _ = any::<_, EmptyError>.parse_next(input);
     let span = Span { start, end: input.current_token_start() };

@@ -13,8 +13,9 @@ use ledger::incident::{Alert, Group, Incident, assign_to_incident};
 use ledger::{IncidentId, RequestId};
 use uuid::Uuid;
 
+/// The time `seconds` after 2026-02-03 04:00 UTC.
 fn at(seconds: i64) -> Timestamp {
-    "2026-02-03T04:00:00Z".parse::<Timestamp>().unwrap() + SignedDuration::from_secs(seconds)
+    Timestamp::from_second(1_770_091_200 + seconds).unwrap()
 }
 
 /// Creates an event about a workload that has been firing since this second.

@@ -7,11 +7,10 @@ use super::error::{PrivateError, file};
 use super::place::open_lock;
 use super::{OWNER, PrivatePostgres, SERVING};
 use crate::{Keys, Ledger};
-use rustix::io::Errno;
-use rustix::process::{Pid, test_kill_process};
 use sqlx::{AssertSqlSafe, Connection, Executor, PgConnection};
-use std::io;
-use std::path::PathBuf;
+use std::fs::{File, TryLockError};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
 
 /// Options that make the tests' server fast. The server may lose data if the machine crashes.
 /// Autovacuum is off, because it would change a database's [`FINGERPRINT`] and prevent its reuse.
@@ -87,84 +86,97 @@ pub async fn tables_with(url: &str, text: &str) -> Vec<String> {
 /// necessary. Nothing stops it.
 pub async fn test_database(name: &str) -> Result<(String, String), PrivateError> {
     let dir = test_dir();
-    let lock = open_lock(&dir)?;
-    let lock = tokio::task::spawn_blocking(move || lock.lock().map(|()| lock))
-        .await
-        .map_err(io::Error::other)
-        .flatten()
-        .map_err(file("lock", &dir))?;
+    let lock = wait_for_lock(&dir).await?;
     let server = PrivatePostgres::prepare(&dir).await?;
-    let admin = server.up(FAST).await?;
     drop(lock);
-    server.provide(admin, name).await
+    // Usually the server runs. Checking that first would cost another connection.
+    if let Ok(urls) = server.database(name).await {
+        return Ok(urls);
+    }
+    let lock = wait_for_lock(&dir).await?;
+    server.up(FAST).await?.close().await?;
+    drop(lock);
+    server.database(name).await
+}
+
+async fn wait_for_lock(dir: &Path) -> Result<File, PrivateError> {
+    let lock = open_lock(dir)?;
+    let locked = tokio::task::spawn_blocking(move || lock.lock().map(|()| lock)).await;
+    locked.map_err(io::Error::other).flatten().map_err(file("lock", dir))
+}
+
+/// Whether a test can use a database that an earlier test may have left.
+enum Leftover {
+    Emptied,
+    /// Connections of the earlier test are still open.
+    InUse,
+    MissingOrAltered,
 }
 
 impl PrivatePostgres {
     /// Provides an empty, migrated database for the lifetime of this process. Returns the URL for
     /// the serving role, and the URL for the owner.
-    pub async fn database(&self, name: &str) -> Result<(String, String), PrivateError> {
-        self.provide(self.admin("postgres").await?, name).await
-    }
-
-    async fn provide(&self, mut admin: PgConnection, name: &str) -> Result<(String, String), PrivateError> {
-        let name: String =
-            name.chars().filter(|c| c.is_ascii_alphanumeric()).take(30).collect::<String>().to_lowercase();
-        let unique = uuid::Uuid::new_v4().simple().to_string();
-        let name = format!("test_{}_{name}_{}", std::process::id(), &unique[..8]);
-        let (template, fingerprint) = self.template(&mut admin).await?;
-        if !self.reuse(&mut admin, &name, &fingerprint).await? {
-            let create = format!("create database {name} template {template} owner {OWNER}");
-            admin.execute(AssertSqlSafe(create)).await?;
+    ///
+    /// The process locks a file with the database's name. That file lists the tests that used it.
+    pub async fn database(&self, test: &str) -> Result<(String, String), PrivateError> {
+        let hash = crate::schema_hash();
+        let template = format!("petrel_template_{hash}");
+        for number in 1.. {
+            let name = format!("test_{hash}_{number}");
+            let path = self.dir.join(&name);
+            let mut lock =
+                File::options().create(true).append(true).open(&path).map_err(file("open", &path))?;
+            match lock.try_lock() {
+                Ok(()) => writeln!(lock, "{test}").map_err(file("write", &path))?,
+                Err(TryLockError::WouldBlock) => continue,
+                Err(TryLockError::Error(source)) => return Err(file("lock", &path)(source)),
+            }
+            match self.empty(&name, &template).await? {
+                Leftover::Emptied => {}
+                Leftover::InUse => continue,
+                Leftover::MissingOrAltered => self.create(&name, &template).await?,
+            }
+            // Keep the file open. The kernel releases the lock when the process ends.
+            std::mem::forget(lock);
+            return Ok((self.url_of(&name, SERVING), self.url_of(&name, OWNER)));
         }
-        admin.close().await?;
-        Ok((self.url_of(&name, SERVING), self.url_of(&name, OWNER)))
+        unreachable!("the numbers do not end")
     }
 
-    /// Reuses the database of a test process that has ended: renames and empties it. Returns false
-    /// if there is none. Drops databases whose fingerprint shows that a test has altered them.
-    async fn reuse(
-        &self,
-        admin: &mut PgConnection,
-        name: &str,
-        fingerprint: &str,
-    ) -> Result<bool, PrivateError> {
-        let idle = sqlx::query_as(
-            "select datname::text, split_part(datname, '_', 2)::int from pg_database d
-             where datname ~ '^test_[0-9]{1,9}_'
-               and not exists (select from pg_stat_activity a where a.datid = d.oid)",
+    /// Empties a database, unless its fingerprint shows that a test has altered it.
+    async fn empty(&self, name: &str, template: &str) -> Result<Leftover, PrivateError> {
+        let Ok(mut inside) = self.admin(name).await else { return Ok(Leftover::MissingOrAltered) };
+        let query = format!(
+            "select (select pg_stat_get_db_numbackends(oid) > 1 from pg_database where datname = '{name}'),
+                ({FINGERPRINT}) = (select description from pg_shdescription join pg_database on objoid = oid
+                                   where datname = '{template}')"
         );
-        let idle: Vec<(String, i32)> = idle.fetch_all(&mut *admin).await?;
-        for (old, _) in idle.into_iter().filter(|(_, process)| has_ended(*process)) {
-            // If several tests want the same database, only the first can rename it.
-            if admin.execute(AssertSqlSafe(format!("alter database {old} rename to {name}"))).await.is_err() {
-                continue;
-            }
-            let mut inside = self.admin(name).await?;
-            let found = sqlx::query_scalar::<_, String>(FINGERPRINT).fetch_one(&mut inside).await;
-            let is_empty =
-                found.is_ok_and(|found| found == fingerprint) && inside.execute(EMPTY).await.is_ok();
-            inside.close().await?;
-            if is_empty {
-                return Ok(true);
-            }
-            admin.execute(AssertSqlSafe(format!("drop database {name} with (force)"))).await?;
-        }
-        Ok(false)
+        let found = sqlx::query_as::<_, (bool, bool)>(AssertSqlSafe(query)).fetch_one(&mut inside).await;
+        let leftover = match found {
+            Ok((true, _)) => Leftover::InUse,
+            Ok((false, true)) if inside.execute(EMPTY).await.is_ok() => Leftover::Emptied,
+            _ => Leftover::MissingOrAltered,
+        };
+        inside.close().await?;
+        Ok(leftover)
     }
 
-    /// Returns the name and the fingerprint of a migrated template database. It is created once for
-    /// each schema version.
-    async fn template(&self, admin: &mut PgConnection) -> Result<(String, String), PrivateError> {
-        let template = format!("petrel_template_{}", crate::schema_hash());
-        let known = || {
-            let query = "select coalesce(shobj_description(oid, 'pg_database'), '') from pg_database where datname = $1";
-            sqlx::query_scalar::<_, String>(query).bind(template.clone())
-        };
-        if let Some(fingerprint) = known().fetch_optional(&mut *admin).await? {
-            return Ok((template, fingerprint));
-        }
+    /// Creates or replaces a database.
+    async fn create(&self, name: &str, template: &str) -> Result<(), PrivateError> {
+        let mut admin = self.admin("postgres").await?;
+        self.create_template(&mut admin, template).await?;
+        admin.execute(AssertSqlSafe(format!("drop database if exists {name} with (force)"))).await?;
+        admin
+            .execute(AssertSqlSafe(format!("create database {name} template {template} owner {OWNER}")))
+            .await?;
+        Ok(admin.close().await?)
+    }
+
+    /// Creates a migrated template database if it does not exist. Its comment is its fingerprint.
+    async fn create_template(&self, admin: &mut PgConnection, template: &str) -> Result<(), PrivateError> {
         admin.execute("select pg_advisory_lock(hashtext('petrel_template'))").await?;
-        if known().fetch_optional(&mut *admin).await?.is_none() {
+        let known = sqlx::query("select from pg_database where datname = $1").bind(template);
+        if known.fetch_optional(&mut *admin).await?.is_none() {
             let making = format!("{template}_making");
             admin.execute(AssertSqlSafe(format!("drop database if exists {making} with (force)"))).await?;
             admin.execute(AssertSqlSafe(format!("create database {making} owner {OWNER}"))).await?;
@@ -181,11 +193,6 @@ impl PrivatePostgres {
             admin.execute(AssertSqlSafe(finish)).await?;
         }
         admin.execute("select pg_advisory_unlock_all()").await?;
-        let fingerprint = known().fetch_one(admin).await?;
-        Ok((template, fingerprint))
+        Ok(())
     }
-}
-
-fn has_ended(process: i32) -> bool {
-    Pid::from_raw(process).is_some_and(|process| test_kill_process(process) == Err(Errno::SRCH))
 }

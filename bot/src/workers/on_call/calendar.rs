@@ -379,7 +379,10 @@ mod tests {
         assert!(at(&shift("Eastern Standard Time"), "2026-11-23T08:00:00Z").is_empty(), "9:00 in Berlin");
         assert_eq!(at(&shift("\"W. Europe Standard Time\""), "2026-11-23T08:00:00Z"), ["Ann"]);
         let unknown = format!("BEGIN:VCALENDAR\n{}END:VCALENDAR\n", shift("Customized Time Zone"));
-        assert!(shifts(&unknown, [Utc::now(); 2], Tz::UTC).is_err(), "it could name the wrong person");
+        assert!(
+            shifts(&unknown, [Utc::now(); 2], Tz::UTC, |_| true).is_err(),
+            "it could name the wrong person"
+        );
     }
 
     #[test]
@@ -393,10 +396,10 @@ mod tests {
         );
         assert_eq!(at(&until, "2026-11-23T00:30:00Z"), ["Eve"]);
         assert!(at(&until, "2026-11-24T00:30:00Z").is_empty());
-        assert!(shifts("<html>", [Utc::now(); 2], Tz::UTC).is_err());
+        assert!(shifts("<html>", [Utc::now(); 2], Tz::UTC, |_| true).is_err());
         let without_zone = format!("BEGIN:VCALENDAR\n{days}END:VCALENDAR\n");
         let evening: DateTime<Utc> = "2026-11-20T23:00:00Z".parse().unwrap();
-        let found = shifts(&without_zone, [evening; 2], Tz::Europe__Berlin).unwrap();
+        let found = shifts(&without_zone, [evening; 2], Tz::Europe__Berlin, |_| true).unwrap();
         assert_eq!(found, [(Timestamp::from_second(evening.timestamp()).unwrap(), vec!["Eve".to_string()])]);
     }
 }
