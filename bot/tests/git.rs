@@ -121,13 +121,18 @@ fn config(host: &str, address: &str, token: &str) -> String {
     )
 }
 
-/// Tests a temporary change from its start to the merge of its pull request.
-async fn merge(host: &str) {
-    let (address, repository) = self::host().await;
+/// Returns a configuration, and the temporary folder that contains its token file.
+fn config_with_token_file(host: &str, address: &str) -> (String, tempfile::TempDir) {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("git.token");
     std::fs::write(&file, token("GIT")).unwrap();
-    let config = config(host, &address, &format!("file = \"{}\"", file.display()));
+    (config(host, address, &format!("file = \"{}\"", file.display())), folder)
+}
+
+/// Tests a temporary change from its start to the merge of its pull request.
+async fn merge(host: &str) {
+    let (address, repository) = self::host().await;
+    let (config, _folder) = config_with_token_file(host, &address);
     let env = Environment::with(&format!("git_{host}"), &config).await;
     let card = env.ask("scale deploy/checkout 6 --for 1h").await;
     assert_eq!(env.click("bob", "approve", &card).await, None);
@@ -195,7 +200,9 @@ async fn the_merge_of_a_merge_request_on_gitlab_makes_a_temporary_change_permane
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_merge_that_a_dead_process_has_stored_ends_the_temporary_change() {
-    let env = Environment::with("git_stored_merge", ROOM).await;
+    let (address, _repository) = host().await;
+    let (config, _folder) = config_with_token_file("github", &address);
+    let env = Environment::with("git_stored_merge", &config).await;
     let card = env.ask("scale deploy/checkout 6 --for 1h").await;
     assert_eq!(env.click("bob", "approve", &card).await, None);
     let id = env.card("ops", "In effect").await.subject.unwrap().as_request();
@@ -214,10 +221,7 @@ async fn a_merge_that_a_dead_process_has_stored_ends_the_temporary_change() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn flux_stays_paused_until_it_has_fetched_the_merge() {
     let (address, repository) = host().await;
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("git.token");
-    std::fs::write(&file, token("GIT")).unwrap();
-    let config = config("github", &address, &format!("file = \"{}\"", file.display()));
+    let (config, _folder) = config_with_token_file("github", &address);
     let env = Environment::with("git_flux", config.split("[[git.path]]").next().unwrap()).await;
     let (kustomize, source) = ("kustomize.toolkit.fluxcd.io/v1", "source.toolkit.fluxcd.io/v1");
     env.apply(practice::definition(kustomize, "Kustomization"));
