@@ -24,7 +24,7 @@ use crate::identity;
 use crate::policy::{Policy, PolicyHandle, Principal};
 use crate::secret::{hide_link_codes, hide_typed};
 use jiff::Timestamp;
-use ledger::{Actor, Ledger, LedgerError, Refusal, Request, RequestId, RoomId};
+use ledger::{Actor, Ledger, LedgerError, Refusal, Request, RequestId, RoomId, entry_kind};
 use serde_json::{Value, json};
 
 /// The name that a refusal shows as its rule if the external compliance check refused the plan.
@@ -94,7 +94,9 @@ impl Gate {
             // and the code is a secret.
             let line = hide_typed(&hide_link_codes(line));
             let body = json!({ "line": line, "place": room, "because": because });
-            self.ledger.refused_unknown_identity("ask.rejected", actor.as_str(), None, &body, now).await?;
+            self.ledger
+                .refused_unknown_identity(entry_kind::ASK_REJECTED, actor.as_str(), None, &body, now)
+                .await?;
         }
         Ok(who)
     }

@@ -9,10 +9,10 @@ use std::io;
 /// Maximum number of values in a JSON text. Limiting the text's size is not enough, because 7 bytes
 /// of JSON can need 600 bytes of memory.
 const MAX_VALUES: usize = 500_000;
-/// How many times longer indentation can make a text for people. Deep nesting could otherwise turn
+/// Maximum factor by which indentation may enlarge a text. Deep nesting could otherwise turn
 /// 1 MB into 200 MB.
 const MAX_GROWTH: usize = 8;
-/// The limit for an indented text is at least this many bytes.
+/// An indented text of up to this many bytes is allowed even if it exceeds [`MAX_GROWTH`].
 const MIN_INDENTED_BYTES: usize = 4 << 10;
 const MAX_INDENTED_BYTES: usize = 8 << 20;
 

@@ -7,7 +7,7 @@ use crate::host;
 use crate::outside::CallError;
 use crate::secret::hide_typed;
 use jiff::Timestamp;
-use ledger::{Actor, Ledger, LedgerError, ObjectRef};
+use ledger::{Actor, Ledger, LedgerError, ObjectRef, entry_kind};
 use sandbox::{LayerState, RunReport, Sandbox, ScriptEnd};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
@@ -46,7 +46,7 @@ pub async fn output(
         Ok(ran) => ran,
         Err(error) => {
             let body = json!({"command": hide_typed(line), "why": error.to_string()});
-            ledger.record("script.refused", actor.as_str(), None, &body, now).await?;
+            ledger.record(entry_kind::SCRIPT_REFUSED, actor.as_str(), None, &body, now).await?;
             return Err(error.into());
         }
     };

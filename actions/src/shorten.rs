@@ -1,7 +1,7 @@
 //! Shortens texts for messages.
 
 /// Limits a text to `longest` characters. A shortened text ends with `…`.
-pub fn cut(text: &str, longest: usize) -> String {
+pub fn truncate_chars(text: &str, longest: usize) -> String {
     match text.chars().count() <= longest {
         true => text.to_string(),
         false => text.chars().take(longest - 1).chain(['…']).collect(),

@@ -26,7 +26,7 @@ fn trace_id(id: RequestId) -> TraceId {
 
 /// Returns a context with the root span of a request's trace as the parent.
 /// The id of this span is the second half of the request's id.
-fn first(id: RequestId) -> Context {
+fn root_context(id: RequestId) -> Context {
     let span = SpanId::from(id.0.as_u64_pair().1);
     let parent = SpanContext::new(trace_id(id), span, TraceFlags::SAMPLED, true, TraceState::NONE);
     Context::new().with_remote_span_context(parent)
@@ -38,7 +38,7 @@ pub fn part_of(id: RequestId, span: Span) -> Span {
     let current = Context::current().span().span_context().clone();
     if current.trace_id() != trace_id(id) {
         // `set_parent` fails if Petrel exports no traces.
-        let _ = span.set_parent(first(id));
+        let _ = span.set_parent(root_context(id));
         span.add_link(current);
     }
     span
@@ -46,7 +46,7 @@ pub fn part_of(id: RequestId, span: Span) -> Span {
 
 /// Adds the root span to the trace of a request or command. Call this once for each trace.
 /// The span lasts from `arrived` until now. `source` is the actor's kind, such as `slack`.
-pub fn begin(id: RequestId, name: &str, source: &str, arrived: Timestamp) {
+pub fn record_root_span(id: RequestId, name: &str, source: &str, arrived: Timestamp) {
     let attributes = [KeyValue::new(FIRST, true), KeyValue::new("messaging.system", source.to_string())];
     add(id, name.to_string(), SpanKind::Consumer, arrived, attributes.to_vec());
 }
@@ -65,7 +65,7 @@ fn add(
 ) {
     let tracer = global::tracer("petrel");
     let span = tracer.span_builder(name).with_kind(kind).with_start_time(SystemTime::from(since));
-    span.with_attributes(attributes).start_with_context(&tracer, &first(id)).end();
+    span.with_attributes(attributes).start_with_context(&tracer, &root_context(id)).end();
 }
 
 /// Stores the final state of a request in the current span.
@@ -83,6 +83,6 @@ pub fn failed() {
 }
 
 /// Runs a future without exporting its spans.
-pub fn unseen<F: Future>(future: F) -> impl Future<Output = F::Output> {
+pub fn without_export<F: Future>(future: F) -> impl Future<Output = F::Output> {
     future.with_context(Context::current().with_telemetry_suppressed())
 }

@@ -7,7 +7,7 @@ use actions::cluster::{Cluster, ClusterError};
 use actions::helm::{self, Release, Revision};
 use actions::identity;
 use actions::policy::{Access, Principal, Scope};
-use actions::shorten::cut;
+use actions::shorten::truncate_chars;
 use futures::future::{BoxFuture, join_all};
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
@@ -56,8 +56,8 @@ pub struct InstalledRelease {
     pub health: Option<ReleaseHealth>,
 }
 
-/// The parts of a revision that people see. A whole revision can have 32 MiB, and everybody who may
-/// write Secrets can create many of them.
+/// The parts of a revision that people see. Petrel keeps only these, because a whole revision can
+/// be 32 MiB, and everybody who may write Secrets can create many of them.
 #[derive(Clone, Default)]
 pub struct ReleaseSummary {
     /// The name of the chart: `checkout`.
@@ -73,16 +73,18 @@ pub struct ReleaseSummary {
 
 impl ReleaseSummary {
     fn of(release: &Release, with_details: bool) -> ReleaseSummary {
-        let field = |name: &str| cut(release.chart.metadata[name].as_str().unwrap_or_default(), LONGEST_NAME);
+        let field = |name: &str| {
+            truncate_chars(release.chart.metadata[name].as_str().unwrap_or_default(), LONGEST_NAME)
+        };
         let mut summary = ReleaseSummary {
             chart: field("name"),
-            chart_with_version: cut(&release.chart_name(), LONGEST_NAME),
+            chart_with_version: truncate_chars(&release.chart_name(), LONGEST_NAME),
             app_version: field("appVersion"),
             ..ReleaseSummary::default()
         };
         if with_details {
-            summary.description = cut(&release.description(), LONGEST_LINE);
-            summary.values_and_notes = cut(&release.values_and_notes(), LONGEST_DETAILS);
+            summary.description = truncate_chars(&release.description(), LONGEST_LINE);
+            summary.values_and_notes = truncate_chars(&release.values_and_notes(), LONGEST_DETAILS);
         }
         summary
     }
@@ -174,8 +176,8 @@ async fn on_cluster(
     let releases: Vec<Vec<Revision>> =
         revisions.chunk_by(Revision::is_same_release).take(MAX_RELEASES).map(<[Revision]>::to_vec).collect();
     let read = releases.into_iter().map(|history| async move {
-        // Drop the whole revision before the next `await`. All clusters share one task, so it holds
-        // only one revision at a time.
+        // Drop the whole revision before the next `await`. All clusters share one task, so only one
+        // revision is in memory at a time.
         let reduce = |release: Release| {
             let summary = ReleaseSummary::of(&release, asked.name.is_some() && all == 1);
             (summary, asked.name.map(|_| helm::object_names(&release)))
@@ -226,7 +228,7 @@ async fn health(
     let named: Vec<String> =
         named.map(|(object, why)| format!("{} {}: {why}", object.kind, object.name)).collect();
     let text = format!("{} of {count} objects are not ready: {}", troubles.len(), named.join("; "));
-    ReleaseHealth { is_good: false, text: cut(&text, LONGEST_LINE), guard }
+    ReleaseHealth { is_good: false, text: truncate_chars(&text, LONGEST_LINE), guard }
 }
 
 pub fn table(found: &[InstalledRelease]) -> Table {

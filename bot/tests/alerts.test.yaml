@@ -104,7 +104,7 @@ tests:
           - exp_labels: {severity: critical}
             exp_annotations:
               summary: The disk of Petrel's database is full
-              description: Writes to the database fail, so people may be unable to approve changes, and Petrel may heal nothing. Enlarge the disk. Petrel then continues by itself.
+              description: Writes to the database fail, so people may be unable to approve changes, and healing may stop. Enlarge the disk. Petrel then continues by itself.
       - {alertname: PetrelDatabaseFull, eval_time: 21m}
 
   - name: one replica writes checkpoints, and then none does
@@ -120,7 +120,7 @@ tests:
           - exp_labels: {severity: warning}
             exp_annotations:
               summary: New entries of the audit log get no checkpoint
-              description: "No replica writes checkpoints, so nobody would notice if the newest entries were deleted. If Petrel's log names no error, somebody may hold the row `checkpoint` of the table `lease`. Then change the database's passwords, and end that session."
+              description: "No replica writes checkpoints, so nobody would notice if the newest entries were deleted. If Petrel's log shows no error, another database session may hold the row `checkpoint` of the table `lease`. In that case, change the database's passwords and end that session."
 
   - name: Petrel has lost its rights in a cluster, and cannot write checkpoints
     interval: 1m

@@ -140,7 +140,7 @@ impl Simulation {
         open.remove(0).0
     }
 
-    /// Runs the reconciler. Returns the only incident, which may have ended.
+    /// Runs the reconciler. Returns the only incident, even if it has ended.
     async fn reconciled_incident(&self) -> (Incident, Handling) {
         self.reconcile().await;
         self.app.ledger.incidents(false, 10).await.unwrap().remove(0)

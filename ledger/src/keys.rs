@@ -76,7 +76,7 @@ impl Keys {
         self.0.iter().map(|key| key.id.clone()).collect()
     }
 
-    /// Returns each key except the first, as a key file of its own.
+    /// Returns a separate `Keys` for each key except the first.
     pub fn others(&self) -> impl Iterator<Item = Keys> + '_ {
         self.0[1..].iter().map(|key| Keys(vec![key.clone()].into()))
     }

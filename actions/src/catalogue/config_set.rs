@@ -1,6 +1,6 @@
 //! `config-set` changes values of a ConfigMap and restarts the workloads that read them.
 
-use super::{apply::hidden_command_warning, draft::unblock, prelude::*};
+use super::{draft::unblock, object_change::hidden_command_warning, prelude::*};
 use crate::cluster::CONFIG_MAPS;
 use crate::objects::{listed, text};
 use crate::secret::{hide, is_secret_name};

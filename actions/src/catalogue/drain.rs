@@ -13,7 +13,7 @@ use std::time::Duration;
 pub struct Drain;
 
 const DEFINITION: Definition = Definition {
-    name: "drain",
+    name: action_name::DRAIN,
     about: "Move the pods off nodes, and keep new ones away",
     targets: Targets { kinds: &["Node"], refusal: "cannot be drained", many: true },
     parameters: &[

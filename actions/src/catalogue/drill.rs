@@ -18,7 +18,7 @@ const WHY_NOT: &str = "cannot be reverted reliably after a drill";
 pub struct Drill;
 
 const DEFINITION: Definition = Definition {
-    name: "drill",
+    name: action_name::DRILL,
     about: "Break something on purpose, to see whether it is healed; always reverted",
     targets: Targets { kinds: &["Deployment", "Node", "Namespace"], refusal: WHY_NOT, many: false },
     parameters: &[

@@ -9,14 +9,12 @@ use std::time::Duration;
 
 pub struct External;
 
-/// The name of the action for approvals of changes that Petrel does not run.
-pub const EXTERNAL: &str = "external";
 /// Maximum length of the details in characters. Every chat can show this many.
 const MAX_DETAILS_CHARS: usize = 1_500;
 const WITHIN: RangeInclusive<Duration> = Duration::from_secs(60)..=Duration::from_secs(86_400);
 
 const DEFINITION: Definition = Definition {
-    name: EXTERNAL,
+    name: action_name::EXTERNAL,
     about: "Ask people to approve something that Petrel does not run, such as a step of a pipeline",
     targets: Targets {
         kinds: &["Namespace"],
@@ -96,7 +94,7 @@ fn plan(context: PlanContext<'_>) -> Plan {
 
 /// Shortens the approval timeout if the requester wants a decision sooner.
 pub fn shorten_approval_timeout(plan: &MaskedPlan, decision: &mut Decision) {
-    let within = plan.parameters["within_s"].as_u64().filter(|_| plan.action == EXTERNAL);
+    let within = plan.parameters["within_s"].as_u64().filter(|_| plan.action == action_name::EXTERNAL);
     if let (Decision::Needs { quorum, .. }, Some(within)) = (decision, within) {
         quorum.within_s = quorum.within_s.min(u32::try_from(within).unwrap_or(u32::MAX));
     }

@@ -45,7 +45,7 @@ pub struct Helm {
 pub const INSTALL: Helm = Helm {
     operation: HelmOperation::Install,
     definition: &Definition {
-        name: "helm-install",
+        name: action_name::HELM_INSTALL,
         about: "Install a Helm chart",
         targets: TARGETS,
         parameters: &CHART_PARAMETERS,
@@ -58,7 +58,7 @@ pub const INSTALL: Helm = Helm {
 pub const UPGRADE: Helm = Helm {
     operation: HelmOperation::Upgrade,
     definition: &Definition {
-        name: "helm-upgrade",
+        name: action_name::HELM_UPGRADE,
         about: "Change the chart or the values of a Helm release; other values stay",
         targets: TARGETS,
         parameters: &CHART_PARAMETERS,
@@ -71,7 +71,7 @@ pub const UPGRADE: Helm = Helm {
 pub const ROLLBACK: Helm = Helm {
     operation: HelmOperation::Rollback,
     definition: &Definition {
-        name: "helm-rollback",
+        name: action_name::HELM_ROLLBACK,
         about: "Return a Helm release to an earlier revision",
         targets: TARGETS,
         parameters: &[Parameter::option(
@@ -88,7 +88,7 @@ pub const ROLLBACK: Helm = Helm {
 pub const UNINSTALL: Helm = Helm {
     operation: HelmOperation::Uninstall,
     definition: &Definition {
-        name: "helm-uninstall",
+        name: action_name::HELM_UNINSTALL,
         about: "Remove a Helm release with all its objects",
         targets: TARGETS,
         parameters: &[],

@@ -6,6 +6,7 @@ use super::helm_impact::{
     predict_changes,
 };
 use super::helm_undo::{UndoneCommand, diff_of_undo, predict_undo, warn_of_undo};
+use super::object_change::MIN_VERIFY_S;
 use super::prelude::*;
 use crate::cluster::hide_in_warnings;
 use crate::helm::{self, Release};
@@ -13,9 +14,6 @@ use crate::objects::Secrets;
 use crate::policy::{Access, Scope};
 use crate::secret::HIDDEN;
 use std::collections::BTreeSet;
-
-/// Seconds until a release without workloads must be complete.
-const PATIENCE_S: u32 = 300;
 
 /// The revisions of a Helm release before and after a command. If the release does not exist at one
 /// of these times, that revision is empty.
@@ -90,7 +88,7 @@ pub async fn compare(
     diff.push_str(&diff_of_undo(namespace, command, &undo_changes, &copies));
 
     let mut blast = BlastRadius::default();
-    let mut verify = Verify { conditions: Vec::new(), within_s: PATIENCE_S };
+    let mut verify = Verify { conditions: Vec::new(), within_s: MIN_VERIFY_S };
     add_impact(context, &changes, &hooks, &mut blast, &mut verify).await?;
     warn_of_undo(namespace, command, &undo_changes, &mut blast);
     // The dry runs are over. Their warnings can quote a manifest, as their errors can.
@@ -103,10 +101,10 @@ pub async fn compare(
     }
 
     let of_hooks = || hooks.iter().map(|one| &one.object);
-    let removed = changes.iter().filter(|change| change.after.is_null()).map(|change| &change.object);
+    let removed = changes.iter().filter(|change| change.deletes()).map(|change| &change.object);
     // An undo may delete only objects that the command creates, not existing objects that the
     // release adopts.
-    let added = changes.iter().filter(|change| change.before.is_none()).map(|change| &change.object);
+    let added = changes.iter().filter(|change| change.creates()).map(|change| &change.object);
     let deletes = removed.chain(of_hooks()).cloned().collect();
     let undo_deletes = added.chain(of_hooks()).cloned().collect();
     Ok(Comparison { diff, blast, verify, objects, deletes, undo_deletes })

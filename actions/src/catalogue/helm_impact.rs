@@ -1,7 +1,7 @@
 //! Describes a change of a Helm release to approvers: differences, pods and warnings.
 
-use super::apply::{ObjectChange, POWERFUL, label, new_privileges, rollout};
 use super::change::{merge_patch, three_way};
+use super::object_change::{CONCURRENT_CALLS, ObjectChange, POWERFUL, label, new_privileges, rollout};
 use super::prelude::*;
 use crate::cluster::ClusterError;
 use crate::helm::names::{
@@ -12,9 +12,6 @@ use crate::helm::{self, Hook, Release};
 use crate::objects::{Secrets, configured, diff, diff_removed, diff_with_copies};
 use futures::future::try_join_all;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// How many dry runs Petrel sends to the cluster at the same time.
-pub const CONCURRENT_CALLS: usize = 10;
 
 const CRD_KIND: &str = "CustomResourceDefinition";
 
@@ -212,7 +209,7 @@ pub async fn check_hooks(
         for (HookObject { object, is_foreign, .. }, live) in batch.iter_mut().zip(found) {
             // Skip objects that the diff already shows as deleted. This happens when a new version
             // of a chart turns an ordinary object into a hook.
-            let is_removed = |change: &ObjectChange| change.object == *object && change.after.is_null();
+            let is_removed = |change: &ObjectChange| change.object == *object && change.deletes();
             let Some(live) = live.filter(|_| !changes.iter().any(is_removed)) else { continue };
             if live["metadata"]["annotations"][HOOK_ANNOTATION].is_null() {
                 return Err(PlanError::Invalid(format!(
@@ -277,7 +274,7 @@ pub async fn predict_change(
     if live.as_ref().is_some_and(|live| configured(live) == configured(&after)) {
         return Ok(None);
     }
-    Ok(Some(ObjectChange { object: object.clone(), before: live, after, body: Value::Null }))
+    Ok(Some(ObjectChange { object: object.clone(), before: live.unwrap_or_default(), after }))
 }
 
 /// Returns a manifest with the label and the annotations that `helm` adds to it.
@@ -303,12 +300,14 @@ pub fn diff_of_changes(
 ) -> String {
     let values = |values: &Value| json!({"values": values});
     let mut all = diff_section("values", &diff(&values(old_values), &values(new_values)));
-    for ObjectChange { object, before, after, .. } in changes {
-        let lines = match before {
-            Some(_) if after.is_null() => {
+    for change in changes {
+        let ObjectChange { object, before, after } = change;
+        let lines = match ObjectEffect::of(change) {
+            ObjectEffect::Creates => diff_with_copies(None, after, copies),
+            ObjectEffect::Changes => diff_with_copies(Some(before), after, copies),
+            ObjectEffect::Deletes => {
                 diff_removed(&json!({"kind": object.kind, "metadata": {"name": object.name}}))
             }
-            before => diff_with_copies(before.as_ref(), after, copies),
         };
         all.push_str(&diff_section(&label(object, Some(namespace)), &lines));
     }
@@ -389,10 +388,12 @@ enum ObjectEffect {
 
 impl ObjectEffect {
     fn of(change: &ObjectChange) -> ObjectEffect {
-        match change.before {
-            None => ObjectEffect::Creates,
-            Some(_) if change.after.is_null() => ObjectEffect::Deletes,
-            Some(_) => ObjectEffect::Changes,
+        if change.creates() {
+            ObjectEffect::Creates
+        } else if change.deletes() {
+            ObjectEffect::Deletes
+        } else {
+            ObjectEffect::Changes
         }
     }
 
@@ -427,16 +428,16 @@ fn count_by_effect(changes: &[ObjectChange]) -> String {
 
 /// Warns if a change deletes data, touches a powerful object, or grants privileges.
 pub fn warn_of_object(namespace: Option<&str>, change: &ObjectChange, blast: &mut BlastRadius) {
-    let ObjectChange { object, before, after, .. } = change;
+    let ObjectChange { object, before, after } = change;
     let (name, kind) = (label(object, namespace), object.kind.as_str());
     let has_data = matches!(kind, "PersistentVolumeClaim" | CRD_KIND | "Namespace");
-    if after.is_null() && has_data {
+    if change.deletes() && has_data {
         blast.notes.push(format!("{name} is deleted, with all its data"));
     } else if POWERFUL.contains(&kind) {
         blast.notes.push(format!("{} {name}", ObjectEffect::of(change).verb()));
     }
     blast.notes.extend(new_privileges(change));
-    super::loss::warn(object, before.as_ref().unwrap_or(&Value::Null), after, blast);
+    super::loss::warn(object, before, after, blast);
 }
 
 /// Adds the pods that the change of a workload deletes or replaces, and the checks of its rollout.
@@ -446,9 +447,9 @@ async fn add_workload_impact(
     blast: &mut BlastRadius,
     verify: &mut Verify,
 ) -> Result<()> {
-    let ObjectChange { object, before, after, .. } = change;
-    let replicas = before.as_ref().and_then(|live| live["spec"]["replicas"].as_u64());
-    if after.is_null() {
+    let ObjectChange { object, before, after } = change;
+    let replicas = before["spec"]["replicas"].as_u64();
+    if change.deletes() {
         let pods = replicas.unwrap_or(1) as u32;
         blast.pods += pods;
         blast.total_pods += pods;
@@ -469,8 +470,7 @@ fn warn_of_hooks(namespace: Option<&str>, hooks: &[HookObject<'_>], blast: &mut 
         if POWERFUL.contains(&object.kind.as_str()) {
             blast.notes.push(format!("a hook creates {}", label(object, namespace)));
         }
-        let created =
-            ObjectChange { object: object.clone(), before: None, after: document.clone(), body: Value::Null };
+        let created = ObjectChange { object: object.clone(), before: Value::Null, after: document.clone() };
         blast.notes.extend(new_privileges(&created));
         if *is_foreign {
             let name = label(object, namespace);
@@ -491,9 +491,8 @@ mod tests {
             let object = ObjectRef::new("v1", kind, Some("shop"), name);
             ObjectChange {
                 object,
-                before: before.map(with),
+                before: before.map(with).unwrap_or_default(),
                 after: after.map(with).unwrap_or_default(),
-                body: Value::Null,
             }
         };
         let changes = [

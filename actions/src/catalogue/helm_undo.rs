@@ -3,17 +3,17 @@
 //! The undo applies a stored revision. That revision can differ from the cluster, because it has
 //! failed, because people have changed objects by hand, or because somebody has forged it.
 
-use super::apply::{ObjectChange, label};
 use super::change::{are_unique, merge_key, merge_patch};
 use super::helm_impact::{
-    ApplyMethod, CONCURRENT_CALLS, HelmOperation, ManifestPair, Objects, diff_section, find_in_any_version,
-    find_live, pair_manifests, predict_change, warn_of_object, with_release_metadata,
+    ApplyMethod, HelmOperation, ManifestPair, Objects, diff_section, find_in_any_version, find_live,
+    pair_manifests, predict_change, warn_of_object, with_release_metadata,
 };
+use super::object_change::{CONCURRENT_CALLS, ObjectChange, label};
 use super::prelude::*;
 use crate::cluster::{ClusterError, with_warnings};
 use crate::helm::Release;
 use crate::json::items;
-use crate::objects::{Secrets, configured, diff_with_copies};
+use crate::objects::{Secrets, configured, diff_with_copies, without_replicas};
 use futures::future::try_join_all;
 
 const AFTER_FAILURE: &str = "after a failure";
@@ -29,7 +29,8 @@ pub struct UndoneCommand<'a> {
 impl UndoneCommand<'_> {
     /// Returns the live object if the command deletes it.
     fn deleted(&self, object: &ObjectRef) -> Option<&Value> {
-        self.changes.iter().find(|change| change.object == *object && change.after.is_null())?.before.as_ref()
+        let deletion = self.changes.iter().find(|change| change.object == *object && change.deletes())?;
+        Some(&deletion.before)
     }
 
     fn sets_replicas(&self, object: &ObjectRef) -> bool {
@@ -39,13 +40,6 @@ impl UndoneCommand<'_> {
 
 fn has_replicas(object: &Value) -> bool {
     !object["spec"]["replicas"].is_null()
-}
-
-fn without_replicas(mut object: Value) -> Value {
-    if let Some(spec) = object.get_mut("spec").and_then(Value::as_object_mut) {
-        spec.remove("replicas");
-    }
-    object
 }
 
 /// Returns how the objects after a rollback to the `stored` revision differ from the live objects.
@@ -90,7 +84,7 @@ async fn predict_restore(
         {
             return Ok(None);
         }
-        None
+        Value::Null
     } else {
         match predict_update(context, command, method, pair).await {
             // Show the manifest itself if the cluster refuses its dry run. People must be able to
@@ -98,12 +92,12 @@ async fn predict_restore(
             Err(PlanError::Cluster(error)) if is_refusal(&error) => {}
             change => return change,
         }
-        let live = find_live(context, object).await?;
+        let live = find_live(context, object).await?.unwrap_or_default();
         // If neither manifest sets replicas, their number does not change.
         let changes_replicas = command.sets_replicas(object) || has_replicas(manifest);
-        if changes_replicas { live } else { live.map(without_replicas) }
+        if changes_replicas { live } else { without_replicas(live) }
     };
-    Ok(Some(ObjectChange { object: object.clone(), before, after: manifest.clone(), body: Value::Null }))
+    Ok(Some(ObjectChange { object: object.clone(), before, after: manifest.clone() }))
 }
 
 /// Predicts how the undo changes an object that the command does not delete.
@@ -114,9 +108,8 @@ async fn predict_update(
     pair: ManifestPair<'_>,
 ) -> Result<Option<ObjectChange>> {
     let undo = predict_change(context, HelmOperation::Rollback, method, pair).await?;
-    let change = command.changes.iter().find(|change| change.object == *pair.object);
-    let (ApplyMethod::ServerSide, Some(ObjectChange { object, before: Some(live), after, .. })) =
-        (method, change)
+    let change = command.changes.iter().find(|change| change.object == *pair.object && !change.creates());
+    let (ApplyMethod::ServerSide, Some(ObjectChange { object, before: live, after })) = (method, change)
     else {
         return Ok(undo);
     };
@@ -136,7 +129,7 @@ async fn predict_update(
     if configured(&after) == current {
         return Ok(None);
     }
-    Ok(Some(ObjectChange { object: object.clone(), before: Some(live.clone()), after, body: Value::Null }))
+    Ok(Some(ObjectChange { object: object.clone(), before: live.clone(), after }))
 }
 
 /// Returns the `value` of a field without the parts that the new manifest changes and the stored
@@ -223,10 +216,12 @@ pub fn diff_of_undo(
     changes: &[ObjectChange],
     copies: &Secrets,
 ) -> String {
-    let section = |ObjectChange { object, before, after, .. }: &ObjectChange| {
+    let section = |change: &ObjectChange| {
+        let ObjectChange { object, before, after } = change;
         // If the command sets no replicas, an autoscaler may change them at any time. Leave out the
         // live number, so that people need not approve again.
-        let before = before.clone().map(|live| {
+        let before = (!change.creates()).then(|| {
+            let live = before.clone();
             let differs = live["spec"]["replicas"] != after["spec"]["replicas"];
             if differs && !command.sets_replicas(object) { without_replicas(live) } else { live }
         });
@@ -278,10 +273,7 @@ mod tests {
         let object = ObjectRef::new("apps/v1", "StatefulSet", Some("shop"), "db");
         let manifests = Objects::from([(object.clone(), json!({"spec": {}}))]);
         let command = UndoneCommand { manifests: &manifests, method: ApplyMethod::ServerSide, changes: &[] };
-        let undo = |live: u32| {
-            let before = Some(set(live));
-            [ObjectChange { object: object.clone(), before, after: set(2), body: Value::Null }]
-        };
+        let undo = |live: u32| [ObjectChange { object: object.clone(), before: set(live), after: set(2) }];
         let diff = |live: u32| diff_of_undo("shop", command, &undo(live), &Secrets::default());
         assert_eq!(diff(4), diff(5));
         let mut blast = BlastRadius::default();
@@ -310,16 +302,14 @@ mod tests {
             json!({"spec": {"clusterIP": address, "ports": ports}})
         };
         let object = ObjectRef::new("v1", "Service", Some("shop"), "web");
-        let change = |before: Option<Value>, after: Value| {
-            [ObjectChange { object: object.clone(), before, after, body: Value::Null }]
-        };
+        let change = |before: Value, after: Value| [ObjectChange { object: object.clone(), before, after }];
         let (address, port) = (Some("10.0.0.1"), Some(30080));
-        let (manifests, changes) = (Objects::new(), change(Some(service(address, port)), Value::Null));
+        let (manifests, changes) = (Objects::new(), change(service(address, port), Value::Null));
         let method = ApplyMethod::ServerSide;
         let command = UndoneCommand { manifests: &manifests, method, changes: &changes };
         for (address, port, warns) in [(None, port, true), (address, None, true), (address, port, false)] {
             let mut blast = BlastRadius::default();
-            warn_of_undo("shop", command, &change(None, service(address, port)), &mut blast);
+            warn_of_undo("shop", command, &change(Value::Null, service(address, port)), &mut blast);
             assert_eq!(blast.notes.iter().any(|note| note.contains("another IP")), warns, "{blast:?}");
         }
     }

@@ -18,7 +18,7 @@ pub(super) const SCALABLE: [&str; 2] = ["Deployment", "StatefulSet"];
 pub struct Hpa;
 
 const DEFINITION: Definition = Definition {
-    name: "hpa",
+    name: action_name::HPA,
     about: "Propose an autoscaler from the forecast of the load, or restore the previous one",
     targets: Targets { kinds: &SCALABLE, refusal: "cannot be scaled", many: false },
     parameters: &[

@@ -20,7 +20,7 @@ const MAX_OBJECTS: u32 = 2_000;
 pub struct InjectDelay;
 
 const DEFINITION: Definition = Definition {
-    name: "inject-delay",
+    name: action_name::INJECT_DELAY,
     about: "Delay requests to a workload in the service mesh (Istio) for a while; always reverted",
     targets: Targets { kinds: &WORKLOADS, refusal: "gets no requests of its own", many: false },
     parameters: &[

@@ -27,6 +27,7 @@ mod hpa;
 mod hpa_facts;
 mod inject_delay;
 mod manifest;
+mod object_change;
 mod parameter;
 mod pause;
 mod prelude;
@@ -54,7 +55,6 @@ use serde_json::Value;
 
 pub use action::{Action, PlanContext, PlanError, Result};
 pub use definition::{Definition, Targets, quote};
-pub use external::EXTERNAL;
 pub(crate) use external::shorten_approval_timeout;
 pub use parameter::{Kind, Parameter, ParameterPosition};
 pub use previous_release::is_release_newer;

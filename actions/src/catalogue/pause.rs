@@ -7,7 +7,7 @@ pub struct Pause;
 pub struct Resume;
 
 const PAUSE: Definition = Definition {
-    name: "pause",
+    name: action_name::PAUSE,
     about: "Hold back rollouts of a Deployment until it is resumed",
     targets: Targets { kinds: &["Deployment"], refusal: "cannot be paused", many: false },
     parameters: &[TEMPORARY],
@@ -17,7 +17,7 @@ const PAUSE: Definition = Definition {
 };
 
 const RESUME: Definition = Definition {
-    name: "resume",
+    name: action_name::RESUME,
     about: "Continue the rollouts of a paused Deployment",
     targets: Targets { kinds: &["Deployment"], refusal: "cannot be paused or resumed", many: false },
     parameters: &[],

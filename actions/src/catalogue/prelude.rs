@@ -13,5 +13,7 @@ pub(super) use crate::cluster::{
 };
 pub(super) use crate::objects::{KindAndName, WORKLOADS};
 pub(super) use futures::future::BoxFuture;
-pub(super) use ledger::{BlastRadius, Condition, ObjectRef, PatchKind, Plan, Risk, Step, Verify};
+pub(super) use ledger::{
+    BlastRadius, Condition, ObjectRef, PatchKind, Plan, Risk, Step, Verify, action_name,
+};
 pub(super) use serde_json::{Value, json};

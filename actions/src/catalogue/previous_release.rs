@@ -11,8 +11,8 @@ use crate::objects::{self, PodRevision, STEP_ANNOTATION, canonical};
 use crate::owner;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    LedgerError, Phase, RequestFilter, RequestId, RequestState, RequestView, StepRecord, StepState, Target,
-    UndoWhen,
+    Ledger, LedgerError, Phase, Request, RequestFilter, RequestId, RequestState, RequestView, StepRecord,
+    StepState, Target, UndoWhen,
 };
 
 /// How many of a workload's newest requests Petrel compares with its revisions.
@@ -53,37 +53,30 @@ pub(super) async fn own_changes(
     context: PlanContext<'_>,
     subject: &LiveTarget,
 ) -> Result<OwnChanges, LedgerError> {
-    let mut own = OwnChanges::default();
-    let Some(ledger) = context.ledger else { return Ok(own) };
-    let is_deployment = context.target.kind == "Deployment";
-    let mut states = vec![RequestState::Succeeded, RequestState::RolledBack, RequestState::Failed];
-    if !is_deployment {
-        // A temporary change ends as unknown if pods keep it after Petrel restored the template.
-        states.push(RequestState::Unknown);
+    let Some(ledger) = context.ledger else { return Ok(OwnChanges::default()) };
+    let uid = &subject.object["metadata"]["uid"];
+    if context.target.kind == "Deployment" {
+        return deployment_changes(ledger, context.target, uid).await;
     }
-    let filter = RequestFilter {
-        targets: vec![context.target.key()],
-        states,
-        limit: MAX_REQUESTS,
-        ..RequestFilter::default()
-    };
-    for request in ledger.requests(&filter).await? {
+    let last_attempt = last_attempt_end(ledger, context.target, uid).await?;
+    Ok(OwnChanges { last_attempt, ..OwnChanges::default() })
+}
+
+/// Reads the attempts and rollbacks of the Deployment with this uid.
+async fn deployment_changes(
+    ledger: &Ledger,
+    target: &Target,
+    uid: &Value,
+) -> Result<OwnChanges, LedgerError> {
+    let mut own = OwnChanges::default();
+    for request in ledger.requests(&finished_requests(target)).await? {
         let plan = &request.plan;
-        let has_failed = request.state == RequestState::RolledBack;
-        let is_temporary = plan.flow.undo == UndoWhen::Always && !ledger.is_merged(request.id).await?;
-        let is_attempt = has_failed || is_temporary || plan.is_drill();
-        let went_back = plan.action == "rollback" && plan.parameters["to"].is_null();
+        let is_attempt = is_attempt(ledger, &request).await?;
+        let went_back = plan.action == action_name::ROLLBACK && plan.parameters["to"].is_null();
         if !is_attempt && !went_back {
             continue;
         }
         let view = ledger.view(request.id).await?;
-        let uid = &subject.object["metadata"]["uid"];
-        if !is_deployment {
-            if is_attempt && view.is_some_and(|view| template_change(&view, uid).is_some()) {
-                own.last_attempt = own.last_attempt.max(Some(request.updated_at));
-            }
-            continue;
-        }
         let Some(number) = view.and_then(|view| first_revision(&view, uid)) else { continue };
         let rolled_back = |number| RolledBackRevision { number, by: request.id, at: request.updated_at };
         if is_attempt {
@@ -91,12 +84,49 @@ pub(super) async fn own_changes(
         } else {
             own.rolled_back.push(rolled_back(number - 1));
         }
-        if has_failed {
+        if request.state == RequestState::RolledBack {
             own.rolled_back.push(rolled_back(number));
         }
     }
     own.attempts.sort_by(|one, other| other.cmp(one));
     Ok(own)
+}
+
+/// Returns when the last attempt on the StatefulSet or DaemonSet with this uid ended.
+async fn last_attempt_end(
+    ledger: &Ledger,
+    target: &Target,
+    uid: &Value,
+) -> Result<Option<Timestamp>, LedgerError> {
+    let mut filter = finished_requests(target);
+    // A temporary change ends as unknown if pods keep it after Petrel restored the template.
+    filter.states.push(RequestState::Unknown);
+    let mut ended = None;
+    for request in ledger.requests(&filter).await? {
+        if !is_attempt(ledger, &request).await? {
+            continue;
+        }
+        let view = ledger.view(request.id).await?;
+        if view.is_some_and(|view| template_change(&view, uid).is_some()) {
+            ended = Some(request.updated_at).max(ended);
+        }
+    }
+    Ok(ended)
+}
+
+fn finished_requests(target: &Target) -> RequestFilter {
+    RequestFilter {
+        targets: vec![target.key()],
+        states: vec![RequestState::Succeeded, RequestState::RolledBack, RequestState::Failed],
+        limit: MAX_REQUESTS,
+        ..RequestFilter::default()
+    }
+}
+
+/// Whether a finished request is a drill, a temporary change, or a change that was rolled back.
+async fn is_attempt(ledger: &Ledger, request: &Request) -> Result<bool, LedgerError> {
+    let is_temporary = request.plan.flow.undo == UndoWhen::Always && !ledger.is_merged(request.id).await?;
+    Ok(request.state == RequestState::RolledBack || is_temporary || request.plan.is_drill())
 }
 
 /// Returns the steps that a request has completed on the workload with this uid.
@@ -212,7 +242,7 @@ impl OwnChanges {
         // The workload ran `previous` until the next number was given out. By then, all revisions
         // up to that number existed.
         let existing = revisions.iter().filter(|one| one.number <= previous.number + 1);
-        let ran_until = existing.map(|one| one.made).max().unwrap_or(previous.made);
+        let ran_until = existing.map(|one| one.created_at).max().unwrap_or(previous.created_at);
         self.last_attempt.is_some_and(|ended| ran_until.duration_since(ended) <= CLOCK_SKEW)
     }
 }
@@ -234,7 +264,9 @@ pub async fn is_release_newer(
 
 fn release_existed(template: &Value, revisions: &[PodRevision], at: Timestamp) -> bool {
     let release = without_restart(template);
-    revisions.iter().any(|revision| revision.made <= at && without_restart(&revision.template) == release)
+    revisions
+        .iter()
+        .any(|revision| revision.created_at <= at && without_restart(&revision.template) == release)
 }
 
 /// Reverts the change from `before` to `tried` in the value `now`. Keeps fields that somebody has
@@ -300,29 +332,34 @@ mod tests {
         template
     }
 
+    fn revision(number: u64, text: &str, created_at: Timestamp) -> PodRevision {
+        PodRevision {
+            name: String::new(),
+            number,
+            earlier: Vec::new(),
+            template: template(text),
+            cause: String::new(),
+            pods: 0,
+            created_at,
+        }
+    }
+
     /// Returns the previous release of a workload, or `None` if it is uncertain. `ran` lists the
     /// workload's templates in order. A `?` marks the start of a change that is no release, such as
     /// a drill.
     fn previous(kind: &str, ran: &str) -> Option<Value> {
         let (mut revisions, mut attempts) = (Vec::<PodRevision>::new(), Vec::new());
         for (number, text) in (1..).zip(ran.split(' ')) {
-            let template = template(text.trim_start_matches('?'));
+            let marked_image = text.trim_start_matches('?');
+            let template = template(marked_image);
             if text.starts_with('?') {
                 attempts.insert(0, number);
             }
-            let (made, earlier) = match revisions.iter().position(|old| old.template == template) {
-                Some(old) => (revisions[old].made, revisions.remove(old).numbers().collect()),
+            let (created_at, earlier) = match revisions.iter().position(|old| old.template == template) {
+                Some(old) => (revisions[old].created_at, revisions.remove(old).numbers().collect()),
                 None => (Timestamp::from_second(number as i64).unwrap(), Vec::new()),
             };
-            revisions.push(PodRevision {
-                name: String::new(),
-                number,
-                earlier,
-                template,
-                cause: String::new(),
-                pods: 0,
-                made,
-            });
+            revisions.push(PodRevision { earlier, ..revision(number, marked_image, created_at) });
         }
         let step = if attempts.is_empty() { "" } else { "request/1/undo/0" };
         let workload = json!({"kind": kind, "metadata": {"annotations": {STEP_ANNOTATION: step}}});
@@ -333,16 +370,8 @@ mod tests {
     #[test]
     fn a_release_is_as_old_as_its_first_revision_even_after_a_restart() {
         let at = |second: u64| Timestamp::from_second(second as i64).unwrap();
-        let revision = |(number, text): (u64, &str)| PodRevision {
-            name: String::new(),
-            number,
-            earlier: Vec::new(),
-            template: template(text),
-            cause: String::new(),
-            pods: 0,
-            made: at(number),
-        };
-        let revisions = [(1, "1"), (2, "2"), (3, "2+restart"), (4, "3")].map(revision);
+        let ran = [(1, "1"), (2, "2"), (3, "2+restart"), (4, "3")];
+        let revisions = ran.map(|(number, text)| revision(number, text, at(number)));
         let existed = |text: &str| release_existed(&template(text), &revisions, at(2));
         assert!(existed("2") && existed("2+restart"));
         assert!(!existed("3"));
@@ -409,19 +438,8 @@ mod tests {
             (vec![(2, "bad", 20), (3, "1", 0), (4, "2", 40)], false),
         ];
         for (ran, is_in_doubt) in cases {
-            let revision = |&(number, text, minute): &(u64, &str, i64)| {
-                let (earlier, cause) = (Vec::new(), String::new());
-                PodRevision {
-                    name: String::new(),
-                    number,
-                    earlier,
-                    template: template(text),
-                    cause,
-                    pods: 0,
-                    made: at(minute),
-                }
-            };
-            let revisions: Vec<PodRevision> = ran.iter().map(revision).collect();
+            let revisions: Vec<PodRevision> =
+                ran.iter().map(|&(number, text, minute)| revision(number, text, at(minute))).collect();
             let previous = previous_release(&json!({"kind": "StatefulSet"}), &revisions, &[]).unwrap();
             assert_eq!(own.may_have_used(&revisions, previous.revision), is_in_doubt, "{ran:?}");
             assert!(!OwnChanges::default().may_have_used(&revisions, previous.revision));
@@ -430,17 +448,7 @@ mod tests {
 
     #[test]
     fn a_template_without_a_revision_returns_to_the_newest_revision() {
-        let made = Timestamp::UNIX_EPOCH;
-        let (earlier, cause) = (Vec::new(), String::new());
-        let revisions = [PodRevision {
-            name: String::new(),
-            number: 1,
-            earlier,
-            template: template("1"),
-            cause,
-            pods: 0,
-            made,
-        }];
+        let revisions = [revision(1, "1", Timestamp::UNIX_EPOCH)];
         let workload =
             json!({"kind": "Deployment", "metadata": {"generation": 2}, "spec": {"template": template("2")}});
         assert!(previous_release(&workload, &revisions, &[]).is_some());

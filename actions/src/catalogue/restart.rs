@@ -5,7 +5,7 @@ use super::prelude::*;
 pub struct Restart;
 
 const DEFINITION: Definition = Definition {
-    name: "restart",
+    name: action_name::RESTART,
     about: "Restart all pods of a workload, a few at a time",
     targets: Targets { kinds: &WORKLOADS, refusal: "cannot be restarted", many: false },
     parameters: &[],

@@ -1,6 +1,6 @@
 //! `restore` returns an object to a version that the inventory has stored.
 
-use super::apply::{NO_REPLICA, hidden_command_warning, scales_to_zero};
+use super::object_change::{NO_REPLICA, hidden_command_warning, scales_to_zero};
 use super::{change::undo_patch, prelude::*};
 use crate::cluster::{CONFIG_MAPS, CRON_JOBS, ClusterError, RbacResource, SERVICES};
 use crate::json::any_text;
@@ -12,7 +12,7 @@ use ledger::{DriftFilter, Ledger, LedgerError, SECRET_HASH_PREFIX, SplitText, Ta
 pub struct Restore;
 
 const DEFINITION: Definition = Definition {
-    name: "restore",
+    name: action_name::RESTORE,
     about: "Go back to an earlier version of an object's configuration",
     targets: Targets {
         kinds: &[

@@ -20,7 +20,7 @@ const MAX_INCIDENTS: u32 = 100;
 pub struct Rollback;
 
 const DEFINITION: Definition = Definition {
-    name: "rollback",
+    name: action_name::ROLLBACK,
     about: "Go back to an earlier revision of a workload's pods",
     targets: Targets { kinds: &WORKLOADS, refusal: "has no revisions to go back to", many: false },
     parameters: &[
@@ -292,7 +292,7 @@ fn had_incident(revisions: &[PodRevision], wanted: &PodRevision, starts: &[Times
         let (revision, next) = (pair[0], pair[1]);
         next.first() == revision.first() + 1
             && without_restart(&revision.template) == release
-            && starts.iter().any(|start| (revision.made..next.made).contains(start))
+            && starts.iter().any(|start| (revision.created_at..next.created_at).contains(start))
     })
 }
 
@@ -301,7 +301,8 @@ mod tests {
     use super::*;
 
     fn revision(number: u64, image: &str) -> PodRevision {
-        let (template, made) = (json!({"image": image}), Timestamp::from_second(number as i64).unwrap());
+        let (template, created_at) =
+            (json!({"image": image}), Timestamp::from_second(number as i64).unwrap());
         PodRevision {
             name: String::new(),
             number,
@@ -309,7 +310,7 @@ mod tests {
             template,
             cause: String::new(),
             pods: 0,
-            made,
+            created_at,
         }
     }
 
@@ -331,7 +332,7 @@ mod tests {
             !rolled_back([revision(2, "b"), again(1, 5)]),
             "the revision that replaced it no longer exists"
         );
-        let at_once = |revision: PodRevision| PodRevision { made: Timestamp::UNIX_EPOCH, ..revision };
+        let at_once = |revision: PodRevision| PodRevision { created_at: Timestamp::UNIX_EPOCH, ..revision };
         assert!(rolled_back([at_once(revision(2, "b")), at_once(again(1, 3))]), "within one second");
     }
 

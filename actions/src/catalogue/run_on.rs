@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 pub struct RunOn;
 
 const DEFINITION: Definition = Definition {
-    name: "run-on",
+    name: action_name::RUN_ON,
     about: "Run a program on the machines of nodes",
     targets: Targets { kinds: &["Node"], refusal: "has no machine of its own", many: true },
     parameters: &[Parameter::after_target(

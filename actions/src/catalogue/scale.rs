@@ -19,7 +19,7 @@ const RECOVERS_AFTER: SignedDuration = SignedDuration::from_mins(10);
 pub struct Scale;
 
 const DEFINITION: Definition = Definition {
-    name: "scale",
+    name: action_name::SCALE,
     about: "Set the number of replicas of a workload",
     targets: Targets { kinds: &["Deployment", "StatefulSet"], refusal: "has no replicas", many: false },
     parameters: &[
@@ -165,7 +165,7 @@ async fn impact(
     let failing = pods.iter().filter(|pod| is_failing(pod, at)).count();
     let is_ordered = subject.object["spec"]["podManagementPolicy"] == "OrderedReady";
     if wanted == 0 {
-        blast.notes.push(super::apply::NO_REPLICA.into());
+        blast.notes.push(super::object_change::NO_REPLICA.into());
     }
     // Scaling to 0 ignores failing pods. Only a StatefulSet with `OrderedReady` waits for them.
     if failing > 0 && (wanted > 0 || is_ordered) {

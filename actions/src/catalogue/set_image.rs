@@ -10,7 +10,7 @@ use serde_json::Map;
 pub struct SetImage;
 
 const DEFINITION: Definition = Definition {
-    name: "set-image",
+    name: action_name::SET_IMAGE,
     about: "Set the image of one or more containers",
     targets: Targets {
         kinds: &WORKLOADS,

@@ -10,7 +10,7 @@ const RESOURCES: [&str; 3] = ["cpu", "memory", "ephemeral-storage"];
 pub struct SetResources;
 
 const DEFINITION: Definition = Definition {
-    name: "set-resources",
+    name: action_name::SET_RESOURCES,
     about: "Set requests and limits of a container",
     targets: Targets {
         kinds: &WORKLOADS,

@@ -18,7 +18,7 @@ pub const ROLLOUT: &[RbacResource] =
 const MAX_OBJECTS: u32 = 5_000;
 /// Default of `progressDeadlineSeconds` in Deployments.
 const USUAL_PROGRESS_S: u32 = 600;
-/// The time in which most pods stop and start again.
+/// How many seconds most pods need to stop and start again.
 const USUAL_POD_S: u32 = 60;
 const LONGEST_VERIFY_S: u32 = 2 * 3600;
 
@@ -251,7 +251,8 @@ fn rollout_limit_s(kind: &str, spec: &Value, pods: u32) -> u32 {
     seconds.saturating_add(60).min(LONGEST_VERIFY_S)
 }
 
-/// Returns how many seconds the grace period and the startup probes in a pod's spec allow.
+/// Returns how many seconds a pod may take to stop and start: its grace period plus the time limits
+/// of its startup probes.
 fn stop_and_start_s(pod: &Value) -> u32 {
     let containers = items(&pod["initContainers"]).chain(items(&pod["containers"]));
     let probes = containers.filter_map(|container| container.get("startupProbe"));
@@ -262,7 +263,8 @@ fn stop_and_start_s(pod: &Value) -> u32 {
     starts.fold(number_or(&pod["terminationGracePeriodSeconds"], 30), u32::saturating_add)
 }
 
-/// Reads a number of a spec. Limits it to [`LONGEST_VERIFY_S`], so that products cannot overflow.
+/// Reads a number from a spec. Caps it at [`LONGEST_VERIFY_S`], so that multiplying two such
+/// numbers cannot overflow.
 fn number_or(value: &Value, default: u32) -> u32 {
     value.as_u64().map_or(default, |value| value.min(u64::from(LONGEST_VERIFY_S)) as u32)
 }

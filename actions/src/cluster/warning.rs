@@ -3,7 +3,7 @@
 
 use crate::objects::Secrets;
 use http::HeaderMap;
-use ledger::{Plan, PodChange, UndoWhen};
+use ledger::{Plan, PodChange, UndoWhen, action_name};
 use serde_json::{Value, json};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -79,9 +79,9 @@ pub fn hide_in_warnings(secrets: &Secrets) {
 /// its steps. Leaves out Pod Security warnings if the plan creates no pods. If there are too many
 /// warnings, a last note counts the rest, and a fact of the plan lists them.
 pub fn add_warnings(plan: &mut Plan, mut warnings: Vec<DryRunWarning>) {
-    let scales_down = plan.action == "scale" && plan.blast.change == PodChange::Removed;
+    let scales_down = plan.action == action_name::SCALE && plan.blast.change == PodChange::Removed;
     // A temporary change can create pods when it ends.
-    if (scales_down || plan.action == "pause") && plan.flow.undo != UndoWhen::Always {
+    if (scales_down || plan.action == action_name::PAUSE) && plan.flow.undo != UndoWhen::Always {
         warnings.retain(|warning| warning.source != WarningSource::PodSecurity);
     }
     if warnings.is_empty() {

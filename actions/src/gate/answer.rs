@@ -7,7 +7,7 @@ use crate::secret::hide_typed;
 use jiff::Timestamp;
 use ledger::{
     Actor, Decision, DecisionOutcome, Digest, GivenChoice, LedgerError, QuestionKind, Quorum, Refusal,
-    RequestId, RequestView, Run, RunChoice,
+    RequestId, RequestView, Run, RunChoice, entry_kind,
 };
 use serde_json::json;
 
@@ -45,7 +45,8 @@ impl Gate {
         let outcome = self.try_answer(RunAnswer { why: why.as_deref(), ..answer }, now).await?;
         if let DecisionOutcome::Refused(refusal) = &outcome {
             let body = json!({ "choice": choice, "why": why, "refusal": refusal });
-            self.record_refusal_if_request_exists("answer.refused", actor, request, body, now).await?;
+            self.record_refusal_if_request_exists(entry_kind::ANSWER_REFUSED, actor, request, body, now)
+                .await?;
         }
         Ok(outcome)
     }

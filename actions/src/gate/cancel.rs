@@ -6,7 +6,7 @@ use crate::policy::{Policy, Principal};
 use crate::secret::hide_typed;
 use crate::{identity, trace};
 use jiff::Timestamp;
-use ledger::{Actor, Ask, Decision, DecisionOutcome, LedgerError, Refusal, Request, RequestId};
+use ledger::{Actor, Ask, Decision, DecisionOutcome, LedgerError, Refusal, Request, RequestId, entry_kind};
 use serde_json::json;
 use tracing::{Instrument, debug_span};
 
@@ -29,7 +29,7 @@ impl Gate {
         let outcome = self.try_cancel(request, actor, why.as_deref(), now).instrument(span).await?;
         if let DecisionOutcome::Refused(refusal) = &outcome {
             self.record_refusal_if_request_exists(
-                "cancel.refused",
+                entry_kind::CANCEL_REFUSED,
                 actor,
                 request,
                 json!({ "why": why, "refusal": refusal }),

@@ -2,7 +2,7 @@
 
 use super::Gate;
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Actor, LedgerError, Refusal, RequestId};
+use ledger::{Actor, LedgerError, Refusal, RequestId, entry_kind};
 use serde_json::json;
 
 /// How far Petrel's clock may be ahead of a chat platform's clock.
@@ -10,7 +10,8 @@ const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(2);
 
 impl Gate {
     /// Refuses a typed vote or answer if the request got its current plan or question after
-    /// `sent_at`, which is a time of the platform's clock. The person meant an earlier one.
+    /// `sent_at`, because the person meant an earlier plan or question. `sent_at` comes from the
+    /// chat platform's clock.
     pub async fn refuse_late(
         &self,
         request: RequestId,
@@ -21,9 +22,9 @@ impl Gate {
         let Some(view) = self.ledger.view(request).await? else { return Ok(None) };
         let latest = sent_at.checked_add(CLOCK_SKEW).unwrap_or(sent_at);
         let (kind, refusal) = if view.request.was_replanned_after(latest) {
-            ("vote.refused", Refusal::PlanChanged)
+            (entry_kind::VOTE_REFUSED, Refusal::PlanChanged)
         } else if view.asks().is_some_and(|question| latest < question.asked_at) {
-            ("answer.refused", Refusal::Answered)
+            (entry_kind::ANSWER_REFUSED, Refusal::Answered)
         } else {
             return Ok(None);
         };

@@ -8,7 +8,7 @@ use crate::{catalogue, cluster, identity, trace};
 use jiff::Timestamp;
 use ledger::{
     Ask, ConcurrencyLimit, Decision, LedgerError, MaskedPlanWithDigest, Plan, Refusal, Request,
-    RequestFilter, RequestId, RequestOrigin, RequestState, StoreOutcome,
+    RequestFilter, RequestId, RequestOrigin, RequestState, StoreOutcome, entry_kind,
 };
 use serde_json::json;
 use tracing::{Instrument, debug_span};
@@ -44,7 +44,7 @@ impl Gate {
         if !matches!(origin, RequestOrigin::Command(_))
             && let SubmitOutcome::Request { request, fresh: true } = &submitted
         {
-            trace::begin(id, &request.plan.action, &source, now);
+            trace::record_root_span(id, &request.plan.action, &source, now);
         }
         Ok(submitted)
     }
@@ -237,7 +237,7 @@ impl Gate {
             "line": ask.line, "action": ask.action, "target": ask.target.to_string(), "place": ask.room,
             "because": because, "rule": rule,
         });
-        self.record_refusal("ask.rejected", &ask.actor, None, body, now).await
+        self.record_refusal(entry_kind::ASK_REJECTED, &ask.actor, None, body, now).await
     }
 }
 

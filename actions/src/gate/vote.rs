@@ -8,7 +8,7 @@ use crate::{identity, trace};
 use jiff::Timestamp;
 use ledger::{
     Actor, Decision, DecisionOutcome, Digest, LedgerError, QuestionKind, Refusal, Request, RequestId,
-    RequestState, RequestView, Run, RunChoice, Start, Verdict, Vote,
+    RequestState, RequestView, Run, RunChoice, Start, Verdict, Vote, entry_kind,
 };
 use serde_json::json;
 use tracing::{Instrument, debug_span};
@@ -46,7 +46,7 @@ impl Gate {
             DecisionOutcome::Refused(refusal) => {
                 let body = json!({ "verdict": ballot.verdict, "refusal": refusal });
                 self.record_refusal_if_request_exists(
-                    "vote.refused",
+                    entry_kind::VOTE_REFUSED,
                     &ballot.actor,
                     ballot.request,
                     body,

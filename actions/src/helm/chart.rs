@@ -368,7 +368,7 @@ mod tests {
 
     #[test]
     fn all_manifests_share_one_limit_that_includes_their_indentation() {
-        // This document has 50 kB, and 5 MB with indentation.
+        // This document is 50 kB without indentation, and 5 MB with it.
         let spec = (0..100).fold(json!(vec![0; 25_000]), |inner, _| Value::Array(vec![inner]));
         let document = json!({"apiVersion": "v1", "kind": "Any", "spec": spec});
         let read =

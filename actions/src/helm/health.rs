@@ -8,7 +8,7 @@ use ledger::ObjectRef;
 use std::collections::BTreeSet;
 
 const AT_ONCE: usize = 8;
-/// Maximum memory for the names of a release's objects in bytes. It suffices for about 3,000.
+/// Maximum total size of a release's object names, in bytes. Enough for about 3,000 objects.
 const MAX_NAMES_BYTES: usize = 512 << 10;
 
 /// Returns the objects of a release for [`health`], so that callers can drop the large release

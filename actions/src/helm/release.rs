@@ -320,7 +320,7 @@ pub(super) async fn with_namespace(
 ) -> Result<ObjectRef> {
     let namespaced = match cluster.kind_in(&object.api_version, &object.kind).await {
         Ok(served) => served.namespaced,
-        // Assume that an unknown kind has namespaces. The release itself may define the kind.
+        // Assume that an unknown kind is namespaced. The release itself may define the kind.
         Err(ClusterError::NotFound { .. }) => true,
         Err(error) => return Err(error),
     };

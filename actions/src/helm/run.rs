@@ -11,7 +11,7 @@ use super::source::HelmChart;
 use crate::cluster::{Cluster, without_objects};
 use crate::json;
 use crate::objects::Secrets;
-use crate::shorten::cut;
+use crate::shorten::truncate_chars;
 use http::{Method, StatusCode};
 use ledger::{ObjectRef, Person};
 use rustix::fs::{MemfdFlags, memfd_create};
@@ -328,7 +328,7 @@ fn reason(exit_code: Option<i32>, complaints: &str, limit: u64) -> String {
 /// Returns a short version of an error, without secrets. Replaces backticks, because a chart can
 /// choose the text, and cards show text in backticks as a command.
 pub fn for_people(error: &str, secrets: &Secrets) -> String {
-    cut(&secrets.hide(error).replace('`', "'"), LONGEST_ERROR)
+    truncate_chars(&secrets.hide(error).replace('`', "'"), LONGEST_ERROR)
 }
 
 async fn read(stream: Option<impl AsyncRead + Unpin>) -> Vec<u8> {

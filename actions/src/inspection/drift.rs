@@ -3,6 +3,7 @@
 use super::facts::{ClusterFacts, DRIFT};
 use super::finding::{Advice, InspectionFinding, advice};
 use crate::objects::text;
+use ledger::action_name;
 
 /// The event name of these findings in healing rules.
 pub const UNAPPROVED: &str = "ChangeWithoutApproval";
@@ -13,7 +14,7 @@ static CHANGED: Advice = advice(
     "Objects that differ from what people approved",
     "Nobody has checked the change, and the next release may revert it.",
     "Accept the change, or restore the approved version: `drift KIND/NAME` shows the difference.",
-    "restore",
+    action_name::RESTORE,
 );
 
 pub(super) fn drift(facts: &ClusterFacts) -> Vec<InspectionFinding> {

@@ -5,6 +5,7 @@ use super::facts::ClusterFacts;
 use super::finding::{Advice, InspectionFinding, advice};
 use crate::json::items;
 use crate::objects::text;
+use ledger::action_name;
 use serde_json::Value;
 
 static NOT_READY: Advice = advice(
@@ -22,7 +23,7 @@ static PROBLEM: Advice = advice(
     "The kubelet or node-problem-detector has seen a fault, such as a full disk or a hanging kernel. Pods there can fail at \
      any time.",
     "Drain the node, then repair or replace it.",
-    "drain",
+    action_name::DRAIN,
 );
 static OLD_KUBELET: Advice = advice(
     3,
@@ -30,7 +31,7 @@ static OLD_KUBELET: Advice = advice(
     "Nodes that are too old for the next upgrade",
     "A kubelet works only with API servers that are at most three versions newer.",
     "Upgrade these nodes before the control plane.",
-    "drain",
+    action_name::DRAIN,
 );
 
 pub(super) fn nodes(facts: &ClusterFacts) -> Vec<InspectionFinding> {

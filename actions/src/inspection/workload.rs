@@ -4,6 +4,7 @@ use super::facts::{ClusterFacts, namespace};
 use super::finding::{Advice, InspectionFinding, advice};
 use crate::json::{has_condition, items};
 use crate::objects::{Selector, controller, text};
+use ledger::action_name;
 use serde_json::{Value, json};
 
 /// Namespaces that the Kubernetes distribution manages. People can change little there.
@@ -17,7 +18,7 @@ static NO_LIMITS: Advice = advice(
     "Without requests, the scheduler puts too many pods on a node. Without a memory limit, one leak can take down all pods \
      of a node.",
     "Set the missing values. `rightsize` recommends values from the past usage.",
-    "set-resources",
+    action_name::SET_RESOURCES,
 );
 static NO_PROBE: Advice = advice(
     2,
@@ -33,7 +34,7 @@ static SINGLE_POD: Advice = advice(
     "Services with a single pod",
     "The service is down whenever its pod restarts or its node is drained.",
     "Run at least two pods, if the program allows it.",
-    "scale",
+    action_name::SCALE,
 );
 static NO_BUDGET: Advice = advice(
     2,
@@ -57,7 +58,7 @@ static NO_VERSION: Advice = advice(
     "Images without a fixed version",
     "Pods of one workload can run different versions, and a rollback changes nothing.",
     "Use a tag that never changes, such as a version.",
-    "set-image",
+    action_name::SET_IMAGE,
 );
 static CANNOT_PULL: Advice = advice(
     4,
@@ -65,7 +66,7 @@ static CANNOT_PULL: Advice = advice(
     "Images that cannot be pulled",
     "New pods of the workload do not start.",
     "Check the name and the tag of the image, and the access to the registry. `rollback` returns to the last release.",
-    "rollback",
+    action_name::ROLLBACK,
 );
 static NO_POD: Advice = advice(
     3,

@@ -41,14 +41,16 @@ pub fn diff(before: &Value, after: &Value) -> String {
 
 /// Like [`diff`], but also leaves out `spec.replicas`, because autoscalers change it.
 pub fn diff_without_replicas(before: &Value, after: &Value) -> String {
-    let [before, after] = [before, after].map(|object| {
-        let mut object = configured(object);
-        if let Some(spec) = object.get_mut("spec").and_then(Value::as_object_mut) {
-            spec.remove("replicas");
-        }
-        object
-    });
+    let [before, after] = [before, after].map(|object| without_replicas(configured(object)));
     unified(Some(&before), Some(&after), &Secrets::default())
+}
+
+/// Returns the object without `spec.replicas`.
+pub fn without_replicas(mut object: Value) -> Value {
+    if let Some(spec) = object.get_mut("spec").and_then(Value::as_object_mut) {
+        spec.remove("replicas");
+    }
+    object
 }
 
 /// Returns the old and the new image, if one container's image is the only difference between two
@@ -128,9 +130,18 @@ fn compare(before: Option<&Value>, after: Option<&Value>, copies: &Secrets) -> S
     }
     let texts = in_same_format([masked_before, masked_after]);
     let [old, new] = texts.map(|text| MaskedLines::of(&text, &mark, &secrets));
-    let partners = align_lines(&old, &new);
-    let old_text = old.write(&mark, |line, _| line.to_string());
-    let new_text = new.write(&mark, |line, at| {
+    let [old_text, new_text] = label_secrets(&old, &new, &mark);
+    let diff = TextDiff::from_lines(&old_text, &new_text);
+    let diff = diff.unified_diff().context_radius(3).header("before", "after").to_string();
+    let new_secret_text = if before.is_some() { CHANGED } else { HIDDEN };
+    replace_placeholders(&diff, &mark, new_secret_text)
+}
+
+/// Returns the old and the new text, in which only unchanged secrets have equal placeholders.
+fn label_secrets(old: &MaskedLines, new: &MaskedLines, mark: &str) -> [String; 2] {
+    let partners = align_lines(old, new);
+    let old_text = old.write(mark, |line, _| line.to_string());
+    let new_text = new.write(mark, |line, at| {
         let secret = &new.secrets[line][at];
         match partners[line].filter(|partner| old.secrets[*partner].get(at) == Some(secret)) {
             Some(partner) => partner.to_string(),
@@ -138,12 +149,15 @@ fn compare(before: Option<&Value>, after: Option<&Value>, copies: &Secrets) -> S
             None => NEW_LABEL.into(),
         }
     });
-    let diff = TextDiff::from_lines(&old_text, &new_text);
-    let diff = diff.unified_diff().context_radius(3).header("before", "after").to_string();
-    let shown = marked_parts(&diff, &mark).flat_map(|(label, text)| match label {
+    [old_text, new_text]
+}
+
+/// Replaces the placeholders of [`label_secrets`] with the texts that approvers see.
+fn replace_placeholders(diff: &str, mark: &str, new_secret_text: &str) -> String {
+    let shown = marked_parts(diff, mark).flat_map(|(label, text)| match label {
         None => ["", text],
         Some(COMMAND_LABEL) => [MAY_RUN, text],
-        Some(NEW_LABEL) if before.is_some() => [CHANGED, text],
+        Some(NEW_LABEL) => [new_secret_text, text],
         Some(_) => [HIDDEN, text],
     });
     shown.collect()
@@ -217,20 +231,24 @@ fn keep_hidden(before: &Value, masked_before: &Value, after: &Value, masked_afte
             }
         }
         (Value::Array(before), Value::Array(after), Value::Array(masked_after)) => {
-            let positions = unique_positions(after);
-            for (at, (before, masked_before)) in
-                before.iter().zip(masked_before.as_array().into_iter().flatten()).enumerate()
-            {
-                let partners = identifiers(masked_before).filter_map(|field| *positions.get(&field)?);
-                for partner in partners.chain([at]).collect::<BTreeSet<_>>() {
-                    if let Some((after, masked_after)) = after.get(partner).zip(masked_after.get_mut(partner))
-                    {
-                        keep_hidden(before, masked_before, after, masked_after);
-                    }
-                }
-            }
+            keep_items_hidden(before, masked_before, after, masked_after);
         }
         _ => {}
+    }
+}
+
+/// Like [`keep_hidden`], for lists. Compares each old item with the new item at its position, and
+/// with the new items that share an identifier with it.
+fn keep_items_hidden(before: &[Value], masked_before: &Value, after: &[Value], masked_after: &mut [Value]) {
+    let positions = unique_positions(after);
+    let masked_items = masked_before.as_array().into_iter().flatten();
+    for (at, (before, masked_before)) in before.iter().zip(masked_items).enumerate() {
+        let partners = identifiers(masked_before).filter_map(|field| *positions.get(&field)?);
+        for partner in partners.chain([at]).collect::<BTreeSet<_>>() {
+            if let Some((after, masked_after)) = after.get(partner).zip(masked_after.get_mut(partner)) {
+                keep_hidden(before, masked_before, after, masked_after);
+            }
+        }
     }
 }
 
@@ -259,7 +277,7 @@ struct MaskedLines {
 }
 
 impl MaskedLines {
-    /// Splits the text of an object that [`marked`] has returned into lines and their secrets.
+    /// Splits an object's text into lines and their secrets. The object must come from [`marked`].
     fn of(text: &str, mark: &str, all: &[String]) -> MaskedLines {
         let mut lines = MaskedLines { texts: Vec::new(), secrets: Vec::new() };
         for line in text.split_inclusive('\n') {

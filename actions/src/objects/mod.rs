@@ -24,7 +24,7 @@ pub(crate) use age::age;
 pub use age::duration;
 pub(crate) use diff::{
     CHANGED, MAY_RUN, STEP_ANNOTATION, configured, diff_new, diff_removed, diff_with_copies,
-    diff_without_replicas, hides_command, image_change, to_approve,
+    diff_without_replicas, hides_command, image_change, to_approve, without_replicas,
 };
 pub use diff::{diff, yaml};
 pub(crate) use events::{cluster_event, event_time, event_times, events_about, warnings_about};

@@ -26,7 +26,7 @@ pub struct PodRevision {
     pub cause: String,
     /// How many pods run this revision now. Always 0 except for Deployments.
     pub pods: u32,
-    pub made: Timestamp,
+    pub created_at: Timestamp,
 }
 
 impl PodRevision {
@@ -42,7 +42,7 @@ impl PodRevision {
 
     /// Returns a key that sorts revisions by their creation, also within one second.
     pub fn age(&self) -> (Timestamp, u64) {
-        (self.made, self.first())
+        (self.created_at, self.first())
     }
 }
 
@@ -77,7 +77,7 @@ pub async fn revisions(cluster: &Cluster, workload: &Value) -> Result<Vec<PodRev
                 }),
                 cause: text(object, "/metadata/annotations/kubernetes.io~1change-cause"),
                 pods: object["status"]["replicas"].as_u64().unwrap_or(0) as u32,
-                made: text(object, "/metadata/creationTimestamp").parse().unwrap_or_default(),
+                created_at: text(object, "/metadata/creationTimestamp").parse().unwrap_or_default(),
             })
         })
         .collect();

@@ -6,7 +6,7 @@ use super::types::Principal;
 use super::vocabulary::{ChangeVariables, ONLY_FOR_CHANGES, VARIABLES, Variables, WEEKDAYS};
 use crate::catalogue::catalogue;
 use crate::cluster::{by_word, short_kind};
-use crate::shorten::cut;
+use crate::shorten::truncate_chars;
 use crate::similar::nearest;
 use cel::common::ast::{CallExpr, ComprehensionExpr, Expr, LiteralValue, SelectExpr, SourceInfo, operators};
 use cel::common::types::CelBool;
@@ -394,7 +394,7 @@ pub(super) fn describe_error(error: &ExecutionError) -> String {
 
 /// Returns the first line of a text, shortened for use in an error message.
 pub(super) fn short_line(text: &str) -> String {
-    cut(text.split('\n').next().unwrap_or_default(), MAX_LINE_CHARS)
+    truncate_chars(text.split('\n').next().unwrap_or_default(), MAX_LINE_CHARS)
 }
 
 /// A sample request. Its values are used to find type errors in conditions.

@@ -1,7 +1,7 @@
 //! Input and output of policy decisions.
 
 use jiff::Timestamp;
-use ledger::{Activity, Ask, Decision, MaskedPlan, ObjectRef, Person, Step, Target};
+use ledger::{Activity, Ask, Decision, MaskedPlan, ObjectRef, Person, Step, Target, action_name};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashSet};
 
@@ -57,7 +57,7 @@ impl Facts<'_> {
         let mut targets: Vec<Target> = Vec::new();
         if plan.flow.policy_per_object {
             targets.extend(changed);
-        } else if ask.action != "drill" {
+        } else if ask.action != action_name::DRILL {
             // Permission for the target must not reach beyond its namespace. Drills are exempt,
             // because their cluster-wide webhook affects only their target.
             let scope = |one: &Target| Scope::of_object(&one.kind, one.namespace.as_deref(), &one.name);

@@ -10,7 +10,7 @@ use cel::common::value::{CowVal, Val};
 use cel::{Context, Env, ExecutionError};
 use chrono::{Datelike, NaiveDateTime, TimeDelta, TimeZone, Timelike};
 use jiff::Timestamp;
-use ledger::{Actor, MaskedPlan, Target};
+use ledger::{Actor, MaskedPlan, Target, action_name};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -86,11 +86,11 @@ impl<'v> ChangeVariables<'v> {
     fn parameters(&self, action: &str) -> Option<Boxed<'v>> {
         let change = self.parameters["replicas"].as_str().and_then(|change| change.parse::<i64>().ok());
         let replaced = match (action, change, self.parameters["command"].as_str()) {
-            ("scale", Some(change), _) => {
+            (action_name::SCALE, Some(change), _) => {
                 let blast = &self.plan?.blast;
                 ("replicas", number(i64::from(blast.total_pods) + change.signum() * i64::from(blast.pods)))
             }
-            ("run-on", _, Some(command)) => ("command", owned(plain_command(command)?)),
+            (action_name::RUN_ON, _, Some(command)) => ("command", owned(plain_command(command)?)),
             _ => return Some(json(self.parameters, 0)),
         };
         let fields = self.parameters.as_object()?.iter().map(|(name, value)| (name.as_str(), json(value, 1)));

@@ -3,7 +3,7 @@
 //! The policy file says who can be on call.
 //! On-call schedules select some of these people ([`super::PolicyHandle::set_on_call`]).
 //! If a schedule is missing or names none of them, all of them count as on call.
-//! While Petrel waits for the first read of a schedule, none of them does.
+//! While Petrel waits for the first read of a schedule, nobody counts as on call.
 
 use super::compiled::{Member, Policy, Rotation};
 use super::types::Principal;
@@ -175,8 +175,9 @@ impl Policy {
     }
 
     /// Returns true if enough people besides the requester can vote. A group of the identity
-    /// provider always counts as enough, because Petrel does not know its members. Everybody who
-    /// can be on call counts until Petrel has read the schedule, so the quorum stays as written.
+    /// provider always counts as enough, because Petrel does not know its members. Until Petrel has
+    /// read a schedule, everybody who can be on call counts as a voter. So an unread schedule does
+    /// not change the quorum.
     pub(super) fn has_enough_voters(&self, requester: &Person, groups: &[String], votes: u32) -> bool {
         let others = self.members.iter().filter(|member| member.person != *requester);
         let voters = others.filter(|member| member.may_vote(groups) || self.awaits_schedule(member, groups));

@@ -104,7 +104,7 @@ async fn newest_revisions(
                     "{}{current}: {}, created {} ago",
                     revision.number,
                     images.join(", "),
-                    age(&json!(revision.made), now)
+                    age(&json!(revision.created_at), now)
                 )
             });
             lines.collect::<Vec<_>>().join("\n")

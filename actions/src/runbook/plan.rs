@@ -11,7 +11,7 @@ use super::{Precondition, Runbook, Statement};
 use crate::catalogue::{Definition, Kind, PlanContext, PlanError, Result, count_fact, loss, select_objects};
 use crate::cluster::{ClusterError, Verb};
 use crate::objects::text;
-use crate::shorten::cut;
+use crate::shorten::truncate_chars;
 use futures::future::BoxFuture;
 use ledger::{BlastRadius, Condition, Flow, Formula, ObjectRef, Plan, Risk, Step, Target, UndoWhen, Verify};
 use serde_json::{Value, json};
@@ -91,7 +91,7 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
 fn summary(about: &str, target: &str, choices: &str) -> String {
     let choices = if choices.is_empty() { String::new() } else { format!(" ({choices})") };
     // Shorten the description first, so that the summary always shows the target.
-    cut(&format!("{}: {target}{choices}", cut(about, 72)), 100)
+    truncate_chars(&format!("{}: {target}{choices}", truncate_chars(about, 72)), 100)
 }
 
 pub struct Planner<'a> {

@@ -9,6 +9,7 @@ use crate::{catalogue, identity};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Actor, Claim, Phase, Plan, Request, RunOutcome, Step, StepRecord, StepState, UndoCause, UndoWhen,
+    action_name,
 };
 use serde_json::Value;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -68,7 +69,7 @@ impl<'a> Attempt<'a> {
 
     /// Returns true if the plan applies a file of manifests. Such a change is never temporary.
     pub fn applies_file(&self) -> bool {
-        self.plan().action == "apply"
+        self.plan().action == action_name::APPLY
     }
 
     /// Returns true if the plan comes from a built-in action. Such a plan copies data from people

@@ -20,7 +20,7 @@ pub(super) enum RestoreCheck {
     /// Somebody else has already done what the undo step does.
     Restored,
     NotChangedByRun,
-    /// The undo step would delete a bound volume or volume claim, which may have data.
+    /// The undo step would delete a bound volume or volume claim, which may contain data.
     MayHaveData,
     /// The object must not be restored, for this reason.
     Changed(String),
@@ -70,7 +70,7 @@ impl Attempt<'_> {
         }
         Ok(match self.compare_with_run(undo, object, &seen) {
             ObjectComparison::NotChangedByRun => RestoreCheck::NotChangedByRun,
-            // This does not apply to runbooks, which can create claims as helpers.
+            // Only `apply` keeps bound volumes. Runbooks can create claims for temporary use.
             _ if self.applies_file() && deletes_bound_volume(undo, &seen) => RestoreCheck::MayHaveData,
             ObjectComparison::AsLeftByRun => RestoreCheck::AsLeftByRun(seen),
             ObjectComparison::ChangedByOthers => changed_by_others(&name),
@@ -214,14 +214,15 @@ impl Attempt<'_> {
         is_changed.then(|| gitops::reverted_by(step, seen)).flatten()
     }
 
-    /// Returns true if somebody else has overwritten this run's last change of a workload, so that
-    /// its rollout cannot verify the run. Ignores temporary changes. Also ignores the metadata and
-    /// the number of replicas, which controllers and autoscalers change.
+    /// Returns true if somebody else has overwritten this run's last change of a workload. The
+    /// rollout then says nothing about the run's change. Ignores temporary changes. Also ignores
+    /// the metadata and the number of replicas, which controllers and autoscalers change.
     pub fn is_overwritten(&self, object: &ObjectRef, seen: &Value) -> bool {
         let Some(change) = self.changes_of(object).next() else { return false };
         let step = self.step_of(change);
         // A manifest rarely equals the stored object: the API server drops values such as `false`,
-        // and webhooks change others. Without the signatures, that looks like a change by others.
+        // and webhooks change others. Unless Petrel knows the stored values, these differences look
+        // like somebody else's change.
         let is_manifest = matches!(step, Step::Create { .. } | Step::Patch { kind: PatchKind::Apply, .. });
         self.is_lasting()
             && is_workload(object)

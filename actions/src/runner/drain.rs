@@ -21,7 +21,7 @@ const MAX_PENDING: u32 = 5_000;
 impl Attempt<'_> {
     /// Drains nodes.
     /// A drain can be repeated after a crash, because it evicts only the pods that are left.
-    /// After `until`, it only counts them.
+    /// After `until`, it counts the remaining pods but evicts none.
     pub async fn drain(
         &self,
         cluster: &Cluster,
@@ -55,7 +55,7 @@ impl Attempt<'_> {
                 Err(error) => return Ok(StepResult::Failed(error.to_string())),
             };
             if Timestamp::now() >= until {
-                // Only a round with evictions shows why the pods remain.
+                // Prefer the status of the last round that tried to evict. It says why pods remain.
                 let line = if may_evict || shown.is_empty() { line } else { shown };
                 return Ok(StepResult::Failed(format!("time is up: {line}")));
             }

@@ -6,7 +6,7 @@ use super::worker::Runner;
 use crate::catalogue::{self, PlanContext, PlanError};
 use crate::{gate, identity};
 use jiff::Timestamp;
-use ledger::{LedgerError, MaskedPlan, Request, RequestFilter, RequestState, UndoWhen};
+use ledger::{LedgerError, MaskedPlan, Request, RequestFilter, RequestState, UndoWhen, action_name};
 
 const SAME_CHANGE: &str = "has made the same change";
 
@@ -37,10 +37,10 @@ pub(super) async fn cancel_same(runner: &Runner, done: &Request) -> Result<(), L
 /// false if that is not known for the action.
 fn has_no_second_effect(plan: &MaskedPlan) -> bool {
     let sets_a_state = match plan.action.as_str() {
-        "rollback" | "set-image" | "pause" | "resume" => true,
+        action_name::ROLLBACK | action_name::SET_IMAGE | action_name::PAUSE | action_name::RESUME => true,
         // Only an absolute number of replicas is safe to repeat. A relative change such as `+2` is
         // stored as a text.
-        "scale" => plan.parameters["replicas"].is_number(),
+        action_name::SCALE => plan.parameters["replicas"].is_number(),
         name => catalogue::action(name).is_some_and(|action| action.is_relative(&plan.parameters)),
     };
     sets_a_state && plan.flow.undo != UndoWhen::Always
@@ -59,7 +59,8 @@ fn is_superseded(waiting: &Request, done: &Request) -> bool {
 /// changed the release. Returns `None` if a new plan shows that it is still needed.
 async fn outdated_release(runner: &Runner, waiting: &Request, done: &Request) -> Option<&'static str> {
     let (ask, plan) = (&waiting.ask, &waiting.plan);
-    let is_release = |plan: &MaskedPlan| matches!(plan.action.as_str(), "set-image" | "rollback");
+    let is_release =
+        |plan: &MaskedPlan| matches!(plan.action.as_str(), action_name::SET_IMAGE | action_name::ROLLBACK);
     if !(is_release(plan)
         && is_release(&done.plan)
         && has_no_second_effect(plan)

@@ -38,11 +38,11 @@ struct UndoResults {
     overwritten: Vec<Step>,
     /// The objects that no longer exist.
     gone: Vec<ObjectRef>,
-    /// The objects that keep the change, or may keep it.
+    /// The objects whose change was not undone, or may not have been undone.
     remaining: Vec<ObjectRef>,
     /// The names of new objects that Petrel keeps, because a remaining object may need them.
     kept_as_needed: Vec<String>,
-    /// The names of new volumes and volume claims that Petrel keeps, because they may have data.
+    /// The names of new volumes and volume claims that Petrel keeps, because they may contain data.
     kept_for_data: Vec<String>,
     /// The steps that people must decide about.
     undecided: Vec<UnresolvedStep>,
@@ -62,8 +62,8 @@ struct UnresolvedStep {
 
 impl Attempt<'_> {
     /// Undoes the changes of this run, and returns the outcome of the run.
-    /// If one undo step is not possible, the others still run, unless they delete an object of an
-    /// applied file that is still needed.
+    /// If one undo step is not possible, the others still run. The undo of `apply` skips steps that
+    /// would delete an object that a remaining object may need.
     #[tracing::instrument(level = "debug", skip_all)]
     pub async fn undo(&mut self, reason: UndoReason) -> Result<RunOutcome> {
         let context = UndoContext {

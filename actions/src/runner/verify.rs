@@ -47,7 +47,7 @@ impl Attempt<'_> {
 
     /// Checks the conditions repeatedly until they hold, fail, or time out at `until`. Progress of
     /// a rollout extends the deadline. So does an outage of the cluster, which must not undo a good
-    /// change. If a worker takes over after `until`, a rollout gets its time limit once more.
+    /// change. If a worker takes over after `until`, the time limit of a rollout starts again.
     pub async fn watch(
         &self,
         conditions: &[Condition],
@@ -72,7 +72,8 @@ impl Attempt<'_> {
                 return Ok(VerifyOutcome::Cancelled(by));
             }
             let check = self.check_conditions(conditions, &mut watched, began.elapsed());
-            let found = if began.elapsed() < TRACED { check.await } else { trace::unseen(check).await };
+            let found =
+                if began.elapsed() < TRACED { check.await } else { trace::without_export(check).await };
             if let Some(tool) = watched.reverted_by {
                 return Ok(VerifyOutcome::Reverted(tool));
             }
@@ -276,7 +277,7 @@ struct VerifyState {
     progress: RolloutProgress,
     /// True after a rollout has made progress, until the deadline is extended.
     advanced: bool,
-    /// True if this worker took over after the deadline, until it first sees a rollout. The worker
+    /// True if this worker took over after the deadline and has not seen a rollout yet. The worker
     /// has no earlier state to compare with, so it assumes that the rollout has made progress.
     began_late: bool,
     /// True while the fault of a drill is in place.

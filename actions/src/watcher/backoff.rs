@@ -1,7 +1,7 @@
 //! Delays the retries of a failing watch.
 //!
-//! kube's own backoff starts again with every `Init`, which precedes each attempt to list objects.
-//! So it would repeat a failing list every second.
+//! The `kube` crate resets its own backoff at every `Init` event, which precedes each attempt to
+//! list objects. That backoff would retry a failing list call every second.
 
 use futures::stream::BoxStream;
 use futures::{StreamExt, stream};
@@ -10,12 +10,13 @@ use kube::runtime::watcher;
 use std::time::{Duration, Instant};
 
 const FIRST_DELAY: Duration = Duration::from_secs(1);
-/// This is shorter than the delay before Petrel reports a warning. So after an outage, pods can
-/// show in time that a warning is outdated.
+/// Maximum delay between retries. It is shorter than the delay before Petrel reports a warning. So
+/// after an outage, the watch of pods can resume in time to show that a warning is outdated.
 const MAX_DELAY: Duration = Duration::from_secs(15);
-/// Refusals start with short delays too, because an API server can refuse calls while it starts.
+/// Maximum delay if the cluster refuses the watch. The first delays are still short, because an API
+/// server can refuse calls while it starts.
 const MAX_DELAY_IF_REFUSED: Duration = Duration::from_secs(60);
-/// A watch retries after a minute at the latest, so a longer pause ends a series of errors.
+/// The backoff resets after this long without an error. A failing watch retries within a minute.
 pub(super) const MAX_PAUSE: Duration = Duration::from_secs(90);
 
 type Message = watcher::Result<watcher::Event<DynamicObject>>;

@@ -55,7 +55,8 @@ fn configuration(cluster: &str, object: &Value, keys: &Keys) -> Value {
     hashed
 }
 
-/// Returns the configuration `doc` of an object again, with the hashes of each other key.
+/// Returns one variant of the configuration `doc` for each key except the first, with the secrets
+/// hashed by that key. Returns nothing if `doc` has no secrets.
 fn other_docs(cluster: &str, object: &Value, keys: &Keys, doc: &Value) -> Vec<Value> {
     if !any_text(doc, |text| text.contains(SECRET_HASH_PREFIX)) {
         return Vec::new();

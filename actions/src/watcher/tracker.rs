@@ -38,7 +38,8 @@ pub(super) struct Tracker {
     count: usize,
     /// Objects that the current list has returned so far.
     listed: BTreeMap<ObjectKind, BTreeSet<ObjectKey>>,
-    /// The recoveries of the last [`MAX_AGE`]: the kinds of problems, and when the object worked.
+    /// The objects that recovered within the last [`MAX_AGE`], with the kinds of problems that
+    /// ended and the time of the recovery.
     /// Pods and events have separate watches, so an outdated warning can arrive after its recovery.
     recovered: BTreeMap<ObjectKey, (&'static [ProblemKind], Timestamp)>,
     /// True if a problem was ignored because there are too many.
@@ -73,7 +74,7 @@ impl Tracker {
         sightings: Vec<Sighting>,
         now: Timestamp,
     ) -> Vec<ProblemChange> {
-        // This may be a new pod with the name of one that worked.
+        // Forget the recovery, because this may be a new pod with the same name.
         self.recovered.remove(object);
         let (mut changes, mut seen) = (Vec::new(), BTreeSet::new());
         for sighting in sightings {
@@ -119,7 +120,7 @@ impl Tracker {
         began
     }
 
-    /// Returns true if a warning is too old, or if its object has worked since.
+    /// Returns true if a warning is too old, or if its object has recovered since.
     fn is_outdated(&self, key: &ProblemKey, warned_at: Timestamp, now: Timestamp) -> bool {
         let recovery = self.recovered.get(&key.object_key());
         now.duration_since(warned_at) > MAX_AGE

@@ -5,7 +5,7 @@ use super::permission;
 use actions::catalogue;
 use actions::policy::{Access, CLUSTERS, Scope};
 use ledger::incident::Group;
-use ledger::{Decision, ObjectRef, Person, QuestionKind, Request, RequestView, Target};
+use ledger::{Decision, ObjectRef, Person, QuestionKind, Request, RequestView, Target, action_name};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -175,7 +175,10 @@ pub fn warnings(view: &RequestView) -> Access {
 /// and Helm can concern any namespace, so they need the permission for all namespaces.
 pub fn no_plan(action: &str, target: &Target) -> Access {
     let is_runbook = catalogue::action(action).is_some_and(|action| action.is_runbook());
-    match is_runbook || matches!(action, "drain" | "apply") || action.starts_with("helm-") {
+    match is_runbook
+        || matches!(action, action_name::DRAIN | action_name::APPLY)
+        || action.starts_with("helm-")
+    {
         true => requests(&target.cluster),
         false => Access::describe(target),
     }

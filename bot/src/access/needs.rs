@@ -76,7 +76,8 @@ impl App {
         let filter = IncidentFilter { open: true, limit: MAX_ITEMS, ..IncidentFilter::default() };
         let mut needs = AttentionItems::default();
         for (incident, handling) in self.incidents_for(who, filter, now).await? {
-            // Checking the rules for an incident starts one, or leaves a note or a stop reason.
+            // After Petrel has checked the rules, the incident has a running rule, a note or a stop
+            // reason.
             let rules_were_checked =
                 handling.execution.is_some() || handling.note.is_some() || handling.stop_reason.is_some();
             let needs_person = rules_were_checked && is_unattended(&incident, &handling, &silences, now);

@@ -17,6 +17,7 @@ use heal::react::people::silence_of;
 use jiff::Timestamp;
 use ledger::{
     ActionSuccessRate, IncidentId, LedgerError, RequestFilter, RequestId, RequestState, RequestView, Target,
+    action_name,
     incident::{End, Handling, Incident, Silence},
 };
 
@@ -116,13 +117,13 @@ fn next_steps(app: &App, incident: &Incident, handling: &Handling, can_go_back: 
         let may_fix = |action: &str| has_no_rule && policy.enables_action(action);
         let usual = [
             (
-                "rollback",
+                action_name::ROLLBACK,
                 "Roll back",
                 ButtonStyle::Primary,
                 Some(GuardedPart::Past),
-                can_go_back && may_fix("rollback"),
+                can_go_back && may_fix(action_name::ROLLBACK),
             ),
-            ("restart", "Restart", ButtonStyle::Plain, None, may_fix("restart")),
+            (action_name::RESTART, "Restart", ButtonStyle::Plain, None, may_fix(action_name::RESTART)),
             ("logs", "Show logs", ButtonStyle::Plain, Some(GuardedPart::Log), true),
         ];
         let fitting = usual.into_iter().filter(|(.., fits)| *fits);
@@ -151,7 +152,7 @@ fn other_object<'a>(incident: &Incident, target: Option<&'a Target>) -> Option<&
 /// Whether a fix that helped earlier can apply to this incident. A rollback of another workload
 /// applies only if this incident also followed a release.
 fn can_apply(fix: &ActionSuccessRate, other: Option<&Target>, has_release: bool) -> bool {
-    fix.action != "rollback" || other.is_none() || has_release
+    fix.action != action_name::ROLLBACK || other.is_none() || has_release
 }
 
 /// Returns true if the fix helped only once, and a drill ran on its target at that time.
@@ -163,7 +164,7 @@ async fn only_in_drill(
     let Some(target) = target.filter(|_| fix.helped == 1) else { return Ok(false) };
     let filter = RequestFilter {
         targets: vec![target.key()],
-        action: Some("drill".into()),
+        action: Some(action_name::DRILL.into()),
         before: Some(fix.last.1),
         limit: 3,
         ..RequestFilter::default()

@@ -5,6 +5,7 @@ use crate::access::{Guard, findings::access, guard};
 use actions::catalogue::{Action, action};
 use actions::inspection::UNAPPROVED;
 use heal::inspection::{CheckResult, Findings, StoredFinding};
+use ledger::action_name;
 use ledger::event::Fingerprint;
 use std::{cmp::Reverse, collections::BTreeSet};
 
@@ -131,7 +132,7 @@ fn fix(cluster: &str, group: &Findings, one: &StoredFinding, at: usize) -> Optio
         _ if group.advice.name == UNAPPROVED => "drift",
         // Offer `rightsize` instead of `set-resources`, which needs values. `rightsize` recommends
         // them.
-        "set-resources" => "rightsize",
+        action_name::SET_RESOURCES => "rightsize",
         other => other,
     };
     let fits = |action: &'static dyn Action| {
@@ -154,7 +155,7 @@ pub fn label(command: &str) -> String {
     match command {
         "drift" => "Show changes".into(),
         "logs" => "Show logs".into(),
-        "rollback" => "Roll back".into(),
+        action_name::ROLLBACK => "Roll back".into(),
         other => draw::upper(&other.replace('-', " ")),
     }
 }

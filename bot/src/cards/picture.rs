@@ -9,7 +9,7 @@ use crate::cards::sketch::Sketch;
 use actions::query::Plot;
 use jiff::{Timestamp, tz::TimeZone};
 use ledger::incident::{Handling, Incident};
-use ledger::{Ledger, PictureId, Request};
+use ledger::{Ledger, PictureId, Request, action_name};
 use serde_json::json;
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ pub async fn store(ledger: &Ledger, plot: Plot, guard: &Guard, now: Timestamp) -
 /// Returns the picture of a request's card, if there is one. Petrel draws it before the first
 /// delivery, with the metrics at the time of the request.
 pub async fn of_request(app: &App, request: &Request) -> Option<Picture> {
-    if request.plan.action != "hpa" {
+    if request.plan.action != action_name::HPA {
         return None;
     }
     let id = PictureId(request.id.0);

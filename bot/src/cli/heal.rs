@@ -166,7 +166,7 @@ impl TestArgs {
                 RuleFacts { answers: &answers, past: &past, replicas: self.replicas, now: Timestamp::now() };
             let judgement = rule.judge(event, known);
             print(&judgement.to_string())?;
-            if judgement.verdict != heal::rules::RuleVerdict::Not {
+            if judgement.verdict != heal::rules::RuleVerdict::NoMatch {
                 return Ok(true);
             }
         }

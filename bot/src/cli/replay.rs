@@ -181,14 +181,14 @@ async fn now(
         let judgement =
             rule.judge(event, RuleFacts { answers: &answers, past: &past, replicas: None, now: at });
         match &judgement.verdict {
-            RuleVerdict::Not => {
-                let miss = judgement.looks.iter().find(|look| look.outcome == Truth::No);
-                why = miss.map_or(why, |look| format!("no rule applies: {} is false", look.text));
+            RuleVerdict::NoMatch => {
+                let miss = judgement.clauses.iter().find(|clause| clause.outcome == Truth::No);
+                why = miss.map_or(why, |clause| format!("no rule applies: {} is false", clause.text));
             }
-            RuleVerdict::Stuck(stuck) => {
-                return (None, format!("\"{}\" cannot continue: {stuck}", rule.title));
+            RuleVerdict::Unresolved(unresolved) => {
+                return (None, format!("\"{}\" cannot continue: {unresolved}", rule.title));
             }
-            RuleVerdict::Ask { proposal, alone } => {
+            RuleVerdict::Propose { proposal, may_skip_approval } => {
                 if attempts.len() < MAX_REMEMBERED {
                     attempts.push(HealingAttempt {
                         rule: rule.title.clone(),
@@ -199,8 +199,8 @@ async fn now(
                     });
                 }
                 let action = action(&proposal.then);
-                let click = if *alone { "" } else { " (needs approval: a condition is unknown)" };
-                let text = format!("\"{}\": {action}{click}", rule.title);
+                let note = if *may_skip_approval { "" } else { " (needs approval: a condition is unknown)" };
+                let text = format!("\"{}\": {action}{note}", rule.title);
                 return (
                     Some(ReplayedReaction { rule: rule.title.clone(), action: Some(action), text }),
                     String::new(),
@@ -251,7 +251,7 @@ async fn answer(
 fn line(when: &str, place: &str, what: &str, then: &str, now: &str) -> String {
     let cut = |text: &str, width: usize| {
         let plain: String = text.chars().filter(|c| !c.is_control()).collect();
-        shorten::cut(&plain, width)
+        shorten::truncate_chars(&plain, width)
     };
     let text = format!(
         "{:<11}  {:<36}  {:<24}  {:<34}  {}",

@@ -63,7 +63,7 @@ pub fn answer_message<'a>(
             Reply::Request(request) if request.id == id => &request.plan.action,
             _ => "command",
         };
-        trace::begin(id, trace_name, actor.kind(), now);
+        trace::record_root_span(id, trace_name, actor.kind(), now);
         Ok(reply)
     })
 }
@@ -85,7 +85,7 @@ pub fn preview<'a>(
             return Ok(Reply::Refused(app.gate.unknown_identity(actor)));
         };
         let reply = submit_change(app, id, &caller, command, text).await?;
-        trace::begin(id, action, actor.kind(), now);
+        trace::record_root_span(id, action, actor.kind(), now);
         Ok(reply)
     })
 }
@@ -178,11 +178,11 @@ async fn execute(
             }
             Ok(reply)
         }
-        ParsedCommand::Own(command) => run_built_in(app, caller, command).await,
+        ParsedCommand::Own(command) => run_own_command(app, caller, command).await,
     }
 }
 
-async fn run_built_in(app: &App, caller: &Caller, command: OwnLine) -> Result<Reply, LedgerError> {
+async fn run_own_command(app: &App, caller: &Caller, command: OwnLine) -> Result<Reply, LedgerError> {
     let started = Instant::now();
     let reply = match dispatch(app, caller, &command).await {
         Ok(reply) | Err(Stop::Reply(reply)) => reply,

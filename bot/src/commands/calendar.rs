@@ -8,8 +8,8 @@ use crate::calendar::{CalendarEntry, maintenance_access};
 use crate::cards::{Card, CardField, FieldRole, Table, Tone, draw, visible::without_markup};
 use actions::policy::{Access, IncidentAction, PlannedStart, Scope};
 use jiff::SignedDuration;
-use ledger::HealingEntry;
 use ledger::incident::{Matcher, Silence};
+use ledger::{HealingEntry, entry_kind};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -78,7 +78,7 @@ pub async fn maintenance(app: &App, caller: &Caller, command: &OwnLine) -> Comma
     let (why, by) = (command.why().unwrap_or_default(), &caller.who.person.0);
     let silence = Silence::new(Uuid::now_v7(), matcher, from, lasts, by, &why)
         .map_err(|refusal| error_reply("Cannot announce this maintenance".into(), refusal.to_string()))?;
-    let entry = entry(caller, "maintenance.announced", &silence);
+    let entry = entry(caller, entry_kind::MAINTENANCE_ANNOUNCED, &silence);
     app.ledger.keep_silence(&silence, entry, caller.now).await?;
     app.read_maintenance(caller.now).await?;
     let begins = (from > caller.now)
@@ -111,7 +111,7 @@ async fn end_maintenance(
     }
     for silence in standing {
         let end = silence.ended(Uuid::now_v7(), &caller.who.person.0);
-        let entry = entry(caller, "maintenance.ended", &end);
+        let entry = entry(caller, entry_kind::MAINTENANCE_ENDED, &end);
         app.ledger.keep_silence(&end, entry, caller.now).await?;
     }
     app.read_maintenance(caller.now).await?;

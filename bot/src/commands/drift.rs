@@ -13,6 +13,7 @@ use actions::objects::{KindAndName, diff};
 use actions::policy::RequestFacts;
 use ledger::{
     Activity, Ask, Decision, Digest, Drift, DriftFilter, ObjectVersion, Refusal, SubjectId, Target,
+    action_name,
 };
 use serde_json::json;
 use uuid::Uuid;
@@ -118,7 +119,9 @@ async fn card(app: &App, drift: &Drift) -> Result<Card, Stop> {
 /// Returns "Accept", and "Restore" if `restore` supports the kind.
 fn buttons(kind: &str) -> Vec<Button> {
     let mut buttons = vec![Button::action(ButtonAction::AcceptDrift, "Accept", ButtonStyle::Plain)];
-    if catalogue::action("restore").is_some_and(|action| action.definition().targets.kinds.contains(&kind)) {
+    if catalogue::action(action_name::RESTORE)
+        .is_some_and(|action| action.definition().targets.kinds.contains(&kind))
+    {
         buttons.push(Button::action(ButtonAction::Restore, "Restore", ButtonStyle::Plain));
     }
     buttons
@@ -192,7 +195,7 @@ async fn accept(app: &App, caller: &Caller, drift: &Drift) -> CommandResult {
     let ask = Ask {
         parameters: json!({ "version": drift.approved }),
         why: Some(WHY.into()),
-        ..Ask::new(caller.key.clone(), caller.actor.clone(), "restore", target)
+        ..Ask::new(caller.key.clone(), caller.actor.clone(), action_name::RESTORE, target)
     };
     let (labels, activity) = (app.labels(&ask.target.cluster), Activity::default());
     let asked = RequestFacts {

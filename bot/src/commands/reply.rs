@@ -17,7 +17,7 @@ pub struct Caller {
     /// The idempotency key. Petrel creates only one request per key.
     pub key: String,
     pub now: Timestamp,
-    /// When the person sent the command, if a chat platform names that time.
+    /// When the person sent the command, if the chat platform reports that time.
     pub sent_at: Option<Timestamp>,
 }
 

@@ -3,7 +3,7 @@
 use super::grammar::{join, send_instead};
 use crate::cards::{Card, Tone, code_span};
 use actions::objects::{WORKLOADS, is_image};
-use ledger::{MaskedPlan, Request, RequestState, Target, UndoWhen};
+use ledger::{MaskedPlan, Request, RequestState, Target, UndoWhen, action_name};
 
 /// Returns a card with a button for the command that reverses the request. If there is no such
 /// command, suggests one that helps to find the previous state.
@@ -45,8 +45,8 @@ fn inverse(plan: &MaskedPlan, object: &str) -> Option<String> {
     // request did not change.
     let is_one_node = || plan.objects().iter().all(|node| node.name == plan.target.name);
     Some(match plan.action.as_str() {
-        "scale" => format!("scale {object} {}", before["replicas"].as_u64()?),
-        "set-image" => {
+        action_name::SCALE => format!("scale {object} {}", before["replicas"].as_u64()?),
+        action_name::SET_IMAGE => {
             let lists = ["containers", "initContainers"].map(|list| &before["template"]["spec"][list]);
             let containers = lists.into_iter().filter_map(|list| list.as_array()).flatten();
             // Kubernetes accepts any text as an image, but `set-image` accepts only references.
@@ -56,8 +56,8 @@ fn inverse(plan: &MaskedPlan, object: &str) -> Option<String> {
                 .collect::<Option<_>>()?;
             (!images.is_empty()).then(|| format!("set-image {object} {}", images.join(" ")))?
         }
-        "pause" => format!("resume {object}"),
-        "resume" => format!("pause {object}"),
+        action_name::PAUSE => format!("resume {object}"),
+        action_name::RESUME => format!("pause {object}"),
         "cordon" if is_one_node() => format!("uncordon {object}"),
         "uncordon" if is_one_node() => format!("cordon {object}"),
         _ => return None,

@@ -1,8 +1,7 @@
 //! `[approvals]`: the URLs to which Petrel may post decisions about external approvals.
 
 use super::slack::is_loopback;
-use actions::catalogue::EXTERNAL;
-use ledger::Ask;
+use ledger::{Ask, action_name};
 use reqwest::Url;
 use serde::Deserialize;
 
@@ -18,7 +17,7 @@ impl Callbacks {
     /// Fails if an external approval names a callback to which Petrel may not post.
     pub fn check(&self, ask: &Ask) -> Result<(), &'static str> {
         match ask.parameters["callback"].as_str() {
-            Some(address) if ask.action == EXTERNAL && self.allowed(address).is_none() => {
+            Some(address) if ask.action == action_name::EXTERNAL && self.allowed(address).is_none() => {
                 Err("callback: this address is not in [approvals] callbacks of petrel.toml")
             }
             _ => Ok(()),

@@ -7,7 +7,7 @@ use super::{
 use crate::{cards::Tone, interfaces::console::address};
 use actions::{
     policy::{Access, Scope},
-    shorten::cut,
+    shorten::truncate_chars,
 };
 use jiff::Timestamp;
 use ledger::{ClusterEvent, EventSearch, Target, family};
@@ -28,7 +28,7 @@ pub(super) fn event_lines(events: Vec<ClusterEvent>) -> Vec<TimelineLine> {
         let ClusterEvent { cluster, namespace, kind, name, reason, message, .. } = event;
         let namespace = Some(namespace).filter(|namespace| !namespace.is_empty());
         let scope = Scope::of_object(&kind, namespace.as_deref(), &name);
-        let message = cut(&message, MAX_MESSAGE_CHARS);
+        let message = truncate_chars(&message, MAX_MESSAGE_CHARS);
         let text = format!("{reason} of {} {name}: {message}", kind.to_lowercase());
         let access = Access::events(&cluster, scope);
         TimelineLine {

@@ -2,19 +2,19 @@
 //! receive a decision twice if Petrel crashes or a response is lost.
 
 use crate::{app::App, interfaces::api::Approval, workers::checkpoint};
-use actions::{catalogue::EXTERNAL, webhook};
+use actions::webhook;
 use anyhow::{Context, Error, Result, anyhow};
 use ed25519_dalek::Signer;
 use futures::{FutureExt, StreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{LedgerError, RequestId, Ticker};
+use ledger::{LedgerError, RequestId, Ticker, action_name};
 use reqwest::redirect::Policy;
 use serde_json::json;
 use std::{collections::HashMap, time::Duration};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How long Petrel keeps trying to post a decision.
-const PATIENCE: SignedDuration = SignedDuration::from_hours(1);
+const RETRY_PERIOD: SignedDuration = SignedDuration::from_hours(1);
 /// The kind of the audit log entry for a decision that a pipeline has accepted.
 const POSTED: &str = "callback.posted";
 /// Maximum number of callbacks in a round. Slow receivers delay the next round.
@@ -31,8 +31,8 @@ struct NextAttempt {
 }
 
 impl NextAttempt {
-    /// For a request that needs no further attempt.
-    const FOR_EVER: NextAttempt = NextAttempt { delay: MAX_BACKOFF, until: Timestamp::MAX };
+    /// Marks a callback that Petrel does not try again.
+    const NEVER: NextAttempt = NextAttempt { delay: MAX_BACKOFF, until: Timestamp::MAX };
 
     fn after_failure(previous: Option<&NextAttempt>, now: Timestamp) -> NextAttempt {
         let delay = previous.map_or(SignedDuration::from_secs(2), |previous| previous.delay * 2);
@@ -41,7 +41,8 @@ impl NextAttempt {
     }
 }
 
-/// Returns the first callbacks that are due. Forgets the backoff of those that are not pending.
+/// Returns up to [`PER_ROUND`] callbacks that are due. Drops the backoff of callbacks that are no
+/// longer pending.
 fn next_round(
     pending: Vec<RequestId>,
     backoffs: &mut HashMap<RequestId, NextAttempt>,
@@ -80,17 +81,18 @@ async fn post_round(
     backoffs: &mut HashMap<RequestId, NextAttempt>,
     now: Timestamp,
 ) -> Result<(), LedgerError> {
-    let due = next_round(app.ledger.pending_callbacks(now - PATIENCE).await?, backoffs, now);
+    let due = next_round(app.ledger.pending_callbacks(now - RETRY_PERIOD).await?, backoffs, now);
     let posts: Vec<_> =
         due.into_iter().map(|id| async move { (id, post(app, http, id).await) }.boxed()).collect();
     let mut results = stream::iter(posts).buffer_unordered(CONCURRENCY).boxed();
     while let Some((id, result)) = results.next().await {
         let backoff = match result {
-            Ok(()) => NextAttempt::FOR_EVER,
+            Ok(()) => NextAttempt::NEVER,
             Err(error) => {
                 let error = format!("{error:#}");
                 tracing::warn!(request.id = %id, error, "cannot send an approval callback; trying again");
-                NextAttempt::after_failure(backoffs.get(&id), now)
+                // Count from the failure, because a slow receiver can outlast the whole delay.
+                NextAttempt::after_failure(backoffs.get(&id), Timestamp::now())
             }
         };
         backoffs.insert(id, backoff);
@@ -98,11 +100,12 @@ async fn post_round(
     Ok(())
 }
 
-/// Posts the decision about a request to its callback URL, if it has an allowed one.
+/// Posts the decision about a request to its callback URL, if that URL is allowed.
 async fn post(app: &App, http: &reqwest::Client, id: RequestId) -> Result<()> {
     let view = app.ledger.view(id).await?.context("cannot read the request")?;
     let request = &view.request;
-    let address = request.plan.parameters["callback"].as_str().filter(|_| request.ask.action == EXTERNAL);
+    let address =
+        request.plan.parameters["callback"].as_str().filter(|_| request.ask.action == action_name::EXTERNAL);
     let Some(address) = address.and_then(|address| app.config.callbacks.allowed(address)) else {
         return Ok(());
     };

@@ -151,8 +151,9 @@ pub async fn work(
     ledger.alone("checkpoint", &worker, stop.cancelled(), write).await;
 }
 
-/// Returns how many seconds longer than `audit.every` a sealed entry has waited for a checkpoint of
-/// this process. The minimum of all replicas counts, because only one of them writes.
+/// Returns by how many seconds this replica's next checkpoint is overdue. A checkpoint is due
+/// `audit.every` after the next entry was sealed. Only one replica writes checkpoints, so use the
+/// minimum across replicas.
 ///
 /// Ignores the lease, which an attacker can hold, and the folder, which replicas may not share.
 pub async fn overdue_s(ledger: &Ledger, audit: &Audit, metrics: &Metrics) -> Result<f64, LedgerError> {

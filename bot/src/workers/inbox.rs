@@ -77,8 +77,8 @@ pub async fn begin(app: &App, inbound: &ClaimedEvent) -> Option<InboxOutcome> {
     }
 }
 
-/// Marks an event with a private answer as handled. Pass the answer as `unsent` if the person does
-/// not have it, so that the outbox delivers it. If the database fails, the inbox tries again.
+/// Marks an event with a private answer as handled. If the person has not received the answer, pass
+/// it as `unsent`, and the outbox delivers it. If the database fails, the inbox tries again.
 pub async fn finish(app: &App, inbound: &ClaimedEvent, unsent: Option<&Card>) {
     let finished = match unsent {
         Some(card) => answer_privately(app, inbound, card).await,
@@ -89,10 +89,10 @@ pub async fn finish(app: &App, inbound: &ClaimedEvent, unsent: Option<&Card>) {
     }
 }
 
-/// Returns the card that tells a person that the inbox tries their command again.
+/// Returns the card that tells a person that Petrel will retry their command.
 pub fn retry_card() -> Card {
     Card {
-        text: Some("Petrel stored your command and tries again soon.".into()),
+        text: Some("Petrel stored your command and will retry it soon.".into()),
         ..Card::titled(Tone::Bad, "The database does not answer")
     }
 }

@@ -130,8 +130,8 @@ async fn tell(
     Ok(())
 }
 
-/// Inspects a cluster and posts the news. A manual inspection must post them, too, because the next
-/// scheduled one compares with its results.
+/// Inspects a cluster and posts the changes. A manual inspection must post them, too. The next
+/// scheduled inspection compares with the manual results, so it would not report these changes.
 pub async fn run(
     app: &App,
     cluster: &Cluster,

@@ -12,7 +12,7 @@ use jiff::{SignedDuration, Timestamp};
 use ledger::incident::Incident;
 use ledger::{
     Actor, CardDestination, DueNotice, LedgerError, Request, RequestState, RequestView, RoomId, Run, Ticker,
-    Wake,
+    Wake, action_name,
 };
 use serde_json::Value;
 use std::{collections::BTreeSet, time::Duration};
@@ -174,7 +174,7 @@ async fn is_awaited(app: &App, view: &RequestView) -> Result<bool, LedgerError> 
     // A drill that has caused its fault needs no message about its result, because it gets a
     // report.
     let has_report = matches!(request.state, RequestState::Succeeded | RequestState::RolledBack);
-    if request.ask.action == "drill" && has_report {
+    if request.ask.action == action_name::DRILL && has_report {
         return Ok(false);
     }
     let has_started = view.run.as_ref().is_some_and(|run| run.started_at.is_some());

@@ -174,8 +174,8 @@ async fn deliver(
     claimed_at: Instant,
 ) -> Option<Duration> {
     let started = Instant::now();
-    // The deadline does not interrupt drawing. So a slow picture is stored, and the next attempt
-    // reuses it. Waiting for the metrics of a picture takes at most half of the time.
+    // The deadline does not interrupt drawing. A picture that takes too long is still stored, so
+    // the next attempt reuses it. Fetching a picture's metrics takes at most half of `DEADLINE`.
     let outcome = match draw_card(app, delivery).await {
         Ok(card) => {
             let sent = match last_drawn.message(delivery, &card) {
@@ -207,7 +207,7 @@ async fn deliver(
     pause
 }
 
-/// Runs `send` for the rest of [`DEADLINE`]. Does not start it if no time is left.
+/// Runs `send` with the rest of [`DEADLINE`] as its timeout. Does not start it if no time is left.
 async fn send_in_time(
     since_claim: Duration,
     send: impl Future<Output = Result<String, DeliveryError>>,

@@ -18,7 +18,7 @@ use forecast::capacity::watch::WatchRecord;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Actor, Ask, EntryFilter, LedgerError, Request, RequestFilter, RequestId, RequestOrigin, RequestState,
-    RoomId, Ticker,
+    RoomId, Ticker, action_name,
 };
 use report::{ReportReason, failed_floor_card, measurements_entry, refused_rollback_card, report_card};
 use serde_json::{Value, json};
@@ -150,7 +150,7 @@ pub async fn check_all(app: &App, monitors: &mut Monitors, now: Timestamp) -> Re
 async fn recent_changes(app: &App, now: Timestamp) -> Result<Vec<Request>, LedgerError> {
     let mut filter = RequestFilter {
         states: vec![RequestState::Succeeded],
-        action: Some("hpa".into()),
+        action: Some(action_name::HPA.into()),
         limit: PAGE_SIZE,
         ..RequestFilter::default()
     };

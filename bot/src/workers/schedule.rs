@@ -114,8 +114,8 @@ fn next<'a>(earlier: &'a [Request], actor: &Actor, now: Timestamp) -> ScheduleAc
     }
 }
 
-/// Runs a scheduled command for the time `tick`. After one call has succeeded, further calls for
-/// the same time do nothing in any replica, even if the first call made no request.
+/// Runs a scheduled command for the time `tick`. After one call has succeeded, further calls with
+/// the same `tick` do nothing in any replica, even if the first call made no request.
 pub async fn run(
     app: &App,
     scheduled: &ScheduledCommand,

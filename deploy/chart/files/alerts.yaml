@@ -59,7 +59,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The disk of Petrel's database is full
-          description: Writes to the database fail, so people may be unable to approve changes, and Petrel may heal nothing. Enlarge the disk. Petrel then continues by itself.
+          description: Writes to the database fail, so people may be unable to approve changes, and healing may stop. Enlarge the disk. Petrel then continues by itself.
 
       # The gauge drops while another replica takes a run over. `max_over_time` covers that gap.
       - alert: PetrelUndoOverdue
@@ -219,14 +219,14 @@ groups:
           summary: Petrel cannot write checkpoints of the audit log
           description: "Without checkpoints, nobody would notice if the newest entries were deleted. Look at the volume of [audit] checkpoint_dir. Petrel's log says why writing fails."
 
-      # Each replica counts only its own checkpoints, and one replica that writes is enough.
+      # Each replica counts only its own checkpoints, and only one replica needs to write them.
       - alert: PetrelCheckpointOverdue
         expr: min(petrel_checkpoint_overdue_seconds) > 600
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: New entries of the audit log get no checkpoint
-          description: "No replica writes checkpoints, so nobody would notice if the newest entries were deleted. If Petrel's log names no error, somebody may hold the row `checkpoint` of the table `lease`. Then change the database's passwords, and end that session."
+          description: "No replica writes checkpoints, so nobody would notice if the newest entries were deleted. If Petrel's log shows no error, another database session may hold the row `checkpoint` of the table `lease`. In that case, change the database's passwords and end that session."
 
       - alert: PetrelAuditLogNotSent
         expr: min(petrel_audit_stream_delay_seconds) > 300

@@ -27,7 +27,8 @@ pub struct Situation<'a> {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reaction<'a> {
-    Rest(Reason),
+    /// Do nothing for now, and decide again later.
+    Wait(Reason),
     /// Submit the requests of the rule.
     /// They may run without approval only if `approval_reasons` is empty.
     Propose {
@@ -56,7 +57,7 @@ pub enum Reason {
     CircuitBreaker(BreakerRefusal),
     Capped(ExceededCap),
     /// The steps of the rule cannot be completed for this event.
-    Stuck(UnresolvedStep),
+    Unresolved(UnresolvedStep),
     Flapping,
     Storm,
     /// A condition could not be evaluated, for example because a metric is missing.
@@ -64,41 +65,42 @@ pub enum Reason {
     LimitsForged,
 }
 
-/// Decides how Petrel reacts. It checks first whether to do nothing, then whether to wait,
+/// Decides how Petrel reacts. It checks first whether to wait or to notify people,
 /// and then whether a person must approve.
 pub fn react<'a>(situation: Situation<'a>) -> Reaction<'a> {
-    let rest = |reason| Reaction::Rest(reason);
     if situation.incident.end.is_some() {
-        return rest(Reason::Ended);
+        return Reaction::Wait(Reason::Ended);
     }
     if let Some(silence) = situation.silence {
-        return rest(Reason::Silenced { by: silence.by.clone() });
+        return Reaction::Wait(Reason::Silenced { by: silence.by.clone() });
     }
     if let Some(node) = situation.hidden_by {
-        return rest(Reason::HiddenBy(node.to_string()));
+        return Reaction::Wait(Reason::HiddenBy(node.to_string()));
     }
     if let Some(by) = situation.incident.attended_by() {
-        return rest(Reason::TakenOver { by: by.to_string() });
+        return Reaction::Wait(Reason::TakenOver { by: by.to_string() });
     }
-    let (proposal, alone) = match situation.verdict {
-        RuleVerdict::Not => return rest(Reason::DoesNotApply),
-        RuleVerdict::Stuck(unresolved) => return Reaction::Escalate(Reason::Stuck(unresolved.clone())),
-        RuleVerdict::Ask { proposal, alone } => (proposal, *alone),
+    let (proposal, may_skip_approval) = match situation.verdict {
+        RuleVerdict::NoMatch => return Reaction::Wait(Reason::DoesNotApply),
+        RuleVerdict::Unresolved(unresolved) => {
+            return Reaction::Escalate(Reason::Unresolved(unresolved.clone()));
+        }
+        RuleVerdict::Propose { proposal, may_skip_approval } => (proposal, *may_skip_approval),
     };
     match situation.breaker {
         Err(refusal @ BreakerRefusal::Blocked { .. }) => {
             return Reaction::Escalate(Reason::CircuitBreaker(refusal.clone()));
         }
-        Err(refusal) => return rest(Reason::CircuitBreaker(refusal.clone())),
+        Err(refusal) => return Reaction::Wait(Reason::CircuitBreaker(refusal.clone())),
         Ok(()) => {}
     }
     if let Some(capped) = situation.capped {
-        return rest(Reason::Capped(capped.clone()));
+        return Reaction::Wait(Reason::Capped(capped.clone()));
     }
     let approval_reasons = [
         (situation.flapping, Reason::Flapping),
         (!situation.storm.allows_acting_alone(), Reason::Storm),
-        (!alone, Reason::Unknown),
+        (!may_skip_approval, Reason::Unknown),
         (situation.limits_forged, Reason::LimitsForged),
     ];
     let approval_reasons =
@@ -116,7 +118,7 @@ impl fmt::Display for Reason {
             Reason::TakenOver { by } => write!(f, "{by} has taken over the incident"),
             Reason::CircuitBreaker(refusal) => refusal.fmt(f),
             Reason::Capped(capped) => capped.fmt(f),
-            Reason::Stuck(unresolved) => unresolved.fmt(f),
+            Reason::Unresolved(unresolved) => unresolved.fmt(f),
             Reason::Flapping => f.write_str("the alert keeps changing between firing and resolved"),
             Reason::Storm => f.write_str("the cluster is in an alert storm"),
             Reason::Unknown => f.write_str("a condition could not be evaluated"),

@@ -3,7 +3,7 @@
 
 use super::{
     batch::{Batch, IntakeContext, ReadError, RefusalKind, RefusedEvent},
-    fields::{LONGEST_NAME, LONGEST_VALUE, MAX_ALERTS, bounded, cut, evidence, link, trace},
+    fields::{LONGEST_NAME, LONGEST_VALUE, MAX_ALERTS, bounded, evidence, link, trace, truncate_bytes},
     labels::subject,
 };
 use actions::json;
@@ -57,7 +57,7 @@ pub fn read(body: &[u8], context: IntakeContext<'_>) -> Result<Batch, ReadError>
     if !grafana && message.version != "4" {
         let why = format!(
             "version `{}` of Alertmanager's webhook is not supported; Petrel reads version 4",
-            cut(&message.version, 40).escape_debug()
+            truncate_bytes(&message.version, 40).escape_debug()
         );
         return Err(ReadError::Shape { what, why });
     }
@@ -86,7 +86,7 @@ fn parse(alert: Value) -> Result<(AlertmanagerAlert, EventState), String> {
         other => {
             return Err(format!(
                 "status `{}` is neither `firing` nor `resolved`",
-                cut(other, 40).escape_debug()
+                truncate_bytes(other, 40).escape_debug()
             ));
         }
     };
@@ -134,7 +134,7 @@ fn to_event(
     ];
     evidence.extend(links.into_iter().filter_map(|(title, address)| link(title, address)));
     if !alert.value_string.trim().is_empty() {
-        let text = cut(&alert.value_string, LONGEST_VALUE);
+        let text = truncate_bytes(&alert.value_string, LONGEST_VALUE);
         evidence.push(Evidence { title: "values".into(), text, link: false });
     }
     let started = alert.starts_at;

@@ -9,7 +9,7 @@
 
 use super::{
     batch::{Batch, IntakeContext, ReadError, RefusalKind, RefusedEvent},
-    fields::{LONGEST_NAME, bounded, cut, evidence, trace},
+    fields::{LONGEST_NAME, bounded, evidence, trace, truncate_bytes},
     labels,
 };
 use actions::json;
@@ -148,7 +148,7 @@ fn check_version(attributes: &BTreeMap<String, String>) -> Result<(), ReadError>
         Some("1.0") => Ok(()),
         Some(other) => Err(shape(format!(
             "specversion `{}` is not supported; Petrel reads 1.0",
-            cut(other, 40).escape_debug()
+            truncate_bytes(other, 40).escape_debug()
         ))),
         None => Err(shape("`specversion` is missing".into())),
     }

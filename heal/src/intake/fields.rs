@@ -12,7 +12,7 @@ pub const LONGEST_VALUE: usize = 4096;
 pub const LONGEST_NAME: usize = 256;
 
 /// Truncates a text to this number of bytes, without splitting a character.
-pub(super) fn cut(text: &str, longest: usize) -> String {
+pub(super) fn truncate_bytes(text: &str, longest: usize) -> String {
     if text.len() <= longest {
         return text.to_string();
     }
@@ -24,7 +24,7 @@ pub(super) fn cut(text: &str, longest: usize) -> String {
 pub(super) fn bounded(labels: impl IntoIterator<Item = (String, String)>) -> BTreeMap<String, String> {
     let labels: BTreeMap<String, String> = labels.into_iter().collect();
     let labels = labels.into_iter().filter(|(name, _)| !name.is_empty() && name.len() <= LONGEST_NAME);
-    labels.take(MAX_LABELS).map(|(name, value)| (name, cut(&value, LONGEST_VALUE))).collect()
+    labels.take(MAX_LABELS).map(|(name, value)| (name, truncate_bytes(&value, LONGEST_VALUE))).collect()
 }
 
 /// Returns the trace id from a W3C `traceparent` or from 32 hexadecimal digits.

@@ -1,7 +1,7 @@
 //! Restricts the clusters for which a sender may report events. Otherwise, somebody with the token
 //! for staging could start healing in production.
 
-use super::fields::cut;
+use super::fields::truncate_bytes;
 use std::collections::BTreeMap;
 
 /// Labels that name a cluster. Prometheus adds the prefix `exported_` if its own configuration sets
@@ -48,7 +48,7 @@ impl<'a> AllowedClusters<'a> {
                 match named.find(|(_, cluster)| !clusters.iter().any(|allowed| allowed == cluster)) {
                     Some((label, cluster)) => Err(ForeignCluster {
                         label,
-                        cluster: cut(cluster, 60).escape_debug().to_string(),
+                        cluster: truncate_bytes(cluster, 60).escape_debug().to_string(),
                         intake: name.into(),
                         allowed: clusters.join(", "),
                     }),

@@ -62,7 +62,8 @@ async fn follow_registry(healer: Healer, tasks: TaskTracker) {
             tasks.spawn(supervise(state, |(healer, cluster, stop)| async move {
                 let restarted = LastRestart::default();
                 // Two replicas may watch the cluster for a moment. Only the holder of the lease can
-                // store problems and objects, because it reads the stored ones only at its start.
+                // store problems and objects. The holder reads the stored ones only when it starts,
+                // so it would miss another replica's writes.
                 let watch = |lease: Lease| watch_until_stopped(&healer, &cluster, lease, &restarted, &stop);
                 // A cluster without `watch = true` only needs its inventory updated. Use a separate
                 // lease for that, because the module `unwatched` needs the watcher's lease to close

@@ -9,7 +9,7 @@ use ledger::event::{Event, EventState, Fingerprint};
 use ledger::incident::{Alert, AlertChange, Group, Handling, Incident, STORM_INCIDENTS, assign_to_incident};
 use ledger::{
     Actor, AlertUpdate, BatchChanges, BatchKeys, BatchState, HealingEntry, IncidentId, IncidentUpdate,
-    Result, Ticker, WaitingEvent, Wake,
+    Result, Ticker, WaitingEvent, Wake, entry_kind,
 };
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -250,14 +250,14 @@ impl BatchDraft {
             if let Some(event) = self.opened.get(&id) {
                 let body =
                     json!({ "incident": id, "where": group, "severity": severity, "says": headline(event) });
-                add("incident.opened", actor(&event.name), body);
+                add(entry_kind::INCIDENT_OPENED, actor(&event.name), body);
             }
             if incident.end.is_some() {
                 let body = json!({
                     "incident": id, "where": group, "severity": severity,
                     "end": incident.end, "times": incident.times,
                 });
-                add("incident.ended", actor_of(incident), body);
+                add(entry_kind::INCIDENT_ENDED, actor_of(incident), body);
             }
         }
         entries

@@ -30,5 +30,5 @@ pub fn matched_name<'a>(incident: &'a Incident, execution: &'a RuleExecution) ->
 pub fn headline(event: &Event) -> String {
     let summary =
         event.evidence.iter().find(|evidence| !evidence.link).map(|evidence| evidence.text.as_str());
-    actions::shorten::cut(summary.unwrap_or(&event.name), 200)
+    actions::shorten::truncate_chars(summary.unwrap_or(&event.name), 200)
 }

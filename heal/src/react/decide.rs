@@ -13,7 +13,7 @@ use ledger::event::{Event, Fingerprint};
 use ledger::incident::{
     Alert, BreakerRefusal, CircuitBreaker, Handling, HealingAttempt, Next, RuleExecution, Task, VerifyClause,
 };
-use ledger::{HealingChange, HealingEntry, HealingState, RequestId};
+use ledger::{HealingChange, HealingEntry, HealingState, RequestId, entry_kind};
 use serde_json::json;
 use std::collections::{HashMap, HashSet};
 
@@ -67,7 +67,7 @@ impl Decider<'_> {
         for (alert, event) in alerts {
             for rule in self.rules.concerned(event) {
                 let judgement = self.judge(rule, event);
-                if judgement.verdict != RuleVerdict::Not {
+                if judgement.verdict != RuleVerdict::NoMatch {
                     return self.apply(&judgement, alert, event);
                 }
                 note.get_or_insert_with(|| why_not(&judgement));
@@ -118,7 +118,7 @@ impl Decider<'_> {
         let is_skipped = self.facts.skipped.contains(&(event.fingerprint, rule.clone()));
         let inherited = self.inherited();
         match react(situation) {
-            Reaction::Rest(reason) => {
+            Reaction::Wait(reason) => {
                 let note = Some(format!("rule \"{rule}\" waits: {reason}"));
                 let change = self.change(Handling { note, ..handling }, RETRY);
                 let due_at = ends_at(&reason, silence.map(|silence| silence.until)).unwrap_or(change.due_at);
@@ -127,7 +127,7 @@ impl Decider<'_> {
             // People have just allowed healing again. Run the skipped commands before deciding.
             // This arm retries without delay, so it must not match while commands are still
             // skipped.
-            // `decide` handles a stop reason, and `Reaction::Rest` handles a silence.
+            // `decide` handles a stop reason, and `Reaction::Wait` handles a silence.
             _ if is_skipped && inherited.is_none() => {
                 HealingDecision::Wait(self.change(handling, SignedDuration::ZERO))
             }
@@ -224,14 +224,16 @@ impl Decider<'_> {
     ) -> HealingDecision {
         let (incident, now) = (&self.state.incident, self.now);
         let (rule, id, heals) = (execution.rule.clone(), execution.id, execution.heals());
-        let because =
-            judgement.looks.iter().map(|look| format!("{}: {} ({})", look.text, look.outcome, look.why));
+        let because = judgement
+            .clauses
+            .iter()
+            .map(|clause| format!("{}: {} ({})", clause.text, clause.outcome, clause.why));
         let body = json!({
             "incident": incident.id, "rule": rule, "place": judgement.place, "where": incident.group.to_string(),
             "healing": id, "with_person": execution.approval_reason, "because": because.collect::<Vec<_>>(),
         });
         let actor = actor(matched_name(incident, &execution)).to_string();
-        let entry = HealingEntry { kind: "incident.proposed", actor, request: None, body };
+        let entry = HealingEntry { kind: entry_kind::INCIDENT_PROPOSED, actor, request: None, body };
         let handling = Handling { note: None, execution: Some(execution), ..self.state.handling.clone() };
         let mut change = HealingChange::new(incident.clone(), handling, now);
         change.entries.push(entry);
@@ -253,10 +255,10 @@ impl Decider<'_> {
 }
 
 fn why_not(judgement: &Judgement) -> String {
-    let miss = judgement.looks.iter().find(|look| look.outcome == Truth::No);
-    let miss = miss.map_or_else(String::new, |look| match look.why.as_str() {
-        "" => format!(": {} is false", look.text),
-        why => format!(": {} is false ({why})", look.text),
+    let miss = judgement.clauses.iter().find(|clause| clause.outcome == Truth::No);
+    let miss = miss.map_or_else(String::new, |clause| match clause.why.as_str() {
+        "" => format!(": {} is false", clause.text),
+        why => format!(": {} is false ({why})", clause.text),
     });
     format!("rule \"{}\" does not apply{miss}", judgement.rule)
 }

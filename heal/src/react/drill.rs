@@ -3,7 +3,7 @@
 
 use jiff::SignedDuration;
 use ledger::incident::Incident;
-use ledger::{Ledger, Phase, RequestFilter, Result, StepRecord};
+use ledger::{Ledger, Phase, RequestFilter, Result, StepRecord, action_name};
 
 /// Number of recent drills to check as the possible cause of an incident.
 const DRILLS: u32 = 5;
@@ -19,7 +19,7 @@ pub async fn has_removed_its_fault(ledger: &Ledger, incident: &Incident) -> Resu
     }
     let filter = RequestFilter {
         targets: targets.iter().map(|target| target.key()).collect(),
-        action: Some("drill".into()),
+        action: Some(action_name::DRILL.into()),
         before: Some(detected + MARGIN),
         limit: DRILLS,
         ..RequestFilter::default()

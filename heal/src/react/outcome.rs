@@ -13,7 +13,7 @@ use ledger::incident::{
 };
 use ledger::{
     Decision, HealingChange, HealingEntry, HealingState, IncidentId, RequestId, RequestState, RequestView,
-    Result, Target, Verdict,
+    Result, Target, Verdict, entry_kind,
 };
 use serde_json::{Value, json};
 
@@ -41,7 +41,7 @@ pub enum StepEvent {
     },
     /// Planning failed with a temporary error, so the rule tries the step again later.
     Retry,
-    /// The rule stops retrying the step. Nothing was tried, so the step has not failed.
+    /// The rule stops retrying the step. The step never ran, so it does not count as failed.
     Abandoned {
         note: Option<String>,
         about: Option<(String, Target)>,
@@ -220,7 +220,8 @@ fn follow_up(
     }
 }
 
-/// Notifies people of a rule that has stopped without its `else`, if the problem still needs them.
+/// Notifies people that a rule has stopped without running its `else`, if the problem still needs a
+/// person.
 fn escalate_abandoned(change: HealingChange, rooms: &Rooms, execution: &RuleExecution) -> HealingChange {
     if change.incident.active == 0 || change.incident.attended_by().is_some() {
         return change;
@@ -356,9 +357,9 @@ fn conclusion_entries(
 ) -> Vec<HealingEntry> {
     let (id, rule, target) = (incident.id, &execution.rule, incident.group.to_string());
     let kind = match result {
-        HealingResult::Effective => "incident.helped",
-        HealingResult::Ineffective => "incident.not_helped",
-        HealingResult::NotDone => "incident.not_done",
+        HealingResult::Effective => entry_kind::INCIDENT_HELPED,
+        HealingResult::Ineffective => entry_kind::INCIDENT_NOT_HELPED,
+        HealingResult::NotDone => entry_kind::INCIDENT_NOT_DONE,
     };
     let actor = actor(matched_name(incident, execution)).to_string();
     let entry = |kind, body| HealingEntry { kind, actor: actor.clone(), request: Some(execution.id), body };
@@ -373,11 +374,12 @@ fn conclusion_entries(
         }),
     )];
     if blocks_rule {
-        entries.push(entry("rule.blocked", json!({ "rule": rule, "where": target, "incident": id })));
+        entries
+            .push(entry(entry_kind::RULE_BLOCKED, json!({ "rule": rule, "where": target, "incident": id })));
     }
     if incident.end.is_some() {
         let body = json!({ "incident": id, "end": incident.end, "times": incident.times });
-        entries.push(entry("incident.ended", body));
+        entries.push(entry(entry_kind::INCIDENT_ENDED, body));
     }
     entries
 }

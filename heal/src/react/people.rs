@@ -4,7 +4,7 @@ use super::since::since;
 use crate::healer::Healer;
 use jiff::{SignedDuration, Timestamp};
 use ledger::incident::{Group, HealingResult, IncidentRefusal, Matcher, Silence};
-use ledger::{Actor, HealingChange, HealingEntry, HealingState, IncidentId, Person, Result};
+use ledger::{Actor, HealingChange, HealingEntry, HealingState, IncidentId, Person, Result, entry_kind};
 use serde_json::json;
 use uuid::Uuid;
 
@@ -61,13 +61,17 @@ fn apply(
     let entry = |kind, body| HealingEntry { kind, actor: actor.to_string(), request: None, body };
     let by_person = json!({ "incident": id, "person": person });
     let (incident, entry, silences) = match intervention {
-        Intervention::TakeOver => (incident.take(person, now)?, entry("incident.taken", by_person), vec![]),
-        Intervention::HandBack => (incident.hand_back()?, entry("incident.given_back", by_person), vec![]),
+        Intervention::TakeOver => {
+            (incident.take(person, now)?, entry(entry_kind::INCIDENT_TAKEN, by_person), vec![])
+        }
+        Intervention::HandBack => {
+            (incident.hand_back()?, entry(entry_kind::INCIDENT_GIVEN_BACK, by_person), vec![])
+        }
         Intervention::Silence { lasts, why } => {
             let silence =
                 Silence::new(Uuid::now_v7(), Matcher::of(&incident.group), now, *lasts, person, why)?;
             let body = json!({ "incident": id, "silence": silence });
-            (incident, entry("incident.silenced", body), vec![silence])
+            (incident, entry(entry_kind::INCIDENT_SILENCED, body), vec![silence])
         }
         Intervention::EndSilence => {
             let own = silences_of(&incident.group, &silences);
@@ -75,7 +79,7 @@ fn apply(
             if ends.is_empty() {
                 return Err(IncidentRefusal::NotSilenced);
             }
-            (incident, entry("incident.silence_ended", by_person), ends)
+            (incident, entry(entry_kind::INCIDENT_SILENCE_ENDED, by_person), ends)
         }
     };
     // A rule that was denied or stopped may ask again after a hand-back.
@@ -134,7 +138,7 @@ pub async fn unblock(
                 "rule": title, "where": group.to_string(), "place": group.key(), "person": person,
             });
             let actor = actor.to_string();
-            Some((breaker, HealingEntry { kind: "rule.unblocked", actor, request: None, body }))
+            Some((breaker, HealingEntry { kind: entry_kind::RULE_UNBLOCKED, actor, request: None, body }))
         });
         if done.await? {
             unblocked.push(title);

@@ -9,7 +9,7 @@ use actions::cluster::{Clusters, by_word};
 use actions::owner;
 use jiff::{SignedDuration, Timestamp};
 use ledger::incident::{Incident, RuleExecution};
-use ledger::{Result, Target};
+use ledger::{Result, Target, action_name};
 use serde_json::{Map, Value};
 
 /// How far the clock of a cluster may be ahead of the clock of an alert's source.
@@ -56,14 +56,14 @@ pub async fn asked(
 }
 
 /// Returns why a person must approve the step, if it rolls back a release that is newer than the
-/// problem. That release may be the fix, and the one before it the cause of the problem.
+/// problem. That release may be the fix, and the previous release may be the cause.
 pub async fn rollback_approval_reason(
     healer: &Healer,
     incident: &Incident,
     execution: &RuleExecution,
     asked: &StepRequest,
 ) -> Result<Option<String>, PlanError> {
-    if asked.action != "rollback" || !asked.parameters["to"].is_null() {
+    if asked.action != action_name::ROLLBACK || !asked.parameters["to"].is_null() {
         return Ok(None);
     }
     let cluster = healer.clusters.get(&asked.target.cluster)?;
@@ -77,8 +77,8 @@ pub async fn rollback_approval_reason(
     Ok(is_release_newer(&cluster, &asked.target, began).await?.then(|| why.to_string()))
 }
 
-/// Returns when the problem of a rule began. An unrelated alert can keep an incident open for days,
-/// so the rule's own alert counts if it began much later.
+/// Returns the start time of a rule's problem. This is the start of the incident, unless
+/// the rule's own alert began much later. An unrelated alert can keep an incident open for days.
 fn problem_start(incident_began: Timestamp, alert_began: Option<Timestamp>) -> Timestamp {
     let is_separate = |began: &Timestamp| began.duration_since(incident_began) > SEPARATE_AFTER;
     alert_began.filter(is_separate).unwrap_or(incident_began)

@@ -21,7 +21,8 @@ use serde_json::{Map, Value};
 
 /// Time between two evaluations of `verify`.
 const VERIFY_EVERY: SignedDuration = SignedDuration::from_secs(2);
-/// An approved request that no worker has claimed after this time waits, usually for its target.
+/// Workers normally claim an approved request within this time. After that, Petrel assumes that the
+/// request is waiting, usually for a busy target.
 const STARTS_WITHIN: SignedDuration = SignedDuration::from_secs(5);
 
 /// Runs the current step.
@@ -59,7 +60,7 @@ pub async fn run(
     }
 }
 
-/// Returns why a step that waits for a retry must not submit its request any more.
+/// Returns why Petrel must stop retrying a step, or `None` if the retries can continue.
 fn why_stop_retrying(incident: &Incident, execution: &RuleExecution) -> Option<String> {
     execution.retrying_since?;
     match incident.attended_by() {
@@ -112,7 +113,7 @@ async fn submit(
         parameters: asked.parameters,
         why: Some(why),
         healing_rule: Some(execution.rule.clone()),
-        // The doubt about a rollback comes first, because approvers must see it.
+        // The warning about a rollback takes priority, because approvers must see it.
         approval_reason: doubt.or_else(|| execution.approval_reason.clone()).or_else(stormy),
         ..Ask::new(format!("incident:{id}:{request}"), actor, asked.action, asked.target)
     };
@@ -138,7 +139,7 @@ async fn submit(
     }
 }
 
-/// Returns the request of a step, and the reason if the step itself needs approval.
+/// Returns the request of a step. If the step itself needs approval, also returns why.
 async fn prepare(
     healer: &Healer,
     incident: &Incident,

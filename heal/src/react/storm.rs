@@ -5,7 +5,7 @@ use super::notice::HealingNotice;
 use crate::healer::Healer;
 use jiff::Timestamp;
 use ledger::incident::StormTransition;
-use ledger::{HealingEntry, Result, StormChange, StormState, Ticker, Wake};
+use ledger::{HealingEntry, Result, StormChange, StormState, Ticker, Wake, entry_kind};
 use serde_json::json;
 use std::time::Duration;
 
@@ -39,8 +39,8 @@ async fn check(healer: &Healer, cluster: &str, now: Timestamp) -> Result<()> {
             let (after, turn) = storm.look(load, now);
             let kind = match turn {
                 StormTransition::None => None,
-                StormTransition::Begins => Some("storm.began"),
-                StormTransition::Ends => Some("storm.ended"),
+                StormTransition::Begins => Some(entry_kind::STORM_BEGAN),
+                StormTransition::Ends => Some(entry_kind::STORM_ENDED),
             };
             let entry = kind.map(|kind| HealingEntry {
                 kind,

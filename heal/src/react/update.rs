@@ -4,7 +4,7 @@ use super::notice::HealingNotice;
 use crate::healer::Rooms;
 use jiff::{SignedDuration, Timestamp};
 use ledger::incident::{Healing, HealingResult, Incident, Task};
-use ledger::{HealingChange, HealingEntry, RequestState};
+use ledger::{HealingChange, HealingEntry, RequestState, entry_kind};
 use serde_json::json;
 
 /// If a worker does not renew its claim on an incident for this long, another replica takes over.
@@ -51,7 +51,7 @@ pub fn escalate(
     change.incident = change.incident.clone().escalate(&to).unwrap_or(change.incident);
     let (id, history) = (change.incident.id, history(&change.incident));
     change.entries.push(HealingEntry {
-        kind: "incident.escalated",
+        kind: entry_kind::INCIDENT_ESCALATED,
         actor: "petrel".into(),
         request: None,
         body: json!({ "incident": id, "to": to, "because": why, "tried": history }),

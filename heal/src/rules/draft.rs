@@ -4,8 +4,8 @@ use crate::language::{accepts_text, format, parse, parse_duration, quoted, show_
 use actions::catalogue::{Action, Kind, ParameterPosition, built_in};
 use actions::cluster::by_word;
 use actions::runbook::ParameterType;
-use ledger::Target;
 use ledger::incident::{Group, Incident};
+use ledger::{Target, action_name};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -159,7 +159,7 @@ fn groups(changes: &[ManualRequest]) -> Vec<Vec<&ManualRequest>> {
 /// Returns `None` if runbooks cannot make this change.
 fn arguments(change: &ManualRequest) -> Option<Vec<DraftArgument>> {
     // Drills are not allowed in runbooks.
-    let is_fault = matches!(change.action.as_str(), "drill" | "inject-delay");
+    let is_fault = matches!(change.action.as_str(), action_name::DRILL | action_name::INJECT_DELAY);
     let action: &dyn Action = *built_in().iter().find(|one| one.name() == change.action && !is_fault)?;
     if !action.definition().is_for_rules() {
         return None;

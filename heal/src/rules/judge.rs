@@ -34,16 +34,16 @@ pub struct RuleFacts<'a> {
 #[derive(Clone, Debug, PartialEq)]
 pub enum RuleVerdict {
     /// The rule does not apply, so the next rule is tried.
-    Not,
+    NoMatch,
     /// The rule applies and proposes steps.
-    Ask {
+    Propose {
         proposal: ProposedSteps,
         /// Whether the steps may run without approval if the policy allows it.
         /// `false` if a condition is unknown.
-        alone: bool,
+        may_skip_approval: bool,
     },
     /// The rule applies, but its steps cannot be completed for this event. No other rule is tried.
-    Stuck(UnresolvedStep),
+    Unresolved(UnresolvedStep),
 }
 
 /// How a rule was evaluated for an event, clause by clause.
@@ -53,47 +53,48 @@ pub struct Judgement {
     /// File and line of the rule, such as `shop.heal:12`.
     pub place: String,
     /// The results of the clauses, in the order of the rule.
-    pub looks: Vec<EvaluatedPart>,
+    pub clauses: Vec<EvaluatedPart>,
     pub verdict: RuleVerdict,
 }
 
 impl Rule {
     pub fn judge(&self, event: &Event, known: RuleFacts<'_>) -> Judgement {
-        let looks = self.looks(event, known);
-        let any = |outcome| looks.iter().any(|look| look.outcome == outcome);
+        let clauses = self.evaluate_clauses(event, known);
+        let any = |outcome| clauses.iter().any(|clause| clause.outcome == outcome);
         let verdict = if any(Truth::No) {
-            RuleVerdict::Not
+            RuleVerdict::NoMatch
         } else {
             match self.propose(event, known.replicas) {
-                Ok(proposal) => RuleVerdict::Ask { proposal, alone: !any(Truth::Unknown) },
-                Err(unresolved) => RuleVerdict::Stuck(unresolved),
+                Ok(proposal) => RuleVerdict::Propose { proposal, may_skip_approval: !any(Truth::Unknown) },
+                Err(unresolved) => RuleVerdict::Unresolved(unresolved),
             }
         };
-        Judgement { rule: self.title.clone(), place: self.place.clone(), looks, verdict }
+        Judgement { rule: self.title.clone(), place: self.place.clone(), clauses, verdict }
     }
 
-    fn looks(&self, event: &Event, known: RuleFacts<'_>) -> Vec<EvaluatedPart> {
+    fn evaluate_clauses(&self, event: &Event, known: RuleFacts<'_>) -> Vec<EvaluatedPart> {
         let rule = &self.text;
         let on = &rule.on.value;
         let same = on.origin.value == event.origin && on.name.value == event.name;
         let listens = format!("on {} \"{}\"", on.origin.value.word(), safe_excerpt(&on.name.value));
         let is = format!("the event is {} \"{}\"", event.origin.word(), safe_excerpt(&event.name));
-        let mut looks = vec![EvaluatedPart::new(listens, same.into(), if same { String::new() } else { is })];
+        let mut clauses =
+            vec![EvaluatedPart::new(listens, same.into(), if same { String::new() } else { is })];
         if event.state == EventState::Resolved {
-            looks.push(EvaluatedPart::new("the event is active".into(), Truth::No, "it is resolved"));
+            clauses.push(EvaluatedPart::new("the event is active".into(), Truth::No, "it is resolved"));
         }
-        looks.extend(on.filter.iter().flat_map(|filter| predicate::explain(filter, event)));
+        clauses.extend(on.filter.iter().flat_map(|filter| predicate::explain(filter, event)));
         for (place, condition) in rule.when.iter().enumerate() {
             let text = format!("when {}", condition_text(&condition.value));
-            looks.push(match known.answers.get(place) {
+            clauses.push(match known.answers.get(place) {
                 Some(answer) => EvaluatedPart::new(text, answer.outcome, answer.why.clone()),
                 None => EvaluatedPart::new(text, Truth::Unknown, "it was not evaluated"),
             });
         }
         if let Some(unless) = &rule.unless {
-            looks.push(unless_healed(unless.value.value, known));
+            clauses.push(unless_healed(unless.value.value, known));
         }
-        looks.extend(rule.limits.iter().map(|limit| {
+        clauses.extend(rule.limits.iter().map(|limit| {
             let limit = &limit.value;
             let (count, scope) = (limit.count.value as usize, limit.scope.value);
             let asked = known.past.asked.get(&scope).map_or(&[][..], Vec::as_slice);
@@ -101,7 +102,7 @@ impl Rule {
             let text = format!("limit {count} per {} per {}", show_duration(limit.per.value), scope.word());
             EvaluatedPart::new(text, (used < count).into(), format!("{used} of {count} used"))
         }));
-        looks
+        clauses
     }
 }
 
@@ -127,18 +128,18 @@ impl fmt::Display for Judgement {
     /// Writes the decision in the format of `petrel heal test`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "rule \"{}\" ({})", safe_excerpt(&self.rule), self.place)?;
-        for look in &self.looks {
-            write!(f, "  {:<7} {}", look.outcome.to_string(), look.text)?;
-            if !look.why.is_empty() {
-                write!(f, "  ({})", look.why)?;
+        for clause in &self.clauses {
+            write!(f, "  {:<7} {}", clause.outcome.to_string(), clause.text)?;
+            if !clause.why.is_empty() {
+                write!(f, "  ({})", clause.why)?;
             }
             writeln!(f)?;
         }
         match &self.verdict {
-            RuleVerdict::Not => writeln!(f, "  The rule does not apply."),
-            RuleVerdict::Stuck(unresolved) => writeln!(f, "  The rule applies, but {unresolved}."),
-            RuleVerdict::Ask { proposal, alone } => {
-                let how = if *alone {
+            RuleVerdict::NoMatch => writeln!(f, "  The rule does not apply."),
+            RuleVerdict::Unresolved(unresolved) => writeln!(f, "  The rule applies, but {unresolved}."),
+            RuleVerdict::Propose { proposal, may_skip_approval } => {
+                let how = if *may_skip_approval {
                     "subject to policy"
                 } else {
                     "with a person's approval, because a condition is unknown"

@@ -41,7 +41,7 @@ fn calm((incident, verdict): &(Incident, RuleVerdict)) -> Situation<'_> {
 
 fn words(situation: Situation<'_>) -> String {
     match react(situation) {
-        Reaction::Rest(reason) => format!("rest: {reason}"),
+        Reaction::Wait(reason) => format!("wait: {reason}"),
         Reaction::Escalate(reason) => format!("escalate: {reason}"),
         Reaction::Propose { approval_reasons, .. } => {
             let reasons: Vec<String> = approval_reasons.iter().map(Reason::to_string).collect();
@@ -65,8 +65,8 @@ fn a_person_must_approve_in_a_storm_while_flapping_and_if_a_condition_is_unknown
         words(both),
         "propose [the alert keeps changing between firing and resolved; the cluster is in an alert storm]"
     );
-    let RuleVerdict::Ask { proposal, .. } = &scene.1 else { panic!() };
-    let dark = RuleVerdict::Ask { proposal: proposal.clone(), alone: false };
+    let RuleVerdict::Propose { proposal, .. } = &scene.1 else { panic!() };
+    let dark = RuleVerdict::Propose { proposal: proposal.clone(), may_skip_approval: false };
     let forged = Situation { limits_forged: true, ..calm(&scene) };
     assert!(words(forged).contains("but not by Petrel"), "{}", words(forged));
     let unknown = Situation { verdict: &dark, ..calm(&scene) };
@@ -80,22 +80,22 @@ fn rules_wait_during_a_silence_a_node_failure_a_takeover_a_pause_and_at_a_limit(
     let silence =
         Silence::new(Uuid::from_u128(1), matcher, at(0), SignedDuration::from_mins(5), "ann", "").unwrap();
     let silenced = Situation { silence: Some(&silence), ..calm(&scene) };
-    assert_eq!(words(silenced), "rest: silenced by ann");
+    assert_eq!(words(silenced), "wait: silenced by ann");
     let hidden = Situation { hidden_by: Some("worker-7"), ..calm(&scene) };
-    assert_eq!(words(hidden), "rest: node worker-7 is down");
+    assert_eq!(words(hidden), "wait: node worker-7 is down");
     let taken = scene.0.clone().take("bob", at(1)).unwrap();
     assert_eq!(
         words(Situation { incident: &taken, ..calm(&scene) }),
-        "rest: bob has taken over the incident"
+        "wait: bob has taken over the incident"
     );
     let refusal = Situation { breaker: Err(&BreakerRefusal::UnderWay), ..calm(&scene) };
-    assert_eq!(words(refusal), "rest: this rule is already healing this target");
+    assert_eq!(words(refusal), "wait: this rule is already healing this target");
     let caps = Caps { cluster: 0, ..Caps::default() };
     let capped = caps.reached("r", &group("x"), &[], at(0)).unwrap();
     let capped = Situation { capped: Some(&capped), ..calm(&scene) };
-    assert_eq!(words(capped), "rest: the limit of automatic fixes per cluster is 0");
-    let not = Situation { verdict: &RuleVerdict::Not, ..calm(&scene) };
-    assert_eq!(words(not), "rest: the rule does not apply");
+    assert_eq!(words(capped), "wait: the limit of automatic fixes per cluster is 0");
+    let not = Situation { verdict: &RuleVerdict::NoMatch, ..calm(&scene) };
+    assert_eq!(words(not), "wait: the rule does not apply");
 }
 
 #[test]
@@ -115,5 +115,5 @@ fn nobody_is_notified_about_silenced_incidents_or_those_that_somebody_took_over(
     let blocked = BreakerRefusal::Blocked { since: at(0), times: 3 };
     let taken = scene.0.clone().take("bob", at(1)).unwrap();
     let situation = Situation { breaker: Err(&blocked), incident: &taken, ..calm(&scene) };
-    assert_eq!(words(situation), "rest: bob has taken over the incident");
+    assert_eq!(words(situation), "wait: bob has taken over the incident");
 }

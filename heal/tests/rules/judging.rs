@@ -36,7 +36,7 @@ fn judge(rules: &Rules, event: &Event, answers: &[ConditionResult], past: &RuleH
 fn a_rule_that_applies_explains_why_and_lists_its_requests() {
     let judgement = judge(&load(ISSUE), &crash_loop(), &[yes()], &RuleHistory::default());
     insta::assert_snapshot!(judgement.to_string());
-    assert!(matches!(judgement.verdict, RuleVerdict::Ask { alone: true, .. }));
+    assert!(matches!(judgement.verdict, RuleVerdict::Propose { may_skip_approval: true, .. }));
 }
 
 #[test]
@@ -55,7 +55,10 @@ fn a_person_must_approve_if_a_condition_is_unknown() {
     let missing = ConditionResult { outcome: Truth::Unknown, why: "no such metric".into() };
     for answers in [&[missing][..], &[]] {
         let judgement = judge(&load(ISSUE), &crash_loop(), answers, &RuleHistory::default());
-        assert!(matches!(judgement.verdict, RuleVerdict::Ask { alone: false, .. }), "{judgement}");
+        assert!(
+            matches!(judgement.verdict, RuleVerdict::Propose { may_skip_approval: false, .. }),
+            "{judgement}"
+        );
         assert!(judgement.to_string().contains("with a person's approval, because a condition is unknown"));
     }
 }
@@ -66,7 +69,7 @@ fn a_false_condition_decides_even_if_another_is_unknown() {
     let answers = [Truth::Unknown, Truth::No].map(|outcome| ConditionResult { outcome, why: String::new() });
     assert_eq!(
         judge(&load(source), &alert("A", &[]), &answers, &RuleHistory::default()).verdict,
-        RuleVerdict::Not
+        RuleVerdict::NoMatch
     );
 }
 
@@ -77,7 +80,7 @@ fn limit_and_unless_end_after_exactly_their_duration() {
     let applies = |healed: Option<i64>, asked: &[i64]| {
         let asked = asked.iter().map(|minutes| ago(*minutes)).collect();
         let past = RuleHistory { healed: healed.map(ago), asked: [(LimitScope::Cluster, asked)].into() };
-        judge(&rules, &alert("A", &[]), &[], &past).verdict != RuleVerdict::Not
+        judge(&rules, &alert("A", &[]), &[], &past).verdict != RuleVerdict::NoMatch
     };
     assert!(applies(None, &[]));
     assert!(applies(Some(30), &[]) && !applies(Some(29), &[]));
@@ -90,7 +93,7 @@ fn limit_and_unless_end_after_exactly_their_duration() {
 fn a_resolved_event_starts_nothing() {
     let mut event = crash_loop();
     event.state = ledger::event::EventState::Resolved;
-    assert_eq!(judge(&load(ISSUE), &event, &[yes()], &RuleHistory::default()).verdict, RuleVerdict::Not);
+    assert_eq!(judge(&load(ISSUE), &event, &[yes()], &RuleHistory::default()).verdict, RuleVerdict::NoMatch);
 }
 
 #[test]

@@ -182,9 +182,9 @@ fn leading_hash(text: &str) -> Option<&str> {
     (is_hex && key.len() == SECRET_KEY_DIGITS).then_some(both)
 }
 
-/// Returns the configuration whose hashes come from the same key as those of `earlier`. Hashes of
-/// different keys cannot be compared. `doc` and `others` are one configuration, hashed with each
-/// key. Prefers `doc` if `earlier` has no secrets.
+/// Chooses the variant of a configuration that uses the same key as `earlier`, because hashes from
+/// different keys cannot be compared. `doc` and `others` are the variants, one for each key.
+/// Prefers `doc` if `earlier` has no secrets.
 pub fn with_key_of(earlier: &Value, doc: Value, others: Vec<Value>) -> Value {
     if others.is_empty() {
         return doc;
@@ -192,14 +192,14 @@ pub fn with_key_of(earlier: &Value, doc: Value, others: Vec<Value>) -> Value {
     let earlier = earlier.to_string();
     let hashes: BTreeSet<&str> = split_at_secrets(&earlier).hashes.into_iter().collect();
     let key_ids: BTreeSet<&str> = hashes.iter().map(|hash| &hash[..SECRET_KEY_DIGITS]).collect();
-    // Equal hashes count first, because the short ids of two keys can be equal.
+    // Rank by matching hashes first, because two keys can have the same short id.
     let likeness = |one: &Value| {
         let text = one.to_string();
         let own = split_at_secrets(&text).hashes;
         let equal = own.iter().filter(|hash| hashes.contains(**hash)).count();
         (equal, own.iter().any(|hash| key_ids.contains(&hash[..SECRET_KEY_DIGITS])))
     };
-    // Of equal items, `max_by_key` returns the last.
+    // `doc` wins a tie, because `max_by_key` returns the last maximum.
     others.into_iter().chain([doc]).max_by_key(likeness).unwrap_or_default()
 }
 

@@ -99,7 +99,8 @@ pub struct SeenObject {
 #[derive(Clone, Debug, PartialEq)]
 pub struct SeenConfiguration {
     pub doc: Value,
-    /// `doc` with the hashes of each other key in the key file. Empty if it has no secrets.
+    /// One variant of `doc` for each other key in the key file, with the secrets hashed by that
+    /// key. Empty if `doc` has no secrets.
     pub other_docs: Vec<Value>,
     /// Whether an autoscaler sets the replicas. If so, they are not part of the configuration.
     pub is_scaled: bool,
@@ -176,7 +177,7 @@ pub(crate) struct NewVersion {
 
 /// Returns a version for each seen configuration that differs from the previous one, oldest first.
 ///
-/// `open_steps` has the request of each step that can be the author of one more version.
+/// `open_steps` lists the requests that may be recorded as authors. Each entry allows one version.
 pub(crate) fn new_versions(
     stored: &NewestVersion,
     seen: &SeenObject,
@@ -188,7 +189,7 @@ pub(crate) fn new_versions(
             Some(previous) => (previous.number, &previous.configuration.doc, true),
             None => (stored.number, &stored.doc, stored.is_signed),
         };
-        // An object keeps the key of its hashes, so that all of its versions can be compared.
+        // Use the same key as the previous version, so that the hashes can be compared.
         let others = std::mem::take(&mut configuration.other_docs);
         configuration.doc = with_key_of(previous_doc, configuration.doc.take(), others);
         // Never copy the number of replicas from an unsigned version, because it may be forged.

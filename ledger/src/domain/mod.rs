@@ -1,5 +1,6 @@
 //! Domain types and state machines. Chat, SQL, logs and code use the same terms for them.
 
+pub mod action_name;
 mod actor;
 mod ask;
 mod claim;
@@ -8,6 +9,7 @@ mod condition;
 mod decision;
 mod difference;
 mod digest;
+pub mod entry_kind;
 pub mod event;
 mod formula;
 mod id;

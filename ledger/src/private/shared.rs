@@ -89,7 +89,7 @@ pub async fn test_database(name: &str) -> Result<(String, String), PrivateError>
     let lock = wait_for_lock(&dir).await?;
     let server = PrivatePostgres::prepare(&dir).await?;
     drop(lock);
-    // Usually the server runs. Checking that first would cost another connection.
+    // The server is usually running already. Checking first would cost another connection.
     if let Ok(urls) = server.database(name).await {
         return Ok(urls);
     }
@@ -105,7 +105,7 @@ async fn wait_for_lock(dir: &Path) -> Result<File, PrivateError> {
     locked.map_err(io::Error::other).flatten().map_err(file("lock", dir))
 }
 
-/// Whether a test can use a database that an earlier test may have left.
+/// The result of trying to reuse the database of an earlier test.
 enum Leftover {
     Emptied,
     /// Connections of the earlier test are still open.
@@ -172,7 +172,8 @@ impl PrivatePostgres {
         Ok(admin.close().await?)
     }
 
-    /// Creates a migrated template database if it does not exist. Its comment is its fingerprint.
+    /// Creates a migrated template database if it does not exist. Stores its fingerprint as the
+    /// database's comment.
     async fn create_template(&self, admin: &mut PgConnection, template: &str) -> Result<(), PrivateError> {
         admin.execute("select pg_advisory_lock(hashtext('petrel_template'))").await?;
         let known = sqlx::query("select from pg_database where datname = $1").bind(template);

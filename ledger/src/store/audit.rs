@@ -89,8 +89,8 @@ impl Ledger {
         query.fetch_one(&self.pool).await.map_err(sql("record an entry"))
     }
 
-    /// Lists entries, newest first. After the first 2 MiB, each body that exceeds its equal share
-    /// of another 2 MiB is replaced by `{"too_large": bytes}`.
+    /// Lists entries, newest first. Returns the first 2 MiB of bodies in full. After that, replaces
+    /// each body above 2 MiB / `filter.limit` with `{"too_large": bytes}`.
     pub async fn entries(&self, filter: &EntryFilter) -> Result<Vec<Entry>> {
         let share = PAGE_BYTES / i64::from(filter.limit.max(1));
         let mut query = QueryBuilder::<Postgres>::new(format!(
@@ -171,8 +171,8 @@ impl Ledger {
     }
 
     /// Returns the next sealed entries after a position, in order: at most 1,000, and about 2 MiB.
-    /// An entry of more than `max_entry_bytes` has its size in `too_large` instead of its body. So
-    /// has an entry whose kind and actor exceed 1,000 bytes.
+    /// If an entry exceeds `max_entry_bytes`, or its kind and actor exceed 1,000 bytes, omits the
+    /// body and puts the size in `too_large`.
     pub async fn sealed_after(&self, after: i64, max_entry_bytes: i64) -> Result<Vec<SealedEntry>> {
         // Each seal covers at least one position, so reading 1,000 seals is enough. `offset 0`
         // makes Postgres measure each body only once.

@@ -2,7 +2,9 @@
 
 use super::signed::SignedApproval;
 use crate::store::time::utc;
-use crate::{Keys, Request, RequestId, Result, RunFailure, RunId, Target, Wait, sql};
+use crate::{
+    Keys, Request, RequestId, Result, RunFailure, RunId, Target, Wait, action_name, entry_kind, sql,
+};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use sqlx::PgConnection;
@@ -80,7 +82,7 @@ pub(super) async fn queue_run(
 fn locked_target(request: &Request) -> String {
     let target = request.plan.target.key();
     match request.ask.action.as_str() {
-        "drill" | "inject-delay" => format!("drill {target}"),
+        action_name::DRILL | action_name::INJECT_DELAY => format!("drill {target}"),
         _ => target,
     }
 }
@@ -138,7 +140,7 @@ pub(super) async fn end_forged(
     );
     query.execute(&mut *tx).await.map_err(db_error)?;
     if ended.rows_affected() > 0 {
-        record(tx, id, "request.forged", "petrel", json!({"because": because}), now).await?;
+        record(tx, id, entry_kind::REQUEST_FORGED, "petrel", json!({"because": because}), now).await?;
     }
     Ok(())
 }

@@ -56,7 +56,8 @@ impl Ledger {
         Ok(id.is_some())
     }
 
-    /// Uses an idempotency key without posting anything: it stores a card that no room gets.
+    /// Marks an idempotency key as used without posting anything. Stores a card that has no
+    /// delivery.
     pub async fn use_key(&self, key: &str) -> Result<()> {
         let query = sqlx::query!(
             "/* outbox.use_key */ insert into card (id, said, key) values ($1, '{}', $2) on conflict (key) do nothing",

@@ -9,7 +9,7 @@ use crate::store::rows::read;
 use crate::store::time::{timestamp, utc};
 use crate::{
     Actor, Condition, DecisionOutcome, Digest, Fence, GivenChoice, Ledger, LedgerError, Person, Phase,
-    QuestionKind, Refusal, RequestId, Result, Run, RunId, RunQuestion, Wake, approval_ends, sql,
+    QuestionKind, Refusal, RequestId, Result, Run, RunId, RunQuestion, Wake, approval_ends, entry_kind, sql,
 };
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -127,7 +127,7 @@ impl Ledger {
         let body = json!({
             "run": run.id, "waits_for": wait.waits_for, "until": wait.until, "question": wait.question,
         });
-        record(&mut tx, request.id, "run.waiting", &runner, body, now).await?;
+        record(&mut tx, request.id, entry_kind::RUN_WAITING, &runner, body, now).await?;
         tx.commit().await.map_err(db_error)?;
         self.wake_for(&request);
         Ok(None)
@@ -250,7 +250,8 @@ impl Ledger {
             );
             query.execute(&mut *tx).await.map_err(db_error)?;
             let request = RequestId(run.request);
-            record(&mut tx, request, "run.paused", "petrel", json!({"run": run.id, "by": by}), now).await?;
+            record(&mut tx, request, entry_kind::RUN_PAUSED, "petrel", json!({"run": run.id, "by": by}), now)
+                .await?;
             self.wake(Wake::Request(request));
         }
         tx.commit().await.map_err(db_error)?;
@@ -344,7 +345,7 @@ impl Ledger {
         let body = json!({
             "person": given.person, "groups": given.groups, "choice": given.choice, "reason": given.reason, "question": asked,
         });
-        record(&mut tx, id, "run.answered", given.actor.as_str(), body, given.at).await?;
+        record(&mut tx, id, entry_kind::RUN_ANSWERED, given.actor.as_str(), body, given.at).await?;
         tx.commit().await.map_err(db_error)?;
         self.wake_for(&request);
         if is_settled {

@@ -4,7 +4,7 @@
 
 use super::rows::each;
 use crate::store::time::{timestamp, utc};
-use crate::{Actor, Ledger, LedgerError, NotAnActor, Person, Result, RoomId, sql};
+use crate::{Actor, Ledger, LedgerError, NotAnActor, Person, Result, RoomId, entry_kind, sql};
 use chrono::{DateTime, Utc};
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
@@ -226,13 +226,15 @@ impl Ledger {
         let (kind, body, redeemed) = match (known, used) {
             (Some(LinkRow { person, .. }), _) => {
                 let body = json!({ "because": "known already", "person": person });
-                ("people.refused", body, RedeemOutcome::Known(Person(person)))
+                (entry_kind::PEOPLE_REFUSED, body, RedeemOutcome::Known(Person(person)))
             }
-            (None, None) => ("people.refused", json!({ "because": "no such code" }), RedeemOutcome::Wrong),
+            (None, None) => {
+                (entry_kind::PEOPLE_REFUSED, json!({ "because": "no such code" }), RedeemOutcome::Wrong)
+            }
             (None, Some(row)) => {
                 let offer = row.offer()?;
                 let body = json!({ "person": offer.person, "by": offer.actor, "place": offer.room });
-                ("people.linked", body, RedeemOutcome::Linked(offer))
+                (entry_kind::PEOPLE_LINKED, body, RedeemOutcome::Linked(offer))
             }
         };
         if let RedeemOutcome::Linked(offer) = &redeemed {

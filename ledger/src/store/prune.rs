@@ -64,8 +64,9 @@ fn old_rows(Retention { rooms, events }: Retention) -> [(&'static str, &'static 
             "changed_at < $1 and cluster in (select w.cluster from watched_cluster w where w.at < $1)",
             inventory::RETENTION,
         ),
-        // Versions that were replaced long ago, and versions of deleted objects. `drift` needs the
-        // last requested and the last accepted version, which `insert_versions` keeps, too.
+        // Versions that were replaced long ago, and versions of deleted objects. Keeps the last
+        // requested and the last accepted version, because `drift` needs them. `insert_versions`
+        // does the same.
         (
             "object_version",
             "at < $1 and (

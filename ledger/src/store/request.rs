@@ -10,7 +10,7 @@ use super::time::utc;
 use super::waiting::Start;
 use crate::{
     Actor, ConcurrencyLimit, Decision, Keys, Ledger, LimitReached, Person, Refusal, Request, RequestId,
-    RequestState, Result, Verdict, Vote, Wait, Wake, sql,
+    RequestState, Result, Verdict, Vote, Wait, Wake, entry_kind, sql,
 };
 use jiff::Timestamp;
 use serde_json::json;
@@ -88,7 +88,7 @@ impl Ledger {
         // Only a worker can end a run that has started.
         wake_paused(&mut tx, id).await?;
         let body = json!({"why": why, "state": request.state});
-        record(&mut tx, id, "request.cancelled", by.as_str(), body, request.updated_at).await?;
+        record(&mut tx, id, entry_kind::REQUEST_CANCELLED, by.as_str(), body, request.updated_at).await?;
         tx.commit().await.map_err(db_error)?;
         self.wake_for(&request);
         Ok(DecisionOutcome::Accepted(request))
@@ -107,7 +107,8 @@ impl Ledger {
         };
         write_state(&mut tx, &request).await?;
         let body = json!({"why": request.note, "superseded_by": by, "state": request.state});
-        record(&mut tx, request.id, "request.cancelled", "petrel", body, request.updated_at).await?;
+        record(&mut tx, request.id, entry_kind::REQUEST_CANCELLED, "petrel", body, request.updated_at)
+            .await?;
         tx.commit().await.map_err(db_error)?;
         self.wake_for(&request);
         Ok(())
@@ -156,7 +157,7 @@ impl Ledger {
         write_state(tx, &request).await?;
         remove_from_queue(tx, &request).await?;
         let body = json!({"note": request.note});
-        record(tx, request.id, "request.expired", "petrel", body, request.updated_at).await?;
+        record(tx, request.id, entry_kind::REQUEST_EXPIRED, "petrel", body, request.updated_at).await?;
         Ok(Some(request))
     }
 
@@ -240,8 +241,8 @@ async fn insert_vote(tx: &mut PgConnection, keys: &Keys, request: &Request, vote
 /// Adds a vote to the audit log. `request` is the request after the vote.
 async fn record_vote(tx: &mut PgConnection, request: &Request, vote: &Vote) -> Result<()> {
     let kind = match vote.verdict {
-        Verdict::Approve => "vote.approved",
-        Verdict::Deny => "vote.denied",
+        Verdict::Approve => entry_kind::VOTE_APPROVED,
+        Verdict::Deny => entry_kind::VOTE_DENIED,
     };
     let body = json!({
         "person": vote.person, "groups": vote.groups, "revision": request.revision, "digest": vote.digest,

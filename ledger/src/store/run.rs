@@ -13,7 +13,7 @@ use super::{encrypted_plan, limit};
 use crate::{
     Actor, ConcurrencyLimit, Decision, Digest, Fence, Keys, Ledger, LedgerError, LimitReached,
     MaskedPlanWithDigest, Plan, Request, RequestId, RequestState, Result, RunId, RunOutcome, UndoCause, Wake,
-    sql,
+    entry_kind, sql,
 };
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -71,7 +71,7 @@ impl Ledger {
         query.execute(&mut *tx).await.map_err(db_error)?;
         write_state(&mut tx, &request).await?;
         let body = json!({"run": run.id, "until": until});
-        record(&mut tx, request.id, "run.verifying", &runner, body, now).await?;
+        record(&mut tx, request.id, entry_kind::RUN_VERIFYING, &runner, body, now).await?;
         tx.commit().await.map_err(db_error)?;
         self.wake_for(&request);
         Ok(until)
@@ -100,7 +100,7 @@ impl Ledger {
         let begun = query.execute(&mut *tx).await.map_err(db_error)?;
         if begun.rows_affected() > 0 {
             let body = json!({"run": fence.run, "because": because});
-            record(&mut tx, request, "run.undoing", &runner, body, now).await?;
+            record(&mut tx, request, entry_kind::RUN_UNDOING, &runner, body, now).await?;
         }
         tx.commit().await.map_err(db_error)?;
         self.wake(Wake::Request(request));
@@ -205,7 +205,7 @@ impl Ledger {
         end_replaced_run(&mut tx, run.id, now).await?;
         write_new_plan(&mut tx, &self.keys, &request).await?;
         let body = replanned_entry(run.id, old_digest, &request, plan);
-        record(&mut tx, request.id, "request.replanned", &runner, body, now).await?;
+        record(&mut tx, request.id, entry_kind::REQUEST_REPLANNED, &runner, body, now).await?;
         if had_approvers && request.state == RequestState::Refused {
             notify_approvers_of_refusal(&mut tx, &request).await?;
         }
@@ -232,7 +232,7 @@ impl Ledger {
         write_state(&mut tx, &request).await?;
         let body =
             json!({"run": run.id, "attempt": run.attempt, "state": request.state, "note": request.note});
-        record(&mut tx, request.id, "run.ended", &runner, body, now).await?;
+        record(&mut tx, request.id, entry_kind::RUN_ENDED, &runner, body, now).await?;
         tx.commit().await.map_err(db_error)?;
         self.wake_for(&request);
         if is_target_awaited {
@@ -255,7 +255,7 @@ impl Ledger {
         );
         query.execute(&mut *tx).await.map_err(db_error)?;
         let body = json!({"run": fence.run});
-        record(&mut tx, request, "run.released", &runner, body, Timestamp::now()).await?;
+        record(&mut tx, request, entry_kind::RUN_RELEASED, &runner, body, Timestamp::now()).await?;
         tx.commit().await.map_err(db_error)?;
         self.wake(Wake::Request(request));
         self.wake(Wake::Run);

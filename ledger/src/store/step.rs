@@ -8,7 +8,7 @@ use super::current::{LockedRun, lock_run};
 use super::error::corrupt;
 use super::step_row::StepRow;
 use super::time::utc;
-use crate::{Fence, Ledger, Phase, Result, StepState, Wake, sql};
+use crate::{Fence, Ledger, Phase, Result, StepState, Wake, entry_kind, sql};
 use jiff::Timestamp;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -40,7 +40,7 @@ impl Ledger {
         self.write_intent(&mut tx, &row).await?;
         let body =
             json!({"run": fence.run, "token": fence.token, "phase": phase, "index": index, "intent": intent});
-        record(&mut tx, request, "step.intended", &runner, body, now).await?;
+        record(&mut tx, request, entry_kind::STEP_INTENDED, &runner, body, now).await?;
         tx.commit().await.map_err(db_error)?;
         self.wake(Wake::Request(request));
         Ok(())

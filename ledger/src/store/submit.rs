@@ -6,7 +6,7 @@ use super::time::utc;
 use super::{encrypted_plan, limit};
 use crate::{
     Ask, CardId, ConcurrencyLimit, IncidentId, Keys, Ledger, LimitReached, Plan, Request, RequestId,
-    RequestState, Result, RoomId, Wake, sql,
+    RequestState, Result, RoomId, Wake, entry_kind, sql,
 };
 use jiff::Timestamp;
 use serde_json::json;
@@ -147,7 +147,7 @@ async fn record_submission(tx: &mut PgConnection, request: &Request, plan: &Plan
         "target": plan.target, "summary": request.plan.summary, "digest": request.digest,
         "decision": request.decision, "policy": request.policy, "state": request.state,
     });
-    record(tx, request.id, "request.submitted", ask.actor.as_str(), body, request.created_at).await
+    record(tx, request.id, entry_kind::REQUEST_SUBMITTED, ask.actor.as_str(), body, request.created_at).await
 }
 
 /// Shows a new request on a card. Its origin decides whether it gets its own card.

@@ -6,16 +6,18 @@ use jiff::{SignedDuration, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
-/// Maximum time between the end of a step and its version, while the inventory is current.
+/// How soon after the end of a step the watcher must see the resulting version. An outage of the
+/// watcher extends this time.
 const MAX_DELAY: SignedDuration = SignedDuration::from_mins(10);
 
-/// By uid, the request of each step that can be the author of one more version of the object.
+/// Maps an object's uid to the requests of its open steps, with one entry per step. A step is open
+/// while Petrel can still attribute a version of the object to it.
 pub(super) type OpenSteps = BTreeMap<Uuid, Vec<RequestId>>;
 
 impl Ledger {
     /// Finds the open steps of the requests that the objects name. `current_at` is when the
-    /// inventory was last current. That time stands still during an outage of the watcher, so no
-    /// step expires before a watcher can see its change.
+    /// inventory was last current. That time does not advance during an outage of the watcher, so
+    /// no step expires before a watcher can see its change.
     pub(super) async fn open_steps(
         &self,
         seen: &[SeenObject],
@@ -59,7 +61,7 @@ impl Ledger {
     }
 }
 
-/// Returns the end of each step that began to change the object, or `None` for a running step.
+/// Returns the end time of each started step that targets the object. A running step has `None`.
 fn step_ends(view: &RequestView, object: &KnownObject) -> Vec<Option<Timestamp>> {
     let plan = &view.request.plan;
     let is_object = |one: &ObjectRef| {

@@ -270,8 +270,9 @@ impl Ledger {
         Ok(rows.iter().filter_map(|row| self.parse_signed_request(row)).collect())
     }
 
-    /// Returns up to 10,000 approvals for pipelines that name a callback, ended after a time, and
-    /// have no entry `callback.posted`. Requesters take turns, each with the latest decision first.
+    /// Returns up to 10,000 pipeline approvals whose callback is pending: they ended after `since`
+    /// and have no audit entry `callback.posted`. The list alternates between requesters, and
+    /// starts with each requester's latest decision.
     /// Does not check signatures.
     pub async fn pending_callbacks(&self, since: Timestamp) -> Result<Vec<RequestId>> {
         // See `ended_since` for the 40 days.

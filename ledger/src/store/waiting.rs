@@ -9,7 +9,7 @@ use crate::store::error::corrupt;
 use crate::store::time::{timestamp, utc};
 use crate::{
     Actor, ConcurrencyLimit, Fence, Ledger, LedgerError, LimitReached, Request, RequestId, Result, Run,
-    RunId, Wait, Wake, sql,
+    RunId, Wait, Wake, entry_kind, sql,
 };
 use futures::TryStreamExt;
 use jiff::Timestamp;
@@ -92,10 +92,10 @@ impl Ledger {
             return Ok(None);
         }
         let (next, wait, kind) = match start {
-            Start::After(wait) => (request.wait(wait, now), Some(wait), "run.postponed"),
+            Start::After(wait) => (request.wait(wait, now), Some(wait), entry_kind::RUN_POSTPONED),
             Start::WithinLimits(limits) => match limit::reached(&mut tx, limits, &request).await? {
                 Some(full) => return Ok(Some(full)),
-                None => (request.resume(now), None, "run.resumed"),
+                None => (request.resume(now), None, entry_kind::RUN_RESUMED),
             },
         };
         // The request may have expired in the meantime.
@@ -145,7 +145,7 @@ impl Ledger {
         );
         query.execute(&mut *tx).await.map_err(db_error)?;
         let body = json!({"run": run.id, "waits_for": wait.until, "expires_at": request.expires_at});
-        record(&mut tx, request.id, "run.postponed", &runner, body, now).await?;
+        record(&mut tx, request.id, entry_kind::RUN_POSTPONED, &runner, body, now).await?;
         tx.commit().await.map_err(db_error)?;
         self.wake_for(&request);
         Ok(None)

@@ -85,7 +85,8 @@ pub fn workload_of(pod: &str) -> LogSource {
     source
 }
 
-/// Returns true for the end of the name of a CronJob's Job: a time in minutes since 1970.
+/// Returns true if `text` looks like the suffix that a CronJob adds to the names of its Jobs. That
+/// suffix is a time in minutes since 1970.
 /// The range covers the years 2010 to 2045. It excludes dates such as `20260131`, and the hashes of
 /// ReplicaSets, which contain no digit below 4.
 pub fn is_scheduled_time(text: &str) -> bool {

@@ -42,7 +42,7 @@ pub fn run(options: AgentOptions) -> Result<(), String> {
     let spool = Spool::open(&options.state).map_err(failed)?;
     let shared = Arc::new(AgentState::default());
     let api = match &options.containers {
-        Some(_) => ApiServer::of_this_cluster(&options.node).transpose()?,
+        Some(_) => ApiServer::of_this_cluster(&options.node)?,
         None => None,
     };
     let petrel = options.petrel.clone().map(|address| (address, matches!(options.rules, RuleOrigin::Petrel)));

@@ -92,9 +92,9 @@ impl Pipe {
 
     /// Reads journald after the entry `cursor`. An empty cursor means: only new entries.
     ///
-    /// With a cursor, the pipe ends after the stored entries, and [`Pipe::restart`] follows from
-    /// there. Since systemd 250, `--follow` skips earlier boots, and some versions do so even with
-    /// `--boot=all`.
+    /// With a cursor, the pipe ends after the stored entries, and [`Pipe::restart`] then follows
+    /// new entries. Since systemd 250, `--follow` skips earlier boots, and some versions do so even
+    /// with `--boot=all`.
     pub fn journal(node: &str, cursor: String, logs: HashMap<String, Log>) -> io::Result<Pipe> {
         let is_following = cursor.is_empty();
         Pipe::start_journalctl(node, cursor, logs, is_following)
@@ -224,7 +224,7 @@ impl Pipe {
         }
     }
 
-    /// Reports missing records and findings that have ended, as far as the stream was read.
+    /// Reports missing records and ended findings, up to the time `caught_up`.
     pub fn tick(&mut self, rules: &Arc<CompiledRules>, out: &mut Vec<Finding>) {
         let Some(caught_up) = self.caught_up else { return };
         for log in self.logs.values_mut() {
@@ -275,7 +275,7 @@ fn journalctl_command(cursor: &str, is_following: bool) -> Command {
 }
 
 /// Stops following the unit that was silent for longest, and ends its findings.
-/// Units with an active finding come later, and units with a `missing` rule come last.
+/// Prefers units without a `missing` rule, and among those, units without an active finding.
 fn forget(logs: &mut HashMap<String, Log>, now: Timestamp, out: &mut Vec<Finding>) {
     let rank = |log: &Log| (!log.memory.missing.is_empty(), log.memory.has_active_count(), log.last_read);
     let oldest = logs.iter().min_by_key(|(_, log)| rank(log)).map(|(unit, _)| unit.clone());

@@ -68,20 +68,18 @@ struct OwnerReference {
 
 impl ApiServer {
     /// Returns `None` if the agent does not run in a cluster.
-    pub fn of_this_cluster(node: &str) -> Option<Result<ApiServer, String>> {
-        let (host, port) =
-            (std::env::var("KUBERNETES_SERVICE_HOST").ok()?, std::env::var("KUBERNETES_SERVICE_PORT").ok()?);
-        let host = if host.contains(':') { format!("[{host}]") } else { host };
-        let client = || {
-            let authority = fs::read(Path::new(ACCOUNT).join("ca.crt")).map_err(|error| error.to_string())?;
-            let authority = Certificate::from_pem_bundle(&authority).map_err(|error| describe(&error))?;
-            let http =
-                Client::builder().tls_certs_only(authority).no_proxy().timeout(Duration::from_secs(20));
-            http.build().map_err(|error| describe(&error))
+    pub fn of_this_cluster(node: &str) -> Result<Option<ApiServer>, String> {
+        let (Ok(host), Ok(port)) =
+            (std::env::var("KUBERNETES_SERVICE_HOST"), std::env::var("KUBERNETES_SERVICE_PORT"))
+        else {
+            return Ok(None);
         };
-        let api =
-            |http| ApiServer { http, url: format!("https://{host}:{port}/api/v1/pods"), node: node.into() };
-        Some(client().map(api))
+        let host = if host.contains(':') { format!("[{host}]") } else { host };
+        let authority = fs::read(Path::new(ACCOUNT).join("ca.crt")).map_err(|error| error.to_string())?;
+        let authority = Certificate::from_pem_bundle(&authority).map_err(|error| describe(&error))?;
+        let http = Client::builder().tls_certs_only(authority).no_proxy().timeout(Duration::from_secs(20));
+        let http = http.build().map_err(|error| describe(&error))?;
+        Ok(Some(ApiServer { http, url: format!("https://{host}:{port}/api/v1/pods"), node: node.into() }))
     }
 
     /// Keeps the labels of pods up to date. Never returns.
@@ -150,8 +148,7 @@ fn source(pod: PodMeta) -> (String, LogSource) {
 fn workload<'a>(pod: &'a str, owner: &'a OwnerReference, release: Option<&str>) -> (&'a str, &'a str) {
     let before = |name: &'a str, end: &str| name.strip_suffix(end)?.strip_suffix('-');
     let resolved = match owner.kind.as_str() {
-        // A ReplicaSet is named after its Deployment, followed by the release
-        // (`pod-template-hash`).
+        // A ReplicaSet's name is the name of its Deployment plus the release (`pod-template-hash`).
         "ReplicaSet" => release.and_then(|hash| before(&owner.name, hash)).map(|name| ("Deployment", name)),
         "Job" => {
             let parts = owner.name.rsplit_once('-');

@@ -341,8 +341,8 @@ impl Reader {
         of_pipes.max(of_files)
     }
 
-    /// Reports missing records and findings that have ended. Each log uses the time up to which it
-    /// was read, because the clock also advances while the agent does not read.
+    /// Reports missing records and ended findings. Uses the time up to which each log was read.
+    /// With the current time, a pause of the agent would look like a silent log.
     fn tick(&mut self) {
         // Without rules, a tick would end all findings.
         if !self.has_rules {

@@ -124,7 +124,8 @@ impl Tail {
             self.caught_up = Some(now);
             return Ok(Backlog::Empty);
         }
-        // Forget the old time. A tick before the newest record would look like a clock change.
+        // Reset the time. A tick with a time older than the newest record would look like a clock
+        // change.
         self.caught_up = None;
         self.open(is_newest)?;
         // Look for the next file first, then read the current one. If the program already writes to
@@ -173,8 +174,8 @@ impl Tail {
         self.is_done = next == AfterInput::Quiet;
         self.has_changed |= done > 0;
         if end >= size && following.is_none() {
-            // The engine holds back a last record that may continue. That record can be a
-            // heartbeat, so the log is complete only up to the time of the last write.
+            // The engine holds back the last record if more of its lines may follow. That record
+            // can be a heartbeat, so the log is complete only up to the time of the last write.
             let is_held_back = !self.is_done && self.offset < end;
             let written = modified.and_then(|modified| Timestamp::try_from(modified).ok());
             self.caught_up = if is_held_back { written.map(|written| written.min(now)) } else { Some(now) };
@@ -228,7 +229,7 @@ impl Tail {
         parts(&self.path, self.framing).is_ok_and(|parts| parts.iter().all(LogPart::is_compressed))
     }
 
-    /// Reports missing records and findings that have ended, as far as the log was read.
+    /// Reports missing records and ended findings, up to the time `caught_up`.
     pub fn tick(&mut self, rules: &Arc<CompiledRules>, out: &mut Vec<Finding>) {
         let Some(caught_up) = self.caught_up else { return };
         let before = (out.len(), self.log.memory.missing.len());

@@ -8,7 +8,7 @@ use crate::catalogue::workload::LiveTarget;
 use crate::cluster::Cluster;
 use crate::query::Plot;
 use jiff::Timestamp;
-use ledger::{Request, Step};
+use ledger::{Request, Step, action_name};
 use serde_json::{Value, json};
 
 /// Returns the data for the picture of a proposal, as long as Prometheus keeps the metrics.
@@ -54,9 +54,9 @@ fn held(request: &Request, series: &forecast::Series, each: f64) -> Vec<(usize, 
 
 /// Returns the input of planning. Returns `None` if the request did not propose an autoscaler.
 pub(super) fn proposal<'a>(cluster: &'a Cluster, request: &'a Request) -> Option<PlanContext<'a>> {
-    let proposes = request.plan.action == "hpa" && request.plan.parameters["do"] == "propose";
+    let proposes = request.plan.action == action_name::HPA && request.plan.parameters["do"] == "propose";
     proposes.then_some(PlanContext {
-        action: "hpa",
+        action: action_name::HPA,
         risk: request.plan.risk,
         cluster,
         target: &request.ask.target,

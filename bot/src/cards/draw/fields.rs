@@ -5,7 +5,9 @@ use crate::cards::{
     field::{CardField, FieldRole},
     visible::without_markup,
 };
-use ledger::{Phase, PodChange, Request, RequestState, RequestView, StepRecord, StepState, Verdict};
+use ledger::{
+    Phase, PodChange, Request, RequestState, RequestView, StepRecord, StepState, Verdict, action_name,
+};
 use std::collections::BTreeSet;
 
 /// Diffs above this size in bytes get a warning, because chats show only a part of them.
@@ -21,7 +23,7 @@ pub(super) fn fields(view: &RequestView) -> Vec<CardField> {
     // the outage.
     let affects = if blast.pods > 0 && blast.change == PodChange::Replaced { "changes " } else { "" };
     // Explain why `rollback` and `set-image` have a high risk even if they change few pods.
-    let is_release = matches!(plan.action.as_str(), "rollback" | "set-image");
+    let is_release = matches!(plan.action.as_str(), action_name::ROLLBACK | action_name::SET_IMAGE);
     let because = if is_release { " (a different version can break the workload)" } else { "" };
     let warning = |text: String| CardField::key("Warning", text).with_role(FieldRole::Warning);
     let summary = format!("{affects}{impact}, {} risk{because}{undo}", plan.risk);

@@ -2,7 +2,7 @@
 
 use super::{count, identity, upper};
 use crate::cards::{card::Tone, visible::without_backticks};
-use actions::{runner::main_reasons, shorten::cut};
+use actions::{runner::main_reasons, shorten::truncate_chars};
 use jiff::Timestamp;
 use ledger::{
     Actor, Decision, QuestionKind, Quorum, Request, RequestState, RequestView, RunFailure, RunQuestion,
@@ -191,8 +191,8 @@ fn summary(request: &Request, report: &str) -> String {
         Some(RunFailure::UnverifiedUndone) => "and was undone: fix the cause before you try again",
         _ => "and may still be in effect: check the target now",
     };
-    let reasons =
-        main_reasons(report).map(|reason| upper(&cut(&format!("{}.", reason.trim_end_matches('.')), REASON)));
+    let reasons = main_reasons(report)
+        .map(|reason| upper(&truncate_chars(&format!("{}.", reason.trim_end_matches('.')), REASON)));
     let reasons = reasons.collect::<Vec<_>>().join("\n");
     let before = match request.plan.blast.was_failing {
         true => "Pods were already failing before this change, so it is probably not the cause. ",

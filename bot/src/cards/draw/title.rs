@@ -2,7 +2,7 @@
 
 use super::upper;
 use actions::objects::duration;
-use ledger::{ImageChange, ImageRef, MaskedPlan, Request};
+use ledger::{ImageChange, ImageRef, MaskedPlan, Request, action_name};
 
 /// Returns the change as a title, and marks a break-glass request.
 pub fn title(request: &Request) -> String {
@@ -13,7 +13,7 @@ pub fn title(request: &Request) -> String {
 /// Returns the change, such as `update checkout 3.0.7 → 3.1.0`, or the plan's summary.
 pub(super) fn change(request: &Request) -> String {
     let Some(change) = image_change(&request.plan) else { return request.plan.summary.clone() };
-    let verb = if request.ask.action == "rollback" { "roll back" } else { "update" };
+    let verb = if request.ask.action == action_name::ROLLBACK { "roll back" } else { "update" };
     match request.ask.parameters["for_s"].as_i64() {
         Some(lasts_s) => format!("{verb} {change}, for {}", duration(lasts_s)),
         None => format!("{verb} {change}"),

@@ -107,7 +107,7 @@ fn is_filtered(config: &Value) -> bool {
     filters(&config["namespaces"]) || items(&config["resources"]).any(|one| overrides(&one["namespaces"]))
 }
 
-/// Returns what a person must do about an executor, if anything.
+/// Returns the manual step that is left after importing a Botkube executor, if any.
 fn executor_to_do(rbac: &Value, executor: &Plugin) -> Option<String> {
     let Plugin { alias, name, context, .. } = executor;
     if *name != "kubectl" {

@@ -18,7 +18,7 @@ use actions::{
     query::{Answer, QueryError},
     secret::hide_typed,
 };
-use ledger::LedgerError;
+use ledger::{LedgerError, entry_kind};
 use serde_json::json;
 use std::time::{Duration, Instant};
 
@@ -152,8 +152,8 @@ impl QueryRecord<'_> {
         let duration = self.started.elapsed();
         app.metrics.query(duration);
         let kind = match outcome {
-            QueryOutcome::Answered => "query.answered",
-            QueryOutcome::Refused => "query.refused",
+            QueryOutcome::Answered => entry_kind::QUERY_ANSWERED,
+            QueryOutcome::Refused => entry_kind::QUERY_REFUSED,
         };
         let body = json!({
             "line": self.canonical,

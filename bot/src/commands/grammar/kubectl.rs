@@ -3,6 +3,7 @@
 use super::split::{Word, split};
 use super::tree::{BREAK_GLASS, CommandEntry, entry, is_command, joined, named};
 use actions::cluster::by_word;
+use ledger::action_name;
 
 /// Accepts `/help`, the options `--context`, `--replicas` and `--dry-run=client`, and kubectl
 /// queries such as `kubectl -n shop get pods -o wide` or `rollout status deploy/web`. For other
@@ -61,7 +62,7 @@ fn with_own_options(mut words: Vec<Word>) -> Vec<Word> {
     // Translate `--replicas` only if the target has the form `kind/name`. Other forms, such as
     // `scale deploy web`, get an error that suggests the correct command.
     let has_target = words.iter().any(|word| word.text.contains('/'));
-    if let Some(at) = replicas.filter(|_| command.get_name() == "scale" && has_target) {
+    if let Some(at) = replicas.filter(|_| command.get_name() == action_name::SCALE && has_target) {
         let (last, count) = match words[at].text.split_once('=') {
             Some((_, count)) => (at, count),
             None => (at + 1, words.get(at + 1).map_or("", |word| word.text.as_str())),
@@ -88,7 +89,7 @@ pub fn invalid_replicas(words: &[Word]) -> Option<&Word> {
         Some((_, count)) => count,
         None => words.get(at + 1).map_or("", |word| word.text.as_str()),
     };
-    (command.text.eq_ignore_ascii_case("scale") && !is_count(count)).then_some(&words[at])
+    (command.text.eq_ignore_ascii_case(action_name::SCALE) && !is_count(count)).then_some(&words[at])
 }
 
 /// Turns `describe deploy web` into `describe deploy/web`.

@@ -8,13 +8,12 @@ use super::proof::{self, Claims};
 use super::requests::{ask, readable};
 use super::wire::AskBody;
 use crate::{app::App, workers::checkpoint};
-use actions::catalogue::EXTERNAL;
 use axum::Json;
 use axum::extract::rejection::{JsonRejection, QueryRejection};
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use jiff::Timestamp;
-use ledger::{Refusal, RequestState, RequestView, Ticker, Verdict, Wake};
+use ledger::{Refusal, RequestState, RequestView, Ticker, Verdict, Wake, action_name};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
@@ -128,7 +127,7 @@ pub(super) async fn approval(
 }
 
 fn is_external(view: &RequestView) -> bool {
-    view.request.plan.action == EXTERNAL
+    view.request.plan.action == action_name::EXTERNAL
 }
 
 impl ApprovalBody {
@@ -142,7 +141,7 @@ impl ApprovalBody {
             parameters.insert("labels".into(), json!(labels));
         }
         let target = format!("namespace/{namespace}");
-        ActionBody { name: EXTERNAL.into(), target, cluster, namespace: None, parameters }
+        ActionBody { name: action_name::EXTERNAL.into(), target, cluster, namespace: None, parameters }
     }
 }
 

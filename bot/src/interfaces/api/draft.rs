@@ -11,7 +11,7 @@ use axum::http::StatusCode;
 use heal::rules::{ManualRequest, draft};
 use jiff::Timestamp;
 use ledger::incident::Incident;
-use ledger::{EntryFilter, IncidentId, LedgerError, Request, RequestFilter, RequestState};
+use ledger::{EntryFilter, IncidentId, LedgerError, Request, RequestFilter, RequestState, entry_kind};
 
 /// Maximum number of requests from which Petrel creates a draft.
 const MAX_CHANGES: u32 = 200;
@@ -98,7 +98,7 @@ async fn questions(
     let Some(cluster) = incident.group.cluster() else { return Ok(Vec::new()) };
     let end = incident.times.recovered.unwrap_or(now);
     let mut filter =
-        EntryFilter { kind: Some("query.answered".into()), limit: PAGE, ..EntryFilter::default() };
+        EntryFilter { kind: Some(entry_kind::QUERY_ANSWERED.into()), limit: PAGE, ..EntryFilter::default() };
     let mut questions: Vec<String> = Vec::new();
     for _ in 0..PAGES {
         let page = app.entries_for(who, filter.clone(), now).await?;

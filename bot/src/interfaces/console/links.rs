@@ -6,18 +6,18 @@ use super::rooms::{offers, rooms};
 use super::viewer::Viewer;
 use crate::app::App;
 use actions::catalogue::catalogue;
-use ledger::Target;
+use ledger::{Target, action_name};
 
 type FormValues = &'static [(&'static str, &'static str)];
 /// Frequent commands, each with its label and further fields of its form.
 const USUAL: [(&str, &str, FormValues); 7] = [
-    ("restart", "Restart", &[]),
-    ("scale", "Scale", &[]),
-    ("rollback", "Roll back", &[]),
-    ("hpa", "Propose an HPA", &[("do", "propose")]),
-    ("drill", "Run a drill", &[]),
-    ("drain", "Drain", &[]),
-    ("apply", "Apply files", &[]),
+    (action_name::RESTART, "Restart", &[]),
+    (action_name::SCALE, "Scale", &[]),
+    (action_name::ROLLBACK, "Roll back", &[]),
+    (action_name::HPA, "Propose an HPA", &[("do", "propose")]),
+    (action_name::DRILL, "Run a drill", &[]),
+    (action_name::DRAIN, "Drain", &[]),
+    (action_name::APPLY, "Apply files", &[]),
 ];
 /// Kinds of objects that have metrics.
 pub const MEASURED: [&str; 4] = ["Deployment", "StatefulSet", "DaemonSet", "Namespace"];

@@ -11,7 +11,7 @@ use crate::commands::line;
 use actions::secret::hide_typed;
 use axum::extract::State;
 use jiff::Timestamp;
-use ledger::Actor;
+use ledger::{Actor, entry_kind};
 use maud::{Markup, html};
 use serde::Deserialize;
 use serde_json::json;
@@ -143,7 +143,7 @@ async fn answer(
     let clusters = app.clusters_for(&viewer.who(), now);
     let context = line::context(app, None, &clusters);
     let body = json!({"line": hide_typed(&asked.command), "as": actor});
-    app.ledger.record("policy.explained", viewer.actor.as_str(), None, &body, now).await?;
+    app.ledger.record(entry_kind::POLICY_EXPLAINED, viewer.actor.as_str(), None, &body, now).await?;
     Ok(Some(explain(app, &viewer.actor, &actor, &asked.command, &context, may_read, now).await?))
 }
 

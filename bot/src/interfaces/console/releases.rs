@@ -13,7 +13,7 @@ use actions::objects::WORKLOADS;
 use axum::extract::{Path, State};
 use futures::future::join_all;
 use jiff::Timestamp;
-use ledger::{InventoryFilter, KnownObject, LabelFilter};
+use ledger::{InventoryFilter, KnownObject, LabelFilter, action_name};
 use maud::Markup;
 use std::time::Duration;
 
@@ -60,7 +60,7 @@ pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Marku
             }
         }
     }
-    let can_install = offers(&app, &viewer, "helm-install");
+    let can_install = offers(&app, &viewer, action_name::HELM_INSTALL);
     Ok(release::list(&viewer, found, &troubles, can_install))
 }
 
@@ -87,9 +87,9 @@ pub(super) async fn one(
     // Sort production clusters last, because they are upgraded last.
     releases.found.sort_by_key(|one| one.cluster.is_production());
     let forms = Forms {
-        upgrade: offers(&app, &viewer, "helm-upgrade"),
-        rollback: offers(&app, &viewer, "helm-rollback"),
-        uninstall: offers(&app, &viewer, "helm-uninstall"),
+        upgrade: offers(&app, &viewer, action_name::HELM_UPGRADE),
+        rollback: offers(&app, &viewer, action_name::HELM_ROLLBACK),
+        uninstall: offers(&app, &viewer, action_name::HELM_UNINSTALL),
     };
     Ok(release::one(&viewer, &namespace, &name, &releases, &forms))
 }

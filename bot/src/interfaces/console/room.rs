@@ -26,7 +26,9 @@ use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use jiff::Timestamp;
-use ledger::{Arrival, ChatEvent, ClaimedEvent, Notice, RequestId, RoomId, RoomMessage, SubjectId};
+use ledger::{
+    Arrival, ChatEvent, ClaimedEvent, Notice, RequestId, RoomId, RoomMessage, SubjectId, action_name,
+};
 use maud::{Markup, html};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -104,7 +106,7 @@ async fn draw_room(
     let default = config.and_then(|room| room.cluster.as_ref());
     let heals = !app.healer.rules.current().all().is_empty();
     let is_drilled = |name: &&String| {
-        config.is_some_and(|room| room.takes("drill") && room.hears(Notice::Incidents, name))
+        config.is_some_and(|room| room.takes(action_name::DRILL) && room.hears(Notice::Incidents, name))
             && app.clusters.get(name).is_ok_and(|cluster| !cluster.is_production())
     };
     let clicks = ButtonFields { csrf: viewer.csrf.clone(), room: room.to_string(), page: CardPage::Room };

@@ -21,6 +21,7 @@ use axum::{
     response::{IntoResponse, Redirect, Response},
 };
 use jiff::Timestamp;
+use ledger::entry_kind;
 use maud::{Markup, html};
 use serde::Deserialize;
 use serde_json::json;
@@ -187,7 +188,13 @@ pub(super) async fn submit(
         failures.add(network, Instant::now());
         let address = network.to_string();
         app.ledger
-            .refused_unknown_identity("sign_in.refused", "console:unknown", Some(&address), &from, now)
+            .refused_unknown_identity(
+                entry_kind::SIGN_IN_REFUSED,
+                "console:unknown",
+                Some(&address),
+                &from,
+                now,
+            )
             .await?;
         let why = match form.instead {
             Some(_) => "The confirmation has expired. Sign in again.",
@@ -207,7 +214,7 @@ pub(super) async fn submit(
         session::end(&app, &current).await?;
     }
     let cookie = session::begin(&app, &person, now).await?;
-    app.ledger.record("sign_in.accepted", &actor, None, &from, now).await?;
+    app.ledger.record(entry_kind::SIGN_IN_ACCEPTED, &actor, None, &from, now).await?;
     Ok(([(header::SET_COOKIE, cookie)], Redirect::to(to)).into_response())
 }
 

@@ -8,7 +8,7 @@ use super::viewer::Viewer;
 use crate::{app::App, cards::visible, interfaces::bearer};
 use axum::extract::{Query, State};
 use jiff::Timestamp;
-use ledger::Session;
+use ledger::{Session, entry_kind};
 use maud::{Markup, html};
 use serde::Deserialize;
 use serde_json::json;
@@ -57,7 +57,7 @@ pub(super) async fn allow(
     let token = bearer::token_proof(&app, &viewer.actor);
     let session = Session { actor: viewer.actor, groups, expires: viewer.expires, token };
     let about = json!({ "terminal": code });
-    app.ledger.record("sign_in.terminal", session.actor.as_str(), None, &about, now).await?;
+    app.ledger.record(entry_kind::SIGN_IN_TERMINAL, session.actor.as_str(), None, &about, now).await?;
     app.ledger.begin_session(&terminal.id, &session).await?;
     let done = html! {
         (icon::petrel())

@@ -13,7 +13,8 @@ const LONGEST_DELAY: Duration = Duration::from_secs(60);
 /// A connection that was ready and lasted longer than this does not count as a failure.
 const LASTING: Duration = Duration::from_secs(10);
 /// After this many consecutive failures, Petrel connects to the URL from the REST API, because the
-/// URL for resuming may no longer work. It keeps the session if it could not connect at all.
+/// URL for resuming may no longer work. Petrel keeps the session if the attempts did not reach
+/// Discord.
 const RESUME_ATTEMPTS: u32 = 3;
 
 /// A session with Discord's gateway, and the number of failed connections.
@@ -25,9 +26,9 @@ pub struct SessionState {
     ready: bool,
     /// The number of consecutive failed connections, which determines the delay.
     failures: u32,
-    /// The number of consecutive failed connections of this session that reached Discord.
+    /// How many connections of this session in a row reached Discord and then failed.
     session_failures: u32,
-    /// How often Petrel could not connect since a connection was last ready.
+    /// How many attempts did not reach Discord since a connection was last ready.
     unreachable: u32,
 }
 

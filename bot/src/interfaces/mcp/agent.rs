@@ -17,7 +17,7 @@ use futures::FutureExt;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Actor, Ask, Decision, Lease, LedgerError, Person, Phase, Refusal, Request, RequestFilter, RequestId,
-    RequestOrigin, RequestState, RequestView, Step,
+    RequestOrigin, RequestState, RequestView, Step, entry_kind,
 };
 use serde_json::{Map, Value, json};
 use std::time::{Duration, Instant};
@@ -93,9 +93,9 @@ impl Agent {
             tools::PLAN => self.plan(text("command")?).await,
             tools::REQUEST => self.request(text("plan")?).await,
             _ => match tools::line(tool, arguments) {
-                Some(Ok(line)) => Ok(self.read(&line).await?),
-                Some(Err(why)) => Ok(error_reply(&why)),
-                None => Ok(error_reply("There is no such tool.")),
+                Ok(Some(line)) => Ok(self.read(&line).await?),
+                Ok(None) => Ok(error_reply("There is no such tool.")),
+                Err(why) => Ok(error_reply(&why)),
             },
         }
     }
@@ -217,7 +217,10 @@ impl Agent {
     async fn may_request(&self, planned: &Request, now: Timestamp) -> Result<(), Stop> {
         if let Some(reason) = self.asked_before(planned, now).await? {
             let body = json!({"line": planned.ask.line, "because": reason});
-            self.app.ledger.record("ask.rejected", self.actor.as_str(), Some(planned.id), &body, now).await?;
+            self.app
+                .ledger
+                .record(entry_kind::ASK_REJECTED, self.actor.as_str(), Some(planned.id), &body, now)
+                .await?;
             return Err(Refusal::Policy { reason }.into());
         }
         match self.app.gate.still_plans(planned).await? {

@@ -33,13 +33,13 @@ pub fn all() -> Vec<Tool> {
 
 /// Returns the chat command that is equivalent to a tool call, or `None` if there is no read-only
 /// tool with this name. The error is a text for the agent.
-pub fn line(tool: &str, arguments: Map<String, Value>) -> Option<Result<String, String>> {
-    let command = reads().find(|command| tool_name(command) == tool)?;
-    let fields = grammar::fields(command)?;
+pub fn line(tool: &str, arguments: Map<String, Value>) -> Result<Option<String>, String> {
+    let Some(command) = reads().find(|command| tool_name(command) == tool) else { return Ok(None) };
+    let Some(fields) = grammar::fields(command) else { return Ok(None) };
     let mut values = BTreeMap::new();
     for (name, value) in arguments {
         if !fields.iter().any(|field| field.name == name) {
-            return Some(Err(format!("{tool} has no argument '{}'", name.escape_debug())));
+            return Err(format!("{tool} has no argument '{}'", name.escape_debug()));
         }
         let value = match value {
             Value::Null | Value::Bool(false) => continue,
@@ -49,7 +49,7 @@ pub fn line(tool: &str, arguments: Map<String, Value>) -> Option<Result<String, 
         };
         values.insert(name, value);
     }
-    grammar::line(command, &values).map(Ok)
+    Ok(grammar::line(command, &values))
 }
 
 /// Returns the names of all read-only commands.
@@ -131,7 +131,7 @@ mod tests {
         ] {
             assert!(grammar::is_command(command), "{command} has another name now");
             assert!(!tools.iter().any(|tool| tool == command), "{command}");
-            assert_eq!(line(command, Map::new()), None, "{command}");
+            assert_eq!(line(command, Map::new()), Ok(None), "{command}");
         }
         assert!(tools.iter().any(|tool| tool == "get_request"), "{tools:?}");
     }
@@ -154,19 +154,16 @@ mod tests {
         let arguments =
             json!({"target": "deploy/checkout", "since": "2h", "namespace": "shop", "cluster": "prod-eu"});
         let typed = "logs-patterns deploy/checkout --since 2h --namespace shop --cluster prod-eu";
-        assert_eq!(line("logs_patterns", arguments), Some(Ok(typed.into())));
+        assert_eq!(line("logs_patterns", arguments), Ok(Some(typed.into())));
         // An argument must not be read as an option, or turn a query into a command that writes.
         for (tool, arguments, typed) in [
             ("drift", json!({"target": "accept"}), "drift -- accept"),
             ("inspect", json!({"cluster": "accept"}), "inspect -- accept"),
             ("find", json!({"words": "web --help"}), "find -- web --help"),
         ] {
-            assert_eq!(line(tool, arguments), Some(Ok(typed.into())));
+            assert_eq!(line(tool, arguments), Ok(Some(typed.into())));
         }
         let wrong = json!({"id": "1f3c9a2b", "namespcae": "shop"});
-        assert_eq!(
-            line("get_request", wrong).unwrap().unwrap_err(),
-            "get_request has no argument 'namespcae'"
-        );
+        assert_eq!(line("get_request", wrong).unwrap_err(), "get_request has no argument 'namespcae'");
     }
 }

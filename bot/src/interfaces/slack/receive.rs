@@ -68,7 +68,7 @@ impl Receiver {
     /// it.
     pub async fn receive(&self, incoming: SlackPayload) -> Acknowledgement {
         let started = Instant::now();
-        // Slack repeats only events, so commands and clicks need no time from Slack.
+        // Slack redelivers only events, so commands and clicks need no `sent_at`.
         let (kind, sent_at) = match &incoming {
             SlackPayload::Event(event) => ("event", payload::sent_at(event)),
             SlackPayload::Command(_) => ("command", None),

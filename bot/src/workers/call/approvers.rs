@@ -23,8 +23,8 @@ pub async fn call(app: &App, now: Timestamp) -> Result<(), LedgerError> {
         let mut groups = Vec::new();
         for group in &quorum.groups {
             let members = reachable(app, &policy, &view, group).await?;
-            // Skip a group in which nobody can get a message. A group keeps its turn until Petrel
-            // has read who is on call.
+            // Skip a group in which nobody can get a message. Do not skip an on-call group whose
+            // schedule Petrel has not read yet.
             if !members.is_empty() || policy.is_unread(group) {
                 groups.push(members);
             }

@@ -114,7 +114,7 @@ async fn needs_page(
         };
         return Ok(Some((why, SignedDuration::ZERO)));
     }
-    // A rule that cannot plan its step does not help, so it must not delay the page.
+    // A rule that cannot plan its step does not help, so it must not delay paging people.
     let execution = handling.execution.as_ref().filter(|execution| execution.retrying_since.is_none());
     let is_running = match execution.map(|execution| &execution.task) {
         Some(Task::Ask { request }) => app.ledger.view(*request).await?.is_none_or(|view| !is_stuck(&view)),

@@ -12,7 +12,7 @@ use crate::cards::{Card, Tone, draw};
 use actions::policy::{Access, Principal};
 use jiff::{SignedDuration, Timestamp};
 use ledger::incident::Incident;
-use ledger::{DrillRow, LedgerError, Request, RequestFilter, RequestId, RequestView, Ticker};
+use ledger::{DrillRow, LedgerError, Request, RequestFilter, RequestId, RequestView, Ticker, action_name};
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -61,7 +61,7 @@ async fn of(app: &App, id: RequestId, now: Timestamp) -> Result<Option<DrillRepo
         return Ok(Some(report));
     }
     match app.ledger.view(id).await? {
-        Some(view) if view.request.plan.action == "drill" => make(app, &view, now).await,
+        Some(view) if view.request.plan.action == action_name::DRILL => make(app, &view, now).await,
         _ => Ok(None),
     }
 }
@@ -115,7 +115,7 @@ pub async fn newest(
     limit: u32,
     now: Timestamp,
 ) -> Result<Vec<(Request, Option<DrillReport>)>, LedgerError> {
-    let filter = RequestFilter { action: Some("drill".into()), limit, ..RequestFilter::default() };
+    let filter = RequestFilter { action: Some(action_name::DRILL.into()), limit, ..RequestFilter::default() };
     let mut all = Vec::new();
     for request in app.requests_for(who, filter, now).await?.rows {
         let report = if may_read(app, who, &request, now) { of(app, request.id, now).await? } else { None };

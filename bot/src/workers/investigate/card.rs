@@ -5,7 +5,7 @@ use super::conversation::{Conclusion, InvestigationResult, ReadResult};
 use crate::app::App;
 use crate::cards::{Card, CardField, Table, Tone, draw};
 use crate::config::LanguageModel;
-use actions::{secret::hide, shorten::cut};
+use actions::{secret::hide, shorten::truncate_chars};
 use ledger::{IncidentId, ModelUsage};
 
 /// Maximum length of an answer in characters. All chats can show a text of this length.
@@ -48,7 +48,7 @@ fn cost(app: &App, model: &LanguageModel, used: &ModelUsage) -> String {
 
 /// Begins each line with a quotation mark, so that no line looks like a text of Petrel.
 fn quoted(text: &str) -> String {
-    let text = cut(&untrusted(text), MAX_ANSWER_CHARS);
+    let text = truncate_chars(&untrusted(text), MAX_ANSWER_CHARS);
     let lines = text.split('\n').map(|line| format!("“{line}"));
     format!("{}”", lines.collect::<Vec<_>>().join("\n"))
 }

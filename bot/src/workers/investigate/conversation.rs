@@ -242,7 +242,7 @@ impl Conversation<'_> {
             text.push_str("\n(cut off here)");
         }
         let text = as_data(&text);
-        let line = tools::line(tool, arguments.clone()).and_then(Result::ok).filter(|_| !is_error);
+        let line = tools::line(tool, arguments.clone()).ok().flatten().filter(|_| !is_error);
         let page = line.as_ref().map(|_| page(&arguments, card.link.as_deref()));
         self.needs(card.guard);
         let (Some(line), Some(page)) = (line, page) else { return Ok(text) };

@@ -11,15 +11,21 @@ use jiff::Timestamp;
 /// occurrence.
 const MAX_DAYS: usize = 20_000;
 
-/// A line of the file: its name, its parameters and its value.
-type Property<'a> = (&'a str, &'a str, &'a str);
+/// A line of the file, such as `DTSTART;TZID=Europe/Berlin:20261005T090000`.
+#[derive(Clone, Copy)]
+struct CalendarProperty<'a> {
+    name: &'a str,
+    parameters: &'a str,
+    value: &'a str,
+}
 
 /// The start of a shift, and texts that contain the names of the people on call.
 pub type Shift = (Timestamp, Vec<String>);
 
 /// Returns the calendar's events between `from` and `until`, with their titles and the mail
 /// addresses of their attendees. If neither an event nor the calendar has a time zone, `local`
-/// applies. `names_member` says whether these texts of an event name somebody who can be on call.
+/// applies. `names_member` says whether an event's title and addresses name somebody who can be on
+/// call.
 pub fn shifts(
     text: &str,
     [from, until]: [DateTime<Utc>; 2],
@@ -31,18 +37,14 @@ pub fn shifts(
     }
     // Join continuation lines, which begin with a space.
     let text = text.replace("\r\n", "\n").replace("\n ", "").replace("\n\t", "");
-    let properties: Vec<Property<'_>> = text.lines().filter_map(property).collect();
-    let usual = properties.iter().find(|(name, ..)| *name == "X-WR-TIMEZONE").map(|(.., zone)| *zone);
-    // Refuse unknown time zones. A wrong zone would put the wrong person on call around each
-    // handover.
-    let mut named = properties.iter().filter_map(|(_, parameters, _)| zone_name(parameters)).chain(usual);
-    if let Some(unknown) = named.find(|name| zones::named(name).is_none()) {
-        return Err(format!("it has the unknown time zone '{unknown}'"));
-    }
-    let zone = usual.and_then(zones::named).unwrap_or(local);
-    let events: Vec<CalendarEvent<'_>> =
-        components(&properties).into_iter().filter_map(|event| CalendarEvent::read(&event, zone)).collect();
-    // Other events must not make the calendar unreadable, because all members could then approve.
+    let properties: Vec<CalendarProperty<'_>> = text.lines().filter_map(parse_property).collect();
+    let zone = calendar_zone(&properties)?.unwrap_or(local);
+    let events: Vec<CalendarEvent<'_>> = group_by_event(&properties)
+        .into_iter()
+        .filter_map(|event| CalendarEvent::read(&event, zone))
+        .collect();
+    // Check only events that name a member. If another event made the calendar unreadable, all
+    // members could approve.
     for event in events.iter().filter(|event| event.unsupported.is_some() && names_member(&event.texts)) {
         event.check_rule(from)?;
     }
@@ -55,7 +57,18 @@ pub fn shifts(
     Ok(shifts.collect())
 }
 
-fn property(line: &str) -> Option<Property<'_>> {
+/// Returns the calendar's default time zone, if it has one. Fails if the file names an unknown
+/// zone, because a wrong zone would put the wrong person on call around each handover.
+fn calendar_zone(properties: &[CalendarProperty<'_>]) -> Result<Option<Tz>, String> {
+    let default = properties.iter().find(|line| line.name == "X-WR-TIMEZONE").map(|line| line.value);
+    let mut names = properties.iter().filter_map(|line| zone_name(line.parameters)).chain(default);
+    if let Some(unknown) = names.find(|name| zones::named(name).is_none()) {
+        return Err(format!("it has the unknown time zone '{unknown}'"));
+    }
+    Ok(default.and_then(zones::named))
+}
+
+fn parse_property(line: &str) -> Option<CalendarProperty<'_>> {
     let mut is_quoted = false;
     let colon = line.find(|c| {
         is_quoted ^= c == '"';
@@ -63,20 +76,20 @@ fn property(line: &str) -> Option<Property<'_>> {
     })?;
     let (name, value) = (&line[..colon], &line[colon + 1..]);
     let (name, parameters) = name.split_once(';').unwrap_or((name, ""));
-    Some((name, parameters, value))
+    Some(CalendarProperty { name, parameters, value })
 }
 
 /// Returns the properties of each event, without those of its alarms.
-fn components<'a>(properties: &[Property<'a>]) -> Vec<Vec<Property<'a>>> {
+fn group_by_event<'a>(properties: &[CalendarProperty<'a>]) -> Vec<Vec<CalendarProperty<'a>>> {
     let (mut events, mut is_alarm) = (Vec::new(), false);
     let mut event = None;
-    for &(name, parameters, value) in properties {
-        match (name, value) {
+    for &property in properties {
+        match (property.name, property.value) {
             ("BEGIN", "VEVENT") => (event, is_alarm) = (Some(Vec::new()), false),
             ("END", "VEVENT") => events.extend(event.take()),
-            ("BEGIN" | "END", _) => is_alarm = name == "BEGIN",
+            ("BEGIN" | "END", _) => is_alarm = property.name == "BEGIN",
             _ if is_alarm => {}
-            _ => event.iter_mut().for_each(|event| event.push((name, parameters, value))),
+            _ => event.iter_mut().for_each(|event| event.push(property)),
         }
     }
     events
@@ -99,9 +112,9 @@ struct CalendarEvent<'a> {
 
 struct Repeats {
     /// The interval between occurrences, in days or in weeks.
-    every: i64,
+    interval: i64,
     /// The weekdays of a weekly event.
-    on: Option<Vec<Weekday>>,
+    weekdays: Option<Vec<Weekday>>,
     week_start: Weekday,
     count: Option<usize>,
     until: Option<DateTime<Utc>>,
@@ -110,32 +123,32 @@ struct Repeats {
 impl<'a> CalendarEvent<'a> {
     /// Parses a calendar event. Returns `None` if it has no valid times. A cancelled event
     /// names nobody, but is kept because it can remove one occurrence of a repeating event.
-    fn read(properties: &[Property<'a>], usual: Tz) -> Option<CalendarEvent<'a>> {
-        let all = |wanted: &'static str| properties.iter().filter(move |(name, ..)| *name == wanted);
+    fn read(properties: &[CalendarProperty<'a>], default_zone: Tz) -> Option<CalendarEvent<'a>> {
+        let all = |wanted: &'static str| properties.iter().filter(move |line| line.name == wanted);
         let one = |wanted| all(wanted).next();
-        let is_cancelled = one("STATUS").is_some_and(|(.., status)| *status == "CANCELLED");
-        let (_, parameters, value) = one("DTSTART")?;
-        let zone = zone(parameters, value, usual);
-        let start = moment(parameters, value, usual)?;
-        let end = one("DTEND").and_then(|(_, parameters, value)| moment(parameters, value, usual));
+        let is_cancelled = one("STATUS").is_some_and(|status| status.value == "CANCELLED");
+        let CalendarProperty { parameters, value, .. } = *one("DTSTART")?;
+        let zone = zone_of(parameters, value, default_zone);
+        let start = parse_time(parameters, value, default_zone)?;
+        let end = one("DTEND").and_then(|end| parse_time(end.parameters, end.value, default_zone));
         let lasts = match (end, one("DURATION")) {
             (Some(end), _) => end - start,
-            (None, Some((.., length))) => duration(length)?,
+            (None, Some(length)) => duration(length.value)?,
             (None, None) if value.len() == 8 => TimeDelta::days(1),
             (None, None) => TimeDelta::zero(),
         };
-        let rule = one("RRULE").map(|(.., rule)| *rule);
-        let repeats = rule.and_then(|rule| Repeats::read(rule, usual));
-        let title = one("SUMMARY").map(|(.., title)| title.replace("\\,", ",").replace("\\;", ";"));
-        let attendees = all("ATTENDEE").filter(|(_, parameters, _)| !has_declined(parameters));
-        let attendees = attendees.map(|(.., address)| {
-            address.trim_start_matches("mailto:").trim_start_matches("MAILTO:").to_string()
+        let rule = one("RRULE").map(|rule| rule.value);
+        let repeats = rule.and_then(|rule| Repeats::read(rule, default_zone));
+        let title = one("SUMMARY").map(|title| title.value.replace("\\,", ",").replace("\\;", ";"));
+        let attendees = all("ATTENDEE").filter(|attendee| !has_declined(attendee.parameters));
+        let attendees = attendees.map(|attendee| {
+            attendee.value.trim_start_matches("mailto:").trim_start_matches("MAILTO:").to_string()
         });
-        let except = all("EXDATE").flat_map(|(_, parameters, values)| {
-            values.split(',').filter_map(move |value| moment(parameters, value, usual))
+        let except = all("EXDATE").flat_map(|dates| {
+            dates.value.split(',').filter_map(move |value| parse_time(dates.parameters, value, default_zone))
         });
         Some(CalendarEvent {
-            uid: one("UID").map_or("", |(.., uid)| uid),
+            uid: one("UID").map_or("", |uid| uid.value),
             texts: title.into_iter().chain(attendees).filter(|_| !is_cancelled).collect(),
             zone,
             start: local_time(value)?,
@@ -143,17 +156,16 @@ impl<'a> CalendarEvent<'a> {
             unsupported: rule.filter(|_| repeats.is_none()),
             repeats,
             except: except.collect(),
-            replaces: one("RECURRENCE-ID")
-                .and_then(|(_, parameters, value)| moment(parameters, value, usual)),
+            replaces: one("RECURRENCE-ID").and_then(|id| parse_time(id.parameters, id.value, default_zone)),
         })
     }
 
     /// Fails if the event has an unsupported rule, unless it has ended by `now`.
-    /// Without its shifts, the calendar could name the wrong people.
+    /// Ignoring the event could put the wrong people on call.
     fn check_rule(&self, now: DateTime<Utc>) -> Result<(), String> {
         let Some(rule) = self.unsupported else { return Ok(()) };
         let until = rule.split(';').find_map(|part| part.strip_prefix("UNTIL="));
-        let last = until.and_then(|until| moment("", until, self.zone));
+        let last = until.and_then(|until| parse_time("", until, self.zone));
         if last.is_some_and(|last| now - last >= self.lasts) {
             return Ok(());
         }
@@ -180,21 +192,29 @@ impl<'a> CalendarEvent<'a> {
 
 impl Repeats {
     /// Parses a repetition rule. Returns `None` if Petrel does not support it.
-    fn read(rule: &str, usual: Tz) -> Option<Repeats> {
-        let mut repeats = Repeats { every: 1, on: None, week_start: Weekday::Mon, count: None, until: None };
+    fn read(rule: &str, default_zone: Tz) -> Option<Repeats> {
+        let mut repeats =
+            Repeats { interval: 1, weekdays: None, week_start: Weekday::Mon, count: None, until: None };
+        let mut frequency = None;
         for part in rule.split_terminator(';') {
             match part.split_once('=')? {
-                ("FREQ", "DAILY") => {}
-                ("FREQ", "WEEKLY") => drop(repeats.on.get_or_insert_default()),
-                ("INTERVAL", every) => repeats.every = every.parse().ok().filter(|every| *every > 0)?,
+                ("FREQ", name) => frequency = Some(name),
+                ("INTERVAL", text) => repeats.interval = text.parse().ok().filter(|number| *number > 0)?,
                 ("BYDAY", days) => {
-                    repeats.on = Some(days.split(',').map(weekday).collect::<Option<_>>()?);
+                    repeats.weekdays = Some(days.split(',').map(weekday).collect::<Option<_>>()?);
                 }
                 ("COUNT", count) => repeats.count = Some(count.parse().ok()?),
-                ("UNTIL", until) => repeats.until = Some(moment("", until, usual)?),
+                ("UNTIL", until) => repeats.until = Some(parse_time("", until, default_zone)?),
                 ("WKST", day) => repeats.week_start = weekday(day)?,
                 _ => return None,
             }
+        }
+        match frequency? {
+            "WEEKLY" => repeats.weekdays = Some(repeats.weekdays.unwrap_or_default()),
+            // With weekdays, `includes` counts the interval in weeks. For a daily rule, that is
+            // correct only if the interval is 1.
+            "DAILY" if repeats.weekdays.is_none() || repeats.interval == 1 => {}
+            _ => return None,
         }
         Some(repeats)
     }
@@ -202,15 +222,15 @@ impl Repeats {
     /// Whether the event takes place on this day.
     fn includes(&self, first: NaiveDate, day: NaiveDate) -> bool {
         let week = |day: NaiveDate| day - TimeDelta::days(day.weekday().days_since(self.week_start).into());
-        match &self.on {
-            None => (day - first).num_days() % self.every == 0,
-            Some(on) => {
-                let is_day = if on.is_empty() {
+        match &self.weekdays {
+            None => (day - first).num_days() % self.interval == 0,
+            Some(weekdays) => {
+                let is_day = if weekdays.is_empty() {
                     day.weekday() == first.weekday()
                 } else {
-                    on.contains(&day.weekday())
+                    weekdays.contains(&day.weekday())
                 };
-                is_day && (week(day) - week(first)).num_weeks() % self.every == 0
+                is_day && (week(day) - week(first)).num_weeks() % self.interval == 0
             }
         }
     }
@@ -232,15 +252,15 @@ fn zone_name(parameters: &str) -> Option<&str> {
 }
 
 /// Returns the time zone of a value. [`shifts`] has checked that all zone names are known.
-fn zone(parameters: &str, value: &str, usual: Tz) -> Tz {
+fn zone_of(parameters: &str, value: &str, default_zone: Tz) -> Tz {
     if value.ends_with('Z') {
         return Tz::UTC;
     }
-    zone_name(parameters).and_then(zones::named).unwrap_or(usual)
+    zone_name(parameters).and_then(zones::named).unwrap_or(default_zone)
 }
 
-fn moment(parameters: &str, value: &str, usual: Tz) -> Option<DateTime<Utc>> {
-    to_utc(local_time(value)?, zone(parameters, value, usual))
+fn parse_time(parameters: &str, value: &str, default_zone: Tz) -> Option<DateTime<Utc>> {
+    to_utc(local_time(value)?, zone_of(parameters, value, default_zone))
 }
 
 /// Parses a time such as `20261123T080000Z`, or a date such as `20261123`, which means midnight.
@@ -339,6 +359,23 @@ mod tests {
         assert!(!is_readable("FREQ=MONTHLY", "2026-06-08T08:00:00Z"));
         assert!(!is_readable("FREQ=MONTHLY;UNTIL=20260601T080000Z", "2026-06-08T07:59:59Z"));
         assert!(is_readable("FREQ=MONTHLY;UNTIL=20260601T080000Z", "2026-06-08T08:00:00Z"));
+    }
+
+    #[test]
+    fn a_rule_needs_a_frequency_and_a_daily_rule_cannot_have_both_an_interval_and_weekdays() {
+        for (rule, is_supported) in [
+            ("FREQ=DAILY;INTERVAL=2", true),
+            ("FREQ=DAILY;BYDAY=MO,TU", true),
+            ("FREQ=DAILY;INTERVAL=1;BYDAY=MO,TU", true),
+            ("BYDAY=MO,TU;INTERVAL=2;FREQ=WEEKLY", true),
+            ("FREQ=DAILY;INTERVAL=2;BYDAY=MO,TU", false),
+            ("BYDAY=MO,TU;INTERVAL=2;FREQ=DAILY", false),
+            ("INTERVAL=2", false),
+            ("BYDAY=MO", false),
+            ("", false),
+        ] {
+            assert_eq!(Repeats::read(rule, Tz::UTC).is_some(), is_supported, "{rule}");
+        }
     }
 
     #[test]

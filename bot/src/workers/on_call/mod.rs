@@ -21,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(30);
 const WITHIN: Duration = Duration::from_secs(10);
 const MAX_RESPONSE_BYTES: usize = 8 << 20;
 /// How long Petrel keeps the last known people on call if it cannot read a schedule. After a
-/// start, Petrel waits as long for the first read.
+/// start, Petrel waits for the first read for the same time.
 const TRUSTED: Duration = Duration::from_secs(5 * 60);
 
 pub async fn work(app: App) {

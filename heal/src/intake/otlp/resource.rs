@@ -4,7 +4,7 @@
 use super::parts::decode;
 use crate::intake::{
     AllowedClusters,
-    fields::{LONGEST_NAME, MAX_LABELS, cut},
+    fields::{LONGEST_NAME, MAX_LABELS, truncate_bytes},
     labels,
 };
 use actions::objects::WORKLOADS;
@@ -44,7 +44,7 @@ const POD_LABELS: [&str; 2] = ["k8s.pod.labels.", "k8s.pod.label."];
 pub(super) fn labels(attributes: Vec<KeyValue>) -> BTreeMap<String, String> {
     let label = |KeyValue { key, value: any, .. }: KeyValue| {
         let name = NAMES.iter().find(|(known, _)| *known == key).map_or(key, |(_, name)| name.to_string());
-        Some((name, cut(&text(value(any?)), LONGEST_NAME)))
+        Some((name, truncate_bytes(&text(value(any?)), LONGEST_NAME)))
     };
     let short = attributes.into_iter().filter(|one| one.key.len() <= LONGEST_NAME);
     short.take(MAX_LABELS).filter_map(label).collect()

@@ -9,7 +9,7 @@ use crate::store::step_row::StepRow;
 use crate::store::time::timestamp;
 use crate::{
     Decision, GivenChoice, Ledger, Request, RequestId, RequestState, Result, RunId, Tally, Verdict, Vote,
-    sql, tally,
+    entry_kind, sql, tally,
 };
 use futures::TryStreamExt;
 use jiff::Timestamp;
@@ -18,7 +18,8 @@ use serde_json::value::RawValue;
 use sqlx::PgConnection;
 
 const COMPARE: &str = "compare requests with the audit log";
-/// Maximum size of the entries about votes and states of one request. Only forged entries reach it.
+/// Maximum total size of one request's audit entries about votes and states. Only forged entries
+/// reach it.
 const MAX_ENTRIES_BYTES: i64 = 16 << 20;
 
 /// A run, and the signed approval that it needs to start.
@@ -59,10 +60,10 @@ impl Recorded {
         use RequestState::{Expired, Failed, Unknown};
         let is_change = ["request.", "vote.", "run."].iter().any(|family| self.kind.starts_with(family));
         match self.kind.as_str() {
-            "request.expired" => Some(state == Expired),
+            entry_kind::REQUEST_EXPIRED => Some(state == Expired),
             // A forged request ends in one of these states, but its log entry does not say in
             // which.
-            "request.forged" => Some(matches!(state, Expired | Failed | Unknown)),
+            entry_kind::REQUEST_FORGED => Some(matches!(state, Expired | Failed | Unknown)),
             _ => self.body().state.filter(|_| is_change).map(|recorded| recorded == state.as_str()),
         }
     }
@@ -70,8 +71,10 @@ impl Recorded {
     /// Returns the decision of a person, in the same format as `vote` and `answer`.
     fn decision(&self) -> Option<String> {
         match self.kind.as_str() {
-            "vote.approved" | "vote.denied" => Some(vote(&self.kind, &self.actor, self.body().revision)),
-            "run.answered" => Some(answer(&self.actor, &self.body().choice)),
+            entry_kind::VOTE_APPROVED | entry_kind::VOTE_DENIED => {
+                Some(vote(&self.kind, &self.actor, self.body().revision))
+            }
+            entry_kind::RUN_ANSWERED => Some(answer(&self.actor, &self.body().choice)),
             _ => None,
         }
     }
@@ -82,7 +85,7 @@ fn vote(kind: &str, actor: &str, revision: u32) -> String {
 }
 
 fn answer(actor: &str, choice: &str) -> String {
-    format!("run.answered by {actor} with {choice}")
+    format!("{} by {actor} with {choice}", entry_kind::RUN_ANSWERED)
 }
 
 /// Whether the policy or enough of these votes approve the current plan of a request.
@@ -150,7 +153,7 @@ impl Ledger {
                 continue;
             };
             let entries: Vec<Recorded> = self.readable_rows("entry", entries);
-            if !entries.iter().any(|entry| entry.kind == "request.submitted") {
+            if !entries.iter().any(|entry| entry.kind == entry_kind::REQUEST_SUBMITTED) {
                 fault("the audit log does not say who requested it".into());
             }
             let (votes, answers) =
@@ -235,7 +238,11 @@ fn compare_decisions(
     mut fault: impl FnMut(String),
 ) {
     let votes = votes.iter().map(|row| {
-        let kind = if row.vote.verdict == Verdict::Approve { "vote.approved" } else { "vote.denied" };
+        let kind = if row.vote.verdict == Verdict::Approve {
+            entry_kind::VOTE_APPROVED
+        } else {
+            entry_kind::VOTE_DENIED
+        };
         vote(kind, row.vote.actor.as_str(), row.revision)
     });
     let answers = answers.iter().map(|given| answer(given.actor.as_str(), given.choice.as_str()));

@@ -1,7 +1,7 @@
 //! Describes entries of the audit log in sentences.
 
 use crate::cards::draw;
-use ledger::{Actor, Entry};
+use ledger::{Actor, Entry, entry_kind};
 
 /// Says who did what. `title` is the title of the entry's request, if the reader may see it. All
 /// other facts come from the entry. Returns `None` for rare kinds of entries.
@@ -9,65 +9,71 @@ pub fn sentence(entry: &Entry, title: Option<&str>) -> Option<String> {
     let (who, step) = (who(entry), step(entry));
     let request = title.map_or_else(|| "the request".to_string(), |title| format!("“{title}”"));
     Some(match entry.kind.as_str() {
-        "request.submitted" if entry.body["dry_run"] == true => format!("{who} did a dry run of {request}."),
-        "request.submitted" => format!("{who} submitted {request}."),
-        "request.cancelled" => format!("{who} cancelled {request}."),
-        "request.expired" => format!("Petrel marked {request} as expired."),
-        "request.replanned" => format!("Petrel made a new plan for {request}."),
-        "request.forged" => format!("Petrel ended {request}, because its stored data is not authentic."),
-        "vote.approved" => format!("{who} approved {request}."),
-        "vote.denied" => format!("{who} denied {request}."),
-        "vote.refused" => format!("Petrel refused a vote by {who} on {request}."),
-        "cancel.refused" => format!("Petrel did not let {who} cancel {request}."),
-        "answer.refused" => format!("Petrel refused an answer by {who} about {request}."),
-        "ask.rejected" => format!("Petrel rejected a command by {who}."),
+        entry_kind::REQUEST_SUBMITTED if entry.body["dry_run"] == true => {
+            format!("{who} did a dry run of {request}.")
+        }
+        entry_kind::REQUEST_SUBMITTED => format!("{who} submitted {request}."),
+        entry_kind::REQUEST_CANCELLED => format!("{who} cancelled {request}."),
+        entry_kind::REQUEST_EXPIRED => format!("Petrel marked {request} as expired."),
+        entry_kind::REQUEST_REPLANNED => format!("Petrel made a new plan for {request}."),
+        entry_kind::REQUEST_FORGED => {
+            format!("Petrel ended {request}, because its stored data is not authentic.")
+        }
+        entry_kind::VOTE_APPROVED => format!("{who} approved {request}."),
+        entry_kind::VOTE_DENIED => format!("{who} denied {request}."),
+        entry_kind::VOTE_REFUSED => format!("Petrel refused a vote by {who} on {request}."),
+        entry_kind::CANCEL_REFUSED => format!("Petrel did not let {who} cancel {request}."),
+        entry_kind::ANSWER_REFUSED => format!("Petrel refused an answer by {who} about {request}."),
+        entry_kind::ASK_REJECTED => format!("Petrel rejected a command by {who}."),
         "run.claimed" => format!("Petrel began or continued to work on {request}."),
-        "run.postponed" => format!("Petrel postponed {request}."),
-        "run.resumed" => format!("Petrel resumed {request}."),
-        "run.released" => format!("Petrel left {request} for another worker to continue."),
-        "run.waiting" => format!("The run of {request} began to wait."),
-        "run.paused" => format!("Petrel paused {request} for a break-glass request."),
-        "run.answered" => format!("{who} answered “{}” about {request}.", entry.body["choice"].as_str()?),
-        "run.verifying" => format!("Petrel began to verify {request}."),
-        "run.undoing" => format!("Petrel began to undo {request}."),
-        "run.ended" => format!("The run of {request} ended."),
-        "step.intended" => format!("Petrel started {step} of {request}."),
+        entry_kind::RUN_POSTPONED => format!("Petrel postponed {request}."),
+        entry_kind::RUN_RESUMED => format!("Petrel resumed {request}."),
+        entry_kind::RUN_RELEASED => format!("Petrel left {request} for another worker to continue."),
+        entry_kind::RUN_WAITING => format!("The run of {request} began to wait."),
+        entry_kind::RUN_PAUSED => format!("Petrel paused {request} for a break-glass request."),
+        entry_kind::RUN_ANSWERED => {
+            format!("{who} answered “{}” about {request}.", entry.body["choice"].as_str()?)
+        }
+        entry_kind::RUN_VERIFYING => format!("Petrel began to verify {request}."),
+        entry_kind::RUN_UNDOING => format!("Petrel began to undo {request}."),
+        entry_kind::RUN_ENDED => format!("The run of {request} ended."),
+        entry_kind::STEP_INTENDED => format!("Petrel started {step} of {request}."),
         "step.done" => format!("Petrel finished {step} of {request}."),
         "step.skipped" => format!("Petrel skipped {step} of {request}."),
         "step.failed" => format!("{} of {request} failed.", draw::upper(&step)),
         "step.unknown" => format!("The result of {step} of {request} is unknown."),
-        "query.answered" => format!("{who} ran a query."),
-        "query.refused" => format!("Petrel refused a query by {who}."),
-        "incident.opened" => "Petrel opened an incident.".into(),
-        "incident.ended" => "An incident ended.".into(),
-        "incident.escalated" => "Petrel escalated an incident.".into(),
+        entry_kind::QUERY_ANSWERED => format!("{who} ran a query."),
+        entry_kind::QUERY_REFUSED => format!("Petrel refused a query by {who}."),
+        entry_kind::INCIDENT_OPENED => "Petrel opened an incident.".into(),
+        entry_kind::INCIDENT_ENDED => "An incident ended.".into(),
+        entry_kind::INCIDENT_ESCALATED => "Petrel escalated an incident.".into(),
         "incident.paged" => "Petrel paged someone about an incident.".into(),
-        "incident.proposed" => "A healing rule began to act on an incident.".into(),
-        "incident.helped" => "A fix helped with an incident.".into(),
-        "incident.not_helped" => "A fix did not help with an incident.".into(),
-        "incident.not_done" => "A fix for an incident did not run, or stopped early.".into(),
-        "incident.taken" => format!("{who} took over an incident."),
-        "incident.given_back" => format!("{who} handed back an incident."),
-        "incident.silenced" => format!("{who} set a silence."),
-        "incident.silence_ended" => format!("{who} ended a silence."),
-        "rule.blocked" => "Petrel blocked a healing rule.".into(),
-        "rule.unblocked" => format!("{who} unblocked a healing rule."),
-        "storm.began" => "An alert storm began.".into(),
-        "storm.ended" => "An alert storm ended.".into(),
-        "maintenance.announced" => format!("{who} announced maintenance."),
-        "maintenance.ended" => format!("{who} ended maintenance."),
-        "policy.explained" => format!("{who} tested a command against the policy."),
-        "script.refused" => format!("Petrel refused a script by {who}."),
-        "people.linked" => format!("{who} linked another account."),
-        "people.refused" => "Petrel refused to link an account.".into(),
+        entry_kind::INCIDENT_PROPOSED => "A healing rule began to act on an incident.".into(),
+        entry_kind::INCIDENT_HELPED => "A fix helped with an incident.".into(),
+        entry_kind::INCIDENT_NOT_HELPED => "A fix did not help with an incident.".into(),
+        entry_kind::INCIDENT_NOT_DONE => "A fix for an incident did not run, or stopped early.".into(),
+        entry_kind::INCIDENT_TAKEN => format!("{who} took over an incident."),
+        entry_kind::INCIDENT_GIVEN_BACK => format!("{who} handed back an incident."),
+        entry_kind::INCIDENT_SILENCED => format!("{who} set a silence."),
+        entry_kind::INCIDENT_SILENCE_ENDED => format!("{who} ended a silence."),
+        entry_kind::RULE_BLOCKED => "Petrel blocked a healing rule.".into(),
+        entry_kind::RULE_UNBLOCKED => format!("{who} unblocked a healing rule."),
+        entry_kind::STORM_BEGAN => "An alert storm began.".into(),
+        entry_kind::STORM_ENDED => "An alert storm ended.".into(),
+        entry_kind::MAINTENANCE_ANNOUNCED => format!("{who} announced maintenance."),
+        entry_kind::MAINTENANCE_ENDED => format!("{who} ended maintenance."),
+        entry_kind::POLICY_EXPLAINED => format!("{who} tested a command against the policy."),
+        entry_kind::SCRIPT_REFUSED => format!("Petrel refused a script by {who}."),
+        entry_kind::PEOPLE_LINKED => format!("{who} linked another account."),
+        entry_kind::PEOPLE_REFUSED => "Petrel refused to link an account.".into(),
         "drift.accepted" => {
             let object = entry.body["object"].as_str().unwrap_or("an object");
             format!("{who} accepted the changed configuration of {object}.")
         }
         "finding.accepted" => format!("{who} accepted a finding of an inspection."),
-        "sign_in.accepted" => format!("{who} signed in."),
-        "sign_in.terminal" => format!("{who} signed in a terminal."),
-        "sign_in.refused" => "Petrel refused a sign-in.".into(),
+        entry_kind::SIGN_IN_ACCEPTED => format!("{who} signed in."),
+        entry_kind::SIGN_IN_TERMINAL => format!("{who} signed in a terminal."),
+        entry_kind::SIGN_IN_REFUSED => "Petrel refused a sign-in.".into(),
         "passkey.added" => format!("{who} added a passkey."),
         _ => return None,
     })

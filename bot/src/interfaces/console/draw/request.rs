@@ -21,7 +21,7 @@ use jiff::Timestamp;
 use ledger::incident::Incident;
 use ledger::{
     Decision, Entry, IncidentId, MaskedPlan, MaskedStep, Request, RequestId, RequestState, RequestView, Risk,
-    RoomId, Step, StepState, SubjectId, Target, Verdict,
+    RoomId, Step, StepState, SubjectId, Target, Verdict, entry_kind,
 };
 use maud::{Markup, html};
 
@@ -288,7 +288,7 @@ pub fn incident_of_entry(entry: &Entry) -> Option<IncidentId> {
 
 /// Returns how the run ended, if the entry records the end of a run.
 fn outcome(entry: &Entry) -> Option<RequestState> {
-    entry.body["state"].as_str().filter(|_| entry.kind == "run.ended").and_then(RequestState::named)
+    entry.body["state"].as_str().filter(|_| entry.kind == entry_kind::RUN_ENDED).and_then(RequestState::named)
 }
 
 fn incident_link(incident: &Incident) -> Markup {

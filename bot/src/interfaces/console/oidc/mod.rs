@@ -32,7 +32,7 @@ use axum::{
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jiff::Timestamp;
-use ledger::Actor;
+use ledger::{Actor, entry_kind};
 use provider::{Exchange, Provider};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -206,7 +206,7 @@ pub(super) async fn done(
         session::end(&app, &current).await?;
     }
     let from = json!({ "address": client.to_string(), "groups": groups });
-    app.ledger.record("sign_in.accepted", actor.as_str(), None, &from, now).await?;
+    app.ledger.record(entry_kind::SIGN_IN_ACCEPTED, actor.as_str(), None, &from, now).await?;
     let cookie = session::begin_provided(&app, actor, groups, now).await?;
     let cookies = AppendHeaders([(SET_COOKIE, cookie), (SET_COOKIE, SignInAttempt::cookie(&app, "", 0))]);
     Ok((cookies, layout::hop(&attempt.to)).into_response())

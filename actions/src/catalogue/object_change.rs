@@ -1,0 +1,186 @@
+//! Describes the change of one object to approvers: its label, its warnings and its rollout.
+//! `apply`, the Helm actions and other actions share this module.
+
+use super::prelude::*;
+use crate::objects::{hides_command, node_access, service_accounts, text};
+
+/// How many dry runs Petrel sends to the cluster at the same time.
+pub(super) const CONCURRENT_CALLS: usize = 10;
+/// Minimum time limit for verifying a change, in seconds. [`rollout`] raises the limit for
+/// workloads that need longer.
+pub(super) const MIN_VERIFY_S: u32 = 300;
+/// The warning for a change that scales a workload to zero.
+pub(super) const NO_REPLICA: &str = "no replica is left, so requests to the workload fail";
+/// Kinds that grant rights or affect the objects of other teams.
+pub(super) const POWERFUL: [&str; 14] = [
+    "Role",
+    "RoleBinding",
+    "ClusterRole",
+    "ClusterRoleBinding",
+    "CustomResourceDefinition",
+    "APIService",
+    "ValidatingWebhookConfiguration",
+    "MutatingWebhookConfiguration",
+    "ValidatingAdmissionPolicy",
+    "ValidatingAdmissionPolicyBinding",
+    "MutatingAdmissionPolicy",
+    "MutatingAdmissionPolicyBinding",
+    "PriorityClass",
+    "StorageClass",
+];
+
+/// Returns a label for the diff: `ConfigMap web`, or `ConfigMap prod/web` for other namespaces.
+pub(super) fn label(object: &ObjectRef, namespace: Option<&str>) -> String {
+    match object.namespace.as_deref().filter(|own| Some(*own) != namespace) {
+        Some(other) => format!("{} {other}/{}", object.kind, object.name),
+        None => format!("{} {}", object.kind, object.name),
+    }
+}
+
+/// An object before and after a change. Null means that the object does not exist at that time.
+pub(super) struct ObjectChange {
+    /// Reference to the object. It has a uid if the object exists.
+    pub object: ObjectRef,
+    pub before: Value,
+    /// The object after the change, according to the server's dry run.
+    pub after: Value,
+}
+
+impl ObjectChange {
+    pub fn creates(&self) -> bool {
+        self.before.is_null()
+    }
+
+    pub fn deletes(&self) -> bool {
+        self.after.is_null()
+    }
+}
+
+/// Whether a change removes all replicas of an object that has some.
+pub(super) fn scales_to_zero(before: &Value, after: &Value) -> bool {
+    let replicas = |object: &Value| object["spec"]["replicas"].as_u64();
+    replicas(before).is_some_and(|count| count > 0) && replicas(after) == Some(0)
+}
+
+/// Returns a warning if a changed object keeps a hidden value that may be a command (G12). A change
+/// of other lines can make that command run, for example by removing the quotes around it.
+pub(super) fn hidden_command_warning(object: &ObjectRef, before: &Value, after: &Value) -> Option<String> {
+    let ObjectRef { kind, name, .. } = object;
+    (hides_command(before) && hides_command(after)).then(|| {
+        format!("{kind} {name} has a hidden value that may be a command; check that the change cannot run it")
+    })
+}
+
+/// Returns warnings about powers that pods get through a change.
+pub(super) fn new_privileges(change: &ObjectChange) -> Vec<String> {
+    if change.deletes() {
+        return Vec::new();
+    }
+    let checks = [takes_node, takes_account, takes_token, weakens_pod_security, pins_pod_security];
+    checks.iter().filter_map(|check| check(change)).collect()
+}
+
+/// Returns a warning if pods get another service account, or new pods do not use the default one.
+fn takes_account(change: &ObjectChange) -> Option<String> {
+    let ObjectChange { object, before, after } = change;
+    let known = service_accounts(before);
+    let new = Vec::from_iter(service_accounts(after).difference(&known).copied()).join(", ");
+    (!new.is_empty())
+        .then(|| format!("{} {} gets the rights of the service account {new}", object.kind, object.name))
+}
+
+/// Returns a warning if Kubernetes will write the token of a service account into a Secret.
+fn takes_token(change: &ObjectChange) -> Option<String> {
+    let ObjectChange { object, before, after } = change;
+    let account = |secret: &Value| text(secret, "/metadata/annotations/kubernetes.io~1service-account.name");
+    let is_token = object.kind == "Secret" && after["type"] == "kubernetes.io/service-account-token";
+    (is_token && (change.creates() || account(before) != account(after)))
+        .then(|| format!("Secret {} gets a token of the service account {}", object.name, account(after)))
+}
+
+/// Returns a warning if a namespace enforces a weaker Pod Security level than before.
+fn weakens_pod_security(change: &ObjectChange) -> Option<String> {
+    let level = |namespace: &Value| text(namespace, "/metadata/labels/pod-security.kubernetes.io~1enforce");
+    let (old, new) = (level(&change.before), level(&change.after));
+    // An empty Pod Security level means that the cluster's default applies. Rank it above
+    // `privileged`, because the default can be stricter.
+    let strength =
+        |level: &str| ["privileged", "", "baseline", "restricted"].iter().position(|one| *one == level);
+    let now = if new.is_empty() { "the default of the cluster" } else { new.as_str() };
+    (change.object.kind == "Namespace" && strength(&new) < strength(&old))
+        .then(|| format!("Namespace {} lowers its Pod Security level to {now}", change.object.name))
+}
+
+/// Returns a warning if a namespace chooses the Pod Security rules of a fixed Kubernetes version.
+fn pins_pod_security(change: &ObjectChange) -> Option<String> {
+    let version =
+        |namespace: &Value| text(namespace, "/metadata/labels/pod-security.kubernetes.io~1enforce-version");
+    let (old, new) = (version(&change.before), version(&change.after));
+    let name = &change.object.name;
+    (change.object.kind == "Namespace" && ![old.as_str(), "", "latest"].contains(&new.as_str()))
+        .then(|| format!("Namespace {name} uses the Pod Security rules of {new}, which can be weaker"))
+}
+
+/// Returns a warning if pods get more access to their node than before.
+fn takes_node(change: &ObjectChange) -> Option<String> {
+    let known = node_access(&change.before);
+    let access: Vec<String> =
+        node_access(&change.after).into_iter().filter(|one| !known.contains(one)).collect();
+    let ObjectChange { object, .. } = change;
+    (!access.is_empty())
+        .then(|| format!("{} {} can take over its node: {}", object.kind, object.name, access.join(", ")))
+}
+
+/// Adds the pods that a workload replaces, and the conditions for the end of its rollout.
+pub(super) async fn rollout(
+    context: &PlanContext<'_>,
+    change: &ObjectChange,
+    blast: &mut BlastRadius,
+    verify: &mut Verify,
+) -> Result<()> {
+    let ObjectChange { object: reference, before, after } = change;
+    if scales_to_zero(before, after) && !blast.notes.iter().any(|note| note == NO_REPLICA) {
+        blast.notes.push(NO_REPLICA.into());
+    }
+    let is_same = !change.creates() && before["spec"] == after["spec"];
+    if is_same || !WORKLOADS.contains(&reference.kind.as_str()) {
+        return Ok(());
+    }
+    let subject = LiveTarget {
+        cluster: context.cluster.clone(),
+        object: after.clone(),
+        reference: reference.clone(),
+        target: context.target.clone(),
+    };
+    verify.conditions.extend(subject.rollout_conditions(Vec::new()));
+    let mut pods = subject.replicas();
+    if !change.creates() && before["spec"]["template"] != after["spec"]["template"] {
+        let mut own = subject.blast().await?;
+        subject.rollout_notes(&mut own);
+        super::quota::warn_of_surge(context.cluster, after, &mut own).await;
+        super::quota::warn_of_growth(context.cluster, before, after, &mut own).await;
+        pods = own.total_pods;
+        blast.pods += own.pods;
+        blast.total_pods += own.total_pods;
+        for (all, more) in [(&mut blast.budgets, own.budgets), (&mut blast.notes, own.notes)] {
+            let new: Vec<String> = more.into_iter().filter(|one| !all.contains(one)).collect();
+            all.extend(new);
+        }
+    }
+    verify.within_s = verify.within_s.max(subject.rollout_within_s(pods));
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_secret_for_the_token_of_a_service_account_is_a_new_power() {
+        let metadata = json!({"annotations": {"kubernetes.io/service-account.name": "admin"}});
+        let after = json!({"type": "kubernetes.io/service-account-token", "metadata": metadata});
+        let object = ObjectRef::new("v1", "Secret", Some("shop"), "key");
+        let change = ObjectChange { object, before: Value::Null, after };
+        assert_eq!(new_privileges(&change), ["Secret key gets a token of the service account admin"]);
+    }
+}

@@ -1,0 +1,24 @@
+//! Names of the actions that code outside their own file compares against.
+//!
+//! Requests store these names, and some SQL statements and indexes repeat them. Changing a value
+//! therefore needs a migration.
+
+pub const APPLY: &str = "apply";
+pub const DRAIN: &str = "drain";
+pub const DRILL: &str = "drill";
+pub const EXTERNAL: &str = "external";
+pub const HELM_INSTALL: &str = "helm-install";
+pub const HELM_ROLLBACK: &str = "helm-rollback";
+pub const HELM_UNINSTALL: &str = "helm-uninstall";
+pub const HELM_UPGRADE: &str = "helm-upgrade";
+pub const HPA: &str = "hpa";
+pub const INJECT_DELAY: &str = "inject-delay";
+pub const PAUSE: &str = "pause";
+pub const RESTART: &str = "restart";
+pub const RESTORE: &str = "restore";
+pub const RESUME: &str = "resume";
+pub const ROLLBACK: &str = "rollback";
+pub const RUN_ON: &str = "run-on";
+pub const SCALE: &str = "scale";
+pub const SET_IMAGE: &str = "set-image";
+pub const SET_RESOURCES: &str = "set-resources";
