@@ -120,8 +120,9 @@ pub async fn paused_source(cluster: &Cluster, paused: &ObjectRef) -> Option<Mani
 
 /// Reads the Application, Kustomization or HelmRelease that manages an object.
 async fn settings(cluster: &Cluster, object: &ObjectRef) -> Option<Value> {
-    let owner = Owner::of(&cluster.get(object).await.ok()?)?;
-    owner.source(cluster, object).await
+    let seen = cluster.get(object).await.ok()?;
+    let owner = Owner::of(&seen)?;
+    owner.source(cluster, object, &seen).await
 }
 
 /// Reads the GitRepository of a Kustomization.
@@ -188,7 +189,7 @@ async fn outlook(cluster: &Cluster, object: &ObjectRef, change: &Value) -> Optio
         return Some(RevertPrediction { warning, in_manifests: false, within_s: None });
     }
     let owner = Owner::of(&seen)?;
-    let source = owner.source(cluster, object).await;
+    let source = owner.source(cluster, object, &seen).await;
     owner.outlook(source.as_ref(), &seen, change)
 }
 

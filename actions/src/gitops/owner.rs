@@ -119,8 +119,14 @@ impl Owner {
 
     /// Reads the Application, Kustomization or HelmRelease.
     /// Returns `None` if Petrel cannot read it, if it does not manage the object, or if several
-    /// Applications claim the object.
-    pub async fn source(&self, cluster: &Cluster, object: &ObjectRef) -> Option<Value> {
+    /// Applications claim the object. `seen` is the current state of the object.
+    pub async fn source(&self, cluster: &Cluster, object: &ObjectRef, seen: &Value) -> Option<Value> {
+        let source = self.read_source(cluster, object).await?;
+        (!deploys_elsewhere(self.tool, &source, seen)).then_some(source)
+    }
+
+    /// Reads the Application, Kustomization or HelmRelease that lists an object with this name.
+    async fn read_source(&self, cluster: &Cluster, object: &ObjectRef) -> Option<Value> {
         let (api_version, kind) = match self.tool {
             Tool::ArgoCd => {
                 let (namespace, name) = (self.namespace.as_deref(), format!("metadata.name={}", self.name));
@@ -287,6 +293,23 @@ fn flux_manages(source: &Value, object: &ObjectRef) -> bool {
     let name = object.name.replace(':', "__");
     let id = format!("{}_{name}_{group}_{}", namespace.unwrap_or_default(), object.kind);
     items(&inventory["entries"]).any(|entry| entry["id"] == id.as_str())
+}
+
+/// Returns true if a source may deploy to another cluster, and its tool has never written to the
+/// object. The source then lists an object with the same name in that other cluster.
+/// The destination alone proves nothing: any URL, name or kubeconfig can lead to this cluster.
+fn deploys_elsewhere(tool: Tool, source: &Value, object: &Value) -> bool {
+    let spec = &source["spec"];
+    let differs_from = |field: &str, local: &str| {
+        spec["destination"][field].as_str().is_some_and(|value| !value.is_empty() && value != local)
+    };
+    let may_be_remote = differs_from("server", "https://kubernetes.default.svc")
+        || differs_from("name", "in-cluster")
+        || spec["kubeConfig"].is_object();
+    let entries = &object["metadata"]["managedFields"];
+    let has_written = |manager: &&str| items(entries).any(|entry| entry["manager"] == *manager);
+    // Without `managedFields`, Petrel cannot tell who has written to the object.
+    may_be_remote && items(entries).next().is_some() && !tool.managers().iter().any(has_written)
 }
 
 /// Returns when Flux applies its manifests again, as text and in seconds.

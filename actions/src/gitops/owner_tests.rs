@@ -270,3 +270,24 @@ fn flux_must_confirm_that_it_manages_an_object() {
     release["spec"] = json!({"targetNamespace": "bank"});
     assert!(!flux_manages(&release, &object));
 }
+
+#[test]
+fn a_source_deploys_elsewhere_if_it_may_be_remote_and_its_tool_has_not_written_the_object() {
+    let kubeconfig = json!({"kubeConfig": {"secretRef": {"name": "prod"}}});
+    for (tool, spec, may_be_remote) in [
+        (Tool::ArgoCd, json!({}), false),
+        (Tool::ArgoCd, json!({"destination": {"server": "https://kubernetes.default.svc"}}), false),
+        (Tool::ArgoCd, json!({"destination": {"server": "", "name": "in-cluster"}}), false),
+        (Tool::ArgoCd, json!({"destination": {"server": "https://prod.example.com"}}), true),
+        (Tool::ArgoCd, json!({"destination": {"name": "prod"}}), true),
+        (Tool::Kustomization, json!({}), false),
+        (Tool::Kustomization, kubeconfig.clone(), true),
+        (Tool::HelmRelease, kubeconfig, true),
+    ] {
+        let source = json!({"spec": spec});
+        let is_elsewhere = |object: Value| deploys_elsewhere(tool, &source, &object);
+        assert_eq!(is_elsewhere(checkout("kubectl", json!({}))), may_be_remote, "{source}");
+        assert!(!is_elsewhere(checkout(tool.managers()[0], json!({}))), "{source}");
+        assert!(!is_elsewhere(checkout("kubectl", json!({"managedFields": []}))), "{source}");
+    }
+}

@@ -108,11 +108,12 @@ pub async fn to_pause(
     });
     let Some(owner) = owner else { return Ok(None) };
     let would = if owner.reverts(&seen, change) == Some("may") { "may" } else { "would" };
-    let Some(source) = owner.source(cluster, object).await else {
+    let Some(source) = owner.source(cluster, object, &seen).await else {
         return match owner.is_certain {
             true => Err(format!(
-                "{owner} {would} revert this, and Petrel cannot pause it: its settings are in another \
-                 cluster, Petrel may not read them, they do not list this object, or they are ambiguous"
+                "{owner} {would} revert this, and Petrel cannot pause it: its settings are in or for \
+                 another cluster, Petrel may not read them, they do not list this object, or they are \
+                 ambiguous"
             )),
             false => Ok(None),
         };

@@ -269,6 +269,45 @@ async fn a_temporary_change_is_refused_if_nobody_can_pause_the_sync() {
 }
 
 #[tokio::test]
+async fn a_sync_to_another_cluster_is_not_paused() {
+    let env = Environment::new("runner_destination").await;
+    let managed = ["checkout", "search"]
+        .map(|name| json!({"group": "apps", "kind": "Deployment", "namespace": NAMESPACE, "name": name}));
+    let store = json!({"apiVersion": "argoproj.io/v1alpha1", "kind": "Application",
+        "metadata": {"name": "store", "namespace": "argocd"},
+        "spec": {"destination": {"name": "prod"}, "syncPolicy": {"automated": {"selfHeal": true}}},
+        "status": {"resources": managed}});
+    custom(&env, store).await;
+    let entry = json!({"id": format!("{NAMESPACE}_cart_apps_Deployment"), "v": "v1"});
+    let apps = json!({"apiVersion": "kustomize.toolkit.fluxcd.io/v1", "kind": "Kustomization",
+        "metadata": {"name": "apps", "namespace": "flux-system"},
+        "spec": {"interval": "10m0s", "kubeConfig": {"secretRef": {"name": "prod"}}},
+        "status": {"inventory": {"entries": [entry]}}});
+    custom(&env, apps).await;
+
+    apply(&env, "kubectl", "search", json!({"labels": {"app.kubernetes.io/instance": "store"}})).await;
+    let notes = warnings(&env, "scale deploy/search 3 --for 1h").await;
+    assert!(!notes.iter().any(|note| note.contains("store")), "{notes:?}");
+
+    let flux = json!({"kustomize.toolkit.fluxcd.io/name": "apps",
+        "kustomize.toolkit.fluxcd.io/namespace": "flux-system"});
+    for (name, manager, marks) in [
+        ("checkout", "argocd-controller", json!({"annotations": tracked("checkout")})),
+        ("cart", "kustomize-controller", json!({"labels": flux})),
+    ] {
+        let line = format!("scale deploy/{name} 3 --for 1h");
+        apply(&env, "kubectl", name, marks.clone()).await;
+        let refused = env.refused(&line).await;
+        assert!(refused.contains("for another cluster"), "{refused}");
+
+        // The tool writes to the object, so `prod` is this cluster.
+        apply(&env, manager, name, marks).await;
+        let notes = warnings(&env, &line).await;
+        assert!(notes.iter().any(|note| note.ends_with("is paused meanwhile")), "{notes:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_change_that_is_reverted_after_its_verification_has_failed() {
     let env = Environment::new("runner_second_look").await;
     apply(&env, "argocd-controller", "checkout", json!({})).await;

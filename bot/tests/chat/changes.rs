@@ -1,14 +1,18 @@
 //! Tests how people request, approve and deny changes.
 
 use super::{private_answer, records_an_hour_later};
-use crate::environment::{Environment, POLICY, ROOM, actor};
+use crate::environment::{self, Environment, POLICY, ROOM, WITHIN, actor};
 use bot::{
     access::GuardedPart,
     cards::{Card, CardField, StepLineState, draw},
     workers::drill::{self, DrillReport},
 };
 use jiff::Timestamp;
-use ledger::{DrillRow, testing::eventually};
+use ledger::{
+    Ask, DrillRow, Phase, Plan, Request, RequestId, RequestOrigin, RunOutcome, StepEnding, StepState,
+    testing::{self, eventually},
+};
+use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_allowed_restart_runs_and_its_card_shows_the_progress() {
@@ -148,4 +152,37 @@ async fn a_drill_without_a_fault_or_with_an_unreadable_report_blocks_no_other_dr
     let listed = drill::newest(&env.app, &ann, 10, now).await.unwrap();
     let reports: Vec<_> = listed.into_iter().map(|(_, report)| report).collect();
     assert_eq!(reports, [None, None]);
+}
+
+#[tokio::test]
+async fn drills_whose_runs_end_in_the_future_block_no_other_drill() {
+    let config = "[[room]]\nid = \"console:ops\"\n";
+    let app = environment::app(environment::ledger("chat_drill_future").await, config, "");
+    let ledger = &app.ledger;
+    // `testing::at` is in the future, like the end of a forged run. So the report of a drill with a
+    // fault keeps waiting for an alert.
+    let failed_drill = async |second: i64, has_fault: bool| {
+        let (id, now) = (RequestId::new(), testing::at(second));
+        let ask = Ask { action: "drill".into(), ..testing::ask("web") };
+        let plan = Plan { action: "drill".into(), ..testing::plan("web") };
+        let request = Request::new(id, ask, testing::masked_plan(&plan), testing::allow(), "p".into(), now);
+        ledger.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
+        let fence = ledger.claim_runs("w", WITHIN, 1, now).await.unwrap().remove(0).fence;
+        if has_fault {
+            ledger.intend_step(&fence, Phase::Act, 0, &json!({}), now).await.unwrap();
+            let ending = StepEnding { state: StepState::Done, outcome: &json!({}), at: now };
+            ledger.finish_step(&fence, Phase::Act, 0, ending).await.unwrap();
+        }
+        ledger.end_run(&fence, &RunOutcome::Failed("a test".into()), now).await.unwrap();
+        id
+    };
+    for second in 0..20 {
+        failed_drill(second, true).await;
+    }
+    let last = failed_drill(20, false).await;
+
+    tokio::spawn(drill::work(app.clone()));
+    eventually("the row of the last drill", async || ledger.drill(last).await.unwrap()).await;
+    assert_eq!(ledger.drills_to_report(99).await.unwrap().len(), 20, "the others still wait");
+    app.stop.cancel();
 }

@@ -8,7 +8,8 @@ use actions::catalogue::{PlanError, action, is_release_newer};
 use actions::cluster::{Clusters, by_word};
 use actions::owner;
 use jiff::{SignedDuration, Timestamp};
-use ledger::incident::{Incident, RuleExecution};
+use ledger::event::Event;
+use ledger::incident::{Alert, Incident, RuleExecution};
 use ledger::{Result, Target, action_name};
 use serde_json::{Map, Value};
 
@@ -67,14 +68,26 @@ pub async fn rollback_approval_reason(
         return Ok(None);
     }
     let cluster = healer.clusters.get(&asked.target.cluster)?;
-    let alerts = healer.ledger.alerts(incident.id).await;
-    let alerts = alerts.map_err(|error| PlanError::Unavailable(error.to_string()))?;
+    let alerts = alerts_or_fallback(healer.ledger.alerts(incident.id).await)?;
     let name = matched_name(incident, execution);
     let first = alerts.iter().filter(|(alert, _)| alert.name == name).map(|(alert, _)| alert.since).min();
     let began = problem_start(incident.times.began, first);
     let began = began.saturating_add(CLOCK_SKEW).unwrap_or(Timestamp::MAX);
     let why = "the current release is newer than the incident, so the rollback may restore the faulty one";
     Ok(is_release_newer(&cluster, &asked.target, began).await?.then(|| why.to_string()))
+}
+
+/// Returns no alerts after a permanent error of the database, because a retry cannot help. The
+/// problem then starts with its incident, so more rollbacks need approval, never fewer.
+fn alerts_or_fallback(alerts: Result<Vec<(Alert, Event)>>) -> Result<Vec<(Alert, Event)>, PlanError> {
+    match alerts {
+        Ok(alerts) => Ok(alerts),
+        Err(error) if error.is_transient() => Err(PlanError::Unavailable(error.to_string())),
+        Err(error) => {
+            tracing::error!(%error, "cannot read the alerts for a rollback; using the start of the incident");
+            Ok(Vec::new())
+        }
+    }
 }
 
 /// Returns the start time of a rule's problem. This is the start of the incident, unless
@@ -109,7 +122,9 @@ async fn kind_of(clusters: &Clusters, target: &Target) -> Result<&'static str, P
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ledger::LedgerError;
     use serde_json::json;
+    use std::io;
 
     async fn line(step: &str, kind: &str, parameters: Value) -> Result<String, String> {
         let target = Target::new("prod", Some("shop"), kind, "x");
@@ -146,6 +161,15 @@ mod tests {
         assert_eq!(problem_start(at(0), Some(at(61))), at(61));
         assert_eq!(problem_start(at(0), Some(at(15))), at(0));
         assert_eq!(problem_start(at(0), None), at(0));
+    }
+
+    #[test]
+    fn only_a_transient_error_of_the_database_delays_a_rollback() {
+        let source = io::Error::from(io::ErrorKind::ConnectionReset).into();
+        let transient = LedgerError::Sql { what: "read alerts", source };
+        assert!(alerts_or_fallback(Err(transient)).is_err_and(|error| error.is_unavailable()));
+        let permanent = LedgerError::Corrupt { what: "read alerts", why: "a test".into() };
+        assert!(alerts_or_fallback(Err(permanent)).is_ok_and(|alerts| alerts.is_empty()));
     }
 
     #[tokio::test]

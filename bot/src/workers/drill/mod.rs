@@ -16,6 +16,7 @@ use ledger::{DrillRow, LedgerError, Request, RequestFilter, RequestId, RequestVi
 use std::time::Duration;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Maximum number of new drills in a round.
 const BATCH: u32 = 20;
 /// Maximum number of the cluster's incidents that Petrel searches for the drill's incident.
 const INCIDENTS: u32 = 500;
@@ -24,32 +25,44 @@ const BEFORE: SignedDuration = SignedDuration::from_secs(5);
 
 pub async fn work(app: App) {
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
+    let mut waiting = 0;
     while ticker.next().await {
-        if let Err(error) = store(&app, Timestamp::now()).await {
-            tracing::warn!(%error, "cannot store reports of drills; trying again");
+        // Read past the drills that still wait. A forged run can make a drill wait forever (G10).
+        match store_batch(&app, BATCH + waiting, Timestamp::now()).await {
+            Ok(count) => waiting = count,
+            Err(error) => tracing::warn!(%error, "cannot store reports of drills; trying again"),
         }
     }
 }
 
-async fn store(app: &App, now: Timestamp) -> Result<(), LedgerError> {
-    for id in app.ledger.drills_to_report(BATCH).await? {
-        let Some(view) = app.ledger.view(id).await? else { continue };
-        let Some(report) = make(app, &view, now).await? else {
-            // Mark a drill that has ended without a fault, so that it does not block later drills.
-            if let Some(row) = report::row_without_report(&view) {
-                app.ledger.keep_drill(&row).await?;
-            }
-            continue;
-        };
-        let Some(ended_at) = report.ended.filter(|_| report.outcome != DrillOutcome::UnderWay) else {
-            continue;
-        };
-        let card = draw::json(&card(app, &view.request, &report));
-        tell_rooms(app, id.0, &format!("{id}:drill"), &card).await?;
-        let doc = serde_json::to_value(&report).unwrap_or_default();
-        app.ledger.keep_drill(&DrillRow { request: id, key: report::key(&view), doc, ended_at }).await?;
+/// Stores the reports of the oldest `limit` drills. Returns how many of them must still wait.
+async fn store_batch(app: &App, limit: u32, now: Timestamp) -> Result<u32, LedgerError> {
+    let mut waiting = 0;
+    for id in app.ledger.drills_to_report(limit).await? {
+        if !store(app, id, now).await? {
+            waiting += 1;
+        }
     }
-    Ok(())
+    Ok(waiting)
+}
+
+/// Stores the report of a drill. Returns `false` if the report is not final yet.
+async fn store(app: &App, id: RequestId, now: Timestamp) -> Result<bool, LedgerError> {
+    let Some(view) = app.ledger.view(id).await? else { return Ok(false) };
+    let Some(report) = make(app, &view, now).await? else {
+        // Mark a drill that has ended without a fault, so that Petrel does not read it again.
+        let Some(row) = report::row_without_report(&view) else { return Ok(false) };
+        app.ledger.keep_drill(&row).await?;
+        return Ok(true);
+    };
+    let Some(ended_at) = report.ended.filter(|_| report.outcome != DrillOutcome::UnderWay) else {
+        return Ok(false);
+    };
+    let card = draw::json(&card(app, &view.request, &report));
+    tell_rooms(app, id.0, &format!("{id}:drill"), &card).await?;
+    let doc = serde_json::to_value(&report).unwrap_or_default();
+    app.ledger.keep_drill(&DrillRow { request: id, key: report::key(&view), doc, ended_at }).await?;
+    Ok(true)
 }
 
 /// Returns the stored report of a drill, or creates it from the current state. Returns `None` if
