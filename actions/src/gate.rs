@@ -53,6 +53,13 @@ pub enum SubmitOutcome {
         /// the idempotency key was used before or the same change already waits for approval.
         fresh: bool,
     },
+    /// The gate has stored no request.
+    Rejected(Rejection),
+}
+
+/// Why the gate has stored no request. The texts contain no secrets.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Rejection {
     /// An object or a Helm release does not exist. The text is for people.
     NotFound(String),
     /// Planning failed, for example because of an invalid parameter. The text is for people.
@@ -62,9 +69,22 @@ pub enum SubmitOutcome {
     Unavailable(String),
     /// The cluster is already in the requested state. The text is for people.
     NoChange(String),
-    /// The gate stored no request. For example, the identity is unknown, or the policy refuses
+    /// The gate refuses the request. For example, the identity is unknown, or the policy refuses
     /// every possible plan.
     Refused(Refusal),
+}
+
+impl Rejection {
+    /// Returns the text for the requester.
+    pub fn reason(&self) -> String {
+        match self {
+            Rejection::NotFound(why)
+            | Rejection::NoPlan(why)
+            | Rejection::Unavailable(why)
+            | Rejection::NoChange(why) => why.clone(),
+            Rejection::Refused(refusal) => refusal.to_string(),
+        }
+    }
 }
 
 impl Gate {

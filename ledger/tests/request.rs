@@ -74,7 +74,7 @@ async fn an_expired_request_cannot_run_before_it_is_marked_as_expired() {
     assert_eq!(ledger.expire(late, 10).await.unwrap(), 1);
     assert_eq!(state(&ledger, approved.id).await, RequestState::Expired);
     assert_eq!(kinds(&sql, approved.id).await, ["request.submitted", "request.expired"]);
-    assert_eq!(ledger.queue_depth().await.unwrap(), (0, 0));
+    assert_eq!(ledger.queue_depth().await.unwrap(), QueueDepth { queued: 0, running: 0 });
 
     let awaiting = submitted(&ledger, "cart", needs(1)).await;
     let vote = Vote { at: at(600), ..vote(&awaiting, "bob") };

@@ -82,7 +82,7 @@ async fn the_view_of_a_request_follows_its_run() {
     assert_eq!((run.attempt, run.phase, run.started_at), (1, Phase::Act, Some(at(2))));
     assert_eq!((started.state, started.expires_at, steps), (RequestState::Running, None, vec![]));
     assert_eq!(view_of(&ledger, request.id).await.request, started);
-    assert_eq!(ledger.queue_depth().await.unwrap(), (0, 1));
+    assert_eq!(ledger.queue_depth().await.unwrap(), QueueDepth { queued: 0, running: 1 });
 
     let ended = act_and_roll_back(&ledger, &fence).await;
     let view = view_of(&ledger, request.id).await;
@@ -99,7 +99,7 @@ async fn the_view_of_a_request_follows_its_run() {
         [(Phase::Act, 0, StepState::Done, Some(at(4))), (Phase::Undo, 0, StepState::Done, Some(at(8)))]
     );
     assert_eq!(view.steps[0].outcome, Some(json!({"resourceVersion": "42"})));
-    assert_eq!(ledger.queue_depth().await.unwrap(), (0, 0));
+    assert_eq!(ledger.queue_depth().await.unwrap(), QueueDepth { queued: 0, running: 0 });
 }
 
 #[tokio::test]
@@ -181,7 +181,7 @@ async fn a_target_has_one_live_run_at_a_time() {
         });
         let claims: Vec<Claim> = join_all(attempts).await.into_iter().flatten().collect();
         assert_eq!(claims.len(), 1);
-        assert_eq!(ledger.queue_depth().await.unwrap(), (queued, 1));
+        assert_eq!(ledger.queue_depth().await.unwrap(), QueueDepth { queued, running: 1 });
         ledger.end_run(&claims[0].fence, &failed(), at(3)).await.unwrap();
     }
 

@@ -36,7 +36,7 @@ async fn an_approved_request_waits_for_the_end_of_a_freeze_without_blocking_othe
     let all = CountSelection { running: true, ..CountSelection::default() };
     let activity = ledger.activity(&request.ask.person, "scale", &request.ask.target, all, at(5_000)).await;
     assert_eq!(activity.unwrap(), Activity::default(), "a waiting run does not count as running");
-    assert_eq!(ledger.queue_depth().await.unwrap(), (0, 0));
+    assert_eq!(ledger.queue_depth().await.unwrap(), QueueDepth { queued: 0, running: 0 });
     let other = submitted(&ledger, "checkout", allow()).await;
     assert_eq!(claims(&ledger, 3).await, [other.id], "a waiting run does not hold its target");
 }

@@ -9,7 +9,8 @@ use crate::policy::Access;
 use crate::runbook::Runbook;
 use futures::future::BoxFuture;
 use jiff::Timestamp;
-use ledger::{BlastRadius, Flow, Ledger, Person, Plan, RequestId, Risk, Target, Verify};
+use ledger::{BlastRadius, Flow, Ledger, LedgerError, Person, Plan, RequestId, Risk, Target, Verify};
+use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 pub trait Action: Send + Sync {
@@ -146,6 +147,13 @@ impl PlanContext<'_> {
     }
 }
 
+/// Converts checked parameters to the struct of their action. Fails only if the struct does not
+/// match the definition with which the parameters were checked.
+pub(super) fn read_parameters<T: DeserializeOwned>(parameters: &Value) -> Result<T> {
+    T::deserialize(parameters)
+        .map_err(|error| PlanError::Invalid(format!("cannot read the parameters: {error}")))
+}
+
 pub type Result<T, E = PlanError> = std::result::Result<T, E>;
 
 /// Why there is no plan. Each message says what to do next.
@@ -163,7 +171,7 @@ pub enum PlanError {
     /// A drill or a temporary change is in effect on the target. The request itself is valid.
     #[error("{0}")]
     Occupied(String),
-    /// Petrel is busy, or cannot read its database. A retry can succeed.
+    /// Petrel, its database or a chart source is down or busy. A retry can succeed.
     #[error("{0}")]
     Unavailable(String),
     /// The cluster did not respond, or refused the dry run.
@@ -172,7 +180,7 @@ pub enum PlanError {
 }
 
 impl PlanError {
-    /// Returns true if the cluster or Petrel is down or busy, so planning can succeed later.
+    /// Returns true if Petrel or a service that it needs is down or busy, so a retry can succeed.
     pub fn is_unavailable(&self) -> bool {
         match self {
             PlanError::Unavailable(_) => true,
@@ -187,6 +195,16 @@ impl From<ProposalError> for PlanError {
         match error {
             ProposalError::Cluster(error) => PlanError::Cluster(error),
             error => PlanError::Invalid(error.to_string()),
+        }
+    }
+}
+
+impl From<LedgerError> for PlanError {
+    fn from(error: LedgerError) -> Self {
+        if error.is_transient() {
+            PlanError::Unavailable(format!("{error}; try again"))
+        } else {
+            PlanError::Invalid(error.to_string())
         }
     }
 }

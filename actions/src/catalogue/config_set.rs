@@ -2,13 +2,12 @@
 
 use super::{draft::unblock, object_change::hidden_command_warning, prelude::*};
 use crate::cluster::CONFIG_MAPS;
-use crate::objects::{listed, text};
+use crate::objects::{RESTARTED_AT, listed, text};
 use crate::secret::{hide, is_secret_name};
 use ledger::{Flow, UndoWhen};
 
 /// Maximum number of workloads of each kind that are searched for uses of the ConfigMap.
 const MAX_WORKLOADS: u32 = 2_000;
-const RESTARTED_AT: &str = "kubectl.kubernetes.io/restartedAt";
 
 pub struct ConfigSet;
 

@@ -1,6 +1,6 @@
 //! `drill` causes a fault on purpose, to test whether it is noticed and healed, and reverts it.
 //!
-//! A fault changes one field, which [`Condition::Changed`] names.
+//! A drill changes one field. [`Condition::Changed`] watches that field.
 //! The drill succeeds when somebody changes that field again and the rollout is complete.
 //! Without healing, the runner restores the field at the end of the drill, or after a cancellation.
 //! Faults of the API server are in `drill_api`.

@@ -1,15 +1,18 @@
 //! The actions `helm-install`, `helm-upgrade`, `helm-rollback` and `helm-uninstall`.
 //! The plan contains everything that a chart creates, so people approve exactly these objects.
 
+use super::action::read_parameters;
 use super::definition::RELEASE;
 use super::helm_compare::{Comparison, Transition, compare};
 use super::helm_impact::{ApplyMethod, HelmOperation};
 use super::prelude::*;
 use crate::helm::names::{DEPLOYED, SUPERSEDED, UNINSTALLING};
-use crate::helm::{self, HistoryEntry, Release, RenderedChart};
+use crate::helm::{self, FetchError, HistoryEntry, Release, RenderedChart};
 use crate::objects::{Secrets, masked};
 use crate::secret::{hide, is_secret_field};
 use ledger::{Flow, UndoWhen};
+use serde::Deserialize;
+use std::collections::BTreeMap;
 
 /// Maximum length of a release name in Helm.
 const MAX_NAME_CHARS: usize = 53;
@@ -35,6 +38,23 @@ const CHART_PARAMETERS: [Parameter; 5] = [
     ),
     Parameter::file("values", "Values as YAML. Write secrets here: only the encrypted plan contains them"),
 ];
+
+/// The parameters of `helm-install` and `helm-upgrade`.
+#[derive(Deserialize)]
+struct ChartParameters {
+    chart: String,
+    version: Option<String>,
+    #[serde(default)]
+    set: BTreeMap<String, String>,
+    then: Option<String>,
+    /// The text of the attached file. It can contain secrets.
+    values: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct HelmRollbackParameters {
+    to: Option<u32>,
+}
 
 /// One of the four actions that run `helm`.
 pub struct Helm {
@@ -108,10 +128,13 @@ impl Action for Helm {
             let why = format!("'{}' is longer than {MAX_NAME_CHARS} characters", target.name);
             return Err(ArgumentError::at(&target.name, why));
         }
-        for (name, value) in parameters["set"].as_object().into_iter().flatten() {
+        if matches!(self.operation, HelmOperation::Rollback | HelmOperation::Uninstall) {
+            return Ok(());
+        }
+        let parameters: ChartParameters = read_parameters(parameters).map_err(|error| error.to_string())?;
+        for (name, value) in &parameters.set {
             let field = name.rsplit('.').next().unwrap_or_default();
-            let value = value.as_str().unwrap_or_default();
-            if is_secret_field(field) || hide(value) != value {
+            if is_secret_field(field) || hide(value) != *value {
                 let why = format!("set: '{name}' seems to be a secret; write it as YAML below the command");
                 return Err(ArgumentError::at(name, why));
             }
@@ -120,12 +143,12 @@ impl Action for Helm {
                 return Err(why.into());
             }
         }
-        let values = nested_values(&parameters["set"]);
+        let values = nested_values(&parameters.set);
         if masked(&values) != values {
             return Err("set: one value seems to be a secret; write it as YAML below the command".into());
         }
-        if parameters["then"].is_string() && parameters["values"].is_string() {
-            return Err("then: a file with values applies only to the first cluster; use --set".into());
+        if parameters.then.is_some() && parameters.values.is_some() {
+            return Err("--then cannot be combined with a values file; use --set".into());
         }
         Ok(())
     }
@@ -141,9 +164,9 @@ impl Action for Helm {
 
 /// Converts the pairs of `--set` to nested Helm values.
 /// For example, `env[0].name` and `env[0].value` become fields of the same object.
-fn nested_values(pairs: &Value) -> Value {
+fn nested_values(pairs: &BTreeMap<String, String>) -> Value {
     let mut all = json!({});
-    for (name, value) in pairs.as_object().into_iter().flatten() {
+    for (name, value) in pairs {
         let mut place = &mut all;
         for part in name.split(['.', '[']).take(MAX_NAME_PARTS) {
             place = child_mut(place, part);
@@ -170,10 +193,10 @@ fn child_mut<'v>(parent: &'v mut Value, part: &str) -> &'v mut Value {
     }
 }
 
-/// Converts a text to a boolean or an integer if it is one. Returns other values unchanged.
-fn typed_value(value: &Value) -> Value {
-    let typed = value.as_str().and_then(|text| text.parse::<Value>().ok());
-    typed.filter(|typed| typed.is_boolean() || typed.is_i64()).unwrap_or_else(|| value.clone())
+/// Converts a text to a boolean or an integer if it is one. Returns other texts as strings.
+fn typed_value(text: &str) -> Value {
+    let typed = text.parse::<Value>().ok();
+    typed.filter(|typed| typed.is_boolean() || typed.is_i64()).unwrap_or_else(|| Value::from(text))
 }
 
 /// Returns true if `helm --set` reads the text as one value. In `image.tag=1.5,replicas=9`, Helm
@@ -291,6 +314,16 @@ fn busy_error() -> PlanError {
     PlanError::Unavailable(why.into())
 }
 
+impl From<FetchError> for PlanError {
+    fn from(error: FetchError) -> Self {
+        match error {
+            FetchError::Invalid(why) => PlanError::Invalid(why),
+            FetchError::Unavailable(why) => PlanError::Unavailable(format!("{why}; try again")),
+            FetchError::Ledger(error) => PlanError::from(error),
+        }
+    }
+}
+
 /// The revision of a release that a command replaces.
 struct Installed {
     number: u32,
@@ -352,9 +385,9 @@ fn why_not_upgradable(name: &str, status: &str) -> Option<String> {
 
 async fn install(context: &PlanContext<'_>, release: &ObjectRef) -> Result<ReleaseChange> {
     let arguments = vec!["install".to_string()];
-    let version = context.parameters["version"].as_str();
+    let parameters: ChartParameters = read_parameters(context.parameters)?;
     let RenderedChart { release: after, chart, api_reads } =
-        render(context, release, &arguments, version, &Release::default()).await?;
+        render(context, release, &arguments, &parameters, &Release::default()).await?;
     Ok(ReleaseChange {
         summary: format!("install {} as release {}", after.chart_name(), release.name),
         arguments,
@@ -371,10 +404,10 @@ async fn upgrade(
     installed: &Installed,
 ) -> Result<ReleaseChange> {
     let before = &installed.content;
-    let version = context.parameters["version"].as_str().or(before.chart.metadata["version"].as_str());
+    let parameters: ChartParameters = read_parameters(context.parameters)?;
     let dry_run = upgrade_arguments(before, "--reset-then-reuse-values");
     let RenderedChart { release: after, chart, api_reads } =
-        render(context, release, &dry_run, version, before).await?;
+        render(context, release, &dry_run, &parameters, before).await?;
     // Do not count Helm's reads to detect `lookup` unless the last revision is deployed. Otherwise
     // Helm compares with an earlier revision, and the expected number of reads is unknown.
     let api_reads = api_reads.filter(|_| before.info.status == DEPLOYED);
@@ -398,9 +431,9 @@ async fn rollback(
     installed: &Installed,
     earlier: &[HistoryEntry],
 ) -> Result<ReleaseChange> {
-    let wanted = context.parameters["to"].as_u64();
+    let HelmRollbackParameters { to: wanted } = read_parameters(context.parameters)?;
     let is_wanted = |entry: &&HistoryEntry| match wanted {
-        Some(number) => u64::from(entry.revision.number) == number,
+        Some(number) => entry.revision.number == number,
         None => matches!(entry.revision.status.as_str(), SUPERSEDED | DEPLOYED),
     };
     let Some(entry) = earlier.iter().find(is_wanted) else {
@@ -450,11 +483,12 @@ fn force_conflicts_flag(content: &Release) -> Option<String> {
 }
 
 /// Renders the chart, or returns the approved one. `before` is the installed release.
+/// Without `--version`, uses the chart version of `before`.
 async fn render(
     context: &PlanContext<'_>,
     release: &ObjectRef,
     arguments: &[String],
-    version: Option<&str>,
+    parameters: &ChartParameters,
     before: &Release,
 ) -> Result<RenderedChart> {
     if let Some(chart) = context.approved
@@ -462,15 +496,15 @@ async fn render(
     {
         return Ok(RenderedChart { release, chart: chart.clone(), api_reads: None });
     }
-    let name = context.parameters["chart"].as_str().unwrap_or_default();
-    let chart = helm::fetch(context.ledger, name, version).await.map_err(PlanError::Invalid)?;
+    let version = parameters.version.as_deref().or(before.chart.metadata["version"].as_str());
+    let chart = helm::fetch(context.ledger, &parameters.chart, version).await?;
     let mut set = Vec::new();
-    for (name, value) in context.parameters["set"].as_object().into_iter().flatten() {
-        set.extend(["--set".to_string(), format!("{name}={}", value.as_str().unwrap_or_default())]);
+    for (name, value) in &parameters.set {
+        set.extend(["--set".to_string(), format!("{name}={value}")]);
     }
-    let values = context.parameters["values"].as_str().unwrap_or_default();
+    let values = parameters.values.as_deref().unwrap_or_default();
     // Collect the secret values to hide them in errors, because a chart can quote its values there.
-    let secrets = Secrets::of([&before.config, &context.parameters["values"]]);
+    let secrets = Secrets::of([&before.config, &Value::from(values)]);
     let _permit = helm::render_permit(context.person).await.ok_or_else(busy_error)?;
     let rendered = async {
         let values = helm::unambiguous(context.cluster, values).await?;
@@ -487,6 +521,32 @@ async fn render(
 #[cfg(test)]
 mod tests {
     use super::{super::action::typed, *};
+    use ledger::LedgerError;
+    use std::io;
+
+    #[test]
+    fn only_a_transient_failure_to_fetch_a_chart_is_retried() {
+        let source = io::Error::from(io::ErrorKind::ConnectionReset).into();
+        let what = "read a chart";
+        for (error, expected) in [
+            (FetchError::Unavailable("a test".into()), true),
+            (FetchError::Invalid("a test".into()), false),
+            (FetchError::Ledger(LedgerError::Sql { what, source }), true),
+            (FetchError::Ledger(LedgerError::Corrupt { what, why: "a test".into() }), false),
+        ] {
+            let error = PlanError::from(error);
+            assert_eq!(error.is_unavailable(), expected, "{error}");
+            assert_eq!(error.to_string().ends_with("; try again"), expected, "{error}");
+        }
+    }
+
+    #[test]
+    fn then_cannot_be_combined_with_a_values_file() {
+        let action: &'static dyn Action = &UPGRADE;
+        let (named, mut parameters) = typed(action, "helm-upgrade web shop/web --then prod-us").unwrap();
+        let refused = action.attach(&named, &mut parameters, "replicas: 3").unwrap_err();
+        assert_eq!(refused.message, "--then cannot be combined with a values file; use --set");
+    }
 
     #[test]
     fn secret_values_are_only_accepted_in_the_file() {

@@ -15,6 +15,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const CRD_KIND: &str = "CustomResourceDefinition";
 
+/// The diff line that stands for the existing object of another hook, which `helm` replaces.
+///
+/// The digest covers the diff but not the notes. With this line, a request needs a new approval if
+/// such an object appears later. Changing the text changes the digests of waiting requests.
+const REPLACED_HOOK_LINE: &str = "-# the object of another hook\n";
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum HelmOperation {
     Install,
@@ -319,11 +325,8 @@ pub fn diff_of_hooks(namespace: &str, hooks: &[HookObject<'_>], copies: &Secrets
     let lines = |HookObject { hook, object, document, is_foreign }: &HookObject<'_>| {
         let name = label(object, Some(namespace));
         let diff = diff_with_copies(None, document, copies);
-        let new = diff_section(&format!("hook {name}: {}", hook.events.join(", ")), &diff);
-        // If a hook replaces the object of another hook, show that as a removed line in the diff. A
-        // note would not be enough, because an approval covers only the diff.
-        let replaced = if *is_foreign { "-# the object of another hook\n" } else { "" };
-        new + replaced
+        let section = diff_section(&format!("hook {name}: {}", hook.events.join(", ")), &diff);
+        if *is_foreign { section + REPLACED_HOOK_LINE } else { section }
     };
     hooks.iter().map(lines).collect()
 }

@@ -115,6 +115,10 @@ pub fn masked_plan(plan: &Plan, keys: &Keys) -> MaskedPlanWithDigest {
 }
 
 /// Tells approvers if a plan writes values that they cannot see (G12).
+///
+/// The diff is the source of truth, because it is the text that approvers read. The code that hides
+/// a value also writes its marker, so no action has to report hidden values itself. A visible value
+/// that imitates a marker can raise the risk, but cannot lower it.
 fn warn_about_hidden_values(plan: &mut MaskedPlan) {
     let lines = changed_lines(&plan.diff);
     let adds = |text: &str| lines.iter().any(|line| line.starts_with('+') && line.contains(text));

@@ -7,7 +7,7 @@ use super::change::merge_key;
 use super::prelude::*;
 use crate::cluster::{Cluster, ClusterError};
 use crate::json::items;
-use crate::objects::{self, PodRevision, STEP_ANNOTATION, canonical};
+use crate::objects::{self, PodRevision, RESTARTED_AT, STEP_ANNOTATION, canonical, is_undo_key};
 use crate::owner;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
@@ -24,14 +24,14 @@ const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(60);
 /// What Petrel's own requests say about the revisions of a workload.
 #[derive(Default)]
 pub(super) struct OwnChanges {
-    /// The revision number at which each attempt began, newest first. An attempt is a finished
-    /// drill, temporary change or failed change, and does not count as a release.
-    pub attempts: Vec<u64>,
+    /// The revision number at which each short-lived change began, newest first. A short-lived
+    /// change is a finished drill, temporary change or failed change, and is not a release.
+    pub short_lived: Vec<u64>,
     /// The revisions that Petrel rolled back, after a failure or on request, newest first.
     pub rolled_back: Vec<RolledBackRevision>,
-    /// When the last attempt on a StatefulSet or DaemonSet ended. The other fields are empty for
-    /// these kinds, because their revisions do not keep their earlier numbers.
-    pub last_attempt: Option<Timestamp>,
+    /// When the last short-lived change of a StatefulSet or DaemonSet ended. The other fields are
+    /// empty for these kinds, because their revisions do not keep their earlier numbers.
+    pub last_short_lived_end: Option<Timestamp>,
 }
 
 pub(super) struct RolledBackRevision {
@@ -41,10 +41,10 @@ pub(super) struct RolledBackRevision {
     pub at: Timestamp,
 }
 
-/// One period in which a workload ran a revision.
+/// A revision that a rollback can restore.
 pub(super) struct RollbackTarget<'a> {
     pub revision: &'a PodRevision,
-    /// The template of the revision, without the changes of attempts.
+    /// The template of the revision, without short-lived changes.
     pub template: Value,
 }
 
@@ -58,11 +58,11 @@ pub(super) async fn own_changes(
     if context.target.kind == "Deployment" {
         return deployment_changes(ledger, context.target, uid).await;
     }
-    let last_attempt = last_attempt_end(ledger, context.target, uid).await?;
-    Ok(OwnChanges { last_attempt, ..OwnChanges::default() })
+    let last_short_lived_end = last_short_lived_end(ledger, context.target, uid).await?;
+    Ok(OwnChanges { last_short_lived_end, ..OwnChanges::default() })
 }
 
-/// Reads the attempts and rollbacks of the Deployment with this uid.
+/// Reads the short-lived changes and rollbacks of the Deployment with this uid.
 async fn deployment_changes(
     ledger: &Ledger,
     target: &Target,
@@ -71,16 +71,16 @@ async fn deployment_changes(
     let mut own = OwnChanges::default();
     for request in ledger.requests(&finished_requests(target)).await? {
         let plan = &request.plan;
-        let is_attempt = is_attempt(ledger, &request).await?;
+        let is_short_lived = is_short_lived(ledger, &request).await?;
         let went_back = plan.action == action_name::ROLLBACK && plan.parameters["to"].is_null();
-        if !is_attempt && !went_back {
+        if !is_short_lived && !went_back {
             continue;
         }
         let view = ledger.view(request.id).await?;
         let Some(number) = view.and_then(|view| first_revision(&view, uid)) else { continue };
         let rolled_back = |number| RolledBackRevision { number, by: request.id, at: request.updated_at };
-        if is_attempt {
-            own.attempts.push(number);
+        if is_short_lived {
+            own.short_lived.push(number);
         } else {
             own.rolled_back.push(rolled_back(number - 1));
         }
@@ -88,12 +88,12 @@ async fn deployment_changes(
             own.rolled_back.push(rolled_back(number));
         }
     }
-    own.attempts.sort_by(|one, other| other.cmp(one));
+    own.short_lived.sort_by(|one, other| other.cmp(one));
     Ok(own)
 }
 
-/// Returns when the last attempt on the StatefulSet or DaemonSet with this uid ended.
-async fn last_attempt_end(
+/// Returns when the last short-lived change of the StatefulSet or DaemonSet with this uid ended.
+async fn last_short_lived_end(
     ledger: &Ledger,
     target: &Target,
     uid: &Value,
@@ -103,7 +103,7 @@ async fn last_attempt_end(
     filter.states.push(RequestState::Unknown);
     let mut ended = None;
     for request in ledger.requests(&filter).await? {
-        if !is_attempt(ledger, &request).await? {
+        if !is_short_lived(ledger, &request).await? {
             continue;
         }
         let view = ledger.view(request.id).await?;
@@ -124,7 +124,7 @@ fn finished_requests(target: &Target) -> RequestFilter {
 }
 
 /// Whether a finished request is a drill, a temporary change, or a change that was rolled back.
-async fn is_attempt(ledger: &Ledger, request: &Request) -> Result<bool, LedgerError> {
+async fn is_short_lived(ledger: &Ledger, request: &Request) -> Result<bool, LedgerError> {
     let is_temporary = request.plan.flow.undo == UndoWhen::Always && !ledger.is_merged(request.id).await?;
     Ok(request.state == RequestState::RolledBack || is_temporary || request.plan.is_drill())
 }
@@ -156,9 +156,9 @@ fn first_revision(view: &RequestView, uid: &Value) -> Option<u64> {
 pub(super) fn previous_release<'a>(
     workload: &Value,
     revisions: &'a [PodRevision],
-    attempts: &[u64],
+    short_lived: &[u64],
 ) -> Option<RollbackTarget<'a>> {
-    let history = history(workload, revisions, attempts);
+    let history = history(workload, revisions, short_lived);
     // Take the current template from the newest revision if possible. The workload's own template
     // may equal no revision, because an older API server wrote different defaults.
     let is_observed =
@@ -182,8 +182,12 @@ impl RollbackTarget<'_> {
     }
 }
 
-/// Returns what the workload has run, oldest first, as if the attempts had not happened.
-fn history<'a>(workload: &Value, revisions: &'a [PodRevision], attempts: &[u64]) -> Vec<RollbackTarget<'a>> {
+/// Returns what the workload has run, oldest first, as if no short-lived change had happened.
+fn history<'a>(
+    workload: &Value,
+    revisions: &'a [PodRevision],
+    short_lived: &[u64],
+) -> Vec<RollbackTarget<'a>> {
     if workload["kind"] != "Deployment" {
         return history_without_numbers(workload, revisions);
     }
@@ -193,11 +197,11 @@ fn history<'a>(workload: &Value, revisions: &'a [PodRevision], attempts: &[u64])
     let mut history: Vec<RollbackTarget> =
         uses.iter().map(|(_, revision)| RollbackTarget::of(revision)).collect();
     let Some(current) = history.pop() else { return history };
-    for attempt in attempts {
+    for first_number in short_lived {
         let position = |wanted: u64| uses[..history.len()].iter().position(|(number, _)| *number == wanted);
-        let Some(start) = position(*attempt) else { continue };
-        // If Kubernetes has deleted the revision that preceded the attempt, use the current one.
-        let before = position(attempt - 1).map_or(&current, |before| &history[before]).template.clone();
+        let Some(start) = position(*first_number) else { continue };
+        // If Kubernetes has deleted the revision that preceded the change, use the current one.
+        let before = position(first_number - 1).map_or(&current, |before| &history[before]).template.clone();
         let tried = history[start].template.clone();
         for release in &mut history[start..] {
             let reverted = revert(&release.template, &tried, &before);
@@ -222,7 +226,7 @@ fn history_without_numbers<'a>(workload: &Value, revisions: &'a [PodRevision]) -
 /// Returns true if Petrel's last change of the workload was an undo.
 fn was_undone(workload: &Value) -> bool {
     let step = workload["metadata"]["annotations"][STEP_ANNOTATION].as_str();
-    step.is_some_and(|step| step.contains("/undo/"))
+    step.is_some_and(is_undo_key)
 }
 
 /// Returns true if the revision `previous` may come from a change that Petrel undid, instead of
@@ -236,14 +240,14 @@ pub(super) fn is_uncertain(workload: &Value, revisions: &[PodRevision], previous
 }
 
 impl OwnChanges {
-    /// Returns true if an attempt on a StatefulSet or DaemonSet may have used `previous`. Returns
-    /// false if the workload is known to have run `previous` after the last attempt ended.
+    /// Returns true if a short-lived change of a StatefulSet or DaemonSet may have used `previous`.
+    /// Returns false if the workload is known to have run `previous` after the last such change.
     pub fn may_have_used(&self, revisions: &[PodRevision], previous: &PodRevision) -> bool {
         // The workload ran `previous` until the next number was given out. By then, all revisions
         // up to that number existed.
         let existing = revisions.iter().filter(|one| one.number <= previous.number + 1);
         let ran_until = existing.map(|one| one.created_at).max().unwrap_or(previous.created_at);
-        self.last_attempt.is_some_and(|ended| ran_until.duration_since(ended) <= CLOCK_SKEW)
+        self.last_short_lived_end.is_some_and(|ended| ran_until.duration_since(ended) <= CLOCK_SKEW)
     }
 }
 
@@ -310,7 +314,7 @@ fn revert_list(key: &str, now: &Value, tried: &Value, before: &Value) -> Value {
 pub(super) fn without_restart(template: &Value) -> Value {
     let mut template = template.clone();
     let mut annotations = template["metadata"]["annotations"].as_object().cloned().unwrap_or_default();
-    annotations.remove("kubectl.kubernetes.io/restartedAt");
+    annotations.remove(RESTARTED_AT);
     template["metadata"]["annotations"] = annotations.into();
     template
 }
@@ -327,7 +331,7 @@ mod tests {
             template["spec"]["containers"][0]["resources"] = json!({"limits": {"cpu": "2"}});
         }
         if text.contains("+restart") {
-            template["metadata"] = json!({"annotations": {"kubectl.kubernetes.io/restartedAt": "now"}});
+            template["metadata"] = json!({"annotations": {RESTARTED_AT: "now"}});
         }
         template
     }
@@ -348,12 +352,12 @@ mod tests {
     /// workload's templates in order. A `?` marks the start of a change that is no release, such as
     /// a drill.
     fn previous(kind: &str, ran: &str) -> Option<Value> {
-        let (mut revisions, mut attempts) = (Vec::<PodRevision>::new(), Vec::new());
+        let (mut revisions, mut short_lived) = (Vec::<PodRevision>::new(), Vec::new());
         for (number, text) in (1..).zip(ran.split(' ')) {
             let marked_image = text.trim_start_matches('?');
             let template = template(marked_image);
             if text.starts_with('?') {
-                attempts.insert(0, number);
+                short_lived.insert(0, number);
             }
             let (created_at, earlier) = match revisions.iter().position(|old| old.template == template) {
                 Some(old) => (revisions[old].created_at, revisions.remove(old).numbers().collect()),
@@ -361,9 +365,9 @@ mod tests {
             };
             revisions.push(PodRevision { earlier, ..revision(number, marked_image, created_at) });
         }
-        let step = if attempts.is_empty() { "" } else { "request/1/undo/0" };
+        let step = if short_lived.is_empty() { "" } else { "request/1/undo/0" };
         let workload = json!({"kind": kind, "metadata": {"annotations": {STEP_ANNOTATION: step}}});
-        let previous = previous_release(&workload, &revisions, &attempts)?;
+        let previous = previous_release(&workload, &revisions, &short_lived)?;
         (!is_uncertain(&workload, &revisions, previous.revision)).then_some(previous.template)
     }
 
@@ -388,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn the_previous_release_ignores_restarts_and_attempts() {
+    fn the_previous_release_ignores_restarts_and_short_lived_changes() {
         for (ran, expected) in [
             ("1 2 3", "2"),
             ("1 2 1", "2"),
@@ -410,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn releases_during_and_after_an_attempt_count() {
+    fn releases_during_and_after_a_short_lived_change_count() {
         for (ran, expected) in [
             ("1 ?1+cpu 2+cpu 3+cpu 3", "2"),
             ("1 ?1+cpu 2+cpu 2", "1"),
@@ -426,9 +430,9 @@ mod tests {
     }
 
     #[test]
-    fn a_statefulset_revision_is_in_doubt_unless_it_ran_after_the_last_attempt() {
+    fn a_statefulset_revision_is_in_doubt_unless_it_ran_after_the_last_short_lived_change() {
         let at = |minute: i64| Timestamp::from_second(minute * 60).unwrap();
-        let own = OwnChanges { last_attempt: Some(at(30)), ..OwnChanges::default() };
+        let own = OwnChanges { last_short_lived_end: Some(at(30)), ..OwnChanges::default() };
         // Each revision has a number, a template and the minute of its creation.
         let cases = [
             (vec![(1, "1", 0), (2, "2", 10), (3, "2+restart", 20), (4, "1+restart", 30)], true),

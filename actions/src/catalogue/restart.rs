@@ -1,6 +1,7 @@
 //! `restart` is a rolling restart, like `kubectl rollout restart`.
 
 use super::prelude::*;
+use crate::objects::RESTARTED_AT;
 
 pub struct Restart;
 
@@ -39,7 +40,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     }
     // Include milliseconds: a restart must also work twice within the same second.
     let at = context.at.strftime("%Y-%m-%dT%H:%M:%S%.3fZ").to_string();
-    let annotations = json!({"kubectl.kubernetes.io/restartedAt": at});
+    let annotations = json!({RESTARTED_AT: at});
     let change = json!({"spec": {"template": {"metadata": {"annotations": annotations}}}});
     let mut draft = Draft::rollout(&subject, PatchKind::Merge, change).await?;
     if draft.blast.pods == 0 && draft.blast.total_pods > 0 {

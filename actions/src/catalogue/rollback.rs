@@ -1,5 +1,6 @@
 //! `rollback` returns a workload to the pod template of an earlier revision.
 
+use super::action::read_parameters;
 use super::previous_release::{
     OwnChanges, RollbackTarget, is_uncertain, own_changes, previous_release, without_restart,
 };
@@ -13,6 +14,7 @@ use crate::objects::{PodRevision, canonical, is_image, revisions};
 use crate::policy::Access;
 use jiff::Timestamp;
 use ledger::{ImageRef, IncidentFilter, event::Workload, incident::Group};
+use serde::Deserialize;
 
 /// How many of a workload's newest incidents Petrel compares with its revisions.
 const MAX_INCIDENTS: u32 = 100;
@@ -40,6 +42,11 @@ const DEFINITION: Definition = Definition {
     ],
 };
 
+#[derive(Deserialize)]
+struct RollbackParameters {
+    to: Option<u64>,
+}
+
 impl Action for Rollback {
     fn definition(&self) -> &'static Definition {
         &DEFINITION
@@ -55,14 +62,14 @@ impl Action for Rollback {
 }
 
 async fn plan(context: PlanContext<'_>) -> Result<Plan> {
+    let RollbackParameters { to } = read_parameters(context.parameters)?;
     let subject = LiveTarget::read(&context).await?;
     subject.not_paused("roll back")?;
     let history = WorkloadHistory::read(context, &subject).await?;
     let WorkloadHistory { revisions, own_changes } = &history;
-    let to = context.parameters["to"].as_u64();
     let chosen = match to {
         Some(to) => find_revision(revisions, to).map(RollbackTarget::of),
-        None => previous_release(&subject.object, revisions, &own_changes.attempts)
+        None => previous_release(&subject.object, revisions, &own_changes.short_lived)
             .ok_or_else(|| no_release_text(revisions)),
     };
     let release = chosen.map_err(|why| PlanError::Invalid(format!("{}: {why}", subject.kind_and_name())))?;
@@ -78,7 +85,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         );
         super::loss::demand_approval(doubt, &mut draft.blast);
     }
-    warn_of_faults(context, &subject, &history, wanted, &mut draft.blast).await;
+    warn_of_faults(context, &subject, &history, wanted, to, &mut draft.blast).await;
     temporary(context, draft.plan(context, &subject)?).await
 }
 
@@ -91,9 +98,7 @@ struct WorkloadHistory {
 impl WorkloadHistory {
     async fn read(context: PlanContext<'_>, subject: &LiveTarget) -> Result<WorkloadHistory> {
         let revisions = revisions(&subject.cluster, &subject.object).await?;
-        let own_changes = own_changes(context, subject).await.map_err(|error| {
-            PlanError::Unavailable(format!("cannot read Petrel's earlier changes: {error}; try again"))
-        })?;
+        let own_changes = own_changes(context, subject).await?;
         Ok(WorkloadHistory { revisions, own_changes })
     }
 }
@@ -138,11 +143,13 @@ async fn draft_rollback(subject: &LiveTarget, release: &RollbackTarget<'_>) -> R
 }
 
 /// Warns if `wanted` was rolled back before, or if an incident began while it was running.
+/// `to` is the value of `--to`.
 async fn warn_of_faults(
     context: PlanContext<'_>,
     subject: &LiveTarget,
     history: &WorkloadHistory,
     wanted: &PodRevision,
+    to: Option<u64>,
     blast: &mut BlastRadius,
 ) {
     let WorkloadHistory { revisions, own_changes } = history;
@@ -162,7 +169,7 @@ async fn warn_of_faults(
         blast.notes.insert(0, warning);
         // Require approval, so that a person reads this warning before the rollback.
         // A request with `--to` needs none, because it names the revision.
-        if context.parameters["to"].is_null() {
+        if to.is_none() {
             blast.approval_reason = Some(format!(
                 "revision {number} was itself rolled back before; if its fault is fixed, add --to {number}"
             ));

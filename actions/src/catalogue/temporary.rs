@@ -65,10 +65,7 @@ pub async fn temporary(context: PlanContext<'_>, plan: Plan) -> Result<Plan, Pla
 /// Returns the other requests that are running on the target.
 async fn running(context: &PlanContext<'_>) -> Result<Vec<Request>, PlanError> {
     let Some(ledger) = context.ledger else { return Ok(Vec::new()) };
-    let others = ledger.running_beside(context.request, context.target).await;
-    others.map_err(|error| {
-        PlanError::Unavailable(format!("cannot read the running requests: {error}; try again"))
-    })
+    Ok(ledger.running_beside(context.request, context.target).await?)
 }
 
 /// Returns the temporary changes of the target that other requests have made, and not yet undone.

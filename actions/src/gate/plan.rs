@@ -1,7 +1,7 @@
 //! Plans a request without writing anything, or says why there is no plan.
 
 use super::stored::readable;
-use super::{Gate, SubmitOutcome};
+use super::{Gate, Rejection};
 use crate::catalogue::{Definition, Kind, PlanContext, PlanError};
 use crate::cluster::{Cluster, ClusterError};
 use crate::policy::{ExplainedDecision, Facts, Obstacle, Policy, Principal, RequestFacts, suggestion};
@@ -150,40 +150,6 @@ pub(super) enum Unplanned {
         obstacle: Option<Obstacle>,
     },
     Ledger(LedgerError),
-}
-
-/// The answer to a requester whose request has no plan. Its text contains no secrets.
-/// Each variant means the same as the variant of [`SubmitOutcome`] with that name.
-pub(super) enum Rejection {
-    NotFound(String),
-    NoPlan(String),
-    Unavailable(String),
-    NoChange(String),
-    Refused(Refusal),
-}
-
-impl Rejection {
-    pub(super) fn reason(&self) -> String {
-        match self {
-            Rejection::NotFound(why)
-            | Rejection::NoPlan(why)
-            | Rejection::Unavailable(why)
-            | Rejection::NoChange(why) => why.clone(),
-            Rejection::Refused(refusal) => refusal.to_string(),
-        }
-    }
-}
-
-impl From<Rejection> for SubmitOutcome {
-    fn from(rejection: Rejection) -> SubmitOutcome {
-        match rejection {
-            Rejection::NotFound(why) => SubmitOutcome::NotFound(why),
-            Rejection::NoPlan(why) => SubmitOutcome::NoPlan(why),
-            Rejection::Unavailable(why) => SubmitOutcome::Unavailable(why),
-            Rejection::NoChange(why) => SubmitOutcome::NoChange(why),
-            Rejection::Refused(refusal) => SubmitOutcome::Refused(refusal),
-        }
-    }
 }
 
 impl Unplanned {

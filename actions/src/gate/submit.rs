@@ -1,7 +1,7 @@
 //! Submits a request: identifies the requester, plans, asks the policy, and stores the result.
 
-use super::plan::{PlannedRequest, Rejection, Submission, Unplanned};
-use super::{COMPLIANCE, Gate, LOST_GROUPS, SubmitOutcome, repeated, unknown_identity};
+use super::plan::{PlannedRequest, Submission, Unplanned};
+use super::{COMPLIANCE, Gate, LOST_GROUPS, Rejection, SubmitOutcome, repeated, unknown_identity};
 use crate::policy::{Facts, Policy, Principal, RequestFacts, refused_by};
 use crate::secret::hide_typed;
 use crate::{catalogue, cluster, identity, trace};
@@ -38,7 +38,7 @@ impl Gate {
             && request.ask.key == ask.key
             && !repeated::is_same_command(request, &ask, self.ledger.keys(), now)
         {
-            return Ok(SubmitOutcome::Refused(Refusal::KeyReused));
+            return Ok(SubmitOutcome::Rejected(Rejection::Refused(Refusal::KeyReused)));
         }
         // Start the trace of a new request. A typed command has had its trace since it arrived.
         if !matches!(origin, RequestOrigin::Command(_))
@@ -165,7 +165,8 @@ impl Gate {
                 // this request as refused. That write cannot hit a limit, so the loop ends.
                 StoreOutcome::LimitReached(limit) => decision = refused_by(&limit, who, &request.ask),
                 StoreOutcome::OverBudget(requests_per_hour) => {
-                    return Ok(SubmitOutcome::Refused(Refusal::RateLimit { requests_per_hour }));
+                    let refusal = Refusal::RateLimit { requests_per_hour };
+                    return Ok(SubmitOutcome::Rejected(Rejection::Refused(refusal)));
                 }
             }
         }
@@ -222,7 +223,7 @@ impl Gate {
             Unplanned::Ledger(error) => return Err(error),
         };
         self.record_rejection(ask, &rejection.reason(), rule, now).await?;
-        Ok(rejection.into())
+        Ok(SubmitOutcome::Rejected(rejection))
     }
 
     /// Writes the audit log entry that says why the gate stores no request.

@@ -1,7 +1,7 @@
 //! Finds out which fields of an object a tool has set, from `metadata.managedFields`:
 //! <https://kubernetes.io/docs/reference/using-api/server-side-apply/#field-management>.
 
-use crate::objects::quantity;
+use crate::objects::{RESTARTED_AT, quantity};
 use serde_json::{Map, Value};
 
 /// Fields that identify the items of lists in Kubernetes' own types.
@@ -15,7 +15,7 @@ const SET_LIVE: [(&str, &str); 5] = [
     ("/spec", "paused"),
     ("/spec", "suspend"),
     ("/spec/syncPolicy/automated", "enabled"),
-    ("/spec/template/metadata/annotations", "kubectl.kubernetes.io/restartedAt"),
+    ("/spec/template/metadata/annotations", RESTARTED_AT),
 ];
 
 /// Returns true if a patch changes a field that one of these managers has set.

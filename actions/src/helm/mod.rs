@@ -23,7 +23,7 @@ pub use health::{health, object_names};
 pub(crate) use release::{HistoryEntry, Hook, history, objects};
 pub use release::{Release, Revision, newest, revisions};
 pub(crate) use run::{RenderedChart, change, for_people, normalized, render, render_permit};
-pub(crate) use source::fetch;
+pub(crate) use source::{FetchError, fetch};
 pub use source::{Settings, Source, configure, only_source};
 pub(crate) use stored::check_stored;
 pub(crate) use values::{check_copies, is_harmless, protect_secrets, unambiguous};

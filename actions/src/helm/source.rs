@@ -4,13 +4,13 @@ use crate::cluster::error_chain;
 use crate::json;
 use crate::json::items;
 use crate::outside::body;
-use crate::webhook::send;
+use crate::secret::hide;
 use arc_swap::ArcSwap;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use http::header::{ACCEPT, AUTHORIZATION, WWW_AUTHENTICATE};
 use http::{HeaderValue, StatusCode};
-use ledger::Ledger;
+use ledger::{Ledger, LedgerError};
 use reqwest::Url;
 use serde::Deserialize;
 use serde_json::Value;
@@ -24,6 +24,9 @@ const WITHIN: Duration = Duration::from_secs(8);
 /// Maximum size of a chart in bytes.
 const LARGEST_CHART: usize = 4 << 20;
 const LARGEST_INDEX: usize = 32 << 20;
+const LARGEST_TOKEN_RESPONSE: usize = 256 << 10;
+/// Maximum number of characters that an error quotes from the response of a token service.
+const QUOTED_CHARS: usize = 200;
 /// Maximum number of versions that an error lists.
 const NAMED: usize = 5;
 /// The source of uploaded charts. Their names look like `upload/1f3c...`.
@@ -106,13 +109,64 @@ pub struct HelmChart {
     pub may_look_up: bool,
 }
 
+/// Why Petrel cannot fetch a chart. The texts are shown to people.
+#[derive(Debug, thiserror::Error)]
+pub enum FetchError {
+    /// The request, the configuration or the content of the source is wrong. A retry cannot help.
+    #[error("{0}")]
+    Invalid(String),
+    /// The source is down or busy. A retry can succeed.
+    #[error("{0}")]
+    Unavailable(String),
+    /// Petrel cannot read an upload from its database.
+    #[error(transparent)]
+    Ledger(#[from] LedgerError),
+}
+
+impl FetchError {
+    /// Returns the error for a response whose status is not a success.
+    fn from_status(status: StatusCode, why: String) -> FetchError {
+        match status.as_u16() {
+            408 | 429 | 500.. => FetchError::Unavailable(why),
+            _ => FetchError::Invalid(why),
+        }
+    }
+
+    /// Puts `context` before the text of an error from a source.
+    fn context(self, context: &str) -> FetchError {
+        match self {
+            FetchError::Invalid(why) => FetchError::Invalid(format!("{context}: {why}")),
+            FetchError::Unavailable(why) => FetchError::Unavailable(format!("{context}: {why}")),
+            FetchError::Ledger(error) => FetchError::Ledger(error),
+        }
+    }
+}
+
+impl From<reqwest::Error> for FetchError {
+    fn from(error: reqwest::Error) -> FetchError {
+        let is_permanent = error.is_builder() || error.is_redirect();
+        // Leave out the URL, because it can contain a secret.
+        let why = error_chain(&error.without_url());
+        if is_permanent { FetchError::Invalid(why) } else { FetchError::Unavailable(why) }
+    }
+}
+
+impl From<&str> for FetchError {
+    fn from(why: &str) -> FetchError {
+        FetchError::Invalid(why.into())
+    }
+}
+
 /// Fetches a chart such as `shop/checkout` from its source, or an uploaded chart.
-/// The error is shown to people.
-pub async fn fetch(ledger: Option<&Ledger>, chart: &str, version: Option<&str>) -> Result<HelmChart, String> {
+pub async fn fetch(
+    ledger: Option<&Ledger>,
+    chart: &str,
+    version: Option<&str>,
+) -> Result<HelmChart, FetchError> {
     let (source, name) = chart.split_once('/').unwrap_or((chart, ""));
     if source == UPLOAD {
         let found = match ledger {
-            Some(ledger) => ledger.chart(name).await.map_err(|error| error.to_string())?,
+            Some(ledger) => ledger.chart(name).await?,
             None => None,
         };
         let archive = found.ok_or("there is no such upload; uploads are deleted after a day")?;
@@ -121,24 +175,25 @@ pub async fn fetch(ledger: Option<&Ledger>, chart: &str, version: Option<&str>) 
     let settings = settings();
     let Some(source) = settings.sources.iter().find(|known| known.name == source) else {
         let known: Vec<&str> = settings.sources.iter().map(|source| source.name.as_str()).collect();
-        return Err(format!(
+        return Err(FetchError::Invalid(format!(
             "no [[chart]] in petrel.toml contains '{}'; there are: {}",
             chart.escape_debug(),
             if known.is_empty() { "none".into() } else { known.join(", ") }
-        ));
+        )));
     };
     let is_safe = |text: &str| {
         !text.starts_with('.') && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.+".contains(c))
     };
     if name.is_empty() || !is_safe(name) || !version.is_none_or(is_safe) {
-        return Err(format!("'{}' is not a chart; write {}/NAME", chart.escape_debug(), source.name));
+        let why = format!("'{}' is not a chart; write {}/NAME", chart.escape_debug(), source.name);
+        return Err(FetchError::Invalid(why));
     }
     let mut client = RegistryClient::new(source).await?;
     let fetched = match source.url.strip_prefix("oci://") {
         Some(registry) => client.registry_chart(registry.trim_end_matches('/'), name, version).await,
         None => client.repository_chart(source.url.trim_end_matches('/'), name, version).await,
     };
-    let archive = fetched.map_err(|why| format!("chart {chart}: {why}"))?;
+    let archive = fetched.map_err(|error| error.context(&format!("chart {chart}")))?;
     Ok(HelmChart { archive, name: Some(name.into()), may_look_up: source.lookup })
 }
 
@@ -150,19 +205,20 @@ struct RegistryClient {
 }
 
 impl RegistryClient {
-    async fn new(source: &Source) -> Result<RegistryClient, String> {
+    async fn new(source: &Source) -> Result<RegistryClient, FetchError> {
         let login = match (&source.user, &source.password_file) {
             (Some(user), Some(file)) => {
                 let password = tokio::fs::read_to_string(file).await;
-                let password =
-                    password.map_err(|error| format!("cannot read {}: {error}", file.display()))?;
+                let password = password.map_err(|error| {
+                    FetchError::Invalid(format!("cannot read {}: {error}", file.display()))
+                })?;
                 let pair = BASE64_STANDARD.encode(format!("{user}:{}", password.trim()));
                 Some(secret(&format!("Basic {pair}"))?)
             }
             _ => None,
         };
         // Registries redirect to their storage. reqwest does not send the login to other hosts.
-        let http = reqwest::Client::builder().timeout(WITHIN).build().map_err(|error| error_chain(&error))?;
+        let http = reqwest::Client::builder().timeout(WITHIN).build()?;
         Ok(RegistryClient { http, login, token: None })
     }
 
@@ -172,14 +228,14 @@ impl RegistryClient {
         url: &str,
         name: &str,
         version: Option<&str>,
-    ) -> Result<Vec<u8>, String> {
+    ) -> Result<Vec<u8>, FetchError> {
         let index = self.get(&format!("{url}/index.yaml"), "*/*", LARGEST_INDEX).await?;
-        let index: Index =
-            serde_saphyr::from_slice(&index).map_err(|_| "index.yaml is not valid".to_string())?;
+        let index: Index = serde_saphyr::from_slice(&index).map_err(|_| "index.yaml is not valid")?;
         let versions = index.entries.get(name).ok_or("the repository has no such chart")?;
         let Some(found) = versions.iter().find(|known| Some(known.version.as_str()) == version) else {
             let newest: Vec<&str> = versions.iter().take(NAMED).map(|known| known.version.as_str()).collect();
-            return Err(format!("choose a version with --version: {}", newest.join(", ")));
+            let why = format!("choose a version with --version: {}", newest.join(", "));
+            return Err(FetchError::Invalid(why));
         };
         let path = found.urls.first().ok_or("index.yaml has no address for this chart version")?;
         let (address, is_inside) =
@@ -198,7 +254,7 @@ impl RegistryClient {
         at: &str,
         name: &str,
         version: Option<&str>,
-    ) -> Result<Vec<u8>, String> {
+    ) -> Result<Vec<u8>, FetchError> {
         let version = version.ok_or("choose a version with --version")?;
         let (host, folder) = at.split_once('/').unwrap_or((at, ""));
         // Like Docker, use plain HTTP for a registry on this machine.
@@ -215,13 +271,13 @@ impl RegistryClient {
         check(archive, digest.trim_start_matches("sha256:"))
     }
 
-    async fn get(&mut self, url: &str, accept: &str, largest: usize) -> Result<Vec<u8>, String> {
+    async fn get(&mut self, url: &str, accept: &str, largest: usize) -> Result<Vec<u8>, FetchError> {
         loop {
             let mut request = self.http.get(url).header(ACCEPT, accept);
             if let Some(login) = self.token.as_ref().or(self.login.as_ref()) {
                 request = request.header(AUTHORIZATION, login.clone());
             }
-            let mut response = request.send().await.map_err(|error| error_chain(&error.without_url()))?;
+            let mut response = request.send().await?;
             let challenge = response.headers().get(WWW_AUTHENTICATE).and_then(|value| value.to_str().ok());
             if response.status() == StatusCode::UNAUTHORIZED
                 && self.token.is_none()
@@ -230,23 +286,26 @@ impl RegistryClient {
                 && Url::parse(url).is_ok_and(|asked| asked.origin() == response.url().origin())
                 && let Some(challenge) = challenge.and_then(|text| text.strip_prefix("Bearer "))
             {
-                self.token = Some(self.token_for(challenge, response.url()).await?);
+                let token = self.token_for(challenge, response.url()).await;
+                self.token = Some(token.map_err(|error| error.context("cannot sign in"))?);
                 continue;
             }
             match response.status() {
                 StatusCode::NOT_FOUND => return Err("its source has no such chart or version".into()),
-                status if !status.is_success() => return Err(format!("its source returned {status}")),
+                status if !status.is_success() => {
+                    return Err(FetchError::from_status(status, format!("its source returned {status}")));
+                }
                 _ => {}
             }
-            let bytes =
-                body(&mut response, largest).await.map_err(|error| error_chain(&error.without_url()))?;
-            return bytes.ok_or_else(|| format!("it is larger than {} MiB", largest >> 20));
+            let bytes = body(&mut response, largest).await?;
+            return bytes
+                .ok_or_else(|| FetchError::Invalid(format!("it is larger than {} MiB", largest >> 20)));
         }
     }
 
     /// Requests a token from the service that the registry names in its challenge:
     /// `realm="https://auth...",service="...",scope="..."`.
-    async fn token_for(&self, challenge: &str, registry: &Url) -> Result<HeaderValue, String> {
+    async fn token_for(&self, challenge: &str, registry: &Url) -> Result<HeaderValue, FetchError> {
         let fields = challenge.split("\",");
         let fields = fields.filter_map(|field| field.trim().trim_end_matches('"').split_once("=\""));
         let fields: Vec<(&str, &str)> = fields.collect();
@@ -263,10 +322,19 @@ impl RegistryClient {
         if let Some(login) = &self.login {
             request = request.header(AUTHORIZATION, login.clone());
         }
-        let answer = send(request).await.map_err(|why| format!("cannot sign in: {why}"))?;
+        let mut response = request.send().await?;
+        let status = response.status();
+        let answer = body(&mut response, LARGEST_TOKEN_RESPONSE).await?;
+        if !status.is_success() {
+            let text = hide(String::from_utf8_lossy(&answer.unwrap_or_default()).trim());
+            let quote: String = text.chars().take(QUOTED_CHARS).collect();
+            let why = format!("the service answered {} {quote}", status.as_u16());
+            return Err(FetchError::from_status(status, why.trim_end().to_string()));
+        }
+        let answer = answer.ok_or("the answer is too large")?;
         let answer: Value = json::read(&answer).unwrap_or_default();
         let token = answer["token"].as_str().or(answer["access_token"].as_str());
-        secret(&format!("Bearer {}", token.ok_or("cannot sign in: there is no token in the answer")?))
+        secret(&format!("Bearer {}", token.ok_or("there is no token in the answer")?))
     }
 }
 
@@ -300,16 +368,15 @@ struct Version {
     digest: String,
 }
 
-fn secret(text: &str) -> Result<HeaderValue, String> {
-    let mut header = HeaderValue::try_from(text).map_err(|_| {
-        "the token from its source contains characters that are not allowed in a header".to_string()
-    })?;
+fn secret(text: &str) -> Result<HeaderValue, FetchError> {
+    let mut header = HeaderValue::try_from(text)
+        .map_err(|_| "the token from its source contains characters that are not allowed in a header")?;
     header.set_sensitive(true);
     Ok(header)
 }
 
 /// Fails if an archive does not have this SHA-256. An empty `digest` matches every archive.
-fn check(archive: Vec<u8>, digest: &str) -> Result<Vec<u8>, String> {
+fn check(archive: Vec<u8>, digest: &str) -> Result<Vec<u8>, FetchError> {
     let is_right = digest.is_empty() || hex::encode(Sha256::digest(&archive)) == digest.to_ascii_lowercase();
     if is_right {
         Ok(archive)
@@ -359,6 +426,28 @@ mod tests {
                 assert!(!call.contains("authorization"), "{call}");
             }
         }
+    }
+
+    /// Returns the error of a download from the repository at `url`.
+    async fn download_error(url: &str) -> FetchError {
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let mut client = RegistryClient { http: reqwest::Client::new(), login: None, token: None };
+        client.repository_chart(url, "web", Some("v1")).await.unwrap_err()
+    }
+
+    #[tokio::test]
+    async fn only_a_source_that_is_down_or_busy_is_unavailable() {
+        for (status, expected) in [(503, true), (429, true), (403, false), (404, false)] {
+            let (failing, _) = server(format!("{status} No\r\n\r\n")).await;
+            let challenge = format!("401 No\r\nwww-authenticate: Bearer realm=\"{failing}/token\"\r\n\r\n");
+            let (with_failing_token_service, _) = server(challenge).await;
+            for source in [failing, with_failing_token_service] {
+                let error = download_error(&source).await;
+                assert_eq!(matches!(error, FetchError::Unavailable(_)), expected, "{status}: {error}");
+            }
+        }
+        let unreachable = download_error("http://127.0.0.1:1").await;
+        assert!(matches!(unreachable, FetchError::Unavailable(_)), "{unreachable}");
     }
 
     #[test]

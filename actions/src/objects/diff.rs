@@ -1,6 +1,7 @@
 //! Creates YAML diffs of objects for approvers.
 //! The diffs contain no secrets, and no fields that the server or controllers update.
 
+use super::annotations::STEP_ANNOTATION;
 use super::image::is_image;
 use super::mask::mask_with;
 use super::secrets::{Secrets, free_texts};
@@ -17,14 +18,13 @@ use std::sync::LazyLock;
 /// Shown in a diff instead of the new value of a secret.
 pub const CHANGED: &str = "(hidden, changed)";
 /// Shown instead of the new value of a secret if that value may be a shell command.
+/// A plan whose diff adds a line with this marker gets a high risk (G12).
 pub const MAY_RUN: &str = "(hidden, may be a command)";
 /// Labels the placeholder of a new or changed secret while the diff is computed.
 const NEW_LABEL: &str = "new";
 /// Replaces [`NEW_LABEL`] if the secret may be a shell command.
 const COMMAND_LABEL: &str = "command";
 
-/// The annotation with the key of the last step that changed an object.
-pub const STEP_ANNOTATION: &str = "petrel.dev/step";
 /// Annotations that controllers and tools maintain. Diffs leave them out.
 const NOISY_ANNOTATIONS: [&str; 4] = [
     STEP_ANNOTATION,

@@ -1,6 +1,7 @@
 //! Functions about Kubernetes objects, which actions and queries share.
 
 mod age;
+mod annotations;
 mod diff;
 mod events;
 mod image;
@@ -22,9 +23,10 @@ pub(crate) use target::{listed, split_target};
 
 pub(crate) use age::age;
 pub use age::duration;
+pub(crate) use annotations::{RESTARTED_AT, STEP_ANNOTATION, is_undo_key, step_key};
 pub(crate) use diff::{
-    CHANGED, MAY_RUN, STEP_ANNOTATION, configured, diff_new, diff_removed, diff_with_copies,
-    diff_without_replicas, hides_command, image_change, to_approve, without_replicas,
+    CHANGED, MAY_RUN, configured, diff_new, diff_removed, diff_with_copies, diff_without_replicas,
+    hides_command, image_change, to_approve, without_replicas,
 };
 pub use diff::{diff, yaml};
 pub(crate) use events::{cluster_event, event_time, event_times, events_about, warnings_about};

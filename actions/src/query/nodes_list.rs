@@ -41,7 +41,11 @@ const WORDS: [TextProperty; 4] = [
     TextProperty { name: "pool", help: "Only in these pools: web,gpu-*", of: |node| &node.pool },
     TextProperty { name: "zone", help: "Only in these zones: eu-1a,eu-1b", of: |node| &node.zone },
     TextProperty { name: "disk", help: "Only with this type of disk: ssd", of: |node| &node.disk },
-    TextProperty { name: "kernel", help: "Only with this kernel: 5.*", of: |node| &node.kernel },
+    TextProperty {
+        name: "kernel",
+        help: "Only nodes whose kernel version matches, such as 5.*",
+        of: |node| &node.kernel,
+    },
 ];
 
 const NUMBERS: [Number; 4] = [

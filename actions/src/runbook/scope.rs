@@ -96,7 +96,7 @@ impl<'a> VariableScope<'a> {
     pub async fn object(&mut self, formula: &Formula) -> Result<(Value, ObjectRef)> {
         match self.bound(formula).await? {
             Binding::Object(value, object) => Ok((value, object)),
-            _ => Err(PlanError::Invalid(format!("{formula} is not an object of the cluster"))),
+            _ => Err(PlanError::Invalid(format!("{formula} must evaluate to a Kubernetes object"))),
         }
     }
 

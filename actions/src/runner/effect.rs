@@ -11,21 +11,17 @@ use super::written::has_values;
 use crate::json::items;
 use crate::objects::{STEP_ANNOTATION, revision_number};
 use jiff::Timestamp;
-use ledger::{PatchKind, Phase, Request, Step, StepRecord};
+use ledger::{PatchKind, Step, StepRecord};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::ops::Not;
 
+pub(super) use crate::objects::step_key;
+
 /// How many seconds Petrel assumes that a newly created object still exists. Within this time, a
 /// missing object proves that the step did not create it. Later, somebody may have deleted it.
 const ASSUMED_LIFETIME_S: i64 = 600;
-
-/// Returns the key of a step: `<request>/<revision>/<phase>/<index>`.
-/// The key is the same for all attempts of the step, and different for all other steps.
-pub(super) fn step_key(request: &Request, phase: Phase, index: u32) -> String {
-    format!("{}/{}/{}/{index}", request.id, request.revision, phase.as_str())
-}
 
 /// The record that the runner stores before it sends a change: the step's key and the object's
 /// previous state.

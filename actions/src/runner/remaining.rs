@@ -11,7 +11,7 @@ use super::rollout::PARTITION;
 use super::written::WrittenValues;
 use crate::cluster::ClusterError;
 use crate::json::items;
-use crate::objects::{PodRevision, WORKLOADS, canonical, pods_of, revisions, text};
+use crate::objects::{PodRevision, RESTARTED_AT, WORKLOADS, canonical, pods_of, revisions, text};
 use jiff::Timestamp;
 use ledger::{Condition, ObjectRef, Phase, Step};
 use serde_json::Value;
@@ -120,7 +120,7 @@ fn writes_template(step: &Step) -> bool {
 /// Returns true if a patch writes only the restart annotation to a pod template.
 fn is_restart(step: &Step) -> bool {
     let Step::Patch { body, .. } = step else { return false };
-    let path = ["metadata", "annotations", "kubectl.kubernetes.io/restartedAt"];
+    let path = ["metadata", "annotations", RESTARTED_AT];
     let only_field = path.into_iter().try_fold(&body["spec"]["template"], |parent, name| {
         parent.as_object().filter(|fields| fields.len() == 1)?.get(name)
     });

@@ -56,14 +56,13 @@ impl Attempt<'_> {
     ) -> Result<VerifyOutcome> {
         let began = Instant::now();
         let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
-        let (mut shown, mut shown_at) = ((String::new(), until), began);
-        let (mut warnings, mut ask_at) = (String::new(), PODS_EVERY);
+        let mut progress = ProgressReporter { line: String::new(), until, stored_at: began };
+        let mut warnings = WarningReporter { stored: String::new(), began, due_after: PODS_EVERY };
         // Temporary changes and drills do not wait for the end of a cluster outage, because their
         // undo must begin on time (G6).
         let may_wait = !self.is_undoing && !self.is_temporary() && !self.plan().is_drill();
         let began_late = may_wait && Timestamp::now() >= until;
-        let mut watched = VerifyState { began_late, ..VerifyState::default() };
-        let mut give_up: Option<Instant> = None;
+        let mut watched = VerifyState { may_wait, began_late, ..VerifyState::default() };
         loop {
             self.lease.ensure_active()?;
             if on_cancel == OnCancel::Stop
@@ -81,55 +80,62 @@ impl Attempt<'_> {
             let now = Timestamp::now();
             until = watched.deadline(until, self.last_change(), self.verification_timeout(), now);
             let left = now.duration_until(until);
-            give_up = give_up.filter(|_| !left.is_positive());
-            let (line, failed) = match (found, left.is_positive()) {
-                (ConditionState::Holds, _) => {
-                    // A successful undo keeps the stored Kubernetes warnings, because they explain
-                    // why the change failed.
-                    if !self.is_undoing && self.has_warnings.swap(false, Relaxed) {
-                        let (ledger, fence) = (&self.runner.ledger, self.lease.fence());
-                        self.lease.write(|| ledger.store_warnings(fence, None, "")).await?;
-                    }
+            match self.next_step(found, &mut watched, left.is_positive()) {
+                NextStep::Succeed => {
+                    self.clear_warnings().await?;
                     return Ok(VerifyOutcome::Holds);
                 }
-                (ConditionState::Fails(why), _) if watched.has_lost_job => {
-                    return Ok(VerifyOutcome::Unknown(why));
+                NextStep::ReportUnknown(why) => return Ok(VerifyOutcome::Unknown(why)),
+                NextStep::Fail(why) => {
+                    self.update_warnings(conditions, &mut warnings.stored).await?;
+                    return Ok(VerifyOutcome::Fails(why));
                 }
-                (ConditionState::Fails(why), _) => (format!("verification failed: {why}"), true),
-                (ConditionState::Waiting(why), false) => {
-                    (format!("verification failed, time is up: {why}"), true)
+                NextStep::Wait(line) => {
+                    warnings.report(self, conditions).await?;
+                    progress.report(self, line, until).await?;
                 }
-                (ConditionState::Inconclusive(why), false) => {
-                    let is_outage = may_wait && watched.has_no_answer;
-                    if is_outage
-                        && Instant::now() < *give_up.get_or_insert(Instant::now() + self.cluster_timeout())
-                    {
-                        (format!("Not verified yet. Trying again: {why}"), false)
-                    } else {
-                        self.has_lost_cluster.store(is_outage, Relaxed);
-                        (format!("verification was inconclusive, time is up: {why}"), true)
-                    }
-                }
-                (ConditionState::Waiting(line) | ConditionState::Inconclusive(line), true) => (line, false),
-            };
-            // During an undo, keep the stored Kubernetes warnings, because they explain why the
-            // change failed. Replace them only if the undo fails too.
-            if failed || !self.is_undoing && began.elapsed() >= ask_at {
-                self.update_warnings(conditions, &mut warnings).await?;
-                ask_at = began.elapsed() + WARNINGS_EVERY;
-            }
-            if failed {
-                return Ok(VerifyOutcome::Fails(line));
-            }
-            let news = (line, until);
-            if news != shown && shown_at.elapsed() >= PROGRESS_EVERY {
-                let (ledger, fence) = (&self.runner.ledger, self.lease.fence());
-                self.lease.write(|| ledger.progress(fence, &news.0, until)).await?;
-                (shown, shown_at) = (news, Instant::now());
             }
             let left = Duration::try_from(left).unwrap_or(Duration::MAX);
             self.lease.pause(backoff.next().min(left)).await?;
         }
+    }
+
+    /// Decides how verification continues after a check. `has_time` is true before the deadline.
+    fn next_step(&self, found: ConditionState, watched: &mut VerifyState, has_time: bool) -> NextStep {
+        if has_time {
+            watched.give_up_at = None;
+        }
+        match found {
+            ConditionState::Holds => NextStep::Succeed,
+            ConditionState::Fails(why) if watched.has_lost_job => NextStep::ReportUnknown(why),
+            ConditionState::Fails(why) => NextStep::Fail(format!("verification failed: {why}")),
+            ConditionState::Waiting(line) | ConditionState::Inconclusive(line) if has_time => {
+                NextStep::Wait(line)
+            }
+            ConditionState::Waiting(why) => NextStep::Fail(format!("verification failed, time is up: {why}")),
+            ConditionState::Inconclusive(why) => {
+                let is_outage = watched.may_wait && watched.has_no_answer;
+                if is_outage {
+                    let give_up_at =
+                        watched.give_up_at.get_or_insert(Instant::now() + self.cluster_timeout());
+                    if Instant::now() < *give_up_at {
+                        return NextStep::Wait(format!("Not verified yet. Trying again: {why}"));
+                    }
+                }
+                self.has_lost_cluster.store(is_outage, Relaxed);
+                NextStep::Fail(format!("verification was inconclusive, time is up: {why}"))
+            }
+        }
+    }
+
+    /// Deletes the stored Kubernetes warnings after a success. A successful undo keeps them,
+    /// because they explain why the change failed.
+    async fn clear_warnings(&self) -> Result<()> {
+        if !self.is_undoing && self.has_warnings.swap(false, Relaxed) {
+            let (ledger, fence) = (&self.runner.ledger, self.lease.fence());
+            self.lease.write(|| ledger.store_warnings(fence, None, "")).await?;
+        }
+        Ok(())
     }
 
     /// Stores the Kubernetes warning events of the first verified workload since this run's last
@@ -269,6 +275,57 @@ impl Attempt<'_> {
     }
 }
 
+/// What verification does after a check.
+enum NextStep {
+    Succeed,
+    /// Ends with an unknown result, for this reason.
+    ReportUnknown(String),
+    /// Ends with a failure, for this reason.
+    Fail(String),
+    /// Shows this progress text and checks again.
+    Wait(String),
+}
+
+/// Stores the progress text and the deadline when they change, at most once per [`PROGRESS_EVERY`].
+struct ProgressReporter {
+    line: String,
+    until: Timestamp,
+    stored_at: Instant,
+}
+
+impl ProgressReporter {
+    async fn report(&mut self, attempt: &Attempt<'_>, line: String, until: Timestamp) -> Result<()> {
+        let has_changed = line != self.line || until != self.until;
+        if has_changed && self.stored_at.elapsed() >= PROGRESS_EVERY {
+            let (ledger, fence) = (&attempt.runner.ledger, attempt.lease.fence());
+            attempt.lease.write(|| ledger.progress(fence, &line, until)).await?;
+            *self = ProgressReporter { line, until, stored_at: Instant::now() };
+        }
+        Ok(())
+    }
+}
+
+/// Updates the stored Kubernetes warnings every [`WARNINGS_EVERY`] while verification waits.
+struct WarningReporter {
+    stored: String,
+    began: Instant,
+    /// The time from `began` to the next update.
+    due_after: Duration,
+}
+
+impl WarningReporter {
+    /// Does nothing during an undo, because the stored warnings explain why the change failed.
+    /// [`Attempt::watch`] replaces them only if the undo fails too.
+    async fn report(&mut self, attempt: &Attempt<'_>, conditions: &[Condition]) -> Result<()> {
+        let is_due = self.began.elapsed() >= self.due_after;
+        if is_due && !attempt.is_undoing {
+            attempt.update_warnings(conditions, &mut self.stored).await?;
+            self.due_after = self.began.elapsed() + WARNINGS_EVERY;
+        }
+        Ok(())
+    }
+}
+
 /// The state that verification keeps between two checks.
 #[derive(Default)]
 #[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
@@ -286,6 +343,10 @@ struct VerifyState {
     has_lost_job: bool,
     /// True if the cluster did not answer a call of the last check.
     has_no_answer: bool,
+    /// True if verification may continue after the deadline while the cluster does not answer.
+    may_wait: bool,
+    /// When to stop waiting for the cluster. Set by the first unanswered check after the deadline.
+    give_up_at: Option<Instant>,
     /// The tool that has overwritten the change.
     reverted_by: Option<&'static str>,
     /// When the pods were last listed, since the start of verification.

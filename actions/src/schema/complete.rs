@@ -199,7 +199,7 @@ fn beside<'t>(
 
 /// A parsed line of a manifest, such as `  - name: web`.
 struct ManifestLine<'t> {
-    /// The columns of the dashes in the line.
+    /// The column of each YAML list marker (`-`).
     items: Vec<usize>,
     /// The column of the field's name, or of the value if there is no name.
     column: usize,

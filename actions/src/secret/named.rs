@@ -98,102 +98,174 @@ pub fn assigned(line: &str, above: Option<&str>, found: &mut Vec<Range<usize>>) 
                 names.pop();
             }
             _ => {
-                let Some((value, is_secret)) = value_at(line, at, above) else { continue };
+                let Some(value) = value_at(line, at, above) else { continue };
                 harmless.retain(|end| *end > at);
-                if is_secret || harmless.len() == MAX_NESTED_VALUES {
-                    from = from.max(value.end);
-                    found.push(value);
+                if value.is_secret || harmless.len() == MAX_NESTED_VALUES {
+                    from = from.max(value.range.end);
+                    found.push(value.range);
                 } else {
-                    harmless.push(value.end);
+                    harmless.push(value.range.end);
                 }
             }
         }
     }
 }
 
-/// Returns the position of the value after a separator, and whether that value is a secret.
+/// A value whose name means a secret.
+struct AssignedValue {
+    /// The position of the value in its line.
+    range: Range<usize>,
+    /// False if the value is harmless despite its name, such as a number of tokens.
+    is_secret: bool,
+}
+
+/// Returns the value after the `=` or `:` at the position `separator`.
 /// Returns `None` if the name before the separator does not mean a secret.
-fn value_at(line: &str, separator: usize, above: Option<&str>) -> Option<(Range<usize>, bool)> {
+fn value_at(line: &str, separator: usize, above: Option<&str>) -> Option<AssignedValue> {
     let is_colon = line.as_bytes()[separator] == b':' && !line[separator..].starts_with(":=");
-    // Makefiles also assign with `?=` and `+=`.
-    let before = &line[..separator];
-    let before = before.strip_suffix(['?', '+']).filter(|_| !is_colon).unwrap_or(before);
-    let before = before.trim_end_matches([' ', '\t']);
-    // `user[password]=abc` assigns a value, but `[token-service]: ready` is a message.
-    let index = ["]", "%5D", "%5d"].into_iter().find_map(|bracket| before.strip_suffix(bracket));
-    let before = index.filter(|_| !is_colon).unwrap_or(before);
-    let unquoted = before.trim_end_matches(['"', '\'', '\\']);
-    let lead = unquoted.trim_end_matches(is_name_character);
-    // Remove a leading `5B` from the name. It is the rest of `%5B`, an opening bracket in a URL.
-    let name = unquoted[lead.len()..].trim_start_matches("5B");
-    // A field below `passwords` is a password.
-    let above = above.filter(|above| !is_secret_field(name) && is_secret_below(above, name));
-    let name = above.unwrap_or(name);
-    // Docker's configuration contains `"auth": "<user:password in base64>"`, and npm's `_auth=...`.
-    let is_auth = name.trim_start_matches('_').eq_ignore_ascii_case("auth");
-    // `Pwd` is a password in `Server=db;Uid=app;Pwd=abc`.
-    // Elsewhere, `PWD` is the folder of a shell.
-    let is_pwd = name.eq_ignore_ascii_case("pwd") && lead.ends_with(';');
-    // The names `pass` and `session` are ambiguous: `pass=hunter2` is a secret, but a test's
-    // `pass=12` and systemd's `session=c2` are not.
-    let is_mixed = ["pass", "session"].iter().any(|short| name.eq_ignore_ascii_case(short));
-    if !is_auth && !is_pwd && !is_mixed && above.is_none() && !is_secret_field(name) {
-        return None;
-    }
+    let key = AssignedKey::parse(&line[..separator], is_colon, above)?;
     let after = &line[separator + 1..];
     let after = if is_colon { after } else { after.trim_start_matches(['=', '>']) };
-    if is_colon && !after.starts_with([' ', '\t', '"', '\'', '\\', '[']) {
-        // Ignore colons that assign no value: in an image (`registry/token:2`), a path in code
-        // (`token::Kind`), or a URL (`secret://db`).
-        let is_other =
-            lead.ends_with('/') || after.starts_with([':', '/']) || above.is_none() && !ends_in_secret(name);
-        if is_other {
-            return None;
-        }
+    if is_colon && key.colon_assigns_nothing(after) {
+        return None;
     }
-    let words = in_words(name);
-    let is_header = words.ends_with("authorization") || words.ends_with("cookie");
-    let is_first = lead.chars().rev().all(|c| c.is_whitespace() || matches!(c, '+' | '-'));
-    let around = lead.chars().last().filter(|c| matches!(c, '"' | '\'' | ';') && unquoted == before);
-    let mut value = after.trim_start_matches([' ', '\t']);
-    if let Some(literal) = after_type(value).filter(|_| is_colon) {
-        value = literal;
-    } else if around.is_none() && !(is_colon && is_first) {
-        value = without_wrapper(value);
-    }
-    let closing = closing(value).filter(|closing| !is_mixed || *closing != "]");
-    let mut start = line.len() - value.len() + closing.map_or(0, str::len);
-    value = &line[start..];
+    let literal = key.skip_to_value(after);
+    let closing = closing(literal).filter(|closing| !key.is_ambiguous || *closing != "]");
+    let start = line.len() - literal.len() + closing.map_or(0, str::len);
+    let rest = &line[start..];
     // Skip objects and hidden values. Searching for their end would make the total time quadratic.
-    if value.starts_with('{') || value.starts_with(HIDDEN_PREFIX) {
-        return Some((start..start, false));
+    if rest.starts_with('{') || rest.starts_with(HIDDEN_PREFIX) {
+        return Some(AssignedValue { range: start..start, is_secret: false });
     }
-    if let Some(closing) = closing {
-        value = until(value, closing);
-    } else if let Some(around) = around {
-        // A quote or semicolon ends the value:
-        // `-H "X-Api-Key: abc"`, `Server=db;Password=a b;Port=1`.
-        value = until(value, around.encode_utf8(&mut [0; 4]));
-    } else if is_colon && is_first {
-        // In YAML, the value is the rest of the line.
-        value = plain(value, |_| false);
-    } else if !is_header {
-        value = plain(value, ends_word);
-    }
-    if is_header {
-        let credentials = without_scheme(value);
-        start += value.len() - credentials.len();
-        value = credentials;
-    }
+    let words = in_words(key.name);
+    let is_header = words.ends_with("authorization") || words.ends_with("cookie");
+    let whole = key.until_value_ends(rest, closing, is_header);
+    let end = start + whole.len();
+    let value = if is_header { without_scheme(whole) } else { whole };
     let is_number = words.ends_with("tokens") && value.bytes().all(|byte| byte.is_ascii_digit());
     let is_prose = is_colon && closing.is_none() && is_prose(value);
-    let has = |kind: fn(&u8) -> bool| value.len() > 5 && value.as_bytes().iter().any(kind);
-    let is_secret = !is_number
-        && !is_prose
-        && !is_no_secret(value)
-        && (!is_auth || is_basic(value))
-        && (!is_mixed || has(u8::is_ascii_digit) && has(u8::is_ascii_alphabetic));
-    Some((start..start + value.len(), is_secret))
+    let is_secret = !is_number && !is_prose && !is_no_secret(value) && key.has_secret_format(value);
+    Some(AssignedValue { range: end - value.len()..end, is_secret })
+}
+
+/// The left side of an assignment whose name may mean a secret.
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
+struct AssignedKey<'a> {
+    /// The name before the separator, or the parent field's name if `is_inherited`.
+    name: &'a str,
+    /// The part of the line before the name.
+    lead: &'a str,
+    /// True if a quote or a backslash follows the name.
+    is_quoted: bool,
+    /// True if the separator is `:`, and not `=` or `:=`.
+    is_colon: bool,
+    /// True if only the parent field means a secret.
+    is_inherited: bool,
+    /// True for `auth`. Docker's configuration contains `"auth": "<user:password in base64>"`, and
+    /// npm's `_auth=...`.
+    is_auth: bool,
+    /// True for `pass` and `session`: `pass=hunter2` is a secret, but a test's `pass=12` and
+    /// systemd's `session=c2` are not.
+    is_ambiguous: bool,
+}
+
+impl<'a> AssignedKey<'a> {
+    /// Parses the text before a separator. Returns `None` if the name does not mean a secret.
+    fn parse(before: &'a str, is_colon: bool, above: Option<&'a str>) -> Option<AssignedKey<'a>> {
+        // Makefiles also assign with `?=` and `+=`.
+        let before = before.strip_suffix(['?', '+']).filter(|_| !is_colon).unwrap_or(before);
+        let before = before.trim_end_matches([' ', '\t']);
+        // `user[password]=abc` assigns a value, but `[token-service]: ready` is a message.
+        let index = ["]", "%5D", "%5d"].into_iter().find_map(|bracket| before.strip_suffix(bracket));
+        let before = index.filter(|_| !is_colon).unwrap_or(before);
+        let unquoted = before.trim_end_matches(['"', '\'', '\\']);
+        let is_quoted = unquoted != before;
+        let lead = unquoted.trim_end_matches(is_name_character);
+        // A leading `5B` is the rest of `%5B`, an opening bracket in a URL.
+        let name = unquoted[lead.len()..].trim_start_matches("5B");
+        // A field below `passwords` is a password.
+        let above = above.filter(|above| !is_secret_field(name) && is_secret_below(above, name));
+        let is_inherited = above.is_some();
+        let name = above.unwrap_or(name);
+        let is_auth = name.trim_start_matches('_').eq_ignore_ascii_case("auth");
+        // `Pwd` is a password in `Server=db;Uid=app;Pwd=abc`.
+        // Elsewhere, `PWD` is the folder of a shell.
+        let is_pwd = name.eq_ignore_ascii_case("pwd") && lead.ends_with(';');
+        let is_ambiguous = ["pass", "session"].iter().any(|short| name.eq_ignore_ascii_case(short));
+        let may_be_secret = is_auth || is_pwd || is_ambiguous || is_inherited || is_secret_field(name);
+        may_be_secret.then_some(AssignedKey {
+            name,
+            lead,
+            is_quoted,
+            is_colon,
+            is_inherited,
+            is_auth,
+            is_ambiguous,
+        })
+    }
+
+    /// Returns true if the colon before `after` assigns no value, as in an image
+    /// (`registry/token:2`), a path in code (`token::Kind`), or a URL (`secret://db`).
+    fn colon_assigns_nothing(&self, after: &str) -> bool {
+        if after.starts_with([' ', '\t', '"', '\'', '\\', '[']) {
+            return false;
+        }
+        let is_path = self.lead.ends_with('/') || after.starts_with([':', '/']);
+        let names_secret = self.is_inherited || ends_in_secret(self.name);
+        is_path || !names_secret
+    }
+
+    /// Returns true if the key begins its line and ends with a colon, as in YAML or a diff of YAML.
+    fn is_yaml(&self) -> bool {
+        self.is_colon && self.lead.chars().rev().all(|c| c.is_whitespace() || matches!(c, '+' | '-'))
+    }
+
+    /// Returns the quote or semicolon that encloses the whole assignment:
+    /// `-H "X-Api-Key: abc"`, `Server=db;Password=a b;Port=1`.
+    fn enclosing(&self) -> Option<char> {
+        self.lead.chars().last().filter(|c| matches!(c, '"' | '\'' | ';') && !self.is_quoted)
+    }
+
+    /// Skips the spaces, type or wrapper after the separator. Keeps the value's opening quote.
+    fn skip_to_value<'t>(&self, after: &'t str) -> &'t str {
+        let value = after.trim_start_matches([' ', '\t']);
+        if let Some(literal) = after_type(value).filter(|_| self.is_colon) {
+            literal
+        } else if self.enclosing().is_none() && !self.is_yaml() {
+            without_wrapper(value)
+        } else {
+            value
+        }
+    }
+
+    /// Returns the value at the beginning of `rest`. `closing` ends a quoted value or a list.
+    fn until_value_ends<'t>(&self, rest: &'t str, closing: Option<&str>, is_header: bool) -> &'t str {
+        if let Some(closing) = closing {
+            until(rest, closing)
+        } else if let Some(enclosing) = self.enclosing() {
+            until(rest, enclosing.encode_utf8(&mut [0; 4]))
+        } else if self.is_yaml() {
+            // In YAML, the value is the rest of the line.
+            plain(rest, |_| false)
+        } else if is_header {
+            rest
+        } else {
+            plain(rest, ends_word)
+        }
+    }
+
+    /// Checks the format that `auth`, `pass` and `session` require of a secret.
+    /// Returns true for all other names.
+    fn has_secret_format(&self, value: &str) -> bool {
+        let has = |kind: fn(&u8) -> bool| value.len() > 5 && value.as_bytes().iter().any(kind);
+        if self.is_auth {
+            is_basic(value)
+        } else if self.is_ambiguous {
+            has(u8::is_ascii_digit) && has(u8::is_ascii_alphabetic)
+        } else {
+            true
+        }
+    }
 }
 
 /// Returns a header's value without its authentication scheme, which stays visible.

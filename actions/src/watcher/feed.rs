@@ -17,9 +17,15 @@ const MAX_REMEMBERED_EVENTS: usize = 500_000;
 /// Collects events until they are stored.
 #[derive(Debug, Default)]
 pub struct Feed {
-    /// The stored events, each with its number of repetitions and the time of storing.
-    taken: HashMap<Uuid, (i32, Timestamp)>,
+    stored: HashMap<Uuid, StoredEvent>,
     waiting: HashMap<Uuid, ClusterEvent>,
+}
+
+#[derive(Debug)]
+struct StoredEvent {
+    /// How often the event had occurred at `stored_at`.
+    count: i32,
+    stored_at: Timestamp,
 }
 
 impl Feed {
@@ -27,7 +33,7 @@ impl Feed {
         let Some(uid) = uid(event) else { return };
         let times = event_times(&event.data);
         // Ignore known events. After a lost connection, Kubernetes lists all events again.
-        if self.taken.get(&uid).is_some_and(|(known, _)| *known >= times) {
+        if self.stored.get(&uid).is_some_and(|known| known.count >= times) {
             return;
         }
         match self.waiting.entry(uid) {
@@ -45,20 +51,22 @@ impl Feed {
 
     /// Forgets an event that the cluster has deleted because it is old.
     pub fn forget(&mut self, event: &DynamicObject) {
-        uid(event).and_then(|uid| self.taken.remove(&uid));
+        uid(event).and_then(|uid| self.stored.remove(&uid));
     }
 
     /// Returns the events to store now: new events at once, and repeated events once per minute.
     pub fn take(&mut self, now: Timestamp) -> Vec<ClusterEvent> {
-        if self.taken.len() > MAX_REMEMBERED_EVENTS {
-            self.taken.clear();
+        if self.stored.len() > MAX_REMEMBERED_EVENTS {
+            self.stored.clear();
         }
-        let taken = &self.taken;
+        let stored = &self.stored;
         let is_due = |uid: &Uuid, _: &mut ClusterEvent| {
-            taken.get(uid).is_none_or(|(_, at)| now.duration_since(*at) >= PAUSE)
+            stored.get(uid).is_none_or(|known| now.duration_since(known.stored_at) >= PAUSE)
         };
         let due: Vec<(Uuid, ClusterEvent)> = self.waiting.extract_if(is_due).collect();
-        self.taken.extend(due.iter().map(|(uid, event)| (*uid, (event.times, now))));
+        self.stored.extend(
+            due.iter().map(|(uid, event)| (*uid, StoredEvent { count: event.times, stored_at: now })),
+        );
         due.into_iter().map(|(_, event)| event).collect()
     }
 }
@@ -96,7 +104,7 @@ mod tests {
         assert_eq!(see(9, 61), [9]);
         assert_eq!(see(9, 200), [0; 0], "the list after a lost connection");
         feed.forget(&event(9));
-        assert!(feed.taken.is_empty());
+        assert!(feed.stored.is_empty());
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use super::environment::{Environment, RULES, ask, ballot};
 use crate::runbook::write::{at, call, define, runbook, set, text, value};
 use actions::catalogue::load_runbooks;
-use actions::gate::{Explanation, SubmitOutcome};
+use actions::gate::{Explanation, Rejection, SubmitOutcome};
 use actions::runbook::{Runbook, Statement};
 use ledger::{Ask, Decision, Refusal, RequestId, RequestOrigin, RequestState, Target, Verdict};
 use serde_json::json;
@@ -82,7 +82,8 @@ async fn a_request_that_policy_refuses_with_any_plan_is_not_planned_and_runs_no_
     });
     let mut the_ask =
         ask("console:joe", "rotate-logs", "checkout", json!({ "files": "/var/log/*.log", "keep": 1 }));
-    let refused = SubmitOutcome::Refused(Refusal::Policy { reason: "Ask ann.".to_string() });
+    let refused =
+        SubmitOutcome::Rejected(Rejection::Refused(Refusal::Policy { reason: "Ask ann.".to_string() }));
     assert_eq!(env.gate.submit(the_ask.clone(), &RequestOrigin::Other, env.now).await.unwrap(), refused);
     assert_eq!(commands.load(Ordering::Relaxed), 0);
     // The gate also refuses a request for a node before planning, because planning could create a
@@ -137,7 +138,7 @@ decide = "allow"
     };
     for runbook in ["copy-prices", "test-payroll"] {
         let refused = submit("console:joe", runbook, "payroll").await;
-        let SubmitOutcome::NoPlan(why) = &refused else { panic!("{refused:?}") };
+        let SubmitOutcome::Rejected(Rejection::NoPlan(why)) = &refused else { panic!("{refused:?}") };
         assert!(why.contains("The rule \"payroll is private\" refuses this."), "{why}");
     }
     for (actor, place) in [("console:joe", "shop"), ("console:ann", "payroll")] {
@@ -153,7 +154,7 @@ async fn the_namespace_of_a_node_is_ignored() {
     let mut the_ask = ask("console:joe", "drill", "lab-node-1", json!({ "fault": "node-pressure" }));
     the_ask.target.kind = "Node".to_string();
     let answer = env.gate.submit(the_ask, &RequestOrigin::Other, env.now).await.unwrap();
-    assert!(matches!(answer, SubmitOutcome::Refused(_)), "{answer:?}");
+    assert!(matches!(answer, SubmitOutcome::Rejected(Rejection::Refused(_))), "{answer:?}");
 }
 
 #[tokio::test]
@@ -191,7 +192,10 @@ decide = "allow"
         let mut queues = ask(actor, "close-queues", "all", json!({}));
         queues.target = Target::new("lab", None, "Queue", "team=data");
         let answer = env.gate.submit(queues, &RequestOrigin::Other, env.now).await.unwrap();
-        assert_eq!(answer, SubmitOutcome::NoPlan("add the namespace of Queue team=data with -n".into()));
+        assert_eq!(
+            answer,
+            SubmitOutcome::Rejected(Rejection::NoPlan("add the namespace of Queue team=data with -n".into()))
+        );
     }
 }
 
@@ -225,7 +229,10 @@ async fn a_repeated_key_returns_the_request_without_a_new_plan() {
     assert_eq!(again, SubmitOutcome::Request { request: Box::new(env.stored(first.id).await), fresh: false });
     let other = Ask { key: the_ask.key, ..ask("console:joe", "restart", "cart", json!({})) };
     let other = env.gate.submit(other, &typed, env.now).await.unwrap();
-    assert!(matches!(other, SubmitOutcome::Refused(_)), "the key belongs to another command: {other:?}");
+    assert!(
+        matches!(other, SubmitOutcome::Rejected(Rejection::Refused(_))),
+        "the key belongs to another command: {other:?}"
+    );
 }
 
 #[tokio::test]
@@ -233,7 +240,7 @@ async fn an_unknown_person_is_refused_with_a_hint_and_recorded_without_secrets()
     let env = Environment::new("stranger", RULES).await;
     let mut the_ask = ask("slack:T1:U9", "restart", "checkout", json!({}));
     the_ask.line = "restart deploy/checkout --token hunter2".to_string();
-    let SubmitOutcome::Refused(refusal) =
+    let SubmitOutcome::Rejected(Rejection::Refused(refusal)) =
         env.gate.submit(the_ask, &RequestOrigin::Other, env.now).await.unwrap()
     else {
         panic!()
@@ -253,27 +260,37 @@ async fn a_request_without_a_plan_returns_the_reason_and_is_logged() {
     let env = Environment::new("noplan", RULES).await;
     let nothing = |ask| async { env.gate.submit(ask, &RequestOrigin::Other, env.now).await.unwrap() };
     let no_such = nothing(ask("console:joe", "restart", "chekout", json!({}))).await;
-    assert!(matches!(&no_such, SubmitOutcome::NotFound(why) if why.contains("chekout")), "{no_such:?}");
+    assert!(
+        matches!(&no_such, SubmitOutcome::Rejected(Rejection::NotFound(why)) if why.contains("chekout")),
+        "{no_such:?}"
+    );
     let mut elsewhere = ask("console:joe", "restart", "checkout", json!({}));
     elsewhere.target.cluster = "labb".to_string();
     let no_cluster = nothing(elsewhere).await;
     assert!(
-        matches!(&no_cluster, SubmitOutcome::NoPlan(why) if why.contains("did you mean 'lab'")),
+        matches!(&no_cluster, SubmitOutcome::Rejected(Rejection::NoPlan(why)) if why.contains("did you mean 'lab'")),
         "{no_cluster:?}"
     );
     let no_action = nothing(ask("console:joe", "restrat", "checkout", json!({}))).await;
     assert!(
-        matches!(&no_action, SubmitOutcome::Refused(Refusal::Invalid { reason }) if reason.contains("'restart'")),
+        matches!(&no_action, SubmitOutcome::Rejected(Rejection::Refused(Refusal::Invalid { reason }))
+            if reason.contains("'restart'")),
         "{no_action:?}"
     );
     let same = nothing(ask("console:joe", "scale", "checkout", json!({ "replicas": 3 }))).await;
-    assert!(matches!(&same, SubmitOutcome::NoChange(why) if why.contains("nothing to do")), "{same:?}");
+    assert!(
+        matches!(&same, SubmitOutcome::Rejected(Rejection::NoChange(why)) if why.contains("nothing to do")),
+        "{same:?}"
+    );
     let kinds: Vec<String> = env.entries().await.into_iter().map(|(kind, _)| kind).collect();
     assert_eq!(kinds, ["ask.rejected"; 4]);
 
     let quoted = json!({ "title": "Deploy", "started_by": "postgres://app:hunter2@db/shop" });
     let answer = nothing(ask("console:joe", "external", "shop", quoted)).await;
-    assert!(matches!(&answer, SubmitOutcome::NoPlan(why) if why.contains("app:(hidden)@db")), "{answer:?}");
+    assert!(
+        matches!(&answer, SubmitOutcome::Rejected(Rejection::NoPlan(why)) if why.contains("app:(hidden)@db")),
+        "{answer:?}"
+    );
     assert!(!format!("{:?}", env.entries().await).contains("hunter2"));
 }
 
@@ -284,7 +301,10 @@ async fn a_request_for_a_dead_cluster_is_answered_in_time() {
     the_ask.target.cluster = "dead".to_string();
     let start = Instant::now();
     let answer = env.gate.submit(the_ask, &RequestOrigin::Other, env.now).await.unwrap();
-    assert!(matches!(&answer, SubmitOutcome::Unavailable(why) if why.contains("dead")), "{answer:?}");
+    assert!(
+        matches!(&answer, SubmitOutcome::Rejected(Rejection::Unavailable(why)) if why.contains("dead")),
+        "{answer:?}"
+    );
     assert!(start.elapsed() < Duration::from_secs(12), "{:?}", start.elapsed());
 }
 

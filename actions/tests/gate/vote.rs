@@ -1,7 +1,7 @@
 //! Tests votes on requests (G1, G2, G3, G4).
 
 use super::environment::{Environment, RULES, ask, ballot};
-use actions::gate::{Ballot, RunAnswer, SubmitOutcome};
+use actions::gate::{Ballot, Rejection, RunAnswer, SubmitOutcome};
 use ledger::{
     Ask, DecisionOutcome, Refusal, RequestId, RequestOrigin, RequestState, RunChoice, Session, Verdict,
 };
@@ -125,7 +125,8 @@ async fn a_freeze_for_a_group_of_the_identity_provider_holds_after_the_session_h
     let copy = Ask { key: "next".into(), ..view.request.ask };
     let submitted = env.gate.submit(copy, &RequestOrigin::Other, env.now).await.unwrap();
     assert!(
-        matches!(&submitted, SubmitOutcome::Refused(refusal) if refusal.to_string().contains("signed out")),
+        matches!(&submitted, SubmitOutcome::Rejected(Rejection::Refused(refusal))
+            if refusal.to_string().contains("signed out")),
         "{submitted:?}"
     );
 }

@@ -1,7 +1,7 @@
 //! Tests `apply` for manifest files, and `config-set` for ConfigMaps.
 
 use super::environment::{Environment, NAMESPACE, STEP, deployment, eventually};
-use actions::gate::SubmitOutcome;
+use actions::gate::{Rejection, SubmitOutcome};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::api::{Api, Patch, PatchParams};
@@ -66,7 +66,7 @@ async fn a_file_creates_and_changes_objects_and_the_next_one_removes_what_it_no_
     let fewer = [settings(json!({"LOG_LEVEL": "debug"}))];
     assert_eq!(applied(&env, &fewer).await.1, RequestState::Succeeded);
     assert_eq!(data(&env), Some(json!({"LOG_LEVEL": "debug"})));
-    assert!(matches!(apply(&env, &fewer).await, SubmitOutcome::NoChange(_)));
+    assert!(matches!(apply(&env, &fewer).await, SubmitOutcome::Rejected(Rejection::NoChange(_))));
 }
 
 #[tokio::test]
@@ -279,12 +279,15 @@ async fn a_file_that_the_cluster_refuses_changes_nothing() {
     let env = Environment::new("runner_apply_refused").await;
     let mut wrong = deployment("web", 1, "shop/app:1");
     wrong["spec"]["replicsa"] = json!(3);
-    let SubmitOutcome::NoPlan(why) = apply(&env, &[settings(json!({})), wrong]).await else {
+    let SubmitOutcome::Rejected(Rejection::NoPlan(why)) = apply(&env, &[settings(json!({})), wrong]).await
+    else {
         panic!("a plan")
     };
     assert!(why.contains("replicsa"), "{why}");
     let role = json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole", "metadata": {"name": "all"}});
-    let SubmitOutcome::NoPlan(why) = apply(&env, &[role]).await else { panic!("a plan") };
+    let SubmitOutcome::Rejected(Rejection::NoPlan(why)) = apply(&env, &[role]).await else {
+        panic!("a plan")
+    };
     assert!(why.contains("does not allow"), "{why}");
     assert_eq!(env.effects().len(), 0);
 }

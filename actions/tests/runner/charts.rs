@@ -3,7 +3,7 @@
 use super::chart_sources::source;
 use super::environment::{CLUSTER, Environment, NAMESPACE, broken_webhook};
 use super::release::{Helm, LEVEL, WORKLOAD};
-use actions::gate::SubmitOutcome;
+use actions::gate::{Rejection, SubmitOutcome};
 use actions::helm::{Settings, configure};
 use futures::{StreamExt, stream::FuturesUnordered};
 use jiff::Timestamp;
@@ -167,7 +167,7 @@ async fn templates_of_the_requester_get_no_stored_secrets() {
     let steal = "{{ fail (.Values.db.password | b32enc) }}";
     let uploaded = helm.upload("1.0.1", steal).await;
     let refusal = async |chart: &str, values: &str| match upgrade(&helm.env, chart, values).await {
-        SubmitOutcome::NoPlan(why) => why,
+        SubmitOutcome::Rejected(Rejection::NoPlan(why)) => why,
         other => panic!("{other:?}"),
     };
     let escaped = format!("image: \"{}\"", steal.replace('{', "\\x7b"));
@@ -286,7 +286,8 @@ async fn secret_values_are_hidden_wherever_a_chart_copies_them() {
     let values = format!("password: {SECRET}\n");
     let fails = r#"{{ fail (printf "cannot log in with %s" .Values.password) }}"#;
     let chart = helm.upload("0.1.0", fails).await;
-    let SubmitOutcome::NoPlan(why) = install(&helm.env, "ann", &chart, &values).await else {
+    let SubmitOutcome::Rejected(Rejection::NoPlan(why)) = install(&helm.env, "ann", &chart, &values).await
+    else {
         panic!("a plan")
     };
     assert!(why.contains("cannot log in with (hidden)"), "{why}");
@@ -326,7 +327,8 @@ async fn one_person_cannot_block_the_charts_of_others() {
     let mut all: FuturesUnordered<_> = (0..8).map(|_| install(&helm.env, "ann", &endless, "")).collect();
     let first = all.next().await;
     assert!(
-        matches!(&first, Some(SubmitOutcome::Unavailable(why)) if why.contains("only one at a time")),
+        matches!(&first, Some(SubmitOutcome::Rejected(Rejection::Unavailable(why)))
+            if why.contains("only one at a time")),
         "{first:?}"
     );
     // Keep polling ann's requests, because they may hold connections to the database.

@@ -10,8 +10,8 @@ use jiff::Timestamp;
 use ledger::private::{test_database, test_keys};
 pub use ledger::testing::eventually;
 use ledger::{
-    Actor, Ask, ConnectSettings, Decision, DecisionOutcome, Keys, Ledger, Person, Plan, Request, RequestId,
-    RequestOrigin, RequestState, RequestView, StoreOutcome, Target, testing,
+    Actor, Ask, ConnectSettings, Decision, DecisionOutcome, Keys, Ledger, Person, Plan, QueueDepth, Request,
+    RequestId, RequestOrigin, RequestState, RequestView, StoreOutcome, Target, testing,
 };
 use practice::{Audited, Practice, PracticeConfig};
 use prometheus_client::metrics::histogram::Histogram;
@@ -381,7 +381,7 @@ impl Environment {
     /// Waits until no run is queued or claimed.
     pub async fn idle(&self) {
         eventually("the queue to be empty", || async {
-            self.ledger.queue_depth().await.expect("a depth") == (0, 0)
+            self.ledger.queue_depth().await.expect("a depth") == QueueDepth { queued: 0, running: 0 }
         })
         .await;
     }

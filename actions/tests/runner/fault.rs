@@ -1,5 +1,5 @@
-//! Tests runs in faulty clusters.
-//! Every change happens at most once, and the result says if nobody can tell whether it happened.
+//! Tests the runner against failing clusters.
+//! A change happens at most once; an uncertain result is `Unknown`.
 
 use super::act::cron_job;
 use super::environment::{Environment, NAMESPACE, broken_webhook, eventually};

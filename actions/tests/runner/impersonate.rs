@@ -4,7 +4,7 @@ use super::environment::{Environment, NAMESPACE, eventually};
 use crate::runbook::write::{at, runbook, set, step, value};
 use actions::{
     catalogue::load_runbooks,
-    gate::{Explanation, SubmitOutcome},
+    gate::{Explanation, Rejection, SubmitOutcome},
     runbook::Statement,
 };
 use jiff::Timestamp;
@@ -107,7 +107,7 @@ async fn a_requester_who_has_lost_the_right_changes_nothing_and_reads_which_righ
     let ask = env.view(id).await.request.ask;
     let ask = ledger::Ask { key: "again".into(), ..ask };
     match env.gate().submit(ask, &RequestOrigin::Other, Timestamp::now()).await.expect("an answer") {
-        SubmitOutcome::NoPlan(why) => assert!(why.contains(missing), "{why}"),
+        SubmitOutcome::Rejected(Rejection::NoPlan(why)) => assert!(why.contains(missing), "{why}"),
         other => panic!("{other:?}"),
     }
 }
@@ -128,5 +128,5 @@ async fn a_cleanup_needs_the_rights_of_the_requester_when_it_is_planned() {
     assert!(matches!(submit("grow-or-shrink").await, SubmitOutcome::Request { .. }));
     let refused = submit("grow-or-delete").await;
     let missing = "the cluster does not allow this: the runbook's `on stop` block needs permission to delete Deployment checkout";
-    assert_eq!(refused, SubmitOutcome::NoPlan(missing.into()));
+    assert_eq!(refused, SubmitOutcome::Rejected(Rejection::NoPlan(missing.into())));
 }

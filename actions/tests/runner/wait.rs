@@ -5,7 +5,8 @@ use super::plans::{SCALE, all_replicas, answer, ask, asked, environment, has_rep
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     APPROVAL_LASTS_S, Condition, CountSelection, Flow, MaskedPlanWithDigest, Phase, Plan, PolledConditions,
-    QuestionKind, Request, RequestId, RequestState, RunChoice, RunWait, StepEnding, StepState, UndoWhen,
+    QuestionKind, QueueDepth, Request, RequestId, RequestState, RunChoice, RunWait, StepEnding, StepState,
+    UndoWhen,
 };
 use serde_json::json;
 use std::time::Duration;
@@ -34,7 +35,7 @@ async fn a_waiting_run_has_no_worker_and_no_place_below_a_cap_but_keeps_its_targ
     assert!(progress.ends_with("is 2 of 3"), "{progress}");
     runner.stop().await;
 
-    assert_eq!(env.ledger.queue_depth().await.unwrap(), (0, 0));
+    assert_eq!(env.ledger.queue_depth().await.unwrap(), QueueDepth { queued: 0, running: 0 });
     let (ask, all) = (&view.request.ask, CountSelection { running: true, ..CountSelection::default() });
     let activity =
         env.ledger.activity(&ask.person, "scale", &ask.target, all, Timestamp::now()).await.unwrap();

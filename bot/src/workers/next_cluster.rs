@@ -61,11 +61,7 @@ async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<(), Le
                 Decision::Refuse { reason, .. } => reason,
                 Decision::Allow { .. } | Decision::Needs { .. } => return Ok(()),
             },
-            SubmitOutcome::NotFound(why)
-            | SubmitOutcome::NoPlan(why)
-            | SubmitOutcome::Unavailable(why)
-            | SubmitOutcome::NoChange(why) => why,
-            SubmitOutcome::Refused(refusal) => refusal.to_string(),
+            SubmitOutcome::Rejected(rejection) => rejection.reason(),
         };
         // Leave out the reason, because all readers of the first request see this entry.
         app.ledger.record(STOPPED, "petrel", id, &json!({ "cluster": cluster }), now).await?;

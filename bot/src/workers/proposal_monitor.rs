@@ -12,7 +12,7 @@ use crate::app::App;
 use crate::cards::{Card, draw};
 use actions::catalogue::{AppliedProposal, DueStep, PlanError};
 use actions::cluster::Cluster;
-use actions::gate::SubmitOutcome;
+use actions::gate::{Rejection, SubmitOutcome};
 use follow_up::FollowUp;
 use forecast::capacity::watch::WatchRecord;
 use jiff::{SignedDuration, Timestamp};
@@ -303,15 +303,10 @@ impl ProposalCheck<'_> {
         let key = format!("watch/{}", self.request.id);
         match self.submit(FollowUp::Rollback, &key, why).await? {
             SubmitOutcome::Request { request, .. } => self.show_request(request.id).await?,
-            SubmitOutcome::Refused(refusal) => {
+            SubmitOutcome::Rejected(Rejection::Refused(refusal)) => {
                 self.post(&key, refused_rollback_card(self.request, why, &refusal.to_string())).await?;
             }
-            SubmitOutcome::NotFound(_)
-            | SubmitOutcome::NoPlan(_)
-            | SubmitOutcome::Unavailable(_)
-            | SubmitOutcome::NoChange(_) => {
-                return Ok(());
-            }
+            SubmitOutcome::Rejected(_) => return Ok(()),
         }
         monitor.phase = MonitorPhase::LimitExceeded;
         self.post_measurements(monitor, ReportReason::Rollback).await?;
@@ -331,8 +326,12 @@ impl ProposalCheck<'_> {
             SubmitOutcome::Request { request, .. } => {
                 monitor.open_requests.push(OpenFloorRequest { floor: due, id: request.id });
             }
-            SubmitOutcome::Refused(refusal) => self.report_failed_floor(due, &refusal.to_string()).await?,
-            SubmitOutcome::NotFound(why) | SubmitOutcome::NoPlan(why) | SubmitOutcome::Unavailable(why) => {
+            SubmitOutcome::Rejected(Rejection::Refused(refusal)) => {
+                self.report_failed_floor(due, &refusal.to_string()).await?
+            }
+            SubmitOutcome::Rejected(
+                Rejection::NotFound(why) | Rejection::NoPlan(why) | Rejection::Unavailable(why),
+            ) => {
                 let since = earlier_failure.map_or(self.now, |failing| failing.since);
                 monitor.failing_floor = Some(FailingFloor { floor: due, since });
                 if self.now.duration_since(since) >= REPORT_NO_PLAN_AFTER {
@@ -341,7 +340,7 @@ impl ProposalCheck<'_> {
                 }
                 return Ok(());
             }
-            SubmitOutcome::NoChange(_) => return Ok(()),
+            SubmitOutcome::Rejected(Rejection::NoChange(_)) => return Ok(()),
         }
         monitor.requested_floor = Some(due);
         Ok(())
@@ -382,7 +381,7 @@ impl ProposalCheck<'_> {
                 let ask = Ask { why: Some(why.to_string()), ..ask };
                 self.app.gate.submit(ask, &RequestOrigin::Other, self.now).await?
             }
-            Err(error) => SubmitOutcome::NoPlan(error),
+            Err(error) => SubmitOutcome::Rejected(Rejection::NoPlan(error)),
         };
         log_unless_requested(&submitted, &follow_up.command_line(workload));
         Ok(submitted)
@@ -423,13 +422,15 @@ impl ProposalCheck<'_> {
 fn log_unless_requested(outcome: &SubmitOutcome, line: &str) {
     match outcome {
         SubmitOutcome::Request { .. } => {}
-        SubmitOutcome::Refused(refusal) => {
+        SubmitOutcome::Rejected(Rejection::Refused(refusal)) => {
             tracing::warn!(%refusal, line, "the policy refused a forecast-based autoscaler change; see docs/FORECAST.md");
         }
-        SubmitOutcome::NotFound(why) | SubmitOutcome::NoPlan(why) | SubmitOutcome::Unavailable(why) => {
+        SubmitOutcome::Rejected(
+            Rejection::NotFound(why) | Rejection::NoPlan(why) | Rejection::Unavailable(why),
+        ) => {
             tracing::warn!(why, line, "cannot plan a forecast-based autoscaler change; trying again");
         }
-        SubmitOutcome::NoChange(why) => {
+        SubmitOutcome::Rejected(Rejection::NoChange(why)) => {
             tracing::info!(why, line, "a forecast-based autoscaler change is not needed")
         }
     }

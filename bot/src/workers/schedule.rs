@@ -12,7 +12,7 @@ use crate::commands::grammar::{ParseContext, ParsedCommand, parse};
 use crate::commands::line::{ask_without_room, guard};
 use crate::commands::reply::Reply;
 use crate::config::ScheduledCommand;
-use actions::gate::{Explanation, SubmitOutcome};
+use actions::gate::{Explanation, Rejection, SubmitOutcome};
 use actions::secret::hide_typed;
 use chrono::{DateTime, TimeDelta, Utc};
 use jiff::{SignedDuration, Timestamp};
@@ -186,14 +186,16 @@ async fn run_line(
             not_run(app, scheduled, &format!("{why} Change the policy or the schedule."), now).await
         }
         SubmitOutcome::Request { request, .. } => show(app, scheduled, &request, &earlier, now).await,
-        SubmitOutcome::NoChange(why) => {
+        SubmitOutcome::Rejected(Rejection::NoChange(why)) => {
             tracing::info!(why, schedule = scheduled.name, "a scheduled command has nothing to do");
             Ok(())
         }
-        SubmitOutcome::NotFound(why) | SubmitOutcome::NoPlan(why) | SubmitOutcome::Unavailable(why) => {
-            not_run(app, scheduled, &why, now).await
+        SubmitOutcome::Rejected(
+            Rejection::NotFound(why) | Rejection::NoPlan(why) | Rejection::Unavailable(why),
+        ) => not_run(app, scheduled, &why, now).await,
+        SubmitOutcome::Rejected(Rejection::Refused(refusal)) => {
+            not_run(app, scheduled, &refusal.to_string(), now).await
         }
-        SubmitOutcome::Refused(refusal) => not_run(app, scheduled, &refusal.to_string(), now).await,
     }
 }
 

@@ -176,7 +176,7 @@ mod tests {
     async fn an_invalid_step_is_refused_with_the_reason() {
         let why = async |step: &str, parameters: Value| line(step, "Pod", parameters).await.unwrap_err();
         assert_eq!(line("drill", "Deployment", json!({})).await.unwrap_err(), "drill needs fault");
-        assert!(why("rotate_logs", json!({"files": "/var/*/x.log"})).await.contains("without *, ? and .."));
+        assert!(why("rotate_logs", json!({"files": "/var/*/x.log"})).await.contains("no *, ? or .."));
         assert!(why("restart", json!({})).await.contains("a Pod cannot be restarted"));
     }
 }

@@ -10,7 +10,7 @@ use crate::incident::Reason;
 use crate::language::ast::{List, VerifyCheck};
 use crate::rules::Truth;
 use actions::catalogue::PlanError;
-use actions::gate::SubmitOutcome;
+use actions::gate::{Rejection, SubmitOutcome};
 use jiff::{SignedDuration, Timestamp};
 use ledger::incident::{Alert, Incident, ProposedStep, RuleExecution, StepEnd, Storm, Task};
 use ledger::{
@@ -132,10 +132,16 @@ async fn submit(
                 None => Ok(NextMove::Wait),
             }
         }
-        SubmitOutcome::NotFound(why) | SubmitOutcome::NoPlan(why) => ended(StepEnd::Failed, why, about).await,
-        SubmitOutcome::Unavailable(why) => retry(healer, incident, execution, why, about, now).await,
-        SubmitOutcome::NoChange(why) => ended(StepEnd::Nothing, why, about).await,
-        SubmitOutcome::Refused(refusal) => ended(StepEnd::NotDone, refusal.to_string(), about).await,
+        SubmitOutcome::Rejected(Rejection::NotFound(why) | Rejection::NoPlan(why)) => {
+            ended(StepEnd::Failed, why, about).await
+        }
+        SubmitOutcome::Rejected(Rejection::Unavailable(why)) => {
+            retry(healer, incident, execution, why, about, now).await
+        }
+        SubmitOutcome::Rejected(Rejection::NoChange(why)) => ended(StepEnd::Nothing, why, about).await,
+        SubmitOutcome::Rejected(Rejection::Refused(refusal)) => {
+            ended(StepEnd::NotDone, refusal.to_string(), about).await
+        }
     }
 }
 

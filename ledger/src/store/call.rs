@@ -12,7 +12,8 @@ pub struct DueCall {
     pub incident: IncidentId,
     /// The key of the page in the paging service, if people were paged.
     pub page: Option<String>,
-    /// The key of an on-call page whose delivery is not confirmed.
+    /// The key that Petrel stored just before it sent a page. The paging service may not have
+    /// received the page; only `page` confirms the delivery.
     pub sent: Option<String>,
     due_at: DateTime<Utc>,
 }

@@ -105,6 +105,7 @@ pub use people::{CodeHash, Link, LinkOffer, RedeemOutcome};
 pub use picture::StoredPicture;
 pub use prune::Retention;
 pub use pull_request::{PullRequest, PullState};
+pub use queue::QueueDepth;
 pub use request::DecisionOutcome;
 pub use room::RoomMessage;
 pub use run::{Replan, ReplanOutcome};

@@ -34,6 +34,15 @@ const NO_PLAN: &str =
 const UNSIGNED_STEP: &str = "A step of this run is not signed: an older version of Petrel started the run, or \
     somebody changed the database. Petrel undoes nothing, also no temporary change or paused sync. Check the target by hand.";
 
+/// The number of unfinished runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct QueueDepth {
+    /// Runs that have no lease, or whose lease has expired.
+    pub queued: u64,
+    /// Runs that a worker holds with a valid lease.
+    pub running: u64,
+}
+
 /// The row that a claim returns. The request still has its state from before the claim.
 struct ClaimedRow {
     request: String,
@@ -227,14 +236,14 @@ impl Ledger {
 
     /// Returns the number of queued runs and the number of running ones. Runs that wait for the end
     /// of a freeze do not count.
-    pub async fn queue_depth(&self) -> Result<(u64, u64)> {
+    pub async fn queue_depth(&self) -> Result<QueueDepth> {
         let query = sqlx::query!(
             r#"select count(*) filter (where lease_until is null or lease_until < now()) as "queued!",
                       count(*) filter (where lease_until >= now()) as "held!"
                from run where ended_at is null and waits_for is null"#
         );
         let depth = query.fetch_one(&self.pool).await.map_err(sql("count the queue"))?;
-        Ok((depth.queued as u64, depth.held as u64))
+        Ok(QueueDepth { queued: depth.queued as u64, running: depth.held as u64 })
     }
 }
 

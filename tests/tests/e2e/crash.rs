@@ -105,8 +105,8 @@ async fn die_everywhere(env: &mut Environment, changes: &[&str], line: impl Fn(u
 const ONE: [&str; 1] = ["act/0"];
 
 async fn nothing_is_left_taken_and_the_record_is_whole(env: &Environment) {
-    let (queued, held) = env.ledger.queue_depth().await.expect("queue depth");
-    assert_eq!((queued, held), (0, 0), "runs are still queued or held");
+    let depth = env.ledger.queue_depth().await.expect("queue depth");
+    assert_eq!((depth.queued, depth.running), (0, 0), "runs are still queued or held");
     wait::until("everything sealed", || async {
         let verified = env.ledger.verify(&[], &[], |_, _| {}).await.expect("verify");
         assert_eq!(verified.faults, vec![], "faults in the audit log");

@@ -49,7 +49,7 @@ impl Glob {
         let parts: Vec<&str> = folder.split('/').collect();
         let plain = |part: &&str| !matches!(*part, "" | "." | "..") && !part.contains(['*', '?']);
         if parts.first() != Some(&"") || parts.len() < 2 || !parts[1..].iter().all(plain) {
-            return Err(wrong("must begin with an absolute folder, without *, ? and .."));
+            return Err(wrong("must start with an absolute folder that contains no *, ? or .."));
         }
         // Refuse patterns such as `*`, because folders contain more than logs.
         if !pattern.contains(|c: char| c.is_alphanumeric()) {

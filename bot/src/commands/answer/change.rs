@@ -11,7 +11,11 @@ use crate::{
         reply::{Caller, Reply},
     },
 };
-use actions::{gate::SubmitOutcome, policy::Access, secret::hide_typed};
+use actions::{
+    gate::{Rejection, SubmitOutcome},
+    policy::Access,
+    secret::hide_typed,
+};
 use ledger::{Ask, LedgerError, Refusal, Request, RequestId, RequestOrigin, Target};
 
 /// Submits `command`, which is the parsed form of `text`. A new request gets the id `id`.
@@ -37,14 +41,14 @@ pub(super) async fn submit_change(
     let submitted = app.gate.submit(ask.clone(), &RequestOrigin::Command(id), caller.now).await?;
     // The gate has reported a missing `--why` without checking that the target exists. If the
     // target is missing too, report that first.
-    if matches!(submitted, SubmitOutcome::Refused(Refusal::NeedsWhy))
+    if matches!(submitted, SubmitOutcome::Rejected(Rejection::Refused(Refusal::NeedsWhy)))
         && may_suggest
         && is_missing(app, &caller.who, &ask.target, caller.now).await
     {
         return reply_missing_target(app, caller, &ask.target, &canonical).await;
     }
     // Suggest other targets only after "not found", and not after errors such as a timeout.
-    let is_not_found = matches!(submitted, SubmitOutcome::NotFound(_));
+    let is_not_found = matches!(submitted, SubmitOutcome::Rejected(Rejection::NotFound(_)));
     match submitted {
         SubmitOutcome::Request { request, .. } if request.ask.key == caller.key => {
             Ok(Reply::Request(request))
@@ -52,10 +56,12 @@ pub(super) async fn submit_change(
         SubmitOutcome::Request { request, .. } => {
             already_requested(app, caller, &request, "makes the same change").await
         }
-        SubmitOutcome::NotFound(why)
-        | SubmitOutcome::NoPlan(why)
-        | SubmitOutcome::Unavailable(why)
-        | SubmitOutcome::NoChange(why) => {
+        SubmitOutcome::Rejected(
+            Rejection::NotFound(why)
+            | Rejection::NoPlan(why)
+            | Rejection::Unavailable(why)
+            | Rejection::NoChange(why),
+        ) => {
             let mut card = no_plan_card(app, &ask.target, &canonical, why);
             let access = guard::no_plan(&ask.action, &ask.target);
             // A public error needs a guard, which must not hide the error from its own caller. An
@@ -76,10 +82,12 @@ pub(super) async fn submit_change(
             Ok(if is_public { Reply::public_error(card) } else { Reply::private_error(card) })
         }
         // In a chat, offer a button that asks for the missing reason.
-        SubmitOutcome::Refused(Refusal::NeedsWhy) if caller.room.is_some() && file.is_none() => {
+        SubmitOutcome::Rejected(Rejection::Refused(Refusal::NeedsWhy))
+            if caller.room.is_some() && file.is_none() =>
+        {
             ask_for_reason(app, caller, &ask, &canonical, typed).await
         }
-        SubmitOutcome::Refused(refusal) => Ok(Reply::Refused(refusal)),
+        SubmitOutcome::Rejected(Rejection::Refused(refusal)) => Ok(Reply::Refused(refusal)),
     }
 }
 

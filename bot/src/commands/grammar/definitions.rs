@@ -89,7 +89,7 @@ pub(super) const COST: OwnDefinition = OwnDefinition {
     name: "cost",
     about: "Compare what workloads request and need, and show the largest savings",
     arguments: || {
-        let by = option("by", "GROUP", "namespace, workload or team")
+        let by = option("by", "GROUP", "Group costs by namespace, workload or team")
             .value_parser(["namespace", "workload", "team"])
             .hide_possible_values(true)
             .default_value("namespace");

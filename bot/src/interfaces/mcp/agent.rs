@@ -12,7 +12,11 @@ use crate::{
     },
     config::AgentLimits,
 };
-use actions::{gate::SubmitOutcome, policy::Access, runner::denial};
+use actions::{
+    gate::{Rejection, SubmitOutcome},
+    policy::Access,
+    runner::denial,
+};
 use futures::FutureExt;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
@@ -283,14 +287,16 @@ impl Agent {
                 }
                 Decision::Allow { .. } | Decision::Needs { .. } => Ok(request.id),
             },
-            SubmitOutcome::NotFound(why)
-            | SubmitOutcome::NoPlan(why)
-            | SubmitOutcome::Unavailable(why)
-            | SubmitOutcome::NoChange(why) => {
+            SubmitOutcome::Rejected(
+                Rejection::NotFound(why)
+                | Rejection::NoPlan(why)
+                | Rejection::Unavailable(why)
+                | Rejection::NoChange(why),
+            ) => {
                 let text = Some("Nothing was changed.".into());
                 Err(Stop::Reply(Reply::public_error(Card { guard, text, ..Card::titled(Tone::Bad, why) })))
             }
-            SubmitOutcome::Refused(refusal) => Err(refusal.into()),
+            SubmitOutcome::Rejected(Rejection::Refused(refusal)) => Err(refusal.into()),
         }
     }
 

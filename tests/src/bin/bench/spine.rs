@@ -182,21 +182,21 @@ async fn drain(action: &str, target: &str) -> Result<()> {
     while let Some(asked) = asks.join_next().await {
         asked??;
     }
-    anyhow::ensure!(env.ledger.queue_depth().await?.0 == QUEUED as u64, "all wait");
+    anyhow::ensure!(env.ledger.queue_depth().await?.queued == QUEUED as u64, "all wait");
     env.write_config(16)?;
     for _ in 0..3 {
         env.start().await?;
     }
     let (mut started, mut at_start, machine) = (Instant::now(), 0, Machine::begin());
     loop {
-        let (queued, held) = env.ledger.queue_depth().await?;
-        let done = QUEUED as u64 - queued - held;
+        let depth = env.ledger.queue_depth().await?;
+        let done = QUEUED as u64 - depth.queued - depth.running;
         if done == 0 {
             started = Instant::now();
         } else if at_start == 0 {
             at_start = done;
         }
-        if queued + held == 0 {
+        if depth.queued + depth.running == 0 {
             break;
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
