@@ -23,6 +23,7 @@ use crate::cluster::Clusters;
 use crate::identity;
 use crate::policy::{Policy, PolicyHandle, Principal};
 use crate::secret::{hide_link_codes, hide_typed};
+use crate::shorten::truncate_error;
 use jiff::Timestamp;
 use ledger::{Actor, Ledger, LedgerError, Refusal, Request, RequestId, RoomId, entry_kind};
 use serde_json::{Value, json};
@@ -112,7 +113,7 @@ impl Gate {
             let because = self.unknown_identity(actor).to_string();
             // Hide link codes in the logged line. A mistyped `people link` command can contain one,
             // and the code is a secret.
-            let line = hide_typed(&hide_link_codes(line));
+            let line = truncate_error(&hide_typed(&hide_link_codes(line)));
             let body = json!({ "line": line, "place": room, "because": because });
             self.ledger
                 .refused_unknown_identity(entry_kind::ASK_REJECTED, actor.as_str(), None, &body, now)

@@ -6,6 +6,7 @@ use crate::cluster::{Cluster, ClusterError, ExecLimits, ExecOutput};
 use crate::host;
 use crate::outside::CallError;
 use crate::secret::hide_typed;
+use crate::shorten::truncate_error;
 use jiff::Timestamp;
 use ledger::{Actor, Ledger, LedgerError, ObjectRef, entry_kind};
 use sandbox::{LayerState, RunReport, Sandbox, ScriptEnd};
@@ -111,7 +112,7 @@ fn with_result<E: ToString>(mut body: Value, ran: &Result<ExecOutput, E>) -> Val
             body["output_sha256"] = hex::encode(both.finalize()).into();
             body["output_bytes"] = (ran.stdout.len() + ran.stderr.len()).into();
         }
-        Err(error) => body["why"] = error.to_string().into(),
+        Err(error) => body["why"] = truncate_error(&error.to_string()).into(),
     }
     body
 }

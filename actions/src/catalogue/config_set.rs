@@ -12,7 +12,7 @@ const MAX_WORKLOADS: u32 = 2_000;
 pub struct ConfigSet;
 
 const DEFINITION: Definition = Definition {
-    name: "config-set",
+    name: action_name::CONFIG_SET,
     about: "Set values of a ConfigMap, and restart the workloads that read them",
     targets: Targets { kinds: &["ConfigMap"], refusal: "has no values to set", many: false },
     parameters: &[

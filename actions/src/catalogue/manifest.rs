@@ -9,6 +9,9 @@ use serde_json::Value;
 const MAX_FILE_BYTES: usize = 1 << 20;
 /// Maximum number of objects in a file.
 const MAX_OBJECTS: usize = 100;
+/// Maximum size of an object's API version, kind, namespace or name. The audit log quotes them, and
+/// no dry run checks an object in a namespace that the file creates.
+const MAX_NAME_BYTES: usize = 1_000;
 
 /// Parses the objects of a YAML or JSON file, and removes the fields that only the server sets.
 /// Sorts objects so that each one comes after those that it needs.
@@ -42,6 +45,12 @@ fn parse(file: &str) -> Result<Vec<Value>, String> {
             ["/apiVersion", "/kind", "/metadata/namespace", "/metadata/name"].map(|at| text(object, at));
         if [&name[0], &name[1], &name[3]].into_iter().any(String::is_empty) {
             return Err(format!("object {} needs apiVersion, kind and metadata.name", index + 1));
+        }
+        if name.iter().any(|part| part.len() > MAX_NAME_BYTES) {
+            return Err(format!(
+                "object {} has an apiVersion, kind, namespace or name of more than {MAX_NAME_BYTES} bytes",
+                index + 1
+            ));
         }
         if known.contains(&name) {
             return Err(format!("the file has two objects {} {}", name[1], name[3]));
@@ -117,6 +126,8 @@ mod tests {
             ("kind: Secret\ndata: {a: hunter2}", "object 1 needs apiVersion, kind and metadata.name"),
             ("hunter2", "object 1 needs apiVersion"),
             ("", "the file has 0 objects"),
+            (&object(&"K".repeat(900_000), "a"), "object 1 has an apiVersion, kind, namespace or name of"),
+            (&object("Pod", &"a".repeat(1_001)), "object 1 has an apiVersion, kind, namespace or name of"),
             (&twice, "the file has two objects Pod a"),
             (&many, "the file has 101 objects; it can have 1 to 100"),
             (&"#".repeat(MAX_FILE_BYTES + 1), "the file is larger than 1 MB; split it into several requests"),

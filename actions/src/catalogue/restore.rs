@@ -2,12 +2,12 @@
 
 use super::object_change::{NO_REPLICA, hidden_command_warning, scales_to_zero};
 use super::{change::undo_patch, prelude::*};
-use crate::cluster::{CONFIG_MAPS, CRON_JOBS, ClusterError, RbacResource, SERVICES};
+use crate::cluster::{CONFIG_MAPS, CRON_JOBS, RbacResource, SERVICES};
 use crate::json::any_text;
 use crate::objects::configured;
 use crate::secret::find;
 use crate::watcher;
-use ledger::{DriftFilter, Ledger, LedgerError, SECRET_HASH_PREFIX, SplitText, Target, split_at_secrets};
+use ledger::{DriftFilter, Ledger, SECRET_HASH_PREFIX, SplitText, Target, split_at_secrets};
 
 pub struct Restore;
 
@@ -77,9 +77,9 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     })?;
     let number = match context.parameters["version"].as_u64() {
         Some(number) => number as u32,
-        None => approved(&context, ledger, &subject).await?,
+        None => approved(ledger, &subject).await?,
     };
-    let wanted = signed_version(&context, ledger, &subject, number).await?;
+    let wanted = signed_version(ledger, &subject, number).await?;
     let now =
         watcher::comparable_configuration(context.cluster.name(), &subject.object, ledger.keys(), &wanted);
     let mut kept = Vec::new();
@@ -110,18 +110,12 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
 }
 
 /// Returns a stored version. Fails if it does not exist or has no valid signature.
-async fn signed_version(
-    context: &PlanContext<'_>,
-    ledger: &Ledger,
-    subject: &LiveTarget,
-    number: u32,
-) -> Result<Value> {
-    let found = ledger.signed_configuration(&subject.target, number).await;
-    let Some(wanted) = found.map_err(|error| late(context, &error))? else {
+async fn signed_version(ledger: &Ledger, subject: &LiveTarget, number: u32) -> Result<Value> {
+    let Some(wanted) = ledger.signed_configuration(&subject.target, number).await? else {
         let (words, kind) = (subject.kind_and_name(), subject.reference.kind.to_lowercase());
         let list = format!("versions {kind}/{}", subject.reference.name);
-        let unsigned = ledger.configuration(&subject.target, number).await;
-        return Err(PlanError::Invalid(match unsigned.map_err(|error| late(context, &error))? {
+        let unsigned = ledger.configuration(&subject.target, number).await?;
+        return Err(PlanError::Invalid(match unsigned {
             None => format!("{words} has no version {number}; `{list}` lists them"),
             Some(_) => format!(
                 "version {number} of {words} has no valid signature: it is older than an upgrade of Petrel or \
@@ -133,22 +127,15 @@ async fn signed_version(
 }
 
 /// Returns the last version that people approved. Fails if the object does not differ from it.
-async fn approved(context: &PlanContext<'_>, ledger: &Ledger, subject: &LiveTarget) -> Result<u32> {
+async fn approved(ledger: &Ledger, subject: &LiveTarget) -> Result<u32> {
     let Target { cluster, namespace, uid, .. } = subject.target.clone();
     let object = uid.and_then(|uid| uid.parse().ok());
     let filter = DriftFilter { clusters: vec![cluster], namespace, object };
-    let found = ledger.drift(&filter).await.map_err(|error| late(context, &error))?;
+    let found = ledger.drift(&filter).await?;
     found.first().filter(|_| object.is_some()).map(|drift| drift.approved).ok_or_else(|| {
         let why = format!("{} does not differ from what people approved", subject.kind_and_name());
         PlanError::Invalid(format!("{why}; name a version, as `versions` lists them"))
     })
-}
-
-/// Converts a database error to a temporary error, so that the run retries.
-fn late(context: &PlanContext<'_>, error: &LedgerError) -> PlanError {
-    let (cluster, message) =
-        (context.cluster.name().to_string(), format!("cannot read the stored versions: {error}"));
-    ClusterError::Other { cluster, message, status: None }.into()
 }
 
 /// Returns the live object with the stored configuration `wanted` restored.

@@ -6,6 +6,7 @@ use crate::catalogue::{Definition, Kind, PlanContext, PlanError};
 use crate::cluster::{Cluster, ClusterError};
 use crate::policy::{ExplainedDecision, Facts, Obstacle, Policy, Principal, RequestFacts, suggestion};
 use crate::secret::hide;
+use crate::shorten::truncate_error;
 use crate::{catalogue, cluster, gitops, identity};
 use jiff::Timestamp;
 use ledger::{
@@ -155,7 +156,7 @@ pub(super) enum Unplanned {
 impl Unplanned {
     /// Returns a rejection with the text `why`. Hides secrets, because `why` can quote parameters.
     pub(super) fn no_plan(why: impl ToString) -> Unplanned {
-        Unplanned::Rejected(Rejection::NoPlan(hide(&why.to_string())))
+        Unplanned::Rejected(Rejection::NoPlan(truncate_error(&hide(&why.to_string()))))
     }
 
     pub(super) fn refused(refusal: Refusal) -> Unplanned {
@@ -172,13 +173,15 @@ impl From<LedgerError> for Unplanned {
 impl From<PlanError> for Unplanned {
     fn from(error: PlanError) -> Unplanned {
         // Hide secrets, because planning errors can quote parameters and objects of the cluster.
-        let why = hide(&error.to_string());
+        let why = truncate_error(&hide(&error.to_string()));
         Unplanned::Rejected(match error {
             PlanError::Nothing(_) => Rejection::NoChange(why),
             PlanError::NotFound(_) | PlanError::Cluster(ClusterError::NotFound { .. }) => {
                 Rejection::NotFound(why)
             }
-            PlanError::Occupied(reason) => Rejection::Refused(Refusal::Policy { reason }),
+            PlanError::Occupied(reason) => {
+                Rejection::Refused(Refusal::Policy { reason: truncate_error(&reason) })
+            }
             error if error.is_unavailable() => Rejection::Unavailable(why),
             _ => Rejection::NoPlan(why),
         })

@@ -4,6 +4,7 @@ use super::plan::{PlannedRequest, Submission, Unplanned};
 use super::{COMPLIANCE, Gate, LOST_GROUPS, Rejection, SubmitOutcome, repeated, unknown_identity};
 use crate::policy::{Facts, Policy, Principal, RequestFacts, refused_by};
 use crate::secret::hide_typed;
+use crate::shorten::truncate_error;
 use crate::{catalogue, cluster, identity, trace};
 use jiff::Timestamp;
 use ledger::{
@@ -234,8 +235,12 @@ impl Gate {
         rule: Option<String>,
         now: Timestamp,
     ) -> Result<(), LedgerError> {
+        // Limit each text, because a rejected request has passed no validation.
+        let [line, action, target, because] =
+            [ask.line.as_str(), ask.action.as_str(), ask.target.to_string().as_str(), because]
+                .map(truncate_error);
         let body = json!({
-            "line": ask.line, "action": ask.action, "target": ask.target.to_string(), "place": ask.room,
+            "line": line, "action": action, "target": target, "place": ask.room,
             "because": because, "rule": rule,
         });
         self.record_refusal(entry_kind::ASK_REJECTED, &ask.actor, None, body, now).await

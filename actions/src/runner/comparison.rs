@@ -241,7 +241,7 @@ impl Attempt<'_> {
     }
 
     /// Returns true if the changes of this run are meant to stay.
-    fn is_lasting(&self) -> bool {
+    pub fn is_lasting(&self) -> bool {
         !self.is_undoing && !self.is_temporary() && !self.plan().is_drill()
     }
 

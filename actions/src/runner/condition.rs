@@ -11,6 +11,8 @@ pub(super) enum VerifyOutcome {
     Holds,
     /// The change did not help, for this reason.
     Fails(String),
+    /// Somebody else has halted the rollout. The text says how.
+    Halted(String),
     /// Nobody can find out whether the change helped, for this reason.
     Unknown(String),
     /// This tool, such as Argo CD, has overwritten the change.

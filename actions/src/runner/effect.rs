@@ -9,7 +9,8 @@
 
 use super::written::has_values;
 use crate::json::items;
-use crate::objects::{STEP_ANNOTATION, revision_number};
+use crate::objects::{STEP_ANNOTATION, WORKLOADS, revision_number};
+use crate::shorten::truncate_error;
 use jiff::Timestamp;
 use ledger::{PatchKind, Step, StepRecord};
 use serde::{Deserialize, Serialize};
@@ -74,6 +75,38 @@ impl Intent {
     }
 }
 
+/// The state of a workload that decides which pods its rollout replaces.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct RolloutControls {
+    pub generation: Option<i64>,
+    pub is_paused: bool,
+    pub updates_on_delete: bool,
+    pub partition: i64,
+    /// True if the workload has 0 replicas, or is a DaemonSet that matches no node.
+    pub wants_no_pods: bool,
+}
+
+impl RolloutControls {
+    /// Returns `None` if the object is not a workload.
+    pub fn of(seen: &Value) -> Option<RolloutControls> {
+        let kind = seen["kind"].as_str().filter(|kind| WORKLOADS.contains(kind))?;
+        let (spec, strategy) = (&seen["spec"], &seen["spec"]["updateStrategy"]);
+        let status = |field: &str| seen["status"][field].as_i64().unwrap_or(0);
+        Some(RolloutControls {
+            generation: generation(seen),
+            is_paused: spec["paused"] == true,
+            updates_on_delete: strategy["type"] == "OnDelete",
+            partition: strategy["rollingUpdate"]["partition"].as_i64().unwrap_or(0),
+            wants_no_pods: match kind {
+                // The status of a new DaemonSet is empty until its controller has seen it.
+                "DaemonSet" => status("observedGeneration") > 0 && status("desiredNumberScheduled") == 0,
+                _ => spec["replicas"] == 0,
+            },
+        })
+    }
+}
+
 /// The stored outcome of a step.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -95,6 +128,10 @@ pub(super) struct StepOutcome {
     /// The number of replicas after the change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replicas: Option<i64>,
+    /// The controls of a workload after the change. `None` for other objects, and in outcomes of
+    /// earlier versions of Petrel.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub controls: Option<RolloutControls>,
     /// Why the step ended in this state: an error, or the decision of a person.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
@@ -148,6 +185,7 @@ impl StepOutcome {
             generation,
             spec_hash: spec_hash(seen),
             replicas: seen["spec"]["replicas"].as_i64(),
+            controls: RolloutControls::of(seen),
             at: Some(at),
             deadline_exceeded_at: exceeded_deadline(seen)
                 .and_then(|condition| condition["lastUpdateTime"].as_str())
@@ -167,7 +205,7 @@ impl StepOutcome {
 
     /// Returns the outcome of a step that did not succeed.
     pub fn because(why: &str) -> StepOutcome {
-        StepOutcome { why: Some(why.to_string()), ..StepOutcome::default() }
+        StepOutcome { why: Some(truncate_error(why)), ..StepOutcome::default() }
     }
 }
 

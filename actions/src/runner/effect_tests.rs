@@ -35,6 +35,9 @@ fn intents_and_outcomes_keep_their_stored_keys() {
     let stored = json!({
         "uid": "u1", "resourceVersion": "8", "generation": 3, "spec": "hash", "unscaled": "signature",
         "mutated": ["signature"], "exceeded": "2026-12-24T12:00:00Z",
+        "controls": {
+            "generation": 3, "isPaused": true, "updatesOnDelete": true, "partition": 1, "wantsNoPods": true,
+        },
     });
     assert_eq!(json!(StepOutcome::deserialize(&stored).unwrap()), stored);
 }

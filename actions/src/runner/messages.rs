@@ -2,6 +2,7 @@
 
 use super::report::NotUndoneReport;
 use crate::objects::{STEP_ANNOTATION, listed, masked};
+use crate::shorten::truncate_error;
 use crate::words;
 use ledger::{
     GivenChoice, ObjectRef, PatchKind, Phase, Plan, Step, StepRecord, StepState, Target, UndoCause, api_group,
@@ -17,8 +18,9 @@ const MAX_PRIOR_CHARS: usize = 300;
 
 /// Replaces backticks, because cards show text in backticks as a command that Petrel suggests.
 /// Use it for all text that can come from people, clusters or programs (G12).
+/// Also limits the length, so that a long error leaves room for the rest of the note.
 pub(super) fn plain(text: &str) -> String {
-    text.replace('`', "'")
+    truncate_error(text).replace('`', "'")
 }
 
 /// Returns which changes were done, such as

@@ -12,6 +12,7 @@ mod condition;
 mod disown;
 mod drain;
 mod effect;
+mod halt;
 mod health;
 mod helm;
 mod helm_guard;

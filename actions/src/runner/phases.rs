@@ -6,6 +6,7 @@ use super::lease::RunLease;
 use super::worker::Runner;
 use crate::runner::lease::{Exit, Result};
 use crate::runner::messages;
+use crate::shorten::truncate_chars;
 use crate::{catalogue, trace, watcher};
 use jiff::Timestamp;
 use ledger::{Claim, Phase, Plan, RunFailure, RunOutcome, Step, StepRecord, StepState, UndoCause, UndoWhen};
@@ -17,6 +18,9 @@ const MAX_ATTEMPTS: u32 = 30;
 /// Maximum number of attempts at a run whose cluster is not in the replica's configuration. The
 /// retries give a replica with a newer configuration the chance to take the run.
 const MAX_ATTEMPTS_WITHOUT_CLUSTER: u32 = 8;
+/// Maximum length of the note of a run, which can contain several errors. JSON needs up to 6 bytes
+/// per character, and the audit stream omits the body of entries above 256 KiB.
+const MAX_NOTE_CHARS: usize = 32_000;
 
 /// Executes all remaining phases of a run, and stores its result.
 pub(super) async fn execute(runner: &Runner, lease: &RunLease, claim: &Claim) -> Exit {
@@ -57,6 +61,7 @@ pub(super) async fn execute(runner: &Runner, lease: &RunLease, claim: &Claim) ->
             }
         }
     };
+    let ended = with_truncated_note(ended);
     match lease.write(|| runner.ledger.end_run(lease.fence(), &ended, Timestamp::now())).await {
         Ok(request) => {
             trace::ended(request.state);
@@ -64,6 +69,19 @@ pub(super) async fn execute(runner: &Runner, lease: &RunLease, claim: &Claim) ->
         }
         Err(exit) => exit,
     }
+}
+
+fn with_truncated_note(mut outcome: RunOutcome) -> RunOutcome {
+    match &mut outcome {
+        RunOutcome::Succeeded => {}
+        RunOutcome::SucceededExcept(note)
+        | RunOutcome::Failed(note)
+        | RunOutcome::RolledBack(note)
+        | RunOutcome::Unknown(note)
+        | RunOutcome::Cancelled(note)
+        | RunOutcome::FailedWith(_, note) => *note = truncate_chars(note, MAX_NOTE_CHARS),
+    }
+    outcome
 }
 
 impl Attempt<'_> {
@@ -137,7 +155,13 @@ impl Attempt<'_> {
                 UndoReason { cause: UndoCause::TimeIsOver, text: messages::TIME_IS_OVER.into() }
             }
             VerifyOutcome::Holds => return self.verified().await,
-            VerifyOutcome::Fails(why) => UndoReason {
+            // Other undo steps skip an object that somebody else has changed. Helm does not.
+            VerifyOutcome::Halted(why) if self.changes_release() => {
+                let obstacle = "Helm could discard that person's change".to_string();
+                let note = messages::not_undone(self.plan(), &self.records, &why, &[obstacle]);
+                return Ok(RunOutcome::FailedWith(RunFailure::Unverified, note));
+            }
+            VerifyOutcome::Fails(why) | VerifyOutcome::Halted(why) => UndoReason {
                 cause: UndoCause::VerificationFailed,
                 text: messages::not_verified(self.plan(), why),
             },

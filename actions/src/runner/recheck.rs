@@ -77,7 +77,7 @@ impl Attempt<'_> {
                 }
             };
             if Instant::now() >= give_up {
-                return Err(fail_unstarted(&error, "Request the change again when the cluster answers."));
+                return Err(fail_unstarted(&error, "Request the change again when the outage is over."));
             }
             if has_waited {
                 tracing::debug!(error, "still cannot check the cluster before the first step");

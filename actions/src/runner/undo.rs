@@ -230,7 +230,7 @@ impl Attempt<'_> {
         let until = Timestamp::now() + self.verification_timeout();
         Ok(match self.watch(&rollout_conditions(done), until, context.on_cancel).await? {
             VerifyOutcome::Holds => None,
-            VerifyOutcome::Fails(problem) | VerifyOutcome::Unknown(problem) => Some(problem),
+            VerifyOutcome::Fails(why) | VerifyOutcome::Halted(why) | VerifyOutcome::Unknown(why) => Some(why),
             VerifyOutcome::Reverted(tool) => Some(format!("{tool} has overwritten the undo")),
             VerifyOutcome::Cancelled(by) => {
                 Some(self.name_of(&by).await + " stopped the check of the rollout")

@@ -5,6 +5,7 @@ use super::comparison::{RestoreCheck, object_name};
 use super::effect::StepOutcome;
 use super::lease::Result;
 use super::records::recorded_why;
+use crate::shorten::truncate_error;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Phase, Step, StepState};
 
@@ -90,9 +91,8 @@ impl Attempt<'_> {
     pub async fn begin_undo(&self, start: &mut UndoStart<'_>) -> Result<()> {
         if !start.is_stored {
             let (ledger, fence, reason) = (&self.runner.ledger, self.lease.fence(), start.reason);
-            self.lease
-                .write(|| ledger.begin_undo(fence, reason.cause, &reason.text, Timestamp::now()))
-                .await?;
+            let because = truncate_error(&reason.text);
+            self.lease.write(|| ledger.begin_undo(fence, reason.cause, &because, Timestamp::now())).await?;
             start.is_stored = true;
         }
         Ok(())

@@ -1,7 +1,8 @@
 //! Verifies that the change helped. Checks the conditions until they hold, fail, or time is up.
 
 use super::condition::{ConditionState, OnCancel, VerifyOutcome, object_of};
-use super::effect::generation;
+use super::effect::{RolloutControls, generation};
+use super::halt::FirstControls;
 use super::pods::Sightings;
 use super::progress::RolloutProgress;
 use super::{condition, live, pods, progress};
@@ -88,7 +89,10 @@ impl Attempt<'_> {
                 NextStep::ReportUnknown(why) => return Ok(VerifyOutcome::Unknown(why)),
                 NextStep::Fail(why) => {
                     self.update_warnings(conditions, &mut warnings.stored).await?;
-                    return Ok(VerifyOutcome::Fails(why));
+                    return Ok(match watched.is_halted {
+                        true => VerifyOutcome::Halted(why),
+                        false => VerifyOutcome::Fails(why),
+                    });
                 }
                 NextStep::Wait(line) => {
                     warnings.report(self, conditions).await?;
@@ -197,7 +201,7 @@ impl Attempt<'_> {
         for (object, seen) in &read {
             if worst == ConditionState::Holds
                 && let Ok(Some(seen)) = seen
-                && let Some(why) = self.interference(conditions, object, seen)
+                && let Some(why) = self.interference(conditions, object, seen, watched)
             {
                 return ConditionState::Fails(why);
             }
@@ -223,7 +227,12 @@ impl Attempt<'_> {
 
     async fn read_object(&self, object: &ObjectRef, watched: &mut VerifyState) -> ReadResult {
         match self.cluster.get(object).await {
-            Ok(seen) => Ok(Some(seen)),
+            Ok(seen) => {
+                if let Some(controls) = RolloutControls::of(&seen) {
+                    watched.first_controls.entry(object.clone()).or_insert(controls);
+                }
+                Ok(Some(seen))
+            }
             Err(ClusterError::NotFound { .. }) => Ok(None),
             Err(error) => {
                 watched.has_no_answer |= is_transient(&error);
@@ -260,15 +269,25 @@ impl Attempt<'_> {
         }
     }
 
-    /// Returns a reason if somebody else has overwritten this run's change, or has scaled the
-    /// workload to 0. The conditions can then hold without proving that the change helped.
-    fn interference(&self, conditions: &[Condition], object: &ObjectRef, seen: &Value) -> Option<String> {
+    /// Returns a reason if somebody else has overwritten this run's change, or has stopped its
+    /// rollout. The conditions can then hold without proving that the change helped.
+    fn interference(
+        &self,
+        conditions: &[Condition],
+        object: &ObjectRef,
+        seen: &Value,
+        watched: &mut VerifyState,
+    ) -> Option<String> {
         let ObjectRef { kind, name, .. } = object;
         let is_rollout = conditions.contains(&Condition::RolloutComplete { object: object.clone() });
         if self.is_overwritten(object, seen) {
             Some(format!("somebody else has overwritten the change of {kind} {name}"))
         } else if is_rollout && self.is_scaled_to_zero(object, seen) {
             Some(format!("somebody else has scaled {kind} {name} to 0 replicas, so no pod runs the change"))
+        } else if is_rollout {
+            let why = self.why_halted(object, seen, &watched.first_controls);
+            watched.is_halted = why.is_some();
+            why
         } else {
             None
         }
@@ -332,6 +351,9 @@ impl WarningReporter {
 struct VerifyState {
     sightings: Sightings,
     progress: RolloutProgress,
+    first_controls: FirstControls,
+    /// True if somebody else has halted a rollout.
+    is_halted: bool,
     /// True after a rollout has made progress, until the deadline is extended.
     advanced: bool,
     /// True if this worker took over after the deadline and has not seen a rollout yet. The worker

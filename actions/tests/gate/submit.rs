@@ -295,6 +295,31 @@ async fn a_request_without_a_plan_returns_the_reason_and_is_logged() {
 }
 
 #[tokio::test]
+async fn a_huge_input_is_truncated_in_the_answer_and_in_the_audit_log() {
+    let env = Environment::new("huge_rejection", RULES).await;
+    let huge = "x".repeat(100_000);
+    // The limit falls inside the password, unless Petrel hides the password first.
+    let cluster = format!("{} postgres://app:{}@db {huge}", "x".repeat(7_900), "hunter2".repeat(20));
+    let mut no_cluster = ask("console:joe", "restart", "checkout", json!({}));
+    no_cluster.target.cluster = cluster;
+    // The planner quotes this name in its error.
+    let no_object = ask("console:joe", "restart", &huge, json!({}));
+    for huge_ask in [no_cluster, Ask { key: "second".into(), ..no_object }] {
+        let answer = env.gate.submit(huge_ask, &RequestOrigin::Other, env.now).await.unwrap();
+        let SubmitOutcome::Rejected(rejection) = answer else { panic!("a request was stored") };
+        let why = rejection.reason();
+        assert!(why.chars().count() <= 8_000, "{} bytes", why.len());
+        assert!(!why.contains("hunter2"));
+    }
+    let entries = env.entries().await;
+    assert_eq!(entries.len(), 2);
+    for (kind, body) in entries {
+        let bytes = body.to_string().len();
+        assert!(kind == "ask.rejected" && bytes < 32_000, "{kind}: {bytes} bytes");
+    }
+}
+
+#[tokio::test]
 async fn a_request_for_a_dead_cluster_is_answered_in_time() {
     let env = Environment::new("dead", RULES).await;
     let mut the_ask = ask("console:joe", "restart", "checkout", json!({}));

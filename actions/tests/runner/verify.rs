@@ -198,6 +198,27 @@ async fn a_change_neither_succeeds_nor_is_undone_if_somebody_scales_the_workload
 }
 
 #[tokio::test]
+async fn a_change_neither_succeeds_nor_is_undone_if_somebody_pauses_its_rollout() {
+    let env = Environment::new("runner_rollout_paused").await;
+    let mut checkout = deployment("checkout", 2, "shop/app:1");
+    checkout["spec"]["template"]["metadata"]["annotations"] =
+        json!({"practice.petrel.dev/behaviour": "unready with shop/app:2"});
+    env.practice.apply(checkout);
+    env.practice.settled().await;
+    let _runner = env.runner("w1").await;
+    let id = env.ask("set-image deploy/checkout app=shop/app:2").await;
+    env.until(id, &[RequestState::Verifying]).await;
+    let deployments: Api<Deployment> = Api::namespaced(env.client().await, NAMESPACE);
+    let pause = Patch::Merge(json!({"spec": {"paused": true}}));
+    deployments.patch("checkout", &PatchParams::default(), &pause).await.expect("paused");
+    let note = env.ends(id, RequestState::Failed).await;
+    assert!(note.contains("has paused Deployment checkout") && note.contains("Not undone"), "{note}");
+    assert_eq!(env.view(id).await.request.failure, Some(RunFailure::Unverified));
+    assert_eq!(env.image("checkout"), "shop/app:2");
+    assert_eq!(env.keys(), [format!("{id}/1/act/0")]);
+}
+
+#[tokio::test]
 async fn a_manual_repair_is_not_undone() {
     let env = Environment::new("runner_replaced").await;
     env.deployment("checkout", 2).await;

@@ -4,6 +4,7 @@
 //! therefore needs a migration.
 
 pub const APPLY: &str = "apply";
+pub const CONFIG_SET: &str = "config-set";
 pub const DRAIN: &str = "drain";
 pub const DRILL: &str = "drill";
 pub const EXTERNAL: &str = "external";
