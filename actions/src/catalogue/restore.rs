@@ -73,7 +73,7 @@ impl Action for Restore {
 async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let subject = LiveTarget::read(&context).await?;
     let ledger = context.ledger.ok_or_else(|| {
-        PlanError::Invalid("cannot read earlier versions without a database connection".into())
+        PlanError::Invalid("earlier versions are only available with Petrel's database".into())
     })?;
     let number = match context.parameters["version"].as_u64() {
         Some(number) => number as u32,
