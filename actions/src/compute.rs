@@ -5,12 +5,13 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// Computations with less input, in bytes, take only milliseconds.
 const LONG: usize = 32 << 10;
-/// Only one long computation runs at a time, so large files cannot use all processors.
+/// Only one long computation runs at a time, so large files cannot use all processors. The lock is
+/// global, because all callers in the process share these processors.
 static TURN: Mutex<()> = Mutex::new(());
 
 /// Calls `work` without blocking other async tasks. `bytes` is the size of its input. `work` must
 /// not call this function again, because it would wait for itself.
-pub fn compute<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
+pub fn run_cpu_bound<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
     if bytes < LONG {
         return work();
     }

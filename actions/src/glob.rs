@@ -1,4 +1,6 @@
 //! Matches names against patterns with `*` and `?`.
+//!
+//! The crate `glob` would also give `[` a meaning, and a regex would need compiling for each call.
 
 pub fn matches(pattern: &str, name: &str) -> bool {
     let (pattern, name): (Vec<char>, Vec<char>) = (pattern.chars().collect(), name.chars().collect());

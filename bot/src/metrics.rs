@@ -14,35 +14,34 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct InState {
+struct StateLabels {
     state: String,
 }
 
-impl InState {
-    fn of(state: impl Into<String>) -> InState {
-        InState { state: state.into() }
+impl StateLabels {
+    fn of(state: impl Into<String>) -> StateLabels {
+        StateLabels { state: state.into() }
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct OnPlatform {
+struct PlatformLabels {
     platform: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct FromIntake {
+struct RefusalLabels {
     intake: String,
     outcome: &'static str,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct OfFile {
+struct FileLabels {
     file: &'static str,
 }
 
-/// The labels of the two metrics about inspections.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Inspected {
+struct InspectionLabels {
     host: String,
     check_type: String,
 }
@@ -52,44 +51,29 @@ struct Inspected {
 type LateGauge = Family<[(&'static str, &'static str); 0], Gauge>;
 
 pub struct Metrics {
-    registry: Registry,
+    process_registry: Registry,
     /// Gauges from the database. They are left out while it does not answer.
-    stored: Registry,
+    database_registry: Registry,
+    database: DatabaseGauges,
     database_up: Gauge,
     disk_full_errors: Counter,
-    /// Metrics whose names do not begin with `petrel_`.
-    others: Registry,
-    inspections: Family<Inspected, Counter>,
-    inspection_duration: Family<Inspected, Gauge<f64, AtomicU64>>,
+    inspections: InspectionMetrics,
     query: Histogram,
     event: Histogram,
     delivery: Histogram,
     /// Time from the approval of a change to its start.
     pub run_starts: Histogram,
-    requests: Family<InState, Gauge>,
-    runs: Family<InState, Gauge>,
-    unknown_runs: Gauge,
-    overdue_undos: Gauge,
-    undelivered: Gauge,
-    given_up: Gauge,
-    failures: Family<OnPlatform, Counter>,
-    chat_connected: Family<OnPlatform, Gauge>,
-    unhandled: Gauge,
+    delivery_failures: Family<PlatformLabels, Counter>,
+    chat_connected: Family<PlatformLabels, Gauge>,
     intake: Histogram,
     /// Events by intake and outcome.
     pub intake_events: EventCounter,
-    intake_refused: Family<FromIntake, Counter>,
-    waiting_events: Gauge,
-    incidents: Gauge,
-    blocked_rules: Gauge,
-    storms: Gauge,
+    intake_refused: Family<RefusalLabels, Counter>,
     unreachable: LateGauge,
     unwatchable: LateGauge,
     unreadable_schedules: LateGauge,
-    refused_files: Family<OfFile, Gauge>,
+    refused_files: Family<FileLabels, Gauge>,
     panics: Counter,
-    unsealed_age: Gauge<f64, AtomicU64>,
-    forged_rows: Gauge,
     pub checkpoint_failures: Counter,
     pub checkpoint_position: Gauge,
     pub checkpoint_overdue: Gauge<f64, AtomicU64>,
@@ -112,120 +96,194 @@ const BUCKETS: [f64; 12] = [0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0
 
 impl Default for Metrics {
     fn default() -> Self {
-        let mut registry = Registry::with_prefix("petrel");
-        let r = &mut registry;
-        let mut stored = Registry::with_prefix("petrel");
-        let s = &mut stored;
-        let mut others = Registry::default();
-        let inspection_duration = Family::default();
-        let help = "Duration of the last check, by cluster and check";
-        others.register_with_unit("inspection_duration", help, Unit::Seconds, inspection_duration.clone());
+        let mut process_registry = Registry::with_prefix("petrel");
+        let mut database_registry = Registry::with_prefix("petrel");
+        let (process, database) = (&mut process_registry, &mut database_registry);
         Metrics {
-            inspections: add(
-                &mut others,
-                "inspection_success",
-                "Checks that ran without an error, by cluster and check",
-            ),
-            inspection_duration,
-            others,
-            query: duration(r, "query_duration", "Time to answer a query"),
+            database: DatabaseGauges::register(database),
+            inspections: InspectionMetrics::new(),
+            query: duration(process, "query_duration", "Time to answer a query"),
             event: duration(
-                r,
+                process,
                 "event_duration",
                 "Time from the arrival of a typed line or click to its answer",
             ),
-            delivery: duration(r, "delivery_duration", "Time to draw and deliver a card"),
-            run_starts: duration(r, "run_start_duration", "Time from the approval of a change to its start"),
-            requests: add(s, "requests", "Open requests, by state"),
-            runs: add(s, "runs", "Runs that wait for a worker (queued) or have one (held)"),
-            unknown_runs: add(
-                s,
-                "unknown_runs",
-                "Runs of the last day whose result Petrel could not determine",
+            delivery: duration(process, "delivery_duration", "Time to draw and deliver a card"),
+            run_starts: duration(
+                process,
+                "run_start_duration",
+                "Time from the approval of a change to its start",
             ),
-            overdue_undos: add(
-                s,
-                "overdue_undos",
-                "Drills and temporary changes whose time is over, and whose undo keeps failing",
+            delivery_failures: add(
+                process,
+                "delivery_failures",
+                "Failed attempts to deliver a card, by platform",
             ),
-            undelivered: add(s, "undelivered_cards", "Cards that wait for their delivery"),
-            given_up: add(s, "given_up_cards", "Cards that could not be delivered within the last day"),
-            failures: add(r, "delivery_failures", "Failed attempts to deliver a card, by platform"),
             chat_connected: add(
-                r,
+                process,
                 "chat_connected",
                 "Open connections of this replica to Slack's Socket Mode or Discord's gateway, by platform",
             ),
-            unhandled: add(s, "unhandled_events", "Typed lines and clicks that wait to be handled"),
-            intake: duration(r, "intake_duration", "Time to store a webhook message"),
+            intake: duration(process, "intake_duration", "Time to store a webhook message"),
             intake_events: add(
-                r,
+                process,
                 "intake_events",
                 "Events from webhooks, by outcome: new, known, refused, other_cluster (the intake may not send events about that cluster)",
             ),
             intake_refused: add(
-                r,
+                process,
                 "intake_refused",
                 "Refused webhook messages, by reason: proof, size, rate, slow, malformed, cluster, database",
             ),
-            waiting_events: add(s, "waiting_events", "Events that wait to be assigned to incidents"),
-            incidents: add(s, "open_incidents", "Open incidents"),
-            blocked_rules: add(s, "blocked_rules", "Blocked rules; a person must unblock them"),
-            storms: add(s, "storms", "Clusters with an alert storm"),
-            unreachable: add(r, "unreachable_clusters", "Clusters that do not answer this replica"),
+            unreachable: add(process, "unreachable_clusters", "Clusters that do not answer this replica"),
             unwatchable: add(
-                r,
+                process,
                 "unwatchable_clusters",
                 "Watched clusters in which Petrel may not list or watch pods, nodes or events",
             ),
             unreadable_schedules: add(
-                r,
+                process,
                 "unreadable_schedules",
                 "On-call lists whose schedule this replica could not read at its last attempt",
             ),
-            checkpoint_failures: add(r, "checkpoint_failures", "Failed attempts to write a checkpoint"),
+            checkpoint_failures: add(process, "checkpoint_failures", "Failed attempts to write a checkpoint"),
             checkpoint_position: add(
-                r,
+                process,
                 "checkpoint_position",
                 "Position in the audit log of the last checkpoint that this replica wrote",
             ),
             checkpoint_overdue: age(
-                s,
+                database,
                 "checkpoint_overdue",
                 "How long a checkpoint of this replica is overdue. Only one replica writes, so use the minimum",
             ),
-            pager_failures: add(r, "pager_failures", "Failed attempts to send or resolve a page"),
+            pager_failures: add(process, "pager_failures", "Failed attempts to send or resolve a page"),
             refused_files: add(
-                r,
+                process,
                 "refused_files",
                 "Whether the changed policy or rules have errors, so that their old version stays in force",
             ),
-            panics: add(r, "panics", "Panics that interrupted a task"),
-            unsealed_age: age(
-                s,
-                "unsealed_entry_age",
-                "Age of the oldest entry of the audit log that is not sealed",
-            ),
+            panics: add(process, "panics", "Panics that interrupted a task"),
             audit_stream_delay: age(
-                s,
+                database,
                 "audit_stream_delay",
                 "How long the oldest unsent audit log entry has been waiting",
             ),
-            forged_rows: add(
-                s,
-                "forged_rows",
-                "Database rows without a valid signature, which Petrel ignored",
-            ),
-            database_up: add(r, "database_up", "Whether the database answers and is not read-only"),
+            database_up: add(process, "database_up", "Whether the database answers and is not read-only"),
             disk_full_errors: add(
-                r,
+                process,
                 "disk_full_errors",
                 "Statements that failed because the disk of the database is full",
             ),
-            registry,
-            stored,
+            process_registry,
+            database_registry,
         }
     }
+}
+
+/// The gauges that show the values of [`Gauges`].
+struct DatabaseGauges {
+    requests: Family<StateLabels, Gauge>,
+    runs: Family<StateLabels, Gauge>,
+    unknown_runs: Gauge,
+    overdue_undos: Gauge,
+    undelivered_cards: Gauge,
+    given_up_cards: Gauge,
+    unhandled_events: Gauge,
+    waiting_events: Gauge,
+    open_incidents: Gauge,
+    blocked_rules: Gauge,
+    storms: Gauge,
+    unsealed_age: Gauge<f64, AtomicU64>,
+    forged_rows: Gauge,
+}
+
+impl DatabaseGauges {
+    fn register(registry: &mut Registry) -> DatabaseGauges {
+        DatabaseGauges {
+            requests: add(registry, "requests", "Open requests, by state"),
+            runs: add(registry, "runs", "Runs that wait for a worker (queued) or have one (held)"),
+            unknown_runs: add(
+                registry,
+                "unknown_runs",
+                "Runs of the last day whose result Petrel could not determine",
+            ),
+            overdue_undos: add(
+                registry,
+                "overdue_undos",
+                "Drills and temporary changes whose time is over, and whose undo keeps failing",
+            ),
+            undelivered_cards: add(registry, "undelivered_cards", "Cards that wait for their delivery"),
+            given_up_cards: add(
+                registry,
+                "given_up_cards",
+                "Cards that could not be delivered within the last day",
+            ),
+            unhandled_events: add(
+                registry,
+                "unhandled_events",
+                "Typed lines and clicks that wait to be handled",
+            ),
+            waiting_events: add(registry, "waiting_events", "Events that wait to be assigned to incidents"),
+            open_incidents: add(registry, "open_incidents", "Open incidents"),
+            blocked_rules: add(registry, "blocked_rules", "Blocked rules; a person must unblock them"),
+            storms: add(registry, "storms", "Clusters with an alert storm"),
+            unsealed_age: age(
+                registry,
+                "unsealed_entry_age",
+                "Age of the oldest entry of the audit log that is not sealed",
+            ),
+            forged_rows: add(
+                registry,
+                "forged_rows",
+                "Database rows without a valid signature, which Petrel ignored",
+            ),
+        }
+    }
+
+    fn set(&self, gauges: &Gauges) {
+        for (state, count) in &gauges.open_requests {
+            self.requests
+                .get_or_create(&StateLabels::of(RequestState::as_str(*state)))
+                .set(gauge_value(*count));
+        }
+        self.runs.get_or_create(&StateLabels::of("queued")).set(gauge_value(gauges.queued_runs));
+        self.runs.get_or_create(&StateLabels::of("held")).set(gauge_value(gauges.held_runs));
+        self.unknown_runs.set(gauge_value(gauges.unknown_runs));
+        self.overdue_undos.set(gauge_value(gauges.overdue_undos));
+        self.undelivered_cards.set(gauge_value(gauges.undelivered_cards));
+        self.given_up_cards.set(gauge_value(gauges.given_up_cards));
+        self.unhandled_events.set(gauge_value(gauges.unhandled_events));
+        self.waiting_events.set(gauge_value(gauges.waiting_events));
+        self.open_incidents.set(gauge_value(gauges.open_incidents));
+        self.blocked_rules.set(gauge_value(gauges.blocked_rules));
+        self.storms.set(gauge_value(gauges.storms));
+        self.unsealed_age.set(gauges.unsealed_age_s);
+        self.forged_rows.set(gauge_value(gauges.forged_rows));
+    }
+}
+
+/// The metrics about inspections. Their names do not begin with `petrel_`.
+struct InspectionMetrics {
+    registry: Registry,
+    successes: Family<InspectionLabels, Counter>,
+    duration: Family<InspectionLabels, Gauge<f64, AtomicU64>>,
+}
+
+impl InspectionMetrics {
+    fn new() -> InspectionMetrics {
+        let mut registry = Registry::default();
+        let duration = Family::default();
+        let help = "Duration of the last check, by cluster and check";
+        registry.register_with_unit("inspection_duration", help, Unit::Seconds, duration.clone());
+        let help = "Checks that ran without an error, by cluster and check";
+        let successes = add(&mut registry, "inspection_success", help);
+        InspectionMetrics { registry, successes, duration }
+    }
+}
+
+fn gauge_value(count: impl TryInto<i64>) -> i64 {
+    count.try_into().unwrap_or(i64::MAX)
 }
 
 fn duration(registry: &mut Registry, name: &str, help: &str) -> Histogram {
@@ -267,36 +325,36 @@ impl Metrics {
     /// before and after a restart, and the alert `PetrelIntakeRefuses` would miss the new refusal.
     pub fn add_intake(&self, intake: &str) {
         for outcome in ["cluster", "malformed", "size", "slow"] {
-            self.intake_refused.get_or_create(&FromIntake { intake: intake.into(), outcome }).inc_by(0);
+            self.intake_refused.get_or_create(&RefusalLabels { intake: intake.into(), outcome }).inc_by(0);
         }
     }
 
     pub fn intake_refused(&self, intake: &str, why: &'static str) {
-        self.intake_refused.get_or_create(&FromIntake { intake: intake.into(), outcome: why }).inc();
+        self.intake_refused.get_or_create(&RefusalLabels { intake: intake.into(), outcome: why }).inc();
     }
 
     /// Records the duration and the success of an inspection's check.
-    pub fn inspected(&self, cluster: &str, check: &str, was_possible: bool, took: Duration) {
-        let labels = Inspected { host: cluster.into(), check_type: check.into() };
-        self.inspection_duration.get_or_create(&labels).set(took.as_secs_f64());
-        if was_possible {
-            self.inspections.get_or_create(&labels).inc();
+    pub fn inspected(&self, cluster: &str, check: &str, has_succeeded: bool, took: Duration) {
+        let labels = InspectionLabels { host: cluster.into(), check_type: check.into() };
+        self.inspections.duration.get_or_create(&labels).set(took.as_secs_f64());
+        if has_succeeded {
+            self.inspections.successes.get_or_create(&labels).inc();
         }
     }
 
     /// Counts a failed attempt to deliver a card.
     pub fn undelivered(&self, platform: &str) {
-        self.failures.get_or_create(&OnPlatform { platform: platform.into() }).inc();
+        self.delivery_failures.get_or_create(&PlatformLabels { platform: platform.into() }).inc();
     }
 
     /// Reports 0 connections to a platform, so that the alert also fires if Petrel never connects.
     pub fn expect_chat_connection(&self, platform: &str) {
-        self.chat_connected.get_or_create(&OnPlatform { platform: platform.into() }).inc_by(0);
+        self.chat_connected.get_or_create(&PlatformLabels { platform: platform.into() }).inc_by(0);
     }
 
     /// Counts a connection over which Petrel receives events from a platform.
     pub fn chat_connection(&self, platform: &str) -> ChatConnection {
-        let gauge = self.chat_connected.get_or_create_owned(&OnPlatform { platform: platform.into() });
+        let gauge = self.chat_connected.get_or_create_owned(&PlatformLabels { platform: platform.into() });
         gauge.inc();
         ChatConnection(gauge)
     }
@@ -311,11 +369,11 @@ impl Metrics {
     }
 
     pub fn unreachable_clusters(&self, count: usize) {
-        self.unreachable.get_or_create(&[]).set(i64::try_from(count).unwrap_or(i64::MAX));
+        self.unreachable.get_or_create(&[]).set(gauge_value(count));
     }
 
     pub fn unwatchable_clusters(&self, count: usize) {
-        self.unwatchable.get_or_create(&[]).set(i64::try_from(count).unwrap_or(i64::MAX));
+        self.unwatchable.get_or_create(&[]).set(gauge_value(count));
     }
 
     pub fn unreadable_schedules(&self, count: i64) {
@@ -324,7 +382,7 @@ impl Metrics {
 
     /// Records whether the changed policy or rule file has errors. `file` is `policy` or `rules`.
     pub fn refused_file(&self, file: &'static str, is_refused: bool) {
-        self.refused_files.get_or_create(&OfFile { file }).set(is_refused.into());
+        self.refused_files.get_or_create(&FileLabels { file }).set(is_refused.into());
     }
 
     /// Returns the metrics about inspections. They are separate because they reveal names of
@@ -332,32 +390,17 @@ impl Metrics {
     pub fn inspections(&self) -> String {
         let mut text = String::new();
         // Writing to a String cannot fail.
-        let _ = encode_registry(&mut text, &self.others);
+        let _ = encode_registry(&mut text, &self.inspections.registry);
         text
     }
 
+    /// Returns the metrics of this process and the gauges from the database.
     pub fn text(&self, gauges: &Gauges) -> String {
-        let whole = |n: u64| i64::try_from(n).unwrap_or(i64::MAX);
-        for (state, count) in &gauges.open_requests {
-            self.requests.get_or_create(&InState::of(RequestState::as_str(*state))).set(whole(*count));
-        }
-        self.runs.get_or_create(&InState::of("queued")).set(whole(gauges.queued_runs));
-        self.runs.get_or_create(&InState::of("held")).set(whole(gauges.held_runs));
-        self.unknown_runs.set(whole(gauges.unknown_runs));
-        self.overdue_undos.set(whole(gauges.overdue_undos));
-        self.undelivered.set(whole(gauges.undelivered_cards));
-        self.given_up.set(whole(gauges.given_up_cards));
-        self.unhandled.set(whole(gauges.unhandled_events));
-        self.waiting_events.set(whole(gauges.waiting_events));
-        self.incidents.set(whole(gauges.open_incidents));
-        self.blocked_rules.set(whole(gauges.blocked_rules));
-        self.storms.set(whole(gauges.storms));
-        self.unsealed_age.set(gauges.unsealed_age_s);
-        self.forged_rows.set(whole(gauges.forged_rows));
+        self.database.set(gauges);
         self.database_up.set(1);
         let mut text = String::new();
         // Writing to a String cannot fail.
-        let _ = encode_registry(&mut text, &self.stored);
+        let _ = encode_registry(&mut text, &self.database_registry);
         text + &self.process_text()
     }
 
@@ -371,7 +414,7 @@ impl Metrics {
         self.disk_full_errors.inner().store(ledger::disk_full_errors(), Relaxed);
         let mut text = String::new();
         // Writing to a String cannot fail.
-        let _ = encode(&mut text, &self.registry);
+        let _ = encode(&mut text, &self.process_registry);
         text
     }
 }

@@ -36,14 +36,23 @@ impl App {
         since: Timestamp,
         now: Timestamp,
     ) -> Result<Vec<TimelineLine>, LedgerError> {
+        let impersonates = self.clusters.get(&subject.cluster).is_ok_and(|cluster| cluster.impersonates());
+        // Lines about the nodes of a hidden workload would reveal where it runs.
+        let with_dependencies = match (subject.namespace.as_deref(), &subject.object) {
+            (namespace @ Some(_), Some(TimelineObject { kind, name })) => {
+                self.may_query(who, &Access::describe(&subject.target(kind, name)), now).is_ok()
+                    && (!impersonates
+                        || self.may_get(who, &subject.cluster, kind, namespace, name, now).await)
+            }
+            _ => true,
+        };
         let (changes, symptoms) = futures::try_join!(
-            read_changes(&self.ledger, subject, since, now),
+            read_changes(&self.ledger, subject, with_dependencies, since, now),
             read_symptoms(&self.ledger, subject, since)
         )?;
         let mut all = [changes, symptoms].concat();
         all.retain(|line| self.may_read(who, &line.guard, now));
         all.sort_by_key(|line| std::cmp::Reverse(line.at));
-        let impersonates = self.clusters.get(&subject.cluster).is_ok_and(|cluster| cluster.impersonates());
         if impersonates
             && all.iter().any(TimelineLine::is_log)
             && !self.cluster_shows_logs(who, &subject.cluster, subject.namespace.as_deref()).await
@@ -101,7 +110,7 @@ pub async fn changes_around_incident(
         return Ok((Vec::new(), Vec::new()));
     };
     let (began, ended) = (incident.times.began, incident.ended_at().unwrap_or(Timestamp::MAX));
-    let mut found = read_changes(ledger, &subject, began - CARD_LOOKBACK, now).await?;
+    let mut found = read_changes(ledger, &subject, true, began - CARD_LOOKBACK, now).await?;
     let is_fix = |line: &TimelineLine| incident.healings.iter().any(|one| Some(one.request) == line.request);
     found.retain(|line| line.at <= ended && !line.is_pending && !is_fix(line));
     found.sort_by_key(|line| std::cmp::Reverse(line.at));

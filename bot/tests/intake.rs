@@ -69,9 +69,8 @@ async fn an_intake_for_staging_can_neither_fire_nor_resolve_alerts_of_production
     let (code, answer) = tell(&app, "staging", "firing", &["prod", "staging"]).await;
     assert_eq!((code, &answer["new"], &answer["refused"][0]["index"]), (200, &json!(1), &json!(0)));
     let waiting = app.ledger.waiting_events(10, Timestamp::now()).await.unwrap();
-    let clusters = waiting.into_iter().map(|event| (event.intake, event.event.unwrap().subject.cluster));
-    let of = |name: &str| (name.to_string(), Some(name.to_string()));
-    assert_eq!(clusters.collect::<Vec<_>>(), [of("prod"), of("staging")]);
+    let clusters = waiting.into_iter().map(|row| row.event.unwrap().subject.cluster.unwrap());
+    assert_eq!(clusters.collect::<Vec<_>>(), ["prod", "staging"]);
     let counted = call(&app, Request::get("/metrics").body(Body::empty()).unwrap()).await.1;
     let line = "petrel_intake_events_total{intake=\"staging\",outcome=\"other_cluster\"} 3";
     assert!(counted.contains(line), "{counted}");

@@ -12,7 +12,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::post,
 };
-use bot::{cards::Card, serve};
+use bot::{access::guard, cards::Card, serve};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{DecisionOutcome, IncidentId, Investigation, Refusal, Verdict};
 use serde_json::{Value, json};
@@ -278,6 +278,17 @@ async fn mistakes_of_the_model_and_a_busy_server_do_not_end_an_investigation() {
     case.env.app.ledger.begin_investigation(&asked, &[], 1).await.unwrap();
     let card = case.env.titled("ops", "lea", "No answer").await;
     assert_eq!(card.text.as_deref(), Some("The model did not answer in time."));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_answer_needs_the_rights_for_the_planning_errors_that_the_model_has_read() {
+    let case = Case::new("investigate_no_plan", TOKEN, "").await;
+    let drain = json!({"command": "drain node/gone -c prod-eu --why full"});
+    case.script([Turn::Call(vec![("plan_change", drain)])]);
+    case.why("ann", "Answer of the model").await;
+    let stored = case.env.app.ledger.investigated(case.incident).await.unwrap().remove(0);
+    let answer: Card = serde_json::from_value(stored).unwrap();
+    assert!(answer.guard.needs.contains(&guard::requests("prod-eu")), "{}", case.sent());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

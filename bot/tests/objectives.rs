@@ -6,12 +6,16 @@ use crate::{
 };
 use axum::{Json, Router, extract::Query, routing::get};
 use bot::serve;
+use jiff::Timestamp;
 use ledger::testing::eventually;
 use serde_json::{Value, json};
 use std::{
     collections::HashMap,
     path::Path,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
 };
 
 const POLICY: &str = r#"
@@ -28,18 +32,22 @@ rule = [
 ]
 "#;
 
-/// A fake Prometheus that reports 100 requests per second. The value is the share of failed
-/// requests, or `None` if Prometheus is down.
+/// A fake Prometheus that reports 100 requests per second.
 #[derive(Clone, Default)]
-struct Metrics(Arc<Mutex<Option<f64>>>);
+struct Metrics {
+    /// The share of failed requests, or `None` if Prometheus is down.
+    failed: Arc<Mutex<Option<f64>>>,
+    /// Whether recent samples are missing.
+    is_silent: Arc<AtomicBool>,
+}
 
 impl Metrics {
     fn fail(&self, share: Option<f64>) {
-        *self.0.lock().unwrap() = share;
+        *self.failed.lock().unwrap() = share;
     }
 
     fn value(&self, query: &str) -> Option<String> {
-        let failed = (*self.0.lock().unwrap())?;
+        let failed = (*self.failed.lock().unwrap())?;
         Some((100.0 * if query.contains("code=~") { 1.0 - failed } else { 1.0 }).to_string())
     }
 
@@ -49,6 +57,9 @@ impl Metrics {
         let other = self.clone();
         let instant = async move |Query(asked): Query<HashMap<String, String>>| {
             let Some(value) = self.value(&asked["query"]) else { return Json(down()) };
+            if self.is_silent.load(SeqCst) {
+                return Json(success("vector", json!([])));
+            }
             let windows = 0..asked["query"].matches("label_replace").count();
             let sample =
                 |window: usize| json!({"metric": {"window": window.to_string()}, "value": [1, value]});
@@ -65,12 +76,15 @@ impl Metrics {
     }
 }
 
+fn objective(name: &str) -> String {
+    format!(
+        "objective \"{name}\" {{\n  workload \"deploy/checkout\"\n  namespace \"shop\"\n  target 99.9%\n}}\n"
+    )
+}
+
 /// Replaces the service level objective, so that Petrel measures it again immediately.
 fn define(env: &Environment, folder: &Path, name: &str) {
-    let objective = format!(
-        "objective \"{name}\" {{\n  workload \"deploy/checkout\"\n  namespace \"shop\"\n  target 99.9%\n}}\n"
-    );
-    std::fs::write(folder.join("a.heal"), objective).unwrap();
+    std::fs::write(folder.join("a.heal"), objective(name)).unwrap();
     env.app.healer.rules.reload().unwrap();
 }
 
@@ -118,4 +132,27 @@ async fn a_spent_error_budget_opens_an_incident_and_stops_risky_changes() {
     define(&env, folder.path(), "checkout is unknown");
     env.answer("ann", "objectives", &["unknown: prometheus of prod-eu", "shutting down"]).await;
     assert!(restart().await.contains("The error budget is spent."), "an unknown budget is never full");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_alert_about_an_error_budget_stays_while_samples_are_missing() {
+    let (metrics, folder) = (Metrics::default(), tempfile::tempdir().unwrap());
+    let url = served(metrics.clone().router()).await;
+    let config =
+        format!("[cluster.prometheus]\nurl = \"{url}\"\n{ROOM}[heal]\nrules = {:?}\n", folder.path());
+    metrics.fail(Some(0.02));
+    std::fs::write(folder.path().join("a.heal"), [objective("kept"), objective("removed")].concat()).unwrap();
+    let env = Environment::under(POLICY, "objectives_silent", &config).await;
+    env.app.healer.rules.reload().unwrap();
+    let burning = async || -> Vec<String> {
+        let active = env.app.ledger.active_reports("prod-eu", "objectives/prod-eu", Timestamp::now()).await;
+        active.unwrap().iter().filter_map(|event| event.labels.get("objective").cloned()).collect()
+    };
+    eventually("both alerts", async || burning().await.len() == 2).await;
+
+    // The end of the removed objective's alert shows that Petrel has measured again.
+    metrics.is_silent.store(true, SeqCst);
+    define(&env, folder.path(), "kept");
+    eventually("the next measurement", async || burning().await.len() < 2).await;
+    assert_eq!(burning().await, ["kept"]);
 }

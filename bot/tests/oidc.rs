@@ -2,18 +2,27 @@
 
 use crate::{
     browser::Browser,
-    environment::{app, ledger},
+    environment::{app, ledger, served},
 };
 use axum::{
+    Router,
     body::Body,
     http::{Request, StatusCode},
 };
 use bot::{app::App, serve};
 use jiff::Timestamp;
-use ledger::{EntryFilter, testing::PATIENCE};
+use ledger::{EntryFilter, Session, testing::PATIENCE};
 use reqwest::{Client, Response};
 use sha2::{Digest, Sha256};
-use std::{path::Path, process::Stdio};
+use std::{
+    future::ready,
+    path::Path,
+    process::Stdio,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines},
     net::TcpListener,
@@ -151,6 +160,22 @@ async fn nobody_can_finish_an_attempt_to_sign_in_that_another_browser_began() {
     assert_eq!(finish().await, StatusCode::TOO_MANY_REQUESTS, "each attempt calls the provider");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_error_of_the_server_does_not_sign_in_a_terminal() {
+    let restarting = [StatusCode::UNAUTHORIZED, StatusCode::SERVICE_UNAVAILABLE, StatusCode::OK];
+    for (answers, expected) in [(restarting, (true, 3)), ([StatusCode::NOT_FOUND; 3], (false, 1))] {
+        let calls = Arc::new(AtomicUsize::new(0));
+        let counter = calls.clone();
+        let answer = move || ready(answers[counter.fetch_add(1, Ordering::SeqCst).min(2)]);
+        let base = served(Router::new().fallback(answer)).await;
+        let home = tempfile::tempdir().unwrap();
+        let mut login = Command::new(env!("CARGO_BIN_EXE_petrel"));
+        login.args(["login", "--url", &base]).env("XDG_CONFIG_HOME", home.path()).kill_on_drop(true);
+        let done = tokio::time::timeout(PATIENCE, login.output()).await.expect("login ends").unwrap();
+        assert_eq!((done.status.success(), calls.load(Ordering::SeqCst)), expected, "{done:?}");
+    }
+}
+
 const TERMINAL: &str = r#"
 [[console.person]]
 person = "cat"
@@ -159,6 +184,23 @@ token_env = "CAT"
 name = "claude"
 token_env = "CLAUDE"
 "#;
+
+#[tokio::test]
+async fn a_person_learns_that_somebody_else_has_confirmed_their_terminal() {
+    let app = app(ledger("terminal_taken").await, TERMINAL, POLICY);
+    let id = hex::encode(Sha256::digest("petrel_taken"));
+    let expires = Timestamp::now() + PATIENCE;
+    let actor = "oidc:corp:bob".parse().unwrap();
+    app.ledger
+        .begin_session(&id, &Session { actor, groups: Vec::new(), expires, token: None })
+        .await
+        .unwrap();
+
+    let cat = Browser::sign_in(serve::router(app), "cat").await;
+    let page = cat.post("/terminal", &[("csrf", &cat.csrf().await), ("id", &id)], "text/html").await;
+    assert_eq!(page.status, StatusCode::BAD_REQUEST);
+    assert!(page.text.contains("already used"), "{}", page.text);
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_person_signs_in_a_terminal_which_ends_with_their_session() {

@@ -229,6 +229,11 @@ async fn operations_above_the_limit_of_a_user_wait() {
 }
 
 #[test]
+fn the_api_server_adds_no_default_values_to_a_signed_operation() {
+    assert!(!manifest::reference().lines().any(|line| line.trim_start().starts_with("default:")));
+}
+
+#[test]
 fn deploy_crd_is_current() {
     heal::rules::RulesHandle::new(None).reload().unwrap();
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/crd.yaml");

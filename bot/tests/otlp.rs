@@ -174,6 +174,17 @@ async fn invented_services_neither_fill_the_database_nor_keep_it_busy() {
 }
 
 #[tokio::test]
+async fn a_service_with_nul_in_its_name_does_not_fail_the_message() {
+    let (app, _folder) = with_rules("otlp_nul").await;
+    let metrics = json!([{"name": "queue.size", "gauge": {"dataPoints": [{"asDouble": 120.0}]}}]);
+    let name = json!({"key": "service.name", "value": {"stringValue": "check\0out"}});
+    let group = |resource: Value| json!({"resource": resource, "scopeMetrics": [{"metrics": metrics}]});
+    let groups = [json!({"attributes": [name]}), resource(&[])].map(group);
+    send(&app, "metrics", &json!({"resourceMetrics": groups})).await;
+    assert!(waiting(&app).await.iter().any(|event| event.subject.workload.is_some()));
+}
+
+#[tokio::test]
 async fn a_slow_message_delays_no_other_intake() {
     let app = app("otlp_slow", &format!("{INTAKE}{}", INTAKE.replace("collector", "other"))).await;
     let _slow = app.healer.otlp.turn("collector").await;

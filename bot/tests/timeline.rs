@@ -188,6 +188,30 @@ async fn people_see_who_can_approve_a_change_and_who_did() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_timeline_contains_what_happened_to_a_node_that_is_gone() {
     let env = Environment::with("timeline_node", ROOM).await;
+    let node = fail_node_of_checkout(&env).await;
+    env.delete("v1", "Node", None, &node);
+    env.answer("ann", "timeline deploy/checkout", &["the kubelet has stopped"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_page_of_a_hidden_workload_does_not_reveal_its_nodes() {
+    let rule = r#"rule = [{ name = "no shop", action = "query", decide = "refuse",
+        when = '"guests" in actor.groups && target.namespace == "shop"' },"#;
+    let person = |name: &str| format!("[[console.person]]\nperson = \"{name}\"\ntoken_env = \"{name}\"\n");
+    let config = format!("{ROOM}{}{}", person("ann"), person("eve"));
+    let env = Environment::under(&POLICY.replace("rule = [", rule), "timeline_hidden", &config).await;
+    fail_node_of_checkout(&env).await;
+    env.answer("ann", "timeline deploy/checkout", &["the kubelet has stopped"]).await;
+    for (name, sees_node) in [("ann", true), ("eve", false)] {
+        let browser = Browser::sign_in(bot::serve::router(env.app.clone()), name).await;
+        let page = browser.get("/clusters/prod-eu/shop/deployment/checkout").await.text;
+        assert!(page.contains("Timeline"), "{name}: {page}");
+        assert_eq!(page.contains("the kubelet has stopped"), sees_node, "{name}: {page}");
+    }
+}
+
+/// Reports that a node with a pod of `checkout` is not ready. Returns the name of the node.
+async fn fail_node_of_checkout(env: &Environment) -> String {
     let pods = InventoryFilter {
         clusters: vec!["prod-eu".into()],
         kinds: vec!["Pod".into()],
@@ -203,8 +227,7 @@ async fn a_timeline_contains_what_happened_to_a_node_that_is_gone() {
         "type": "Normal", "reason": "NodeNotReady", "message": "the kubelet has stopped",
         "involvedObject": {"kind": "Node", "name": node}, "firstTimestamp": now, "lastTimestamp": now,
     }));
-    env.delete("v1", "Node", None, &node);
-    env.answer("ann", "timeline deploy/checkout", &["the kubelet has stopped"]).await;
+    node
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -218,3 +218,22 @@ async fn a_floor_that_a_person_set_is_kept() {
     assert_eq!(shop.hpa()["spec"]["minReplicas"], 33);
     assert_eq!(shop.env.records("watch.ended").await.len(), 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_maximum_that_a_person_raised_is_kept_and_the_minimum_is_still_restored() {
+    let mut shop = Shop::new("watch_maximum").await;
+    let mut hpa = shop.hpa();
+    let raised = hpa["spec"]["maxReplicas"].as_u64().unwrap() + 20;
+    hpa["spec"]["maxReplicas"] = raised.into();
+    shop.env.apply(hpa);
+    shop.surge.store(shop.begun.as_second(), SeqCst);
+    shop.look(1).await;
+    assert_eq!(shop.requests("hpa").await.len(), 1, "no rollback");
+    shop.floors_succeeded().await;
+    shop.look(25).await;
+    shop.floors_succeeded().await;
+    let hpa = shop.hpa();
+    assert_eq!(hpa["metadata"]["annotations"].get(FLOORS), None);
+    assert_eq!(hpa["spec"]["minReplicas"], 2);
+    assert_eq!(hpa["spec"]["maxReplicas"], raised);
+}

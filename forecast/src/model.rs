@@ -132,18 +132,7 @@ fn checked(value: f64, non_negative: bool) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::{Duration, Instant};
-
-    /// Returns the shortest duration of three runs, because other processes have disturbed the
-    /// fastest run least.
-    fn time(mut run: impl FnMut()) -> Duration {
-        let once = |_| {
-            let start = Instant::now();
-            run();
-            start.elapsed()
-        };
-        (0..3).map(once).min().unwrap_or_default()
-    }
+    use std::time::Instant;
 
     #[test]
     fn cost_grows_with_the_length_and_not_with_its_square() {
@@ -152,11 +141,14 @@ mod tests {
             Series::new((0..n).map(value).collect::<Array1<f64>>())
         };
         let options = Options::horizon(24).seasons([24, 168]);
-        let fit = |n: usize| {
-            let series = series(n);
-            time(|| drop(Model::fit(&series, &options).unwrap()))
+        let time = |n: usize, fits: usize| {
+            let (series, start) = (series(n), Instant::now());
+            (0..fits).for_each(|_| drop(Model::fit(&series, &options).unwrap()));
+            start.elapsed().as_secs_f64()
         };
-        let (short, long) = (fit(2_000), fit(64_000));
-        assert!(long < short * 32 * 5, "{short:?} for 2,000 points and {long:?} for 64,000");
+        // Both sides fit 64,000 points, so a busy machine slows them alike. A linear cost gives a
+        // ratio near 1, and a quadratic cost near 32. One undisturbed attempt is enough.
+        let mut ratios = (0..5).map(|_| time(64_000, 1) / time(2_000, 32));
+        assert!(ratios.any(|ratio| ratio < 5.0), "one long series costs far more than 32 short ones");
     }
 }

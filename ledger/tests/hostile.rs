@@ -152,7 +152,7 @@ async fn a_forged_vote_approves_nothing_and_stops_the_request() {
 }
 
 #[tokio::test]
-async fn a_removed_link_cannot_make_room_for_its_copy() {
+async fn the_serving_role_cannot_change_who_a_link_belongs_to() {
     let (_, pool) = fresh_with_sql("hostilerelink").await;
     for statement in ["update identity set actor = 'old:x'", "update link_offer set person = 'old'"] {
         assert_not_permitted(&pool, statement).await;
@@ -414,30 +414,31 @@ async fn a_link_code_cannot_be_read_or_redirected_in_the_database() {
 async fn forged_messages_are_not_sent_to_slack_or_discord() {
     let (ledger, pool) = fresh_with_sql("hostilecard").await;
     let room = RoomId("slack:T1:C1".into());
-    ledger.post("true", &room, None, &json!({ "title": "true" })).await.unwrap();
+    ledger.post("genuine", &room, None, &json!({ "title": "genuine" })).await.unwrap();
     write(
         &pool,
         "insert into card (id, said, key)
-         values ('00000000-0000-7000-8000-000000000001', '{\"title\": \"false\"}', 'false');
+         values ('00000000-0000-7000-8000-000000000001', '{\"title\": \"forged\"}', 'forged');
          insert into card (id, said, key)
-         select '00000000-0000-7000-8000-000000000002', said, 'again' from card where key = 'true';
-         insert into delivery (card, place, wanted) select id, 'slack:T1:C1', 1 from card where key <> 'true'",
+         select '00000000-0000-7000-8000-000000000002', said, 'again' from card where key = 'genuine';
+         insert into delivery (card, place, wanted)
+         select id, 'slack:T1:C1', 1 from card where key <> 'genuine'",
     )
     .await;
     let due = claim_slack_deliveries(&ledger).await;
     let subjects: Vec<_> = due.iter().map(|delivery| &delivery.subject).collect();
-    assert_eq!(subjects, [&CardSubject::Fixed(json!({ "title": "true" }))]);
+    assert_eq!(subjects, [&CardSubject::Fixed(json!({ "title": "genuine" }))]);
 }
 
 #[tokio::test]
 async fn forged_messages_are_not_shown_in_the_console() {
     let (ledger, pool) = fresh_with_sql("hostileroom").await;
     let (room, guard) = (RoomId("console:ops".into()), json!({}));
-    ledger.room_line("true", &room, &actor("ann"), "help", &guard, NOW).await.unwrap();
+    ledger.room_line("genuine", &room, &actor("ann"), "help", &guard, NOW).await.unwrap();
     submitted(&ledger, "web", needs(1)).await;
     let delivery =
         ledger.claim_deliveries("console", "w", LONG_LEASE, &DeliveryLimits::of(1)).await.unwrap().remove(0);
-    ledger.room_card(&delivery, &json!({ "title": "true" }), NOW).await.unwrap();
+    ledger.room_card(&delivery, &json!({ "title": "genuine" }), NOW).await.unwrap();
     let read = async || ledger.room(&room, &actor("bob"), None, ALL).await.unwrap();
     assert_eq!(read().await.len(), 2);
 
@@ -447,8 +448,9 @@ async fn forged_messages_are_not_shown_in_the_console() {
     write(
         &pool,
         "insert into room_message (key, place, author, text, guard, at, signature)
-         select 'false', place, 'console:bob', text, guard, at, signature from room_message where key = 'true';
-         update room_message set card = '{\"title\": \"false\"}' where card is not null",
+         select 'forged', place, 'console:bob', text, guard, at, signature
+         from room_message where key = 'genuine';
+         update room_message set card = '{\"title\": \"forged\"}' where card is not null",
     )
     .await;
     let messages = read().await;

@@ -33,8 +33,7 @@ async fn lists_leave_out_rows_that_cannot_be_read() {
            insert into inspected values ('prod', 'a', '{"a": "b"}', now()), ('prod', 'b', '1e999', now());
            create temp table copy as select * from request;
            update copy set id = '00000000-0000-7000-8000-000000000001', key = 'x', plan = '{"summary": "\u0000"}';
-           insert into request select * from copy;
-           insert into entry (at, kind, actor, body) values (now(), 'x', 'x:y', '[1e999]')"#,
+           insert into request select * from copy"#,
     )
     .await;
     let all = InventoryFilter { limit: 9, ..InventoryFilter::default() };
@@ -50,19 +49,25 @@ async fn lists_leave_out_rows_that_cannot_be_read() {
     assert_eq!(ledger.inspected("prod").await.unwrap(), [json!({"a": "b"})]);
     let search = RequestFilter { text: Some("scale".into()), limit: 9, ..RequestFilter::default() };
     assert_eq!(ledger.requests(&search).await.unwrap().len(), 1);
+    let ignored = ledger.forged_rows();
+    ledger.inventory(&all).await.unwrap();
+    assert_eq!(ledger.forged_rows(), ignored, "each forged row is logged and counted once");
+}
+
+#[tokio::test]
+async fn an_entry_that_cannot_be_read_is_listed_and_exported_as_text() {
+    let (ledger, sql) = fresh_with_sql("rowsentry").await;
+    write(&sql, "insert into entry (at, kind, actor, body) values (now(), 'x', 'x:y', '[1e999]')").await;
     let newest = EntryFilter { limit: 1, ..EntryFilter::default() };
     assert_eq!(ledger.entries(&newest).await.unwrap()[0].body, "[1e999]", "people see every entry");
     ledger.seal().await.unwrap();
     let mut exported = String::new();
-    let line = |line: &str| {
+    let keep_last = |line: &str| {
         exported = line.into();
         Ok(())
     };
-    ledger.export(None, line).await.unwrap();
+    ledger.export(None, keep_last).await.unwrap();
     assert_eq!(serde_json::from_str::<Value>(&exported).unwrap()["body"], "[1e999]", "receivers can read it");
-    let ignored = ledger.forged_rows();
-    ledger.inventory(&all).await.unwrap();
-    assert_eq!(ledger.forged_rows(), ignored, "each is logged and counted once");
 }
 
 #[tokio::test]
@@ -83,7 +88,7 @@ async fn forged_healings_cannot_stop_healing_in_a_cluster() {
     )
     .await;
     let claims = ledger.claim_incidents(9, &[], None, SignedDuration::from_secs(9), at(1)).await.unwrap();
-    assert_eq!(claims.len(), 1, "nobody can postpone it for ever");
+    assert_eq!(claims.len(), 1, "a forged time cannot postpone the incident");
     let since = HistoryWindow { attempts: Some(at(-60)), ..HistoryWindow::default() };
     let state =
         ledger.change_incident(incident.id, &since, at(1), |state| (None, state)).await.unwrap().unwrap();
@@ -141,8 +146,8 @@ async fn no_number_and_no_lease_can_stop_the_workers() {
     ] {
         refused(&sql, change).await;
     }
-    let shown = "update delivery set wanted = 1000, shown = 1000, message = 'x' where card <> '";
-    write(&sql, &format!("{shown}{}'", card.0)).await;
+    let mark_as_shown = "update delivery set wanted = 1000, shown = 1000, message = 'x'";
+    write(&sql, &format!("{mark_as_shown} where card <> '{}'", card.0)).await;
     assert_eq!(ledger.claim_runs("w", LEASE, 9, at(1)).await.unwrap().len(), 1);
     let due = ledger.claim_deliveries("console", "w", LEASE, &DeliveryLimits::of(9)).await.unwrap();
     assert_eq!(due.len(), 2, "the card of the request is drawn again");
@@ -270,7 +275,7 @@ async fn a_forged_request_does_not_take_the_key_of_a_later_one() {
 }
 
 #[tokio::test]
-async fn a_message_that_only_seems_old_does_not_keep_old_rows() {
+async fn a_backdated_message_does_not_stop_the_pruning_of_old_rows() {
     let (ledger, sql) = fresh_with_sql("rowsprune").await;
     ledger.receive(&typed("k", "ann", "help"), "w", LEASE, Timestamp::now()).await.unwrap().unwrap();
     write(
@@ -309,19 +314,11 @@ async fn strangers_fill_neither_the_inbox_nor_the_log() {
     assert_eq!(ledger.record_unknown_identities(now + SignedDuration::from_hours(1)).await.unwrap(), 1002);
 }
 
-#[tokio::test]
-async fn verification_names_each_forged_row_that_speaks_for_a_person() {
-    let (ledger, sql) = fresh_with_sql("rowsverify").await;
-    let known = submitted(&ledger, "web", needs(2)).await;
-    let (incident, _) = opened("web");
-    store_batch(&ledger, &[&incident], vec![]).await;
-    // This entry tells a pipeline the result. It does not change the state of the request.
-    let posted = json!({"state": "approved"});
-    ledger.record("callback.posted", "petrel", Some(known.id), &posted, at(1)).await.unwrap();
-    assert_eq!(verify(&ledger).await.faults, []);
-    let unknown = RequestId::new();
+/// Forges a row in each table that speaks for a person, a vote on the request `known`, and the
+/// submission of the request `unknown`.
+async fn forge_rows_of_people(sql: &sqlx::PgPool, known: RequestId, unknown: RequestId) {
     write(
-        &sql,
+        sql,
         &format!(
             r#"insert into identity (actor, person, by_actor, linked_at, signature) values ('slack:T1:EVE', 'ann', 'console:ann', now(), '');
                insert into passkey values ('k', 'ann', '', 0, now(), '');
@@ -335,13 +332,26 @@ async fn verification_names_each_forged_row_that_speaks_for_a_person() {
                insert into silence (id, doc, until, signature) values (gen_random_uuid(), '1', now(), 'x');
                insert into attempt (id, incident, rule, doc, at, signature) select gen_random_uuid(), id, 'r', '1', now(), 'x' from incident;
                insert into audit_position values ('siem', 9, '');
-               insert into answer values ('{0}', 'q', 'bob', 'console:bob', '{{}}', 'approve', null, now(), '');
-               insert into entry (at, kind, actor, request, body) values (now(), 'vote.approved', 'console:bob', '{0}', '"\u0000"'),
-                   (now(), 'request.submitted', 'console:bob', '{unknown}', '1e999')"#,
-            known.id
+               insert into answer values ('{known}', 'q', 'bob', 'console:bob', '{{}}', 'approve', null, now(), '');
+               insert into entry (at, kind, actor, request, body) values (now(), 'vote.approved', 'console:bob', '{known}', '"\u0000"'),
+                   (now(), 'request.submitted', 'console:bob', '{unknown}', '1e999')"#
         ),
     )
     .await;
+}
+
+#[tokio::test]
+async fn verification_names_each_forged_row_that_speaks_for_a_person() {
+    let (ledger, sql) = fresh_with_sql("rowsverify").await;
+    let known = submitted(&ledger, "web", needs(2)).await;
+    let (incident, _) = opened("web");
+    store_batch(&ledger, &[&incident], vec![]).await;
+    // This entry tells a pipeline the result. It does not change the state of the request.
+    let posted = json!({"state": "approved"});
+    ledger.record("callback.posted", "petrel", Some(known.id), &posted, at(1)).await.unwrap();
+    assert_eq!(verify(&ledger).await.faults, []);
+    let unknown = RequestId::new();
+    forge_rows_of_people(&sql, known.id, unknown).await;
     let (mut requests, mut rows) = (Vec::new(), Vec::new());
     for fault in verify(&ledger).await.faults {
         match fault {
@@ -379,16 +389,16 @@ async fn large_entries_are_read_in_small_pages_or_without_their_bodies() {
     .await;
     ledger.seal().await.unwrap();
     let page = ledger.sealed_after(0, 1_000_000).await.unwrap();
-    let is_cut = |line: &str| serde_json::from_str::<Value>(line).unwrap()["too_large"].is_u64();
-    let cut: Vec<bool> = page.iter().map(|entry| is_cut(&entry.line)).collect();
-    assert_eq!(cut, [false, true, true, false, false, false]);
+    let is_stub = |line: &str| serde_json::from_str::<Value>(line).unwrap()["too_large"].is_u64();
+    let stubs: Vec<bool> = page.iter().map(|entry| is_stub(&entry.line)).collect();
+    assert_eq!(stubs, [false, true, true, false, false, false]);
     let stub: Value = serde_json::from_str(&page[1].line).unwrap();
     assert_eq!(json!([stub["kind"], stub["actor"], stub["request"]]), json!(["vote.approved", "x:y", id.0]));
     assert_eq!(ledger.export(None, |_| Ok(())).await.unwrap(), 8);
 
     let listed = ledger.entries(&EntryFilter { limit: 9, ..EntryFilter::default() }).await.unwrap();
-    let cut: Vec<bool> = listed.iter().map(|entry| entry.body["too_large"].is_u64()).collect();
-    assert_eq!(cut, [false, false, true, true, true, false, true, false]);
+    let stubs: Vec<bool> = listed.iter().map(|entry| entry.body["too_large"].is_u64()).collect();
+    assert_eq!(stubs, [false, false, true, true, true, false, true, false]);
 
     let what = "its entries in the audit log are too large to compare".into();
     assert_eq!(verify(&ledger).await.faults, [Fault::Unexplained { request: id, what }]);
@@ -411,7 +421,7 @@ async fn a_truncated_log_is_found_if_a_receiver_has_more() {
 }
 
 #[tokio::test]
-async fn every_time_and_every_list_can_be_read_by_a_program() {
+async fn constraints_refuse_unreadable_values_in_every_time_and_list_column() {
     let (_ledger, owner_url) = fresh("rowscolumns").await;
     let query = sqlx::query_scalar(
         "select c.relname || '.' || a.attname from pg_attribute a join pg_class c on c.oid = a.attrelid
@@ -420,6 +430,6 @@ async fn every_time_and_every_list_can_be_read_by_a_program() {
            and not exists (select from pg_constraint k where k.conrelid = c.oid and k.contype = 'c' and a.attnum = any (k.conkey)
                and pg_get_constraintdef(k.oid) ~ '9999|array_ndims')",
     );
-    let unbound: Vec<String> = query.fetch_all(&owner(&owner_url).await).await.unwrap();
-    assert_eq!(unbound, [""; 0], "add the constraints of migration 0163");
+    let unconstrained: Vec<String> = query.fetch_all(&owner(&owner_url).await).await.unwrap();
+    assert_eq!(unconstrained, [""; 0], "add the constraints of migration 0163");
 }

@@ -86,6 +86,27 @@ async fn if_the_approval_needed_a_passkey_so_do_approving_the_rest_and_skipping(
 }
 
 #[tokio::test]
+async fn nobody_hears_of_an_interruption_before_its_commit() {
+    let (ledger, owner_url) = fresh("interrupt_wake").await;
+    let (waiting, _) = asking(&ledger).await;
+    let mut urgent = request("checkout", allow());
+    urgent.ask.break_glass = true;
+    store(&ledger, &urgent, &plan("checkout")).await;
+    let sql = owner(&owner_url).await;
+    let fail_commits = "create function fail_commit() returns trigger language plpgsql as $$ begin raise 'no commit'; end $$;
+        create constraint trigger fail_commit after update on run deferrable initially deferred
+        for each row execute function fail_commit()";
+    write(&sql, fail_commits).await;
+    let mut wakes = ledger.wakes();
+    assert!(ledger.preempt_waiting_runs(at(4)).await.is_err());
+    assert!(wakes.try_recv().is_err());
+
+    write(&sql, "drop trigger fail_commit on run").await;
+    ledger.preempt_waiting_runs(at(4)).await.unwrap();
+    assert!(std::iter::from_fn(|| wakes.try_recv().ok()).any(|wake| wake == Wake::Request(waiting.id)));
+}
+
+#[tokio::test]
 async fn a_typed_answer_that_is_older_than_the_question_does_not_count() {
     let (ledger, _) = fresh("answer_older").await;
     let (request, _) = asking(&ledger).await;

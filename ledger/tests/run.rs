@@ -74,6 +74,29 @@ async fn every_change_of_a_run_is_logged() {
 }
 
 #[tokio::test]
+async fn huge_texts_are_truncated_in_the_audit_log_and_the_log_stays_valid() {
+    let (ledger, _) = fresh("hugeentry").await;
+    submitted(&ledger, "checkout", allow()).await;
+    let Claim { fence, .. } = claimed(&ledger, "w1", LEASE).await;
+    let huge = json!({"answer": "x".repeat(300_000)});
+    ledger.intend_step(&fence, Phase::Act, 0, &json!({}), at(3)).await.unwrap();
+    let done = StepEnding { state: StepState::Done, outcome: &huge, at: at(4) };
+    ledger.finish_step(&fence, Phase::Act, 0, done).await.unwrap();
+    ledger.record("script.ran", "petrel", None, &huge, at(5)).await.unwrap();
+
+    let entries = ledger.entries(&EntryFilter { limit: 2, ..EntryFilter::default() }).await.unwrap();
+    let (script, step) = (&entries[0].body, &entries[1].body);
+    assert_eq!(script["answer"]["bytes"], 300_002);
+    assert!(step["outcome"]["truncated"].as_str().unwrap().starts_with(r#"{"answer":"xxx"#));
+    assert_eq!(step["phase"], "act", "small fields stay");
+
+    ledger.end_run(&fence, &failed(), at(6)).await.unwrap();
+    ledger.seal().await.unwrap();
+    let found = ledger.verify(&[], &[], |_, _| {}).await.unwrap();
+    assert!(found.faults.is_empty(), "{:?}", found.faults);
+}
+
+#[tokio::test]
 async fn the_view_of_a_request_follows_its_run() {
     let (ledger, _) = fresh("runview").await;
     let request = submitted(&ledger, "checkout", allow()).await;
@@ -140,7 +163,6 @@ async fn many_workers_claim_each_run_once() {
     assert_eq!(claims.iter().collect::<HashSet<_>>().len(), 30);
 }
 
-/// A run that is approved during a claim must be claimed next time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_that_is_approved_during_a_claim_is_claimed_next() {
     let (ledger, _) = fresh("meanwhile").await;
@@ -260,7 +282,7 @@ async fn claims_at_the_same_moment_start_no_two_runs_on_a_node() {
 }
 
 #[tokio::test]
-async fn a_step_that_was_not_tried_takes_one_write_which_may_be_repeated() {
+async fn ending_an_untried_step_is_idempotent() {
     let (ledger, pool) = fresh_with_sql("untried").await;
     let request = submitted(&ledger, "checkout", allow()).await;
     let Claim { fence, .. } = claimed(&ledger, "w1", LEASE).await;

@@ -1,5 +1,3 @@
-//! Functions that several tests share.
-
 use jiff::Timestamp;
 use ledger::event::{Event, EventState, Fingerprint, Origin, Severity, Subject, Workload};
 use ledger::incident::{Alert, Group, Handling, Incident, assign_to_incident};

@@ -67,7 +67,9 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
                 // the replacement pod. Ignore errors, because deleting a pod needs no right to
                 // patch its workload.
                 let _ = subject.cluster.try_patch(&workload, PatchKind::Merge, &json!({})).await;
-                conditions.push(Condition::RolloutComplete { object: workload });
+                conditions.push(Condition::RolloutComplete { object: workload.clone() });
+                // Without a readiness probe, the new pod is ready until it crashes.
+                conditions.push(Condition::NotCrashLooping { object: workload });
             }
         }
         None => {

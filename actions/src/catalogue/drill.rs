@@ -199,6 +199,8 @@ async fn kill(context: PlanContext<'_>, subject: LiveTarget, within_s: u32) -> R
         subject.kind_and_name()
     );
     plan.target = subject.target;
+    // The drill measures the time until the new pod is ready, so it must not wait for `stable_for`.
+    plan.verify.conditions.retain(|condition| !matches!(condition, Condition::NotCrashLooping { .. }));
     plan.verify.within_s = within_s;
     Ok(plan)
 }

@@ -1,9 +1,10 @@
 //! Compares two revisions of a Helm release with each other, and with the cluster.
 
-use super::helm_impact::{
-    ApplyMethod, HelmOperation, HookObject, Objects, add_impact, added_objects, check_hooks, check_kinds,
-    check_owners, copied_secrets_warning, diff_of_changes, diff_of_hooks, hook_objects, is_shown,
-    predict_changes,
+use super::helm_claims::claim_conditions;
+use super::helm_impact::{add_impact, copied_secrets_warning, diff_of_changes, diff_of_hooks};
+use super::helm_predict::{
+    ApplyMethod, HelmOperation, HookObject, Objects, added_objects, check_hooks, check_kinds, check_owners,
+    hook_objects, is_shown, predict_changes,
 };
 use super::helm_undo::{UndoneCommand, diff_of_undo, predict_undo, warn_of_undo};
 use super::object_change::MIN_VERIFY_S;
@@ -90,6 +91,7 @@ pub async fn compare(
     let mut blast = BlastRadius::default();
     let mut verify = Verify { conditions: Vec::new(), within_s: MIN_VERIFY_S };
     add_impact(context, &changes, &hooks, &mut blast, &mut verify).await?;
+    verify.conditions.extend(claim_conditions(context.cluster, &changes).await?);
     warn_of_undo(namespace, command, &undo_changes, &mut blast);
     // The dry runs are over. Their warnings can quote a manifest, as their errors can.
     hide_in_warnings(&copies);

@@ -1,299 +1,15 @@
 //! Describes a change of a Helm release to approvers: differences, pods and warnings.
 
-use super::change::{merge_patch, three_way};
-use super::object_change::{CONCURRENT_CALLS, ObjectChange, POWERFUL, label, new_privileges, rollout};
+use super::helm_predict::{CRD_KIND, HookObject};
+use super::object_change::{ObjectChange, POWERFUL, label, new_privileges, rollout};
 use super::prelude::*;
-use crate::cluster::ClusterError;
-use crate::helm::names::{
-    HOOK_ANNOTATION, KEEP, MANAGED_BY_HELM, MANAGED_BY_LABEL, RELEASE_NAME_ANNOTATION,
-    RELEASE_NAMESPACE_ANNOTATION, RESOURCE_POLICY_ANNOTATION,
-};
-use crate::helm::{self, Hook, Release};
-use crate::objects::{Secrets, configured, diff, diff_removed, diff_with_copies};
-use futures::future::try_join_all;
-use std::collections::{BTreeMap, BTreeSet};
-
-const CRD_KIND: &str = "CustomResourceDefinition";
+use crate::objects::{Secrets, diff, diff_removed, diff_with_copies};
 
 /// The diff line that stands for the existing object of another hook, which `helm` replaces.
 ///
 /// The digest covers the diff but not the notes. With this line, a request needs a new approval if
 /// such an object appears later. Changing the text changes the digests of waiting requests.
 const REPLACED_HOOK_LINE: &str = "-# the object of another hook\n";
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum HelmOperation {
-    Install,
-    Upgrade,
-    Rollback,
-    Uninstall,
-}
-
-/// How `helm` changes an object that exists.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum ApplyMethod {
-    ServerSide,
-    /// `helm` computes a three-way patch.
-    ClientSide,
-}
-
-/// Manifests by the object that they describe.
-pub type Objects = BTreeMap<ObjectRef, Value>;
-
-/// An object of a hook, which `helm` creates before or after a command.
-pub struct HookObject<'a> {
-    pub hook: &'a Hook,
-    pub object: ObjectRef,
-    pub document: Value,
-    /// True if a hook that is not part of this release has created the object.
-    pub is_foreign: bool,
-}
-
-/// Returns the objects of all hooks of two releases.
-pub async fn hook_objects<'a>(
-    context: &PlanContext<'_>,
-    namespace: &str,
-    old: &'a Release,
-    new: &'a Release,
-) -> Result<Vec<HookObject<'a>>> {
-    let mut all = Vec::new();
-    for hook in old.hooks.iter().chain(new.hooks.iter().filter(|hook| !old.hooks.contains(hook))) {
-        let objects = helm::objects(context.cluster, namespace, &hook.manifest).await?;
-        let hook_object = |(object, document)| HookObject { hook, object, document, is_foreign: false };
-        all.extend(objects.into_iter().map(hook_object));
-    }
-    Ok(all)
-}
-
-/// Returns true if approvers must see a hook.
-/// Approvers see hooks that run now or after a failure, and hooks that are new in this release.
-pub fn is_shown(operation: HelmOperation, hook: &Hook, old: &Release, new: &Release) -> bool {
-    let runs_on = |command: &str| hook.events.iter().any(|event| event.ends_with(command));
-    let is_old = old.hooks.contains(hook);
-    match operation {
-        HelmOperation::Uninstall => runs_on("delete"),
-        HelmOperation::Upgrade if new.hooks.contains(hook) => {
-            !is_old || runs_on("upgrade") || runs_on("rollback")
-        }
-        HelmOperation::Install | HelmOperation::Upgrade | HelmOperation::Rollback => {
-            !is_old || runs_on("rollback")
-        }
-    }
-}
-
-/// Predicts how a `helm` command changes each object, given the `old` and `new` manifests.
-pub async fn predict_changes(
-    context: &PlanContext<'_>,
-    operation: HelmOperation,
-    old: &Objects,
-    new: &Objects,
-    method: ApplyMethod,
-) -> Result<Vec<ObjectChange>> {
-    let pairs = pair_manifests(old, new);
-    let mut changes = Vec::new();
-    for batch in pairs.chunks(CONCURRENT_CALLS) {
-        let predictions = batch.iter().map(|&pair| predict_change(context, operation, method, pair));
-        changes.extend(try_join_all(predictions).await?.into_iter().flatten());
-    }
-    Ok(changes)
-}
-
-/// The manifests of one object before and after a `helm` command.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct ManifestPair<'a> {
-    pub object: &'a ObjectRef,
-    pub old: Option<&'a Value>,
-    pub new: Option<&'a Value>,
-}
-
-/// Returns each object with its old and new manifest.
-/// If only the API version of an object changes, the object appears once, with the new version.
-pub fn pair_manifests<'a>(old: &'a Objects, new: &'a Objects) -> Vec<ManifestPair<'a>> {
-    let kept_or_removed = old
-        .iter()
-        .filter(|(object, _)| new.contains_key(object) || find_in_any_version(new, object).is_none())
-        .map(|(object, manifest)| ManifestPair { object, old: Some(manifest), new: new.get(object) });
-    let added = new.iter().filter(|(object, _)| !old.contains_key(object)).map(|(object, manifest)| {
-        ManifestPair { object, old: find_in_any_version(old, object), new: Some(manifest) }
-    });
-    kept_or_removed.chain(added).collect()
-}
-
-/// Finds the manifest of an object in any version of its API group.
-pub fn find_in_any_version<'a>(all: &'a Objects, object: &ObjectRef) -> Option<&'a Value> {
-    let is_same = |other: &ObjectRef| {
-        ledger::api_group(&other.api_version) == ledger::api_group(&object.api_version)
-            && other.kind == object.kind
-            && other.namespace == object.namespace
-            && other.name == object.name
-    };
-    all.iter().find(|(other, _)| is_same(other)).map(|(_, manifest)| manifest)
-}
-
-/// Fails if an object has a kind that neither the cluster nor the release defines.
-/// `helm` also accepts other spellings, such as `secret`, for which Petrel finds no object.
-pub async fn check_kinds(
-    context: &PlanContext<'_>,
-    old: &Objects,
-    new: &Objects,
-    hooks: &[HookObject<'_>],
-) -> Result<()> {
-    let all: Vec<(&ObjectRef, &Value)> =
-        old.iter().chain(new).chain(hooks.iter().map(|hook| (&hook.object, &hook.document))).collect();
-    let kinds: BTreeSet<(&String, &String)> =
-        all.iter().map(|(object, _)| (&object.api_version, &object.kind)).collect();
-    for (version, kind) in kinds {
-        let defines = |(object, document): &(&ObjectRef, &Value)| {
-            object.kind == CRD_KIND
-                && document["spec"]["names"]["kind"] == **kind
-                && version.split('/').next() == document["spec"]["group"].as_str()
-        };
-        match context.cluster.kind_in(version, kind).await {
-            Err(ClusterError::NotFound { .. })
-                if kind.starts_with(char::is_uppercase) && all.iter().any(defines) => {}
-            Err(ClusterError::NotFound { .. }) => {
-                let why = format!(
-                    "the cluster has no kind {kind} in {version}; check its spelling, \
-                     or install its definition first"
-                );
-                return Err(PlanError::Invalid(why));
-            }
-            Err(error) => return Err(error.into()),
-            Ok(_) => {}
-        }
-    }
-    Ok(())
-}
-
-/// Returns the objects that only the new manifests contain.
-pub fn added_objects(old: &Objects, new: &[(ObjectRef, Value)]) -> Vec<ObjectRef> {
-    new.iter()
-        .map(|(object, _)| object)
-        .filter(|object| find_in_any_version(old, object).is_none())
-        .cloned()
-        .collect()
-}
-
-/// Checks that no object to be added already exists outside of this release. `helm` would refuse
-/// such an object too, but only after the approval.
-pub async fn check_owners(context: &PlanContext<'_>, added: &[ObjectRef]) -> Result<()> {
-    for batch in added.chunks(CONCURRENT_CALLS) {
-        let found = try_join_all(batch.iter().map(|object| find_live(context, object))).await?;
-        for (object, live) in batch.iter().zip(found) {
-            if live.is_some_and(|live| !belongs_to(&live, context.target)) {
-                return Err(PlanError::Invalid(format!(
-                    "{} exists already and does not belong to release {}; \
-                     rename it in the chart, or delete it first",
-                    label(object, context.target.namespace.as_deref()),
-                    context.target.name
-                )));
-            }
-        }
-    }
-    Ok(())
-}
-
-/// Returns true if an object has the label and the annotations of a release.
-fn belongs_to(live: &Value, release: &ledger::Target) -> bool {
-    let (labels, annotations) = (&live["metadata"]["labels"], &live["metadata"]["annotations"]);
-    labels[MANAGED_BY_LABEL] == MANAGED_BY_HELM
-        && annotations[RELEASE_NAME_ANNOTATION].as_str() == Some(release.name.as_str())
-        && annotations[RELEASE_NAMESPACE_ANNOTATION].as_str() == release.namespace.as_deref()
-}
-
-/// Checks whether the objects that Helm hooks will create already exist. Fails if an existing
-/// object does not come from a hook, because Helm would overwrite or delete it without asking.
-/// `old` contains the objects of the release's current hooks.
-pub async fn check_hooks(
-    context: &PlanContext<'_>,
-    changes: &[ObjectChange],
-    old: &BTreeSet<ObjectRef>,
-    hooks: &mut [HookObject<'_>],
-) -> Result<()> {
-    for batch in hooks.chunks_mut(CONCURRENT_CALLS) {
-        let found = try_join_all(batch.iter().map(|hook| find_live(context, &hook.object))).await?;
-        for (HookObject { object, is_foreign, .. }, live) in batch.iter_mut().zip(found) {
-            // Skip objects that the diff already shows as deleted. This happens when a new version
-            // of a chart turns an ordinary object into a hook.
-            let is_removed = |change: &ObjectChange| change.object == *object && change.deletes();
-            let Some(live) = live.filter(|_| !changes.iter().any(is_removed)) else { continue };
-            if live["metadata"]["annotations"][HOOK_ANNOTATION].is_null() {
-                return Err(PlanError::Invalid(format!(
-                    "{} exists already, and a hook of the chart would overwrite or delete it; \
-                     rename the hook",
-                    label(object, context.target.namespace.as_deref())
-                )));
-            }
-            *is_foreign = !old.contains(object);
-        }
-    }
-    Ok(())
-}
-
-/// Reads an object from the cluster. Returns `None` if the object or its kind does not exist. The
-/// kind can be missing because the release itself defines it.
-pub async fn find_live(context: &PlanContext<'_>, object: &ObjectRef) -> Result<Option<Value>> {
-    match context.cluster.find(object).await {
-        Err(ClusterError::NotFound { .. }) => Ok(None),
-        found => Ok(found?),
-    }
-}
-
-/// Predicts how `helm` changes one object in the cluster. For a deletion, the result's `after` is
-/// null.
-pub async fn predict_change(
-    context: &PlanContext<'_>,
-    operation: HelmOperation,
-    method: ApplyMethod,
-    manifests: ManifestPair<'_>,
-) -> Result<Option<ObjectChange>> {
-    let ManifestPair { object, old, new } = manifests;
-    let live = find_live(context, object).await?;
-    let is_unowned = operation == HelmOperation::Install && object.kind == CRD_KIND;
-    let as_sent =
-        |new: &Value| if is_unowned { new.clone() } else { with_release_metadata(new, context.target) };
-    let after = match (&live, new) {
-        (None, None) => return Ok(None),
-        (None, Some(new)) => new.clone(),
-        (Some(live), None) => {
-            // `helm uninstall` reads the resource policy only from the manifest, not from the live
-            // object.
-            let is_kept = live["metadata"]["annotations"][RESOURCE_POLICY_ANNOTATION] == KEEP;
-            if is_kept && operation != HelmOperation::Uninstall {
-                return Ok(None);
-            }
-            Value::Null
-        }
-        // Send the same call as `helm`, because only the API server knows how it merges each list.
-        (Some(_), Some(new)) if method == ApplyMethod::ServerSide => {
-            context.cluster.try_helm_apply(object, &as_sent(new)).await?
-        }
-        (Some(live), Some(new)) => {
-            let wanted = three_way("", old.unwrap_or(&Value::Null), &as_sent(new), live);
-            let patch = merge_patch(&configured(live), &configured(&wanted));
-            if patch == json!({}) {
-                return Ok(None);
-            }
-            context.cluster.try_merge(object, &patch).await?
-        }
-    };
-    if live.as_ref().is_some_and(|live| configured(live) == configured(&after)) {
-        return Ok(None);
-    }
-    Ok(Some(ObjectChange { object: object.clone(), before: live.unwrap_or_default(), after }))
-}
-
-/// Returns a manifest with the label and the annotations that `helm` adds to it.
-pub fn with_release_metadata(manifest: &Value, release: &ledger::Target) -> Value {
-    let marks = json!({"metadata": {
-        "labels": {MANAGED_BY_LABEL: MANAGED_BY_HELM},
-        "annotations": {
-            RELEASE_NAME_ANNOTATION: release.name,
-            RELEASE_NAMESPACE_ANNOTATION: release.namespace,
-        },
-    }});
-    three_way("", &Value::Null, &marks, manifest)
-}
 
 /// Returns the diff of a release's objects and values. Hides secret values, also where the chart
 /// copies them into an object such as a ConfigMap.
@@ -340,14 +56,18 @@ pub fn copied_secrets_warning(
     hooks: &[HookObject<'_>],
     copies: &Secrets,
 ) -> Option<String> {
-    let is_not_yet_listed = |undo: &&ObjectChange| {
-        !changes.iter().any(|change| change.object == undo.object && copies.are_copied_into(&change.after))
-    };
-    let changed = changes.iter().chain(undo_changes.iter().filter(is_not_yet_listed));
-    let changed = changed.map(|change| (&change.object, &change.after));
-    let all = changed.chain(hooks.iter().map(|hook| (&hook.object, &hook.document)));
-    let with_copies = all.filter(|(_, document)| copies.are_copied_into(document));
-    let names: Vec<String> = with_copies.map(|(object, _)| label(object, Some(namespace))).collect();
+    let mut objects: Vec<&ObjectRef> = Vec::new();
+    for change in changes.iter().chain(undo_changes) {
+        if !objects.contains(&&change.object) && copies.are_copied_into(&change.after) {
+            objects.push(&change.object);
+        }
+    }
+    for hook in hooks {
+        if copies.are_copied_into(&hook.document) {
+            objects.push(&hook.object);
+        }
+    }
+    let names: Vec<String> = objects.into_iter().map(|object| label(object, Some(namespace))).collect();
     let warning = format!(
         "the chart copies secret values into {}; the diff hides them, so you cannot check them",
         names.join(", ")
@@ -516,48 +236,5 @@ mod tests {
         }
         assert!(!text.contains("hunter"), "{text}");
         assert_eq!(diff_of_changes("shop", &[], &Value::Null, &Value::Null, &Secrets::default()), "");
-    }
-
-    #[test]
-    fn an_object_stays_the_same_in_another_version_but_not_in_another_group() {
-        let object = |version: &str| ObjectRef::new(version, "HorizontalPodAutoscaler", Some("shop"), "web");
-        let [v1, v2, other] = ["autoscaling/v1", "autoscaling/v2", "example.org/v1"].map(object);
-        let manifest = json!({});
-        let [old, newer, moved] = [&v1, &v2, &other].map(|one| Objects::from([(one.clone(), json!({}))]));
-        let present = Some(&manifest);
-        assert_eq!(pair_manifests(&old, &newer), [ManifestPair { object: &v2, old: present, new: present }]);
-        let removed = ManifestPair { object: &v1, old: present, new: None };
-        let added = ManifestPair { object: &other, old: None, new: present };
-        assert_eq!(pair_manifests(&old, &moved), [removed, added]);
-    }
-
-    #[test]
-    fn an_object_belongs_to_a_release_only_with_all_its_marks() {
-        let release = |namespace, name| ledger::Target::new("prod", Some(namespace), "Release", name);
-        let mut object =
-            with_release_metadata(&json!({"metadata": {"name": "level"}}), &release("shop", "web"));
-        assert!(belongs_to(&object, &release("shop", "web")));
-        assert!(!belongs_to(&object, &release("shop", "db")) && !belongs_to(&object, &release("pay", "web")));
-        object["metadata"]["labels"] = Value::Null;
-        assert!(!belongs_to(&object, &release("shop", "web")));
-    }
-
-    #[test]
-    fn people_see_the_hooks_that_run_and_new_ones() {
-        let hook = |event: &str| Hook { events: vec![event.into()], ..Hook::default() };
-        let release = |events: &[&str]| Release {
-            hooks: events.iter().map(|event| hook(event)).collect(),
-            ..Release::default()
-        };
-        let old = release(&["test", "pre-upgrade", "pre-rollback", "pre-delete"]);
-        let new = release(&["test", "pre-upgrade", "post-install"]);
-        let shown = |operation, new: &Release| -> Vec<String> {
-            let all = old.hooks.iter().chain(new.hooks.iter().filter(|hook| !old.hooks.contains(hook)));
-            let shown = all.filter(|hook| is_shown(operation, hook, &old, new));
-            shown.flat_map(|hook| hook.events.clone()).collect()
-        };
-        assert_eq!(shown(HelmOperation::Upgrade, &new), ["pre-upgrade", "pre-rollback", "post-install"]);
-        assert_eq!(shown(HelmOperation::Rollback, &new), ["pre-rollback", "post-install"]);
-        assert_eq!(shown(HelmOperation::Uninstall, &Release::default()), ["pre-delete"]);
     }
 }

@@ -4,9 +4,10 @@
 //! failed, because people have changed objects by hand, or because somebody has forged it.
 
 use super::change::{are_unique, merge_key, merge_patch};
-use super::helm_impact::{
-    ApplyMethod, HelmOperation, ManifestPair, Objects, diff_section, find_in_any_version, find_live,
-    pair_manifests, predict_change, warn_of_object, with_release_metadata,
+use super::helm_impact::{diff_section, warn_of_object};
+use super::helm_predict::{
+    ApplyMethod, HelmOperation, ManifestPair, Objects, find_in_any_version, find_live, pair_manifests,
+    predict_change, with_release_metadata,
 };
 use super::object_change::{CONCURRENT_CALLS, ObjectChange, label};
 use super::prelude::*;

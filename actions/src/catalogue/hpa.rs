@@ -106,12 +106,18 @@ async fn propose(context: PlanContext<'_>) -> Result<Plan> {
     let replicas = subject.replicas();
     let mut blast = impact(replicas, wanted, found.hpa.is_none());
     blast.facts = facts(&found, replicas, current.as_ref(), wanted, floors.as_ref());
+    let mut reads_forecast = None;
     if let Some(forecast) = &forecast {
         let (name, target) = (&forecast["external"]["metric"]["name"], &forecast["external"]["target"]);
         let words = format!("{}, {} for each pod", text(name, ""), text(target, "/averageValue"));
         blast.facts.push(("Also scales by".into(), words));
         let groups = subject.cluster.groups().await?;
-        if !groups.iter().any(|group| group["metadata"]["name"] == "external.metrics.k8s.io") {
+        if groups.iter().any(|group| group["metadata"]["name"] == "external.metrics.k8s.io") {
+            // Another adapter may serve this API, and `ScalingActive` needs only one working
+            // metric. The status lists the metrics in the order of the spec: CPU, then forecast.
+            let pointer = "/status/currentMetrics/1/external/metric/name".into();
+            reads_forecast = Some(Condition::Field { object: object.clone(), pointer, equals: name.clone() });
+        } else {
             let why = "this cluster does not read external metrics yet, so the HPA would never scale down; see docs/METRICS.md";
             blast.notes.push(why.into());
         }
@@ -125,7 +131,9 @@ async fn propose(context: PlanContext<'_>) -> Result<Plan> {
         loss::demand_approval(warning, &mut blast);
         risk = Risk::High;
     }
-    let conditions = conditions(&subject, &object, wanted, &mut blast.notes).await?;
+    let mut conditions = conditions(&subject, &object, wanted, &mut blast.notes).await?;
+    // An HPA reads no metrics while its workload has 0 replicas.
+    conditions.extend(reads_forecast.filter(|_| replicas > 0));
     let summary =
         format!("set HPA {} of {}{from} to {}", object.name, subject.kind_and_name(), bounds(wanted));
     Ok(Plan {

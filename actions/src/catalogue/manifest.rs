@@ -1,6 +1,6 @@
 //! Parses manifest files.
 
-use crate::compute::compute;
+use crate::compute::run_cpu_bound;
 use crate::objects::{configured, text};
 use crate::yaml::{MAX_ALIASED, without_lists};
 use serde_json::Value;
@@ -20,7 +20,7 @@ pub fn read(file: &str) -> Result<Vec<Value>, String> {
     if file.len() > MAX_FILE_BYTES {
         return Err("the file is larger than 1 MB; split it into several requests".into());
     }
-    compute(file.len(), || parse(file))
+    run_cpu_bound(file.len(), || parse(file))
 }
 
 fn parse(file: &str) -> Result<Vec<Value>, String> {

@@ -20,8 +20,11 @@ mod external;
 mod floor;
 mod free_capacity;
 mod helm;
+mod helm_claims;
 mod helm_compare;
 mod helm_impact;
+mod helm_plan;
+mod helm_predict;
 mod helm_undo;
 mod hpa;
 mod hpa_facts;
@@ -47,7 +50,7 @@ mod support;
 mod temporary;
 mod workload;
 
-use crate::compute::compute;
+use crate::compute::run_cpu_bound;
 use crate::objects::{CHANGED, MAY_RUN, mask_in_place};
 use crate::secret::{HIDDEN, hide};
 use ledger::{BlastRadius, Keys, MaskedPlan, MaskedPlanWithDigest, Plan, Risk, changed_lines};
@@ -59,9 +62,9 @@ pub(crate) use external::shorten_approval_timeout;
 pub use parameter::{Kind, Parameter, ParameterPosition};
 pub use previous_release::is_release_newer;
 pub(crate) use support::chosen::{count_fact, select_objects};
-pub use support::loaded::{generation, load_runbooks};
+pub use support::loaded::{load_runbooks, runbook_generation};
 pub(crate) use support::loss;
-pub use support::proposed::drawing;
+pub use support::proposed::proposal_plot;
 pub use support::watch::{AppliedProposal, DueStep};
 pub(crate) use temporary::temporarily;
 
@@ -104,7 +107,7 @@ pub fn catalogue() -> Vec<&'static dyn Action> {
 
 /// Returns the plan without secrets, as people see it, and the digest that they approve.
 pub fn masked_plan(plan: &Plan, keys: &Keys) -> MaskedPlanWithDigest {
-    let mut shown = compute(plan.diff.len(), || plan.masked(keys, mask_in_place));
+    let mut shown = run_cpu_bound(plan.diff.len(), || plan.masked(keys, mask_in_place));
     shown.plan.parameters = without_files(&plan.action, &plan.parameters);
     // Hide secrets in notes and facts too, because they can quote text from the cluster, such as
     // the annotation `change-cause`.

@@ -48,6 +48,12 @@ pub(super) struct RollbackTarget<'a> {
     pub template: Value,
 }
 
+impl RollbackTarget<'_> {
+    pub fn of(revision: &PodRevision) -> RollbackTarget<'_> {
+        RollbackTarget { revision, template: revision.template.clone() }
+    }
+}
+
 /// Reads Petrel's changes of a workload.
 pub(super) async fn own_changes(
     context: PlanContext<'_>,
@@ -72,8 +78,8 @@ async fn deployment_changes(
     for request in ledger.requests(&finished_requests(target)).await? {
         let plan = &request.plan;
         let is_short_lived = is_short_lived(ledger, &request).await?;
-        let went_back = plan.action == action_name::ROLLBACK && plan.parameters["to"].is_null();
-        if !is_short_lived && !went_back {
+        let is_rollback_to_previous = plan.action == action_name::ROLLBACK && plan.parameters["to"].is_null();
+        if !is_short_lived && !is_rollback_to_previous {
             continue;
         }
         let view = ledger.view(request.id).await?;
@@ -82,6 +88,7 @@ async fn deployment_changes(
         if is_short_lived {
             own.short_lived.push(number);
         } else {
+            // The rollback created `number`, so it replaced the revision before that.
             own.rolled_back.push(rolled_back(number - 1));
         }
         if request.state == RequestState::RolledBack {
@@ -171,15 +178,11 @@ pub(super) fn previous_release<'a>(
     if previous.template == previous.revision.template {
         return Some(previous);
     }
+    // `history` has removed a short-lived change from this template. Prefer a revision that already
+    // contains the result.
     let release = without_restart(&previous.template);
     let same = revisions.iter().rfind(|revision| without_restart(&revision.template) == release);
     Some(same.map_or(previous, RollbackTarget::of))
-}
-
-impl RollbackTarget<'_> {
-    pub fn of(revision: &PodRevision) -> RollbackTarget<'_> {
-        RollbackTarget { revision, template: revision.template.clone() }
-    }
 }
 
 /// Returns what the workload has run, oldest first, as if no short-lived change had happened.
@@ -191,8 +194,9 @@ fn history<'a>(
     if workload["kind"] != "Deployment" {
         return history_without_numbers(workload, revisions);
     }
-    let uses = |revision: &'a PodRevision| revision.numbers().map(move |number| (number, revision));
-    let mut uses: Vec<(u64, &PodRevision)> = revisions.iter().flat_map(uses).collect();
+    // A revision appears once for each number that it has had.
+    let uses_of = |revision: &'a PodRevision| revision.numbers().map(move |number| (number, revision));
+    let mut uses: Vec<(u64, &PodRevision)> = revisions.iter().flat_map(uses_of).collect();
     uses.sort_by_key(|(number, _)| *number);
     let mut history: Vec<RollbackTarget> =
         uses.iter().map(|(_, revision)| RollbackTarget::of(revision)).collect();
@@ -203,16 +207,22 @@ fn history<'a>(
         // If Kubernetes has deleted the revision that preceded the change, use the current one.
         let before = position(first_number - 1).map_or(&current, |before| &history[before]).template.clone();
         let tried = history[start].template.clone();
-        for release in &mut history[start..] {
-            let reverted = revert(&release.template, &tried, &before);
-            if reverted == release.template {
-                break;
-            }
-            release.template = reverted;
-        }
+        revert_in_releases(&mut history[start..], &tried, &before);
     }
     history.push(current);
     history
+}
+
+/// Reverts the change from `before` to `tried` in each release. Stops at the first release that no
+/// longer contains the change.
+fn revert_in_releases(releases: &mut [RollbackTarget<'_>], tried: &Value, before: &Value) {
+    for release in releases {
+        let reverted = revert(&release.template, tried, before);
+        if reverted == release.template {
+            break;
+        }
+        release.template = reverted;
+    }
 }
 
 /// Returns the releases of a StatefulSet or DaemonSet. If Petrel's last change was an undo, leaves
@@ -243,8 +253,8 @@ impl OwnChanges {
     /// Returns true if a short-lived change of a StatefulSet or DaemonSet may have used `previous`.
     /// Returns false if the workload is known to have run `previous` after the last such change.
     pub fn may_have_used(&self, revisions: &[PodRevision], previous: &PodRevision) -> bool {
-        // The workload ran `previous` until the next number was given out. By then, all revisions
-        // up to that number existed.
+        // The workload ran `previous` until Kubernetes assigned the next number. Nothing records
+        // that time, but all revisions up to that number existed by then.
         let existing = revisions.iter().filter(|one| one.number <= previous.number + 1);
         let ran_until = existing.map(|one| one.created_at).max().unwrap_or(previous.created_at);
         self.last_short_lived_end.is_some_and(|ended| ran_until.duration_since(ended) <= CLOCK_SKEW)
@@ -288,6 +298,7 @@ fn revert(now: &Value, tried: &Value, before: &Value) -> Value {
             None => (name.clone(), revert(now, tried, before)),
         }
     });
+    // Null marks a field that the revert removes, unless the field was already null.
     Value::Object(reverted.filter(|(name, value)| !value.is_null() || now.get(name) == Some(value)).collect())
 }
 
@@ -299,13 +310,13 @@ fn revert_list(key: &str, now: &Value, tried: &Value, before: &Value) -> Value {
     let kept = items(now).map(|item| revert(item, &find(tried, item), &find(before, item)));
     let mut list: Vec<Value> = kept.filter(|item| !item.is_null()).collect();
     // Put each removed item back after its former predecessor, as the undo does.
-    let mut next = 0;
+    let mut insert_at = 0;
     for item in items(before) {
         if let Some(index) = list.iter().position(|other| other[key] == item[key]) {
-            next = index + 1;
+            insert_at = index + 1;
         } else if find(now, item).is_null() && find(tried, item).is_null() {
-            list.insert(next, item.clone());
-            next += 1;
+            list.insert(insert_at, item.clone());
+            insert_at += 1;
         }
     }
     list.into()

@@ -2,7 +2,7 @@
 
 use super::prelude::*;
 use crate::cluster::{CRON_JOBS, ClusterError, JOBS, WriteMode};
-use crate::json::has_condition;
+use crate::json::{has_condition, items};
 use crate::objects::{diff_new, text};
 use ledger::{PodChange, RequestId};
 use serde_json::Map;
@@ -47,7 +47,11 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let body = if subject.reference.kind == "CronJob" {
         from_cron_job(source, &name)
     } else {
-        rerun_manifest(source, &name)
+        let mut job = rerun_manifest(source, &name);
+        if let Some(cron_job) = cron_job_of(&subject).await? {
+            set_owner(&mut job, &cron_job);
+        }
+        job
     };
     let pods = body["spec"]["parallelism"].as_u64().unwrap_or(1).min(u64::from(u32::MAX)) as u32;
     let within = body["spec"]["activeDeadlineSeconds"].as_u64().unwrap_or(USUAL_S).min(24 * 3600) as u32 + 60;
@@ -92,6 +96,19 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     })
 }
 
+/// Returns the CronJob that owns a Job, if it exists and the requester may read it.
+async fn cron_job_of(job: &LiveTarget) -> Result<Option<Value>> {
+    let owner = items(&job.object["metadata"]["ownerReferences"]).find(|owner| owner["kind"] == "CronJob");
+    let Some(owner) = owner else { return Ok(None) };
+    let name = text(owner, "/name");
+    let reference = ObjectRef::new("batch/v1", "CronJob", job.reference.namespace.as_deref(), &name);
+    match job.cluster.find(&reference).await {
+        Ok(found) => Ok(found.filter(|cron_job| cron_job["metadata"]["uid"] == owner["uid"])),
+        Err(ClusterError::Forbidden { .. }) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
 /// Returns the names of running Jobs of a CronJob, or of running repetitions of a Job.
 /// Includes Jobs that people started, which are not in the CronJob's `status.active`.
 fn running(kind: &str, source: &Value, jobs: &[Value]) -> Vec<String> {
@@ -130,6 +147,14 @@ fn from_cron_job(cron_job: &Value, name: &str) -> Value {
     if template["metadata"]["labels"].is_object() {
         metadata.insert("labels".into(), template["metadata"]["labels"].clone());
     }
+    let spec = startable(&template["spec"]);
+    let mut job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": spec});
+    set_owner(&mut job, cron_job);
+    job
+}
+
+/// Makes a CronJob the owner of a new Job, so that the Job counts as one of its runs.
+fn set_owner(job: &mut Value, cron_job: &Value) {
     // A CronJob with a history limit of 0 would delete the finished Job before Petrel reads its
     // result. In that case, do not make the CronJob the Job's controller, and let the Job delete
     // itself.
@@ -137,12 +162,10 @@ fn from_cron_job(cron_job: &Value, name: &str) -> Value {
     let is_kept = limits.iter().all(|limit| cron_job["spec"][*limit] != 0);
     // Leave out `blockOwnerDeletion`, which needs a permission for `cronjobs/finalizers`.
     let owner = json!({"apiVersion": "batch/v1", "kind": "CronJob", "name": cron_job["metadata"]["name"], "uid": cron_job["metadata"]["uid"], "controller": is_kept});
-    metadata.insert("ownerReferences".into(), json!([owner]));
-    let mut spec = startable(&template["spec"]);
-    if !is_kept && spec["ttlSecondsAfterFinished"].is_null() {
-        spec["ttlSecondsAfterFinished"] = SEEN_S.into();
+    job["metadata"]["ownerReferences"] = json!([owner]);
+    if !is_kept && job["spec"]["ttlSecondsAfterFinished"].is_null() {
+        job["spec"]["ttlSecondsAfterFinished"] = SEEN_S.into();
     }
-    json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": spec})
 }
 
 /// Returns a spec for a Job that starts at once, and exists until Petrel has read its result.

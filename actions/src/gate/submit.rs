@@ -3,13 +3,13 @@
 use super::plan::{PlannedRequest, Submission, Unplanned};
 use super::{COMPLIANCE, Gate, LOST_GROUPS, Rejection, SubmitOutcome, repeated, unknown_identity};
 use crate::policy::{Facts, Policy, Principal, RequestFacts, refused_by};
-use crate::secret::hide_typed;
+use crate::secret::{hide, hide_typed};
 use crate::shorten::truncate_error;
 use crate::{catalogue, cluster, identity, trace};
 use jiff::Timestamp;
 use ledger::{
     Ask, ConcurrencyLimit, Decision, LedgerError, MaskedPlanWithDigest, Plan, Refusal, Request,
-    RequestFilter, RequestId, RequestOrigin, RequestState, StoreOutcome, entry_kind,
+    RequestFilter, RequestId, RequestOrigin, RequestState, StoreOutcome, Target, entry_kind,
 };
 use serde_json::json;
 use tracing::{Instrument, debug_span};
@@ -235,16 +235,22 @@ impl Gate {
         rule: Option<String>,
         now: Timestamp,
     ) -> Result<(), LedgerError> {
-        // Limit each text, because a rejected request has passed no validation.
-        let [line, action, target, because] =
-            [ask.line.as_str(), ask.action.as_str(), ask.target.to_string().as_str(), because]
-                .map(truncate_error);
+        // Mask and limit each text, because a rejected request has passed no validation.
+        let texts = [ask.line.clone(), hide_typed(&ask.action), masked_target(&ask.target), hide(because)];
+        let [line, action, target, because] = texts.map(|text| truncate_error(&text));
         let body = json!({
             "line": line, "action": action, "target": target, "place": ask.room,
             "because": because, "rule": rule,
         });
         self.record_refusal(entry_kind::ASK_REJECTED, &ask.actor, None, body, now).await
     }
+}
+
+/// Returns a typed target as text without secrets. Masks each part alone, because in the whole text
+/// a cluster such as `vault-token:` would hide the next word.
+fn masked_target(target: &Target) -> String {
+    let [cluster, kind, name] = [&target.cluster, &target.kind, &target.name].map(|part| hide_typed(part));
+    Target::new(cluster, target.namespace.as_deref().map(hide_typed).as_deref(), kind, name).to_string()
 }
 
 /// Hides secrets in the typed texts of a request, and normalizes its target.

@@ -8,6 +8,7 @@ use ledger::{ImageRef, ObjectRef};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::path::Path;
 
 /// The lists of named items in a pod. Petrel adds no such list to a manifest, because a request may
 /// not contain all fields of its items.
@@ -90,7 +91,7 @@ pub fn edit(
         let by_document = find_edits(&files, &documents, object, change, helm_value.map(String::as_str))
             .map_err(EditError::Refused)?;
         if change.new.is_null() {
-            if by_document.is_empty() {
+            if by_document.is_empty() && !manifest_has_field(&documents, object, change) {
                 continue;
             }
             return Err(EditError::Refused(format!("remove {field} from the manifests by hand")));
@@ -126,6 +127,13 @@ fn read_documents(files: &[ManifestFile]) -> Vec<Document> {
     documents
 }
 
+/// Returns true if a manifest of the object has the changed field, with a value of any type.
+fn manifest_has_field(documents: &[Document], object: &ObjectRef, change: &ManifestChange) -> bool {
+    documents.iter().any(|Document { root, .. }| {
+        is_manifest_of(root, object) && root.at(change.path.iter().map(String::as_str)).is_some()
+    })
+}
+
 /// Returns where a missing field can be added, or `None` unless exactly one document can take it.
 fn only_insertion_point<'c>(
     files: &[ManifestFile],
@@ -158,32 +166,51 @@ fn find_edits(
     change: &ManifestChange,
     helm_value: Option<&str>,
 ) -> Result<Vec<Vec<Edit>>, String> {
-    let (mut kustomizations, mut others, mut skipped) = (Vec::new(), Vec::new(), None);
-    for document in documents {
-        let file = &files[document.file].path;
-        let name = file.rsplit('/').next().unwrap_or_default();
-        match helm_value {
-            Some(path) => others.push(edits_in_values(document, path, change)?),
-            None if KUSTOMIZATIONS.contains(&name) => {
-                let edits = edits_in_kustomization(document, object, change);
-                let namespaces = document.root.text("namespace").zip(object.namespace.as_deref());
-                if namespaces.is_none_or(|(own, wanted)| own == wanted) {
-                    kustomizations.push(edits?);
-                } else if !edits.is_ok_and(|edits| edits.is_empty()) {
-                    skipped = Some(file);
-                }
-            }
-            None => others.push(edits_in_manifest(document, object, change)),
+    let mut by_document: Vec<Vec<Edit>> = if let Some(path) = helm_value {
+        documents.iter().map(|document| edits_in_values(document, path, change)).collect::<Result<_, _>>()?
+    } else {
+        let (kustomizations, manifests): (Vec<&Document>, Vec<&Document>) =
+            documents.iter().partition(|document| is_kustomization(&files[document.file]));
+        // If a Kustomization sets the field, change only that, because it overrides the manifests.
+        let overrides = find_kustomization_edits(files, &kustomizations, object, change)?;
+        if !overrides.is_empty() {
+            return Ok(overrides);
+        }
+        manifests.iter().map(|document| edits_in_manifest(document, object, change)).collect()
+    };
+    by_document.retain(|edits| !edits.is_empty());
+    Ok(by_document)
+}
+
+fn is_kustomization(file: &ManifestFile) -> bool {
+    KUSTOMIZATIONS.contains(&file.path.rsplit('/').next().unwrap_or_default())
+}
+
+/// Like [`find_edits`], for Kustomizations. Fails if only those of other namespaces set the field.
+fn find_kustomization_edits(
+    files: &[ManifestFile],
+    kustomizations: &[&Document],
+    object: &ObjectRef,
+    change: &ManifestChange,
+) -> Result<Vec<Vec<Edit>>, String> {
+    let (mut by_document, mut skipped_file) = (Vec::new(), None);
+    for document in kustomizations {
+        let edits = edits_in_kustomization(document, object, change);
+        if edits.as_ref().is_ok_and(|edits| edits.is_empty()) {
+            continue;
+        }
+        let namespaces = document.root.text("namespace").zip(object.namespace.as_deref());
+        if namespaces.is_none_or(|(own, wanted)| own == wanted) {
+            by_document.push(edits?);
+        } else {
+            skipped_file = Some(&files[document.file].path);
         }
     }
-    kustomizations.retain(|edits| !edits.is_empty());
-    others.retain(|edits| !edits.is_empty());
     // A GitOps tool or an overlay can replace the namespace, so the skipped file may still apply.
-    if let Some(file) = skipped.filter(|_| kustomizations.is_empty()) {
+    if let Some(file) = skipped_file.filter(|_| by_document.is_empty()) {
         return Err(format!("{file} sets this value for another namespace; change the manifests by hand"));
     }
-    // If a Kustomization sets the field, change only that, because it overrides the manifests.
-    Ok(if kustomizations.is_empty() { others } else { kustomizations })
+    Ok(by_document)
 }
 
 /// Applies edits and returns the changed files.
@@ -204,10 +231,10 @@ fn apply(mut files: Vec<ManifestFile>, mut edits: Vec<Edit>) -> Result<Vec<Manif
     }
     let changed: Vec<ManifestFile> =
         files.into_iter().zip(changed).filter_map(|(file, is_changed)| is_changed.then_some(file)).collect();
-    match changed.is_empty() {
-        true => Err("the manifests contain this change already".into()),
-        false => Ok(changed),
+    if changed.is_empty() {
+        return Err("the manifests contain this change already".into());
     }
+    Ok(changed)
 }
 
 /// Returns the edit that replaces a scalar, or no edit if the node is missing or is no scalar.
@@ -250,6 +277,7 @@ fn insertion_point<'c>(
         (node, path) = (below, rest);
     }
     let YamlNode::Map(fields) = node else { return None };
+    // Insert before the last field, because the parser knows only where fields start.
     let offset = fields.last()?.at;
     let fits = is_manifest_of(&document.root, object)
         && !path.is_empty()
@@ -296,7 +324,8 @@ fn edits_in_kustomization(
     if edits.is_empty() { Err(by_hand()) } else { Ok(edits) }
 }
 
-/// Fails if the value belongs to another image than the changed one, or cannot hold the new image.
+/// Returns the edit of the Helm value at `path`, if the document has that value. Fails if the value
+/// belongs to a different image, or cannot hold the new image.
 fn edits_in_values(document: &Document, path: &str, change: &ManifestChange) -> Result<Vec<Edit>, String> {
     let (file, root) = (document.file, &document.root);
     let field = root.at(path.split('.'));
@@ -314,10 +343,12 @@ fn edits_in_values(document: &Document, path: &str, change: &ManifestChange) -> 
     let ImageRef { repository: old_repository, tag: old_tag, .. } = ImageRef::parse(old);
     let ImageRef { repository, tag, .. } = ImageRef::parse(new);
     let parent = path.rsplit_once('.').and_then(|(parent, _)| root.at(parent.split('.')));
-    let named = parent.and_then(|parent| parent.text("repository"));
-    let is_same = old_repository == repository && named.is_none_or(|named| old_repository.ends_with(named));
+    let repository_value = parent.and_then(|parent| parent.text("repository"));
+    // The value may omit the registry. Compare whole segments: `app` must not match `my-app`.
+    let is_same_repository = old_repository == repository
+        && repository_value.is_none_or(|value| Path::new(old_repository).ends_with(value));
     match tag {
-        Some(tag) if is_same && (old_tag == Some(text) || tag == text) => {
+        Some(tag) if is_same_repository && (old_tag == Some(text) || tag == text) => {
             Ok(replace_scalar(file, field, tag))
         }
         _ => Err(format!(
@@ -394,6 +425,28 @@ mod tests {
         let variable = change("spec/template/spec/containers/app/env/A/value", Value::Null, json!("1"));
         let refused = edited(&[("a.yaml", MANIFEST)], &[variable], &[]).unwrap_err();
         assert!(refused.starts_with("no manifest sets"), "{refused}");
+    }
+
+    #[test]
+    fn removing_a_field_is_refused_unless_the_manifest_lacks_it() {
+        let manifest =
+            MANIFEST.replace("  template:", "  strategy:\n    rollingUpdate: {maxSurge: 1}\n  template:");
+        let changes = [replicas(6), change("spec/strategy/rollingUpdate", Value::Null, Value::Null)];
+        let refused = edited(&[("a.yaml", &manifest)], &changes, &[]).unwrap_err();
+        assert!(refused.starts_with("remove spec.strategy.rollingUpdate"), "{refused}");
+        assert!(edited(&[("a.yaml", MANIFEST)], &changes, &[]).is_ok());
+    }
+
+    #[test]
+    fn a_repository_in_helm_values_must_match_whole_segments() {
+        let files = [("values.yaml", "image:\n  repository: app\n  tag: v1\n")];
+        let upgrade = |repository: &str| {
+            let [old, new] = ["v1", "v2"].map(|tag| json!(format!("{repository}:{tag}")));
+            let changes = [change("spec/template/spec/containers/app/image", old, new)];
+            edited(&files, &changes, &[("checkout.image", "image.tag")])
+        };
+        assert!(upgrade("example/app").unwrap().contains("tag: v2"));
+        assert!(upgrade("example/my-app").unwrap_err().contains("by hand"));
     }
 
     #[test]

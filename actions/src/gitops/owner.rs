@@ -12,6 +12,9 @@ use std::fmt;
 const MAX_APPLICATIONS: u32 = 20;
 /// The annotation with the last manifest from Argo CD. It is missing with server-side apply.
 const APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+/// The annotation that confirms that an Application, Kustomization or HelmRelease deploys to its
+/// own cluster.
+pub const IN_CLUSTER: &str = "petrel.dev/in-cluster";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tool {
@@ -295,21 +298,27 @@ fn flux_manages(source: &Value, object: &ObjectRef) -> bool {
     items(&inventory["entries"]).any(|entry| entry["id"] == id.as_str())
 }
 
-/// Returns true if a source may deploy to another cluster, and its tool has never written to the
-/// object. The source then lists an object with the same name in that other cluster.
-/// The destination alone proves nothing: any URL, name or kubeconfig can lead to this cluster.
-fn deploys_elsewhere(tool: Tool, source: &Value, object: &Value) -> bool {
+/// Returns true unless a source itself says that it deploys to this cluster.
+/// Any URL, name or kubeconfig can lead to this cluster, and only [`IN_CLUSTER`] confirms that.
+pub fn may_be_remote(source: &Value) -> bool {
     let spec = &source["spec"];
     let differs_from = |field: &str, local: &str| {
         spec["destination"][field].as_str().is_some_and(|value| !value.is_empty() && value != local)
     };
-    let may_be_remote = differs_from("server", "https://kubernetes.default.svc")
+    let has_other_destination = differs_from("server", "https://kubernetes.default.svc")
         || differs_from("name", "in-cluster")
         || spec["kubeConfig"].is_object();
+    has_other_destination && source["metadata"]["annotations"][IN_CLUSTER] != "true"
+}
+
+/// Returns true if a source may deploy to another cluster, and its tool has never written to the
+/// object. The source then lists an object with the same name in that other cluster.
+/// `false` proves nothing, because everybody who can edit the object can forge `managedFields`.
+fn deploys_elsewhere(tool: Tool, source: &Value, object: &Value) -> bool {
     let entries = &object["metadata"]["managedFields"];
     let has_written = |manager: &&str| items(entries).any(|entry| entry["manager"] == *manager);
     // Without `managedFields`, Petrel cannot tell who has written to the object.
-    may_be_remote && items(entries).next().is_some() && !tool.managers().iter().any(has_written)
+    may_be_remote(source) && items(entries).next().is_some() && !tool.managers().iter().any(has_written)
 }
 
 /// Returns when Flux applies its manifests again, as text and in seconds.

@@ -4,7 +4,7 @@
 //! The annotation stores the requests that need the pause, and the setting before the pause.
 //! When the last request ends, Petrel restores the setting.
 
-use super::owner::{Owner, Tool, without};
+use super::owner::{IN_CLUSTER, Owner, Tool, may_be_remote, without};
 use super::{above, change, outlook};
 use crate::cluster::Cluster;
 use crate::objects::controller;
@@ -126,6 +126,14 @@ pub async fn to_pause(
     // The tool does not sync automatically, so nothing reverts the change.
     if PauseRecord::of(&source).by.is_empty() && !is_active(&source, &found.kind) {
         return Ok(None);
+    }
+    // Trust only the source, because people who can edit the object can forge all of its metadata.
+    if may_be_remote(&source) {
+        return Err(format!(
+            "{owner} {would} revert this, and Petrel does not pause it, because it may deploy to another \
+             cluster; if it deploys to this cluster, give the {} the annotation {IN_CLUSTER}=true",
+            found.kind
+        ));
     }
     if let Some(body) = pause(&source, &found.kind, request)? {
         let refused = |error| format!("{owner} {would} revert this, and cannot be paused: {error}");

@@ -1,7 +1,7 @@
 //! Reads Helm releases from the cluster. Helm stores each revision in a Secret.
 
 use crate::cluster::{Cluster, ClusterError, Result, without_objects};
-use crate::compute::compute;
+use crate::compute::run_cpu_bound;
 use crate::json;
 use crate::objects::{Secrets, masked, text, yaml};
 use crate::yaml::{MAX_ALIASED, without_lists};
@@ -295,7 +295,7 @@ pub(super) fn parse_objects(manifest: &str) -> Result<Vec<(ObjectRef, Value)>> {
         alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: MAX_ALIASED },
     };
     let read = || serde_saphyr::from_multiple_with_options(manifest, options);
-    let documents: Vec<Value> = compute(manifest.len(), read).map_err(|_| ClusterError::Invalid {
+    let documents: Vec<Value> = run_cpu_bound(manifest.len(), read).map_err(|_| ClusterError::Invalid {
         message: "the manifest of the release is not valid YAML".into(),
     })?;
     let with_name = |document: Value| {

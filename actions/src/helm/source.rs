@@ -20,15 +20,14 @@ use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-const WITHIN: Duration = Duration::from_secs(8);
-/// Maximum size of a chart in bytes.
-const LARGEST_CHART: usize = 4 << 20;
-const LARGEST_INDEX: usize = 32 << 20;
-const LARGEST_TOKEN_RESPONSE: usize = 256 << 10;
+const HTTP_TIMEOUT: Duration = Duration::from_secs(8);
+const MAX_CHART_BYTES: usize = 4 << 20;
+const MAX_INDEX_BYTES: usize = 32 << 20;
+const MAX_TOKEN_RESPONSE_BYTES: usize = 256 << 10;
 /// Maximum number of characters that an error quotes from the response of a token service.
 const QUOTED_CHARS: usize = 200;
 /// Maximum number of versions that an error lists.
-const NAMED: usize = 5;
+const MAX_LISTED_VERSIONS: usize = 5;
 /// The source of uploaded charts. Their names look like `upload/1f3c...`.
 const UPLOAD: &str = "upload";
 const CHART_LAYER: &str = "application/vnd.cncf.helm.chart.content.v1.tar+gzip";
@@ -63,9 +62,11 @@ impl Default for Settings {
     }
 }
 
+/// Global, because actions are static values and cannot hold a configuration. All clusters share
+/// these settings.
 static SETTINGS: LazyLock<ArcSwap<Settings>> = LazyLock::new(ArcSwap::default);
 
-/// Replaces the settings. They are global, because actions are global too.
+/// Replaces the settings.
 pub fn configure(settings: Settings) {
     SETTINGS.store(Arc::new(settings));
 }
@@ -87,15 +88,21 @@ impl Source {
     /// Checks the configuration without calling the source.
     pub fn check(&self) -> Result<(), String> {
         let is_name = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-        if self.name.is_empty() || self.name == UPLOAD || !self.name.chars().all(is_name) {
-            return Err(format!("name '{}' must have small letters, digits and dashes", self.name));
+        if self.name.is_empty() || !self.name.chars().all(is_name) {
+            return Err(format!("name '{}' must have lowercase letters, digits and dashes", self.name));
+        }
+        if self.name == UPLOAD {
+            return Err(format!("the name '{UPLOAD}' is reserved for uploaded charts"));
         }
         let url = Url::parse(&self.url)
             .map_err(|error| format!("url '{}' is not an address: {error}", self.url))?;
         if !matches!(url.scheme(), "https" | "http" | "oci") || url.host_str().is_none() {
-            return Err(format!("url '{}' must begin with https:// or oci://", self.url));
+            return Err(format!("url '{}' must begin with https://, http:// or oci://", self.url));
         }
-        if !url.username().is_empty() || self.user.is_some() != self.password_file.is_some() {
+        if !url.username().is_empty() {
+            return Err("url must not contain credentials; use user and password_file".into());
+        }
+        if self.user.is_some() != self.password_file.is_some() {
             return Err("set both user and password_file, or neither".into());
         }
         Ok(())
@@ -184,11 +191,18 @@ pub async fn fetch(
     let is_safe = |text: &str| {
         !text.starts_with('.') && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.+".contains(c))
     };
-    if name.is_empty() || !is_safe(name) || !version.is_none_or(is_safe) {
+    if name.is_empty() || !is_safe(name) {
         let why = format!("'{}' is not a chart; write {}/NAME", chart.escape_debug(), source.name);
         return Err(FetchError::Invalid(why));
     }
-    let mut client = RegistryClient::new(source).await?;
+    if let Some(version) = version
+        && !is_safe(version)
+    {
+        let version = version.escape_debug();
+        let why = format!("'{version}' is not an exact chart version; write one such as 1.2.0");
+        return Err(FetchError::Invalid(why));
+    }
+    let mut client = ChartClient::new(source).await?;
     let fetched = match source.url.strip_prefix("oci://") {
         Some(registry) => client.registry_chart(registry.trim_end_matches('/'), name, version).await,
         None => client.repository_chart(source.url.trim_end_matches('/'), name, version).await,
@@ -197,15 +211,16 @@ pub async fn fetch(
     Ok(HelmChart { archive, name: Some(name.into()), may_look_up: source.lookup })
 }
 
-struct RegistryClient {
+/// Downloads charts from a repository or an OCI registry.
+struct ChartClient {
     http: reqwest::Client,
     /// User and password for the source, and for the service that issues its tokens.
     login: Option<HeaderValue>,
     token: Option<HeaderValue>,
 }
 
-impl RegistryClient {
-    async fn new(source: &Source) -> Result<RegistryClient, FetchError> {
+impl ChartClient {
+    async fn new(source: &Source) -> Result<ChartClient, FetchError> {
         let login = match (&source.user, &source.password_file) {
             (Some(user), Some(file)) => {
                 let password = tokio::fs::read_to_string(file).await;
@@ -213,13 +228,13 @@ impl RegistryClient {
                     FetchError::Invalid(format!("cannot read {}: {error}", file.display()))
                 })?;
                 let pair = BASE64_STANDARD.encode(format!("{user}:{}", password.trim()));
-                Some(secret(&format!("Basic {pair}"))?)
+                Some(sensitive_header(&format!("Basic {pair}"))?)
             }
             _ => None,
         };
         // Registries redirect to their storage. reqwest does not send the login to other hosts.
-        let http = reqwest::Client::builder().timeout(WITHIN).build()?;
-        Ok(RegistryClient { http, login, token: None })
+        let http = reqwest::Client::builder().timeout(HTTP_TIMEOUT).build()?;
+        Ok(ChartClient { http, login, token: None })
     }
 
     /// Fetches a chart from a repository with an `index.yaml`.
@@ -229,49 +244,51 @@ impl RegistryClient {
         name: &str,
         version: Option<&str>,
     ) -> Result<Vec<u8>, FetchError> {
-        let index = self.get(&format!("{url}/index.yaml"), "*/*", LARGEST_INDEX).await?;
+        let index = self.get(&format!("{url}/index.yaml"), "*/*", MAX_INDEX_BYTES).await?;
         let index: Index = serde_saphyr::from_slice(&index).map_err(|_| "index.yaml is not valid")?;
         let versions = index.entries.get(name).ok_or("the repository has no such chart")?;
         let Some(found) = versions.iter().find(|known| Some(known.version.as_str()) == version) else {
-            let newest: Vec<&str> = versions.iter().take(NAMED).map(|known| known.version.as_str()).collect();
+            let newest: Vec<&str> =
+                versions.iter().take(MAX_LISTED_VERSIONS).map(|known| known.version.as_str()).collect();
             let why = format!("choose a version with --version: {}", newest.join(", "));
             return Err(FetchError::Invalid(why));
         };
         let path = found.urls.first().ok_or("index.yaml has no address for this chart version")?;
         let (address, is_inside) =
-            address(url, path).ok_or("index.yaml has a wrong address for this chart version")?;
+            resolve_chart_url(url, path).ok_or("index.yaml has a wrong address for this chart version")?;
         if !is_inside {
             // The chart is on another host, which must get neither the login nor the token.
             (self.login, self.token) = (None, None);
         }
-        let archive = self.get(address.as_str(), "*/*", LARGEST_CHART).await?;
-        check(archive, found.digest.trim_start_matches("sha256:"))
+        let archive = self.get(address.as_str(), "*/*", MAX_CHART_BYTES).await?;
+        verify_digest(archive, found.digest.trim_start_matches("sha256:"))
     }
 
     /// Fetches a chart from a registry for container images.
     async fn registry_chart(
         &mut self,
-        at: &str,
+        registry: &str,
         name: &str,
         version: Option<&str>,
     ) -> Result<Vec<u8>, FetchError> {
         let version = version.ok_or("choose a version with --version")?;
-        let (host, folder) = at.split_once('/').unwrap_or((at, ""));
+        let (host, folder) = registry.split_once('/').unwrap_or((registry, ""));
         // Like Docker, use plain HTTP for a registry on this machine.
         let scheme = if is_local(host) { "http" } else { "https" };
         let repository = [folder, name].join("/");
         let url = format!("{scheme}://{host}/v2/{}", repository.trim_start_matches('/'));
         // Tags cannot contain a plus, so Helm replaces it.
         let tag = version.replace('+', "_");
-        let manifest = self.get(&format!("{url}/manifests/{tag}"), MANIFEST, LARGEST_CHART).await?;
+        let manifest = self.get(&format!("{url}/manifests/{tag}"), MANIFEST, MAX_CHART_BYTES).await?;
         let manifest: Value = json::read(&manifest).unwrap_or_default();
         let layer = items(&manifest["layers"]).find(|layer| layer["mediaType"] == CHART_LAYER);
-        let digest = layer.and_then(|layer| layer["digest"].as_str()).ok_or("it is not a Helm chart")?;
-        let archive = self.get(&format!("{url}/blobs/{digest}"), "*/*", LARGEST_CHART).await?;
-        check(archive, digest.trim_start_matches("sha256:"))
+        let digest = layer.and_then(|layer| layer["digest"].as_str());
+        let digest = digest.ok_or("the OCI manifest has no chart layer")?;
+        let archive = self.get(&format!("{url}/blobs/{digest}"), "*/*", MAX_CHART_BYTES).await?;
+        verify_digest(archive, digest.trim_start_matches("sha256:"))
     }
 
-    async fn get(&mut self, url: &str, accept: &str, largest: usize) -> Result<Vec<u8>, FetchError> {
+    async fn get(&mut self, url: &str, accept: &str, max_bytes: usize) -> Result<Vec<u8>, FetchError> {
         loop {
             let mut request = self.http.get(url).header(ACCEPT, accept);
             if let Some(login) = self.token.as_ref().or(self.login.as_ref()) {
@@ -297,18 +314,16 @@ impl RegistryClient {
                 }
                 _ => {}
             }
-            let bytes = body(&mut response, largest).await?;
+            let bytes = body(&mut response, max_bytes).await?;
             return bytes
-                .ok_or_else(|| FetchError::Invalid(format!("it is larger than {} MiB", largest >> 20)));
+                .ok_or_else(|| FetchError::Invalid(format!("the download exceeds {} MiB", max_bytes >> 20)));
         }
     }
 
     /// Requests a token from the service that the registry names in its challenge:
     /// `realm="https://auth...",service="...",scope="..."`.
     async fn token_for(&self, challenge: &str, registry: &Url) -> Result<HeaderValue, FetchError> {
-        let fields = challenge.split("\",");
-        let fields = fields.filter_map(|field| field.trim().trim_end_matches('"').split_once("=\""));
-        let fields: Vec<(&str, &str)> = fields.collect();
+        let fields = parse_challenge(challenge);
         let realm = fields.iter().find(|(name, _)| *name == "realm").map(|(_, realm)| *realm);
         let query = fields.iter().filter(|(name, _)| matches!(*name, "service" | "scope"));
         let url = Url::parse_with_params(realm.unwrap_or_default(), query);
@@ -324,18 +339,36 @@ impl RegistryClient {
         }
         let mut response = request.send().await?;
         let status = response.status();
-        let answer = body(&mut response, LARGEST_TOKEN_RESPONSE).await?;
+        let answer = body(&mut response, MAX_TOKEN_RESPONSE_BYTES).await?;
         if !status.is_success() {
             let text = hide(String::from_utf8_lossy(&answer.unwrap_or_default()).trim());
             let quote: String = text.chars().take(QUOTED_CHARS).collect();
             let why = format!("the service answered {} {quote}", status.as_u16());
             return Err(FetchError::from_status(status, why.trim_end().to_string()));
         }
-        let answer = answer.ok_or("the answer is too large")?;
+        let Some(answer) = answer else {
+            let why = format!("the token response exceeds {} KiB", MAX_TOKEN_RESPONSE_BYTES >> 10);
+            return Err(FetchError::Invalid(why));
+        };
         let answer: Value = json::read(&answer).unwrap_or_default();
         let token = answer["token"].as_str().or(answer["access_token"].as_str());
-        secret(&format!("Bearer {}", token.ok_or("there is no token in the answer")?))
+        sensitive_header(&format!("Bearer {}", token.ok_or("there is no token in the answer")?))
     }
+}
+
+/// Returns the names and values of the parameters in a `WWW-Authenticate` challenge. A value in
+/// quotes can contain commas. Does not interpret backslashes.
+fn parse_challenge(challenge: &str) -> Vec<(&str, &str)> {
+    let mut parameters = Vec::new();
+    let mut rest = challenge;
+    while let Some((name, text)) = rest.split_once('=') {
+        let text = text.trim_start();
+        let (text, end) = text.strip_prefix('"').map_or((text, ','), |quoted| (quoted, '"'));
+        let (value, after) = text.split_once(end).unwrap_or((text, ""));
+        parameters.push((name.trim_start_matches([',', ' ']).trim(), value.trim()));
+        rest = after;
+    }
+    parameters
 }
 
 /// Returns true if a host, with or without a port, is this machine.
@@ -345,7 +378,7 @@ fn is_local(host: &str) -> bool {
 }
 
 /// Returns the address of a chart, and true if the chart is inside the repository.
-fn address(repository: &str, path: &str) -> Option<(Url, bool)> {
+fn resolve_chart_url(repository: &str, path: &str) -> Option<(Url, bool)> {
     // Append a slash to the repository. Otherwise `https://charts.example.org.evil.example` would
     // count as inside `https://charts.example.org`.
     let repository = Url::parse(&format!("{repository}/")).ok()?;
@@ -368,7 +401,7 @@ struct Version {
     digest: String,
 }
 
-fn secret(text: &str) -> Result<HeaderValue, FetchError> {
+fn sensitive_header(text: &str) -> Result<HeaderValue, FetchError> {
     let mut header = HeaderValue::try_from(text)
         .map_err(|_| "the token from its source contains characters that are not allowed in a header")?;
     header.set_sensitive(true);
@@ -376,7 +409,7 @@ fn secret(text: &str) -> Result<HeaderValue, FetchError> {
 }
 
 /// Fails if an archive does not have this SHA-256. An empty `digest` matches every archive.
-fn check(archive: Vec<u8>, digest: &str) -> Result<Vec<u8>, FetchError> {
+fn verify_digest(archive: Vec<u8>, digest: &str) -> Result<Vec<u8>, FetchError> {
     let is_right = digest.is_empty() || hex::encode(Sha256::digest(&archive)) == digest.to_ascii_lowercase();
     if is_right {
         Ok(archive)
@@ -403,7 +436,8 @@ mod tests {
                 let mut bytes = [0; 4096];
                 let read = socket.read(&mut bytes).await.unwrap();
                 let _ = calls.send(String::from_utf8_lossy(&bytes[..read]).to_lowercase());
-                socket.write_all(answer.as_bytes()).await.unwrap();
+                // The client stops reading an answer that is too large.
+                let _ = socket.write_all(answer.as_bytes()).await;
             }
         });
         (address, received)
@@ -416,10 +450,10 @@ mod tests {
         let (other, mut calls) = server(challenge.into()).await;
         let index = format!("200 OK\r\n\r\nentries: {{web: [{{version: v1, urls: ['{other}/web.tgz']}}]}}");
         let redirect = format!("302 Found\r\nlocation: {other}/index.yaml\r\n\r\n");
-        for (answer, token) in [(index, secret("Bearer t1").ok()), (redirect, None)] {
+        for (answer, token) in [(index, sensitive_header("Bearer t1").ok()), (redirect, None)] {
             let (source, _) = server(answer).await;
-            let login = secret("Basic b3du").ok();
-            let mut client = RegistryClient { http: reqwest::Client::new(), login, token };
+            let login = sensitive_header("Basic b3du").ok();
+            let mut client = ChartClient { http: reqwest::Client::new(), login, token };
             client.repository_chart(&source, "web", Some("v1")).await.unwrap_err();
             assert!(!calls.is_empty());
             while let Ok(call) = calls.try_recv() {
@@ -431,7 +465,7 @@ mod tests {
     /// Returns the error of a download from the repository at `url`.
     async fn download_error(url: &str) -> FetchError {
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let mut client = RegistryClient { http: reqwest::Client::new(), login: None, token: None };
+        let mut client = ChartClient { http: reqwest::Client::new(), login: None, token: None };
         client.repository_chart(url, "web", Some("v1")).await.unwrap_err()
     }
 
@@ -450,6 +484,50 @@ mod tests {
         assert!(matches!(unreachable, FetchError::Unavailable(_)), "{unreachable}");
     }
 
+    #[tokio::test]
+    async fn a_failed_download_names_its_cause() {
+        let (large, _) = server(format!("200 OK\r\n\r\n{}", "a".repeat((1 << 20) + 1))).await;
+        let challenge = format!("401 No\r\nwww-authenticate: Bearer realm=\"{large}/token\"\r\n\r\n");
+        let (with_large_token, _) = server(challenge).await;
+        let error = download_error(&with_large_token).await;
+        assert_eq!(error.to_string(), "cannot sign in: the token response exceeds 256 KiB");
+
+        let mut client = ChartClient { http: reqwest::Client::new(), login: None, token: None };
+        let error = client.get(&large, "*/*", 1 << 20).await.unwrap_err();
+        assert_eq!(error.to_string(), "the download exceeds 1 MiB");
+
+        let (without_layers, _) = server("200 OK\r\n\r\n{}".into()).await;
+        let registry = without_layers.trim_start_matches("http://");
+        let error = client.registry_chart(registry, "web", Some("v1")).await.unwrap_err();
+        assert_eq!(error.to_string(), "the OCI manifest has no chart layer");
+    }
+
+    #[test]
+    fn each_mistake_in_a_source_has_its_own_error() {
+        for (name, url, user, expected) in [
+            ("Shop", "https://example.org", None, "must have lowercase letters"),
+            ("upload", "https://example.org", None, "is reserved for uploaded charts"),
+            ("shop", "ftp://example.org", None, "must begin with https://, http:// or oci://"),
+            ("shop", "https://ann@example.org", None, "must not contain credentials"),
+            ("shop", "https://example.org", Some("ann"), "set both user and password_file"),
+        ] {
+            let (name, url, user) = (name.to_string(), url.to_string(), user.map(str::to_string));
+            let error = Source { name, url, user, password_file: None, lookup: false }.check().unwrap_err();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+
+    #[test]
+    fn parameters_of_a_challenge_can_be_quoted_or_unquoted() {
+        let expected = [("realm", "https://auth/token?a=b"), ("service", "hub"), ("scope", "web:pull,push")];
+        for challenge in [
+            r#"realm="https://auth/token?a=b",service="hub",scope="web:pull,push""#,
+            r#"realm="https://auth/token?a=b", service=hub, scope = "web:pull,push""#,
+        ] {
+            assert_eq!(parse_challenge(challenge), expected, "{challenge}");
+        }
+    }
+
     #[test]
     fn only_a_registry_on_this_machine_gets_plain_http() {
         assert!(is_local("localhost:5000") && is_local("127.0.0.1"));
@@ -465,12 +543,12 @@ mod tests {
             ("https://charts.example.org/shop.evil/web-1.0.0.tgz", false),
             ("//evil.example/shop/web-1.0.0.tgz", false),
         ] {
-            let (address, is_inside) = address("https://charts.example.org/shop", path).unwrap();
+            let (address, is_inside) = resolve_chart_url("https://charts.example.org/shop", path).unwrap();
             assert_eq!(is_inside, expected, "{address}");
         }
         for host in ["charts.example.org.evil.example", "charts.example.org@evil.example"] {
             let path = format!("https://{host}/web-1.0.0.tgz");
-            assert!(!address("https://charts.example.org", &path).unwrap().1, "{host}");
+            assert!(!resolve_chart_url("https://charts.example.org", &path).unwrap().1, "{host}");
         }
     }
 }

@@ -27,7 +27,11 @@ done"#;
 /// A script that compresses or deletes log files. Its arguments are a timestamp, and then the
 /// action, inode and name of each file. It is safe to repeat, because it skips files that are gone,
 /// replaced or already archived. After an interruption, a log can still contain archived lines.
-pub const ROTATE: &str = r#"stamp=$1; shift; rc=0
+///
+/// Only its owner can read an archive, because the log may be private. If a log cannot be emptied,
+/// the script removes its archive. Otherwise a retry would skip the log and succeed. The script
+/// empties a log with `true`, because a failed redirection of `:` ends a POSIX shell.
+pub const ROTATE: &str = r#"stamp=$1; shift; rc=0; umask 077
 while [ $# -ge 3 ]; do
   act=$1; inode=$2; f=./$3; to="./$3.$stamp.gz"; shift 3
   [ -f "$f" ] && [ ! -L "$f" ] || continue
@@ -38,7 +42,7 @@ while [ $# -ge 3 ]; do
     echo "$to.part exists: another rotation is running or was interrupted" >&2; rc=1
   elif [ ! -e "$to" ]; then
     if (set -C; gzip -c < "$f" > "$to.part") && mv -- "$to.part" "$to"; then
-      : > "$f" || rc=1
+      true > "$f" || { rm -f -- "$to"; rc=1; }
     else
       rm -f -- "$to.part"; rc=1
     fi

@@ -6,6 +6,7 @@ mod diff;
 mod events;
 mod image;
 mod mask;
+mod masked_diff;
 mod pods;
 mod redact;
 mod revisions;
@@ -13,6 +14,7 @@ mod secrets;
 mod selector;
 mod target;
 mod trouble;
+mod yaml;
 
 pub use image::is_image;
 pub(crate) use image::redact_image;
@@ -23,15 +25,16 @@ pub(crate) use target::{listed, split_target};
 
 pub(crate) use age::age;
 pub use age::duration;
-pub(crate) use annotations::{RESTARTED_AT, STEP_ANNOTATION, is_undo_key, step_key};
+pub(crate) use annotations::{RESTARTED_AT, STEP_ANNOTATION, is_undo_key, request_of_key, step_key};
+pub use diff::diff;
 pub(crate) use diff::{
-    CHANGED, MAY_RUN, configured, diff_new, diff_removed, diff_with_copies, diff_without_replicas,
-    hides_command, image_change, to_approve, without_replicas,
+    configured, diff_new, diff_removed, diff_with_copies, diff_without_replicas, hides_command, image_change,
+    to_approve, without_replicas,
 };
-pub use diff::{diff, yaml};
 pub(crate) use events::{cluster_event, event_time, event_times, events_about, warnings_about};
 pub(crate) use ledger::Quantity;
 pub(crate) use mask::mask_in_place;
+pub(crate) use masked_diff::{CHANGED, MAY_RUN};
 pub(crate) use pods::{
     amount, belongs_to, controller, is_live, limits, node_access, pod_selector, pods_of, pods_to_move,
     pods_with, quantity, requests, service_accounts, share_of, text,
@@ -41,3 +44,4 @@ pub(crate) use revisions::{PodRevision, canonical, revision_number, revisions};
 pub(crate) use secrets::Secrets;
 pub(crate) use selector::{Requirement, Selector};
 pub(crate) use trouble::{container_statuses, in_trouble, trouble};
+pub use yaml::yaml;

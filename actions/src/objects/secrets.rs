@@ -206,7 +206,8 @@ fn texts_below(value: &mut Value, is_text: bool, visit: &mut dyn FnMut(&mut Stri
         Value::Object(fields) => {
             for (name, field) in fields {
                 if name == "image" {
-                    // Helm values can split a reference into fields: `image: {repository, tag}`.
+                    // Helm values can split an image reference into fields:
+                    // `image: {repository, tag}`.
                     texts_below(field, is_text, &mut |text| {
                         if !is_image(text) {
                             visit(text);

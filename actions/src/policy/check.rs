@@ -55,19 +55,22 @@ struct Dependencies {
     /// The expression uses parameters, whose types depend on the action.
     params: bool,
     /// The expression uses the variable of an enclosing `exists` or `all`.
-    bound: bool,
+    loop_variable: bool,
 }
 
 impl Dependencies {
     fn is_empty(self) -> bool {
-        !self.params && !self.bound
+        !self.params && !self.loop_variable
     }
 }
 
 impl std::ops::BitOr for Dependencies {
     type Output = Dependencies;
     fn bitor(self, other: Dependencies) -> Dependencies {
-        Dependencies { params: self.params | other.params, bound: self.bound | other.bound }
+        Dependencies {
+            params: self.params | other.params,
+            loop_variable: self.loop_variable | other.loop_variable,
+        }
     }
 }
 
@@ -83,7 +86,7 @@ pub(super) struct ConditionChecker<'a> {
     source_info: &'a SourceInfo,
     sample: Context<'static, 'static>,
     /// The variables that the enclosing `exists` or `all` defines.
-    bound: Vec<String>,
+    loop_variables: Vec<String>,
     depth: usize,
     /// Warnings about valid conditions that probably do not mean what their author wanted.
     pub warnings: Vec<ConditionError>,
@@ -94,7 +97,14 @@ type Result<T, E = ConditionError> = std::result::Result<T, E>;
 impl<'a> ConditionChecker<'a> {
     pub fn new(names: &'a KnownNames<'a>, env: &Arc<Env>, source_info: &'a SourceInfo) -> Self {
         let sample = SAMPLE.variables().bind(env);
-        ConditionChecker { names, source_info, sample, bound: Vec::new(), depth: 0, warnings: Vec::new() }
+        ConditionChecker {
+            names,
+            source_info,
+            sample,
+            loop_variables: Vec::new(),
+            depth: 0,
+            warnings: Vec::new(),
+        }
     }
 
     /// Type-checks the condition; it must return a boolean.
@@ -112,6 +122,7 @@ impl<'a> ConditionChecker<'a> {
         }
     }
 
+    /// Checks an expression and all its parts.
     fn walk(&mut self, node: &IdedExpr) -> Result<Dependencies> {
         if self.depth > MAX_DEPTH {
             let message =
@@ -130,7 +141,9 @@ impl<'a> ConditionChecker<'a> {
     fn walk_children(&mut self, node: &IdedExpr) -> Result<Dependencies> {
         match &node.expr {
             Expr::Literal(_) => Ok(Dependencies::default()),
-            Expr::Ident(name) if self.bound.contains(name) => Ok(Dependencies { params: false, bound: true }),
+            Expr::Ident(name) if self.loop_variables.contains(name) => {
+                Ok(Dependencies { params: false, loop_variable: true })
+            }
             Expr::Ident(_) => self.check_path(node, &field_path(&node.expr).unwrap_or_default()),
             Expr::Select(select) => self.walk_select(node, select),
             Expr::List(list) => self.walk_all(&list.elements),
@@ -148,7 +161,7 @@ impl<'a> ConditionChecker<'a> {
 
     fn walk_select(&mut self, node: &IdedExpr, select: &SelectExpr) -> Result<Dependencies> {
         match field_path(&node.expr) {
-            Some(names) if !self.bound.iter().any(|name| name == names[0]) => {
+            Some(names) if !self.loop_variables.iter().any(|name| name == names[0]) => {
                 if select.test && names.starts_with(&["cluster", "labels"]) {
                     let message = "has() does not work for cluster labels; a missing label is \"\"";
                     return Err(self.error_at(node, message));
@@ -176,16 +189,22 @@ impl<'a> ConditionChecker<'a> {
             return Err(self.error_at(node, message));
         }
         if self.names.without_plan {
-            let name = fields.first().map_or(root.to_string(), |field| format!("{root}.{field}"));
-            if ONLY_FOR_CHANGES.contains(root) || ONLY_FOR_CHANGES.contains(&name.as_str()) {
-                let message = format!(
-                    "{name} exists only in rules for changes; \
-                     write separate rules for changes, for \"query\" and for incidents"
-                );
-                return Err(self.error_at(node, message));
-            }
+            self.check_available_without_plan(node, root, fields)?;
         }
-        Ok(Dependencies { params: *root == "params", bound: false })
+        Ok(Dependencies { params: *root == "params", loop_variable: false })
+    }
+
+    /// Fails if a variable or its first field exists only in rules for changes.
+    fn check_available_without_plan(&self, node: &IdedExpr, root: &str, fields: &[&str]) -> Result<()> {
+        let name = fields.first().map_or(root.to_string(), |field| format!("{root}.{field}"));
+        if !ONLY_FOR_CHANGES.contains(&root) && !ONLY_FOR_CHANGES.contains(&name.as_str()) {
+            return Ok(());
+        }
+        let message = format!(
+            "{name} exists only in rules for changes; \
+             write separate rules for changes, for \"query\" and for incidents"
+        );
+        Err(self.error_at(node, message))
     }
 
     fn walk_call(&mut self, node: &IdedExpr, call: &CallExpr) -> Result<Dependencies> {
@@ -219,21 +238,21 @@ impl<'a> ConditionChecker<'a> {
         node: &IdedExpr,
         comprehension: &ComprehensionExpr,
     ) -> Result<Dependencies> {
-        if !self.bound.is_empty() {
+        if !self.loop_variables.is_empty() {
             // Nested loops could make the evaluation very slow.
             return Err(self.error_at(node, "exists, all, map and filter cannot be nested"));
         }
         let range = self.walk(&comprehension.iter_range)?;
         let ComprehensionExpr { iter_var, iter_var2, accu_var, .. } = comprehension;
-        self.bound.extend([iter_var.clone(), accu_var.clone()]);
-        self.bound.extend(iter_var2.clone());
+        self.loop_variables.extend([iter_var.clone(), accu_var.clone()]);
+        self.loop_variables.extend(iter_var2.clone());
         let ComprehensionExpr { accu_init, loop_cond, loop_step, result, .. } = comprehension;
         let mut body = Dependencies::default();
         for part in [accu_init, loop_cond, loop_step, result] {
             body = body | self.walk(part)?;
         }
-        self.bound.clear();
-        Ok(Dependencies { params: range.params | body.params, bound: false })
+        self.loop_variables.clear();
+        Ok(Dependencies { params: range.params | body.params, loop_variable: false })
     }
 
     /// Finds type errors by evaluating one part of the condition with sample values.
@@ -241,22 +260,23 @@ impl<'a> ConditionChecker<'a> {
     fn check_types(&self, node: &IdedExpr) -> Result<()> {
         use ExecutionError::{DivisionByZero, IndexOutOfBounds, NoSuchKey, Overflow, RemainderByZero};
         match Value::resolve_val(node, &self.sample) {
-            Ok(_)
-            | Err(
+            Ok(_) => Ok(()),
+            // These errors depend on the sample values, not on their types.
+            Err(
                 NoSuchKey(_) | IndexOutOfBounds(_) | DivisionByZero(_) | RemainderByZero(_) | Overflow(..),
             ) => Ok(()),
             Err(error) => Err(self.error_at(node, describe_error(&error))),
         }
     }
 
-    /// Fails if both sides of a comparison have different types.
+    /// Fails if the two sides of a comparison have different types.
     /// CEL treats them as unequal without an error: `labels.production == true` never matches.
     fn check_comparable(&self, node: &IdedExpr, left: &IdedExpr, right: &IdedExpr) -> Result<()> {
-        let kind = |part| {
+        let type_of = |part| {
             Value::resolve_val(part, &self.sample).ok().map(|value| value.get_type().name().to_string())
         };
-        let (Some(left), Some(right)) = (kind(left), kind(right)) else { return Ok(()) };
-        let is_number = |kind: &str| ["int", "uint", "double"].contains(&kind);
+        let (Some(left), Some(right)) = (type_of(left), type_of(right)) else { return Ok(()) };
+        let is_number = |name: &str| ["int", "uint", "double"].contains(&name);
         if left == right || (is_number(&left) && is_number(&right)) {
             return Ok(());
         }

@@ -4,7 +4,7 @@ use super::compiled::Policy;
 use super::compliance::Compliance;
 use super::types::{ErrorBudgets, PolicyError};
 use super::voters::OnCall;
-use crate::catalogue::generation;
+use crate::catalogue::runbook_generation;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use jiff::Timestamp;
 use ledger::incident::Silence;
@@ -165,7 +165,7 @@ impl PolicyHandle {
             // So Petrel loads the file only after reading the same text twice.
             let is_complete = before == text;
             before = text;
-            let now = Some((before.clone(), generation()));
+            let now = Some((before.clone(), runbook_generation()));
             if !is_complete || now == loaded {
                 continue;
             }

@@ -282,7 +282,7 @@ fn changed_by_others(name: &str) -> RestoreCheck {
 
 /// Checks only the field that a drill broke, whatever else has changed.
 fn check_drill(fault: &Condition, seen: Value) -> RestoreCheck {
-    match condition::look(fault, Some(&seen), None) {
+    match condition::evaluate(fault, Some(&seen), None) {
         ConditionState::Holds => {
             RestoreCheck::Changed("somebody has already changed what the drill broke".into())
         }

@@ -79,7 +79,7 @@ pub(super) struct LastWrites {
 /// Checks a condition against its object, which is `None` if it does not exist. For
 /// `NotCrashLooping`, checks only that the workload exists; the module `pods` checks its pods. If
 /// `written` is `None`, assumes that the object's status is up to date.
-pub(super) fn look(
+pub(super) fn evaluate(
     condition: &Condition,
     seen: Option<&Value>,
     written: Option<&LastWrites>,
@@ -98,7 +98,13 @@ pub(super) fn look(
         Condition::RolloutComplete { .. } => rollout(&object.kind, seen, written),
         Condition::Replicas { count, .. } => replicas(seen, i64::from(*count)),
         Condition::JobComplete { .. } => job(seen),
-        Condition::Field { pointer, equals, .. } => field(seen, pointer, equals),
+        Condition::Field { pointer, equals, .. } => match field(seen, pointer, equals) {
+            // A claim is not the target of its request, so the text must name it.
+            Waiting(why) if object.kind == "PersistentVolumeClaim" => {
+                Waiting(format!("{} {}: {why}", object.kind, object.name))
+            }
+            state => state,
+        },
         Condition::ScalingActive { .. } => scaling(seen),
         Condition::Changed { pointer, from, .. } => match seen.pointer(pointer) {
             Some(value) if value == from => Waiting("the fault is not repaired yet".into()),
@@ -132,7 +138,7 @@ pub fn trouble(object: &ObjectRef, seen: Option<&Value>) -> Option<String> {
         "Job" => Condition::JobComplete { object: checked },
         _ => Condition::NotCrashLooping { object: checked },
     };
-    match look(&condition, seen, None).without_secrets() {
+    match evaluate(&condition, seen, None).without_secrets() {
         Holds => None,
         Waiting(why) | Fails(why) | Inconclusive(why) => Some(why),
     }
@@ -168,7 +174,7 @@ fn field(seen: &Value, pointer: &str, equals: &Value) -> ConditionState {
 
 /// Checks whether an autoscaler works with its current metrics. After a change, `ScalingActive`
 /// describes the old spec for up to 15 s, and Kubernetes before 1.37 does not show that. So this
-/// also compares the metrics in the status with the spec.
+/// also compares the metrics and the desired replicas in the status with the spec.
 fn scaling(seen: &Value) -> ConditionState {
     let late = seen.pointer("/status/observedGeneration").is_some() && !observed(seen);
     match status_condition(seen, "ScalingActive") {
@@ -180,9 +186,19 @@ fn scaling(seen: &Value) -> ConditionState {
         Some(_) if !reads_its_metrics(seen) => {
             Waiting("waiting for the autoscaler to read its new metric".into())
         }
+        Some(_) if !is_within_bounds(seen) => {
+            Waiting("waiting for the autoscaler to apply its new minimum or maximum".into())
+        }
         Some(_) => Holds,
         None => Waiting("waiting for the first status of the autoscaler".into()),
     }
+}
+
+/// Returns true if an autoscaler's desired replicas are between its minimum and its maximum. The
+/// controller writes this status only after it has scaled the workload.
+fn is_within_bounds(seen: &Value) -> bool {
+    let bounds = number(seen, "/spec/minReplicas")..=number(seen, "/spec/maxReplicas");
+    bounds.contains(&number(seen, "/status/desiredReplicas"))
 }
 
 /// Returns true if the status contains one of the wanted metrics.

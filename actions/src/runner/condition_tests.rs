@@ -6,7 +6,7 @@ fn object(kind: &str) -> ObjectRef {
 }
 
 fn look(condition: &Condition, seen: Option<&Value>) -> ConditionState {
-    super::look(condition, seen, None)
+    super::evaluate(condition, seen, None)
 }
 
 fn workload(generation: i64, spec: Value, status: Value) -> Value {
@@ -74,7 +74,7 @@ fn an_exceeded_deadline_fails_only_the_rollout_that_exceeded_it() {
     ];
     for (what, exceeded, ago_s, updated_at, fails) in table {
         let written = LastWrites { ago_s, exceeded: exceeded.map(String::from) };
-        let found = super::look(&condition, Some(&seen(updated_at)), Some(&written));
+        let found = super::evaluate(&condition, Some(&seen(updated_at)), Some(&written));
         assert_eq!(matches!(found, Fails(_)), fails, "{what}: {found:?}");
     }
     assert!(matches!(look(&condition, Some(&seen("10:00"))), Fails(_)), "nobody changed it");
@@ -246,6 +246,26 @@ fn an_autoscaler_must_have_read_its_metric() {
     );
     changed["status"]["observedGeneration"] = json!(1);
     assert_eq!(look(&condition, Some(&changed)), waiting("waiting for the autoscaler to see the change"));
+}
+
+#[test]
+fn an_autoscaler_must_have_scaled_its_workload_to_the_new_bounds() {
+    let condition = Condition::ScalingActive { object: object("HorizontalPodAutoscaler") };
+    let with_desired = |replicas: u32| {
+        let active = json!({"type": "ScalingActive", "status": "True"});
+        let status = json!({"conditions": [active], "desiredReplicas": replicas});
+        look(&condition, Some(&workload(1, json!({"minReplicas": 6, "maxReplicas": 9}), status)))
+    };
+    let late = waiting("waiting for the autoscaler to apply its new minimum or maximum");
+    assert_eq!([5, 6, 9, 10].map(with_desired), [late.clone(), Holds, Holds, late]);
+}
+
+#[test]
+fn a_pending_claim_is_named_in_the_progress() {
+    let object = ObjectRef::new("v1", "PersistentVolumeClaim", Some("shop"), "data");
+    let condition = Condition::Field { object, pointer: "/status/phase".into(), equals: json!("Bound") };
+    let found = look(&condition, Some(&json!({"status": {"phase": "Pending"}})));
+    assert_eq!(found, waiting(r#"PersistentVolumeClaim data: /status/phase is "Pending", not "Bound""#));
 }
 
 #[test]

@@ -23,6 +23,8 @@ pub(super) use crate::objects::step_key;
 /// How many seconds Petrel assumes that a newly created object still exists. Within this time, a
 /// missing object proves that the step did not create it. Later, somebody may have deleted it.
 const ASSUMED_LIFETIME_S: i64 = 600;
+/// The same for a Job of a CronJob. A CronJob can run every minute, and keep only its newest Job.
+const SCHEDULED_JOB_LIFETIME_S: i64 = 60;
 
 /// The record that the runner stores before it sends a change: the step's key and the object's
 /// previous state.
@@ -128,8 +130,8 @@ pub(super) struct StepOutcome {
     /// The number of replicas after the change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replicas: Option<i64>,
-    /// The controls of a workload after the change. `None` for other objects, and in outcomes of
-    /// earlier versions of Petrel.
+    /// The workload's rollout settings after the change, such as pause and partition. `None` for
+    /// other objects, and in outcomes of earlier versions of Petrel.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub controls: Option<RolloutControls>,
     /// Why the step ended in this state: an error, or the decision of a person.
@@ -255,7 +257,10 @@ pub(super) fn classify(
 /// Returns [`ASSUMED_LIFETIME_S`], or less for a Job that Kubernetes deletes sooner.
 fn assumed_lifetime_s(manifest: &Value) -> i64 {
     let ttl_s = manifest["spec"]["ttlSecondsAfterFinished"].as_i64();
-    ttl_s.map_or(ASSUMED_LIFETIME_S, |ttl_s| ttl_s.min(ASSUMED_LIFETIME_S))
+    let has_cron_job = items(&manifest["metadata"]["ownerReferences"])
+        .any(|owner| owner["kind"] == "CronJob" && owner["controller"] == true);
+    let lifetime_s = if has_cron_job { SCHEDULED_JOB_LIFETIME_S } else { ASSUMED_LIFETIME_S };
+    ttl_s.map_or(lifetime_s, |ttl_s| ttl_s.min(lifetime_s))
 }
 
 /// Returns the body to send: the body from the plan with the key, and for a patch the precondition.

@@ -202,6 +202,14 @@ fn the_object_that_is_read_back_shows_whether_the_change_happened() {
 }
 
 #[test]
+fn a_job_that_its_cron_job_may_have_deleted_is_not_created_again() {
+    let body = json!({"metadata": {"ownerReferences": [{"kind": "CronJob", "controller": true}]}});
+    let (step, intent) = (Step::Create { object: object(), body }, Intent::new("k".into(), None));
+    assert_eq!(classify(&step, &intent, None, after(0), after(30)), ChangeEvidence::NotYet);
+    assert_eq!(classify(&step, &intent, None, after(0), after(60)), ChangeEvidence::Overtaken);
+}
+
+#[test]
 fn a_pod_that_is_terminating_counts_as_deleted() {
     let intent = Intent::new("k".into(), Some(&seen("u1", "10", None, None)));
     let going = json!({"metadata": {"uid": "u1", "deletionTimestamp": "2026-01-01T00:00:00Z"}});

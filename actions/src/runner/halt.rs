@@ -71,7 +71,7 @@ fn is_complete_with(controls: RolloutControls, object: &ObjectRef, seen: &Value)
     workload["spec"]["updateStrategy"] =
         json!({"type": strategy, "rollingUpdate": {"partition": controls.partition}});
     let rollout = Condition::RolloutComplete { object: object.clone() };
-    condition::look(&rollout, Some(&workload), None) == ConditionState::Holds
+    condition::evaluate(&rollout, Some(&workload), None) == ConditionState::Holds
 }
 
 #[cfg(test)]

@@ -38,7 +38,7 @@ pub async fn health(cluster: &Cluster, namespace: Option<&str>, kind: &str, name
         let pod = pod["metadata"]["name"].as_str().unwrap_or("one of its pods");
         return TargetHealth::Unhealthy(format!("{pod} crash-loops or cannot pull its image"));
     }
-    match condition::look(&Condition::RolloutComplete { object }, Some(&seen), None) {
+    match condition::evaluate(&Condition::RolloutComplete { object }, Some(&seen), None) {
         ConditionState::Holds => TargetHealth::Healthy,
         ConditionState::Waiting(why) | ConditionState::Fails(why) => TargetHealth::Unhealthy(why),
         ConditionState::Inconclusive(why) => TargetHealth::Unknown(why),

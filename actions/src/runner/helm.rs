@@ -1,7 +1,7 @@
 //! Executes steps that change a Helm release.
 //! The history of the release in the cluster shows what has happened, even after a crash.
 
-use super::effect::step_key;
+use super::effect::{is_terminating, step_key};
 use super::helm_guard::CallGuard;
 use super::messages::{EXPIRED, plain};
 use super::step::RESUME_GRACE_PERIOD;
@@ -135,18 +135,21 @@ impl Attempt<'_> {
     /// terminating, such as a volume claim that a pod mounts.
     pub async fn check_helm_undo(&self) -> Result<Option<String>> {
         let plan = self.plan();
-        let (Some(Step::Helm { deletes, .. }), Some(Step::Helm { release, command, deletes: hooks, .. })) =
-            (plan.steps.first(), plan.undo.first())
+        let (
+            Some(Step::Helm { deletes, .. }),
+            Some(Step::Helm { release, command, deletes: undo_deletes, .. }),
+        ) = (plan.steps.first(), plan.undo.first())
         else {
             return Ok(None);
         };
-        // The undo of an installation has no revision, and restores nothing.
+        // The command is `rollback REVISION`. The undo of an installation has no revision, and
+        // restores nothing.
         let Some(revision) = command.get(1) else { return Ok(None) };
         let retry_until = Instant::now() + self.cluster_timeout();
         let mut backoff = backoff();
         let mut problems = Vec::new();
         // Both steps may delete the objects of hooks.
-        for object in deletes.iter().filter(|object| !hooks.contains(object)) {
+        for object in deletes.iter().filter(|object| !undo_deletes.contains(object)) {
             let found = loop {
                 match self.cluster.find(object).await {
                     Err(error) if is_transient(&error) && Instant::now() < retry_until => {
@@ -155,15 +158,9 @@ impl Attempt<'_> {
                     found => break found,
                 }
             };
-            let problem = match found {
-                Ok(Some(live)) if live["metadata"]["deletionTimestamp"].is_null() => continue,
-                Ok(Some(_)) => "is still being deleted".to_string(),
-                // Kubernetes can delete a Job as soon as it ends.
-                Ok(None) if object.kind == "Job" => continue,
-                Ok(None) => "is gone".to_string(),
-                Err(error) => format!("cannot be checked: {error}"),
-            };
-            problems.push(format!("{} {} {problem}", object.kind, object.name));
+            if let Some(problem) = why_not_restored(object, found) {
+                problems.push(format!("{} {} {problem}", object.kind, object.name));
+            }
         }
         let message = format!(
             "Petrel rolled the release back, but {}. Nobody can stop a deletion, so save any data now. \
@@ -224,7 +221,9 @@ impl Attempt<'_> {
     fn step_in_history(&self, step: &HelmStep<'_>, newest: Option<&NewestRevision>) -> StepInHistory {
         match newest.filter(|_| step.phase == Phase::Undo) {
             // An undo step must begin with the revision that this run has created.
-            Some(newest) if newest.revision.number == step.revision && !self.has_made(&newest.content) => {
+            Some(newest)
+                if newest.revision.number == step.revision && !self.is_from_first_step(&newest.content) =>
+            {
                 StepInHistory::ChangedByOthers
             }
             Some(newest) if newest.revision.number < step.revision => StepInHistory::Done,
@@ -233,12 +232,23 @@ impl Attempt<'_> {
     }
 
     /// Returns true if the first step of this run has created this revision.
-    fn has_made(&self, content: &Release) -> bool {
+    fn is_from_first_step(&self, content: &Release) -> bool {
         let key = step_key(self.request(), Phase::Act, 0);
         match self.plan().steps.first() {
             Some(Step::Helm { command, .. }) => content.is_result_of(command, &key),
             _ => false,
         }
+    }
+}
+
+/// Returns the problem of an object that an undo should have restored, such as `is gone`.
+fn why_not_restored(object: &ObjectRef, found: Result<Option<Value>, ClusterError>) -> Option<String> {
+    match found {
+        Ok(Some(live)) => is_terminating(&live).then(|| "is still being deleted".to_string()),
+        // Kubernetes can delete a Job as soon as it ends.
+        Ok(None) if object.kind == "Job" => None,
+        Ok(None) => Some("is gone".to_string()),
+        Err(error) => Some(format!("cannot be checked: {error}")),
     }
 }
 

@@ -10,6 +10,13 @@ use ledger::{
 
 /// The reason to undo a temporary change at its planned end.
 pub(super) const TIME_IS_OVER: &str = "the time of the temporary change is over";
+/// The reason for not making the first change after the approval has expired.
+pub(super) const EXPIRED: &str = "its approval expired before the change was made";
+pub(super) const REQUEST_AGAIN: &str = "Request the change again.";
+pub(super) const CORRECT_AND_REQUEST_AGAIN: &str = "Correct that, and request the change again.";
+/// The start of a command that people paste. It fails until they replace the placeholder, so it
+/// cannot change the cluster of their current context by mistake.
+const KUBECTL: &str = "kubectl --context YOUR_CONTEXT";
 /// Maximum number of changes that a message lists.
 /// For longer plans, the message gives only the number of changes.
 const MAX_LISTED_CHANGES: usize = 10;
@@ -30,14 +37,14 @@ pub(super) fn changes_made(plan: &Plan, records: &[StepRecord]) -> String {
 }
 
 fn list_changes(steps: &[Step], target: &Target, phase: Phase, records: &[StepRecord]) -> String {
-    let state = |index: usize| {
+    let state_of = |index: usize| {
         let mut records = records.iter().filter(|record| record.phase == phase);
         records.find(|record| record.index as usize == index).map(|record| record.state)
     };
     let total = steps.len();
     let changes: Vec<(usize, &Step)> =
         steps.iter().enumerate().filter(|(_, step)| step.is_change()).collect();
-    let count = |wanted| changes.iter().filter(|(index, _)| state(*index) == Some(wanted)).count();
+    let count = |wanted| changes.iter().filter(|(index, _)| state_of(*index) == Some(wanted)).count();
     let (done, unknown) = (count(StepState::Done), count(StepState::Unknown));
     let is_draining = has_unfinished_drain(steps, phase, records);
     if done + unknown == 0 && !is_draining {
@@ -49,19 +56,24 @@ fn list_changes(steps: &[Step], target: &Target, phase: Phase, records: &[StepRe
         return format!("{done} of {} changes were made and remain in effect{unknown}{drain}", changes.len());
     }
     let parts = changes.into_iter().map(|(index, step)| {
-        let state = match state(index) {
-            Some(StepState::Done) => "was done and remains in effect",
-            Some(StepState::Skipped) => "was skipped",
-            Some(StepState::Unknown) => "may have been done",
-            // An interrupted drain may already have evicted some pods.
-            Some(StepState::Intended | StepState::Failed) if matches!(step, Step::Drain { .. }) => {
-                "was not completed"
-            }
-            _ => "was not done",
-        };
+        let state = describe_state(step, state_of(index));
         format!("step {} of {total} ({}) {state}", index + 1, words::step(step, target))
     });
     plain(&parts.collect::<Vec<_>>().join("; "))
+}
+
+/// Returns what has happened to a step. `state` is `None` if the step has no record.
+fn describe_state(step: &Step, state: Option<StepState>) -> &'static str {
+    match state {
+        Some(StepState::Done) => "was done and remains in effect",
+        Some(StepState::Skipped) => "was skipped",
+        Some(StepState::Unknown) => "may have been done",
+        // An interrupted drain may already have evicted some pods.
+        Some(StepState::Intended | StepState::Failed) if matches!(step, Step::Drain { .. }) => {
+            "was not completed"
+        }
+        _ => "was not done",
+    }
 }
 
 /// Returns true if a drain was cancelled or has failed. It may have evicted some pods.
@@ -88,10 +100,6 @@ pub(super) fn chosen(what: &str, given: &GivenChoice) -> String {
         None => format!("{what} by {}", given.person),
     }
 }
-
-/// The start of a command that people paste. It fails until they replace the placeholder, so it
-/// cannot change the cluster of their current context by mistake.
-const KUBECTL: &str = "kubectl --context YOUR_CONTEXT";
 
 /// Returns how to restore the previous state by hand.
 pub(super) fn manual_undo_advice(plan: &Plan, records: &[StepRecord]) -> String {
@@ -143,18 +151,18 @@ fn undo_command(plan: &Plan) -> Option<String> {
 
 /// Returns the objects that the run has created, and that its undo steps have not deleted yet.
 fn left_behind<'a>(plan: &'a Plan, records: &'a [StepRecord]) -> impl Iterator<Item = &'a ObjectRef> {
-    let done = move |phase: Phase| {
+    let done_steps = move |phase: Phase| {
         let done =
             records.iter().filter(move |record| (record.phase, record.state) == (phase, StepState::Done));
         done.filter_map(move |record| plan.step(record.phase, record.index))
     };
-    let created = done(Phase::Act).filter_map(|step| match step {
+    let created = done_steps(Phase::Act).filter_map(|step| match step {
         Step::Create { object, .. } => Some(object),
         _ => None,
     });
     created.filter(move |created| {
         let deletes = |step: &Step| matches!(step, Step::Delete { object, .. } if object.is_same(created));
-        plan.undo.iter().any(deletes) && !done(Phase::Undo).any(deletes)
+        plan.undo.iter().any(deletes) && !done_steps(Phase::Undo).any(deletes)
     })
 }
 
@@ -177,11 +185,6 @@ fn kubectl_name(object: &ObjectRef) -> String {
 pub(super) fn nothing_done(why: &str, advice: &str) -> String {
     format!("nothing was done: {}. {advice}", plain(why.trim_end_matches('.')))
 }
-
-/// The reason for not making the first change after the approval has expired.
-pub(super) const EXPIRED: &str = "its approval expired before the change was made";
-pub(super) const REQUEST_AGAIN: &str = "Request the change again.";
-pub(super) const CORRECT_AND_REQUEST_AGAIN: &str = "Correct that, and request the change again.";
 
 /// Returns the message for a change that a tool such as Argo CD has overwritten.
 pub(super) fn reverted(tool: &str) -> String {

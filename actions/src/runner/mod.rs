@@ -2,16 +2,19 @@
 //! The runner makes the changes, verifies them, and undoes them if they did not help.
 //! The plan contains all decisions. A crash at any point loses nothing and repeats no change (G5).
 //!
-//! The modules `effect`, `written`, `condition`, `pods`, `progress` and `messages` decide without
-//! I/O. The other modules do the I/O.
+//! The modules `effect`, `written`, `condition`, `pods`, `progress`, `deadline`, `for_each` and
+//! `messages` decide without I/O. The other modules do the I/O.
 
 mod act;
 mod attempt;
+mod check;
 mod comparison;
 mod condition;
+mod deadline;
 mod disown;
 mod drain;
 mod effect;
+mod for_each;
 mod halt;
 mod health;
 mod helm;

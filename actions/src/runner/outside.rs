@@ -1,7 +1,7 @@
 //! Executes steps outside of the cluster, such as commands on hosts and calls of services.
 //! Petrel cannot read back their effect. If a change gets no answer, its result is unknown.
 
-use super::act::item_failed;
+use super::for_each::item_failed;
 use super::step::EXEC_LIMITS;
 use crate::cluster::Cluster;
 use crate::objects::{masked, redact};

@@ -57,7 +57,7 @@ impl Attempt<'_> {
                     if count < fewest {
                         (fewest, progressed) = (count, Instant::now());
                     }
-                    let state = condition::look(&rollout, Some(&workload), None);
+                    let state = condition::evaluate(&rollout, Some(&workload), None);
                     (why_pods_remain(&name, &workload, count), matches!(state, ConditionState::Waiting(_)))
                 }
                 Err(_) if reports_all_updated(&workload) => return Ok(None),

@@ -1,38 +1,29 @@
 //! Verifies that the change helped. Checks the conditions until they hold, fail, or time is up.
+//! The module `check` makes each check, and `deadline` decides when time is up.
 
+use super::attempt::Attempt;
+use super::check::{Verifier, VerifierResult};
 use super::condition::{ConditionState, OnCancel, VerifyOutcome, object_of};
-use super::effect::{RolloutControls, generation};
-use super::halt::FirstControls;
-use super::pods::Sightings;
-use super::progress::RolloutProgress;
-use super::{condition, live, pods, progress};
-use crate::cluster::{Cluster, ClusterError};
-use crate::objects::{Selector, in_trouble, pods_of};
-use crate::runner::attempt::{Attempt, is_transient};
-use crate::runner::lease::{Backoff, Result};
+use super::deadline::VerifyDeadline;
+use super::lease::{Backoff, Result};
 use crate::{evidence, trace};
-use jiff::{SignedDuration, Timestamp};
-use ledger::{Condition, ObjectRef};
-use serde_json::Value;
+use jiff::Timestamp;
+use ledger::Condition;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Maximum number of ReplicaSets to read. A Deployment keeps ten old ones by default.
-const REPLICA_SETS: u32 = 1_000;
-/// Minimum time between two listings of the pods during a rollout. Pod problems that last less than
-/// this do not matter.
-const PODS_EVERY: Duration = Duration::from_secs(2);
+/// The kinds whose warning events Petrel stores during verification.
+const KINDS_WITH_WARNINGS: [&str; 4] = ["Deployment", "StatefulSet", "DaemonSet", "Job"];
+/// When to first read warnings about a workload that is not ready.
+const FIRST_WARNINGS_AFTER: Duration = Duration::from_secs(2);
 /// How often to read warnings about a workload that is not ready.
 const WARNINGS_EVERY: Duration = Duration::from_secs(10);
 /// Minimum time between two updates of the progress text.
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 /// How long a verification is traced. The trace omits the rest, because verification can take a
 /// day.
-const TRACED: Duration = Duration::from_secs(60);
-
-/// The result of reading an object: `None` if it does not exist, or the reason why the read failed.
-type ReadResult = Result<Option<Value>, String>;
+const MAX_TRACE_DURATION: Duration = Duration::from_secs(60);
 
 impl Attempt<'_> {
     /// Verifies the plan's conditions within its time limit. The deadline is stored, so it stays
@@ -52,18 +43,19 @@ impl Attempt<'_> {
     pub async fn watch(
         &self,
         conditions: &[Condition],
-        mut until: Timestamp,
+        until: Timestamp,
         on_cancel: OnCancel,
     ) -> Result<VerifyOutcome> {
         let began = Instant::now();
         let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
         let mut progress = ProgressReporter { line: String::new(), until, stored_at: began };
-        let mut warnings = WarningReporter { stored: String::new(), began, due_after: PODS_EVERY };
-        // Temporary changes and drills do not wait for the end of a cluster outage, because their
-        // undo must begin on time (G6).
-        let may_wait = !self.is_undoing && !self.is_temporary() && !self.plan().is_drill();
-        let began_late = may_wait && Timestamp::now() >= until;
-        let mut watched = VerifyState { may_wait, began_late, ..VerifyState::default() };
+        let mut warnings = WarningReporter { stored: String::new(), began, due_after: FIRST_WARNINGS_AFTER };
+        let mut verifier = Verifier::new(self, conditions);
+        // Undos, temporary changes and drills do not wait for the end of a cluster outage. The undo
+        // of a temporary change or a drill must begin on time (G6).
+        let may_wait = self.is_lasting();
+        let mut deadline =
+            VerifyDeadline::new(until, self.verification_timeout(), may_wait, Timestamp::now());
         loop {
             self.lease.ensure_active()?;
             if on_cancel == OnCancel::Stop
@@ -71,65 +63,51 @@ impl Attempt<'_> {
             {
                 return Ok(VerifyOutcome::Cancelled(by));
             }
-            let check = self.check_conditions(conditions, &mut watched, began.elapsed());
-            let found =
-                if began.elapsed() < TRACED { check.await } else { trace::without_export(check).await };
-            if let Some(tool) = watched.reverted_by {
-                return Ok(VerifyOutcome::Reverted(tool));
-            }
-            let found = found.without_secrets();
+            let check = traced_check(&mut verifier, began.elapsed()).await;
             let now = Timestamp::now();
-            until = watched.deadline(until, self.last_change(), self.verification_timeout(), now);
-            let left = now.duration_until(until);
-            match self.next_step(found, &mut watched, left.is_positive()) {
-                NextStep::Succeed => {
-                    self.clear_warnings().await?;
-                    return Ok(VerifyOutcome::Holds);
-                }
-                NextStep::ReportUnknown(why) => return Ok(VerifyOutcome::Unknown(why)),
-                NextStep::Fail(why) => {
-                    self.update_warnings(conditions, &mut warnings.stored).await?;
-                    return Ok(match watched.is_halted {
-                        true => VerifyOutcome::Halted(why),
-                        false => VerifyOutcome::Fails(why),
-                    });
+            let fault_since = self.last_change().filter(|_| check.has_fault);
+            deadline.update(check.work, fault_since, now);
+            match self.next_step(check, &mut deadline, now) {
+                NextStep::End(outcome) => {
+                    warnings.finish(self, conditions, &outcome).await?;
+                    return Ok(outcome);
                 }
                 NextStep::Wait(line) => {
                     warnings.report(self, conditions).await?;
-                    progress.report(self, line, until).await?;
+                    progress.report(self, line, deadline.until).await?;
                 }
             }
-            let left = Duration::try_from(left).unwrap_or(Duration::MAX);
-            self.lease.pause(backoff.next().min(left)).await?;
+            self.lease.pause(deadline.limit_pause(backoff.next(), now)).await?;
         }
     }
 
-    /// Decides how verification continues after a check. `has_time` is true before the deadline.
-    fn next_step(&self, found: ConditionState, watched: &mut VerifyState, has_time: bool) -> NextStep {
-        if has_time {
-            watched.give_up_at = None;
+    /// Decides how verification continues after a check. The first matching case wins.
+    fn next_step(&self, check: VerifierResult, deadline: &mut VerifyDeadline, now: Timestamp) -> NextStep {
+        if let Some(tool) = check.reverted_by {
+            return NextStep::End(VerifyOutcome::Reverted(tool));
         }
-        match found {
-            ConditionState::Holds => NextStep::Succeed,
-            ConditionState::Fails(why) if watched.has_lost_job => NextStep::ReportUnknown(why),
-            ConditionState::Fails(why) => NextStep::Fail(format!("verification failed: {why}")),
-            ConditionState::Waiting(line) | ConditionState::Inconclusive(line) if has_time => {
-                NextStep::Wait(line)
+        NextStep::End(match check.verdict.state.without_secrets() {
+            ConditionState::Holds => VerifyOutcome::Holds,
+            ConditionState::Fails(why) if check.has_lost_job => VerifyOutcome::Unknown(why),
+            ConditionState::Fails(why) if check.is_halted => {
+                VerifyOutcome::Halted(format!("verification failed: {why}"))
             }
-            ConditionState::Waiting(why) => NextStep::Fail(format!("verification failed, time is up: {why}")),
+            ConditionState::Fails(why) => VerifyOutcome::Fails(format!("verification failed: {why}")),
+            ConditionState::Waiting(line) | ConditionState::Inconclusive(line) if now < deadline.until => {
+                return NextStep::Wait(line);
+            }
+            ConditionState::Waiting(why) => {
+                VerifyOutcome::Fails(format!("verification failed, time is up: {why}"))
+            }
             ConditionState::Inconclusive(why) => {
-                let is_outage = watched.may_wait && watched.has_no_answer;
-                if is_outage {
-                    let give_up_at =
-                        watched.give_up_at.get_or_insert(Instant::now() + self.cluster_timeout());
-                    if Instant::now() < *give_up_at {
-                        return NextStep::Wait(format!("Not verified yet. Trying again: {why}"));
-                    }
+                let is_outage = deadline.may_wait && check.verdict.is_cluster_unreachable;
+                if is_outage && deadline.wait_for_cluster(self.cluster_timeout(), Instant::now()) {
+                    return NextStep::Wait(format!("Not verified yet. Trying again: {why}"));
                 }
                 self.has_lost_cluster.store(is_outage, Relaxed);
-                NextStep::Fail(format!("verification was inconclusive, time is up: {why}"))
+                VerifyOutcome::Fails(format!("verification was inconclusive, time is up: {why}"))
             }
-        }
+        })
     }
 
     /// Deletes the stored Kubernetes warnings after a success. A successful undo keeps them,
@@ -146,9 +124,10 @@ impl Attempt<'_> {
     /// change, if they differ from `stored`. Only these events explain why a pod was never created.
     /// They must stay out of notes and progress lines, whose readers need only `describe` (G13).
     async fn update_warnings(&self, conditions: &[Condition], stored: &mut String) -> Result<()> {
-        const WORKLOADS: [&str; 4] = ["Deployment", "StatefulSet", "DaemonSet", "Job"];
-        let about =
-            conditions.iter().filter_map(object_of).find(|object| WORKLOADS.contains(&object.kind.as_str()));
+        let about = conditions
+            .iter()
+            .filter_map(object_of)
+            .find(|object| KINDS_WITH_WARNINGS.contains(&object.kind.as_str()));
         // Round down to whole seconds, because the timestamps of Kubernetes events have no
         // fractions.
         let since = self.last_change().and_then(|at| Timestamp::from_second(at.as_second()).ok());
@@ -162,145 +141,17 @@ impl Attempt<'_> {
         }
         Ok(())
     }
+}
 
-    /// Checks all conditions once, and returns the worst result. Reads each object only once.
-    async fn check_conditions(
-        &self,
-        conditions: &[Condition],
-        watched: &mut VerifyState,
-        elapsed: Duration,
-    ) -> ConditionState {
-        let mut read: Vec<(&ObjectRef, ReadResult)> = Vec::new();
-        let mut worst = ConditionState::Holds;
-        watched.has_no_answer = false;
-        // List the pods only from time to time. During a rollout, only lasting problems matter.
-        let is_due = elapsed >= watched.listed + PODS_EVERY;
-        for condition in conditions {
-            let Some(object) = object_of(condition) else {
-                worst = worst.worse(live::look(&self.cluster, std::slice::from_ref(condition), false).await);
-                continue;
-            };
-            if !read.iter().any(|(known, _)| *known == object) {
-                read.push((object, self.read_object(object, watched).await));
-            }
-            let found = match read.iter().find(|(known, _)| *known == object) {
-                Some((_, Ok(seen))) => {
-                    self.check_object(condition, object, seen.as_ref(), watched, is_due.then_some(elapsed))
-                        .await
-                }
-                Some((_, Err(why))) => ConditionState::Inconclusive(why.clone()),
-                None => continue,
-            };
-            if matches!(condition, Condition::Changed { .. }) {
-                watched.has_fault = matches!(found, ConditionState::Waiting(_));
-            }
-            worst = worst.worse(found);
-        }
-        watched.reverted_by =
-            read.iter().find_map(|(object, seen)| self.reverted_by(object, seen.as_ref().ok()?.as_ref()?));
-        for (object, seen) in &read {
-            if worst == ConditionState::Holds
-                && let Ok(Some(seen)) = seen
-                && let Some(why) = self.interference(conditions, object, seen, watched)
-            {
-                return ConditionState::Fails(why);
-            }
-        }
-        watched.record_progress(&read);
-        if worst != ConditionState::Holds && !is_due {
-            return worst;
-        }
-        watched.listed = elapsed;
-        let is_complete = worst == ConditionState::Holds;
-        let stable_for = Some(self.runner.config.stable_for).filter(|time| is_complete && !time.is_zero());
-        for condition in conditions {
-            let Condition::NotCrashLooping { object } = condition else { continue };
-            if let Some((_, Ok(Some(workload)))) = read.iter().find(|(known, _)| *known == object)
-                && condition::look(condition, Some(workload), None) == ConditionState::Holds
-            {
-                let found = crash_loops(&self.cluster, object, workload, watched, stable_for, elapsed).await;
-                worst = worst.worse(found);
-            }
-        }
-        worst
-    }
-
-    async fn read_object(&self, object: &ObjectRef, watched: &mut VerifyState) -> ReadResult {
-        match self.cluster.get(object).await {
-            Ok(seen) => {
-                if let Some(controls) = RolloutControls::of(&seen) {
-                    watched.first_controls.entry(object.clone()).or_insert(controls);
-                }
-                Ok(Some(seen))
-            }
-            Err(ClusterError::NotFound { .. }) => Ok(None),
-            Err(error) => {
-                watched.has_no_answer |= is_transient(&error);
-                Err(error.to_string())
-            }
-        }
-    }
-
-    /// Checks one condition against its object. `due_at` is the time since the start of
-    /// verification, or `None` if it is too early to list the pods of a waiting rollout again.
-    async fn check_object(
-        &self,
-        condition: &Condition,
-        object: &ObjectRef,
-        seen: Option<&Value>,
-        watched: &mut VerifyState,
-        due_at: Option<Duration>,
-    ) -> ConditionState {
-        watched.has_lost_job |= matches!(condition, Condition::JobComplete { .. }) && seen.is_none();
-        let writes = self.last_writes(object, Timestamp::now());
-        let found = condition::look(condition, seen, writes.as_ref());
-        let (Condition::RolloutComplete { .. }, Some(workload)) = (condition, seen) else { return found };
-        match (found, due_at) {
-            (ConditionState::Waiting(why), Some(elapsed)) => {
-                Box::pin(self.unblock(object, workload, why, elapsed)).await
-            }
-            (ConditionState::Holds, _) => {
-                Box::pin(self.check_complete(object, workload)).await.unwrap_or_else(|error| {
-                    watched.has_no_answer |= is_transient(&error);
-                    ConditionState::Inconclusive(format!("its pods cannot be listed: {error}"))
-                })
-            }
-            (found, _) => found,
-        }
-    }
-
-    /// Returns a reason if somebody else has overwritten this run's change, or has stopped its
-    /// rollout. The conditions can then hold without proving that the change helped.
-    fn interference(
-        &self,
-        conditions: &[Condition],
-        object: &ObjectRef,
-        seen: &Value,
-        watched: &mut VerifyState,
-    ) -> Option<String> {
-        let ObjectRef { kind, name, .. } = object;
-        let is_rollout = conditions.contains(&Condition::RolloutComplete { object: object.clone() });
-        if self.is_overwritten(object, seen) {
-            Some(format!("somebody else has overwritten the change of {kind} {name}"))
-        } else if is_rollout && self.is_scaled_to_zero(object, seen) {
-            Some(format!("somebody else has scaled {kind} {name} to 0 replicas, so no pod runs the change"))
-        } else if is_rollout {
-            let why = self.why_halted(object, seen, &watched.first_controls);
-            watched.is_halted = why.is_some();
-            why
-        } else {
-            None
-        }
-    }
+/// Checks the conditions once. Omits the check from the trace after [`MAX_TRACE_DURATION`].
+async fn traced_check(verifier: &mut Verifier<'_>, elapsed: Duration) -> VerifierResult {
+    let check = verifier.check(elapsed);
+    if elapsed < MAX_TRACE_DURATION { check.await } else { trace::without_export(check).await }
 }
 
 /// What verification does after a check.
 enum NextStep {
-    Succeed,
-    /// Ends with an unknown result, for this reason.
-    ReportUnknown(String),
-    /// Ends with a failure, for this reason.
-    Fail(String),
+    End(VerifyOutcome),
     /// Shows this progress text and checks again.
     Wait(String),
 }
@@ -334,7 +185,7 @@ struct WarningReporter {
 
 impl WarningReporter {
     /// Does nothing during an undo, because the stored warnings explain why the change failed.
-    /// [`Attempt::watch`] replaces them only if the undo fails too.
+    /// [`WarningReporter::finish`] replaces them only if the undo fails too.
     async fn report(&mut self, attempt: &Attempt<'_>, conditions: &[Condition]) -> Result<()> {
         let is_due = self.began.elapsed() >= self.due_after;
         if is_due && !attempt.is_undoing {
@@ -343,139 +194,20 @@ impl WarningReporter {
         }
         Ok(())
     }
-}
 
-/// The state that verification keeps between two checks.
-#[derive(Default)]
-#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
-struct VerifyState {
-    sightings: Sightings,
-    progress: RolloutProgress,
-    first_controls: FirstControls,
-    /// True if somebody else has halted a rollout.
-    is_halted: bool,
-    /// True after a rollout has made progress, until the deadline is extended.
-    advanced: bool,
-    /// True if this worker took over after the deadline and has not seen a rollout yet. The worker
-    /// has no earlier state to compare with, so it assumes that the rollout has made progress.
-    began_late: bool,
-    /// True while the fault of a drill is in place.
-    has_fault: bool,
-    /// True if a Job was deleted before Petrel read its result.
-    has_lost_job: bool,
-    /// True if the cluster did not answer a call of the last check.
-    has_no_answer: bool,
-    /// True if verification may continue after the deadline while the cluster does not answer.
-    may_wait: bool,
-    /// When to stop waiting for the cluster. Set by the first unanswered check after the deadline.
-    give_up_at: Option<Instant>,
-    /// The tool that has overwritten the change.
-    reverted_by: Option<&'static str>,
-    /// When the pods were last listed, since the start of verification.
-    listed: Duration,
-}
-
-impl VerifyState {
-    /// Records whether the rollouts of these objects have advanced since the last check.
-    fn record_progress(&mut self, read: &[(&ObjectRef, ReadResult)]) {
-        let rollouts = read.iter().filter_map(|(object, seen)| {
-            let seen = seen.as_ref().ok()?.as_ref()?;
-            Some((generation(seen)?, progress::left(&object.kind, seen)?))
-        });
-        if let Some((generation, left)) = rollouts.reduce(|a, b| (a.0 + b.0, a.1 + b.1)) {
-            self.advanced |= self.progress.advances(generation, left);
-            self.advanced |= std::mem::take(&mut self.began_late);
-        }
-    }
-
-    /// Returns the deadline after a check. `changed` is the time of the run's last change.
-    fn deadline(
+    /// Deletes the stored warnings after a success, and updates them after a failure.
+    async fn finish(
         &mut self,
-        until: Timestamp,
-        changed: Option<Timestamp>,
-        within: SignedDuration,
-        now: Timestamp,
-    ) -> Timestamp {
-        match (std::mem::take(&mut self.advanced), changed) {
-            // The fault of a drill never stays for longer than planned.
-            (_, Some(changed)) if self.has_fault => until.min(changed + within),
-            (true, _) => until.max(now + within),
-            (false, _) => until,
+        attempt: &Attempt<'_>,
+        conditions: &[Condition],
+        outcome: &VerifyOutcome,
+    ) -> Result<()> {
+        match outcome {
+            VerifyOutcome::Holds => attempt.clear_warnings().await,
+            VerifyOutcome::Fails(_) | VerifyOutcome::Halted(_) => {
+                attempt.update_warnings(conditions, &mut self.stored).await
+            }
+            VerifyOutcome::Unknown(_) | VerifyOutcome::Reverted(_) | VerifyOutcome::Cancelled(_) => Ok(()),
         }
-    }
-}
-
-/// Checks the pods of the newest revision. With `stable_for`, they must also keep running.
-async fn crash_loops(
-    cluster: &Cluster,
-    object: &ObjectRef,
-    workload: &Value,
-    watched: &mut VerifyState,
-    stable_for: Option<Duration>,
-    elapsed: Duration,
-) -> ConditionState {
-    let listed = match pods_of(cluster, object, workload).await {
-        Ok(listed) => listed,
-        Err(error) => {
-            watched.has_no_answer |= is_transient(&error);
-            return ConditionState::Inconclusive(format!("its pods cannot be listed: {error}"));
-        }
-    };
-    if stable_for.is_none() && !listed.iter().any(in_trouble) {
-        return ConditionState::Holds;
-    }
-    let sets = match (object.kind.as_str(), Selector::of(&workload["spec"]["selector"])) {
-        ("Deployment", Some(selector)) => {
-            let (namespace, selector) = (object.namespace.as_deref(), selector.to_string());
-            cluster.list("apps/v1", "ReplicaSet", namespace, Some(&selector), None, REPLICA_SETS).await
-        }
-        _ => Ok(Vec::new()),
-    };
-    match sets {
-        Ok(sets) => {
-            let sightings = &mut watched.sightings;
-            let newest = pods::of_newest_revision(&object.kind, workload, &listed, &sets);
-            let now = (Timestamp::now(), elapsed);
-            let crashes = pods::not_crash_looping(&newest, sightings, now);
-            crashes.worse(
-                stable_for.map_or(ConditionState::Holds, |time| pods::stable(&newest, sightings, time, now)),
-            )
-        }
-        Err(error) => {
-            watched.has_no_answer |= is_transient(&error);
-            ConditionState::Inconclusive(format!("its replica sets cannot be listed: {error}"))
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn progress_extends_the_deadline_unless_the_fault_of_a_drill_is_in_place() {
-        let at = |second| Timestamp::from_second(second).unwrap();
-        let deadline = |has_fault, until| {
-            let mut state = VerifyState { advanced: true, has_fault, ..VerifyState::default() };
-            state.deadline(at(until), Some(at(0)), SignedDuration::from_secs(60), at(50))
-        };
-        assert_eq!(deadline(false, 60), at(110));
-        assert_eq!(deadline(true, 60), at(60));
-        assert_eq!(deadline(true, 100), at(60), "the undo of a repair has brought the fault back");
-    }
-
-    #[test]
-    fn a_worker_that_takes_over_after_the_deadline_extends_it_once_for_a_rollout() {
-        let at = |second| Timestamp::from_second(second).unwrap();
-        let object = ledger::testing::object("checkout");
-        let rollout = serde_json::json!({"metadata": {"generation": 2}, "status": {"observedGeneration": 2}});
-        let mut state = VerifyState { began_late: true, ..VerifyState::default() };
-        let mut check = |seen: ReadResult, until, now| {
-            state.record_progress(&[(&object, seen)]);
-            state.deadline(at(until), Some(at(0)), SignedDuration::from_secs(60), at(now))
-        };
-        assert_eq!(check(Err("no answer".into()), 60, 90), at(60));
-        assert_eq!(check(Ok(Some(rollout.clone())), 60, 100), at(160));
-        assert_eq!(check(Ok(Some(rollout)), 160, 170), at(160), "the rollout is stuck");
     }
 }

@@ -1,8 +1,8 @@
 //! Executes long steps that change no single object: they wait, drain nodes, or ask people.
 //! After a crash, another worker can continue them.
 
-use super::act::is_left_out;
 use super::condition::{ConditionState, OnCancel, VerifyOutcome};
+use super::for_each::is_left_out;
 use super::live;
 use super::question::ApprovalStep;
 use crate::objects::redact;

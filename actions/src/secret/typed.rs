@@ -6,8 +6,9 @@ use super::{HIDDEN, is_secret_name, last_name};
 /// Commands whose `--key` is the name of a label or taint, not a secret.
 const WITH_PUBLIC_KEY: [&str; 3] = ["label", "taint", "switch-services"];
 
-/// Hides the secrets in a typed line, so that Petrel can record and show it. Unlike `hide`, hides
-/// everything from a secret's name to the closing quote, because the end of the secret is unknown.
+/// Hides the secrets in a typed line, so that Petrel can record and show it. The end of a typed
+/// secret is unknown. So this function hides all text from a secret's name up to the closing quote,
+/// which `hide` does not.
 pub fn hide_typed(text: &str) -> String {
     match around_public_key(text) {
         Some((before, after)) => format!("{}--key{}", hide_words(before), hide_words(after)),

@@ -2,13 +2,11 @@
 
 use crate::cluster::FIELD_MANAGER;
 use crate::json::{any_text, items};
-use crate::objects::STEP_ANNOTATION;
-use crate::objects::{controller, masked, text};
+use crate::objects::{STEP_ANNOTATION, controller, masked, request_of_key, text};
 use crate::secret::{HIDDEN, find, hide};
 use jiff::Timestamp;
 use ledger::{
-    Keys, RequestId, SECRET_HASH_DIGITS, SECRET_HASH_PREFIX, SECRET_KEY_DIGITS, SeenConfiguration,
-    with_key_of,
+    Keys, SECRET_HASH_DIGITS, SECRET_HASH_PREFIX, SECRET_KEY_DIGITS, SeenConfiguration, with_key_of,
 };
 use serde_json::{Value, json};
 
@@ -100,7 +98,7 @@ pub(super) fn seen(
     let manager = last.map(|entry| text(entry, "/manager")).unwrap_or_default();
     let step =
         object["metadata"]["annotations"][STEP_ANNOTATION].as_str().filter(|_| manager == FIELD_MANAGER);
-    let request = step.and_then(|key| key.split('/').next()?.parse::<RequestId>().ok());
+    let request = step.and_then(request_of_key);
     let mut scaled = changes.filter(|entry| entry["fieldsV1"]["f:spec"]["f:replicas"].is_object());
     let doc = configuration(cluster, object, keys);
     SeenConfiguration {

@@ -215,6 +215,21 @@ async fn run_job_unless_running_notices_a_job_that_somebody_started_manually() {
 }
 
 #[tokio::test]
+async fn a_repeated_job_belongs_to_the_cron_job_of_the_first_one() {
+    let environment = Environment::shop().await;
+    let first = environment.plan("run-job cj/nightly-report").await.unwrap();
+    environment.take(&first.steps).await;
+    environment.practice.settled().await;
+    let line = format!("run-job job/{}", first.steps[0].object().unwrap().name);
+    let second = environment.plan(&line).await.unwrap();
+    environment.take(&second.steps).await;
+    let job = environment.object("Job", second.steps[0].object().unwrap().name.as_str());
+    let owner = &job["metadata"]["ownerReferences"][0];
+    assert_eq!(owner["uid"], environment.object("CronJob", "nightly-report")["metadata"]["uid"]);
+    assert_eq!(owner["controller"], true);
+}
+
+#[tokio::test]
 async fn run_job_creates_a_job_from_a_cron_job_or_from_an_old_job() {
     let environment = Environment::shop().await;
     let plan = environment.plan("run-job cj/nightly-report").await.unwrap();

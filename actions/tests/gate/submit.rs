@@ -295,6 +295,26 @@ async fn a_request_without_a_plan_returns_the_reason_and_is_logged() {
 }
 
 #[tokio::test]
+async fn a_secret_in_the_target_or_action_of_a_rejected_request_is_not_logged() {
+    let env = Environment::new("secret_target", RULES).await;
+    let secret = "password=hunter2";
+    for (action, target) in [
+        ("restart", Target::new("lab", Some("shop"), "Deployment", secret)),
+        ("restart", Target::new("lab", Some("shop"), secret, "checkout")),
+        ("restart", Target::new("lab", Some(secret), "Deployment", "checkout")),
+        ("restart", Target::new(secret, Some("shop"), "Deployment", "checkout")),
+        (secret, Target::new("lab", Some("shop"), "Deployment", "checkout")),
+    ] {
+        let typed = Ask { target, ..ask("console:joe", action, "checkout", json!({})) };
+        let answer = env.gate.submit(typed, &RequestOrigin::Other, env.now).await.unwrap();
+        assert!(matches!(answer, SubmitOutcome::Rejected(_)), "{answer:?}");
+    }
+    let entries = format!("{:?}", env.entries().await);
+    assert!(entries.contains("lab: shop/Deployment password=(hidden)"), "{entries}");
+    assert!(!entries.contains("hunter2"), "{entries}");
+}
+
+#[tokio::test]
 async fn a_huge_input_is_truncated_in_the_answer_and_in_the_audit_log() {
     let env = Environment::new("huge_rejection", RULES).await;
     let huge = "x".repeat(100_000);

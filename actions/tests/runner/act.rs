@@ -24,7 +24,7 @@ async fn every_change_of_a_workload_takes_effect_once_and_is_verified() {
         let id = env.ask(line).await;
         assert_eq!(env.end(id).await.0, RequestState::Succeeded, "{line}: {}", env.end(id).await.1);
         let keys: Vec<String> =
-            env.keys().into_iter().filter(|key| key.starts_with(&id.to_string())).collect();
+            env.step_keys().into_iter().filter(|key| key.starts_with(&id.to_string())).collect();
         assert_eq!(keys, [format!("{id}/1/act/0")], "{line}");
         let view = env.view(id).await;
         assert_eq!(view.steps.iter().map(|step| step.state).collect::<Vec<_>>(), [StepState::Done], "{line}");
@@ -53,7 +53,7 @@ async fn a_job_is_created_once_and_watched_to_its_end() {
     let _runner = env.runner("w1").await;
     let id = env.ask("run-job cj/nightly").await;
     env.ends(id, RequestState::Succeeded).await;
-    assert_eq!(env.keys(), [format!("{id}/1/act/0")]);
+    assert_eq!(env.step_keys(), [format!("{id}/1/act/0")]);
 }
 
 #[tokio::test]
@@ -101,7 +101,7 @@ async fn if_the_plan_would_differ_petrel_asks_again() {
     let view = env.until(id, &[RequestState::Awaiting]).await;
     assert_eq!(view.request.state, RequestState::Awaiting, "policy wants a vote on this one");
     assert_eq!(view.request.revision, 2);
-    assert_eq!(env.keys(), Vec::<String>::new());
+    assert_eq!(env.step_keys(), Vec::<String>::new());
     assert_eq!(env.image("checkout"), "shop/app:9");
     env.idle().await;
 }
@@ -143,7 +143,7 @@ async fn if_the_plan_would_differ_and_is_allowed_the_new_plan_runs() {
         "{}",
         view.request.plan.summary
     );
-    assert_eq!(env.keys(), [format!("{id}/2/act/0")]);
+    assert_eq!(env.step_keys(), [format!("{id}/2/act/0")]);
 }
 
 #[tokio::test]

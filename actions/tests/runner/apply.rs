@@ -4,6 +4,7 @@ use super::environment::{Environment, NAMESPACE, STEP, deployment, eventually};
 use actions::gate::{Rejection, SubmitOutcome};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::core::v1::Node;
 use kube::api::{Api, Patch, PatchParams};
 use ledger::{Ask, RequestId, RequestOrigin, RequestState, Risk, Target, VersionFilter, testing};
 use serde_json::{Value, json};
@@ -334,6 +335,40 @@ async fn a_new_value_restarts_its_readers_and_is_undone_if_one_of_them_fails() {
     );
     assert_eq!(restarted("a"), first, "its pods were replaced once more, and read the old value");
     assert!(env.get("Deployment", "a").expect("it")["metadata"]["annotations"][STEP].is_string());
+}
+
+#[tokio::test]
+async fn a_new_value_does_not_succeed_if_somebody_pauses_a_reader_before_its_turn() {
+    let env = Environment::new("runner_config_set_paused").await;
+    let mut map = settings(json!({"LOG_LEVEL": "info"}));
+    map["metadata"]["namespace"] = NAMESPACE.into();
+    for object in [map, reader("a", "shop/app:1"), reader("b", "shop/app:1")] {
+        env.practice.apply(object);
+    }
+    env.practice.settled().await;
+    let nodes: Api<Node> = Api::all(env.client().await);
+    let cordon = async |unschedulable: bool| {
+        let patch = Patch::Merge(json!({"spec": {"unschedulable": unschedulable}}));
+        for node in nodes.list(&Default::default()).await.expect("nodes").items {
+            let name = node.metadata.name.expect("a name");
+            nodes.patch(&name, &PatchParams::default(), &patch).await.expect("patched");
+        }
+    };
+    // The restart of `a` cannot end while all nodes are cordoned.
+    cordon(true).await;
+    let _runner = env.runner("w1").await;
+    let id = env.ask("config-set configmap/settings LOG_LEVEL=debug").await;
+    eventually("the restart of the first reader", || async {
+        env.get("Deployment", "a").expect("it")["metadata"]["annotations"][STEP].is_string()
+    })
+    .await;
+    let deployments: Api<Deployment> = Api::namespaced(env.client().await, NAMESPACE);
+    let pause = Patch::Merge(json!({"spec": {"paused": true}}));
+    deployments.patch("b", &PatchParams::default(), &pause).await.expect("paused");
+    cordon(false).await;
+    let (state, note) = env.end(id).await;
+    assert_ne!(state, RequestState::Succeeded, "{note}");
+    assert!(note.contains("has paused Deployment b"), "{note}");
 }
 
 #[tokio::test]

@@ -68,7 +68,7 @@ async fn after_a_denial_nobody_can_ask_others_and_the_changes_can_be_undone() {
 #[tokio::test]
 async fn a_machine_cannot_approve_the_rest() {
     let machine = "[[machine]]\nname = \"ci\"\nidentities = [\"api:ci\"]\ngroups = [\"oncall\"]\n";
-    let env = environment("steps_machine").await.ruled(machine);
+    let env = environment("steps_machine").await.with_rules(machine);
     let id = ask(&env, vec![approve(&[], Value::Null), scale("cart", 3)], Flow::default()).await;
     let _runner = env.runner("w1").await;
     asked(&env, id).await;

@@ -16,7 +16,7 @@ async fn a_run_cancelled_before_its_first_step_changes_nothing() {
     env.cancel(id).await;
     let note = env.ends(id, RequestState::Cancelled).await;
     assert!(note.contains("nothing was done") && note.contains("cancelled by bob"), "{note}");
-    assert_eq!(env.keys(), Vec::<String>::new());
+    assert_eq!(env.step_keys(), Vec::<String>::new());
 }
 
 #[tokio::test]
@@ -34,7 +34,7 @@ async fn a_run_cancelled_during_verification_keeps_its_change() {
         "{note}"
     );
     assert_eq!(env.image("checkout"), "shop/app:2");
-    assert_eq!(env.keys(), [format!("{id}/1/act/0")]);
+    assert_eq!(env.step_keys(), [format!("{id}/1/act/0")]);
 }
 
 fn never_verified(plan: &mut ledger::Plan) {
@@ -94,5 +94,5 @@ async fn a_run_cancelled_between_two_steps_skips_the_second() {
             && note.contains("step 2 of 2 (change Deployment checkout) was not done"),
         "{note}"
     );
-    assert_eq!(env.keys(), [format!("{id}/1/act/0")]);
+    assert_eq!(env.step_keys(), [format!("{id}/1/act/0")]);
 }

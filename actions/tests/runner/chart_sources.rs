@@ -65,6 +65,7 @@ async fn charts_come_only_from_approved_sources_and_read_nothing_in_the_cluster(
     let lookup = helm.upload("2.0.0", LOOKUP).await;
     for (chart, why) in [
         ("repo/web", "choose a version with --version: 1.0.0"),
+        ("repo/web --version ^1.2", "'^1.2' is not an exact chart version"),
         ("repo/other", "the repository has no such chart"),
         ("evil/web", "there are: repo, registry"),
         ("upload/0123", "there is no such upload"),

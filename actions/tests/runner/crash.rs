@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, time::Duration};
 /// Checks that every request succeeded and took effect exactly once.
 fn assert_once_each(env: &Environment, ends: &[(RequestId, RequestState, String)]) {
     let mut counts: BTreeMap<String, u32> = BTreeMap::new();
-    for key in env.keys() {
+    for key in env.step_keys() {
         *counts.entry(key).or_default() += 1;
     }
     assert!(counts.values().all(|count| *count == 1), "an effect took place twice: {counts:?}");

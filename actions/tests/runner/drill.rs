@@ -42,7 +42,7 @@ async fn a_fault_that_nobody_repairs_is_removed_when_the_drill_ends() {
         let (state, note) = env.end(id).await;
         assert_eq!(state, RequestState::RolledBack, "{fault}: {note}");
         assert_eq!(template(&env), before, "{fault}");
-        assert_eq!(env.keys(), [format!("{id}/1/act/0"), format!("{id}/1/undo/0")], "{fault}");
+        assert_eq!(env.step_keys(), [format!("{id}/1/act/0"), format!("{id}/1/undo/0")], "{fault}");
         env.idle().await;
     }
 }
@@ -56,7 +56,7 @@ async fn a_repair_can_run_during_a_drill_and_ends_it() {
     env.ends(healing, RequestState::Succeeded).await;
     env.ends(id, RequestState::Succeeded).await;
     assert_eq!(template(&env)["containers"], before["containers"]);
-    assert_eq!(env.keys(), [format!("{id}/1/act/0"), format!("{healing}/1/act/0")]);
+    assert_eq!(env.step_keys(), [format!("{id}/1/act/0"), format!("{healing}/1/act/0")]);
 }
 
 #[tokio::test]
@@ -113,7 +113,7 @@ async fn another_worker_removes_the_fault_if_the_first_is_killed() {
         let (end, note) = env.end(id).await;
         assert_eq!(end, RequestState::RolledBack, "{name}: {note}");
         assert_eq!(template(&env), before, "{name}");
-        assert_eq!(env.keys(), [format!("{id}/1/act/0"), format!("{id}/1/undo/0")], "{name}");
+        assert_eq!(env.step_keys(), [format!("{id}/1/act/0"), format!("{id}/1/undo/0")], "{name}");
         env.idle().await;
     }
 }

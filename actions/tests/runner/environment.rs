@@ -18,6 +18,7 @@ use prometheus_client::metrics::histogram::Histogram;
 use sandbox::Sandbox;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap};
+use std::path::PathBuf;
 use std::sync::Mutex;
 use std::time::Duration;
 use tokio::task::JoinHandle;
@@ -68,35 +69,36 @@ pub struct Environment {
 }
 
 /// A running runner. Dropping it kills it at once.
-pub struct Working {
+pub struct RunnerTask {
     task: JoinHandle<()>,
     stop: CancellationToken,
 }
 
-impl Working {
+impl RunnerTask {
     pub async fn stop(mut self) {
         self.stop.cancel();
         (&mut self.task).await.expect("a runner that is stopped does not panic");
     }
 }
 
-impl Drop for Working {
+impl Drop for RunnerTask {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
-pub struct Parts {
+/// The settings of a runner that has not started yet.
+pub struct RunnerParts {
     url: String,
-    /// The key file of this replica.
+    /// The keys of this replica.
     pub keys: Keys,
     pub configs: Vec<ClusterConfig>,
     pub stable_for: Duration,
     policy: PolicyHandle,
 }
 
-impl Parts {
-    pub async fn runner(self, worker: &str, lease: Duration) -> Working {
+impl RunnerParts {
+    pub async fn runner(self, worker: &str, lease: Duration) -> RunnerTask {
         let runner = Runner {
             ledger: connect(&self.url, self.keys).await,
             clusters: Clusters::new(self.configs),
@@ -119,7 +121,7 @@ impl Parts {
             let _listening = listening;
             working.await;
         });
-        Working { task, stop }
+        RunnerTask { task, stop }
     }
 }
 
@@ -157,12 +159,9 @@ impl Environment {
         }
     }
 
-    pub async fn measured(name: &str, prometheus: &str) -> Environment {
-        let mut env = Environment::new(name).await;
-        let config = toml::from_str(&format!("url = '{prometheus}'")).expect("a config");
-        env.config.prometheus = Some(config);
-        env.clusters = Clusters::new(vec![env.config.clone()]);
-        env
+    pub async fn with_prometheus(name: &str, url: &str) -> Environment {
+        let prometheus = toml::from_str(&format!("url = '{url}'")).expect("a config");
+        Environment::new(name).await.configured(|config| config.prometheus = Some(prometheus))
     }
 
     pub fn configured(mut self, change: impl FnOnce(&mut ClusterConfig)) -> Environment {
@@ -171,33 +170,37 @@ impl Environment {
         self
     }
 
-    /// Adds rules to the policy. [`Environment::rule`] can change them later.
-    pub fn ruled(mut self, more: &str) -> Environment {
-        let file = self.folder.path().join("policy.toml");
-        std::fs::write(&file, format!("{POLICY}{more}")).expect("a policy file");
-        self.policy = PolicyHandle::load(&file).expect("a policy");
+    /// Adds rules to the policy. [`Environment::replace_rules`] can change them later.
+    pub fn with_rules(mut self, rules: &str) -> Environment {
+        self.policy = PolicyHandle::load(&self.write_policy(rules)).expect("a policy");
         self
     }
 
-    /// Changes the rules that [`Environment::ruled`] added.
-    pub fn rule(&self, more: &str) {
-        std::fs::write(self.folder.path().join("policy.toml"), format!("{POLICY}{more}"))
-            .expect("a policy file");
-        assert!(self.policy.reload().expect("a policy"), "it is another one");
+    /// Replaces the rules that [`Environment::with_rules`] added.
+    pub fn replace_rules(&self, rules: &str) {
+        self.write_policy(rules);
+        assert!(self.policy.reload().expect("a policy"), "the new rules must differ from the old ones");
+    }
+
+    /// Writes [`POLICY`] and additional rules to the policy file, and returns its path.
+    fn write_policy(&self, rules: &str) -> PathBuf {
+        let file = self.folder.path().join("policy.toml");
+        std::fs::write(&file, format!("{POLICY}{rules}")).expect("a policy file");
+        file
     }
 
     /// Starts a runner with its own connections. Its leases last one second.
-    pub async fn runner(&self, worker: &str) -> Working {
+    pub async fn runner(&self, worker: &str) -> RunnerTask {
         self.runner_with(worker, Duration::from_secs(1)).await
     }
 
-    pub async fn runner_with(&self, worker: &str, lease: Duration) -> Working {
+    pub async fn runner_with(&self, worker: &str, lease: Duration) -> RunnerTask {
         self.parts().runner(worker, lease).await
     }
 
-    /// Returns the parts of a runner, to start it in another thread.
-    pub fn parts(&self) -> Parts {
-        Parts {
+    /// Returns the settings of a runner, to change them or to start the runner in another thread.
+    pub fn parts(&self) -> RunnerParts {
+        RunnerParts {
             stable_for: Duration::ZERO,
             url: self.url.clone(),
             keys: test_keys(),
@@ -214,6 +217,7 @@ impl Environment {
         self.clusters.get(CLUSTER).expect("the cluster")
     }
 
+    /// Returns the cluster with the rights of its administrator instead of Petrel's rights.
     pub fn admin(&self) -> Cluster {
         let file = self.folder.path().join("admin");
         std::fs::write(&file, self.practice.kubeconfig()).expect("a kubeconfig");
@@ -245,6 +249,7 @@ impl Environment {
         self.practice.get(version, kind, Some(NAMESPACE), name)
     }
 
+    /// Returns the name of one pod of a Deployment.
     pub async fn pod(&self, deployment: &str) -> String {
         let label = format!("app={deployment}");
         let pods = self.cluster().list("v1", "Pod", Some(NAMESPACE), Some(&label), None, 10).await;
@@ -280,12 +285,12 @@ impl Environment {
         self.plan_at(line, Timestamp::now()).await.1.expect_err("a refusal").to_string()
     }
 
-    /// Plans a command that somebody made at this time. The key is the id of the request.
+    /// Plans a command as if Ann had typed it at the time `at`. `Ask::key` holds the request's id.
     pub async fn plan_at(&self, line: &str, at: Timestamp) -> (Ask, Result<Plan, PlanError>) {
         let words: Vec<&str> = line.split_whitespace().collect();
         let action = catalogue::action(words[0]).expect("an action");
-        let matches = action.command().try_get_matches_from(&words).expect("an understandable line");
-        let (named, parameters) = action.parse(&matches).expect("a sensible line");
+        let matches = action.command().try_get_matches_from(&words).expect("valid syntax");
+        let (named, parameters) = action.parse(&matches).expect("valid arguments");
         let target = Target::new(CLUSTER, Some(NAMESPACE), named.kind, named.name);
         let id = RequestId::new();
         let context = PlanContext {
@@ -341,8 +346,8 @@ impl Environment {
         let what = format!("{id} to be {states:?}");
         eventually(&what, || async {
             let view = self.view(id).await;
-            let now = view.request.state;
-            (states.contains(&now) || now.is_final()).then_some(view)
+            let state = view.request.state;
+            (states.contains(&state) || state.is_final()).then_some(view)
         })
         .await
     }
@@ -373,7 +378,7 @@ impl Environment {
     }
 
     /// Returns the keys of the steps that changed the cluster, oldest first.
-    pub fn keys(&self) -> Vec<String> {
+    pub fn step_keys(&self) -> Vec<String> {
         let key = |call: &Audited| call.body["metadata"]["annotations"][STEP].as_str().map(str::to_string);
         self.effects().iter().filter_map(key).collect()
     }
@@ -394,7 +399,8 @@ async fn connect(url: &str, keys: Keys) -> Ledger {
 /// API version and kind of [`broken_webhook`].
 pub const WEBHOOK: (&str, &str) = ("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration");
 
-/// Returns the webhook `gate`. It never responds, so the API server refuses these writes.
+/// Returns the webhook `gate`. It never responds, so the API server refuses `operation` on
+/// `resource`.
 pub fn broken_webhook(operation: &str, resource: &str) -> Value {
     let rule =
         json!({"apiGroups": ["*"], "apiVersions": ["*"], "operations": [operation], "resources": [resource]});

@@ -42,7 +42,7 @@ async fn a_run_survives_server_errors_and_latency() {
     for id in ids {
         env.ends(id, RequestState::Succeeded).await;
     }
-    assert_eq!(env.keys().len(), 2);
+    assert_eq!(env.step_keys().len(), 2);
 }
 
 #[tokio::test]
@@ -54,7 +54,7 @@ async fn a_run_on_a_dead_cluster_fails_without_a_change() {
     let _runner = env.runner("w1").await;
     let note = env.ends(id, RequestState::Failed).await;
     assert!(note.contains("nothing was done") && note.contains("Request the change again"), "{note}");
-    assert_eq!(env.keys(), Vec::<String>::new());
+    assert_eq!(env.step_keys(), Vec::<String>::new());
 }
 
 #[tokio::test]
@@ -81,7 +81,7 @@ async fn a_change_that_cannot_be_read_back_is_unknown_and_the_message_says_where
     env.practice.faults().latency(Duration::from_millis(300));
     env.practice.faults().drop_answers(1);
     let _runner = env.runner("w1").await;
-    eventually("the effect", || async { !env.keys().is_empty() }).await;
+    eventually("the effect", || async { !env.step_keys().is_empty() }).await;
     env.practice.faults().refuse(true);
     let note = env.ends(id, RequestState::Unknown).await;
     assert_eq!(env.ledger.gauges().await.unwrap().unknown_runs, 1, "/metrics reports it");
@@ -128,7 +128,7 @@ async fn a_controller_that_writes_ten_times_a_second_does_not_fail_the_run() {
     let _runner = env.runner("w1").await;
     env.ends(id, RequestState::Succeeded).await;
     assert_eq!(env.view(id).await.request.revision, 1);
-    assert_eq!(env.keys(), [format!("{id}/1/act/0")]);
+    assert_eq!(env.step_keys(), [format!("{id}/1/act/0")]);
     busy.abort();
 }
 

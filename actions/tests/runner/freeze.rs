@@ -21,7 +21,7 @@ async fn waits(env: &Environment, id: RequestId) -> RequestView {
 
 #[tokio::test]
 async fn a_run_frozen_before_its_first_step_waits_and_frees_its_target() {
-    let env = Environment::new("runner_frozen").await.ruled(FREEZE);
+    let env = Environment::new("runner_frozen").await.with_rules(FREEZE);
     env.deployment("checkout", 2).await;
     let frozen = env.ask("restart deploy/checkout").await;
     let _runner = env.runner("w1").await;
@@ -35,15 +35,15 @@ async fn a_run_frozen_before_its_first_step_waits_and_frees_its_target() {
 
     let free = env.ask("scale deploy/checkout 3").await;
     assert_eq!(env.end(free).await.0, RequestState::Succeeded, "it may pass");
-    assert_eq!(env.keys(), [format!("{free}/1/act/0")]);
+    assert_eq!(env.step_keys(), [format!("{free}/1/act/0")]);
 
-    env.rule("");
+    env.replace_rules("");
     assert_eq!(env.end(frozen).await.0, RequestState::Succeeded, "the freeze was taken out of the file");
 }
 
 #[tokio::test]
 async fn when_a_freeze_ends_no_more_runs_begin_than_a_cap_allows() {
-    let env = Environment::new("runner_thaw").await.ruled(FREEZE);
+    let env = Environment::new("runner_thaw").await.with_rules(FREEZE);
     let mut ids = Vec::new();
     for name in ["a", "b", "c"] {
         env.deployment(name, 1).await;
@@ -53,7 +53,7 @@ async fn when_a_freeze_ends_no_more_runs_begin_than_a_cap_allows() {
     for id in &ids {
         waits(&env, *id).await;
     }
-    env.rule("[[cap]]\nname = \"one by one\"\neach = \"cluster\"\nat_once = 1\n");
+    env.replace_rules("[[cap]]\nname = \"one by one\"\neach = \"cluster\"\nat_once = 1\n");
     let most = async {
         let mut most = 0;
         loop {

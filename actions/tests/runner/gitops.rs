@@ -140,7 +140,7 @@ fn sync(env: &Environment) -> Value {
     store.expect("the application")["spec"]["syncPolicy"]["automated"].clone()
 }
 
-/// Acts like Argo CD: reverts every change, unless the Application is paused.
+/// Acts like Argo CD: reverts every change of replicas, unless the Application is paused.
 /// Takes milliseconds instead of seconds.
 async fn self_heal(env: &Environment) -> AbortOnDrop {
     let (practice, client) = (env.practice.clone(), env.client().await);
@@ -148,9 +148,16 @@ async fn self_heal(env: &Environment) -> AbortOnDrop {
     AbortOnDrop(tokio::spawn(async move {
         loop {
             tokio::time::sleep(Duration::from_millis(20)).await;
-            let store = practice.get("argoproj.io/v1alpha1", "Application", Some("argocd"), "store");
-            let is_paused = store.is_none_or(|it| it["spec"]["syncPolicy"]["automated"]["enabled"] == false);
-            for name in ["checkout", "cart"].into_iter().filter(|_| !is_paused) {
+            for name in ["checkout", "cart"] {
+                // Patch only a Deployment that differs. A needless patch could start before the
+                // pause, arrive after the change, and revert it.
+                let live = practice.get("apps/v1", "Deployment", Some(NAMESPACE), name).expect("it exists");
+                let store = practice.get("argoproj.io/v1alpha1", "Application", Some("argocd"), "store");
+                let is_paused =
+                    store.is_none_or(|it| it["spec"]["syncPolicy"]["automated"]["enabled"] == false);
+                if is_paused || live["spec"]["replicas"] == 2 {
+                    continue;
+                }
                 let mut manifest = deployment(name, 2, "shop/app:1");
                 manifest["metadata"]["annotations"] = tracked(name);
                 let params = PatchParams::apply("argocd-controller").force();
@@ -203,7 +210,7 @@ async fn the_sync_resumes_after_the_last_temporary_change() {
 #[tokio::test]
 async fn healing_makes_a_temporary_change_where_a_tool_would_revert_it() {
     let healer = "[[machine]]\nname = \"healer\"\nidentities = [\"alert:*\"]\ngroups = [\"machines\"]\n";
-    let env = Environment::new("runner_healing").await.ruled(healer);
+    let env = Environment::new("runner_healing").await.with_rules(healer);
     application(&env, json!({})).await;
     env.deployment("plain", 2).await;
     let lasts = async |actor: &str, name: &str| {
@@ -238,7 +245,7 @@ async fn no_sync_stays_paused_after_crashes_and_failures() {
     }
     env.ends(id, RequestState::Succeeded).await;
     assert_eq!((env.replicas("checkout"), sync(&env)), (2, before.clone()));
-    assert_eq!(env.keys(), [format!("{id}/1/act/1"), format!("{id}/1/undo/0")], "{deaths} deaths");
+    assert_eq!(env.step_keys(), [format!("{id}/1/act/1"), format!("{id}/1/undo/0")], "{deaths} deaths");
 
     let _runner = env.runner("last").await;
     let id = env.ask("set-image deploy/checkout app=crash --for 1h").await;
@@ -277,13 +284,13 @@ async fn a_sync_to_another_cluster_is_not_paused() {
         "metadata": {"name": "store", "namespace": "argocd"},
         "spec": {"destination": {"name": "prod"}, "syncPolicy": {"automated": {"selfHeal": true}}},
         "status": {"resources": managed}});
-    custom(&env, store).await;
+    custom(&env, store.clone()).await;
     let entry = json!({"id": format!("{NAMESPACE}_cart_apps_Deployment"), "v": "v1"});
     let apps = json!({"apiVersion": "kustomize.toolkit.fluxcd.io/v1", "kind": "Kustomization",
         "metadata": {"name": "apps", "namespace": "flux-system"},
         "spec": {"interval": "10m0s", "kubeConfig": {"secretRef": {"name": "prod"}}},
         "status": {"inventory": {"entries": [entry]}}});
-    custom(&env, apps).await;
+    custom(&env, apps.clone()).await;
 
     apply(&env, "kubectl", "search", json!({"labels": {"app.kubernetes.io/instance": "store"}})).await;
     let notes = warnings(&env, "scale deploy/search 3 --for 1h").await;
@@ -291,17 +298,22 @@ async fn a_sync_to_another_cluster_is_not_paused() {
 
     let flux = json!({"kustomize.toolkit.fluxcd.io/name": "apps",
         "kustomize.toolkit.fluxcd.io/namespace": "flux-system"});
-    for (name, manager, marks) in [
-        ("checkout", "argocd-controller", json!({"annotations": tracked("checkout")})),
-        ("cart", "kustomize-controller", json!({"labels": flux})),
+    for (name, manager, marks, mut source) in [
+        ("checkout", "argocd-controller", json!({"annotations": tracked("checkout")}), store),
+        ("cart", "kustomize-controller", json!({"labels": flux}), apps),
     ] {
         let line = format!("scale deploy/{name} 3 --for 1h");
         apply(&env, "kubectl", name, marks.clone()).await;
         let refused = env.refused(&line).await;
         assert!(refused.contains("for another cluster"), "{refused}");
 
-        // The tool writes to the object, so `prod` is this cluster.
+        // Everybody who can edit the object can use the name of the tool as field manager.
         apply(&env, manager, name, marks).await;
+        let refused = env.refused(&line).await;
+        assert!(refused.contains("petrel.dev/in-cluster=true"), "{refused}");
+
+        source["metadata"]["annotations"] = json!({"petrel.dev/in-cluster": "true"});
+        env.practice.apply(source);
         let notes = warnings(&env, &line).await;
         assert!(notes.iter().any(|note| note.ends_with("is paused meanwhile")), "{notes:?}");
     }

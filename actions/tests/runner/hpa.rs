@@ -4,7 +4,7 @@ use super::environment::{Environment, NAMESPACE, deployment};
 use crate::metric::standin::StandIn;
 use actions::catalogue::{AppliedProposal, PlanError};
 use forecast::capacity::watch::Bounds;
-use ledger::{Plan, PodChange, RequestState, Risk};
+use ledger::{Condition, Plan, PodChange, RequestState, Risk};
 use serde_json::{Value, json};
 use std::f64::consts::TAU;
 use std::sync::{
@@ -87,7 +87,7 @@ async fn plan(env: &Environment, line: &str, at: &str) -> Result<Plan, PlanError
 #[tokio::test]
 async fn a_proposal_changes_the_autoscaler_once_and_can_be_undone() {
     let surge = Arc::new(AtomicBool::new(false));
-    let env = Environment::measured("runner_hpa", &surging(0.02, Arc::clone(&surge)).await.url).await;
+    let env = Environment::with_prometheus("runner_hpa", &surging(0.02, Arc::clone(&surge)).await.url).await;
     shop(&env, Some(generous())).await;
     let before = spec(&env, "checkout-hpa").expect("the HPA");
     let _runner = env.runner("w1").await;
@@ -102,7 +102,7 @@ async fn a_proposal_changes_the_autoscaler_once_and_can_be_undone() {
     let needed = (cores(jiff::Timestamp::now().as_second(), 0.0) / 0.5 * 0.9).floor() as u64;
     assert!(after["minReplicas"].as_u64().is_some_and(|min| min >= needed), "{after}, needed {needed}");
     assert_eq!(after["maxReplicas"], 40, "a maximum is never lowered");
-    assert_eq!(env.keys(), [format!("{id}/1/act/0")]);
+    assert_eq!(env.step_keys(), [format!("{id}/1/act/0")]);
     let facts = env.view(id).await.request.plan.blast.facts;
     let labels: Vec<&str> = facts.iter().map(|(label, _)| label.as_str()).collect();
     assert!(
@@ -163,7 +163,7 @@ async fn a_proposal_changes_the_autoscaler_once_and_can_be_undone() {
 async fn in_production_at_least_two_replicas_are_proposed_unless_asked_otherwise() {
     // One pod can carry this load.
     let quiet = multiplied(0.02, |_| 0.02).await;
-    let env = Environment::measured("runner_hpa_two", &quiet.url).await;
+    let env = Environment::with_prometheus("runner_hpa_two", &quiet.url).await;
     shop(&env, None).await;
     let least = async |env: &Environment, line: &str| {
         let plan = plan(env, line, "2026-11-21T12:00:00Z").await.expect("a proposal");
@@ -178,7 +178,7 @@ async fn in_production_at_least_two_replicas_are_proposed_unless_asked_otherwise
 
 #[tokio::test]
 async fn a_missing_autoscaler_is_created_and_its_rollback_deletes_it() {
-    let env = Environment::measured("runner_hpa_new", &prometheus(0.02).await.url).await;
+    let env = Environment::with_prometheus("runner_hpa_new", &prometheus(0.02).await.url).await;
     shop(&env, None).await;
     let _runner = env.runner("w1").await;
     let id = env.ask("hpa propose deploy/checkout --load qps").await;
@@ -219,7 +219,7 @@ async fn a_rollback_reports_its_impact_and_refuses_another_scale_target() {
 
 #[tokio::test]
 async fn a_new_autoscaler_says_how_many_of_the_running_pods_it_removes() {
-    let env = Environment::measured("runner_hpa_removes", &prometheus(0.02).await.url).await;
+    let env = Environment::with_prometheus("runner_hpa_removes", &prometheus(0.02).await.url).await;
     shop(&env, None).await;
     let mut scaled = env.get("Deployment", "checkout").expect("it");
     scaled["spec"]["replicas"] = json!(60);
@@ -235,7 +235,7 @@ async fn a_new_autoscaler_says_how_many_of_the_running_pods_it_removes() {
 
 #[tokio::test]
 async fn an_autoscaler_can_also_scale_by_the_forecast() {
-    let env = Environment::measured("runner_hpa_external", &prometheus(0.02).await.url).await;
+    let env = Environment::with_prometheus("runner_hpa_external", &prometheus(0.02).await.url).await;
     shop(&env, Some(generous())).await;
     let before = spec(&env, "checkout-hpa").expect("the HPA");
     let _runner = env.runner("w1").await;
@@ -258,7 +258,8 @@ async fn an_autoscaler_can_also_scale_by_the_forecast() {
     let back = env.ask("hpa rollback deploy/checkout").await;
     env.ends(back, RequestState::Succeeded).await;
     assert_eq!(spec(&env, "checkout-hpa"), Some(before));
-    let unpredictable = Environment::measured("runner_hpa_unpredictable", &prometheus(0.9).await.url).await;
+    let unpredictable =
+        Environment::with_prometheus("runner_hpa_unpredictable", &prometheus(0.9).await.url).await;
     shop(&unpredictable, Some(generous())).await;
     let line = "hpa propose deploy/checkout --external predicted_cpu";
     let refused = plan(&unpredictable, line, "2026-11-21T12:00:00Z").await.unwrap_err().to_string();
@@ -266,8 +267,47 @@ async fn an_autoscaler_can_also_scale_by_the_forecast() {
 }
 
 #[tokio::test]
+async fn the_autoscaler_must_read_the_forecast_if_the_cluster_has_external_metrics() {
+    let env = Environment::with_prometheus("runner_hpa_adapter", &prometheus(0.02).await.url).await;
+    // This definition adds the API group to discovery, as an adapter such as KEDA does.
+    let schema = json!({"openAPIV3Schema": {"type": "object"}});
+    env.practice.apply(json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": {"name": "queues.external.metrics.k8s.io"},
+        "spec": {"group": "external.metrics.k8s.io", "scope": "Namespaced",
+            "names": {"plural": "queues", "kind": "Queue"},
+            "versions": [{"name": "v1beta1", "served": true, "storage": true, "schema": schema}]}}));
+    shop(&env, Some(generous())).await;
+    let line = "hpa propose deploy/checkout --load qps --external predicted_qps";
+    let conditions = plan(&env, line, "2026-11-21T12:00:00Z").await.expect("a plan").verify.conditions;
+    let Some(Condition::Field { object, pointer, equals }) = conditions.last() else {
+        panic!("{conditions:?}")
+    };
+    assert_eq!(object.name, "checkout-hpa");
+    assert_eq!(pointer, "/status/currentMetrics/1/external/metric/name");
+    assert_eq!(equals, "predicted_qps");
+}
+
+#[tokio::test]
+async fn an_edit_of_the_behavior_counts_only_if_it_comes_after_the_proposal() {
+    let env = Environment::with_prometheus("runner_hpa_behavior", &prometheus(0.02).await.url).await;
+    let mut slow = generous();
+    slow["behavior"] =
+        json!({"scaleDown": {"policies": [{"type": "Pods", "value": 1, "periodSeconds": 60}]}});
+    shop(&env, Some(slow)).await;
+    let _runner = env.runner("w1").await;
+    let id = env.ask("hpa propose deploy/checkout").await;
+    env.ends(id, RequestState::Succeeded).await;
+    let request = env.view(id).await.request;
+    let applied = AppliedProposal::begin(&env.cluster(), &request).await.unwrap().expect("a forecast");
+    let mut hpa = applied.hpa(&env.cluster()).await.unwrap().expect("the HPA");
+    assert!(!applied.is_edited(&hpa));
+    hpa["spec"]["behavior"]["scaleDown"]["policies"][0]["value"] = json!(2);
+    assert!(applied.is_edited(&hpa));
+}
+
+#[tokio::test]
 async fn an_unpredictable_load_keeps_the_reactive_autoscaler() {
-    let env = Environment::measured("runner_hpa_keep", &prometheus(0.9).await.url).await;
+    let env = Environment::with_prometheus("runner_hpa_keep", &prometheus(0.9).await.url).await;
     shop(&env, Some(generous())).await;
     let kept = plan(&env, "hpa propose deploy/checkout", "2026-11-21T12:00:00Z").await.unwrap_err();
     let said = kept.to_string();
@@ -278,7 +318,7 @@ async fn an_unpredictable_load_keeps_the_reactive_autoscaler() {
 
 #[tokio::test]
 async fn planning_again_gives_the_same_plan() {
-    let env = Environment::measured("runner_hpa_same", &prometheus(0.02).await.url).await;
+    let env = Environment::with_prometheus("runner_hpa_same", &prometheus(0.02).await.url).await;
     shop(&env, Some(generous())).await;
     let at = "2026-11-21T12:00:07Z";
     let first = plan(&env, "hpa propose deploy/checkout", at).await.unwrap();
@@ -289,7 +329,7 @@ async fn planning_again_gives_the_same_plan() {
 
 #[tokio::test]
 async fn autoscalers_of_other_tools_and_missing_metrics_are_reported() {
-    let env = Environment::measured("runner_hpa_other", &prometheus(0.02).await.url).await;
+    let env = Environment::with_prometheus("runner_hpa_other", &prometheus(0.02).await.url).await;
     let mut memory = generous();
     memory["metrics"][0]["resource"]["name"] = "memory".into();
     shop(&env, Some(memory)).await;

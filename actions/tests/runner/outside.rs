@@ -1,7 +1,7 @@
 //! Tests steps outside of the cluster: calls of services, and commands on hosts.
 
 use super::{
-    environment::{Environment, NAMESPACE, Working, eventually},
+    environment::{Environment, NAMESPACE, RunnerTask, eventually},
     plans::{self, answer, asked, replicas},
 };
 use crate::{
@@ -217,7 +217,7 @@ async fn a_missing_part_of_an_answer_fails_at_once() {
 async fn changed_setting(
     name: &str,
     shows: impl Fn(u32, u32) -> (u16, Value) + Send + Sync + 'static,
-) -> (Environment, RequestId, StandIn, Working) {
+) -> (Environment, RequestId, StandIn, RunnerTask) {
     let (changes, looks) = (AtomicU32::new(0), AtomicU32::new(0));
     let stand_in = StandIn::start(move |line| match line.split(' ').next() {
         Some("PUT") => {

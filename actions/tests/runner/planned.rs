@@ -31,7 +31,7 @@ async fn a_change_runs_at_its_planned_start_and_not_before() {
     env.ends(id, RequestState::Succeeded).await;
     let view = env.view(id).await;
     assert!(view.steps[0].intended_at >= view.request.ask.not_before.expect("a planned start"));
-    assert_eq!(env.keys(), [format!("{id}/1/act/0")]);
+    assert_eq!(env.step_keys(), [format!("{id}/1/act/0")]);
 }
 
 /// If the plan has changed by the planned start, Petrel does not run it, even if the policy would
@@ -51,7 +51,7 @@ async fn nothing_runs_at_the_planned_start_if_the_plan_would_differ() {
 #[tokio::test]
 async fn a_freeze_at_the_planned_start_does_not_move_it() {
     let freeze = "[[freeze]]\nname = \"stocktaking\"\nfrom = \"0 0 0 * * *\"\nlasts = \"24h\"\n";
-    let env = Environment::new("runner_planned_freeze").await.ruled(freeze);
+    let env = Environment::new("runner_planned_freeze").await.with_rules(freeze);
     env.deployment("checkout", 2).await;
     let id = plan(&env, "scale deploy/checkout 3", 1).await;
     let _runner = env.runner("w1").await;
@@ -66,16 +66,16 @@ async fn a_freeze_at_the_planned_start_does_not_move_it() {
 
 #[tokio::test]
 async fn nothing_runs_at_the_planned_start_if_the_policy_decides_differently_by_then() {
-    let env = Environment::new("runner_planned_policy").await.ruled("");
+    let env = Environment::new("runner_planned_policy").await.with_rules("");
     env.deployment("checkout", 2).await;
     let most = |per_hour| format!("[[cap]]\nname = \"many\"\neach = \"cluster\"\nper_hour = {per_hour}\n");
     let id = plan(&env, "scale deploy/checkout 3", 2).await;
-    env.rule(&most(100));
+    env.replace_rules(&most(100));
     let _runner = env.runner("w1").await;
     assert_eq!(env.end(id).await.0, RequestState::Succeeded, "it is allowed as before");
 
     let id = plan(&env, "restart deploy/checkout", 2).await;
-    env.rule(&most(0));
+    env.replace_rules(&most(0));
     let note = env.ends(id, RequestState::Failed).await;
     assert!(note.contains("The policy has changed since the approval"), "{note}");
 }
@@ -84,7 +84,7 @@ async fn nothing_runs_at_the_planned_start_if_the_policy_decides_differently_by_
 async fn nothing_runs_at_the_planned_start_if_the_error_budget_is_spent_by_then() {
     let cap =
         "[[cap]]\nname = \"spent\"\neach = \"cluster\"\nper_hour = 0\nwhen = 'plan.error_budget <= 0'\n";
-    let env = Environment::new("runner_planned_budget").await.ruled(cap);
+    let env = Environment::new("runner_planned_budget").await.with_rules(cap);
     env.deployment("checkout", 2).await;
     let id = plan(&env, "scale deploy/checkout 3", 1).await;
     let target = env.view(id).await.request.plan.target.key();

@@ -3,7 +3,10 @@
 use super::environment::{NAMESPACE, broken_webhook, eventually};
 use super::release::{HOOK, Helm, LEVEL, WORKLOAD};
 use actions::helm::Revision;
-use ledger::{Plan, RequestState};
+use k8s_openapi::api::apps::v1::Deployment;
+use kube::api::{Api, Patch, PatchParams};
+use ledger::{Condition, ObjectRef, Plan, RequestState};
+use serde_json::json;
 use std::time::Duration;
 
 #[tokio::test]
@@ -25,6 +28,48 @@ async fn an_upgrade_whose_pods_do_not_start_is_rolled_back() {
     let id = helm.env.ask(&upgrade).await;
     let note = helm.env.ends(id, RequestState::Unknown).await;
     assert!(note.contains("ConfigMap level is still being deleted") && note.contains("--to 3"), "{note}");
+}
+
+#[tokio::test]
+async fn a_new_claim_must_be_bound_unless_it_waits_for_a_pod() {
+    let Some(helm) = Helm::new("release_claims").await else { return };
+    let mut template = String::new();
+    for (name, mode) in [("early", "Immediate"), ("late", "WaitForFirstConsumer")] {
+        helm.env.practice.apply(json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass",
+            "metadata": {"name": name}, "provisioner": "example.org/disk", "volumeBindingMode": mode}));
+        let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name},
+            "spec": {"storageClassName": name, "accessModes": ["ReadWriteOnce"],
+                "resources": {"requests": {"storage": "1Gi"}}}});
+        template.push_str(&format!("---\n{claim:#}\n"));
+    }
+    let id = helm.env.ask(&format!("helm-install web {}", helm.upload("1.0.0", &template).await)).await;
+    let object = ObjectRef::new("v1", "PersistentVolumeClaim", Some(NAMESPACE), "early");
+    let bound = Condition::Field { object, pointer: "/status/phase".into(), equals: json!("Bound") };
+    assert_eq!(helm.env.view(id).await.request.plan.verify.conditions, [bound]);
+    let _runner = helm.env.runner("w1").await;
+    helm.env.ends(id, RequestState::Succeeded).await;
+}
+
+#[tokio::test]
+async fn an_upgrade_neither_succeeds_nor_is_rolled_back_if_somebody_pauses_its_rollout() {
+    let Some(helm) = Helm::new("release_paused").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let unready = r#"{annotations: {practice.petrel.dev/behaviour: "unready with shop/app:2"}, labels:"#;
+    let chart = helm.upload("1.0.0", &WORKLOAD.replace("{labels:", unready)).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=shop/app:2")).await;
+    eventually("the worker's first read of the Deployment", || async {
+        let progress = helm.env.view(id).await.run.and_then(|run| run.progress);
+        progress.is_some_and(|line| line.contains("pods updated"))
+    })
+    .await;
+    let deployments: Api<Deployment> = Api::namespaced(helm.env.client().await, NAMESPACE);
+    let pause = Patch::Merge(json!({"spec": {"paused": true}}));
+    deployments.patch("web", &PatchParams::default(), &pause).await.expect("paused");
+    let note = helm.env.ends(id, RequestState::Failed).await;
+    assert!(note.contains("has paused Deployment web") && note.contains("Helm could discard"), "{note}");
+    assert_eq!(helm.env.image("web"), "shop/app:2");
+    assert_eq!(helm.history().await.len(), 2);
 }
 
 #[tokio::test]

@@ -103,6 +103,15 @@ async fn no_command_runs_in_a_folder_that_the_configuration_does_not_allow() {
     }
 }
 
+#[tokio::test]
+async fn a_refusal_names_a_log_that_is_not_text() {
+    let (env, _dir, folder) = env("rotate_binary").await;
+    fs::write(folder.join("web.log"), b"\0\0\0\0lines\n").expect("a file");
+    env.practice.on_exec(move |exec| Some(really(exec, &folder)));
+    let refused = env.refused("rotate-logs deploy/checkout /var/log/app/web*.log").await;
+    assert!(refused.contains("web.log is left alone, because it is not text"), "{refused}");
+}
+
 /// The host `db-1` is this machine, which is no node of the cluster.
 #[tokio::test]
 async fn logs_on_a_machine_are_rotated_only_in_its_own_folders() {

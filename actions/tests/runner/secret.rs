@@ -41,7 +41,7 @@ fn plant(template: &mut Value, revision: &str) {
 
 #[tokio::test]
 async fn the_database_contains_no_secret_of_a_plan() {
-    let env = Environment::new("runner_secret").await.ruled(REFUSED);
+    let env = Environment::new("runner_secret").await.with_rules(REFUSED);
     let mut job = cron_job();
     plant(&mut job["spec"]["jobTemplate"]["spec"]["template"], "job");
     env.practice.apply(job);

@@ -204,5 +204,5 @@ async fn a_run_that_dies_after_each_write_makes_each_change_once() {
     let (state, note) = env.end(id).await;
     assert_eq!((state, all_replicas(&env)), (RequestState::RolledBack, [2, 2, 2]), "{note}");
     let expected = ["act/0", "act/2", "stop/1", "undo/1", "undo/2"].map(|step| format!("{id}/1/{step}"));
-    assert_eq!(env.keys(), expected);
+    assert_eq!(env.step_keys(), expected);
 }

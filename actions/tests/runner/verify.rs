@@ -20,7 +20,7 @@ async fn an_image_that_crashes_is_undone() {
     assert!(note.contains("CrashLoopBackOff") && note.contains("Undone"), "{note}");
     assert_eq!(env.view(id).await.request.failure, Some(RunFailure::UnverifiedUndone));
     assert_eq!(env.image("checkout"), "shop/app:1");
-    assert_eq!(env.keys(), [format!("{id}/1/act/0"), format!("{id}/1/undo/0")]);
+    assert_eq!(env.step_keys(), [format!("{id}/1/act/0"), format!("{id}/1/undo/0")]);
     let states: Vec<StepState> = env.view(id).await.steps.iter().map(|step| step.state).collect();
     assert_eq!(states, [StepState::Done, StepState::Done]);
 }
@@ -125,7 +125,7 @@ async fn an_object_that_somebody_else_changed_is_not_undone() {
     );
     assert_eq!((env.image("checkout").as_str(), env.replicas("checkout")), ("crash", 5));
     assert_eq!(env.view(id).await.request.failure, Some(RunFailure::Unverified));
-    assert_eq!(env.keys(), [format!("{id}/1/act/0")]);
+    assert_eq!(env.step_keys(), [format!("{id}/1/act/0")]);
 }
 
 #[tokio::test]
@@ -215,7 +215,7 @@ async fn a_change_neither_succeeds_nor_is_undone_if_somebody_pauses_its_rollout(
     assert!(note.contains("has paused Deployment checkout") && note.contains("Not undone"), "{note}");
     assert_eq!(env.view(id).await.request.failure, Some(RunFailure::Unverified));
     assert_eq!(env.image("checkout"), "shop/app:2");
-    assert_eq!(env.keys(), [format!("{id}/1/act/0")]);
+    assert_eq!(env.step_keys(), [format!("{id}/1/act/0")]);
 }
 
 #[tokio::test]
@@ -336,7 +336,7 @@ async fn a_runner_that_stops_hands_over_its_run_at_once() {
     env.ends(id, RequestState::RolledBack).await;
     let run = eventually("the run", || async { env.view(id).await.run }).await;
     assert_eq!(run.attempt, 2);
-    assert_eq!(env.keys(), [format!("{id}/1/act/0"), format!("{id}/1/undo/0")], "no step ran twice");
+    assert_eq!(env.step_keys(), [format!("{id}/1/act/0"), format!("{id}/1/undo/0")], "no step ran twice");
 }
 
 #[tokio::test]

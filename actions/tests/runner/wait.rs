@@ -76,7 +76,7 @@ async fn after_a_wait(env: &Environment) -> RequestId {
 #[tokio::test]
 async fn a_run_that_begins_with_a_wait_makes_no_first_change_in_a_freeze() {
     let freeze = "[[freeze]]\nname = \"stocktaking\"\nfrom = \"0 0 0 * * *\"\nlasts = \"24h\"\n";
-    let env = environment("steps_freeze").await.ruled(freeze);
+    let env = environment("steps_freeze").await.with_rules(freeze);
     let id = after_a_wait(&env).await;
     let _runner = env.runner("w1").await;
     let run = paused(&env, id).await.run.unwrap();
@@ -84,7 +84,7 @@ async fn a_run_that_begins_with_a_wait_makes_no_first_change_in_a_freeze() {
     assert!(waits_for.starts_with("the freeze \"stocktaking\" ends, "), "{waits_for}");
     assert_eq!(all_replicas(&env), [2, 2, 2]);
 
-    env.rule("");
+    env.replace_rules("");
     env.ledger.wake_run(run.id).await.unwrap();
     let (state, note) = env.end(id).await;
     assert_eq!((state, all_replicas(&env)), (RequestState::Succeeded, [4, 2, 2]), "{note}");
@@ -98,7 +98,7 @@ async fn a_run_that_begins_with_a_wait_checks_its_plan_again_before_the_first_ch
     let _runner = env.runner("w1").await;
     let (state, note) = env.end(id).await;
     assert_eq!((state, env.view(id).await.request.revision), (RequestState::Succeeded, 2), "{note}");
-    assert_eq!(env.keys(), [format!("{id}/2/act/0")], "only the new plan was allowed");
+    assert_eq!(env.step_keys(), [format!("{id}/2/act/0")], "only the new plan was allowed");
 }
 
 #[tokio::test]

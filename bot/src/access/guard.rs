@@ -175,10 +175,16 @@ pub fn warnings(view: &RequestView) -> Access {
 /// and Helm can concern any namespace, so they need the permission for all namespaces.
 pub fn no_plan(action: &str, target: &Target) -> Access {
     let is_runbook = catalogue::action(action).is_some_and(|action| action.is_runbook());
-    match is_runbook
-        || matches!(action, action_name::DRAIN | action_name::APPLY)
-        || action.starts_with("helm-")
-    {
+    let spans_namespaces = matches!(
+        action,
+        action_name::DRAIN
+            | action_name::APPLY
+            | action_name::HELM_INSTALL
+            | action_name::HELM_UPGRADE
+            | action_name::HELM_ROLLBACK
+            | action_name::HELM_UNINSTALL
+    );
+    match is_runbook || spans_namespaces {
         true => requests(&target.cluster),
         false => Access::describe(target),
     }
@@ -229,7 +235,8 @@ mod tests {
     fn a_planning_error_that_can_name_other_namespaces_needs_all_of_them() {
         let target = Target::new("prod", Some("shop"), "Deployment", "checkout");
         assert_eq!(no_plan("scale", &target), Access::describe(&target));
-        for action in ["drain", "apply", "helm-upgrade"] {
+        let names = catalogue::catalogue().into_iter().map(|action| action.name());
+        for action in names.filter(|name| name.starts_with("helm-")).chain(["drain", "apply"]) {
             assert_eq!(no_plan(action, &target), requests("prod"), "{action}");
         }
     }

@@ -31,7 +31,7 @@ pub async fn of_request(app: &App, request: &Request) -> Option<Picture> {
         return Some(Picture { id, alt: kept.alt });
     }
     let cluster = app.clusters.get(&request.plan.target.cluster).ok()?;
-    match tokio::time::timeout(PATIENCE, actions::catalogue::drawing(&cluster, request)).await {
+    match tokio::time::timeout(PATIENCE, actions::catalogue::proposal_plot(&cluster, request)).await {
         Ok(Ok(Some(plot))) => {
             store_as(id, &app.ledger, plot, &Guard::request(request), Timestamp::now()).await
         }

@@ -197,8 +197,9 @@ impl Remove {
         let registry = location.registry()?;
         ensure!(
             registry.forget(name).await?,
-            "`petrel cluster add` has not registered a cluster {name} here, so nothing was changed. \
-             Remove its [[cluster]] from petrel.toml, or from the chart value `clusters`. \
+            "cluster {name} was not added with `petrel cluster add`, so nothing was changed. \
+             To remove the cluster, delete its [[cluster]] from petrel.toml, \
+             or its entry in the chart value `clusters`. \
              To delete Petrel's token and roles in that cluster, run:\n  \
              kubectl --context {context} -n petrel delete --ignore-not-found secret petrel-token\n  \
              kubectl --context {context} delete --ignore-not-found clusterrolebinding,clusterrole \

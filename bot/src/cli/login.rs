@@ -34,12 +34,16 @@ impl LoginArgs {
         let call = || http.get(format!("{base}/api/v1/clusters")).bearer_auth(&secret).send();
         let no_answer = || format!("Petrel does not answer at {base}; set --url");
         // Check the connection first, so that nobody opens an address that does not work.
-        call().await.with_context(no_answer)?;
+        let status = call().await.with_context(no_answer)?.status();
+        if status != StatusCode::UNAUTHORIZED {
+            bail!("{base} answers with {status} and cannot sign you in; check --url, or try again later");
+        }
         println!("Open this address and check that it shows the code {}:", code(&id).unwrap_or_default());
         println!("{base}/terminal?id={id}");
         let begun = Instant::now();
         while begun.elapsed() < PATIENCE {
-            if call().await.with_context(no_answer)?.status() != StatusCode::UNAUTHORIZED {
+            // Keep waiting after any error status, such as 503 from a proxy during a restart.
+            if call().await.with_context(no_answer)?.status().is_success() {
                 store(base, &secret)?;
                 println!("This terminal is signed in for 12 hours, or until you sign out in the console.");
                 return Ok(ExitCode::SUCCESS);

@@ -13,7 +13,7 @@ use super::{
     line::{command_in, context, not_here},
     nearest::{locate, with_reasons},
     objectives, on_call, patterns, people, pull_request, releases,
-    reply::{Caller, CommandResult, Reply, Stop},
+    reply::{Caller, Reply, Stop},
     requests, stats, timeline, versions, volumes, waiting, why,
 };
 use crate::{app::App, cards::Card};
@@ -184,10 +184,7 @@ async fn execute(
 
 async fn run_own_command(app: &App, caller: &Caller, command: OwnLine) -> Result<Reply, LedgerError> {
     let started = Instant::now();
-    let reply = match dispatch(app, caller, &command).await {
-        Ok(reply) | Err(Stop::Reply(reply)) => reply,
-        Err(Stop::Ledger(error)) => return Err(error),
-    };
+    let reply = dispatch(app, caller, &command).await?;
     if command.kind.reads() {
         let canonical = hide_typed(&command.canonical);
         let record = QueryRecord {
@@ -201,8 +198,8 @@ async fn run_own_command(app: &App, caller: &Caller, command: OwnLine) -> Result
     Ok(reply)
 }
 
-async fn dispatch(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
-    match command.kind {
+async fn dispatch(app: &App, caller: &Caller, command: &OwnLine) -> Result<Reply, LedgerError> {
+    let result = match command.kind {
         OwnCommand::Clusters => clusters::list(app, caller).await,
         OwnCommand::Find => find::find(app, caller, command).await,
         OwnCommand::Owner => find::owner(app, caller, command).await,
@@ -242,5 +239,6 @@ async fn dispatch(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
         OwnCommand::WhoAmI => Ok(people::whoami(app, caller)),
         OwnCommand::People => people::people(app, caller, command).await,
         OwnCommand::Help => Ok(Reply::private(command_help(command.text("command")))),
-    }
+    };
+    result.or_else(Stop::into_reply)
 }

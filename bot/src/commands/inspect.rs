@@ -54,7 +54,7 @@ pub async fn inspect(app: &App, caller: &Caller, command: &OwnLine) -> CommandRe
         Ok(Err(error)) => return Ok(failed(format!("Cannot inspect {}: {error}", cluster.name()))),
         Err(_) => {
             let why = format!(
-                "The inspection takes longer than {} s. Choose fewer checks with `--only`.",
+                "The inspection timed out after {} s. Choose fewer checks with `--only`.",
                 DEADLINE.as_secs()
             );
             return Ok(failed(why));

@@ -9,6 +9,7 @@ use super::grammar::{
 use super::line::{access_of, ask_from_person};
 use super::names::kinds;
 use super::reply::{Caller, Reply};
+use crate::access::VisibleClusters;
 use crate::app::App;
 use crate::cards::{Card, code_span, literal};
 use actions::cluster::{self, by_word};
@@ -28,7 +29,7 @@ const MAX_COMPARED_OBJECTS: u32 = 5_000;
 /// workload, or if the inventory cannot tell.
 pub async fn is_missing(app: &App, who: &Principal, target: &Target, now: Timestamp) -> bool {
     let Target { cluster, namespace, kind, name, .. } = target;
-    if !matches!(kind.as_str(), "Deployment" | "StatefulSet" | "DaemonSet")
+    if !WORKLOADS.contains(&kind.as_str())
         || !app.may_get(who, cluster, kind, namespace.as_deref(), name, now).await
     {
         return false;
@@ -48,11 +49,15 @@ pub async fn is_missing(app: &App, who: &Principal, target: &Target, now: Timest
         && app.objects_for(who, any(), now).await.is_ok_and(|found| !found.is_empty())
 }
 
-/// Whether the policy needs a reason with every plan of the command `line`, and `line` has none.
+/// Returns a context without a default cluster or namespace.
+fn parse_context(clusters: &VisibleClusters) -> ParseContext<'_> {
+    ParseContext { clusters: &clusters.listed, hidden: &clusters.unlisted, ..ParseContext::default() }
+}
+
+/// Whether the policy refuses every plan of the command `line` because it has no reason.
 pub fn needs_why(app: &App, caller: &Caller, line: &str) -> bool {
     let (policy, clusters) = (app.policy.current(), app.clusters_for(&caller.who, caller.now));
-    let context =
-        ParseContext { clusters: &clusters.listed, hidden: &clusters.unlisted, ..ParseContext::default() };
+    let context = parse_context(&clusters);
     let Ok(ParsedCommand::Ask(parsed)) = parse(line, &context) else { return false };
     let Ok(ask) = ask_from_person(&policy, caller, parsed, line) else { return false };
     // Assume no recent activity. The gate checks the policy's caps later, when the person sends the
@@ -89,11 +94,10 @@ async fn suggest(app: &App, who: &Principal, line: &str, card: &Card, now: Times
         return Some(card);
     }
     let clusters = app.clusters_for(who, now);
-    let context =
-        ParseContext { clusters: &clusters.listed, hidden: &clusters.unlisted, ..ParseContext::default() };
+    let context = parse_context(&clusters);
     let mut lines = Vec::new();
     if let Some((Some(kind), name)) = grammar::object(line) {
-        let anywhere = of_kind(Some(kind), name);
+        let anywhere = name_filter(Some(kind), name);
         let in_cluster = InventoryFilter {
             clusters: option(line, "-c", "--cluster").into_iter().map(String::from).collect(),
             ..anywhere.clone()
@@ -110,20 +114,16 @@ async fn suggest(app: &App, who: &Principal, line: &str, card: &Card, now: Times
         if kind == "Pod" || WORKLOADS.contains(&kind) {
             searches.insert(1, InventoryFilter { kinds: WORKLOADS.map(String::from).to_vec(), ..typed });
         }
-        for objects in searches {
-            if lines.is_empty() {
-                lines = about(app, who, line, objects, &context, now).await;
-            }
-        }
+        lines = commands_for_first_match(app, who, line, searches, &context, now).await;
     }
     if lines.is_empty() {
-        lines = similar(app, who, line, &context, now).await;
+        lines = commands_for_similar_names(app, who, line, &context, now).await;
     }
     if lines.is_empty() {
         let names = completion::names(app, who, line, &context, now).await;
         lines.extend(corrected(line, &names));
     }
-    with_lines(card, lines)
+    with_suggestions(card, lines)
 }
 
 /// Suggests namespaces for a query that names an object but no namespace. Suggests only objects
@@ -136,8 +136,7 @@ pub async fn suggest_namespace(
     now: Timestamp,
 ) -> Option<Card> {
     let clusters = app.clusters_for(who, now);
-    let context =
-        ParseContext { clusters: &clusters.listed, hidden: &clusters.unlisted, ..ParseContext::default() };
+    let context = parse_context(&clusters);
     let cluster = match parse(line, &context) {
         Ok(ParsedCommand::Query(query)) if query.namespace.is_none() => query.cluster,
         _ => return None,
@@ -145,15 +144,15 @@ pub async fn suggest_namespace(
     // In `get pods`, the word after the command is a kind and not a name.
     let (kind, name) =
         grammar::object(line).filter(|(kind, name)| kind.is_some() || by_word(name).is_none())?;
-    let objects = InventoryFilter { clusters: vec![cluster], ..of_kind(kind, name) };
-    let mut lines = about(app, who, line, objects, &context, now).await;
+    let objects = InventoryFilter { clusters: vec![cluster], ..name_filter(kind, name) };
+    let mut lines = commands_for_first_match(app, who, line, vec![objects], &context, now).await;
     lines.retain(|other| match parse(other, &context) {
         Ok(ParsedCommand::Query(query)) => {
             query.namespace.is_some() && app.may_query(who, &access_of(&query), now).is_ok()
         }
         _ => false,
     });
-    with_lines(card, lines)
+    with_suggestions(card, lines)
 }
 
 /// Completes the card about an invalid command. If the object's kind, namespace or cluster is
@@ -172,19 +171,17 @@ pub async fn locate(
     let kind = grammar::object(typed).and_then(|(kind, _)| kind);
     let is_complete = kind.is_some() && parse(line, context).is_ok();
     let (cluster, namespace) = (option(line, "-c", "--cluster"), option(line, "-n", "--namespace"));
-    let mut lines = Vec::new();
-    for (cluster, namespace) in
-        [(cluster.or(context.cluster), namespace.or(context.namespace)), (cluster, namespace)]
-    {
-        if lines.is_empty() {
-            let objects = InventoryFilter {
-                clusters: cluster.into_iter().map(String::from).collect(),
-                namespace: namespace.map(String::from),
-                ..of_kind(kind, name.clone())
-            };
-            lines = about(app, who, line, objects, context, now).await;
-        }
-    }
+    let search = |cluster: Option<&str>, namespace: Option<&str>| InventoryFilter {
+        clusters: cluster.into_iter().map(String::from).collect(),
+        namespace: namespace.map(String::from),
+        ..name_filter(kind, name.clone())
+    };
+    // Search the default cluster and namespace first.
+    let searches = vec![
+        search(cluster.or(context.cluster), namespace.or(context.namespace)),
+        search(cluster, namespace),
+    ];
+    let mut lines = commands_for_first_match(app, who, line, searches, context, now).await;
     if is_complete && !lines.is_empty() {
         return card;
     }
@@ -192,48 +189,56 @@ pub async fn locate(
         // The card's title names the first mistake. Add the unknown name as a second mistake.
         let place = namespace.map(|namespace| format!(" in {namespace}")).unwrap_or_default();
         let text = Some(literal(&format!("Also, Petrel cannot find '{name}'{place}.")));
-        let near = similar(app, who, line, context, now).await;
-        if let Some(card) = with_lines(&Card { text, ..card.clone() }, near) {
+        let near = commands_for_similar_names(app, who, line, context, now).await;
+        if let Some(card) = with_suggestions(&Card { text, ..card.clone() }, near) {
             return card;
         }
     }
     if !is_complete && lines.is_empty() && context.clusters.len() <= MAX_SUGGESTIONS {
         let in_each = context.clusters.iter().map(|cluster| with_option(line, CLUSTER, cluster));
-        lines = in_each.filter_map(|line| question(&line, context)).collect();
+        lines = in_each.filter_map(|line| canonical_query(&line, context)).collect();
     }
-    with_lines(&Card { text: None, ..card.clone() }, lines).unwrap_or(card)
+    with_suggestions(&Card { text: None, ..card.clone() }, lines).unwrap_or(card)
 }
 
 /// Returns the canonical command if it is a valid query.
-fn question(line: &str, context: &ParseContext<'_>) -> Option<String> {
+fn canonical_query(line: &str, context: &ParseContext<'_>) -> Option<String> {
     match parse(line, context) {
         Ok(ParsedCommand::Query(line)) => Some(line.canonical),
         _ => None,
     }
 }
 
-fn of_kind(kind: Option<&str>, name: String) -> InventoryFilter {
+/// Selects objects by name. Without a `kind`, searches all of [`kinds`].
+fn name_filter(kind: Option<&str>, name: String) -> InventoryFilter {
     let kinds = kind.map_or_else(kinds, |kind| vec![kind.to_string()]);
     InventoryFilter { kinds, name: Some(name), limit: MAX_SEARCHED_OBJECTS, ..InventoryFilter::default() }
 }
 
-/// Returns a valid command for each of the matching objects.
-async fn about(
+/// Returns `line` for each object that a search finds. Uses the first search that leads to a valid
+/// command.
+async fn commands_for_first_match(
     app: &App,
     who: &Principal,
     line: &str,
-    objects: InventoryFilter,
+    searches: Vec<InventoryFilter>,
     context: &ParseContext<'_>,
     now: Timestamp,
 ) -> Vec<String> {
-    // Ignore errors, because suggestions are optional.
-    let found = app.objects_for(who, objects, now).await.unwrap_or_default();
-    moved_to(line, &found, context)
+    for search in searches {
+        // Ignore errors, because suggestions are optional.
+        let found = app.objects_for(who, search, now).await.unwrap_or_default();
+        let lines = commands_for_objects(line, &found, context);
+        if !lines.is_empty() {
+            return lines;
+        }
+    }
+    Vec::new()
 }
 
 /// Returns commands for the objects whose name and namespace are most similar to those in `line`.
 /// Keeps the kind and the cluster.
-async fn similar(
+async fn commands_for_similar_names(
     app: &App,
     who: &Principal,
     line: &str,
@@ -252,9 +257,8 @@ async fn similar(
         let near = nearest(typed, found.iter().filter_map(|one| one.namespace.as_deref())).map(String::from);
         found.retain(|one| one.namespace == near);
     }
-    let near = nearest(&name, found.iter().map(|one| one.name.as_str())).map(String::from);
-    found.retain(|one| near.as_ref() == Some(&one.name));
-    let mut lines = moved_to(line, &found, context);
+    keep_nearest_name(&mut found, &name);
+    let mut lines = commands_for_objects(line, &found, context);
     lines.retain(|other| other != line);
     lines
 }
@@ -274,13 +278,18 @@ pub async fn similar_workloads(
     }
     let objects = InventoryFilter { text: rest.map(String::from), limit: MAX_COMPARED_OBJECTS, ..search };
     let mut found = app.objects_for(who, objects, now).await.unwrap_or_default();
-    let near = nearest(name, found.iter().map(|one| one.name.as_str())).map(String::from);
-    found.retain(|one| near.as_ref() == Some(&one.name));
+    keep_nearest_name(&mut found, name);
     found
 }
 
+/// Keeps only the objects whose name is most similar to `typed`.
+fn keep_nearest_name(objects: &mut Vec<KnownObject>, typed: &str) {
+    let near = nearest(typed, objects.iter().map(|one| one.name.as_str())).map(String::from);
+    objects.retain(|one| near.as_ref() == Some(&one.name));
+}
+
 /// Returns `line` for each of the objects, if the result is a valid command.
-fn moved_to(line: &str, found: &[KnownObject], context: &ParseContext<'_>) -> Vec<String> {
+fn commands_for_objects(line: &str, found: &[KnownObject], context: &ParseContext<'_>) -> Vec<String> {
     let moved = |KnownObject { cluster, namespace, kind, name, .. }: &KnownObject| {
         let object = Target::new(cluster, namespace.as_deref(), kind, name);
         let line = parse(&grammar::moved(line, &object)?, context).ok()?;
@@ -290,7 +299,7 @@ fn moved_to(line: &str, found: &[KnownObject], context: &ParseContext<'_>) -> Ve
 }
 
 /// Adds commands to a card, and a button for each. Returns `None` if there are no commands.
-fn with_lines(card: &Card, mut lines: Vec<String>) -> Option<Card> {
+fn with_suggestions(card: &Card, mut lines: Vec<String>) -> Option<Card> {
     lines.truncate(MAX_SUGGESTIONS);
     let hint = match lines.as_slice() {
         [] => return None,
@@ -323,38 +332,17 @@ fn corrected(line: &str, names: &CompletionNames) -> Option<String> {
     let mut words = shell_words::split(line).ok()?;
     let command = usize::from(words.first()? == BREAK_GLASS);
     let is_get = words.get(command)? == "get";
-    let what = command + 1;
+    let first_argument = command + 1;
     let namespace = words.iter().position(|word| word == "-n").map(|at| at + 1);
-    let unknown = namespace.filter(|at| words.get(*at).is_some_and(|name| !names.namespaces.contains(name)));
+    let unknown_namespace =
+        namespace.filter(|at| words.get(*at).is_some_and(|name| !names.namespaces.contains(name)));
     let object =
         words.iter().position(|word| word.split_once('/').is_some_and(|(kind, _)| by_word(kind).is_some()));
-    let (at, right) = match (unknown, object) {
+    let (at, right) = match (unknown_namespace, object) {
         (Some(at), _) => (at, nearest(&words[at], names.namespaces.iter().map(String::as_str))?.to_string()),
-        (None, None) if is_get => {
-            let typed = words.get(what)?;
-            let (kind, name) =
-                typed.split_once('/').map_or((typed.as_str(), None), |(kind, name)| (kind, Some(name)));
-            let near = match kind {
-                "all" => "pods".to_string(),
-                kind if by_word(kind).is_some() || kind.contains(',') => return None,
-                kind => cluster::nearest(kind)?,
-            };
-            (what, name.map_or(near.clone(), |name| format!("{near}/{name}")))
-        }
-        (None, None) => {
-            let typed = words.get(what)?;
-            let is_it = |target: &&String| target.split_once('/').is_some_and(|(_, name)| name == typed);
-            (what, names.targets.iter().find(is_it)?.clone())
-        }
-        (None, Some(at)) => {
-            let (word, name) = words[at].split_once('/')?;
-            let kind = by_word(word)?;
-            let known = names.targets.iter().filter_map(|target| target.split_once('/'));
-            let known: Vec<&str> =
-                known.filter(|(word, _)| by_word(word) == Some(kind)).map(|(_, name)| name).collect();
-            let near = nearest(name, known.iter().copied()).filter(|_| !known.contains(&name))?;
-            (at, format!("{word}/{near}"))
-        }
+        (None, Some(at)) => (at, with_nearest_name(&words[at], &names.targets)?),
+        (None, None) if is_get => (first_argument, with_nearest_kind(words.get(first_argument)?)?),
+        (None, None) => (first_argument, target_named(words.get(first_argument)?, &names.targets)?),
     };
     // Suggest nothing with `-A`, because a command about one object needs that object's namespace.
     let kind = right.split_once('/').and_then(|(kind, _)| by_word(kind));
@@ -363,6 +351,33 @@ fn corrected(line: &str, names: &CompletionNames) -> Option<String> {
     }
     words[at] = right;
     Some(join(&words))
+}
+
+/// Corrects the name in a target such as `deploy/chekout`. Returns `None` if the target exists.
+fn with_nearest_name(typed: &str, targets: &[String]) -> Option<String> {
+    let (word, name) = typed.split_once('/')?;
+    let kind = by_word(word)?;
+    let known = targets.iter().filter_map(|target| target.split_once('/'));
+    let known: Vec<&str> =
+        known.filter(|(word, _)| by_word(word) == Some(kind)).map(|(_, name)| name).collect();
+    let near = nearest(name, known.iter().copied()).filter(|_| !known.contains(&name))?;
+    Some(format!("{word}/{near}"))
+}
+
+/// Corrects the kind in an argument of `get`, such as `pds` or `pds/web`.
+fn with_nearest_kind(typed: &str) -> Option<String> {
+    let (kind, name) = typed.split_once('/').map_or((typed, None), |(kind, name)| (kind, Some(name)));
+    let near = match kind {
+        "all" => "pods".to_string(),
+        kind if by_word(kind).is_some() || kind.contains(',') => return None,
+        kind => cluster::nearest(kind)?,
+    };
+    Some(name.map_or(near.clone(), |name| format!("{near}/{name}")))
+}
+
+/// Returns the target for a name without a kind, such as `deploy/cart` for `cart`.
+fn target_named(typed: &str, targets: &[String]) -> Option<String> {
+    targets.iter().find(|target| target.split_once('/').is_some_and(|(_, name)| name == typed)).cloned()
 }
 
 #[cfg(test)]
@@ -375,7 +390,7 @@ mod tests {
         let card = Card::titled(Tone::Bad, "'checkout' is in two clusters");
         let suggest = |clusters: &[&str]| {
             let lines = clusters.iter().map(|cluster| format!("describe deploy/checkout -c {cluster}"));
-            with_lines(&card, lines.collect()).unwrap()
+            with_suggestions(&card, lines.collect()).unwrap()
         };
         let labels = |card: &Card| card.buttons.iter().map(|one| one.label.clone()).collect::<Vec<_>>();
         let (one, two) = (suggest(&["eu"]), suggest(&["eu", "us"]));

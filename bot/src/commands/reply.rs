@@ -75,6 +75,16 @@ pub enum Stop {
     Ledger(LedgerError),
 }
 
+impl Stop {
+    /// Returns the reply of a command that ended early. Only a database error remains an error.
+    pub fn into_reply(self) -> Result<Reply, LedgerError> {
+        match self {
+            Stop::Reply(reply) => Ok(reply),
+            Stop::Ledger(error) => Err(error),
+        }
+    }
+}
+
 impl From<LedgerError> for Stop {
     fn from(error: LedgerError) -> Stop {
         Stop::Ledger(error)

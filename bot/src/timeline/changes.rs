@@ -34,14 +34,19 @@ pub(super) const SHOWN_STATES: &[RequestState] = &[
     RequestState::Unknown,
 ];
 
-/// Returns requests, configuration changes by other tools, and changes of nodes.
+/// Returns requests, configuration changes by other tools, and changes of nodes. Includes the
+/// subject's ConfigMaps and nodes only if `with_dependencies` is true.
 pub(super) async fn read_changes(
     ledger: &Ledger,
     subject: &TimelineSubject,
+    with_dependencies: bool,
     since: Timestamp,
     now: Timestamp,
 ) -> Result<Vec<TimelineLine>, LedgerError> {
-    let dependencies = read_dependencies(ledger, subject, since).await?;
+    let dependencies = match with_dependencies {
+        true => read_dependencies(ledger, subject, since).await?,
+        false => Dependencies::default(),
+    };
     let versions = read_versions(ledger, subject, &dependencies.config_maps, since).await?;
     let requests = read_requests(ledger, subject, &dependencies).await?;
     let requests = ListedRequest::read_all(ledger, requests, now).await?;

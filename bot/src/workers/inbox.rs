@@ -15,7 +15,7 @@ use crate::{
         intervene::intervene,
         line::{self, not_for_room},
         people, pull_request,
-        reply::{Caller, Reply, Stop},
+        reply::{Caller, Reply},
     },
 };
 use actions::gate::Ballot;
@@ -381,8 +381,8 @@ async fn click_on_drift(
             let incoming = IncomingCommand { id, actor, room, key: &caller.key, text: &typed, now };
             answer_line(app, incoming).await
         }
-        Ok(DriftClickOutcome::Answered(reply)) | Err(Stop::Reply(reply)) => Ok(reply),
-        Err(Stop::Ledger(error)) => Err(error),
+        Ok(DriftClickOutcome::Answered(reply)) => Ok(reply),
+        Err(stop) => stop.into_reply(),
     }
 }
 

@@ -118,7 +118,11 @@ async fn follow(app: &App, operation: &Operation, is_deleted: bool) -> Result<Va
             bail!("{actor} may create {PER_MINUTE} Operations per minute")
         }
         None => {
-            let incoming = IncomingCommand { id: *id, actor, room: None, key: &key, text: line, now };
+            let text = match line {
+                Ok(line) => line,
+                Err(why) => return Ok(ended("Invalid", why)),
+            };
+            let incoming = IncomingCommand { id: *id, actor, room: None, key: &key, text, now };
             match answer_line(app, incoming).await? {
                 Reply::Request(request) => *request,
                 Reply::Refused(refusal) => return Ok(ended("Refused", &refusal.to_string())),

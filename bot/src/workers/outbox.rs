@@ -32,15 +32,15 @@ const DEADLINE: Duration = Duration::from_secs(8);
 const POLL: Duration = Duration::from_secs(1);
 /// How long to collect database notifications before one query handles them all. Every step of a
 /// run sends a notification, but most steps change no card.
-const GATHER: Duration = Duration::from_millis(20);
-const PARALLEL: usize = 16;
+const COLLECT_NOTIFICATIONS: Duration = Duration::from_millis(20);
+const MAX_CONCURRENT_DELIVERIES: usize = 16;
 /// Maximum time that the worker pauses a room. If the platform demands a longer pause, it refuses
 /// the next delivery and the room pauses again.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 /// Petrel gives up on a card after its delivery has kept failing for this long.
-const PATIENCE: Duration = Duration::from_secs(24 * 3600);
-/// Like [`PATIENCE`], for rooms that refuse every card until a person changes their settings.
-const PATIENCE_NEVER: Duration = Duration::from_secs(3600);
+const GIVE_UP_AFTER: Duration = Duration::from_secs(24 * 3600);
+/// Like [`GIVE_UP_AFTER`], for rooms that refuse every card until a person changes their settings.
+const GIVE_UP_BLOCKED_AFTER: Duration = Duration::from_secs(3600);
 
 /// Prefix for the keys of messages that only announce the change of a card. Petrel reports no error
 /// if it cannot deliver them.
@@ -49,13 +49,14 @@ pub const NEWS: &str = "news:";
 /// Delivers cards to one platform until Petrel stops.
 pub async fn work(app: App, chat: Arc<dyn ChatPlatform>) {
     let wakes = app.ledger.wakes();
-    let mut ticker = Ticker::new(POLL, &app.stop).woken_by(wakes, |wake| *wake == Wake::Card, GATHER);
+    let mut ticker =
+        Ticker::new(POLL, &app.stop).woken_by(wakes, |wake| *wake == Wake::Card, COLLECT_NOTIFICATIONS);
     let mut rooms = BusyRooms::default();
     let last_drawn = Arc::<LastDrawn>::default();
     let mut tasks: JoinSet<FinishedDelivery> = JoinSet::new();
     loop {
         tokio::select! {
-            goes_on = ticker.next() => if !goes_on { break },
+            is_running = ticker.next() => if !is_running { break },
             Some(done) = tasks.join_next() => {
                 if let Ok(done) = done {
                     rooms.end(done, Instant::now());
@@ -65,7 +66,7 @@ pub async fn work(app: App, chat: Arc<dyn ChatPlatform>) {
                 continue;
             }
         }
-        let limit = PARALLEL - tasks.len();
+        let limit = MAX_CONCURRENT_DELIVERIES - tasks.len();
         let claimed_at = Instant::now();
         let claimed = if limit == 0 { Vec::new() } else { claim(&app, &*chat, &rooms, limit).await };
         for delivery in claimed {
@@ -80,7 +81,7 @@ pub async fn work(app: App, chat: Arc<dyn ChatPlatform>) {
                 FinishedDelivery { room, pause: pause.unwrap_or_default() }
             });
         }
-        ticker.wait(rooms.next_look(Instant::now()).map_or(POLL, |wait| wait.min(POLL)));
+        ticker.wait(rooms.until_next_due(Instant::now()).map_or(POLL, |wait| wait.min(POLL)));
     }
     // Wait for deliveries in progress, so that Petrel stores their outcome.
     while tasks.join_next().await.is_some() {}
@@ -88,12 +89,12 @@ pub async fn work(app: App, chat: Arc<dyn ChatPlatform>) {
 
 async fn claim(app: &App, chat: &dyn ChatPlatform, rooms: &BusyRooms, limit: usize) -> Vec<Delivery> {
     let at_once = chat.at_once();
-    let take = DeliveryLimits {
+    let limits = DeliveryLimits {
         limit: limit as u32,
         per_room: at_once,
-        except: rooms.closed(at_once, Instant::now()),
+        except: rooms.full_or_paused(at_once, Instant::now()),
     };
-    app.ledger.claim_deliveries(chat.platform(), &app.worker, LEASE, &take).await.unwrap_or_else(|error| {
+    app.ledger.claim_deliveries(chat.platform(), &app.worker, LEASE, &limits).await.unwrap_or_else(|error| {
         tracing::warn!(%error, platform = chat.platform(), "cannot claim cards to deliver");
         Vec::new()
     })
@@ -112,7 +113,7 @@ struct BusyRooms {
     paused: HashMap<RoomId, Instant>,
     /// When the last delivered card may be edited again: the time of its delivery plus
     /// `CARD_EDIT_DELAY`.
-    rested: Option<Instant>,
+    editable_at: Option<Instant>,
 }
 
 impl BusyRooms {
@@ -121,7 +122,7 @@ impl BusyRooms {
     }
 
     fn end(&mut self, FinishedDelivery { room, pause }: FinishedDelivery, now: Instant) {
-        self.rested = Some(now + CARD_EDIT_DELAY);
+        self.editable_at = Some(now + CARD_EDIT_DELAY);
         if let Some(count) = self.busy.get_mut(&room) {
             *count -= 1;
             if *count == 0 {
@@ -135,15 +136,15 @@ impl BusyRooms {
     }
 
     /// Returns the rooms for which the worker claims no cards now.
-    fn closed(&self, at_once: u32, now: Instant) -> Vec<RoomId> {
+    fn full_or_paused(&self, at_once: u32, now: Instant) -> Vec<RoomId> {
         let full = self.busy.iter().filter(|(_, count)| **count >= at_once).map(|(room, _)| room);
         let paused = self.paused.iter().filter(|(_, until)| **until > now).map(|(room, _)| room);
         full.chain(paused).cloned().collect()
     }
 
     /// Returns the time until a card can become due without a database notification.
-    fn next_look(&self, now: Instant) -> Option<Duration> {
-        let times = self.paused.values().copied().chain(self.rested);
+    fn until_next_due(&self, now: Instant) -> Option<Duration> {
+        let times = self.paused.values().copied().chain(self.editable_at);
         times.filter(|time| *time > now).min().map(|time| time - now)
     }
 }
@@ -174,37 +175,47 @@ async fn deliver(
     claimed_at: Instant,
 ) -> Option<Duration> {
     let started = Instant::now();
-    // The deadline does not interrupt drawing. A picture that takes too long is still stored, so
-    // the next attempt reuses it. Fetching a picture's metrics takes at most half of `DEADLINE`.
-    let outcome = match draw_card(app, delivery).await {
-        Ok(card) => {
-            let sent = match last_drawn.message(delivery, &card) {
-                Some(message) => Ok(message.to_string()),
-                None => send_in_time(claimed_at.elapsed(), chat.deliver(delivery, &card)).await,
-            };
-            sent.map(|message| {
-                last_drawn.remember(delivery, &card);
-                (message, card.has_secret)
-            })
-        }
-        Err(why) => Err(DeliveryError::later(why)),
-    };
-    let (noted, pause) = match outcome {
-        Ok((message, has_secret)) => {
+    let (stored, pause) = match draw_and_send(app, chat, last_drawn, delivery, claimed_at).await {
+        Ok(sent) => {
             app.metrics.delivery(started.elapsed());
-            (delivered(app, delivery, &message, has_secret).await, None)
+            (store_success(app, delivery, sent).await, None)
         }
         Err(undelivered) => {
             let pause = undelivered.after;
-            (failed(app, delivery, undelivered).await, pause)
+            (handle_failure(app, delivery, undelivered).await, pause)
         }
     };
-    if let Err(error) = noted {
+    if let Err(error) = stored {
         // Only log the error. The claim will expire, and the next delivery then finds the message
         // and edits it.
         tracing::warn!(card.id = %delivery.card, %error, "cannot store the outcome of a delivery; delivering again");
     }
     pause
+}
+
+struct SentCard {
+    /// The id of the chat message that shows the card.
+    message: String,
+    has_secret: bool,
+}
+
+/// Draws a card and sends it, unless its message already shows the same card.
+async fn draw_and_send(
+    app: &App,
+    chat: &dyn ChatPlatform,
+    last_drawn: &LastDrawn,
+    delivery: &Delivery,
+    claimed_at: Instant,
+) -> Result<SentCard, DeliveryError> {
+    // The deadline does not interrupt drawing. A picture that takes too long is still stored, so
+    // the next attempt reuses it. Fetching a picture's metrics takes at most half of `DEADLINE`.
+    let card = draw_card(app, delivery).await.map_err(DeliveryError::later)?;
+    let message = match last_drawn.message(delivery, &card) {
+        Some(message) => message.to_string(),
+        None => send_in_time(claimed_at.elapsed(), chat.deliver(delivery, &card)).await?,
+    };
+    last_drawn.remember(delivery, &card);
+    Ok(SentCard { message, has_secret: card.has_secret })
 }
 
 /// Runs `send` with the rest of [`DEADLINE`] as its timeout. Does not start it if no time is left.
@@ -221,20 +232,21 @@ async fn send_in_time(
     sent.unwrap_or_else(|_| Err(DeliveryError::later(format!("no answer within {seconds} s"))))
 }
 
-async fn delivered(
-    app: &App,
-    delivery: &Delivery,
-    message: &str,
-    has_secret: bool,
-) -> Result<(), LedgerError> {
-    match has_secret {
-        true => app.ledger.delivered_once(delivery, message, &draw::json(&draw::shown_once())).await?,
-        false => app.ledger.delivered(delivery, message).await?,
-    };
+async fn store_success(app: &App, delivery: &Delivery, sent: SentCard) -> Result<(), LedgerError> {
+    if sent.has_secret {
+        app.ledger.delivered_once(delivery, &sent.message, &draw::json(&draw::shown_once())).await?;
+    } else {
+        app.ledger.delivered(delivery, &sent.message).await?;
+    }
     Ok(())
 }
 
-async fn failed(app: &App, delivery: &Delivery, undelivered: DeliveryError) -> Result<(), LedgerError> {
+/// Stores a failed attempt, and either schedules the next attempt or gives up.
+async fn handle_failure(
+    app: &App,
+    delivery: &Delivery,
+    undelivered: DeliveryError,
+) -> Result<(), LedgerError> {
     let DeliveryError { why, after, kind, posted_nothing } = undelivered;
     if posted_nothing && !delivery.may_be_posted {
         app.ledger.posted_nothing(delivery).await?;
@@ -244,13 +256,7 @@ async fn failed(app: &App, delivery: &Delivery, undelivered: DeliveryError) -> R
         tracing::debug!(card.id = %card, %room, ?after, "a card waits for the rate limit");
         return app.ledger.postponed(delivery, after.unwrap_or(POLL)).await;
     }
-    let key = delivery.key.as_deref().unwrap_or_default();
-    // Do not retry a placeholder such as "Still looking", because it could arrive after the real
-    // answer.
-    if kind == FailureKind::Closed
-        || kind == FailureKind::Blocked && key.starts_with(NEWS)
-        || delivery.is_progress()
-    {
+    if gives_up_at_once(delivery, kind) {
         tracing::info!(card.id = %card, %room, why, "cannot deliver a message to this room");
         tell_requester(app, delivery).await?;
         return app.ledger.undelivered(delivery, &why, Duration::ZERO, Duration::ZERO).await.map(drop);
@@ -262,17 +268,25 @@ async fn failed(app: &App, delivery: &Delivery, undelivered: DeliveryError) -> R
         FailureKind::Blocked => {
             tell_requester(app, delivery).await?;
             let wait = after.unwrap_or_else(|| long_back_off(attempts));
-            app.ledger.undelivered(delivery, &why, wait, PATIENCE_NEVER).await?
+            app.ledger.undelivered(delivery, &why, wait, GIVE_UP_BLOCKED_AFTER).await?
         }
         FailureKind::Later | FailureKind::Paced | FailureKind::Closed => {
             let wait = after.unwrap_or_else(|| back_off(attempts));
-            app.ledger.undelivered(delivery, &why, wait, PATIENCE).await?
+            app.ledger.undelivered(delivery, &why, wait, GIVE_UP_AFTER).await?
         }
     };
     if given_up {
         tracing::error!(card.id = %card, %room, why, "stopped delivering a card; the request's page and `petrel check` show why");
     }
     Ok(())
+}
+
+/// Whether Petrel drops a message after one failure, without telling operators.
+fn gives_up_at_once(delivery: &Delivery, kind: FailureKind) -> bool {
+    let is_news = delivery.key.as_deref().is_some_and(|key| key.starts_with(NEWS));
+    // Do not retry a placeholder such as "Still looking", because it could arrive after the real
+    // answer.
+    delivery.is_progress() || kind == FailureKind::Closed || (kind == FailureKind::Blocked && is_news)
 }
 
 /// Sends a message directly to the requester if the room of the request cannot receive it. This
@@ -285,15 +299,15 @@ async fn tell_requester(app: &App, delivery: &Delivery) -> Result<(), LedgerErro
     if let Some(actor) = requester(app, delivery).await?
         && let Ok(card) = serde_json::from_value::<Card>(card.clone())
     {
-        let card = draw::json(&personal(app, &actor, card).await?);
+        let card = draw::json(&for_person(app, &actor, card).await?);
         app.ledger.post(&format!("{key}:requester"), &RoomId::direct(&actor), Some(&actor), &card).await?;
     }
     Ok(())
 }
 
-/// Returns the id of the request that a card shows, or that a message reports on. A message about
-/// an incident has the incident's id in its key, for which no request exists.
-fn about(delivery: &Delivery) -> Option<RequestId> {
+/// Returns the id of the request that a card shows, or that a message reports on. For a message
+/// about an incident, returns the incident's id, which matches no request.
+fn request_id(delivery: &Delivery) -> Option<RequestId> {
     if let CardSubject::Request(id) = &delivery.subject {
         return Some(*id);
     }
@@ -309,7 +323,7 @@ fn about(delivery: &Delivery) -> Option<RequestId> {
 
 /// Returns who made the request of a delivery, if they made it in the room of that delivery.
 async fn requester(app: &App, delivery: &Delivery) -> Result<Option<Actor>, LedgerError> {
-    let Some(id) = about(delivery) else { return Ok(None) };
+    let Some(id) = request_id(delivery) else { return Ok(None) };
     let ask = app.ledger.view(id).await?.map(|view| view.request.ask);
     Ok(ask.filter(|ask| ask.room.as_ref() == Some(&delivery.room)).map(|ask| ask.actor))
 }
@@ -337,19 +351,19 @@ async fn for_readers(app: &App, delivery: &Delivery, card: Card) -> Result<Card,
     let card = match (&delivery.only_for, &delivery.subject) {
         // A stored card was drawn for its recipient, so it needs no filtering.
         (Some(_), CardSubject::Fixed(_)) => return Ok(card),
-        (Some(actor), _) => return personal(app, actor, card).await,
+        (Some(actor), _) => return for_person(app, actor, card).await,
         (None, _) if !is_direct_channel(room) => card,
         // The answer to a command in a direct conversation was drawn for the person who asked.
-        (None, CardSubject::Fixed(_)) if about(delivery).is_none() => card,
+        (None, CardSubject::Fixed(_)) if request_id(delivery).is_none() => card,
         (None, _) => match requester(app, delivery).await? {
-            Some(actor) => personal(app, &actor, card).await?,
+            Some(actor) => for_person(app, &actor, card).await?,
             None => app.card_for_unknown_reader(room, card, now).unwrap_or_else(hidden),
         },
     };
     Ok(app.card_for_room(room, card, now))
 }
 
-/// Draws a message from the ledger: a notice of healing, the message of a run, or a stored card.
+/// Draws a message from the ledger: a notice about healing, the message of a run, or a stored card.
 async fn draw_fixed(app: &App, content: &Value) -> Result<Card, String> {
     if let Ok(notice) = serde_json::from_value(content.clone()) {
         return Ok(draw::notice(&notice, |cluster| app.labels(cluster)));
@@ -363,13 +377,13 @@ async fn draw_fixed(app: &App, content: &Value) -> Result<Card, String> {
 }
 
 /// Returns a card without the parts that this person may not see.
-async fn personal(app: &App, actor: &Actor, card: Card) -> Result<Card, LedgerError> {
+async fn for_person(app: &App, actor: &Actor, card: Card) -> Result<Card, LedgerError> {
     let who = app.gate.who(actor).await?;
     Ok(who.and_then(|who| app.card_for_person(&who, card, Timestamp::now())).unwrap_or_else(hidden))
 }
 
-/// Returns the message that replaces a card which its reader may not see. It omits even the title:
-/// the card of a fix later shows its incident, whose title names the alerts.
+/// Returns the message that replaces a card which its reader may not see. It omits even the title,
+/// because the card of a fix can have the title of its incident, which names the alerts.
 fn hidden() -> Card {
     Card {
         text: Some("Type `requests --all` to list the requests that you may read.".into()),
@@ -413,23 +427,23 @@ mod tests {
         let [a, b] = ["slack:T1:A", "slack:T1:B"].map(|room| RoomId(room.into()));
         let mut rooms = BusyRooms::default();
         rooms.begin(&a);
-        assert_eq!(rooms.closed(1, now), std::slice::from_ref(&a));
-        assert!(rooms.closed(2, now).is_empty());
+        assert_eq!(rooms.full_or_paused(1, now), std::slice::from_ref(&a));
+        assert!(rooms.full_or_paused(2, now).is_empty());
         rooms.begin(&b);
         rooms.end(FinishedDelivery { room: a.clone(), pause: Some(second) }, now);
         rooms.end(FinishedDelivery { room: b, pause: None }, now);
-        assert_eq!(rooms.closed(1, now), [a]);
-        assert!(rooms.closed(1, now + second).is_empty());
+        assert_eq!(rooms.full_or_paused(1, now), [a]);
+        assert!(rooms.full_or_paused(1, now + second).is_empty());
     }
 
     #[test]
-    fn the_worker_looks_again_when_a_card_has_rested_and_when_a_pause_ends() {
+    fn the_worker_claims_again_when_a_card_may_be_edited_and_when_a_pause_ends() {
         let (now, second) = (Instant::now(), Duration::from_secs(1));
         let mut rooms = BusyRooms::default();
-        assert_eq!(rooms.next_look(now), None);
+        assert_eq!(rooms.until_next_due(now), None);
         rooms.end(FinishedDelivery { room: RoomId("slack:T1:A".into()), pause: Some(second) }, now);
-        assert_eq!(rooms.next_look(now), Some(CARD_EDIT_DELAY));
-        assert_eq!(rooms.next_look(now + CARD_EDIT_DELAY), Some(second - CARD_EDIT_DELAY));
-        assert_eq!(rooms.next_look(now + second), None);
+        assert_eq!(rooms.until_next_due(now), Some(CARD_EDIT_DELAY));
+        assert_eq!(rooms.until_next_due(now + CARD_EDIT_DELAY), Some(second - CARD_EDIT_DELAY));
+        assert_eq!(rooms.until_next_due(now + second), None);
     }
 }

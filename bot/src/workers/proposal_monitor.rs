@@ -1,9 +1,9 @@
 //! Monitors autoscalers that an approved proposal has changed, until the end of its forecast.
 //!
-//! Requests each floor (`minReplicas`) of the approved schedule at its time. The last one restores
-//! the original floor. If a measurement exceeds a limit of `[watch]`, requests a rollback of the
-//! autoscaler instead. The policy decides whether these requests need approval. Petrel records the
-//! measurements every hour, and shows them on a card at the end.
+//! At each scheduled time, the worker requests the approved floor (`minReplicas`). The last request
+//! restores the original value. If a measurement exceeds a limit of `[watch]`, the worker requests
+//! a rollback of the autoscaler instead. The policy decides whether these requests need approval.
+//! Petrel records the measurements every hour, and shows them on a card at the end.
 
 mod follow_up;
 mod report;
@@ -65,6 +65,8 @@ struct Monitor {
 }
 
 impl Monitor {
+    /// Whether Petrel must request a floor that is due. After an exceeded limit or the end of the
+    /// forecast, Petrel requests only the last floor.
     fn must_request(&self, floor: DueStep) -> bool {
         self.requested_floor != Some(floor) && (floor.is_last || self.phase == MonitorPhase::Following)
     }
@@ -236,7 +238,7 @@ impl ProposalCheck<'_> {
                     return Ok(ControlFlow::Break(()));
                 }
                 monitor.phase = MonitorPhase::Restoring;
-            } else if let Some(why) = self.reason_to_roll_back(monitor) {
+            } else if let Some(why) = self.reason_to_roll_back(monitor, &hpa) {
                 self.request_rollback(monitor, &why).await?;
                 return Ok(ControlFlow::Continue(()));
             } else {
@@ -249,9 +251,10 @@ impl ProposalCheck<'_> {
         Ok(ControlFlow::Continue(()))
     }
 
-    /// Describes the exceeded limit, unless Petrel has already reacted to one.
-    fn reason_to_roll_back(&self, monitor: &Monitor) -> Option<String> {
-        if monitor.phase != MonitorPhase::Following {
+    /// Describes the exceeded limit, unless Petrel has already reacted to one. Returns `None` if
+    /// somebody has edited the autoscaler, because a rollback would discard that edit.
+    fn reason_to_roll_back(&self, monitor: &Monitor, hpa: &Value) -> Option<String> {
+        if monitor.phase != MonitorPhase::Following || monitor.proposal.is_edited(hpa) {
             return None;
         }
         Some(monitor.measurements?.exceeded_limit(&self.app.config.watch)?.to_string())

@@ -15,6 +15,7 @@ use crate::config::ScheduledCommand;
 use actions::gate::{Explanation, Rejection, SubmitOutcome};
 use actions::secret::hide_typed;
 use chrono::{DateTime, TimeDelta, Utc};
+use cron::TimeUnitSpec;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Actor, DecisionOutcome, LedgerError, Request, RequestFilter, RequestId, RequestOrigin, RequestState,
@@ -67,8 +68,17 @@ fn due(
     let times = scheduled.at.after(&from.with_timezone(&scheduled.zone)).map(|time| time.with_timezone(&Utc));
     times
         .take_while(|time| *time <= now)
+        .filter(|time| *time > from && !is_repetition(scheduled, *time))
         .filter(|time| *time + delay(&scheduled.name, *time, scheduled.jitter) <= now)
         .last()
+}
+
+/// Whether the clock shows this time for the second time, because summer time has ended. A schedule
+/// for all hours also runs in the repeated hour.
+fn is_repetition(scheduled: &ScheduledCommand, time: DateTime<Utc>) -> bool {
+    let clock = time.with_timezone(&scheduled.zone).naive_local();
+    let first = clock.and_local_timezone(scheduled.zone).earliest();
+    !scheduled.at.hours().is_all() && first.is_some_and(|first| first.with_timezone(&Utc) < time)
 }
 
 /// Returns the random delay of a scheduled time, between 0 and `jitter`. All replicas compute the
@@ -306,6 +316,16 @@ mod tests {
         let minutely = ScheduledCommand { at: "0 * * * * * *".parse().unwrap(), ..nightly(0) };
         let newest = at("2026-11-21T02:20:00Z");
         assert_eq!(due(&minutely, at("2026-11-21T02:20:30Z"), None), Some(newest), "the newest only");
+    }
+
+    #[test]
+    fn a_daily_schedule_runs_once_when_summer_time_ends() {
+        let (first, second) = (at("2026-10-25T00:30:00Z"), at("2026-10-25T01:30:00Z"));
+        let daily = ScheduledCommand { at: "0 30 2 * * * *".parse().unwrap(), ..nightly(0) };
+        assert_eq!(due(&daily, first, None), Some(first));
+        assert_eq!(due(&daily, second, Some(first)), None);
+        let hourly = ScheduledCommand { at: "0 30 * * * * *".parse().unwrap(), ..nightly(0) };
+        assert_eq!(due(&hourly, second, Some(first)), Some(second));
     }
 
     #[test]

@@ -67,7 +67,6 @@ spec:
                         description: The label `version` of the new pods
                         type: string
                       watch:
-                        default: 5m
                         description: How long to watch each step
                         type: string
                     required:
@@ -107,7 +106,6 @@ spec:
                         description: The target in the namespace of this object, such as deploy/checkout
                         type: string
                       watch:
-                        default: 5m
                         description: How long to watch each step
                         type: string
                     required:
@@ -154,7 +152,6 @@ spec:
                         description: The limit meanwhile, such as 4
                         type: string
                       lasts:
-                        default: 1h
                         description: How long; then the old limit returns
                         type: string
                       target:
@@ -194,7 +191,6 @@ spec:
                         description: The target in the namespace of this object, such as deploy/checkout
                         type: string
                       volume:
-                        default: data
                         description: Name of the volume with the data
                         type: string
                     required:
@@ -204,7 +200,6 @@ spec:
                     description: Move all data off the last broker of a Kafka StatefulSet, and remove it
                     properties:
                       first:
-                        default: 0
                         description: Id of the broker in the first pod
                         maximum: 1000000
                         minimum: 0
@@ -221,11 +216,9 @@ spec:
                       if you like
                     properties:
                       cpu:
-                        default: ""
                         description: Requested CPU of each broker, such as 2
                         type: string
                       memory:
-                        default: ""
                         description: Memory of each broker, such as 8Gi
                         type: string
                       target:
@@ -253,7 +246,6 @@ spec:
                         description: The target in the namespace of this object, such as deploy/checkout
                         type: string
                       within:
-                        default: 1h
                         description: Time for all pods to move, such as 30m
                         type: string
                     required:
@@ -278,7 +270,6 @@ spec:
                         - node-pressure
                         type: string
                       for:
-                        default: 5m
                         description: Reverted after this time if nobody has healed it
                         type: string
                       target:
@@ -292,7 +283,6 @@ spec:
                     description: Add nodes to a StatefulSet, and wait until they have their share of the shards
                     properties:
                       add:
-                        default: 1
                         description: Number of nodes to add
                         maximum: 20
                         minimum: 1
@@ -307,7 +297,6 @@ spec:
                     description: Move the shards off a node for maintenance, and let them return later
                     properties:
                       lasts:
-                        default: 4h
                         description: How long the node stays empty
                         type: string
                       target:
@@ -332,7 +321,6 @@ spec:
                         description: The target in the namespace of this object, such as deploy/checkout
                         type: string
                       volume:
-                        default: data
                         description: Name of the volume with the data
                         type: string
                     required:
@@ -383,11 +371,9 @@ spec:
                       you like
                     properties:
                       cpu:
-                        default: ""
                         description: Requested CPU of each node, such as 2
                         type: string
                       memory:
-                        default: ""
                         description: Memory of each node, such as 8Gi
                         type: string
                       target:
@@ -434,7 +420,6 @@ spec:
                       regularly
                     properties:
                       schedule:
-                        default: ""
                         description: When to repeat it, such as "0 */6 * * *"
                         type: string
                       target:
@@ -488,7 +473,6 @@ spec:
                         description: "What people approve: \"Deploy web 1.4\""
                         type: string
                       within:
-                        default: 1h
                         description: The approval expires after this time
                         type: string
                     required:
@@ -531,7 +515,6 @@ spec:
                     description: Propose an autoscaler from the forecast of the load, or restore the previous one
                     properties:
                       do:
-                        default: propose
                         description: "propose: bounds and target for the coming load. rollback: undo Petrel's changes to the HPA"
                         enum:
                         - propose
@@ -541,7 +524,6 @@ spec:
                         description: "Also scale by the forecast, as an external metric with this name: predicted_qps"
                         type: string
                       hours:
-                        default: 24
                         description: How far to look ahead
                         maximum: 168
                         minimum: 6
@@ -572,7 +554,6 @@ spec:
                         description: "Reverted after this time: 5m"
                         type: string
                       percent:
-                        default: 100
                         description: Share of the requests
                         maximum: 100
                         minimum: 1
@@ -636,7 +617,6 @@ spec:
                     description: Move the data off the newest brokers of a pool, and remove them
                     properties:
                       remove:
-                        default: 1
                         description: Number of brokers to remove
                         maximum: 10
                         minimum: 1
@@ -651,7 +631,6 @@ spec:
                     description: Add brokers to a Kafka node pool, and move a share of the data to them
                     properties:
                       add:
-                        default: 1
                         description: Number of brokers to add
                         maximum: 10
                         minimum: 1
@@ -687,7 +666,6 @@ spec:
                         description: The target in the namespace of this object, such as deploy/checkout
                         type: string
                       value:
-                        default: ""
                         description: Its value; without one, the label is removed
                         type: string
                     required:
@@ -834,7 +812,6 @@ spec:
                         description: "A folder and a pattern with * and ?: /var/log/app/*.log"
                         type: string
                       keep:
-                        default: 7
                         description: Older files of each log to keep
                         maximum: 1000
                         minimum: 1
@@ -904,7 +881,6 @@ spec:
                     description: Set how many nodes a pool has, by number or from the forecast
                     properties:
                       days:
-                        default: 30
                         description: How far the forecast looks ahead
                         maximum: 180
                         minimum: 1
@@ -984,7 +960,6 @@ spec:
                     description: Keep pods without a matching toleration off nodes
                     properties:
                       effect:
-                        default: NoSchedule
                         description: What happens to new pods; `drain` moves running ones
                         enum:
                         - NoSchedule
@@ -997,7 +972,6 @@ spec:
                         description: The target in the namespace of this object, such as deploy/checkout
                         type: string
                       value:
-                        default: ""
                         description: Its value, such as gpu
                         type: string
                     required:

@@ -147,6 +147,10 @@ async fn measure_cluster(
             continue;
         };
         is_measured = true;
+        // A lack of requests is no recovery: all pods may be down, or nothing may scrape them.
+        if record.recent[0].total == 0.0 {
+            unknown.insert(event::fingerprint(objective, BURN));
+        }
         let budget = Budget::new(objective, &record, now).ok();
         found.extend(budget.and_then(|budget| event::burn(objective, &budget, now)));
         // All objectives of a workload have the same load, so check it only once.

@@ -90,6 +90,7 @@ async fn assign_batch(
         keys.groups.push(Group::of(&event));
         events.insert(row.id, event);
     }
+    // The ledger calls `decide` inside its transaction.
     let decide = |state| decide_changes(state, &events, &healer.rooms, now);
     let is_applied = healer.ledger.apply_event_batch(&keys, now, decide).await?;
     Ok(if is_applied { count } else { 0 })
@@ -163,13 +164,14 @@ impl BatchDraft {
     ) {
         let open_incident =
             alert.incident.and_then(|id| self.incidents.get(&id)).filter(|incident| incident.end.is_none());
-        let newest = open_incident.or_else(|| self.incidents.get(self.newest_by_group.get(&group)?)).cloned();
-        let fresh = IncidentId::new();
-        let (alert, incident) = assign_to_incident(alert, change, newest, group, fresh, now);
-        if incident.as_ref().is_some_and(|incident| incident.id == fresh)
+        let candidate =
+            open_incident.or_else(|| self.incidents.get(self.newest_by_group.get(&group)?)).cloned();
+        let new_id = IncidentId::new();
+        let (alert, incident) = assign_to_incident(alert, change, candidate, group, new_id, now);
+        if incident.as_ref().is_some_and(|incident| incident.id == new_id)
             && let Some(event) = &firing
         {
-            self.opened.insert(fresh, event.clone());
+            self.opened.insert(new_id, event.clone());
         }
         self.record_change(alert, change, incident, firing);
     }

@@ -1,6 +1,7 @@
 //! Tests built-in runbooks that call services or run Jobs.
 //! Simulated services answer like the real ones, including delays and errors.
 
+mod canary;
 mod cruise_control;
 mod elasticsearch;
 mod host;

@@ -123,6 +123,21 @@ async fn the_policy_decides_about_the_nodes_and_the_jobs_carry_the_inventory() {
     assert_eq!(env.until(id, |_| true).await.request.state, RequestState::Refused);
 }
 
+#[tokio::test]
+async fn approvers_see_the_paths_of_key_files_in_commands() {
+    let env = environment("nodes_visible", &["never"]).await;
+    env.practice.apply(practice::node(9));
+    for (line, option) in [
+        ("node-add cm/inventory --machines node-9", "--private-key=/"),
+        ("node-reset cm/inventory --machines node-9", "--private-key=/"),
+        ("etcd-snapshot node/node-9 --to s3:backups/etcd", "--key=/"),
+    ] {
+        let id = env.ask(line).await.unwrap();
+        let steps = json!(env.until(id, |_| true).await.request.plan.steps).to_string();
+        assert!(steps.contains(option) && !steps.contains("key=(hidden"), "{line}: {steps}");
+    }
+}
+
 /// Kubernetes stores 1024Gi as 1Ti, and providers round sizes up. A practice cluster does neither.
 #[tokio::test]
 async fn a_volume_is_expanded_when_it_has_at_least_the_new_size() {

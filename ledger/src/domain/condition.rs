@@ -27,7 +27,7 @@ pub enum Condition {
         /// The object that must be gone. The reference must have a `uid`.
         object: ObjectRef,
     },
-    /// The autoscaler can read its metric.
+    /// The autoscaler can read its metric, and has applied its minimum and maximum.
     ScalingActive { object: ObjectRef },
     /// The Job has succeeded. A failed Job fails the condition.
     JobComplete { object: ObjectRef },

@@ -171,13 +171,13 @@ impl Request {
     }
 
     /// Cancels a request that waits for votes, because the request `by` has made it unnecessary.
-    /// `how` says what that request did, such as `has made the same change`.
-    pub fn supersede(self, by: RequestId, how: &str, now: Timestamp) -> Result<Request, Refusal> {
+    /// `reason` says what that request did, such as `has made the same change`.
+    pub fn supersede(self, by: RequestId, reason: &str, now: Timestamp) -> Result<Request, Refusal> {
         self.check_not_expired(now)?;
         if self.state != RequestState::Awaiting {
             return Err(self.too_late_refusal(now));
         }
-        let note = format!("no longer needed: request {} {how}", by.short());
+        let note = format!("no longer needed: request {} {reason}", by.short());
         Ok(self.with_state(RequestState::Cancelled, Some(note), now))
     }
 

@@ -1,6 +1,7 @@
 //! The audit log (G10): how entries are written, listed and exported. `seal` adds them to the hash
 //! chain, `verify` checks the chain, and `checkpoint` signs its end.
 
+use super::entry_body::body_text;
 use crate::store::time::{timestamp, utc};
 use crate::{Ledger, RequestId, Result, sql};
 use chrono::{DateTime, Utc};
@@ -84,7 +85,7 @@ impl Ledger {
             kind,
             actor,
             request.map(|id| id.0),
-            body.to_string()
+            body_text(body)
         );
         query.fetch_one(&self.pool).await.map_err(sql("record an entry"))
     }

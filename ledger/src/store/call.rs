@@ -1,6 +1,7 @@
 //! Tracks incidents for which Petrel may have to page people or resolve a page. A trigger marks an
 //! incident as due with each change. One worker at a time handles due incidents.
 
+use super::entry_body::body_text;
 use crate::store::time::utc;
 use crate::{IncidentId, Ledger, Result, sql};
 use chrono::{DateTime, Utc};
@@ -71,7 +72,7 @@ impl Ledger {
             incident.0,
             key,
             utc(now),
-            entry.to_string()
+            body_text(entry)
         );
         query.execute(&self.pool).await.map(drop).map_err(sql("store that people were paged"))
     }

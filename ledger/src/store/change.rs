@@ -1,5 +1,6 @@
 //! Writes that are part of every change of a request, in the caller's transaction.
 
+use super::entry_body::body_text;
 use super::signed::SignedApproval;
 use crate::store::time::utc;
 use crate::{
@@ -26,7 +27,7 @@ pub(super) async fn record(
         utc(at),
         kind,
         actor,
-        body.to_string()
+        body_text(&body)
     );
     query.execute(tx).await.map(drop).map_err(sql("record a change"))
 }

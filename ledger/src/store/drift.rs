@@ -1,6 +1,7 @@
 //! Finds objects that changed without approval. A version is approved if a Petrel request created
 //! it, or if a person accepted it. Both need a signature that covers the configuration (G10).
 
+use super::entry_body::body_text;
 use super::object_version::{SignedVersion, config_hash};
 use super::rows::each;
 use crate::store::time::{timestamp, utc};
@@ -201,7 +202,7 @@ impl Ledger {
             self.keys.sign("accepted version", &signed),
             utc(now),
             by.as_str(),
-            body.to_string()
+            body_text(&body)
         );
         let accepted = query.execute(&self.pool).await.map_err(sql("accept a version"))?;
         Ok(accepted.rows_affected() > 0)

@@ -29,7 +29,7 @@ pub(super) async fn store(tx: &mut PgConnection, keys: &Keys, request: &Request,
 pub(super) fn decrypt(keys: &Keys, request: &Request, encrypted: &Encrypted) -> Result<Plan, KeyError> {
     let text = keys.decrypt(&bound_to(request), encrypted)?;
     let plan: Plan = serde_json::from_slice(&text).map_err(|_| KeyError::OtherVersion)?;
-    // The digest also differs if the plan has fields that this version does not know.
+    // Parsing drops unknown fields, so a plan from a newer version fails this digest check.
     if plan.has_digest(&request.digest, keys) { Ok(plan) } else { Err(KeyError::OtherVersion) }
 }
 

@@ -29,8 +29,6 @@ pub struct NewEvent {
 pub struct WaitingEvent {
     /// Increases in the order of arrival.
     pub id: i64,
-    /// The name of the intake that received the event.
-    pub intake: String,
     /// The event, or `None` if it is forged, too old, or unreadable for this version of Petrel.
     pub event: Option<Event>,
 }
@@ -136,7 +134,6 @@ impl Ledger {
         let waiting = |row: EventRow| WaitingEvent {
             id: row.id,
             event: if row.is_usable(self, now) { self.readable("event", &row.body) } else { None },
-            intake: row.intake,
         };
         Ok(rows.into_iter().map(waiting).collect())
     }

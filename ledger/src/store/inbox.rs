@@ -2,6 +2,7 @@
 //! acknowledges it. Events with a known key are ignored, and each event is handled once.
 
 use super::encrypted::{decrypt, encrypt};
+use super::entry_body::body_text;
 use super::rows::each;
 use crate::store::time::{micros, timestamp, utc};
 use crate::{Actor, InboxId, Keys, Ledger, LedgerError, NotAnActor, Result, RoomId, SubjectId, sql};
@@ -295,7 +296,7 @@ impl Ledger {
             event.token,
             why,
             utc(now),
-            body.to_string()
+            body_text(&body)
         );
         query.execute(&self.pool).await.map(drop).map_err(sql("give up on an event"))
     }

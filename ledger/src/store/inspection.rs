@@ -1,6 +1,7 @@
 //! Stores the last result of each inspection check, and the findings that people accepted. Only the
 //! crate `heal` interprets the results.
 
+use super::entry_body::body_text;
 use super::rows::each;
 use crate::event::Fingerprint;
 use crate::store::rows::without_nul;
@@ -85,7 +86,7 @@ impl Ledger {
             signature,
             utc(now),
             actor.as_str(),
-            entry.to_string()
+            body_text(&entry)
         );
         query.execute(&self.pool).await.map(drop).map_err(sql("accept a finding"))
     }

@@ -1,6 +1,7 @@
 //! Investigations of incidents by a language model, and their cost.
 
 use super::encrypted::{decrypt, encrypt};
+use super::entry_body::body_text;
 use super::limit::lock;
 use super::outbox::{FixedCard, post_card};
 use crate::store::time::{micros, timestamp, utc};
@@ -74,7 +75,7 @@ impl Ledger {
             asked.room.as_ref().map(|room| room.0.as_str()),
             utc(asked.asked_at),
             self.keys.sign("investigation", &asked.signed()),
-            entry.to_string()
+            body_text(&entry)
         );
         query.execute(&mut *tx).await.map_err(db_error)?;
         let query = sqlx::query_scalar!(
@@ -182,7 +183,7 @@ impl Ledger {
             encrypt(&self.keys, &("investigation", &asked.key), card),
             utc(now),
             asked.actor.as_str(),
-            about.to_string()
+            body_text(about)
         );
         let ended = query.execute(&mut *tx).await.map_err(db_error)?;
         if ended.rows_affected() > 0

@@ -18,6 +18,7 @@ mod drift;
 mod drill;
 mod encrypted;
 mod encrypted_plan;
+mod entry_body;
 mod error;
 mod event;
 mod filter;

@@ -44,16 +44,19 @@ impl Ledger {
             self.wake(Wake::Card);
             return Ok(id);
         }
-        let query = sqlx::query_scalar!("select id from card where key = $1", key);
-        let id = query.fetch_one(&self.pool).await.map_err(sql("post a card"))?;
-        Ok(CardId(id))
+        let existing = self.find_card_by_key(key).await?;
+        existing.ok_or(sqlx::Error::RowNotFound).map_err(sql("post a card"))
     }
 
     /// Whether [`Ledger::post`] or [`Ledger::use_key`] has used this idempotency key.
     pub async fn is_key_used(&self, key: &str) -> Result<bool> {
+        Ok(self.find_card_by_key(key).await?.is_some())
+    }
+
+    async fn find_card_by_key(&self, key: &str) -> Result<Option<CardId>> {
         let query = sqlx::query_scalar!("select id from card where key = $1", key);
         let id = query.fetch_optional(&self.pool).await.map_err(sql("find the key of a card"))?;
-        Ok(id.is_some())
+        Ok(id.map(CardId))
     }
 
     /// Marks an idempotency key as used without posting anything. Stores a card that has no

@@ -1,5 +1,6 @@
 //! The passkeys of people, and the plans that people confirmed with a passkey.
 
+use super::entry_body::body_text;
 use super::rows::each;
 use crate::store::time::{timestamp, utc};
 use crate::{Actor, Digest, Ledger, Person, RequestId, Result, sql};
@@ -100,7 +101,7 @@ impl Ledger {
             row.added_at,
             signature,
             actor.as_str(),
-            json!({ "person": person, "id": row.id }).to_string()
+            body_text(&json!({ "person": person, "id": row.id }))
         );
         query.execute(&self.pool).await.map(drop).map_err(sql("add a passkey"))
     }

@@ -9,12 +9,16 @@ use crate::store::rows::read;
 use crate::store::time::{timestamp, utc};
 use crate::{
     Actor, Condition, DecisionOutcome, Digest, Fence, GivenChoice, Ledger, LedgerError, Person, Phase,
-    QuestionKind, Refusal, RequestId, Result, Run, RunId, RunQuestion, Wake, approval_ends, entry_kind, sql,
+    QuestionKind, Refusal, Request, RequestId, Result, Run, RunChoice, RunId, RunQuestion, Wake,
+    approval_ends, entry_kind, sql,
 };
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use sqlx::PgExecutor;
+use sqlx::{PgConnection, PgExecutor};
+
+/// How long before the end of a temporary change Petrel warns about it.
+const WARN_BEFORE: SignedDuration = SignedDuration::from_mins(15);
 
 /// Why a started run waits.
 #[derive(Clone, Debug, PartialEq)]
@@ -59,9 +63,6 @@ impl RunWait {
     }
 }
 
-/// How long before the end of a temporary change Petrel warns about it.
-const WARN_BEFORE: SignedDuration = SignedDuration::from_mins(15);
-
 /// Conditions that the poller checks. They contain no secrets.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PolledConditions {
@@ -80,9 +81,15 @@ pub struct DueRun {
     pub until: Option<Timestamp>,
 }
 
+/// The current question of a run, with the answers that people can give.
+struct OpenQuestion {
+    asked: RunQuestion,
+    choices: Vec<RunChoice>,
+}
+
 impl Ledger {
-    /// Pauses a started run and releases its worker. A cancelled run pauses only during its undo.
-    /// In its other phases, this function writes nothing and returns who cancelled the run.
+    /// Pauses a started run, releases its worker and returns `None`. If the run is cancelled and is
+    /// not in its undo phase, writes nothing and returns who cancelled the run.
     pub async fn pause_run(&self, fence: &Fence, wait: &RunWait, now: Timestamp) -> Result<Option<Actor>> {
         let db_error = sql("pause a run");
         let mut tx = self.begin().await.map_err(db_error)?;
@@ -115,14 +122,7 @@ impl Ledger {
         query.execute(&mut *tx).await.map_err(db_error)?;
         let warn_at = wait.until - WARN_BEFORE;
         if wait.frees_target && run.phase == Phase::Act && warn_at > now {
-            let query = sqlx::query!(
-                "/* run.ending */ insert into notice (request, revision, kind, due_at) values ($1, $2, 'ending', $3)
-                 on conflict do nothing",
-                request.id.0,
-                request.revision as i32,
-                utc(warn_at)
-            );
-            query.execute(&mut *tx).await.map_err(db_error)?;
+            schedule_end_warning(&mut tx, &request, warn_at).await?;
         }
         let body = json!({
             "run": run.id, "waits_for": wait.waits_for, "until": wait.until, "question": wait.question,
@@ -236,7 +236,7 @@ impl Ledger {
         if runs.is_empty() {
             return Ok(());
         }
-        for run in runs {
+        for run in &runs {
             let by = RequestId(run.by);
             let question =
                 RunQuestion { step: 0, asks: QuestionKind::Paused { by }, asked_at: timestamp(utc(now)) };
@@ -252,9 +252,11 @@ impl Ledger {
             let request = RequestId(run.request);
             record(&mut tx, request, entry_kind::RUN_PAUSED, "petrel", json!({"run": run.id, "by": by}), now)
                 .await?;
-            self.wake(Wake::Request(request));
         }
         tx.commit().await.map_err(db_error)?;
+        for run in runs {
+            self.wake(Wake::Request(RequestId(run.request)));
+        }
         self.wake(Wake::Run);
         Ok(())
     }
@@ -279,13 +281,13 @@ impl Ledger {
     }
 
     /// Stores a person's answer to the question of a run. Once enough people have answered, a
-    /// worker continues the run. `question` identifies the question that the person saw. `None`
-    /// means the current one.
+    /// worker continues the run. `seen` identifies the question that the person saw. `None` means
+    /// the current one.
     pub async fn answer(
         &self,
         id: RequestId,
         given: &GivenChoice,
-        question: Option<Digest>,
+        seen: Option<Digest>,
     ) -> Result<DecisionOutcome> {
         let db_error = sql("answer a run's question");
         let refused = |refusal| Ok(DecisionOutcome::Refused(refusal));
@@ -293,52 +295,28 @@ impl Ledger {
         let Some(request) = lock_request(&mut tx, self, id).await? else {
             return refused(Refusal::NoSuchRequest);
         };
-        // Lock the run too, because `preempt_waiting_runs` replaces the question without locking
-        // the request.
-        let query = sqlx::query!(
-            r#"select row_to_json(u)::text as "run!", (
-                   select coalesce(json_agg(s order by s.phase, s.index), '[]')::text from step s where s.run = u.id
-               ) as "steps!"
-               from run u where u.request = $1 and u.revision = $2 for no key update"#,
-            id.0,
-            request.revision as i32
-        );
-        let row = query.fetch_optional(&mut *tx).await.map_err(db_error)?;
-        let Some(row) = row else { return refused(Refusal::NotAsked) };
-        let (run, steps) = (self.parse_run_row(&row.run), self.readable_rows("step", &row.steps));
-        let Some(asked) = run.as_ref().and_then(Run::asks) else { return refused(Refusal::NotAsked) };
-        let seen = asked.digest();
-        if let Some(refusal) = refuse_outdated(asked, question, given.at) {
+        let Some(OpenQuestion { asked, choices }) = self.lock_question(&mut tx, &request).await? else {
+            return refused(Refusal::NotAsked);
+        };
+        let digest = asked.digest();
+        if let Some(refusal) = refuse_outdated(&asked, seen, given.at) {
             return refused(refusal);
         }
-        if !asked.choices(&request.plan, &steps).contains(&given.choice) {
+        if !choices.contains(&given.choice) {
             return refused(Refusal::NotAsked);
         }
-        let mut all = self.answers(&mut *tx, id, &seen).await?;
-        if all.iter().any(|earlier| earlier.person == given.person || earlier.actor == given.actor) {
+        let mut answers = self.answers(&mut *tx, id, &digest).await?;
+        if answers.iter().any(|earlier| earlier.person == given.person || earlier.actor == given.actor) {
             return refused(Refusal::VotedAlready);
         }
         if asked.needs_passkey(&request.decision) == Some(given.choice)
-            && !self.has_confirmed(&mut *tx, id, &given.person, &seen).await?
+            && !self.has_confirmed(&mut *tx, id, &given.person, &digest).await?
         {
             return refused(Refusal::Passkey);
         }
-        all.push(given.clone());
-        let query = sqlx::query!(
-            "/* run.answer */ insert into answer (request, question, person, actor, groups, choice, reason, at, signature)
-             values ($1, $2, $3, $4, $5, $6, $7, $8, $9)",
-            id.0,
-            seen.to_string(),
-            given.person.0,
-            given.actor.as_str(),
-            &given.groups[..],
-            given.choice.as_str(),
-            given.reason,
-            utc(given.at),
-            self.keys.sign("answer", &signed_answer(id, &seen, given))
-        );
-        query.execute(&mut *tx).await.map_err(db_error)?;
-        let is_settled = asked.settled(&request.ask.person, &all).is_some();
+        self.insert_answer(&mut tx, id, &digest, given).await?;
+        answers.push(given.clone());
+        let is_settled = asked.settled(&request.ask.person, &answers).is_some();
         if is_settled {
             wake_paused(&mut tx, id).await?;
         }
@@ -352,6 +330,47 @@ impl Ledger {
             self.wake(Wake::Run);
         }
         Ok(DecisionOutcome::Accepted(request))
+    }
+
+    /// Locks the run of a locked request, and returns its question if it has one. The run needs its
+    /// own lock, because `preempt_waiting_runs` replaces the question without locking the request.
+    async fn lock_question(&self, tx: &mut PgConnection, request: &Request) -> Result<Option<OpenQuestion>> {
+        let query = sqlx::query!(
+            r#"select row_to_json(u)::text as "run!", (
+                   select coalesce(json_agg(s order by s.phase, s.index), '[]')::text from step s where s.run = u.id
+               ) as "steps!"
+               from run u where u.request = $1 and u.revision = $2 for no key update"#,
+            request.id.0,
+            request.revision as i32
+        );
+        let row = query.fetch_optional(tx).await.map_err(sql("read a run's question"))?;
+        let Some(row) = row else { return Ok(None) };
+        let (run, steps) = (self.parse_run_row(&row.run), self.readable_rows("step", &row.steps));
+        let Some(asked) = run.as_ref().and_then(Run::asks) else { return Ok(None) };
+        Ok(Some(OpenQuestion { asked: asked.clone(), choices: asked.choices(&request.plan, &steps) }))
+    }
+
+    async fn insert_answer(
+        &self,
+        tx: &mut PgConnection,
+        id: RequestId,
+        question: &Digest,
+        given: &GivenChoice,
+    ) -> Result<()> {
+        let query = sqlx::query!(
+            "/* run.answer */ insert into answer (request, question, person, actor, groups, choice, reason, at, signature)
+             values ($1, $2, $3, $4, $5, $6, $7, $8, $9)",
+            id.0,
+            question.to_string(),
+            given.person.0,
+            given.actor.as_str(),
+            &given.groups[..],
+            given.choice.as_str(),
+            given.reason,
+            utc(given.at),
+            self.keys.sign("answer", &signed_answer(id, question, given))
+        );
+        query.execute(tx).await.map(drop).map_err(sql("answer a run's question"))
     }
 
     /// Reads the answers to a question, oldest first. Ignores answers without a valid signature.
@@ -388,6 +407,18 @@ impl Ledger {
         };
         self.readable_rows("answer", rows).into_iter().filter_map(answer).collect()
     }
+}
+
+/// Schedules the warning that a temporary change ends soon.
+async fn schedule_end_warning(tx: &mut PgConnection, request: &Request, warn_at: Timestamp) -> Result<()> {
+    let query = sqlx::query!(
+        "/* run.ending */ insert into notice (request, revision, kind, due_at) values ($1, $2, 'ending', $3)
+                 on conflict do nothing",
+        request.id.0,
+        request.revision as i32,
+        utc(warn_at)
+    );
+    query.execute(tx).await.map(drop).map_err(sql("pause a run"))
 }
 
 /// Refuses an answer that was meant for an earlier question than `current`. `seen` identifies the

@@ -2,6 +2,7 @@
 //! person. Another identity that types the code then belongs to the same person. The policy file
 //! takes precedence, which callers must check.
 
+use super::entry_body::body_text;
 use super::rows::each;
 use crate::store::time::{timestamp, utc};
 use crate::{Actor, Ledger, LedgerError, NotAnActor, Person, Result, RoomId, entry_kind, sql};
@@ -180,7 +181,7 @@ impl Ledger {
             row.code,
             row.expires_at,
             utc(now),
-            json!({ "person": offer.person, "place": offer.room }).to_string(),
+            body_text(&json!({ "person": offer.person, "place": offer.room })),
             signature
         );
         let kept = query.fetch_optional(&self.pool).await.map_err(sql("offer a link"))?;
@@ -245,7 +246,7 @@ impl Ledger {
             utc(now),
             kind,
             actor.as_str(),
-            body.to_string()
+            body_text(&body)
         );
         query.execute(&mut *tx).await.map_err(failed)?;
         tx.commit().await.map_err(failed)?;
@@ -315,7 +316,7 @@ impl Ledger {
             actor.as_str(),
             by.as_str(),
             utc(now),
-            json!({ "person": person, "identity": actor }).to_string()
+            body_text(&json!({ "person": person, "identity": actor }))
         );
         let done = query.fetch_optional(&self.pool).await.map_err(sql("unlink an identity"))?;
         Ok(done.is_some())

@@ -94,19 +94,26 @@ impl Ledger {
         Ok(DecisionOutcome::Accepted(request))
     }
 
-    /// Cancels the request `waiting`, which the request `by` has made unnecessary
+    /// Cancels `request`, which the request `superseded_by` has made unnecessary
     /// ([`Request::supersede`]). Does nothing if its plan has changed or it no longer waits for
     /// votes.
-    pub async fn supersede(&self, waiting: &Request, by: RequestId, how: &str, now: Timestamp) -> Result<()> {
+    pub async fn supersede(
+        &self,
+        request: &Request,
+        superseded_by: RequestId,
+        reason: &str,
+        now: Timestamp,
+    ) -> Result<()> {
         let db_error = sql("cancel a request that is no longer needed");
         let mut tx = self.begin().await.map_err(db_error)?;
-        let locked = lock_request(&mut tx, self, waiting.id).await?;
-        let unchanged = locked.filter(|request| request.revision == waiting.revision);
-        let Some(request) = unchanged.and_then(|request| request.supersede(by, how, now).ok()) else {
+        let locked = lock_request(&mut tx, self, request.id).await?;
+        let unchanged = locked.filter(|stored| stored.revision == request.revision);
+        let Some(request) = unchanged.and_then(|stored| stored.supersede(superseded_by, reason, now).ok())
+        else {
             return Ok(());
         };
         write_state(&mut tx, &request).await?;
-        let body = json!({"why": request.note, "superseded_by": by, "state": request.state});
+        let body = json!({"why": request.note, "superseded_by": superseded_by, "state": request.state});
         record(&mut tx, request.id, entry_kind::REQUEST_CANCELLED, "petrel", body, request.updated_at)
             .await?;
         tx.commit().await.map_err(db_error)?;

@@ -1,6 +1,7 @@
 //! Counts messages by unknown identities that Petrel refused. The audit log gets one entry per
 //! identity and hour, so that strangers cannot flood it.
 
+use super::entry_body::body_text;
 use crate::store::time::utc;
 use crate::{Actor, Ledger, Result, sql};
 use jiff::Timestamp;
@@ -34,7 +35,7 @@ impl Ledger {
             actor,
             address.unwrap_or_default(),
             utc(now),
-            said.to_string()
+            body_text(said)
         );
         query.execute(&self.pool).await.map(drop).map_err(sql("count a refusal"))
     }

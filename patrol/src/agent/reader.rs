@@ -78,7 +78,8 @@ pub struct Reader {
 /// The result of one search for logs.
 struct Discovery {
     logs: Vec<DiscoveredLog>,
-    /// False after an error: a log that is missing from `logs` may still exist.
+    /// False if the folder of container logs could not be listed. A log that is missing from `logs`
+    /// may then still exist.
     is_complete: bool,
 }
 
@@ -171,7 +172,7 @@ impl Reader {
                 self.store_with_retries();
                 last_report = Instant::now();
             }
-            if self.has_ended() {
+            if self.is_input_exhausted() {
                 break;
             }
             if backlog == Backlog::Empty {
@@ -195,10 +196,10 @@ impl Reader {
     }
 
     /// Returns true if the agent follows only standard input, and standard input has ended.
-    fn has_ended(&self) -> bool {
+    fn is_input_exhausted(&self) -> bool {
         let AgentOptions { containers, files, journal, .. } = &self.options;
-        let has_others = containers.is_some() || !files.is_empty() || *journal;
-        !has_others && self.pipes.iter().all(|pipe| pipe.has_ended)
+        let has_other_logs = containers.is_some() || !files.is_empty() || *journal;
+        !has_other_logs && self.pipes.iter().all(|pipe| pipe.has_ended)
     }
 
     /// Loads new rules. If they do not compile, the old rules stay active.
@@ -235,25 +236,27 @@ impl Reader {
     fn search(&mut self) {
         self.restart_ended_pipes();
         let Discovery { mut logs, is_complete } = discover_logs(&self.options);
-        self.add_labels(&mut logs);
-        let mut logs: HashMap<String, DiscoveredLog> =
+        for log in &mut logs {
+            log.source.insert("node".into(), self.options.node.clone());
+        }
+        self.add_pod_labels(&mut logs);
+        let mut logs_by_name: HashMap<String, DiscoveredLog> =
             logs.into_iter().map(|log| (log.name.clone(), log)).collect();
         let now = Timestamp::now();
         let mut gone = Vec::new();
         for (index, tail) in self.tails.iter_mut().enumerate() {
-            match logs.remove(&tail.log.name) {
+            match logs_by_name.remove(&tail.log.name) {
                 Some(found) => update_tail(tail, found, &self.rules),
                 None if is_complete && tail.is_gone() => gone.push(index),
                 None => {}
             }
         }
         for index in gone.into_iter().rev() {
-            let mut tail = self.tails.swap_remove(index);
-            self.workers.end_log(&mut tail, now, &mut self.report.findings);
-            self.ended.push(Position { has_ended: true, ..tail.position() });
+            self.unfollow(index, now);
         }
-        logs.retain(|name, _| !self.awaiting_labels.contains_key(name));
-        for new in logs.values() {
+        // Only new logs are left, because the first loop has removed all others.
+        logs_by_name.retain(|name, _| !self.awaiting_labels.contains_key(name));
+        for new in logs_by_name.values() {
             self.follow(new, now);
         }
         if is_complete && self.awaiting_labels.is_empty() {
@@ -286,6 +289,13 @@ impl Reader {
         self.tails.push(Tail::new(found, log, position.as_ref(), start));
     }
 
+    /// Stops following a log and ends its findings. The last tail moves to `index`.
+    fn unfollow(&mut self, index: usize, now: Timestamp) {
+        let mut tail = self.tails.swap_remove(index);
+        self.workers.end_log(&mut tail, now, &mut self.report.findings);
+        self.ended.push(Position { has_ended: true, ..tail.position() });
+    }
+
     /// Ends the findings of logs that disappeared while the agent was not running.
     fn end_unclaimed_logs(&mut self, now: Timestamp) {
         for (name, position) in self.unclaimed_positions.drain() {
@@ -297,10 +307,7 @@ impl Reader {
     }
 
     /// Adds labels of pods to their logs. A new log waits a few seconds for its labels.
-    fn add_labels(&mut self, logs: &mut [DiscoveredLog]) {
-        for found in logs.iter_mut() {
-            found.source.insert("node".into(), self.options.node.clone());
-        }
+    fn add_pod_labels(&mut self, logs: &mut [DiscoveredLog]) {
         let Some(pods) = &mut self.pods else { return };
         if let Some(new) = self.shared.pods.lock().unwrap_or_else(PoisonError::into_inner).take() {
             *pods = new;
@@ -333,12 +340,12 @@ impl Reader {
             Backlog::Unread => 2,
         };
         let now = Timestamp::now();
-        let of_pipes = self.workers.read_pipes(&mut self.pipes, now);
-        let of_files = self.workers.read_files(&mut self.tails, threads, now);
+        let pipe_backlog = self.workers.read_pipes(&mut self.pipes, now);
+        let file_backlog = self.workers.read_files(&mut self.tails, threads, now);
         self.workers.move_findings_to(&mut self.report.findings);
         let open = self.tails.iter_mut().filter(|tail| tail.is_open());
         open.skip(MAX_OPEN_FILES).for_each(Tail::close);
-        of_pipes.max(of_files)
+        pipe_backlog.max(file_backlog)
     }
 
     /// Reports missing records and ended findings. Uses the time up to which each log was read.
@@ -450,7 +457,7 @@ fn discover_logs(options: &AgentOptions) -> Discovery {
     for pattern in &options.files {
         match files(pattern) {
             Ok(logs) => discovery.logs.extend(logs),
-            Err(why) => tracing::warn!(why, "cannot find logs"),
+            Err(why) => tracing::warn!(why, "ignoring an invalid pattern for log files"),
         }
     }
     discovery

@@ -40,7 +40,7 @@ pub struct Log {
     /// The statistics of each of the `message_patterns`, at the same index.
     pattern_stats: Vec<PatternStats>,
     samples: Samples,
-    /// Whether the warning about too many counts has been logged.
+    /// Whether the warning about too many counters has been logged.
     has_warned_of_overflow: bool,
 }
 
@@ -75,7 +75,7 @@ struct PatternStats {
     is_watched: bool,
     /// The key of the counter that reports this pattern as new.
     counter_key: Option<String>,
-    /// Whether [`Log::patterns`] has not returned this pattern yet.
+    /// True until [`Log::patterns`] returns this pattern for the first time.
     is_new: bool,
 }
 
@@ -260,7 +260,8 @@ impl Log {
         }
     }
 
-    /// Stores the time of a record, for a rule that reports missing records.
+    /// Handles a match of a rule that reports missing records: stores the time of the record, and
+    /// ends the rule's finding.
     fn end_absence(
         &mut self,
         rule: &LogRule,
@@ -285,8 +286,8 @@ impl Log {
         now: Timestamp,
         out: &mut Vec<Finding>,
     ) {
-        let new = || AbsenceState { severity: rule.severity, last: now, open: None };
-        let missing = self.memory.missing.entry(rule.name.clone()).or_insert_with(new);
+        let initial = || AbsenceState { severity: rule.severity, last: now, open: None };
+        let missing = self.memory.missing.entry(rule.name.clone()).or_insert_with(initial);
         let since = missing.last + max_gap;
         if missing.open.is_some() || now <= since {
             return;
@@ -304,6 +305,12 @@ impl Log {
         if !self.uses_rules(rules) {
             self.load(rules);
         }
+        self.check_all_absences(rules, now, out);
+        self.memory.settle(&self.source, now, out);
+    }
+
+    /// Checks each rule that reports missing records. Forgets rules that no longer select this log.
+    fn check_all_absences(&mut self, rules: &CompiledRules, now: Timestamp, out: &mut Vec<Finding>) {
         let mut old_absences = std::mem::take(&mut self.memory.missing);
         for (number, rule) in rules.all.iter().enumerate() {
             if let When::Missing(max_gap) = rule.rule.report
@@ -322,7 +329,6 @@ impl Log {
         for (name, AbsenceState { severity, open, .. }) in old_absences {
             out.extend(open.map(|open| open.end(&name, severity, &self.source, now)));
         }
-        self.memory.settle(&self.source, now, out);
     }
 
     /// Ends all findings, because the log has ended.
@@ -347,8 +353,8 @@ impl Log {
         };
         let stats = &mut self.pattern_stats[index];
         stats.count += 1;
-        let count = stats.counter_key.as_ref().and_then(|key| self.memory.counts.get_mut(key));
-        if let Some(open) = count.and_then(|count| count.open.as_mut()) {
+        let counter = stats.counter_key.as_ref().and_then(|key| self.memory.counts.get_mut(key));
+        if let Some(open) = counter.and_then(|counter| counter.open.as_mut()) {
             open.last = context.now;
         } else if stats.is_watched {
             let record = DecodedRecord { raw: record, text, written: context.time_of(&record) };
@@ -369,6 +375,7 @@ impl Log {
             _ => (NEW_ERROR, NEW_ERROR_SEVERITY, NEW_ERROR_THRESHOLD),
         };
         let is_in_window = record.written.duration_since(stats.first_seen) <= threshold.within;
+        // Only a warning needs further records, and only until its window closes.
         stats.is_watched = is_in_window && threshold.records > 1;
         if !is_in_window || record.written < self.since {
             return;
@@ -385,7 +392,7 @@ impl Log {
         self.pattern_stats.iter().any(|stats| stats.is_new)
     }
 
-    /// Returns the message patterns since the last call.
+    /// Returns the message patterns that occurred since the last call, and resets their counts.
     pub fn patterns(&mut self, hide: fn(&str) -> String) -> Vec<Pattern> {
         let has_new = self.has_new_patterns();
         let mut patterns = Vec::new();
@@ -406,7 +413,7 @@ impl Log {
     }
 }
 
-/// Returns a rule without conditions, in whose name the engine reports new messages.
+/// Returns a rule without conditions. It gives findings about new messages their name and severity.
 fn built_in_rule(name: &str, severity: u8) -> LogRule {
     LogRule {
         name: name.into(),

@@ -26,6 +26,9 @@ pub(super) fn sync(control: &mut Control<'_>, place: &Key, rollout: &Arc<Value>)
         status = json!({"currentPodHash": hash, "stableRS": hash, "currentStepIndex": steps.len()});
         ("Healthy", "", 0)
     } else if status["abort"] == true {
+        if status["abortedAt"].is_null() {
+            status["abortedAt"] = json!(object::now());
+        }
         status["currentStepIndex"] = json!(0);
         status["pauseConditions"] = Value::Null;
         ("Degraded", "RolloutAborted: Rollout aborted update", 0)

@@ -178,6 +178,8 @@ impl Files {
             // The default rate limits would slow down tests that run in parallel.
             ("kube-api-qps", "200"),
             ("kube-api-burst", "400"),
+            // The verification of `hpa` waits for the next sync, by default for up to 15 s.
+            ("horizontal-pod-autoscaler-sync-period", "1s"),
         ])
     }
 

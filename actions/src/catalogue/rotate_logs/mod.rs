@@ -127,10 +127,17 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     }
     if steps.is_empty() {
         let many: usize = chosen.iter().map(|chosen| chosen.seen).sum();
-        return Err(PlanError::Nothing(format!(
-            "{} has {many} files, and no log that matches {files} has anything to rotate or remove",
-            glob.folder
-        )));
+        let why = match chosen.iter().find_map(|chosen| chosen.left.first()) {
+            Some(name) => format!(
+                "{} is left alone, because it is not text, and no other log that matches {files} has anything to rotate or remove",
+                printable_name(name)
+            ),
+            None => format!(
+                "{} has {many} files, and no log that matches {files} has anything to rotate or remove",
+                glob.folder
+            ),
+        };
+        return Err(PlanError::Nothing(why));
     }
     if emptied > 0 {
         notes.push("lines that are written while a log is compressed and emptied are lost".into());

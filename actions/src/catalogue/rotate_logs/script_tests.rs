@@ -3,6 +3,7 @@
 use super::choose::{self, FileJob, Glob};
 use crate::host::rotation::{CHECK, LIST, ROTATE, command};
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, SystemTime};
@@ -138,4 +139,28 @@ fn a_log_that_cannot_be_compressed_loses_no_line() {
     let (code, said) = rotate(folder, 2);
     assert_eq!((code, said.contains("another rotation")), (1, true), "{said}");
     assert_eq!(fs::read_to_string(folder.join("app.log")).unwrap(), "lines of app.log\n");
+}
+
+#[test]
+fn a_log_that_cannot_be_emptied_gets_no_archive() {
+    let dir = tempfile::tempdir().unwrap();
+    let folder = dir.path();
+    file(folder, "app.log", 0);
+    let inode = fs::metadata(folder.join("app.log")).unwrap().ino().to_string();
+    let words = ["S", "rotate", inode.as_str(), "app.log"].map(String::from);
+    // Permissions do not stop root, so the log becomes a folder just before the script empties it.
+    let obstacle = r#"mv() { command mv "$@" && rm app.log && mkdir app.log; }"#;
+    let script = format!("{obstacle}\n{ROTATE}");
+    let (code, _, said) = run(&command(&script, &folder.display().to_string(), words.into_iter()));
+    assert_eq!(code, 1, "{said}");
+    assert_eq!(names(folder), ["app.log"]);
+}
+
+#[test]
+fn only_its_owner_can_read_an_archive() {
+    let dir = tempfile::tempdir().unwrap();
+    let folder = dir.path();
+    file(folder, "app.log", 0);
+    assert_eq!(rotate(folder, 2).0, 0);
+    assert_eq!(fs::metadata(folder.join("app.log.S.gz")).unwrap().mode() & 0o777, 0o600);
 }

@@ -12,6 +12,8 @@ struct LoadedRunbooks {
     runbooks: Arc<[&'static dyn Action]>,
 }
 
+/// Global, because runbooks are part of the catalogue. The command parser, the policy and the
+/// runner all look up actions by name, and must see the same ones after a reload.
 static LOADED: LazyLock<ArcSwap<LoadedRunbooks>> = LazyLock::new(ArcSwap::default);
 
 /// Replaces all runbooks at once.
@@ -22,7 +24,7 @@ pub fn load_runbooks(runbooks: Vec<&'static dyn Action>) {
 
 /// Returns a number that grows with each call of [`load_runbooks`]. Caches use it to detect that
 /// the runbooks were reloaded.
-pub fn generation() -> u64 {
+pub fn runbook_generation() -> u64 {
     LOADED.load().generation
 }
 

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 /// Returns the data for the picture of a proposal, as long as Prometheus keeps the metrics.
 /// Returns `None` if the request is about something else, or if there was no forecast.
-pub async fn drawing(cluster: &Cluster, request: &Request) -> Result<Option<Plot>, PlanError> {
+pub async fn proposal_plot(cluster: &Cluster, request: &Request) -> Result<Option<Plot>, PlanError> {
     let Some(context) = proposal(cluster, request) else { return Ok(None) };
     let subject = LiveTarget::read(&context).await?;
     let found = autoscaler::outlook(cluster, &subject.reference, &subject.object, &wish(&context)).await?;

@@ -105,7 +105,7 @@ impl AppliedProposal {
         }))
     }
 
-    /// Reads the autoscaler. Returns `None` if somebody has changed or restored it.
+    /// Reads the autoscaler. Returns `None` if the proposal no longer applies to it.
     pub async fn hpa(&self, cluster: &Cluster) -> Result<Option<Value>, PlanError> {
         let hpas = autoscaler::of_workload(cluster, &self.workload).await?;
         Ok(hpas.iter().find(|hpa| self.stands(hpa)).cloned())
@@ -158,18 +158,30 @@ impl AppliedProposal {
         floors(request).is_some()
     }
 
-    /// Returns true if the autoscaler still has the proposed settings.
+    /// Returns true if somebody has changed the maximum, the metric or the `behavior` since the
+    /// proposal.
+    pub fn is_edited(&self, hpa: &Value) -> bool {
+        let settings = |hpa: &Value| {
+            autoscaler::autoscaler(hpa, autoscaler::RESOURCE).ok().map(|found| (found.max, found.target))
+        };
+        // A proposal does not set `behavior`, so compare it with the spec before the proposal.
+        hpa["spec"]["behavior"] != self.request.plan.prior["behavior"]
+            || settings(hpa) != settings(&json!({"spec": self.wanted}))
+    }
+
+    /// Returns true if the proposal still applies to the autoscaler. A schedule also applies after
+    /// an edit of other settings, because its last step must restore the minimum (G6).
     fn stands(&self, hpa: &Value) -> bool {
         let least = &hpa["spec"]["minReplicas"];
         let floor = match &self.floors {
             None => {
-                *least == self.wanted["minReplicas"] && hpa["metadata"]["annotations"].get(FLOORS).is_none()
+                *least == self.wanted["minReplicas"]
+                    && hpa["metadata"]["annotations"].get(FLOORS).is_none()
+                    && !self.is_edited(hpa)
             }
             Some(floors) => Floors::of(hpa).as_ref() == Some(floors) && floors.has(least),
         };
-        autoscaler::previous(hpa).is_some()
-            && floor
-            && hpa["spec"]["maxReplicas"] == self.wanted["maxReplicas"]
+        autoscaler::previous(hpa).is_some() && floor
     }
 
     /// Returns the step of the approved schedule that must be applied now.

@@ -133,7 +133,7 @@ pub(super) fn sentence(view: &RequestView, past_time: bool) -> Option<String> {
             _ if view.run.as_ref().is_some_and(|run| run.undo_is_late) => progress().unwrap_or_default(),
             (Some(by), None) => format!("{}. It stops at the next safe point.", cancelled_by(request, by)),
             (None, None) if temporary(view).is_some() => {
-                "This change is temporary. Petrel undoes it at the end.".into()
+                "This change is temporary. Petrel undoes it when it expires.".into()
             }
             (None, None) => progress().unwrap_or_default(),
         },

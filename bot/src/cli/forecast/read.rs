@@ -52,7 +52,7 @@ pub fn series(input: impl Read) -> Result<Vec<(String, Series)>> {
     order
         .into_iter()
         .map(|(name, points)| {
-            let series = if timed { Series::from_samples(points)? } else { placed(points)? };
+            let series = if timed { Series::from_samples(points)? } else { placed(&name, points)? };
             anyhow::Ok((name, series))
         })
         .map(|one| one.context("cannot read a series"))
@@ -60,10 +60,10 @@ pub fn series(input: impl Read) -> Result<Vec<(String, Series)>> {
 }
 
 /// Orders the points of a series. Missing indices become gaps.
-fn placed(mut points: Vec<(i64, f64)>) -> Result<Series> {
+fn placed(name: &str, mut points: Vec<(i64, f64)>) -> Result<Series> {
     points.sort_by_key(|(at, _)| *at);
     if let Some(twice) = points.windows(2).find(|pair| pair[0].0 == pair[1].0) {
-        bail!("index {} appears twice", twice[0].0);
+        bail!("series {name} has two values at index {}", twice[0].0);
     }
     let (first, last) = (points[0].0, points[points.len() - 1].0);
     let span = last.checked_sub(first).filter(|span| *span < MAX_STEPS);
@@ -120,7 +120,7 @@ mod tests {
         assert!(said("series_id,idx,value\na,0,one\n").contains("line 2: 'one' is not a number"));
         assert!(said("id,idx,value\n").contains("line 1: expected the columns series_id"));
         assert!(said("series_id,value\na,1\n").contains("one column idx or ts"));
-        assert!(said("series_id,idx,value\na,1,1\na,1,2\n").contains("index 1 appears twice"));
+        assert!(said("series_id,idx,value\na,1,1\na,1,2\n").contains("series a has two values at index 1"));
         assert!(said("series_id,idx,value\na,0,1\na,9000000000000,2\n").contains("too far apart"));
         assert!(said("series_id,idx,value\n").contains("no rows"));
     }

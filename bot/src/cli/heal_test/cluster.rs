@@ -42,7 +42,7 @@ pub(super) async fn start(kubeconfig: &Path) -> Result<Child> {
             bail!("the simulated cluster ended: {status}");
         }
         if began.elapsed() > START_TIMEOUT {
-            bail!("the simulated cluster does not start");
+            bail!("the simulated cluster did not start within {} s", START_TIMEOUT.as_secs());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -47,8 +47,6 @@ pub(super) async fn submit_change(
     {
         return reply_missing_target(app, caller, &ask.target, &canonical).await;
     }
-    // Suggest other targets only after "not found", and not after errors such as a timeout.
-    let is_not_found = matches!(submitted, SubmitOutcome::Rejected(Rejection::NotFound(_)));
     match submitted {
         SubmitOutcome::Request { request, .. } if request.ask.key == caller.key => {
             Ok(Reply::Request(request))
@@ -56,13 +54,15 @@ pub(super) async fn submit_change(
         SubmitOutcome::Request { request, .. } => {
             already_requested(app, caller, &request, "makes the same change").await
         }
-        SubmitOutcome::Rejected(
-            Rejection::NotFound(why)
-            | Rejection::NoPlan(why)
-            | Rejection::Unavailable(why)
-            | Rejection::NoChange(why),
-        ) => {
-            let mut card = no_plan_card(app, &ask.target, &canonical, why);
+        // In a chat, offer a button that asks for the missing reason.
+        SubmitOutcome::Rejected(Rejection::Refused(Refusal::NeedsWhy))
+            if caller.room.is_some() && file.is_none() =>
+        {
+            ask_for_reason(app, caller, &ask, &canonical, typed).await
+        }
+        SubmitOutcome::Rejected(Rejection::Refused(refusal)) => Ok(Reply::Refused(refusal)),
+        SubmitOutcome::Rejected(rejection) => {
+            let mut card = no_plan_card(app, &ask.target, &canonical, rejection.reason());
             let access = guard::no_plan(&ask.action, &ask.target);
             // A public error needs a guard, which must not hide the error from its own caller. An
             // API call has no room, and needs a public error to get the HTTP status 422.
@@ -71,7 +71,8 @@ pub(super) async fn submit_change(
             if may_be_public {
                 card.guard = Guard::all([card.guard, access.into()]);
             }
-            if is_not_found
+            // Suggest other targets only after "not found", and not after errors such as a timeout.
+            if matches!(rejection, Rejection::NotFound(_))
                 && may_suggest
                 && let Some(suggestion) = private_suggestion(app, caller, &canonical, &card).await
             {
@@ -81,13 +82,6 @@ pub(super) async fn submit_change(
             let is_public = may_be_public && file.is_none();
             Ok(if is_public { Reply::public_error(card) } else { Reply::private_error(card) })
         }
-        // In a chat, offer a button that asks for the missing reason.
-        SubmitOutcome::Rejected(Rejection::Refused(Refusal::NeedsWhy))
-            if caller.room.is_some() && file.is_none() =>
-        {
-            ask_for_reason(app, caller, &ask, &canonical, typed).await
-        }
-        SubmitOutcome::Rejected(Rejection::Refused(refusal)) => Ok(Reply::Refused(refusal)),
     }
 }
 

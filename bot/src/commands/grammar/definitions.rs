@@ -44,7 +44,8 @@ const DECIDE: OwnDefinition = OwnDefinition { group: "Decide", is_private: true,
 /// Defaults for commands about incidents and rules.
 const HEAL: OwnDefinition = OwnDefinition { group: "Heal", reads: false, ..READ_ONLY };
 /// Defaults for commands about Petrel itself.
-const ABOUT: OwnDefinition = OwnDefinition { group: "About", is_always_allowed: true, ..HEAL };
+const ABOUT: OwnDefinition =
+    OwnDefinition { group: "About", reads: false, is_always_allowed: true, ..READ_ONLY };
 
 pub(super) const CLUSTERS: OwnDefinition = OwnDefinition {
     name: "clusters",
@@ -76,7 +77,7 @@ pub(super) const OWNER: OwnDefinition = OwnDefinition {
 
 pub(super) const VOLUMES: OwnDefinition = OwnDefinition {
     name: "volumes",
-    about: "List volumes with their users and costs, or only those that nothing uses",
+    about: "List volumes, their costs and the workloads that use them",
     arguments: || {
         let orphaned = flag("orphaned", "Only volumes that nothing uses");
         once(orphaned).chain(anywhere()).collect()
@@ -126,7 +127,7 @@ pub(super) const HISTORY: OwnDefinition = OwnDefinition {
 
 pub(super) const INSPECT: OwnDefinition = OwnDefinition {
     name: "inspect",
-    about: "Look for trouble in a cluster: certificates, quotas, images, limits and more",
+    about: "Check a cluster for problems: certificates, quotas, images, limits and more",
     arguments: || {
         vec![
             Arg::new(CLUSTER).value_name("CLUSTER").help("The cluster; some rooms have a default"),

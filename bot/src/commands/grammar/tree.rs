@@ -3,7 +3,7 @@
 
 use super::arguments::{ALL, AT, NAMESPACE, WHY, for_changes, with_place};
 use super::own::OwnCommand;
-use actions::catalogue::{Action, Parameter, catalogue, generation};
+use actions::catalogue::{Action, Parameter, catalogue, runbook_generation};
 use actions::query::{Query, queries};
 use arc_swap::ArcSwapOption;
 use clap::{Arg, ArgAction, ColorChoice};
@@ -80,7 +80,7 @@ struct Grammar {
 /// Returns the grammar. Builds a new one if the runbooks have changed.
 fn grammar() -> Arc<Grammar> {
     static CURRENT: ArcSwapOption<Grammar> = ArcSwapOption::const_empty();
-    let generation = generation();
+    let generation = runbook_generation();
     if let Some(current) = CURRENT.load_full().filter(|current| current.generation == generation) {
         return current;
     }

@@ -18,7 +18,7 @@ use std::ops::Range;
 #[derive(Debug)]
 pub struct UsageError {
     message: Box<str>,
-    /// A word that the heading suggests, unless the card shows the whole corrected command.
+    /// A word that the card's title suggests, unless the card shows the whole corrected command.
     suggestion: Option<Box<str>>,
     /// Advice for correcting the mistake, if the corrected command does not already show it.
     hint: Option<Box<str>>,
@@ -89,7 +89,8 @@ impl UsageError {
     }
 
     /// Suggests a correction for a wrong target: `deploy/web` for `deplyo/web` or for a bare `web`.
-    /// `at` is the position of the target in `words`.
+    /// `at` is the position of the target in `words`. A bare name gets a correction only if the
+    /// command `takes_deployments`.
     pub fn correct_target(self, words: &[Word], at: Option<usize>, takes_deployments: bool) -> UsageError {
         let is_wrong =
             |at: &usize| self.span.as_ref().is_some_and(|span| words[*at].span.contains(&span.start));
@@ -143,28 +144,15 @@ impl UsageError {
     /// Returns the card that explains this error in the command `line`. `instead` is a button that
     /// sends the corrected command.
     pub fn card(self, line: &str, words: &[Word], instead: Option<Button>) -> Card {
-        let right = instead.as_ref().filter(|button| !button.wants_reason);
-        let right = right.and_then(|button| button.line.as_deref()).map(code_span);
-        // Show no example if there is a corrected command.
-        let example = match right {
-            Some(_) => None,
-            // Show no example to a person who wants a dry run, because the example makes a real
-            // change.
-            None if words.iter().any(|word| word.text.starts_with("--dry-run=")) => None,
-            None => {
-                let typed = named(words.iter().map(|word| word.text.as_str()));
-                let command = typed.or_else(|| named(self.near.as_deref()));
-                // Replace the example's made-up id with `<ID>`, because people would copy it.
-                let example = command.as_ref().and_then(example);
-                example.map(|example| format!("Example: {}", example.replace(EXAMPLE_ID, "<ID>")))
-            }
-        };
+        let complete = instead.as_ref().filter(|button| !button.wants_reason);
+        let corrected = complete.and_then(|button| button.line.as_deref()).map(code_span);
+        let example = if corrected.is_none() { self.example_line(words) } else { None };
         // Ask "did you mean" only once, with the whole command.
-        let title = match self.suggestion.filter(|_| right.is_none()) {
+        let title = match self.suggestion.filter(|_| corrected.is_none()) {
             Some(word) => format!("{}; did you mean '{word}'?", self.message),
             None => self.message.into_string(),
         };
-        let meant = right.or(self.near).map(|right| format!("Did you mean {right}?"));
+        let meant = corrected.or(self.near).map(|meant| format!("Did you mean {meant}?"));
         let text: Vec<String> = [self.hint.map(String::from), meant, example].into_iter().flatten().collect();
         let end = words.last().map_or(0, |word| word.span.end);
         let span = self.span.unwrap_or(end + 1..end + 2);
@@ -172,6 +160,18 @@ impl UsageError {
             buttons: instead.into_iter().collect(),
             ..error_card(title, text.join("\n"), underline(line, span))
         }
+    }
+
+    /// Returns an example of the command that the person typed or probably meant.
+    fn example_line(&self, words: &[Word]) -> Option<String> {
+        // Show no example to a person who wants a dry run, because the example makes a real change.
+        if words.iter().any(|word| word.text.starts_with("--dry-run=")) {
+            return None;
+        }
+        let typed = named(words.iter().map(|word| word.text.as_str()));
+        let command = typed.or_else(|| named(self.near.as_deref()))?;
+        // Replace the example's made-up id with `<ID>`, because people would copy it.
+        Some(format!("Example: {}", example(&command)?.replace(EXAMPLE_ID, "<ID>")))
     }
 }
 
@@ -249,50 +249,30 @@ pub fn from_clap(error: &clap::Error, words: &[Word]) -> UsageError {
             UsageError::new("--replicas needs a whole number of 0 or more", Some(option.span.clone()));
         return wrong.hint(hint.into());
     }
-    let context = |kind| {
-        error
-            .context()
-            .find(|(known, _)| *known == kind)
-            .map(|(_, value)| context_texts(value))
-            .unwrap_or_default()
-    };
-    let arguments = context(ContextKind::InvalidArg);
-    let argument = arguments.first().cloned().unwrap_or_default();
-    let value = context(ContextKind::InvalidValue).into_iter().next().unwrap_or_default();
+    let argument = context_text(error, ContextKind::InvalidArg);
+    let value = context_text(error, ContextKind::InvalidValue);
     let definition = named(words.iter().map(|word| word.text.as_str()));
     let command = definition.as_ref().map_or("petrel", |command| command.get_name());
     match error.kind() {
         ErrorKind::InvalidSubcommand => {
-            let typed = context(ContextKind::InvalidSubcommand).into_iter().next().unwrap_or_default();
-            unknown_command(&typed, words)
+            unknown_command(&context_text(error, ContextKind::InvalidSubcommand), words)
         }
         ErrorKind::UnknownArgument if argument.starts_with('-') => {
             unknown_option(&argument, command, definition.as_ref(), words)
         }
         ErrorKind::UnknownArgument => extra_word(&argument, command, words),
-        ErrorKind::MissingRequiredArgument => missing_arguments(&arguments, command),
+        ErrorKind::MissingRequiredArgument => {
+            missing_arguments(&context_texts(error, ContextKind::InvalidArg), command)
+        }
         ErrorKind::InvalidValue if value.is_empty() => UsageError::new(
             format!("{argument} needs a value"),
             find_option(words, definition.as_ref(), &argument),
         ),
-        ErrorKind::InvalidValue => {
-            let valid = context(ContextKind::ValidValue);
-            UsageError::at(&value, words, format!("'{value}' is not a value of {argument}"))
-                .hint(format!("One of: {}.", valid.join(", ")))
-                .correct_word(words, &value, nearest(&value, valid.iter().map(String::as_str)))
+        ErrorKind::InvalidValue => unknown_value(error, &argument, &value, words),
+        ErrorKind::ValueValidation if argument == "<ID>" => {
+            invalid_value(error, &argument, &value, words).explain_id(command)
         }
-        ErrorKind::ValueValidation => {
-            let source = std::error::Error::source(error);
-            let (why, suggestion) = match source.and_then(|source| source.downcast_ref::<ArgumentError>()) {
-                Some(wrong) => (format!(": {}", wrong.message), wrong.suggestion.clone()),
-                None => (source.map(|source| format!(": {source}")).unwrap_or_default(), None),
-            };
-            let at = words.iter().position(|word| word.text == value);
-            let message = format!("'{value}' is not a valid {}{why}", value_name(&argument));
-            let wrong = UsageError::at(&value, words, message).suggest(suggestion);
-            let wrong = wrong.correct_target(words, at, argument == "<TARGET>");
-            if argument == "<ID>" { wrong.explain_id(command) } else { wrong }
-        }
+        ErrorKind::ValueValidation => invalid_value(error, &argument, &value, words),
         ErrorKind::TooManyValues if argument == "--dry-run" => {
             UsageError::at(&argument, words, format!("'{value}' is not a value of --dry-run"))
                 .hint("Write `--dry-run` to see only the plan. Leave it out to request the change.".into())
@@ -300,21 +280,48 @@ pub fn from_clap(error: &clap::Error, words: &[Word]) -> UsageError {
         ErrorKind::TooManyValues if argument.starts_with('-') && !argument.contains(' ') => {
             UsageError::at(&argument, words, format!("{argument} takes no value"))
         }
-        ErrorKind::ArgumentConflict => {
-            let prior = context(ContextKind::PriorArg).join(" and ");
-            let message = match prior.is_empty() || prior == argument {
-                true => format!("{argument} is given twice"),
-                false => format!("{argument} cannot be used with {prior}"),
-            };
-            UsageError::new(message, find_option(words, definition.as_ref(), &argument))
-        }
-        _ => {
-            let rendered = error.render().to_string();
-            let message =
-                rendered.lines().next().unwrap_or_default().trim_start_matches("error: ").to_string();
-            UsageError::at(&argument, words, message)
-        }
+        ErrorKind::ArgumentConflict => UsageError::new(
+            conflict_message(error, &argument),
+            find_option(words, definition.as_ref(), &argument),
+        ),
+        _ => UsageError::at(&argument, words, first_line(error)),
     }
+}
+
+/// Reports a value that is not among the possible values of `argument`.
+fn unknown_value(error: &clap::Error, argument: &str, value: &str, words: &[Word]) -> UsageError {
+    let valid = context_texts(error, ContextKind::ValidValue);
+    UsageError::at(value, words, format!("'{value}' is not a value of {argument}"))
+        .hint(format!("One of: {}.", valid.join(", ")))
+        .correct_word(words, value, nearest(value, valid.iter().map(String::as_str)))
+}
+
+/// Reports a value that the parser of `argument` has refused.
+fn invalid_value(error: &clap::Error, argument: &str, value: &str, words: &[Word]) -> UsageError {
+    let source = std::error::Error::source(error);
+    let (why, suggestion) = match source.and_then(|source| source.downcast_ref::<ArgumentError>()) {
+        Some(wrong) => (format!(": {}", wrong.message), wrong.suggestion.clone()),
+        None => (source.map(|source| format!(": {source}")).unwrap_or_default(), None),
+    };
+    let at = words.iter().position(|word| word.text == value);
+    let message = format!("'{value}' is not a valid {}{why}", value_name(argument));
+    let takes_deployments = argument == "<TARGET>";
+    UsageError::at(value, words, message).suggest(suggestion).correct_target(words, at, takes_deployments)
+}
+
+fn conflict_message(error: &clap::Error, argument: &str) -> String {
+    let prior = context_texts(error, ContextKind::PriorArg).join(" and ");
+    if prior.is_empty() || prior == argument {
+        format!("{argument} is given twice")
+    } else {
+        format!("{argument} cannot be used with {prior}")
+    }
+}
+
+/// Returns the first line of clap's own message.
+fn first_line(error: &clap::Error) -> String {
+    let rendered = error.render().to_string();
+    rendered.lines().next().unwrap_or_default().trim_start_matches("error: ").to_string()
 }
 
 fn unknown_command(typed: &str, words: &[Word]) -> UsageError {
@@ -326,21 +333,20 @@ fn unknown_command(typed: &str, words: &[Word]) -> UsageError {
     if let Some(advice) = kubectl::advice(words) {
         return wrong.advise(advice);
     }
-    let near = complete_prefix(verb, names.clone()).or_else(|| nearest(verb, names));
-    match (kubectl::translate(words), near) {
-        (Some(texts), _) if kubectl::is_kubectl(typed) || typed == "helm" || typed == "rollout" => {
-            let message = "Petrel has its own command for this".into();
-            UsageError { message, near: texts.first().cloned(), corrected: Some(texts.into()), ..wrong }
-        }
-        (Some(texts), _) => {
-            let is_status = words.len() == 1 && verb.eq_ignore_ascii_case("status");
-            let hint =
-                "`incidents` lists the open incidents, and `clusters` shows the state of each cluster.";
-            let hint = is_status.then(|| hint.into());
-            UsageError { hint, near: texts.first().cloned(), corrected: Some(texts.into()), ..wrong }
-        }
-        (None, Some(near)) => wrong.correct_word(words, verb, Some(near)),
-        (None, None) => wrong.hint("`help` lists all commands.".into()),
+    let Some(texts) = kubectl::translate(words) else {
+        return match complete_prefix(verb, names.clone()).or_else(|| nearest(verb, names)) {
+            Some(near) => wrong.correct_word(words, verb, Some(near)),
+            None => wrong.hint("`help` lists all commands.".into()),
+        };
+    };
+    let translated = UsageError { near: texts.first().cloned(), corrected: Some(texts.into()), ..wrong };
+    if kubectl::is_kubectl(typed) || typed == "helm" || typed == "rollout" {
+        UsageError { message: "Petrel has its own command for this".into(), ..translated }
+    } else if words.len() == 1 && verb.eq_ignore_ascii_case("status") {
+        let hint = "`incidents` lists the open incidents, and `clusters` shows the state of each cluster.";
+        translated.hint(hint.into())
+    } else {
+        translated
     }
 }
 
@@ -397,14 +403,20 @@ fn missing_arguments(arguments: &[String], command: &str) -> UsageError {
     }
 }
 
-fn context_texts(value: &ContextValue) -> Vec<String> {
-    match value {
-        ContextValue::String(text) => vec![text.clone()],
-        ContextValue::Strings(texts) => texts.clone(),
-        ContextValue::StyledStr(text) => vec![text.to_string()],
-        ContextValue::StyledStrs(texts) => texts.iter().map(ToString::to_string).collect(),
+/// Returns the texts of one detail of an error, such as the possible values of an argument.
+fn context_texts(error: &clap::Error, kind: ContextKind) -> Vec<String> {
+    match error.get(kind) {
+        Some(ContextValue::String(text)) => vec![text.clone()],
+        Some(ContextValue::Strings(texts)) => texts.clone(),
+        Some(ContextValue::StyledStr(text)) => vec![text.to_string()],
+        Some(ContextValue::StyledStrs(texts)) => texts.iter().map(ToString::to_string).collect(),
         _ => Vec::new(),
     }
+}
+
+/// Returns the first text of one detail of an error, or an empty text if the detail is missing.
+fn context_text(error: &clap::Error, kind: ContextKind) -> String {
+    context_texts(error, kind).into_iter().next().unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -35,7 +35,7 @@ pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Markup {
         &viewer,
         html! {
             h1 { "Inspections" }
-            p { "Inspections look for trouble in a cluster before something breaks. To run them regularly, add an "
+            p { "Inspections check a cluster for problems before something breaks. To run them regularly, add an "
                 code { "inspection" } " to your rules." }
             ul.list { @for name in &clusters { li {
                 a href={ "/inspections/" (name) } { (name) }

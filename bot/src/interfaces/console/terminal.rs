@@ -59,6 +59,12 @@ pub(super) async fn allow(
     let about = json!({ "terminal": code });
     app.ledger.record(entry_kind::SIGN_IN_TERMINAL, session.actor.as_str(), None, &about, now).await?;
     app.ledger.begin_session(&terminal.id, &session).await?;
+    // The first confirmation of a link wins, and everybody who knows the link can confirm it.
+    let stored = app.ledger.session(&terminal.id, now).await?;
+    if stored.is_none_or(|stored| stored.actor != session.actor) {
+        let why = "This link was already used, so the terminal does not act as you. Run petrel login again.";
+        return Err(ErrorPage::Bad(why.into()));
+    }
     let done = html! {
         (icon::petrel())
         h1 { "The terminal is signed in" }

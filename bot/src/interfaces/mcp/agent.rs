@@ -2,6 +2,7 @@
 
 use super::{repeated::repeats, tools};
 use crate::{
+    access::{Guard, guard::no_plan},
     app::App,
     cards::{Card, CardField, Tone, draw, request},
     commands::{
@@ -75,10 +76,8 @@ fn error_reply(why: &str) -> Reply {
 impl Agent {
     pub async fn call(&self, tool: &str, arguments: Map<String, Value>) -> Result<ToolResult, LedgerError> {
         // Use a boxed future, because the state of all commands is too large for the stack.
-        match self.answer(tool, arguments).boxed().await {
-            Ok(reply) | Err(Stop::Reply(reply)) => Ok(reply.into()),
-            Err(Stop::Ledger(error)) => Err(error),
-        }
+        let reply = self.answer(tool, arguments).boxed().await.or_else(Stop::into_reply)?;
+        Ok(reply.into())
     }
 
     async fn answer(&self, tool: &str, arguments: Map<String, Value>) -> CommandResult {
@@ -279,7 +278,8 @@ impl Agent {
 
     /// Creates a request and returns its id. Fails if the policy or the cluster refuses it.
     async fn submit(&self, ask: Ask, origin: &RequestOrigin, now: Timestamp) -> Result<RequestId, Stop> {
-        let guard = Access::describe(&ask.target).into();
+        let needs = [Access::describe(&ask.target), no_plan(&ask.action, &ask.target)];
+        let guard = Guard::all(needs.map(Guard::from));
         match self.app.gate.submit(ask, origin, now).await? {
             SubmitOutcome::Request { request, .. } => match request.decision {
                 Decision::Refuse { reason, demands, .. } => {
@@ -287,16 +287,11 @@ impl Agent {
                 }
                 Decision::Allow { .. } | Decision::Needs { .. } => Ok(request.id),
             },
-            SubmitOutcome::Rejected(
-                Rejection::NotFound(why)
-                | Rejection::NoPlan(why)
-                | Rejection::Unavailable(why)
-                | Rejection::NoChange(why),
-            ) => {
-                let text = Some("Nothing was changed.".into());
+            SubmitOutcome::Rejected(Rejection::Refused(refusal)) => Err(refusal.into()),
+            SubmitOutcome::Rejected(rejection) => {
+                let (why, text) = (rejection.reason(), Some("Nothing was changed.".into()));
                 Err(Stop::Reply(Reply::public_error(Card { guard, text, ..Card::titled(Tone::Bad, why) })))
             }
-            SubmitOutcome::Rejected(Rejection::Refused(refusal)) => Err(refusal.into()),
         }
     }
 

@@ -113,10 +113,12 @@ fn old_fields() -> Value {
 const TARGET: &str = "The target in the namespace of this object, such as deploy/checkout";
 
 /// Returns an action's schema from the HTTP API, without the parts that structural schemas of
-/// Kubernetes do not allow.
+/// Kubernetes do not allow, and without default values.
 fn schema(definition: &Definition) -> Value {
     let mut schema = definition.schema();
     for (_, field) in schema["properties"].as_object_mut().into_iter().flatten() {
+        // The API server can add default values to an object that Petrel has already signed.
+        field.as_object_mut().and_then(|field| field.remove("default"));
         if field.get("oneOf").is_some() {
             *field = json!({"x-kubernetes-int-or-string": true, "description": field["description"]});
         }

@@ -27,7 +27,9 @@ pub fn has_ended(object: &Value) -> bool {
 pub struct Operation {
     pub id: RequestId,
     pub actor: Actor,
-    pub line: String,
+    /// The command, or why it is no longer valid. For example, somebody can remove a runbook while
+    /// its request is open.
+    pub line: Result<String, String>,
 }
 
 impl Operation {
@@ -42,7 +44,7 @@ impl Operation {
         }
         let user = object["spec"]["requestedBy"].as_str().unwrap_or_default();
         let id = id.parse().map_err(|_| UNSIGNED)?;
-        Ok(Operation { id, actor: actor(cluster, user)?, line: line(object, cluster)? })
+        Ok(Operation { id, actor: actor(cluster, user)?, line: line(object, cluster) })
     }
 }
 
@@ -151,7 +153,7 @@ mod tests {
         let read = |object: &Value, cluster: &str| Operation::read(object, cluster, &keys);
         let operation = read(&signed, "prod-eu").unwrap();
         assert_eq!(operation.actor.as_str(), "kubernetes:prod-eu:ann@example.org");
-        assert_eq!(operation.line, "scale --why=sale deployment/checkout 6 -n shop -c prod-eu");
+        assert_eq!(operation.line.unwrap(), "scale --why=sale deployment/checkout 6 -n shop -c prod-eu");
         assert!(read(&signed, "staging").is_err() && read(&object(), "prod-eu").is_err());
         for (pointer, value) in [
             ("/spec/requestedBy", json!("bob")),
@@ -162,6 +164,17 @@ mod tests {
             *changed.pointer_mut(pointer).unwrap() = value;
             assert!(read(&changed, "prod-eu").unwrap_err().contains("has not signed"), "{pointer}");
         }
+    }
+
+    #[test]
+    fn an_object_still_names_its_request_after_its_runbook_is_removed() {
+        let (keys, id, mut object) = (test_keys(), RequestId::new(), object());
+        object["spec"] = json!({"action": {"removed": {"target": "deploy/checkout"}}, "requestedBy": "ann"});
+        let signature = keys.sign(KIND, &signed(&object, "prod-eu", &id.to_string()));
+        object["metadata"]["annotations"][SIGNATURE] = format!("{id} {signature}").into();
+        let operation = Operation::read(&object, "prod-eu", &keys).unwrap();
+        assert_eq!(operation.id, id);
+        assert!(operation.line.unwrap_err().contains("no action 'removed'"));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use super::client::{ModelClient, tokens};
 use crate::access::Guard;
 use crate::app::App;
-use crate::cards::draw;
+use crate::cards::{Card, Tone, draw};
 use crate::config::{AgentLimits, LanguageModel};
 use crate::interfaces::console::address;
 use crate::interfaces::mcp::agent::{Agent, ToolResult};
@@ -236,6 +236,14 @@ impl Conversation<'_> {
         }
         let ToolResult { card, is_error } = self.agent.call(tool, arguments.clone()).await?;
         self.useful += usize::from(!is_error);
+        let card = match is_error {
+            false => card,
+            // The guard of this error would hide the model's answer from the person who asked.
+            true if !self.app.may_read(&self.who, &card.guard, Timestamp::now()) => {
+                Card::titled(Tone::Bad, "This call failed. You may not read the reason.")
+            }
+            true => without_suggestions(card),
+        };
         let mut text = hide(&draw::text(&card, |path| self.app.config.address(path)));
         if let Some((end, _)) = text.char_indices().nth(MAX_TOOL_RESULT_CHARS) {
             text.truncate(end);
@@ -258,6 +266,14 @@ impl Conversation<'_> {
         self.guard.needs.extend(parts.filter(|access| self.app.may_query(&self.who, access, now).is_ok()));
         self.guard.needs.extend(guard.needs);
         self.guard.everything |= guard.everything;
+    }
+}
+
+/// Removes suggested commands from an error. They can name objects that its guard does not cover.
+fn without_suggestions(card: Card) -> Card {
+    match card.buttons.iter().any(|button| button.line.is_some()) {
+        true => Card { text: None, buttons: Vec::new(), ..card },
+        false => card,
     }
 }
 
@@ -309,6 +325,15 @@ fn page(arguments: &Map<String, Value>, link: Option<&str>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::commands::grammar::send_instead;
+
+    #[test]
+    fn the_model_gets_no_suggestions_from_other_namespaces() {
+        let line = "describe deploy/salaries -n payroll -c prod-eu";
+        let error = Card::titled(Tone::Bad, "Deployment shop/salaries does not exist");
+        let (text, buttons) = (Some(format!("Did you mean {line}?")), vec![send_instead(line.into())]);
+        assert_eq!(without_suggestions(Card { text, buttons, ..error.clone() }), error);
+    }
 
     #[test]
     fn thoughts_are_not_part_of_the_answer() {

@@ -56,23 +56,43 @@ pub async fn work(app: App) {
 /// Runs an investigation. If Petrel stops before it ends, releases it for another replica.
 async fn run(app: App, asked: Investigation, used: ModelUsage) {
     let Some(model) = &app.config.investigate else { return };
-    let mut work = pin!(answer(&app, model, &asked, used));
-    loop {
-        let lease = tokio::select! {
-            done = &mut work => {
-                if let Err(error) = done {
-                    tracing::warn!(%error, incident = %asked.incident, "an investigation was interrupted; trying again");
-                }
-                return;
-            }
-            () = app.stop.cancelled() => Duration::ZERO,
-            () = sleep(HEARTBEAT) => LEASE,
-        };
-        if let Err(error) = app.ledger.hold_investigation(&asked.key, ModelUsage::default(), lease).await {
+    let (ledger, key) = (&app.ledger, &asked.key);
+    let hold = move |lease: Duration| async move {
+        if let Err(error) = ledger.hold_investigation(key, ModelUsage::default(), lease).await {
             tracing::debug!(%error, "cannot renew the claim on an investigation");
         }
-        if lease.is_zero() {
-            return;
+    };
+    let work = with_heartbeat(answer(&app, model, &asked, used), HEARTBEAT, move || hold(LEASE));
+    // Drop the work before releasing the claim, because its transaction may lock the row.
+    let done = tokio::select! {
+        done = work => Some(done),
+        () = app.stop.cancelled() => None,
+    };
+    match done {
+        Some(Ok(())) => {}
+        Some(Err(error)) => {
+            tracing::warn!(%error, incident = %asked.incident, "an investigation was interrupted; trying again");
+        }
+        None => hold(Duration::ZERO).await,
+    }
+}
+
+/// Runs `work`, and calls `beat` regularly. The work continues during a heartbeat, because the
+/// heartbeat may wait for a row lock that the work holds.
+async fn with_heartbeat<T, F: Future<Output = ()>>(
+    work: impl Future<Output = T>,
+    interval: Duration,
+    beat: impl Fn() -> F,
+) -> T {
+    let mut work = pin!(work);
+    loop {
+        tokio::select! {
+            done = &mut work => return done,
+            () = sleep(interval) => {}
+        }
+        tokio::select! {
+            done = &mut work => return done,
+            () = beat() => {}
         }
     }
 }
@@ -102,4 +122,21 @@ async fn answer(
         "answered": matches!(found.conclusion, Conclusion::Cause(_)),
     });
     app.ledger.end_investigation(asked, &draw::json(&card), &draw::json(&said), only_for, &about, now).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::{sync::Notify, time::timeout};
+
+    #[tokio::test]
+    async fn the_work_ends_while_a_heartbeat_is_blocked() {
+        let begun = Notify::new();
+        let blocked = || async {
+            begun.notify_one();
+            std::future::pending::<()>().await;
+        };
+        let work = with_heartbeat(begun.notified(), Duration::ZERO, blocked);
+        timeout(Duration::from_secs(10), work).await.expect("the end of the work");
+    }
 }

@@ -10,6 +10,8 @@ use jiff::Timestamp;
 /// Petrel searches for repetitions of an event for at most this many days after its first
 /// occurrence.
 const MAX_DAYS: usize = 20_000;
+/// The length of a date without a time, such as `20261123`.
+const DATE_LENGTH: usize = "YYYYMMDD".len();
 
 /// A line of the file, such as `DTSTART;TZID=Europe/Berlin:20261005T090000`.
 #[derive(Clone, Copy)]
@@ -17,6 +19,13 @@ struct CalendarProperty<'a> {
     name: &'a str,
     parameters: &'a str,
     value: &'a str,
+}
+
+impl CalendarProperty<'_> {
+    /// Parses the value as a time.
+    fn time(&self, default_zone: Tz) -> Option<DateTime<Utc>> {
+        parse_time(self.parameters, self.value, default_zone)
+    }
 }
 
 /// The start of a shift, and texts that contain the names of the people on call.
@@ -35,7 +44,7 @@ pub fn shifts(
     if !text.contains("BEGIN:VCALENDAR") {
         return Err("it is not an iCalendar file".into());
     }
-    // Join continuation lines, which begin with a space.
+    // Join continuation lines, which begin with a space or a tab.
     let text = text.replace("\r\n", "\n").replace("\n ", "").replace("\n\t", "");
     let properties: Vec<CalendarProperty<'_>> = text.lines().filter_map(parse_property).collect();
     let zone = calendar_zone(&properties)?.unwrap_or(local);
@@ -45,10 +54,11 @@ pub fn shifts(
         .collect();
     // Check only events that name a member. If another event made the calendar unreadable, all
     // members could approve.
-    for event in events.iter().filter(|event| event.unsupported.is_some() && names_member(&event.texts)) {
+    for event in events.iter().filter(|event| event.unsupported_rule.is_some() && names_member(&event.texts))
+    {
         event.check_rule(from)?;
     }
-    let shifts = events.iter().filter(|event| event.unsupported.is_none()).flat_map(|event| {
+    let shifts = events.iter().filter(|event| event.unsupported_rule.is_none()).flat_map(|event| {
         let moved = events.iter().filter(|other| other.uid == event.uid).filter_map(|other| other.replaces);
         let starts = event.starts([from, until], &moved.collect::<Vec<_>>()).into_iter();
         starts
@@ -97,23 +107,32 @@ fn group_by_event<'a>(properties: &[CalendarProperty<'a>]) -> Vec<Vec<CalendarPr
 
 struct CalendarEvent<'a> {
     uid: &'a str,
+    /// The title, and the mail addresses of the attendees.
     texts: Vec<String>,
     zone: Tz,
     /// The first start in local time, so that shifts begin at the same hour in summer and winter.
     start: NaiveDateTime,
-    lasts: TimeDelta,
+    length: EventLength,
     repeats: Option<Repeats>,
     /// The repetition rule, if Petrel does not support it.
-    unsupported: Option<&'a str>,
+    unsupported_rule: Option<&'a str>,
+    /// The starts of occurrences that do not take place.
     except: Vec<DateTime<Utc>>,
     /// The original start of the occurrence that this event replaces.
     replaces: Option<DateTime<Utc>>,
 }
 
+/// The length of an event is the sum of both parts (RFC 5545, section 3.3.6).
+struct EventLength {
+    /// Days follow the local clock, so a day has 23 or 25 hours when the clock changes.
+    days: TimeDelta,
+    exact: TimeDelta,
+}
+
 struct Repeats {
     /// The interval between occurrences, in days or in weeks.
     interval: i64,
-    /// The weekdays of a weekly event.
+    /// The weekdays of a weekly event. An empty list means the weekday of the first occurrence.
     weekdays: Option<Vec<Weekday>>,
     week_start: Weekday,
     count: Option<usize>,
@@ -129,13 +148,14 @@ impl<'a> CalendarEvent<'a> {
         let is_cancelled = one("STATUS").is_some_and(|status| status.value == "CANCELLED");
         let CalendarProperty { parameters, value, .. } = *one("DTSTART")?;
         let zone = zone_of(parameters, value, default_zone);
-        let start = parse_time(parameters, value, default_zone)?;
-        let end = one("DTEND").and_then(|end| parse_time(end.parameters, end.value, default_zone));
-        let lasts = match (end, one("DURATION")) {
-            (Some(end), _) => end - start,
-            (None, Some(length)) => duration(length.value)?,
-            (None, None) if value.len() == 8 => TimeDelta::days(1),
-            (None, None) => TimeDelta::zero(),
+        let start = local_time(value)?;
+        let is_all_day = value.len() == DATE_LENGTH;
+        let length = match (one("DTEND").and_then(|end| end.time(default_zone)), one("DURATION")) {
+            (Some(end), _) if is_all_day => EventLength::days(end.with_timezone(&zone).naive_local() - start),
+            (Some(end), _) => EventLength::exact(end - to_utc(start, zone)?),
+            (None, Some(duration)) => EventLength::read(duration.value)?,
+            (None, None) if is_all_day => EventLength::days(TimeDelta::days(1)),
+            (None, None) => EventLength::exact(TimeDelta::zero()),
         };
         let rule = one("RRULE").map(|rule| rule.value);
         let repeats = rule.and_then(|rule| Repeats::read(rule, default_zone));
@@ -151,31 +171,37 @@ impl<'a> CalendarEvent<'a> {
             uid: one("UID").map_or("", |uid| uid.value),
             texts: title.into_iter().chain(attendees).filter(|_| !is_cancelled).collect(),
             zone,
-            start: local_time(value)?,
-            lasts,
-            unsupported: rule.filter(|_| repeats.is_none()),
+            start,
+            length,
+            unsupported_rule: rule.filter(|_| repeats.is_none()),
             repeats,
             except: except.collect(),
-            replaces: one("RECURRENCE-ID").and_then(|id| parse_time(id.parameters, id.value, default_zone)),
+            replaces: one("RECURRENCE-ID").and_then(|id| id.time(default_zone)),
         })
     }
 
     /// Fails if the event has an unsupported rule, unless it has ended by `now`.
     /// Ignoring the event could put the wrong people on call.
     fn check_rule(&self, now: DateTime<Utc>) -> Result<(), String> {
-        let Some(rule) = self.unsupported else { return Ok(()) };
+        let Some(rule) = self.unsupported_rule else { return Ok(()) };
         let until = rule.split(';').find_map(|part| part.strip_prefix("UNTIL="));
         let last = until.and_then(|until| parse_time("", until, self.zone));
-        if last.is_some_and(|last| now - last >= self.lasts) {
+        if last.is_some_and(|last| !self.ends_after(last, now)) {
             return Ok(());
         }
         Err(format!("the event of {} repeats by the unsupported rule '{rule}'", self.start.date()))
     }
 
+    /// Whether the occurrence that begins at `start` ends after `time`.
+    fn ends_after(&self, start: DateTime<Utc>, time: DateTime<Utc>) -> bool {
+        let after_days = start.with_timezone(&self.zone).naive_local() + self.length.days;
+        to_utc(after_days, self.zone).is_some_and(|after_days| time < after_days + self.length.exact)
+    }
+
     /// Returns the start times of this event's occurrences between `from` and `until`. Skips the
     /// occurrences in `moved`, which other events replace.
     fn starts(&self, [from, until]: [DateTime<Utc>; 2], moved: &[DateTime<Utc>]) -> Vec<DateTime<Utc>> {
-        let is_between = |start: &DateTime<Utc>| *start <= until && from < *start + self.lasts;
+        let is_between = |start: &DateTime<Utc>| *start <= until && self.ends_after(*start, from);
         let instant = |start: NaiveDateTime| to_utc(start, self.zone);
         let Some(repeats) = &self.repeats else {
             return instant(self.start).filter(is_between).into_iter().collect();
@@ -187,6 +213,24 @@ impl<'a> CalendarEvent<'a> {
             .take_while(|start| *start <= until && repeats.until.is_none_or(|last| *start <= last))
             .filter(|start| is_between(start) && !self.except.contains(start) && !moved.contains(start))
             .collect()
+    }
+}
+
+impl EventLength {
+    fn days(days: TimeDelta) -> EventLength {
+        EventLength { days, exact: TimeDelta::zero() }
+    }
+
+    fn exact(exact: TimeDelta) -> EventLength {
+        EventLength { days: TimeDelta::zero(), exact }
+    }
+
+    /// Parses a duration, such as `PT12H`, `P7D` or `P1W`.
+    fn read(text: &str) -> Option<EventLength> {
+        let span: jiff::Span = text.parse().ok()?;
+        let total = span.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).ok()?;
+        let days = TimeDelta::try_days(i64::from(span.get_weeks()) * 7 + i64::from(span.get_days()))?;
+        Some(EventLength { days, exact: TimeDelta::try_seconds(total.as_secs())? - days })
     }
 }
 
@@ -221,7 +265,7 @@ impl Repeats {
 
     /// Whether the event takes place on this day.
     fn includes(&self, first: NaiveDate, day: NaiveDate) -> bool {
-        let week = |day: NaiveDate| day - TimeDelta::days(day.weekday().days_since(self.week_start).into());
+        let week = |day: NaiveDate| day.week(self.week_start).first_day();
         match &self.weekdays {
             None => (day - first).num_days() % self.interval == 0,
             Some(weekdays) => {
@@ -267,7 +311,7 @@ fn parse_time(parameters: &str, value: &str, default_zone: Tz) -> Option<DateTim
 fn local_time(value: &str) -> Option<NaiveDateTime> {
     let text = value.trim_end_matches('Z');
     match text.len() {
-        8 => NaiveDate::parse_from_str(text, "%Y%m%d").ok()?.and_hms_opt(0, 0, 0),
+        DATE_LENGTH => NaiveDate::parse_from_str(text, "%Y%m%d").ok()?.and_hms_opt(0, 0, 0),
         _ => NaiveDateTime::parse_from_str(text, "%Y%m%dT%H%M%S").ok(),
     }
 }
@@ -278,13 +322,6 @@ fn to_utc(time: NaiveDateTime, zone: Tz) -> Option<DateTime<Utc>> {
     let exact = |time: NaiveDateTime| zone.from_local_datetime(&time).earliest().map(|time| time.to_utc());
     let day = TimeDelta::days(1);
     exact(time).or_else(|| Some(exact(time - day)? + day))
-}
-
-/// Parses a duration, such as `PT12H`, `P7D` or `P1W`.
-fn duration(text: &str) -> Option<TimeDelta> {
-    let span: jiff::Span = text.parse().ok()?;
-    let length = span.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).ok()?;
-    TimeDelta::try_seconds(length.as_secs())
 }
 
 #[cfg(test)]
@@ -405,6 +442,25 @@ mod tests {
             let found = between(&ann, ["2027-03-28T00:00:00Z", "2027-03-29T12:00:00Z"]);
             let starts: Vec<String> = found.iter().map(|(start, _)| start.to_string()).collect();
             assert_eq!(starts, ["2027-03-28T01:30:00Z", "2027-03-29T00:30:00Z"], "{first}");
+        }
+    }
+
+    #[test]
+    fn a_shift_of_whole_days_ends_at_the_same_local_time_after_the_clock_changes() {
+        // On 25 October 2026, clocks in Berlin go back from 3:00 to 2:00.
+        for (times, end_hour) in [
+            ("DTSTART:20261019T090000\nDURATION:P1W", "2026-10-26T08"),
+            ("DTSTART:20261025", "2026-10-25T23"),
+            ("DTSTART:20261018\nDTEND:20261019\nRRULE:FREQ=WEEKLY", "2026-10-25T23"),
+            ("DTSTART:20261025\nDTEND:20261026\nRRULE:FREQ=WEEKLY", "2026-11-01T23"),
+            // Hours do not follow the local clock.
+            ("DTSTART:20261025T000000\nDURATION:PT4H", "2026-10-25T02"),
+        ] {
+            let ann = event(&format!("SUMMARY:Ann\n{times}"));
+            let end: Timestamp = format!("{end_hour}:00:00Z").parse().unwrap();
+            let last_second = end - jiff::SignedDuration::from_secs(1);
+            assert_eq!(at(&ann, &last_second.to_string()), ["Ann"], "{times}");
+            assert!(at(&ann, &end.to_string()).is_empty(), "{times}");
         }
     }
 

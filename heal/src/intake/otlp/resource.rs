@@ -86,7 +86,8 @@ pub(super) async fn find_workload(
     service: Option<&String>,
 ) -> Result<bool, LedgerError> {
     let (Some(cluster), Some(service)) = (&subject.cluster, service) else { return Ok(true) };
-    if subject.workload.is_some() || subject.pod.is_some() {
+    // No workload has NUL in its name, and PostgreSQL would refuse the query.
+    if subject.workload.is_some() || subject.pod.is_some() || service.contains('\0') {
         return Ok(true);
     }
     let key = (cluster.clone(), subject.namespace.clone(), service.clone());

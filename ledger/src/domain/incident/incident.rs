@@ -300,25 +300,25 @@ impl Incident {
 /// Applies a change of an alert to its incident. Returns the alert with the id of its incident, and
 /// the incident if it has changed.
 ///
-/// `last` is the open incident of the alert, or else the last incident of its group, which may have
-/// ended. A new incident gets the id `fresh`. Store both results in the same transaction, otherwise
-/// a change could count twice or not at all.
+/// `candidate` is the open incident of the alert, or else the last incident of its group, which may
+/// have ended. A new incident gets the id `new_id`. Store both results in the same transaction,
+/// otherwise a change could count twice or not at all.
 pub fn assign_to_incident(
     alert: Alert,
     change: AlertChange,
-    last: Option<Incident>,
+    candidate: Option<Incident>,
     group: Group,
-    fresh: IncidentId,
+    new_id: IncidentId,
     now: Timestamp,
 ) -> (Alert, Option<Incident>) {
-    let (open, ended) = match last {
+    let (open, ended) = match candidate {
         Some(incident) if incident.end.is_some() => (None, Some(incident)),
         open => (open, None),
     };
     match (change, open) {
         (AlertChange::Stale, _) => (alert, None),
         (AlertChange::Began, open) => {
-            let incident = open.unwrap_or_else(|| Incident::open(fresh, group, ended, alert.since, now));
+            let incident = open.unwrap_or_else(|| Incident::open(new_id, group, ended, alert.since, now));
             let incident = incident.record_change(&alert, change, now);
             (Alert { incident: Some(incident.id), ..alert }, Some(incident))
         }

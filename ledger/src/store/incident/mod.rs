@@ -28,6 +28,7 @@ pub use storm::{StormChange, StormState};
 pub use write::HealingChange;
 
 use crate::incident::{CircuitBreaker, Group};
+use crate::store::entry_body::body_text;
 use crate::store::rows::read;
 use crate::store::time::utc;
 use crate::{Ledger, RequestId, Result, Wake, sql};
@@ -64,7 +65,7 @@ async fn record_all(tx: &mut PgConnection, entries: &[HealingEntry], now: Timest
         &entries.iter().map(|entry| entry.kind.to_string()).collect::<Vec<_>>(),
         &entries.iter().map(|entry| entry.actor.clone()).collect::<Vec<_>>(),
         entries.iter().map(|entry| entry.request.map(|id| id.0)).collect::<Vec<_>>() as _,
-        &entries.iter().map(|entry| entry.body.to_string()).collect::<Vec<_>>()
+        &entries.iter().map(|entry| body_text(&entry.body)).collect::<Vec<_>>()
     );
     query.execute(tx).await.map(drop).map_err(sql("record healing"))
 }

@@ -134,7 +134,7 @@ impl Ledger {
                         from entry e, json_build_object('kind', e.kind, 'actor', e.actor, 'body', e.body) doc
                         where e.request = r.id
                             and (e.kind in ('vote.approved', 'vote.denied', 'run.answered', 'request.expired', 'request.forged')
-                                or position('"state"' in e.body::text) > 0)) sized) as "entries?"
+                                or (e.kind ~ '^(request|vote|run)[.]' and position('"state"' in e.body::text) > 0))) sized) as "entries?"
                from request r order by r.id"#,
             MAX_ENTRIES_BYTES
         )

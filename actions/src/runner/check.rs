@@ -1,0 +1,317 @@
+//! Checks the conditions of a verification once. Reads the objects and their pods, and detects
+//! changes by others. The module `verify` repeats the check and decides what follows from it.
+
+use super::attempt::{Attempt, is_transient};
+use super::condition::{self, ConditionState, object_of};
+use super::deadline::RolloutWork;
+use super::effect::RolloutControls;
+use super::halt::FirstControls;
+use super::pods::Sightings;
+use super::{live, pods};
+use crate::cluster::{Cluster, ClusterError};
+use crate::objects::{Selector, in_trouble, pods_of};
+use jiff::Timestamp;
+use ledger::{Condition, ObjectRef};
+use serde_json::Value;
+use std::time::Duration;
+
+/// Maximum number of ReplicaSets to read. A Deployment keeps ten old ones by default.
+const MAX_REPLICA_SETS: u32 = 1_000;
+/// Minimum time between two listings of the pods during a rollout. Pod problems that last less than
+/// this do not matter.
+const PODS_EVERY: Duration = Duration::from_secs(2);
+
+/// The result of checking all conditions once.
+pub(super) struct VerifierResult {
+    /// The worst verdict of all conditions.
+    pub verdict: ConditionVerdict,
+    /// The tool, such as Argo CD, that has overwritten the change.
+    pub reverted_by: Option<&'static str>,
+    /// True if the check fails because somebody else has halted a rollout.
+    pub is_halted: bool,
+    /// True if a Job was deleted before Petrel read its result. The check then fails.
+    pub has_lost_job: bool,
+    /// True if the fault of a drill is in place.
+    pub has_fault: bool,
+    /// What the rollouts still have to do. `None` if the check saw no current status of a rollout.
+    pub work: Option<RolloutWork>,
+}
+
+/// The state of one or more conditions.
+#[derive(Clone)]
+pub(super) struct ConditionVerdict {
+    pub state: ConditionState,
+    /// True if the cluster did not answer one of the calls.
+    pub is_cluster_unreachable: bool,
+}
+
+impl ConditionVerdict {
+    fn new(state: ConditionState) -> ConditionVerdict {
+        ConditionVerdict { state, is_cluster_unreachable: false }
+    }
+
+    /// Returns the verdict after a failed call to the cluster.
+    fn inconclusive(why: String, error: &ClusterError) -> ConditionVerdict {
+        let state = ConditionState::Inconclusive(why);
+        ConditionVerdict { state, is_cluster_unreachable: is_transient(error) }
+    }
+
+    fn cannot_list(what: &str, error: &ClusterError) -> ConditionVerdict {
+        ConditionVerdict::inconclusive(format!("its {what} cannot be listed: {error}"), error)
+    }
+
+    /// Keeps the worse state, and remembers an unanswered call of either verdict.
+    fn worse(self, other: ConditionVerdict) -> ConditionVerdict {
+        ConditionVerdict {
+            state: self.state.worse(other.state),
+            is_cluster_unreachable: self.is_cluster_unreachable || other.is_cluster_unreachable,
+        }
+    }
+}
+
+/// A change by somebody else, after which the conditions can hold without proving that this run's
+/// change helped. The text describes that change.
+enum Interference {
+    Overwritten(String),
+    ScaledToZero(String),
+    Halted(String),
+}
+
+impl Interference {
+    fn into_verdict(self) -> ConditionVerdict {
+        let (Self::Overwritten(why) | Self::ScaledToZero(why) | Self::Halted(why)) = self;
+        ConditionVerdict::new(ConditionState::Fails(why))
+    }
+}
+
+/// The result of reading an object: `None` if it does not exist, or the verdict of a failed read.
+type ReadResult = Result<Option<Value>, ConditionVerdict>;
+
+/// The objects that one check has read. They are in the order of the conditions, which decides
+/// whose problem Petrel reports.
+struct ReadObjects<'a>(Vec<(&'a ObjectRef, ReadResult)>);
+
+impl ReadObjects<'_> {
+    fn get(&self, object: &ObjectRef) -> Option<&ReadResult> {
+        self.0.iter().find(|(known, _)| *known == object).map(|(_, read)| read)
+    }
+
+    /// Returns the objects that exist and could be read.
+    fn existing(&self) -> impl Iterator<Item = (&ObjectRef, &Value)> {
+        self.0.iter().filter_map(|(object, read)| Some((*object, read.as_ref().ok()?.as_ref()?)))
+    }
+}
+
+/// Checks the conditions of one verification, and remembers what later checks need.
+pub(super) struct Verifier<'a> {
+    attempt: &'a Attempt<'a>,
+    conditions: &'a [Condition],
+    sightings: Sightings,
+    first_controls: FirstControls,
+    /// When the pods were last listed, since the start of verification.
+    pods_listed_at: Duration,
+}
+
+impl<'a> Verifier<'a> {
+    pub fn new(attempt: &'a Attempt<'a>, conditions: &'a [Condition]) -> Verifier<'a> {
+        Verifier {
+            attempt,
+            conditions,
+            sightings: Sightings::new(),
+            first_controls: FirstControls::new(),
+            pods_listed_at: Duration::ZERO,
+        }
+    }
+
+    /// Checks all conditions once. `elapsed` is the time since the start of verification.
+    pub async fn check(&mut self, elapsed: Duration) -> VerifierResult {
+        // List the pods only from time to time. During a rollout, only lasting problems matter.
+        let are_pods_due = elapsed >= self.pods_listed_at + PODS_EVERY;
+        let (verdicts, objects) = self.evaluate_all(are_pods_due.then_some(elapsed)).await;
+        let has_fault = has_fault(self.conditions, &verdicts);
+        let worst =
+            verdicts.into_iter().fold(ConditionVerdict::new(ConditionState::Holds), ConditionVerdict::worse);
+        let all_hold = worst.state == ConditionState::Holds;
+        let interference = if all_hold { self.find_interference(&objects) } else { None };
+        let is_halted = matches!(interference, Some(Interference::Halted(_)));
+        let verdict = match interference {
+            Some(interference) => interference.into_verdict(),
+            None if all_hold || are_pods_due => {
+                worst.worse(self.check_pods(&objects, all_hold, elapsed).await)
+            }
+            None => worst,
+        };
+        let reverted_by =
+            objects.existing().find_map(|(object, seen)| self.attempt.reverted_by(object, seen));
+        let has_lost_job = has_lost_job(self.conditions, &objects);
+        let work = RolloutWork::of(objects.existing());
+        VerifierResult { verdict, reverted_by, is_halted, has_lost_job, has_fault, work }
+    }
+
+    /// Returns one verdict for each condition, and the objects. Reads each object only once, just
+    /// before its first condition. For `due_at`, see [`Verifier::evaluate`].
+    async fn evaluate_all(&mut self, due_at: Option<Duration>) -> (Vec<ConditionVerdict>, ReadObjects<'a>) {
+        let mut verdicts = Vec::new();
+        let mut objects: Vec<(&'a ObjectRef, ReadResult)> = Vec::new();
+        for condition in self.conditions {
+            let Some(object) = object_of(condition) else {
+                let state = live::look(&self.attempt.cluster, std::slice::from_ref(condition), false).await;
+                verdicts.push(ConditionVerdict::new(state));
+                continue;
+            };
+            let index = objects.iter().position(|(known, _)| *known == object).unwrap_or(objects.len());
+            if index == objects.len() {
+                objects.push((object, self.read(object).await));
+            }
+            let verdict = match &objects[index].1 {
+                Ok(seen) => self.evaluate(condition, object, seen.as_ref(), due_at).await,
+                Err(verdict) => verdict.clone(),
+            };
+            verdicts.push(verdict);
+        }
+        (verdicts, ReadObjects(objects))
+    }
+
+    /// Reads an object. Remembers the rollout settings of a workload at its first read.
+    async fn read(&mut self, object: &ObjectRef) -> ReadResult {
+        match self.attempt.cluster.get(object).await {
+            Ok(seen) => {
+                if let Some(controls) = RolloutControls::of(&seen) {
+                    self.first_controls.entry(object.clone()).or_insert(controls);
+                }
+                Ok(Some(seen))
+            }
+            Err(ClusterError::NotFound { .. }) => Ok(None),
+            Err(error) => Err(ConditionVerdict::inconclusive(error.to_string(), &error)),
+        }
+    }
+
+    /// Checks one condition against its object. `due_at` is the time since the start of
+    /// verification, or `None` if it is too early to list the pods of a waiting rollout again.
+    async fn evaluate(
+        &self,
+        condition: &Condition,
+        object: &ObjectRef,
+        seen: Option<&Value>,
+        due_at: Option<Duration>,
+    ) -> ConditionVerdict {
+        let writes = self.attempt.last_writes(object, Timestamp::now());
+        let state = condition::evaluate(condition, seen, writes.as_ref());
+        let (Condition::RolloutComplete { .. }, Some(workload)) = (condition, seen) else {
+            return ConditionVerdict::new(state);
+        };
+        match (state, due_at) {
+            (ConditionState::Waiting(why), Some(elapsed)) => {
+                ConditionVerdict::new(Box::pin(self.attempt.unblock(object, workload, why, elapsed)).await)
+            }
+            (ConditionState::Holds, _) => match Box::pin(self.attempt.check_complete(object, workload)).await
+            {
+                Ok(state) => ConditionVerdict::new(state),
+                Err(error) => ConditionVerdict::cannot_list("pods", &error),
+            },
+            (state, _) => ConditionVerdict::new(state),
+        }
+    }
+
+    /// Returns the interference with the first object that has one.
+    fn find_interference(&self, objects: &ReadObjects<'_>) -> Option<Interference> {
+        objects.existing().find_map(|(object, seen)| self.interference_with(object, seen))
+    }
+
+    fn interference_with(&self, object: &ObjectRef, seen: &Value) -> Option<Interference> {
+        let ObjectRef { kind, name, .. } = object;
+        if self.attempt.is_overwritten(object, seen) {
+            let why = format!("somebody else has overwritten the change of {kind} {name}");
+            return Some(Interference::Overwritten(why));
+        }
+        if !self.conditions.contains(&Condition::RolloutComplete { object: object.clone() }) {
+            return None;
+        }
+        if self.attempt.is_scaled_to_zero(object, seen) {
+            let why =
+                format!("somebody else has scaled {kind} {name} to 0 replicas, so no pod runs the change");
+            return Some(Interference::ScaledToZero(why));
+        }
+        self.attempt.why_halted(object, seen, &self.first_controls).map(Interference::Halted)
+    }
+
+    /// Checks the pods for each condition `NotCrashLooping`. If all other conditions hold, the pods
+    /// must also keep running for the configured time.
+    async fn check_pods(
+        &mut self,
+        objects: &ReadObjects<'_>,
+        all_hold: bool,
+        elapsed: Duration,
+    ) -> ConditionVerdict {
+        self.pods_listed_at = elapsed;
+        let stable_for =
+            Some(self.attempt.runner.config.stable_for).filter(|time| all_hold && !time.is_zero());
+        let mut worst = ConditionVerdict::new(ConditionState::Holds);
+        for condition in self.conditions {
+            let Condition::NotCrashLooping { object } = condition else { continue };
+            if let Some(Ok(Some(workload))) = objects.get(object)
+                && condition::evaluate(condition, Some(workload), None) == ConditionState::Holds
+            {
+                worst = worst.worse(self.check_newest_pods(object, workload, stable_for, elapsed).await);
+            }
+        }
+        worst
+    }
+
+    /// Checks the pods of the newest revision. With `stable_for`, they must also keep running.
+    async fn check_newest_pods(
+        &mut self,
+        object: &ObjectRef,
+        workload: &Value,
+        stable_for: Option<Duration>,
+        elapsed: Duration,
+    ) -> ConditionVerdict {
+        let all_pods = match pods_of(&self.attempt.cluster, object, workload).await {
+            Ok(all_pods) => all_pods,
+            Err(error) => return ConditionVerdict::cannot_list("pods", &error),
+        };
+        if stable_for.is_none() && !all_pods.iter().any(in_trouble) {
+            return ConditionVerdict::new(ConditionState::Holds);
+        }
+        let replica_sets = match replica_sets_of(&self.attempt.cluster, object, workload).await {
+            Ok(replica_sets) => replica_sets,
+            Err(error) => return ConditionVerdict::cannot_list("replica sets", &error),
+        };
+        let newest = pods::of_newest_revision(&object.kind, workload, &all_pods, &replica_sets);
+        let now = (Timestamp::now(), elapsed);
+        let mut state = pods::not_crash_looping(&newest, &mut self.sightings, now);
+        if let Some(time) = stable_for {
+            state = state.worse(pods::stable(&newest, &mut self.sightings, time, now));
+        }
+        ConditionVerdict::new(state)
+    }
+}
+
+/// Lists the ReplicaSets of a Deployment. Other kinds have none.
+async fn replica_sets_of(
+    cluster: &Cluster,
+    object: &ObjectRef,
+    workload: &Value,
+) -> Result<Vec<Value>, ClusterError> {
+    match (object.kind.as_str(), Selector::of(&workload["spec"]["selector"])) {
+        ("Deployment", Some(selector)) => {
+            let (namespace, selector) = (object.namespace.as_deref(), selector.to_string());
+            cluster.list("apps/v1", "ReplicaSet", namespace, Some(&selector), None, MAX_REPLICA_SETS).await
+        }
+        _ => Ok(Vec::new()),
+    }
+}
+
+/// Returns true if the last condition `Changed` still waits for the repair of a drill's fault.
+fn has_fault(conditions: &[Condition], verdicts: &[ConditionVerdict]) -> bool {
+    let last = conditions.iter().rposition(|condition| matches!(condition, Condition::Changed { .. }));
+    last.is_some_and(|index| matches!(verdicts[index].state, ConditionState::Waiting(_)))
+}
+
+/// Returns true if a Job that must complete no longer exists.
+fn has_lost_job(conditions: &[Condition], objects: &ReadObjects<'_>) -> bool {
+    conditions.iter().any(|condition| match condition {
+        Condition::JobComplete { object } => matches!(objects.get(object), Some(Ok(None))),
+        _ => false,
+    })
+}
