@@ -16,6 +16,7 @@ mod vote;
 
 pub use answer::RunAnswer;
 pub use explain::Explanation;
+pub use plan::PlanComparison;
 pub(crate) use stored::{may_read, start};
 pub use vote::Ballot;
 

@@ -127,7 +127,7 @@ impl Shop {
 /// dropped.
 pub struct Environment {
     pub app: App,
-    shop: Shop,
+    pub shop: Shop,
 }
 
 impl Drop for Environment {

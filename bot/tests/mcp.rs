@@ -1,6 +1,6 @@
 //! Tests AI agents at `/mcp` with a simulated cluster.
 
-use crate::environment::{Environment, actor, served, token};
+use crate::environment::{Environment, actor, app, served, token};
 use actions::gate::{Ballot, RunAnswer};
 use bot::serve;
 use futures::future::join_all;
@@ -217,6 +217,18 @@ async fn simultaneous_calls_ask_for_a_change_only_once() {
     let answers = join_all(plans.map(|plan| agent.request(plan))).await;
     let refused: Vec<String> = answers.into_iter().filter_map(Result::err).collect();
     assert!(refused.len() == 1 && refused[0].contains("Wait for the decision"), "{refused:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_agent_learns_why_the_policy_now_refuses_its_plan() {
+    let mut agent = Agent::new("mcp_refused").await;
+    let plan = agent.plan("scale deploy/checkout +1 -n shop").await;
+    let refusal = r#"rule = [{ name = "no scaling", action = ["scale"], decide = "refuse" },"#;
+    let config = format!("{}{CONFIG}", agent.env.shop.config());
+    let stricter = app(agent.env.app.ledger.clone(), &config, &POLICY.replace("rule = [", refusal));
+    agent.base = served(serve::router(stricter)).await;
+    let refused = agent.request(plan).await.unwrap_err();
+    assert!(refused.contains("no scaling"), "{refused}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -196,10 +196,12 @@ async fn a_person_learns_that_somebody_else_has_confirmed_their_terminal() {
         .await
         .unwrap();
 
-    let cat = Browser::sign_in(serve::router(app), "cat").await;
+    let cat = Browser::sign_in(serve::router(app.clone()), "cat").await;
     let page = cat.post("/terminal", &[("csrf", &cat.csrf().await), ("id", &id)], "text/html").await;
     assert_eq!(page.status, StatusCode::BAD_REQUEST);
     assert!(page.text.contains("already used"), "{}", page.text);
+    let filter = EntryFilter { kind: Some("sign_in.terminal".into()), limit: 9, ..EntryFilter::default() };
+    assert!(app.ledger.entries(&filter).await.unwrap().is_empty(), "the log shows no sign-in");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

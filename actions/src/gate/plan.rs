@@ -109,10 +109,12 @@ impl Submission<'_> {
 }
 
 impl Gate {
-    /// Returns true if planning a stored request again gives the same plan. Writes nothing.
-    pub async fn still_plans(&self, request: &Request) -> Result<bool, LedgerError> {
+    /// Plans a stored request again, and compares the result with its plan. Writes nothing.
+    pub async fn compare_plan(&self, request: &Request) -> Result<PlanComparison, LedgerError> {
         let (policy, ask) = (self.policy.current(), &request.ask);
-        let Some(who) = identity::who(&policy, &self.ledger, &ask.actor).await? else { return Ok(false) };
+        let Some(who) = identity::who(&policy, &self.ledger, &ask.actor).await? else {
+            return Ok(PlanComparison::Different);
+        };
         // Use the id and the creation time of the stored request, because its plan contains both.
         let submission = Submission {
             gate: self,
@@ -124,11 +126,26 @@ impl Gate {
             now: request.created_at,
         };
         match submission.plan().await {
-            Ok(planned) => Ok(planned.plan.has_digest(&request.digest, self.ledger.keys())),
+            Ok(planned) if planned.plan.has_digest(&request.digest, self.ledger.keys()) => {
+                Ok(PlanComparison::Same)
+            }
+            Ok(_) | Err(Unplanned::Rejected(_)) => Ok(PlanComparison::Different),
+            Err(Unplanned::RefusedByRule { reason, .. }) => Ok(PlanComparison::Refused { reason }),
             Err(Unplanned::Ledger(error)) => Err(error),
-            Err(_) => Ok(false),
         }
     }
+}
+
+/// The result of planning a stored request again.
+#[derive(Debug, PartialEq, Eq)]
+pub enum PlanComparison {
+    Same,
+    /// The plan has changed, or cannot be made any more.
+    Different,
+    /// The policy now refuses the request, for example during a freeze.
+    Refused {
+        reason: String,
+    },
 }
 
 /// The plan of a request, and what the policy needs to decide about it.

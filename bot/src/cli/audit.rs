@@ -1,7 +1,7 @@
 //! `petrel audit`: verifies, exports and signs the audit log.
 
 use super::configured::ConfigArgs;
-use crate::{config::Config, database, workers::checkpoint};
+use crate::{cards::visible, config::Config, database, workers::checkpoint};
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
@@ -173,8 +173,9 @@ fn describe(fault: &Fault) -> String {
         Fault::BadSignature { seq } => {
             format!("the checkpoint of position {seq} is not signed with the key that was in use then")
         }
-        Fault::Unexplained { request, what } => format!("request {request}: {what}"),
-        Fault::Forged { what } => what.clone(),
+        // These texts quote forged rows, whose control characters could rewrite the terminal.
+        Fault::Unexplained { request, what } => format!("request {request}: {}", visible::line(what)),
+        Fault::Forged { what } => visible::line(what).into_owned(),
         Fault::Foreign { id } => format!("entry {id} was inserted later, or its seal was removed"),
     }
 }
@@ -228,6 +229,15 @@ mod tests {
     use super::*;
     use ledger::private::{TEST_KEY, test_database};
     use ledger::{EntryFilter, RequestOrigin, testing};
+
+    #[test]
+    fn a_forged_row_cannot_control_the_terminal() {
+        let what = String::from("x\u{1b}[2J\u{9b}H\r\nno changes found");
+        let request = ledger::RequestId::new();
+        for fault in [Fault::Forged { what: what.clone() }, Fault::Unexplained { request, what }] {
+            assert!(!describe(&fault).contains(char::is_control), "{:?}", describe(&fault));
+        }
+    }
 
     #[tokio::test]
     async fn after_new_keys_the_audit_log_and_its_old_checkpoints_are_still_valid() {

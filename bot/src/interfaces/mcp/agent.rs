@@ -14,7 +14,7 @@ use crate::{
     config::AgentLimits,
 };
 use actions::{
-    gate::{Rejection, SubmitOutcome},
+    gate::{PlanComparison, Rejection, SubmitOutcome},
     policy::Access,
     runner::denial,
 };
@@ -216,23 +216,27 @@ impl Agent {
     }
 
     /// Checks that the agent may request a planned change. Fails if the same change still waits for
-    /// approval or was denied recently, or if the plan is outdated.
+    /// approval or was denied recently, if the policy now refuses it, or if the plan is outdated.
     async fn may_request(&self, planned: &Request, now: Timestamp) -> Result<(), Stop> {
         if let Some(reason) = self.asked_before(planned, now).await? {
-            let body = json!({"line": planned.ask.line, "because": reason});
-            self.app
-                .ledger
-                .record(entry_kind::ASK_REJECTED, self.actor.as_str(), Some(planned.id), &body, now)
-                .await?;
-            return Err(Refusal::Policy { reason }.into());
+            return self.refuse(planned, reason, now).await;
         }
-        match self.app.gate.still_plans(planned).await? {
-            true => Ok(()),
-            false => Err(Stop::Reply(Reply::private_error(Card {
+        match self.app.gate.compare_plan(planned).await? {
+            PlanComparison::Same => Ok(()),
+            PlanComparison::Refused { reason } => self.refuse(planned, reason, now).await,
+            PlanComparison::Different => Err(Stop::Reply(Reply::private_error(Card {
                 text: Some("The cluster has changed or does not answer. Call plan_change again.".into()),
                 ..Card::titled(Tone::Bad, "The plan would be different now")
             }))),
         }
+    }
+
+    /// Records a refusal in the audit log, and fails with it.
+    async fn refuse(&self, planned: &Request, reason: String, now: Timestamp) -> Result<(), Stop> {
+        let body = json!({"line": planned.ask.line, "because": reason});
+        let actor = self.actor.as_str();
+        self.app.ledger.record(entry_kind::ASK_REJECTED, actor, Some(planned.id), &body, now).await?;
+        Err(Refusal::Policy { reason }.into())
     }
 
     /// Returns the reason for a refusal if a request of this person or machine for the same change

@@ -16,6 +16,7 @@ use secrecy::{ExposeSecret, SecretString};
 use serde::Deserialize;
 use serde_json::Value;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 /// Maximum size of a request body in bytes. The largest bodies are clicks, which contain the
 /// clicked message.
@@ -25,6 +26,8 @@ const BODY: usize = 1 << 20;
 struct SlackEndpoint {
     receiver: Arc<Receiver>,
     secret: SecretString,
+    /// The minute since 1970 in which Petrel last logged a wrong signature.
+    warned_in_minute: Arc<AtomicI64>,
 }
 
 /// Returns the routes `/slack/events`, `/slack/commands` and `/slack/interactions`. Each accepts
@@ -35,7 +38,7 @@ pub fn router<S: Clone + Send + Sync + 'static>(receiver: Arc<Receiver>, secret:
         .route("/slack/commands", post(receive))
         .route("/slack/interactions", post(receive))
         .layer(DefaultBodyLimit::max(BODY))
-        .with_state(SlackEndpoint { receiver, secret })
+        .with_state(SlackEndpoint { receiver, secret, warned_in_minute: Arc::default() })
 }
 
 async fn receive(State(context): State<SlackEndpoint>, headers: HeaderMap, body: Bytes) -> Response {
@@ -47,7 +50,10 @@ async fn receive(State(context): State<SlackEndpoint>, headers: HeaderMap, body:
     let secret = context.secret.expose_secret().as_bytes();
     let now = Timestamp::now().as_second();
     if let Err(why) = signature::verify(secret, header(SIGNATURE), header(TIMESTAMP), &body, now) {
-        tracing::warn!(%why, "refused a request that Slack did not sign");
+        // Anybody can send such requests, so log at most one per minute.
+        if context.warned_in_minute.swap(now / 60, Relaxed) != now / 60 {
+            tracing::warn!(%why, "refused a request that Slack did not sign");
+        }
         return (StatusCode::UNAUTHORIZED, why.to_string()).into_response();
     }
     if let Some(retry) = header("x-slack-retry-num") {
@@ -64,7 +70,9 @@ async fn receive(State(context): State<SlackEndpoint>, headers: HeaderMap, body:
             return (StatusCode::BAD_REQUEST, why).into_response();
         }
     };
-    match context.receiver.receive(incoming).await {
+    let signed_at = header(TIMESTAMP).and_then(|seconds| str::from_utf8(seconds).ok()?.parse().ok());
+    let signed_at = signed_at.and_then(|seconds| Timestamp::from_second(seconds).ok());
+    match context.receiver.receive(incoming, signed_at).await {
         Acknowledgement::Ack => StatusCode::OK.into_response(),
         Acknowledgement::Body(body) => Json(body).into_response(),
         Acknowledgement::SendAgain => {

@@ -65,13 +65,13 @@ impl Receiver {
     }
 
     /// Handles a payload and returns the response. Returns `Ack` for an event only after storing
-    /// it.
-    pub async fn receive(&self, incoming: SlackPayload) -> Acknowledgement {
+    /// it. `signed_at` is the time in the signature of an HTTP request. Socket Mode has none.
+    pub async fn receive(&self, incoming: SlackPayload, signed_at: Option<Timestamp>) -> Acknowledgement {
         let started = Instant::now();
-        // Slack redelivers only events, so commands and clicks need no `sent_at`.
+        // Clicks need no `sent_at`, because a button names its plan.
         let (kind, sent_at) = match &incoming {
             SlackPayload::Event(event) => ("event", payload::sent_at(event)),
-            SlackPayload::Command(_) => ("command", None),
+            SlackPayload::Command(_) => ("command", signed_at),
             SlackPayload::Interaction(_) => ("interaction", None),
         };
         let is_form =

@@ -253,7 +253,7 @@ async fn handle(receiver: &Receiver, envelope: Envelope) -> Option<String> {
         );
     }
     let answer = match parse(&envelope.kind, envelope.payload) {
-        Ok(Some(incoming)) => receiver.receive(incoming).await,
+        Ok(Some(incoming)) => receiver.receive(incoming, None).await,
         Ok(None) => Acknowledgement::Ack,
         Err(error) => {
             tracing::warn!(slack.envelope = id, error, "ignored an envelope that cannot be read");

@@ -1,6 +1,8 @@
 //! Tests the signatures of the HTTP requests that chat platforms send to Petrel.
 
 use super::start_environment;
+use ledger::{EntryFilter, testing::eventually};
+use serde_json::json;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tests::environment::{Environment, EnvironmentOptions, EventTransport};
@@ -18,6 +20,9 @@ async fn unsigned_forged_and_old_requests_are_refused() {
 
     assert_eq!(send_restart(&env, "somebody-elses-secret", FRESH).await, 401, "forged");
     assert_eq!(send_restart(&env, SIGNING_SECRET, EXPIRED).await, 401, "a copy of an old request");
+    assert_eq!(send_restart(&env, "another-secret", FRESH).await, 401);
+    let warnings = env.logs().matches("Slack did not sign").count();
+    assert!((1..3).contains(&warnings), "one warning per minute, and a new minute may have begun");
     assert_both_platforms_verify_their_urls(&env).await;
     assert!(env.cluster.effects().is_empty(), "no refused request had an effect");
 
@@ -28,14 +33,37 @@ async fn unsigned_forged_and_old_requests_are_refused() {
     assert_malformed_events_are_refused(&env).await;
 }
 
+#[tokio::test]
+async fn a_late_slash_command_does_not_approve_a_newer_plan() {
+    let env = start_environment(EnvironmentOptions::both(EventTransport::Http)).await;
+    let line = format!("scale deploy/checkout 4 {}", env.scope_options());
+    let request = env.api("ann").request_for(&line).await;
+    let change = json!({"spec": {"replicas": 2}});
+    env.cluster.patch_as_someone_else("apps/v1", "Deployment", "checkout", change).await.expect("a change");
+    env.api("cat").approve(&request).await;
+    let id = request.parse().expect("an id");
+    eventually("a new plan", async || env.ledger.view(id).await.unwrap().unwrap().request.revision == 2)
+        .await;
+
+    let age = Duration::from_secs(200);
+    assert_eq!(send(&env, "bob", &format!("approve {request}"), SIGNING_SECRET, age).await, 200);
+    let refusals = EntryFilter { kind: Some("vote.refused".into()), limit: 1, ..EntryFilter::default() };
+    eventually("the refusal", async || !env.ledger.entries(&refusals).await.unwrap().is_empty()).await;
+    env.api("ann").wait_for(&request, &["awaiting"]).await;
+}
+
 /// Sends the same slash command at each call, signed with this secret. Returns the HTTP status.
 async fn send_restart(env: &Environment, secret: &str, age: Duration) -> u16 {
+    send(env, "ann", &format!("restart deploy/checkout -n {}", env.cluster.namespace), secret, age).await
+}
+
+async fn send(env: &Environment, who: &str, command: &str, secret: &str, age: Duration) -> u16 {
     let body = form_urlencoded::Serializer::new(String::new())
         .append_pair("command", "/petrel")
-        .append_pair("text", &format!("restart deploy/checkout -n {}", env.cluster.namespace))
+        .append_pair("text", command)
         .append_pair("team_id", slack::TEAM)
         .append_pair("channel_id", &slack::channel_id("ops"))
-        .append_pair("user_id", &slack::account("ann"))
+        .append_pair("user_id", &slack::account(who))
         .append_pair("trigger_id", "1.2.x")
         .finish();
     env.slack().forge(&url(env, "/slack/commands"), secret, age, &body).await
