@@ -49,6 +49,7 @@ const DEFINITION: Definition = Definition {
             ],
         ),
         (&[List], ROLLOUT),
+        (&[List], &[AUTOSCALERS]),
         (&[Delete], &[PODS]),
     ],
 };

@@ -62,6 +62,9 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     match owner(&subject).await? {
         Some(workload) => {
             count_pods(&subject, &workload, &mut blast).await?;
+            if workload.api_version == "batch/v1" && workload.kind == "Job" && is_live(pod) {
+                risk = warn_about_job(&subject, &workload, &mut blast).await?;
+            }
             if WORKLOADS.contains(&workload.kind.as_str()) {
                 // Send an empty patch as a dry run, so that the cluster warns if it would refuse
                 // the replacement pod. Ignore errors, because deleting a pod needs no right to
@@ -130,6 +133,40 @@ async fn owner(subject: &LiveTarget) -> Result<Option<ObjectRef>, ClusterError> 
     Ok(Some(workload))
 }
 
+/// Warns that Kubernetes counts a deleted pod as a failure of its Job. Returns the plan's risk.
+async fn warn_about_job(
+    subject: &LiveTarget,
+    job: &ObjectRef,
+    blast: &mut BlastRadius,
+) -> Result<Risk, ClusterError> {
+    let mut note = format!("deleting {} counts as a failure of Job {}", subject.kind_and_name(), job.name);
+    let seen = match subject.cluster.get(job).await {
+        Ok(seen) => seen,
+        Err(ClusterError::NotFound { .. } | ClusterError::Forbidden { .. }) => Value::Null,
+        Err(error) => return Err(error),
+    };
+    let will_fail = has_no_retry_left(&seen, &subject.object);
+    if will_fail {
+        note.push_str("; the Job has no retry left, so it will fail");
+    }
+    if seen["spec"]["podFailurePolicy"].is_object() {
+        note.push_str("; its podFailurePolicy may handle the failure differently");
+    }
+    blast.notes.push(note);
+    Ok(if will_fail { Risk::High } else { Risk::Medium })
+}
+
+/// Returns true if a failure of the pod exceeds the backoff limit of its Job or of its index.
+fn has_no_retry_left(job: &Value, pod: &Value) -> bool {
+    let (spec, status) = (&job["spec"], &job["status"]);
+    let uncounted = items(&status["uncountedTerminatedPods"]["failed"]).count() as u64;
+    let failures = status["failed"].as_u64().unwrap_or(0) + uncounted;
+    let annotation = &pod["metadata"]["annotations"]["batch.kubernetes.io/job-index-failure-count"];
+    let index_failures: u64 = annotation.as_str().and_then(|count| count.parse().ok()).unwrap_or(0);
+    spec["backoffLimit"].as_u64().is_some_and(|limit| failures >= limit)
+        || spec["backoffLimitPerIndex"].as_u64().is_some_and(|limit| index_failures >= limit)
+}
+
 /// Adds the workload's number of pods to the blast radius, or a warning if the number is unknown.
 async fn count_pods(
     subject: &LiveTarget,
@@ -151,4 +188,25 @@ async fn count_pods(
         blast.notes.push(format!("{} is the only pod of {kind} {name}", subject.kind_and_name()));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::has_no_retry_left;
+    use serde_json::json;
+
+    #[test]
+    fn earlier_failures_use_up_the_retries_of_a_job_or_of_an_index() {
+        let annotations = json!({"batch.kubernetes.io/job-index-failure-count": "1"});
+        let pod = json!({"metadata": {"annotations": annotations}});
+        let status = json!({"failed": 1, "uncountedTerminatedPods": {"failed": ["uid"]}});
+        for (spec, expected) in [
+            (json!({"backoffLimit": 2}), true),
+            (json!({"backoffLimit": 3}), false),
+            (json!({"backoffLimit": i32::MAX, "backoffLimitPerIndex": 1}), true),
+            (json!({"backoffLimit": i32::MAX, "backoffLimitPerIndex": 2}), false),
+        ] {
+            assert_eq!(has_no_retry_left(&json!({"spec": spec, "status": status}), &pod), expected, "{spec}");
+        }
+    }
 }

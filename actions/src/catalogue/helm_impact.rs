@@ -1,9 +1,10 @@
 //! Describes a change of a Helm release to approvers: differences, pods and warnings.
 
 use super::helm_predict::{CRD_KIND, HookObject};
-use super::object_change::{ObjectChange, POWERFUL, label, new_privileges, rollout};
+use super::object_change::{ObjectChange, POWERFUL, add_pods, label, new_privileges, rollout};
 use super::prelude::*;
 use crate::objects::{Secrets, diff, diff_removed, diff_with_copies};
+use ledger::PodChange;
 
 /// The diff line that stands for the existing object of another hook, which `helm` replaces.
 ///
@@ -170,19 +171,10 @@ async fn add_workload_impact(
     blast: &mut BlastRadius,
     verify: &mut Verify,
 ) -> Result<()> {
-    let ObjectChange { object, before, after } = change;
-    let replicas = before["spec"]["replicas"].as_u64();
     if change.deletes() {
-        let pods = replicas.unwrap_or(1) as u32;
-        blast.pods += pods;
-        blast.total_pods += pods;
+        let pods = change.before["spec"]["replicas"].as_u64().unwrap_or(1) as u32;
+        add_pods(blast, PodChange::Replaced, pods, pods);
         return Ok(());
-    }
-    if let (Some(current), Some(wanted)) = (replicas, after["spec"]["replicas"].as_u64())
-        && current != wanted
-    {
-        let name = label(object, context.target.namespace.as_deref());
-        blast.notes.push(format!("{name} has {current} replicas now; the chart sets {wanted}"));
     }
     rollout(context, change, blast, verify).await
 }

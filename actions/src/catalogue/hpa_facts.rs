@@ -6,6 +6,8 @@ use jiff::Timestamp;
 
 /// How many changes of the minimum the card lists.
 const STEPS_SHOWN: usize = 5;
+/// Above this ratio of costs, the card shows numbers of pods instead of a percentage.
+const MAX_COST_RATIO: f64 = 10.0;
 
 pub(super) fn same_bounds(a: &Autoscaler, b: &Autoscaler) -> bool {
     (a.min, a.max, a.target) == (b.min, b.max, b.target)
@@ -90,7 +92,12 @@ fn outcome(comparison: &ReplayComparison) -> String {
     let (now, then) = (&comparison.current, &comparison.proposed);
     let saving = (100.0 * comparison.saving()).round();
     let direction = if saving > 0.0 { "less" } else { "more" };
-    let cost = (saving != 0.0).then(|| format!("costs {} % {direction}", saving.abs()));
+    let cost = if then.requested > MAX_COST_RATIO * now.requested {
+        let [proposed, current] = [then, now].map(|one| one.pod_hours / one.hours);
+        Some(format!("costs far more ({proposed:.1} pods on average instead of {current:.1})"))
+    } else {
+        (saving != 0.0).then(|| format!("costs {} % {direction}", saving.abs()))
+    };
     let change = |what: &str, then: f64, now: f64, unit: &str| {
         let (then, now) = (then.round(), now.round());
         (then != now).then(|| format!("{what} {then} {unit} instead of {now} {unit}"))
@@ -115,5 +122,17 @@ mod tests {
         assert_eq!(said(cheaper), "costs 20 % less, unused capacity 50 % instead of 60 %");
         let short = ReplayOutcome { requested: 110.0, under_minutes: 3.0, ..current };
         assert_eq!(said(short), "costs 10 % more, too few pods for 3 min instead of 0 min");
+    }
+
+    #[test]
+    fn a_far_higher_cost_is_shown_in_pods() {
+        let with = |pod_hours: f64| ReplayOutcome {
+            hours: 2.0,
+            pod_hours,
+            requested: pod_hours,
+            ..ReplayOutcome::default()
+        };
+        let said = outcome(&ReplayComparison { current: with(0.0002), proposed: with(6.0) });
+        assert_eq!(said, "costs far more (3.0 pods on average instead of 0.0)");
     }
 }

@@ -3,6 +3,7 @@
 
 use super::prelude::*;
 use crate::objects::{hides_command, node_access, service_accounts, text};
+use ledger::PodChange;
 
 /// How many dry runs Petrel sends to the cluster at the same time.
 pub(super) const CONCURRENT_CALLS: usize = 10;
@@ -131,7 +132,8 @@ fn takes_node(change: &ObjectChange) -> Option<String> {
         .then(|| format!("{} {} can take over its node: {}", object.kind, object.name, access.join(", ")))
 }
 
-/// Adds the pods that a workload replaces, and the conditions for the end of its rollout.
+/// Adds the pods that a workload replaces, adds or removes, and the conditions for the end of its
+/// rollout. Warns if the number of replicas changes.
 pub(super) async fn rollout(
     context: &PlanContext<'_>,
     change: &ObjectChange,
@@ -154,26 +156,63 @@ pub(super) async fn rollout(
     };
     verify.conditions.extend(subject.rollout_conditions(Vec::new()));
     let mut pods = subject.replicas();
-    if !change.creates() && before["spec"]["template"] != after["spec"]["template"] {
+    let has_new_template = !change.creates() && before["spec"]["template"] != after["spec"]["template"];
+    if has_new_template {
         let mut own = subject.blast().await?;
         subject.rollout_notes(&mut own);
         super::quota::warn_of_surge(context.cluster, after, &mut own).await;
         super::quota::warn_of_growth(context.cluster, before, after, &mut own).await;
         pods = own.total_pods;
-        blast.pods += own.pods;
-        blast.total_pods += own.total_pods;
-        for (all, more) in [(&mut blast.budgets, own.budgets), (&mut blast.notes, own.notes)] {
-            let new: Vec<String> = more.into_iter().filter(|one| !all.contains(one)).collect();
-            all.extend(new);
+        add_pods(blast, PodChange::Replaced, own.pods, own.total_pods);
+        add_missing(&mut blast.budgets, own.budgets);
+        add_missing(&mut blast.notes, own.notes);
+    }
+    let wanted = subject.replicas();
+    let current = before["spec"]["replicas"].as_u64().map_or(wanted, |count| count as u32);
+    if current != wanted {
+        // `apply` has a namespace as its target, and the Helm actions have a release.
+        let namespace = context.target.namespace.as_ref().unwrap_or(&context.target.name);
+        let name = label(reference, Some(namespace));
+        blast.notes.push(format!("the replicas of {name} change from {current} to {wanted}"));
+        let warnings = subject.autoscaler_warnings(wanted).await?;
+        add_missing(&mut blast.notes, warnings);
+        // A rollout has already counted all pods of the workload.
+        if !has_new_template {
+            let kind = if wanted > current { PodChange::Added } else { PodChange::Removed };
+            add_pods(blast, kind, wanted.abs_diff(current), current);
         }
     }
     verify.within_s = verify.within_s.max(subject.rollout_within_s(pods));
     Ok(())
 }
 
+/// Counts the affected pods of one more workload. A mix of different changes counts as `Replaced`,
+/// which cards show as "changes".
+pub(super) fn add_pods(blast: &mut BlastRadius, change: PodChange, pods: u32, total_pods: u32) {
+    if pods > 0 {
+        blast.change = if blast.pods == 0 || blast.change == change { change } else { PodChange::Replaced };
+    }
+    blast.pods = blast.pods.saturating_add(pods);
+    blast.total_pods = blast.total_pods.saturating_add(total_pods);
+}
+
+fn add_missing(all: &mut Vec<String>, more: Vec<String>) {
+    let new: Vec<String> = more.into_iter().filter(|one| !all.contains(one)).collect();
+    all.extend(new);
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn pods_count_as_added_only_if_no_workload_loses_pods() {
+        let mut blast = BlastRadius::default();
+        add_pods(&mut blast, PodChange::Added, 2, 4);
+        assert_eq!(blast.words(), "adds 2 pods (4 → 6)");
+        add_pods(&mut blast, PodChange::Removed, 1, 2);
+        assert_eq!(blast.words(), "3 of 6 pods (50 %)");
+    }
 
     #[test]
     fn a_secret_for_the_token_of_a_service_account_is_a_new_power() {

@@ -147,8 +147,9 @@ async fn impact(
     let mut blast =
         BlastRadius { pods: wanted.abs_diff(now), total_pods: now, change, ..BlastRadius::default() };
     let namespace = subject.reference.namespace.as_deref();
-    let (pods, budgets, autoscalers) =
-        try_join3(subject.pods(), budgets(&subject.cluster, namespace), subject.autoscalers()).await?;
+    let (pods, budgets, warnings) =
+        try_join3(subject.pods(), budgets(&subject.cluster, namespace), subject.autoscaler_warnings(wanted))
+            .await?;
     let risk = if wanted < now {
         budgets.on(&pods, &mut blast);
         if wanted == 0 { Risk::High } else { Risk::Medium }
@@ -179,13 +180,7 @@ async fn impact(
             blast.notes.push("a StatefulSet may add or remove no pods until the others are ready".into());
         }
     }
-    blast.notes.extend(autoscalers.unknown);
-    for (name, least, most) in autoscalers.items {
-        blast.notes.push(match wanted {
-            0 => format!("an HPA ({name}, {least}-{most}) is inactive while there are 0 replicas"),
-            _ => format!("an HPA ({name}, {least}-{most}) will overrule this"),
-        });
-    }
+    blast.notes.extend(warnings);
     if subject.is_paused() {
         blast.notes.push(format!(
             "{} is paused: the number of replicas changes, but the rollout does not continue",

@@ -153,6 +153,16 @@ impl LiveTarget {
         Ok(PartialList { items: bounds.collect(), unknown })
     }
 
+    /// Returns warnings about the workload's autoscalers, for a change to `wanted` replicas.
+    pub async fn autoscaler_warnings(&self, wanted: u32) -> Result<Vec<String>, ClusterError> {
+        let PartialList { items, unknown } = self.autoscalers().await?;
+        let warnings = items.into_iter().map(|(name, least, most)| match wanted {
+            0 => format!("an HPA ({name}, {least}-{most}) is inactive while there are 0 replicas"),
+            _ => format!("an HPA ({name}, {least}-{most}) will overrule this"),
+        });
+        Ok(unknown.into_iter().chain(warnings).collect())
+    }
+
     /// Adds notes about a change of the pod template, for approvers.
     pub fn rollout_notes(&self, blast: &mut BlastRadius) {
         if self.is_paused() {

@@ -1,7 +1,7 @@
 //! Interprets responses of API servers.
 //! A refused write did not happen. A write without a response may have happened.
 
-use super::error::ClusterError;
+use super::error::{ClusterError, UNAUTHENTICATED};
 use crate::json::items;
 use crate::secret::{HIDDEN, hide};
 use serde_json::Value;
@@ -31,8 +31,10 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
         }
         404 => ClusterError::NotFound { what: what.to_string() },
         409 => ClusterError::Conflict { message, reason },
-        401 if reason.is_empty() || message == "Unauthorized" => {
-            ClusterError::Forbidden { message: "the credentials are wrong or have expired (401)".into() }
+        401 => {
+            let is_generic = reason.is_empty() || message == "Unauthorized";
+            let why = if is_generic { "the credentials are wrong or have expired" } else { message.as_str() };
+            ClusterError::Forbidden { message: format!("{why} {UNAUTHENTICATED}") }
         }
         403 if message.contains(" cannot impersonate resource ") => ClusterError::Forbidden {
             message: format!(
@@ -41,7 +43,7 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
             ),
         },
         403 if has_cause("NamespaceTerminating") => ClusterError::Terminating { message },
-        401 | 403 => ClusterError::Forbidden { message },
+        403 => ClusterError::Forbidden { message },
         400 | 413 | 415 | 422 => ClusterError::Invalid { message },
         429 if budget() => ClusterError::Budget { message },
         // After a server error, a write may have happened, unless an admission webhook failed. The
@@ -154,6 +156,13 @@ mod tests {
         }
         let exists = of(409, "AlreadyExists", "exists", true);
         assert!(matches!(exists, ClusterError::Conflict { reason, .. } if reason == "AlreadyExists"));
+    }
+
+    #[test]
+    fn rejected_credentials_differ_from_a_missing_right() {
+        assert!(of(401, "Unauthorized", "Unauthorized", false).is_unauthenticated());
+        assert!(of(401, "Unauthorized", "the token has expired", false).is_unauthenticated());
+        assert!(!of(403, "Forbidden", "no", false).is_unauthenticated());
     }
 
     #[test]

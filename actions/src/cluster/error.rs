@@ -1,5 +1,8 @@
 pub type Result<T, E = ClusterError> = std::result::Result<T, E>;
 
+/// The end of the message of [`ClusterError::Forbidden`] after the HTTP status 401.
+pub(super) const UNAUTHENTICATED: &str = "(401)";
+
 /// Why a call to a cluster failed.
 /// After a write, every error except `Unreachable` means that the write did not happen.
 #[derive(Debug, thiserror::Error)]
@@ -53,6 +56,11 @@ pub enum ClusterError {
 }
 
 impl ClusterError {
+    /// Returns true if the cluster rejected the credentials, and false if they only lack a right.
+    pub fn is_unauthenticated(&self) -> bool {
+        matches!(self, ClusterError::Forbidden { message } if message.ends_with(UNAUTHENTICATED))
+    }
+
     /// Returns true if the cluster is down or overloaded, so the same call can succeed later.
     pub fn is_unavailable(&self) -> bool {
         match self {

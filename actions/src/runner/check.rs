@@ -41,7 +41,8 @@ pub(super) struct VerifierResult {
 #[derive(Clone)]
 pub(super) struct ConditionVerdict {
     pub state: ConditionState,
-    /// True if the cluster did not answer one of the calls.
+    /// True if the cluster did not answer one of the calls, or rejected Petrel's credentials. A
+    /// token rotation causes such rejections for a short time.
     pub is_cluster_unreachable: bool,
 }
 
@@ -53,7 +54,7 @@ impl ConditionVerdict {
     /// Returns the verdict after a failed call to the cluster.
     fn inconclusive(why: String, error: &ClusterError) -> ConditionVerdict {
         let state = ConditionState::Inconclusive(why);
-        ConditionVerdict { state, is_cluster_unreachable: is_transient(error) }
+        ConditionVerdict { state, is_cluster_unreachable: is_transient(error) || error.is_unauthenticated() }
     }
 
     fn cannot_list(what: &str, error: &ClusterError) -> ConditionVerdict {
@@ -204,13 +205,25 @@ impl<'a> Verifier<'a> {
             (ConditionState::Waiting(why), Some(elapsed)) => {
                 ConditionVerdict::new(Box::pin(self.attempt.unblock(object, workload, why, elapsed)).await)
             }
-            (ConditionState::Holds, _) => match Box::pin(self.attempt.check_complete(object, workload)).await
-            {
+            (ConditionState::Holds, _) => match Box::pin(self.confirm_rollout(object, workload)).await {
                 Ok(state) => ConditionVerdict::new(state),
                 Err(error) => ConditionVerdict::cannot_list("pods", &error),
             },
             (state, _) => ConditionVerdict::new(state),
         }
+    }
+
+    /// Checks the pods of a workload whose status says that its rollout is complete.
+    async fn confirm_rollout(
+        &self,
+        object: &ObjectRef,
+        workload: &Value,
+    ) -> Result<ConditionState, ClusterError> {
+        let state = self.attempt.check_complete(object, workload).await?;
+        if state == ConditionState::Holds && awaits_deleted_pod(self.conditions) {
+            return self.attempt.check_replaced(object, workload).await;
+        }
+        Ok(state)
     }
 
     /// Returns the interference with the first object that has one.
@@ -306,6 +319,11 @@ async fn replica_sets_of(
 fn has_fault(conditions: &[Condition], verdicts: &[ConditionVerdict]) -> bool {
     let last = conditions.iter().rposition(|condition| matches!(condition, Condition::Changed { .. }));
     last.is_some_and(|index| matches!(verdicts[index].state, ConditionState::Waiting(_)))
+}
+
+/// Returns true if the conditions verify the deletion of a pod.
+fn awaits_deleted_pod(conditions: &[Condition]) -> bool {
+    conditions.iter().any(|condition| matches!(condition, Condition::Gone { object } if object.kind == "Pod"))
 }
 
 /// Returns true if a Job that must complete no longer exists.

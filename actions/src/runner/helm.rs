@@ -3,17 +3,18 @@
 
 use super::effect::{is_terminating, step_key};
 use super::helm_guard::CallGuard;
-use super::messages::{EXPIRED, plain};
+use super::messages::{self, EXPIRED, plain};
 use super::step::RESUME_GRACE_PERIOD;
 use crate::cluster::{Cluster, ClusterError};
-use crate::helm::names::{DEPLOYED, UNINSTALLING};
+use crate::helm::names::{DEPLOYED, HOOK_ANNOTATION, UNINSTALLING};
 use crate::helm::{self, Release, Revision};
-use crate::objects::Secrets;
+use crate::json::has_condition;
+use crate::objects::{Secrets, is_live};
 use crate::runner::attempt::{Attempt, StepResult, backoff, is_transient};
 use crate::runner::lease::Result;
 use http::{Method, StatusCode};
 use jiff::Timestamp;
-use ledger::{ObjectRef, Phase, Step};
+use ledger::{ObjectRef, Phase, RunFailure, RunOutcome, Step, StepState};
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -96,16 +97,12 @@ impl Attempt<'_> {
             return Ok(StepResult::Failed("Petrel expected a Helm step; please report this as a bug".into()));
         };
         let mut retry_until = Instant::now() + self.cluster_timeout();
-        let mut backoff = backoff();
         let mut exit: Option<HelmExit> = None;
         loop {
             self.lease.ensure_active()?;
-            let newest = match read_newest(&self.cluster, step.release).await {
+            let (cluster, release) = (&self.cluster, step.release);
+            let newest = match self.read_with_retries(retry_until, || read_newest(cluster, release)).await? {
                 Ok(newest) => newest,
-                Err(error) if is_transient(&error) && Instant::now() < retry_until => {
-                    self.lease.pause(backoff.next()).await?;
-                    continue;
-                }
                 Err(error) => {
                     let why = format!("cannot read the history of the Helm release: {error}");
                     if exit.is_some() || self.is_left_over(phase, index) {
@@ -146,18 +143,10 @@ impl Attempt<'_> {
         // restores nothing.
         let Some(revision) = command.get(1) else { return Ok(None) };
         let retry_until = Instant::now() + self.cluster_timeout();
-        let mut backoff = backoff();
         let mut problems = Vec::new();
         // Both steps may delete the objects of hooks.
         for object in deletes.iter().filter(|object| !undo_deletes.contains(object)) {
-            let found = loop {
-                match self.cluster.find(object).await {
-                    Err(error) if is_transient(&error) && Instant::now() < retry_until => {
-                        self.lease.pause(backoff.next()).await?;
-                    }
-                    found => break found,
-                }
-            };
+            let found = self.read_with_retries(retry_until, || self.cluster.find(object)).await?;
             if let Some(problem) = why_not_restored(object, found) {
                 problems.push(format!("{} {} {problem}", object.kind, object.name));
             }
@@ -169,6 +158,85 @@ impl Attempt<'_> {
             release.name
         );
         Ok((!problems.is_empty()).then_some(message))
+    }
+
+    /// Adds unfinished hooks to the outcome of a Helm change that did not succeed. Their Jobs and
+    /// pods outlive `helm` and its undo, so such a run has not restored the previous state.
+    pub async fn with_unfinished_hooks(&self, mut outcome: RunOutcome) -> Result<RunOutcome> {
+        match &mut outcome {
+            RunOutcome::Succeeded | RunOutcome::SucceededExcept(_) => {}
+            RunOutcome::RolledBack(note)
+            | RunOutcome::FailedWith(RunFailure::UnverifiedUndone | RunFailure::UnverifiedUnhealthy, note) => {
+                let hooks = self.unfinished_hooks(Instant::now() + self.cluster_timeout()).await?;
+                if !hooks.is_empty() {
+                    return Ok(RunOutcome::Unknown(messages::unfinished_hooks(note, &hooks)));
+                }
+            }
+            RunOutcome::Failed(note)
+            | RunOutcome::Unknown(note)
+            | RunOutcome::Cancelled(note)
+            | RunOutcome::FailedWith(_, note) => {
+                // Do not retry, because the run may already have waited for a lost cluster.
+                let hooks = self.unfinished_hooks(Instant::now()).await?;
+                if !hooks.is_empty() {
+                    *note = messages::unfinished_hooks(note, &hooks);
+                }
+            }
+        }
+        Ok(outcome)
+    }
+
+    /// Returns a text for each Job or pod of a hook that may still run, such as
+    /// `hook Job shop/migrate has not finished`.
+    async fn unfinished_hooks(&self, retry_until: Instant) -> Result<Vec<String>> {
+        let mut hooks = Vec::new();
+        let (Some(Step::Helm { deletes, .. }), Some(record)) =
+            (self.plan().steps.first(), self.record(Phase::Act, 0))
+        else {
+            return Ok(hooks);
+        };
+        // `deletes` contains the objects of all hooks that the step or its undo can run.
+        for object in deletes {
+            if !matches!(object.kind.as_str(), "Job" | "Pod") {
+                continue;
+            }
+            let problem = match self.read_with_retries(retry_until, || self.cluster.find(object)).await? {
+                Ok(Some(live)) if is_unfinished_hook(&live) => "has not finished".to_string(),
+                Err(error) if record.state != StepState::Failed => format!("cannot be checked: {error}"),
+                _ => continue,
+            };
+            let namespace = object.namespace.as_deref().unwrap_or_default();
+            hooks.push(format!("hook {} {namespace}/{} {problem}", object.kind, object.name));
+        }
+        Ok(hooks)
+    }
+
+    /// Repeats a read while the cluster does not respond, and shows the reason on the card.
+    async fn read_with_retries<T, F>(
+        &self,
+        retry_until: Instant,
+        read: impl Fn() -> F,
+    ) -> Result<Result<T, ClusterError>>
+    where
+        F: Future<Output = Result<T, ClusterError>>,
+    {
+        let (mut backoff, mut has_waited) = (backoff(), false);
+        let result = loop {
+            let error = match read().await {
+                Err(error) if is_transient(&error) && Instant::now() < retry_until => error,
+                result => break result,
+            };
+            if !has_waited {
+                tracing::warn!(%error, "waiting for the cluster");
+                self.show_progress(&format!("Waiting for the cluster: {error}")).await?;
+                has_waited = true;
+            }
+            self.lease.pause(backoff.next()).await?;
+        };
+        if has_waited {
+            self.clear_progress().await?;
+        }
+        Ok(result)
     }
 
     /// Runs `helm`. It can make only approved changes, and only while this worker holds the lease.
@@ -250,6 +318,12 @@ fn why_not_restored(object: &ObjectRef, found: Result<Option<Value>, ClusterErro
         Ok(None) => Some("is gone".to_string()),
         Err(error) => Some(format!("cannot be checked: {error}")),
     }
+}
+
+/// Returns true if a Job or a pod belongs to a hook, and still runs or waits to run.
+fn is_unfinished_hook(live: &Value) -> bool {
+    let has_ended = !is_live(live) || has_condition(live, "Complete") || has_condition(live, "Failed");
+    live["metadata"]["annotations"][HOOK_ANNOTATION].is_string() && !has_ended
 }
 
 /// Returns the result of a step, or `None` if `helm` must run now.
@@ -356,6 +430,24 @@ mod tests {
         });
         let revision = Revision { namespace, release, number, status: status.into(), at: None };
         NewestRevision { revision, content: serde_json::from_value(content).unwrap() }
+    }
+
+    #[test]
+    fn a_hook_is_unfinished_until_its_job_or_pod_has_ended() {
+        let metadata = json!({"annotations": {"helm.sh/hook": "pre-upgrade"}});
+        let condition = |name: &str| json!({"conditions": [{"type": name, "status": "True"}]});
+        for (status, is_unfinished) in [
+            (Value::Null, true),
+            (json!({"active": 1, "failed": 2}), true),
+            (condition("Complete"), false),
+            (condition("Failed"), false),
+            (json!({"phase": "Pending"}), true),
+            (json!({"phase": "Succeeded"}), false),
+        ] {
+            let live = json!({"metadata": metadata, "status": status});
+            assert_eq!(is_unfinished_hook(&live), is_unfinished, "{status}");
+        }
+        assert!(!is_unfinished_hook(&json!({"status": {"active": 1}})), "not a hook");
     }
 
     #[test]

@@ -409,6 +409,19 @@ pub(super) fn rolled_back(plan: &Plan, cause: UndoCause, because: &str, problem:
     format!("{ended}; the drill restored what it had broken{warning}")
 }
 
+/// Adds the unfinished hooks of a Helm change to a message. Limits the claim of [`rolled_back`].
+pub(super) fn unfinished_hooks(note: &str, hooks: &[String]) -> String {
+    let start = match note.strip_suffix(". Undone") {
+        Some(cause) => format!("{cause}. Petrel undid the change of the release, but"),
+        None => format!("{}. Also,", note.trim_end_matches('.')),
+    };
+    format!(
+        "{start} {}. Petrel does not stop hooks, so they can still change data. \
+         Wait for their end, or delete them with kubectl if that is safe. Then check what they have changed.",
+        plain(&hooks.join("; "))
+    )
+}
+
 /// Returns the command that shows the last object of a plan, or its target if it has no object.
 fn describe_last_object(plan: &Plan) -> String {
     let object = plan.undo.iter().rev().chain(plan.steps.iter().rev()).find_map(Step::object);

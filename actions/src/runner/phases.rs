@@ -92,6 +92,7 @@ impl Attempt<'_> {
             Err(exit) => return Err(exit),
         };
         let ended = Box::pin(self.settle(ended)).await?;
+        let ended = Box::pin(self.with_unfinished_hooks(ended)).await?;
         // Store the versions of changed objects before `disown` removes Petrel's field manager. The
         // field manager shows which request made the change.
         Box::pin(self.store_unwatched_versions()).await;

@@ -115,7 +115,7 @@ impl Attempt<'_> {
     }
 
     /// Shows a progress line on the request's card. An empty line removes it.
-    async fn show_progress(&self, line: &str) -> Result<()> {
+    pub async fn show_progress(&self, line: &str) -> Result<()> {
         self.lease.write(|| self.runner.ledger.progress(self.lease.fence(), line, Timestamp::now())).await
     }
 

@@ -1,5 +1,6 @@
 use super::picture;
 use crate::environment::Environment;
+use ledger::Risk;
 use serde_json::json;
 
 macro_rules! plan_snapshot {
@@ -39,7 +40,7 @@ async fn a_scale_that_deletes_volume_claims_needs_a_person_and_cannot_be_tempora
     environment.practice.settled().await;
     let plan = environment.plan("scale sts/cache 1").await.unwrap();
     let warning = "StatefulSet cache deletes the volume claims of 2 pods, with all their data";
-    assert_eq!((plan.risk, plan.blast.approval_reason.as_deref()), (ledger::Risk::High, Some(warning)));
+    assert_eq!((plan.risk, plan.blast.approval_reason.as_deref()), (Risk::High, Some(warning)));
     for line in ["scale sts/cache 1 --for 10s", "scale sts/cache 4 --for 10s"] {
         let refused = environment.plan(line).await.unwrap_err().to_string();
         assert!(refused.starts_with("this change cannot be temporary"), "{refused}");
@@ -94,7 +95,7 @@ async fn a_rollback_of_a_stuck_rollout_does_not_count_the_pods_that_stay() {
     let environment = Environment::shop().await;
     environment.release("Deployment", "checkout", "registry.example/checkout:nope").await;
     let plan = environment.plan("rollback deploy/checkout").await.unwrap();
-    assert_eq!((plan.blast.pods, plan.blast.total_pods, plan.risk), (1, 4, ledger::Risk::High));
+    assert_eq!((plan.blast.pods, plan.blast.total_pods, plan.risk), (1, 4, Risk::High));
     let notes = plan.blast.notes;
     assert!(notes.iter().any(|note| note.contains("has 4 pods instead of 3")), "{notes:?}");
 }
@@ -196,6 +197,28 @@ async fn delete_pod_names_its_workload_and_its_budget() {
     let calls = environment.practice.audit();
     let patch = calls.iter().find(|call| call.verb == "patch" && call.resource == "statefulsets.apps");
     assert!(patch.is_some_and(|call| call.dry_run && call.name == "db" && call.code == 200), "{patch:?}");
+}
+
+#[tokio::test]
+async fn delete_pod_warns_that_the_deletion_counts_as_a_failure_of_a_job() {
+    let environment = Environment::shop().await;
+    let container = json!({"name": "app", "image": "shop/import:1", "command": ["sleep", "infinity"]});
+    for (name, retries, risk, ending) in [
+        ("patient", 1, Risk::Medium, ""),
+        ("strict", 0, Risk::High, "; the Job has no retry left, so it will fail"),
+    ] {
+        let template = json!({"metadata": {"labels": {"app": name}},
+            "spec": {"restartPolicy": "Never", "containers": [container]}});
+        environment.practice.apply(json!({"apiVersion": "batch/v1", "kind": "Job",
+            "metadata": {"name": name, "namespace": "shop"},
+            "spec": {"backoffLimit": retries, "template": template}}));
+        environment.practice.settled().await;
+        let pod = environment.pods(name).await.remove(0);
+        let plan = environment.plan(&format!("delete-pod pod/{pod}")).await.unwrap();
+        let warning = format!("deleting Pod {pod} counts as a failure of Job {name}{ending}");
+        assert!(plan.blast.notes.contains(&warning), "{:?}", plan.blast.notes);
+        assert_eq!(plan.risk, risk);
+    }
 }
 
 #[tokio::test]

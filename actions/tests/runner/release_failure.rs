@@ -94,6 +94,45 @@ async fn a_change_that_a_crash_interrupts_is_taken_back() {
 }
 
 #[tokio::test]
+async fn a_hook_that_still_runs_after_the_undo_is_named_and_not_deleted() {
+    let Some(helm) = Helm::new("release_hook_runs").await else { return };
+    let first = helm.env.runner("w1").await;
+    let hook = HOOK.replace("{name: app,", "{name: app, command: [sleep, infinity],");
+    let chart = helm.upload("1.0.0", &format!("{WORKLOAD}{hook}")).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=shop/app:2")).await;
+    eventually("the Job of the hook", || async { helm.env.get("Job", "migrate").is_some() }).await;
+    drop(first);
+    let _second = helm.env.runner("w2").await;
+    let note = helm.env.ends(id, RequestState::Unknown).await;
+    assert!(
+        note.contains("but hook Job shop/migrate has not finished") && !note.contains("Undone"),
+        "{note}"
+    );
+    assert_eq!(helm.history().await[0].status, "deployed");
+    assert!(helm.env.get("Job", "migrate").is_some());
+}
+
+#[tokio::test]
+async fn a_change_that_waits_for_its_cluster_says_so() {
+    let Some(helm) = Helm::new("release_waits").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", WORKLOAD).await;
+    let id = helm.env.ask(&format!("helm-install web {chart}")).await;
+    helm.env.practice.faults().latency(Duration::from_millis(100));
+    eventually("the new revision", || async {
+        helm.env.practice.get("v1", "Secret", Some(NAMESPACE), "sh.helm.release.v1.web.v1").is_some()
+    })
+    .await;
+    helm.env.practice.faults().refuse(true);
+    eventually("the reason on the card", || async {
+        let progress = helm.env.view(id).await.run.and_then(|run| run.progress);
+        progress.is_some_and(|line| line.starts_with("Waiting for the cluster: "))
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_change_that_loses_its_cluster_is_unknown() {
     let Some(helm) = Helm::new("release_lost").await else { return };
     let _runner = helm.env.runner("w1").await;

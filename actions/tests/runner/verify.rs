@@ -7,7 +7,7 @@ use k8s_openapi::api::apps::v1::Deployment;
 use kube::api::{Api, Patch, PatchParams};
 use ledger::{Condition, ObjectRef, RequestState, RunFailure, StepState};
 use practice::PracticeConfig;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::time::Duration;
 
 #[tokio::test]
@@ -298,8 +298,55 @@ async fn verification_without_data_is_not_a_success() {
 }
 
 #[tokio::test]
+async fn an_outdated_status_does_not_prove_that_a_deleted_pod_is_replaced() {
+    // With this lag, the controllers of workloads do nothing. The test does their work.
+    let lag = Duration::from_secs(3600);
+    let config = PracticeConfig { name: CLUSTER.into(), lag, ..PracticeConfig::default() };
+    let env = Environment::with("runner_outdated_status", config).await;
+    let create = |mut object: Value, name: &str, owner: &Value| {
+        object["metadata"]["name"] = json!(name);
+        object["metadata"]["ownerReferences"] = json!([{"apiVersion": "apps/v1", "kind": owner["kind"],
+            "name": owner["metadata"]["name"], "uid": owner["metadata"]["uid"], "controller": true}]);
+        env.practice.apply(object)
+    };
+    let mut manifest = deployment("checkout", 1, "shop/app:1");
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": manifest["metadata"],
+        "spec": manifest["spec"]["template"]["spec"]});
+    let checkout = env.practice.apply(manifest.clone());
+    manifest["kind"] = json!("ReplicaSet");
+    let replica_set = create(manifest, "checkout-1", &checkout);
+    create(pod.clone(), "checkout-1-old", &replica_set);
+    let status = Patch::Merge(json!({"status": {"observedGeneration": 1, "replicas": 1,
+        "updatedReplicas": 1, "readyReplicas": 1, "availableReplicas": 1}}));
+    let deployments: Api<Deployment> = Api::namespaced(env.client().await, NAMESPACE);
+    deployments.patch_status("checkout", &PatchParams::default(), &status).await.expect("a status");
+    eventually("the pod to run", || async {
+        env.get("Pod", "checkout-1-old").is_some_and(|pod| pod["status"]["phase"] == "Running")
+    })
+    .await;
+    let _runner = env.runner("w1").await;
+    let id = env.ask("delete-pod pod/checkout-1-old").await;
+    eventually("the card to say that the pod is missing", || async {
+        env.view(id).await.run?.progress.filter(|line| line == "0 of 1 pods ready")
+    })
+    .await;
+    create(pod, "checkout-1-new", &replica_set);
+    env.ends(id, RequestState::Succeeded).await;
+}
+
+#[tokio::test]
 async fn a_good_change_stays_if_the_cluster_answers_again_after_the_deadline() {
-    let env = Environment::new("runner_late_answer").await;
+    survives_errors_at_the_deadline("runner_late_answer", 503).await;
+}
+
+#[tokio::test]
+async fn a_good_change_stays_if_a_token_rotation_ends_after_the_deadline() {
+    survives_errors_at_the_deadline("runner_late_token", 401).await;
+}
+
+/// Verifies a good change while the cluster answers all calls at the deadline with this status.
+async fn survives_errors_at_the_deadline(name: &str, status: u16) {
+    let env = Environment::new(name).await;
     env.deployment("checkout", 2).await;
     let mut parts = env.parts();
     parts.stable_for = Duration::from_secs(40);
@@ -312,7 +359,7 @@ async fn a_good_change_stays_if_the_cluster_answers_again_after_the_deadline() {
     let claims = env.ledger.claim_runs("test", Duration::from_secs(60), 1, Timestamp::now()).await.unwrap();
     env.ledger.progress(&claims[0].fence, "", Timestamp::now()).await.unwrap();
     env.ledger.release_run(&claims[0].fence).await.unwrap();
-    env.practice.faults().fail_share(1.0, 503);
+    env.practice.faults().fail_share(1.0, status);
     let _second = env.runner("w2").await;
     eventually("the card to say that Petrel waits", || async {
         env.view(id).await.run?.progress.filter(|line| line.starts_with("Not verified yet"))

@@ -176,6 +176,9 @@ impl Containers {
                 tokio::time::sleep(wait).await;
             }
         }
+        // Wait until the watch shows the last report. A resize would write an older status back.
+        let reported = version(&pod);
+        until(changes.clone(), |seen| version(seen) >= reported).await;
         loop {
             let pod = changes.borrow_and_update().clone();
             if let Some(status) = container::resized(&pod) {
@@ -223,6 +226,11 @@ impl Containers {
 /// Waits until the pod is in a certain state. Returns `None` if the pod is deleted first.
 async fn until(mut pod: watch::Receiver<Value>, reached: impl Fn(&Value) -> bool) -> Option<Value> {
     pod.wait_for(|pod| reached(pod)).await.ok().map(|pod| pod.clone())
+}
+
+/// Returns the `resourceVersion`, which grows with each write in etcd.
+fn version(pod: &Value) -> u64 {
+    pod["metadata"]["resourceVersion"].as_str().and_then(|version| version.parse().ok()).unwrap_or(0)
 }
 
 fn name(pod: &Value) -> &str {
