@@ -1,5 +1,15 @@
 //! Helpers for calls that leave the cluster: commands on hosts, and HTTP requests to services.
 
+use reqwest::Url;
+use std::net::IpAddr;
+
+/// Whether a URL points to this machine. Only such URLs may use plain HTTP.
+pub fn is_loopback(url: &str) -> bool {
+    let Ok(url) = Url::parse(url) else { return false };
+    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+}
+
 /// Returns the body of an HTTP response, or `None` if it has more than `largest` bytes.
 pub async fn body(answer: &mut reqwest::Response, largest: usize) -> reqwest::Result<Option<Vec<u8>>> {
     let mut body = Vec::new();
@@ -33,6 +43,24 @@ impl CallError {
             CallError::NotSent(why) => CallError::NotSent(format!("{who}: {why}")),
             CallError::Failed(why) => CallError::Failed(format!("{who}: {why}")),
             CallError::Lost(why) => CallError::Lost(format!("{who}: {why}")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_this_machine_may_be_without_tls() {
+        for near in ["http://127.0.0.1:9/api", "http://localhost", "http://[::1]:80/api", "https://127.1.2.3"]
+        {
+            assert!(is_loopback(near), "{near}");
+        }
+        for far in
+            ["https://slack.com/api", "http://127.0.0.1.example.com", "http://10.0.0.1", "localhost", ""]
+        {
+            assert!(!is_loopback(far), "{far}");
         }
     }
 }

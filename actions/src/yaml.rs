@@ -105,7 +105,7 @@ fn next(events: YamlEvents<'_, '_>) -> Result<Option<(YamlNode, Marker)>, ScanEr
 }
 
 /// Returns a text as YAML, quoted like the value `old` that it replaces.
-pub fn written(old: &str, new: &str) -> String {
+pub fn format_scalar_like(old: &str, new: &str) -> String {
     if old.starts_with('\'') {
         return format!("'{}'", new.replace('\'', "''"));
     }

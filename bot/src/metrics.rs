@@ -4,7 +4,7 @@
 use heal::intake::EventCounter;
 use ledger::{Gauges, RequestState};
 use prometheus_client::encoding::EncodeLabelSet;
-use prometheus_client::encoding::text::{encode, encode_registry};
+use prometheus_client::encoding::text::encode_registry;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -35,6 +35,60 @@ struct RefusalLabels {
     outcome: &'static str,
 }
 
+/// Why Petrel refuses a webhook message. It is the label `outcome` of `petrel_intake_refused`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WebhookRefusalReason {
+    /// The intake is unknown, or the token or signature is wrong.
+    Proof,
+    /// Petrel cannot read the body of a signed message, so the sender is unknown.
+    Unverified,
+    Size,
+    Rate,
+    Slow,
+    /// The message has waited too long for other large messages.
+    Busy,
+    Incomplete,
+    Malformed,
+    /// The intake may not send events about this cluster.
+    Cluster,
+    Database,
+}
+
+impl WebhookRefusalReason {
+    const ALL: [Self; 10] = [
+        Self::Proof,
+        Self::Unverified,
+        Self::Size,
+        Self::Rate,
+        Self::Slow,
+        Self::Busy,
+        Self::Incomplete,
+        Self::Malformed,
+        Self::Cluster,
+        Self::Database,
+    ];
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Proof => "proof",
+            Self::Unverified => "unverified",
+            Self::Size => "size",
+            Self::Rate => "rate",
+            Self::Slow => "slow",
+            Self::Busy => "busy",
+            Self::Incomplete => "incomplete",
+            Self::Malformed => "malformed",
+            Self::Cluster => "cluster",
+            Self::Database => "database",
+        }
+    }
+
+    /// Whether one such refusal triggers the alert `PetrelIntakeRefuses`.
+    fn triggers_alert(self) -> bool {
+        matches!(self, Self::Cluster | Self::Malformed | Self::Size | Self::Slow)
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct FileLabels {
     file: &'static str,
@@ -42,6 +96,7 @@ struct FileLabels {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct InspectionLabels {
+    /// The name of the cluster.
     host: String,
     check_type: String,
 }
@@ -58,14 +113,15 @@ pub struct Metrics {
     database_up: Gauge,
     disk_full_errors: Counter,
     inspections: InspectionMetrics,
-    query: Histogram,
-    event: Histogram,
-    delivery: Histogram,
+    pub query_duration: Histogram,
+    /// Time to answer a command or click. Its exported name is `petrel_event_duration_seconds`.
+    pub inbox_duration: Histogram,
+    pub delivery_duration: Histogram,
     /// Time from the approval of a change to its start.
     pub run_starts: Histogram,
     delivery_failures: Family<PlatformLabels, Counter>,
     chat_connected: Family<PlatformLabels, Gauge>,
-    intake: Histogram,
+    pub intake_duration: Histogram,
     /// Events by intake and outcome.
     pub intake_events: EventCounter,
     intake_refused: Family<RefusalLabels, Counter>,
@@ -99,17 +155,22 @@ impl Default for Metrics {
         let mut process_registry = Registry::with_prefix("petrel");
         let mut database_registry = Registry::with_prefix("petrel");
         let (process, database) = (&mut process_registry, &mut database_registry);
+        let refusal_reasons = WebhookRefusalReason::ALL.map(WebhookRefusalReason::as_str).join(", ");
         Metrics {
             database: DatabaseGauges::register(database),
             inspections: InspectionMetrics::new(),
-            query: duration(process, "query_duration", "Time to answer a query"),
-            event: duration(
+            query_duration: register_duration(process, "query_duration", "Time to answer a query"),
+            inbox_duration: register_duration(
                 process,
                 "event_duration",
                 "Time from the arrival of a typed line or click to its answer",
             ),
-            delivery: duration(process, "delivery_duration", "Time to draw and deliver a card"),
-            run_starts: duration(
+            delivery_duration: register_duration(
+                process,
+                "delivery_duration",
+                "Time to draw and deliver a card",
+            ),
+            run_starts: register_duration(
                 process,
                 "run_start_duration",
                 "Time from the approval of a change to its start",
@@ -124,7 +185,7 @@ impl Default for Metrics {
                 "chat_connected",
                 "Open connections of this replica to Slack's Socket Mode or Discord's gateway, by platform",
             ),
-            intake: duration(process, "intake_duration", "Time to store a webhook message"),
+            intake_duration: register_duration(process, "intake_duration", "Time to store a webhook message"),
             intake_events: add(
                 process,
                 "intake_events",
@@ -133,7 +194,7 @@ impl Default for Metrics {
             intake_refused: add(
                 process,
                 "intake_refused",
-                "Refused webhook messages, by reason: proof, size, rate, slow, malformed, cluster, database",
+                &format!("Refused webhook messages, by outcome: {refusal_reasons}"),
             ),
             unreachable: add(process, "unreachable_clusters", "Clusters that do not answer this replica"),
             unwatchable: add(
@@ -152,7 +213,7 @@ impl Default for Metrics {
                 "checkpoint_position",
                 "Position in the audit log of the last checkpoint that this replica wrote",
             ),
-            checkpoint_overdue: age(
+            checkpoint_overdue: register_age(
                 database,
                 "checkpoint_overdue",
                 "How long a checkpoint of this replica is overdue. Only one replica writes, so use the minimum",
@@ -164,7 +225,7 @@ impl Default for Metrics {
                 "Whether the changed policy or rules have errors, so that their old version stays in force",
             ),
             panics: add(process, "panics", "Panics that interrupted a task"),
-            audit_stream_delay: age(
+            audit_stream_delay: register_age(
                 database,
                 "audit_stream_delay",
                 "How long the oldest unsent audit log entry has been waiting",
@@ -189,7 +250,8 @@ struct DatabaseGauges {
     overdue_undos: Gauge,
     undelivered_cards: Gauge,
     given_up_cards: Gauge,
-    unhandled_events: Gauge,
+    /// Its exported name is `petrel_unhandled_events`.
+    unhandled_inbox_messages: Gauge,
     waiting_events: Gauge,
     open_incidents: Gauge,
     blocked_rules: Gauge,
@@ -219,7 +281,7 @@ impl DatabaseGauges {
                 "given_up_cards",
                 "Cards that could not be delivered within the last day",
             ),
-            unhandled_events: add(
+            unhandled_inbox_messages: add(
                 registry,
                 "unhandled_events",
                 "Typed lines and clicks that wait to be handled",
@@ -228,7 +290,7 @@ impl DatabaseGauges {
             open_incidents: add(registry, "open_incidents", "Open incidents"),
             blocked_rules: add(registry, "blocked_rules", "Blocked rules; a person must unblock them"),
             storms: add(registry, "storms", "Clusters with an alert storm"),
-            unsealed_age: age(
+            unsealed_age: register_age(
                 registry,
                 "unsealed_entry_age",
                 "Age of the oldest entry of the audit log that is not sealed",
@@ -253,7 +315,7 @@ impl DatabaseGauges {
         self.overdue_undos.set(gauge_value(gauges.overdue_undos));
         self.undelivered_cards.set(gauge_value(gauges.undelivered_cards));
         self.given_up_cards.set(gauge_value(gauges.given_up_cards));
-        self.unhandled_events.set(gauge_value(gauges.unhandled_events));
+        self.unhandled_inbox_messages.set(gauge_value(gauges.unhandled_inbox_messages));
         self.waiting_events.set(gauge_value(gauges.waiting_events));
         self.open_incidents.set(gauge_value(gauges.open_incidents));
         self.blocked_rules.set(gauge_value(gauges.blocked_rules));
@@ -263,7 +325,8 @@ impl DatabaseGauges {
     }
 }
 
-/// The metrics about inspections. Their names do not begin with `petrel_`.
+/// The metrics about inspections. Their names do not begin with `petrel_`. The names and labels
+/// stay, because `docs/INSPECTIONS.md` publishes them and dashboards of users can depend on them.
 struct InspectionMetrics {
     registry: Registry,
     successes: Family<InspectionLabels, Counter>,
@@ -282,17 +345,24 @@ impl InspectionMetrics {
     }
 }
 
+fn registry_text(registry: &Registry) -> String {
+    let mut text = String::new();
+    // Writing to a String cannot fail.
+    let _ = encode_registry(&mut text, registry);
+    text
+}
+
 fn gauge_value(count: impl TryInto<i64>) -> i64 {
     count.try_into().unwrap_or(i64::MAX)
 }
 
-fn duration(registry: &mut Registry, name: &str, help: &str) -> Histogram {
+fn register_duration(registry: &mut Registry, name: &str, help: &str) -> Histogram {
     let metric = Histogram::new(BUCKETS);
     registry.register_with_unit(name, help, Unit::Seconds, metric.clone());
     metric
 }
 
-fn age(registry: &mut Registry, name: &str, help: &str) -> Gauge<f64, AtomicU64> {
+fn register_age(registry: &mut Registry, name: &str, help: &str) -> Gauge<f64, AtomicU64> {
     let metric = Gauge::default();
     registry.register_with_unit(name, help, Unit::Seconds, metric.clone());
     metric
@@ -305,36 +375,22 @@ fn add<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &
 }
 
 impl Metrics {
-    pub fn query(&self, took: Duration) {
-        self.query.observe(took.as_secs_f64());
-    }
-
-    pub fn event(&self, took: Duration) {
-        self.event.observe(took.as_secs_f64());
-    }
-
-    pub fn delivery(&self, took: Duration) {
-        self.delivery.observe(took.as_secs_f64());
-    }
-
-    pub fn intake(&self, took: Duration) {
-        self.intake.observe(took.as_secs_f64());
-    }
-
     /// Creates an intake's refusal counters with the value 0. Otherwise a counter could be 1 both
     /// before and after a restart, and the alert `PetrelIntakeRefuses` would miss the new refusal.
     pub fn add_intake(&self, intake: &str) {
-        for outcome in ["cluster", "malformed", "size", "slow"] {
+        for reason in WebhookRefusalReason::ALL.into_iter().filter(|reason| reason.triggers_alert()) {
+            let outcome = reason.as_str();
             self.intake_refused.get_or_create(&RefusalLabels { intake: intake.into(), outcome }).inc_by(0);
         }
     }
 
-    pub fn intake_refused(&self, intake: &str, why: &'static str) {
-        self.intake_refused.get_or_create(&RefusalLabels { intake: intake.into(), outcome: why }).inc();
+    pub fn count_refused_webhook(&self, intake: &str, reason: WebhookRefusalReason) {
+        let outcome = reason.as_str();
+        self.intake_refused.get_or_create(&RefusalLabels { intake: intake.into(), outcome }).inc();
     }
 
     /// Records the duration and the success of an inspection's check.
-    pub fn inspected(&self, cluster: &str, check: &str, has_succeeded: bool, took: Duration) {
+    pub fn record_inspection(&self, cluster: &str, check: &str, has_succeeded: bool, took: Duration) {
         let labels = InspectionLabels { host: cluster.into(), check_type: check.into() };
         self.inspections.duration.get_or_create(&labels).set(took.as_secs_f64());
         if has_succeeded {
@@ -343,7 +399,7 @@ impl Metrics {
     }
 
     /// Counts a failed attempt to deliver a card.
-    pub fn undelivered(&self, platform: &str) {
+    pub fn count_delivery_failure(&self, platform: &str) {
         self.delivery_failures.get_or_create(&PlatformLabels { platform: platform.into() }).inc();
     }
 
@@ -353,7 +409,7 @@ impl Metrics {
     }
 
     /// Counts a connection over which Petrel receives events from a platform.
-    pub fn chat_connection(&self, platform: &str) -> ChatConnection {
+    pub fn count_chat_connection(&self, platform: &str) -> ChatConnection {
         let gauge = self.chat_connected.get_or_create_owned(&PlatformLabels { platform: platform.into() });
         gauge.inc();
         ChatConnection(gauge)
@@ -368,40 +424,34 @@ impl Metrics {
         }));
     }
 
-    pub fn unreachable_clusters(&self, count: usize) {
+    pub fn set_unreachable_clusters(&self, count: usize) {
         self.unreachable.get_or_create(&[]).set(gauge_value(count));
     }
 
-    pub fn unwatchable_clusters(&self, count: usize) {
+    pub fn set_unwatchable_clusters(&self, count: usize) {
         self.unwatchable.get_or_create(&[]).set(gauge_value(count));
     }
 
-    pub fn unreadable_schedules(&self, count: i64) {
+    pub fn set_unreadable_schedules(&self, count: i64) {
         self.unreadable_schedules.get_or_create(&[]).set(count);
     }
 
     /// Records whether the changed policy or rule file has errors. `file` is `policy` or `rules`.
-    pub fn refused_file(&self, file: &'static str, is_refused: bool) {
+    pub fn set_refused_file(&self, file: &'static str, is_refused: bool) {
         self.refused_files.get_or_create(&FileLabels { file }).set(is_refused.into());
     }
 
     /// Returns the metrics about inspections. They are separate because they reveal names of
     /// clusters. Put them before the result of [`Metrics::text`].
     pub fn inspections(&self) -> String {
-        let mut text = String::new();
-        // Writing to a String cannot fail.
-        let _ = encode_registry(&mut text, &self.inspections.registry);
-        text
+        registry_text(&self.inspections.registry)
     }
 
     /// Returns the metrics of this process and the gauges from the database.
     pub fn text(&self, gauges: &Gauges) -> String {
         self.database.set(gauges);
         self.database_up.set(1);
-        let mut text = String::new();
-        // Writing to a String cannot fail.
-        let _ = encode_registry(&mut text, &self.database_registry);
-        text + &self.process_text()
+        registry_text(&self.database_registry) + &self.process_text()
     }
 
     /// Returns only the metrics of this process, and reports that the database does not answer.
@@ -412,10 +462,8 @@ impl Metrics {
 
     fn process_text(&self) -> String {
         self.disk_full_errors.inner().store(ledger::disk_full_errors(), Relaxed);
-        let mut text = String::new();
-        // Writing to a String cannot fail.
-        let _ = encode(&mut text, &self.process_registry);
-        text
+        // OpenMetrics requires this last line.
+        registry_text(&self.process_registry) + "# EOF\n"
     }
 }
 
@@ -434,20 +482,31 @@ mod tests {
     }
 
     #[test]
+    fn the_help_about_refused_webhooks_lists_every_outcome() {
+        let metrics = Metrics::default();
+        metrics.add_intake("prom");
+        let text = metrics.text_without_database();
+        let help = "by outcome: proof, unverified, size, rate, slow, busy, incomplete, malformed, cluster";
+        assert!(text.contains(help), "{text}");
+        assert_eq!(text.matches("\npetrel_intake_refused_total{").count(), 4, "{text}");
+        assert!(text.ends_with("\n# EOF\n"), "{text}");
+    }
+
+    #[test]
     fn series_have_their_names_units_and_labels() {
         let metrics = Metrics::default();
-        metrics.query(Duration::from_millis(3));
-        metrics.undelivered("slack");
+        metrics.query_duration.observe(0.003);
+        metrics.count_delivery_failure("slack");
         metrics.expect_chat_connection("discord");
-        let _open = metrics.chat_connection("slack");
-        drop(metrics.chat_connection("slack"));
+        let _open = metrics.count_chat_connection("slack");
+        drop(metrics.count_chat_connection("slack"));
         let early = metrics.text(&Gauges::default());
         for name in ["\npetrel_unreachable_clusters", "\npetrel_unwatchable_clusters"] {
             assert!(!early.contains(name), "Petrel has not asked the clusters yet:\n{early}");
         }
-        metrics.unreachable_clusters(1);
-        metrics.unwatchable_clusters(2);
-        metrics.inspected("prod-eu", "nodes", true, Duration::from_millis(500));
+        metrics.set_unreachable_clusters(1);
+        metrics.set_unwatchable_clusters(2);
+        metrics.record_inspection("prod-eu", "nodes", true, Duration::from_millis(500));
         let gauges = Gauges {
             open_requests: vec![(RequestState::Awaiting, 2)],
             unsealed_age_s: 0.5,

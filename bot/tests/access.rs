@@ -101,7 +101,7 @@ impl Production {
         ann.say("inspect prod-eu --only limits").await;
         let request = request_for(&env, "scale").await;
         let drill = request_for(&env, "drill").await.id;
-        env.app.ledger.keep_picture(&picture_of(&request), Timestamp::now()).await.unwrap();
+        env.app.ledger.store_picture(&picture_of(&request), Timestamp::now()).await.unwrap();
         let incident = incident_with_log_lines(&env).await;
         Production { env, platform, request, drill, incident }
     }

@@ -10,7 +10,7 @@ use axum::{Json, Router, extract::State, routing::post};
 use bot::{
     app::App,
     commands::{
-        answer::{IncomingCommand, answer_line},
+        answer::{IncomingCommand, answer_command},
         reply::Reply,
     },
     serve,
@@ -46,7 +46,7 @@ async fn restart(app: &App, at: Timestamp) -> Request {
     let line = "restart deploy/checkout -n shop -c prod-eu";
     let incoming =
         IncomingCommand { id, actor: &actor("ann"), room: Some(&ops()), key: &key, text: line, now: at };
-    match answer_line(app, incoming).await.unwrap() {
+    match answer_command(app, incoming).await.unwrap() {
         Reply::Request(request) => *request,
         _ => panic!("no request"),
     }

@@ -6,7 +6,7 @@ use bot::{
     app::App,
     cards::{Card, draw},
     commands::{
-        answer::{IncomingCommand, answer_line},
+        answer::{IncomingCommand, answer_command},
         reply::Reply,
     },
     config::Config,
@@ -240,7 +240,7 @@ impl Environment {
             text: line,
             now,
         };
-        answer_line(&self.app, incoming).await.unwrap()
+        answer_command(&self.app, incoming).await.unwrap()
     }
 
     pub async fn said(&self, person: &str, line: &str) -> String {

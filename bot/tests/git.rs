@@ -213,7 +213,7 @@ async fn a_merge_that_a_dead_process_has_stored_ends_the_temporary_change() {
         state: PullState::Merged,
         base: None,
     };
-    env.app.ledger.keep_pull_request(id, &pull, "git:merge", jiff::Timestamp::now()).await.unwrap();
+    env.app.ledger.store_pull_request(id, &pull, "git:merge", jiff::Timestamp::now()).await.unwrap();
     env.card("ops", "Succeeded").await;
     assert_eq!(env.replicas(), 6);
 }

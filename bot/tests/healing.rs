@@ -11,7 +11,7 @@ use bot::{
     app::App,
     cards::{Card, incident},
     commands::{
-        answer::{IncomingCommand, answer_line},
+        answer::{IncomingCommand, answer_command},
         intervene::{intervene, unblock},
         reply::Reply,
     },
@@ -172,7 +172,7 @@ impl Simulation {
             text: line,
             now: self.now,
         };
-        let reply = answer_line(&self.app, incoming).await;
+        let reply = answer_command(&self.app, incoming).await;
         format!("{:?}", reply.unwrap())
     }
 

@@ -4,7 +4,7 @@ use crate::environment::{Environment, ROOM, actor};
 use actions::policy::Principal;
 use bot::cards::Card;
 use bot::commands::{
-    answer::{IncomingCommand, answer_line},
+    answer::{IncomingCommand, answer_command},
     reply::Reply,
 };
 use jiff::{SignedDuration, Timestamp};
@@ -59,7 +59,7 @@ async fn people_find_objects_and_those_who_are_responsible() {
             text: &line,
             now: later,
         };
-        let answer = answer_line(&env.app, incoming).await;
+        let answer = answer_command(&env.app, incoming).await;
         let Ok(Reply::Public(card)) = answer else { panic!("no answer to {line}") };
         assert!(card.text.is_some_and(|text| text.starts_with("The data of prod-eu is")), "{line}");
     }

@@ -10,7 +10,7 @@ use tokio::net::TcpListener;
 #[tokio::test]
 async fn with_a_token_configured_only_requests_that_carry_it_can_read_metrics() {
     let app = app("metrics_token", "[metrics]\ntoken_env = \"METRICS\"\n").await;
-    app.metrics.inspected("prod-eu", "nodes", true, Duration::ZERO);
+    app.metrics.record_inspection("prod-eu", "nodes", true, Duration::ZERO);
     let right = format!("Bearer {}", token("METRICS"));
     for (header, status) in [("", 401), ("Bearer wrong", 401), (right.as_str(), 200)] {
         let request = Request::get("/metrics").header("authorization", header).body(Body::empty()).unwrap();
@@ -28,7 +28,7 @@ async fn metrics_on_a_port_of_their_own_are_not_on_the_port_of_the_console() {
     let address = listener.local_addr().unwrap();
     let served = tokio::spawn(metrics::serve(app.clone(), listener));
     let get = async |path: &str| reqwest::get(format!("http://{address}{path}")).await.unwrap();
-    app.metrics.inspected("prod-eu", "nodes", true, Duration::ZERO);
+    app.metrics.record_inspection("prod-eu", "nodes", true, Duration::ZERO);
     let text = get("/metrics").await.text().await.unwrap();
     assert!(text.contains("petrel_runs") && !text.contains("prod-eu"), "{text}");
     assert_eq!(get("/api/openapi.json").await.status(), 404, "nothing else is served there");

@@ -1,9 +1,9 @@
 //! Tests that the dashboard and the alert rules in `deploy/` use only metrics that Petrel provides.
 
-use bot::metrics::Metrics;
+use bot::metrics::{Metrics, WebhookRefusalReason};
 use heal::intake::EventLabels;
 use ledger::{Gauges, RequestState};
-use std::{collections::BTreeSet, process::Command, time::Duration};
+use std::{collections::BTreeSet, process::Command};
 
 /// Returns all words in a text that start with `petrel_`.
 fn names(text: &str) -> BTreeSet<&str> {
@@ -14,20 +14,19 @@ fn names(text: &str) -> BTreeSet<&str> {
 #[test]
 fn the_dashboard_and_the_alerts_use_metrics_that_exist() {
     let metrics = Metrics::default();
-    let moment = Duration::from_millis(1);
-    metrics.query(moment);
-    metrics.event(moment);
-    metrics.delivery(moment);
+    metrics.query_duration.observe(0.1);
+    metrics.inbox_duration.observe(0.1);
+    metrics.delivery_duration.observe(0.1);
     metrics.run_starts.observe(0.1);
-    metrics.intake(moment);
+    metrics.intake_duration.observe(0.1);
     metrics.intake_events.get_or_create(&EventLabels { intake: "prom".into(), outcome: "new" }).inc();
-    metrics.intake_refused("prom", "proof");
-    metrics.undelivered("slack");
+    metrics.count_refused_webhook("prom", WebhookRefusalReason::Proof);
+    metrics.count_delivery_failure("slack");
     metrics.expect_chat_connection("slack");
-    metrics.refused_file("policy", true);
-    metrics.unreachable_clusters(0);
-    metrics.unwatchable_clusters(0);
-    metrics.unreadable_schedules(0);
+    metrics.set_refused_file("policy", true);
+    metrics.set_unreachable_clusters(0);
+    metrics.set_unwatchable_clusters(0);
+    metrics.set_unreadable_schedules(0);
     let gauges = Gauges { open_requests: vec![(RequestState::Awaiting, 1)], ..Gauges::default() };
     let text = metrics.text(&gauges);
     let exist = names(&text);

@@ -130,7 +130,7 @@ async fn a_spent_error_budget_opens_an_incident_and_stops_risky_changes() {
 
     metrics.fail(None);
     define(&env, folder.path(), "checkout is unknown");
-    env.answer("ann", "objectives", &["unknown: prometheus of prod-eu", "shutting down"]).await;
+    env.answer("ann", "objectives", &["unknown: Prometheus for cluster prod-eu", "shutting down"]).await;
     assert!(restart().await.contains("The error budget is spent."), "an unknown budget is never full");
 }
 

@@ -6,7 +6,7 @@ use crate::environment::{Environment, ROOM, app, ledger};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use bot::{
     cards::draw,
-    commands::answer::{IncomingCommand, answer_line},
+    commands::answer::{IncomingCommand, answer_command},
     serve,
     workers::inbox,
 };
@@ -236,7 +236,7 @@ async fn a_person_is_notified_of_a_new_identity_in_every_chat_where_petrel_knows
             text: line,
             now: Timestamp::now(),
         };
-        let reply = answer_line(&app, incoming).await;
+        let reply = answer_command(&app, incoming).await;
         format!("{:?}", reply.unwrap())
     };
     let offered = say("console:bob", "people link").await;
@@ -268,7 +268,7 @@ async fn a_replayed_message_cannot_use_an_expired_code() {
             text: line,
             now: then,
         };
-        let reply = answer_line(&app, incoming).await;
+        let reply = answer_command(&app, incoming).await;
         format!("{:?}", reply.unwrap())
     };
     let offered = say("console:bob", "people link").await;

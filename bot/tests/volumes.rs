@@ -5,7 +5,7 @@ use axum::{Json, Router, routing::get};
 use bot::{
     cards::Card,
     commands::{
-        answer::{IncomingCommand, answer_line},
+        answer::{IncomingCommand, answer_command},
         reply::Reply,
     },
 };
@@ -139,7 +139,7 @@ async fn cost_compares_what_a_pod_requests_with_what_it_needs() {
     let line = "cost --by workload -n shop -c prod-eu";
     let incoming =
         IncomingCommand { id: key, actor: &actor("ann"), room: Some(&ops()), key: "cost", text: line, now };
-    let answer = answer_line(&env.app, incoming).await;
+    let answer = answer_command(&env.app, incoming).await;
     let Reply::Public(card) = answer.unwrap() else { panic!("no answer") };
 
     let rows = card.table.unwrap().rows;

@@ -136,7 +136,7 @@ async fn an_event_is_stored_once_whatever_the_number_of_retries() {
         [],
         "the process that received the event holds it"
     );
-    ledger.handled(&received[0]).await.unwrap();
+    ledger.mark_handled(&received[0]).await.unwrap();
     assert_eq!(receive().await, None, "the key stays known after the event was handled");
 }
 
@@ -158,10 +158,10 @@ async fn an_event_whose_handler_died_is_taken_over_oldest_first() {
     let taken = ledger.claim_inbox("lives", LONG, 2).await.unwrap();
     assert_eq!(taken.iter().map(|event| event.key.as_str()).collect::<Vec<_>>(), ["1", "2"]);
     assert_eq!((&taken[1].event, taken[1].at, taken[1].id), (&click, now, dead[1].id));
-    ledger.handled(&taken[0]).await.unwrap();
+    ledger.mark_handled(&taken[0]).await.unwrap();
     // The first worker was only slow. Its late call must not affect the claim of the other worker.
-    ledger.handled(&dead[1]).await.unwrap();
-    ledger.handled(&dead[2]).await.unwrap();
+    ledger.mark_handled(&dead[1]).await.unwrap();
+    ledger.mark_handled(&dead[2]).await.unwrap();
     assert_eq!(ledger.claim_inbox("third", LONG, 10).await.unwrap(), []);
     assert!(taken[1].token > dead[1].token);
 }
@@ -188,9 +188,12 @@ async fn a_typed_line_is_shown_once_and_only_in_its_room() {
     let (ledger, _) = fresh("rooms").await;
     let dev = RoomId("console:dev".into());
     let now = Timestamp::now();
-    let id = ledger.room_line("k1", &ops(), &ann(), "scale <b>\0", &json!({}), now).await.unwrap();
-    assert_eq!(ledger.room_line("k1", &ops(), &ann(), "scale <b>\0", &json!({}), now).await.unwrap(), id);
-    ledger.room_line("k2", &dev, &bob(), "get pods", &json!({}), now).await.unwrap();
+    let id = ledger.store_room_line("k1", &ops(), &ann(), "scale <b>\0", &json!({}), now).await.unwrap();
+    assert_eq!(
+        ledger.store_room_line("k1", &ops(), &ann(), "scale <b>\0", &json!({}), now).await.unwrap(),
+        id
+    );
+    ledger.store_room_line("k2", &dev, &bob(), "get pods", &json!({}), now).await.unwrap();
     let room = ledger.room(&ops(), &bob(), None, 10).await.unwrap();
     assert_eq!(room.len(), 1);
     let found = (room[0].id, room[0].author.clone(), room[0].text.as_deref(), &room[0].card);
@@ -203,7 +206,7 @@ async fn a_room_is_read_page_by_page_oldest_first() {
     let (ledger, _) = fresh("pages").await;
     for n in 0..7 {
         let (key, text, now) = (format!("k{n}"), n.to_string(), Timestamp::now());
-        ledger.room_line(&key, &ops(), &ann(), &text, &json!({}), now).await.unwrap();
+        ledger.store_room_line(&key, &ops(), &ann(), &text, &json!({}), now).await.unwrap();
     }
     let texts = |room: &[ledger::RoomMessage]| {
         room.iter().filter_map(|message| message.text.clone()).collect::<String>()
@@ -221,12 +224,12 @@ async fn a_card_is_one_message_and_a_worker_without_its_claim_changes_nothing() 
     let slow = claim(&ledger, "slow", DEAD).await.remove(0);
     let quick = claim(&ledger, "quick", LONG).await.remove(0);
     let now = Timestamp::now();
-    let id = ledger.room_card(&quick, &json!("old"), now).await.unwrap();
+    let id = ledger.store_room_card(&quick, &json!("old"), now).await.unwrap();
     let shown = ledger.room_message(id, &bob()).await.unwrap().unwrap();
     let found = (shown.card, shown.edited_at, shown.request, shown.author);
     assert_eq!(found, (Some(json!("old")), None, Some(request), None));
-    assert_eq!(ledger.room_card(&quick, &json!("new"), now).await.unwrap(), id);
-    assert_eq!(ledger.room_card(&slow, &json!("stale"), now).await.unwrap(), id);
+    assert_eq!(ledger.store_room_card(&quick, &json!("new"), now).await.unwrap(), id);
+    assert_eq!(ledger.store_room_card(&slow, &json!("stale"), now).await.unwrap(), id);
     let room = ledger.room(&ops(), &bob(), None, 10).await.unwrap();
     assert_eq!((room.len(), &room[0].card, room[0].edited_at.is_some()), (1, &Some(json!("new")), true));
 }
@@ -236,7 +239,7 @@ async fn only_its_reader_sees_a_private_card() {
     let (ledger, _) = fresh("private").await;
     ledger.post("k", &ops(), Some(&ann()), &json!("only you")).await.unwrap();
     let delivery = claim(&ledger, "w", LONG).await.remove(0);
-    let id = ledger.room_card(&delivery, &json!("only you"), Timestamp::now()).await.unwrap();
+    let id = ledger.store_room_card(&delivery, &json!("only you"), Timestamp::now()).await.unwrap();
     assert_eq!(ledger.room(&ops(), &ann(), None, 10).await.unwrap().len(), 1);
     assert_eq!(ledger.room(&ops(), &bob(), None, 10).await.unwrap(), []);
     assert!(ledger.room_message(id, &ann()).await.unwrap().is_some());
@@ -299,7 +302,7 @@ async fn only_the_lease_of_a_dead_process_can_be_taken_over_at_once() {
         url: Some("wss://resume.example".into()),
         seq: Some(seq),
     };
-    assert!(listener.keep_gateway_session(&held, "app", &session(7)).await.unwrap());
+    assert!(listener.store_gateway_session(&held, "app", &session(7)).await.unwrap());
     let late = listener.clone();
     listener.close().await;
     let inherited = eventually("the listener's connections to be gone", async || {
@@ -309,11 +312,11 @@ async fn only_the_lease_of_a_dead_process_can_be_taken_over_at_once() {
     assert_eq!((inherited.holder.as_str(), inherited.epoch), ("heir", held.epoch + 1));
     assert!(late.ping().await.is_err());
     assert!(
-        !heir.keep_gateway_session(&held, "app", &session(9)).await.unwrap(),
+        !heir.store_gateway_session(&held, "app", &session(9)).await.unwrap(),
         "another process has taken over the lease"
     );
     assert_eq!(heir.gateway_session("app").await.unwrap(), Some(session(7)));
-    assert!(heir.keep_gateway_session(&inherited, "app", &session(8)).await.unwrap());
+    assert!(heir.store_gateway_session(&inherited, "app", &session(8)).await.unwrap());
     assert_eq!(heir.gateway_session("app").await.unwrap(), Some(session(8)));
     assert_eq!(heir.gateway_session("another").await.unwrap(), None);
 }
@@ -360,7 +363,7 @@ async fn listeners_receive_wakes_for_cards_rooms_and_lost_connections() {
             "a process hears its own changes, and those of others through the database"
         );
         let (key, now) = (format!("m{n}"), Timestamp::now());
-        let message = by.room_line(&key, &ops(), &ann(), "hello", &json!({}), now).await.unwrap();
+        let message = by.store_room_line(&key, &ops(), &ann(), "hello", &json!({}), now).await.unwrap();
         assert_eq!(wakes.recv().await, Ok(Wake::Room { room: ops(), message }));
     }
     assert_eq!(deaf.recv().await, Ok(Wake::Card), "a process hears its own changes without listening");

@@ -56,7 +56,7 @@ async fn the_serving_role_can_write_no_seal_and_choose_no_position() {
     }
     let infinite_time = "insert into entry (at, kind, actor, body) values ('infinity', 'x', 'x:y', '1')";
     assert_refused(&pool, infinite_time, "entry_times").await;
-    assert_eq!(ledger.rights_on_record().await.unwrap(), Vec::<String>::new());
+    assert_eq!(ledger.unsafe_audit_log_rights().await.unwrap(), Vec::<String>::new());
     record(&ledger, 1).await;
     assert_eq!(ledger.seal().await.unwrap(), 1, "sealing goes on");
     let audit = verify(&ledger).await;
@@ -118,7 +118,7 @@ async fn a_handled_event_cannot_be_replayed() {
     let (ledger, pool) = fresh_with_sql("hostilereplay").await;
     let arrival = |key: &str| typed(key, "bob", "restart deploy/web");
     let received = ledger.receive(&arrival("new"), "w", LONG_LEASE, Timestamp::now()).await.unwrap().unwrap();
-    ledger.handled(&received).await.unwrap();
+    ledger.mark_handled(&received).await.unwrap();
     for statement in ["update inbox set handled_at = null", "delete from inbox"] {
         assert_refused(&pool, statement, "could be handled again").await;
     }
@@ -344,7 +344,7 @@ async fn a_gateway_address_that_petrel_did_not_store_never_receives_the_token() 
         url: Some("wss://gateway.discord.gg".into()),
         seq: Some(7),
     };
-    assert!(ledger.keep_gateway_session(&lease, "app", &session).await.unwrap());
+    assert!(ledger.store_gateway_session(&lease, "app", &session).await.unwrap());
     assert_eq!(ledger.gateway_session("app").await.unwrap(), Some(session));
     write(&pool, "update gateway_session set url = 'wss://evil.example'").await;
     assert_eq!(ledger.gateway_session("app").await.unwrap(), None);
@@ -434,11 +434,11 @@ async fn forged_messages_are_not_sent_to_slack_or_discord() {
 async fn forged_messages_are_not_shown_in_the_console() {
     let (ledger, pool) = fresh_with_sql("hostileroom").await;
     let (room, guard) = (RoomId("console:ops".into()), json!({}));
-    ledger.room_line("genuine", &room, &actor("ann"), "help", &guard, NOW).await.unwrap();
+    ledger.store_room_line("genuine", &room, &actor("ann"), "help", &guard, NOW).await.unwrap();
     submitted(&ledger, "web", needs(1)).await;
     let delivery =
         ledger.claim_deliveries("console", "w", LONG_LEASE, &DeliveryLimits::of(1)).await.unwrap().remove(0);
-    ledger.room_card(&delivery, &json!({ "title": "genuine" }), NOW).await.unwrap();
+    ledger.store_room_card(&delivery, &json!({ "title": "genuine" }), NOW).await.unwrap();
     let read = async || ledger.room(&room, &actor("bob"), None, ALL).await.unwrap();
     assert_eq!(read().await.len(), 2);
 
@@ -472,7 +472,7 @@ async fn a_forged_picture_is_not_shown_and_does_not_block_the_real_one() {
         ("png", "''", 1),
         ("guard", "'[]'", 1),
     ] {
-        ledger.keep_picture(&picture, NOW).await.unwrap();
+        ledger.store_picture(&picture, NOW).await.unwrap();
         assert_eq!(ledger.picture(id).await.unwrap().as_ref(), Some(&picture));
         let columns = "id, alt, svg, png, at, guard, signature";
         let values = columns.replace(column, value);

@@ -194,7 +194,7 @@ async fn forged_rows_from_the_future_hide_no_others_and_use_up_no_cap() {
         .await
         .unwrap();
     assert_eq!(stored, StoreOutcome::New);
-    assert!(ledger.keep_chart(ann, b"chart", Timestamp::now()).await.unwrap().is_some());
+    assert!(ledger.store_chart(ann, b"chart", Timestamp::now()).await.unwrap().is_some());
 }
 
 #[tokio::test]
@@ -202,7 +202,7 @@ async fn forged_rows_take_the_place_of_no_message_and_no_waiting_run() {
     let (ledger, sql) = fresh_with_sql("rowsplace").await;
     let (room, ann) = (typed("k", "ann", "").room, actor("ann"));
     for text in ["one", "two", "three"] {
-        ledger.room_line(text, &room, &ann, text, &json!({}), at(1)).await.unwrap();
+        ledger.store_room_line(text, &room, &ann, text, &json!({}), at(1)).await.unwrap();
     }
     let waits = frozen(&ledger).await;
     submitted(&ledger, "web", needs(1)).await;
@@ -235,7 +235,7 @@ async fn no_number_can_freeze_a_card_or_break_a_counter() {
     submitted(&ledger, "web", needs(1)).await;
     let delivery =
         ledger.claim_deliveries("console", "w", LEASE, &DeliveryLimits::of(1)).await.unwrap().remove(0);
-    ledger.room_card(&delivery, &json!({"title": "old"}), now).await.unwrap();
+    ledger.store_room_card(&delivery, &json!({"title": "old"}), now).await.unwrap();
     ledger.refused_unknown_identity("sign_in.refused", "console:eve", None, &json!({}), now).await.unwrap();
     write(
         &sql,
@@ -243,7 +243,7 @@ async fn no_number_can_freeze_a_card_or_break_a_counter() {
          insert into link_attempt values ('slack:T1:U1', 2147483647, now())",
     )
     .await;
-    ledger.room_card(&delivery, &json!({"title": "new"}), now).await.unwrap();
+    ledger.store_room_card(&delivery, &json!({"title": "new"}), now).await.unwrap();
     let shown = ledger.room(&room, &actor("bob"), None, 9).await.unwrap().remove(0);
     assert_eq!(shown.card, Some(json!({"title": "new"})));
     ledger.refused_unknown_identity("sign_in.refused", "console:eve", None, &json!({}), now).await.unwrap();

@@ -52,11 +52,11 @@ pub async fn fill(ledger: &Ledger) {
         let arrival = Arrival { reply_to: Some("there".into()), ..typed(key, "ann", "help") };
         let inbound = ledger.receive(&arrival, "w", LONG, at(5)).await.unwrap().unwrap();
         if key == "handled" {
-            ledger.handled(&inbound).await.unwrap();
+            ledger.mark_handled(&inbound).await.unwrap();
         }
     }
     let room = RoomId("console:ops".into());
-    ledger.room_line("k", &room, &actor("ann"), "help", &json!({}), at(5)).await.unwrap();
+    ledger.store_room_line("k", &room, &actor("ann"), "help", &json!({}), at(5)).await.unwrap();
     ledger.take_lease("discord.gateway", "w", LONG).await.unwrap().unwrap();
     ledger.seal().await.unwrap();
 }

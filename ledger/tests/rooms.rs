@@ -119,7 +119,7 @@ async fn a_deleted_message_is_posted_again_once() {
         ledger.deleted(&edit, "message_not_found").await.unwrap(),
         "after a second deletion, Petrel does not post the card again"
     );
-    ledger.progress(&run.fence, "4 of 6 pods ready", at(99)).await.unwrap();
+    ledger.store_progress(&run.fence, "4 of 6 pods ready", at(99)).await.unwrap();
     assert_eq!(claim(&ledger, all.clone()).await, []);
     assert_eq!(ledger.given_up(request.id).await.unwrap(), [(room.clone(), "message_not_found".into())]);
     ledger.show_request_in_room(request.id, &room).await.unwrap();
@@ -233,9 +233,9 @@ async fn only_old_and_finished_chat_data_is_deleted() {
     let console = RoomId("console:ops".into());
     ledger.post("old", &console, None, &json!("said")).await.unwrap();
     ledger.post("stuck", &room_id("A"), None, &json!("not delivered yet")).await.unwrap();
-    ledger.room_line("line", &console, &actor("ann"), "hello", &json!({}), NOW).await.unwrap();
+    ledger.store_room_line("line", &console, &actor("ann"), "hello", &json!({}), NOW).await.unwrap();
     for delivery in ledger.claim_deliveries("console", "w", LONG, &DeliveryLimits::of(9)).await.unwrap() {
-        let message = ledger.room_card(&delivery, &json!({}), NOW).await.unwrap();
+        let message = ledger.store_room_card(&delivery, &json!({}), NOW).await.unwrap();
         ledger.delivered(&delivery, &message.to_string()).await.unwrap();
     }
     let picture = StoredPicture {
@@ -245,7 +245,7 @@ async fn only_old_and_finished_chat_data_is_deleted() {
         png: vec![1],
         guard: json!({}),
     };
-    ledger.keep_picture(&picture, NOW).await.unwrap();
+    ledger.store_picture(&picture, NOW).await.unwrap();
     assert_eq!(ledger.picture(picture.id).await.unwrap().as_ref(), Some(&picture));
     let session = ledger::Session { actor: actor("ann"), groups: Vec::new(), expires: at(1), token: None };
     ledger.begin_session("5e5510", &session).await.unwrap();
@@ -294,7 +294,7 @@ async fn a_card_that_moves_to_another_request_stays_in_its_room() {
     let draw = async || {
         let delivery =
             ledger.claim_deliveries("console", "w", LEASE, &DeliveryLimits::of(1)).await.unwrap().remove(0);
-        ledger.room_card(&delivery, &json!({}), NOW).await.unwrap();
+        ledger.store_room_card(&delivery, &json!({}), NOW).await.unwrap();
         ledger.delivered(&delivery, "1").await.unwrap();
     };
     draw().await;

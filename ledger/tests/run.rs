@@ -36,7 +36,7 @@ async fn act_and_roll_back(ledger: &Ledger, fence: &Fence) -> Request {
     let done = StepEnding { state: StepState::Done, outcome: &json!({"resourceVersion": "42"}), at: at(4) };
     ledger.finish_step(fence, Phase::Act, 0, done).await.unwrap();
     assert_eq!(ledger.begin_verify(fence, at(300), at(5)).await.unwrap(), at(300));
-    ledger.progress(fence, "4 of 6 pods ready", at(99)).await.unwrap();
+    ledger.store_progress(fence, "4 of 6 pods ready", at(99)).await.unwrap();
     ledger.begin_undo(fence, UndoCause::VerificationFailed, "pods crash", at(6)).await.unwrap();
     ledger.intend_step(fence, Phase::Undo, 0, &json!({}), at(7)).await.unwrap();
     ledger.finish_step(fence, Phase::Undo, 0, ending(StepState::Done, 8)).await.unwrap();
@@ -318,7 +318,7 @@ async fn a_takeover_knows_the_steps_and_blocks_the_earlier_worker() {
     assert_fenced(ledger.finish_step(old, Phase::Act, 0, ending(StepState::Done, 4)).await);
     assert_fenced(ledger.begin_verify(old, at(300), at(4)).await);
     assert_fenced(ledger.begin_undo(old, UndoCause::Other, "no", at(4)).await);
-    assert_fenced(ledger.progress(old, "no", at(99)).await);
+    assert_fenced(ledger.store_progress(old, "no", at(99)).await);
     let new_plan = plan("checkout");
     let replan = Replan { plan: &new_plan, masked: &masked_plan(&new_plan), decision: &allow(), policy: "p" };
     assert_fenced(ledger.replan(old, replan, &[], at(4)).await);

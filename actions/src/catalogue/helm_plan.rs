@@ -118,7 +118,7 @@ async fn read_revision(
     let _permit = helm::render_permit(context.person).await.ok_or_else(busy_error)?;
     let secrets = Secrets::of([&content.config]);
     let normalized = helm::normalized(context.cluster, content).await;
-    normalized.map_err(|why| PlanError::Invalid(helm::for_people(&why, &secrets)))
+    normalized.map_err(|why| PlanError::Invalid(helm::sanitize_error(&why, &secrets)))
 }
 
 fn busy_error() -> PlanError {
@@ -334,7 +334,7 @@ async fn render(
             helm::render(context.cluster, release, &arguments, &chart, &values, &is_harmless).await?;
         helm::check_copies(before, &rendered.release, &kept).map(|()| rendered)
     };
-    rendered.await.map_err(|why| PlanError::Invalid(helm::for_people(&why, &secrets)))
+    rendered.await.map_err(|why| PlanError::Invalid(helm::sanitize_error(&why, &secrets)))
 }
 
 #[cfg(test)]

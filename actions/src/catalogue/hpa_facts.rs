@@ -103,7 +103,7 @@ fn outcome(comparison: &ReplayComparison) -> String {
         (then != now).then(|| format!("{what} {then} {unit} instead of {now} {unit}"))
     };
     let unused = change("unused capacity", 100.0 * then.slack, 100.0 * now.slack, "%");
-    let short = change("too few pods for", then.under_minutes, now.under_minutes, "min");
+    let short = change("pod shortage:", then.under_minutes, now.under_minutes, "min");
     let changes: Vec<String> = [cost, unused, short].into_iter().flatten().collect();
     if changes.is_empty() { "no difference".into() } else { changes.join(", ") }
 }
@@ -121,7 +121,7 @@ mod tests {
         let cheaper = ReplayOutcome { requested: 80.0, slack: 0.5, under_minutes: 0.2, ..current };
         assert_eq!(said(cheaper), "costs 20 % less, unused capacity 50 % instead of 60 %");
         let short = ReplayOutcome { requested: 110.0, under_minutes: 3.0, ..current };
-        assert_eq!(said(short), "costs 10 % more, too few pods for 3 min instead of 0 min");
+        assert_eq!(said(short), "costs 10 % more, pod shortage: 3 min instead of 0 min");
     }
 
     #[test]

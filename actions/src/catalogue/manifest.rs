@@ -53,7 +53,7 @@ fn parse(file: &str) -> Result<Vec<Value>, String> {
             ));
         }
         if known.contains(&name) {
-            return Err(format!("the file has two objects {} {}", name[1], name[3]));
+            return Err(format!("the file contains {} {} twice; remove one", name[1], name[3]));
         }
         known.push(name);
         *object = configured(object);
@@ -128,7 +128,7 @@ mod tests {
             ("", "the file has 0 objects"),
             (&object(&"K".repeat(900_000), "a"), "object 1 has an apiVersion, kind, namespace or name of"),
             (&object("Pod", &"a".repeat(1_001)), "object 1 has an apiVersion, kind, namespace or name of"),
-            (&twice, "the file has two objects Pod a"),
+            (&twice, "the file contains Pod a twice; remove one"),
             (&many, "the file has 101 objects; it can have 1 to 100"),
             (&"#".repeat(MAX_FILE_BYTES + 1), "the file is larger than 1 MB; split it into several requests"),
         ] {

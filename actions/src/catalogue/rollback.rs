@@ -143,7 +143,8 @@ async fn draft_rollback(subject: &LiveTarget, release: &RollbackTarget<'_>) -> R
 }
 
 /// Warns if `wanted` was rolled back before, or if an incident began while it was running.
-/// `to` is the value of `--to`.
+/// Demands approval if the revision was rolled back before and `--to` is missing. This replaces an
+/// earlier reason for approval. `to` is the value of `--to`.
 async fn warn_of_faults(
     context: PlanContext<'_>,
     subject: &LiveTarget,

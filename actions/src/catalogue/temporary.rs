@@ -14,7 +14,7 @@ const LASTS: Kind = Kind::Duration(Duration::from_secs(1)..=Duration::from_secs(
 pub const TEMPORARY: Parameter = Parameter::option(
     "for",
     LASTS,
-    "Take the change back after this time: 2h. Pauses Argo CD or Flux meanwhile",
+    "Undo the change after this time, such as 2h. Pauses Argo CD or Flux meanwhile",
 );
 
 /// Returns the parameters of an action with a time limit (`--for`).

@@ -3,7 +3,7 @@
 
 use super::changes::ManifestChange;
 use crate::objects::yaml;
-use crate::yaml::{YamlNode, written};
+use crate::yaml::{YamlNode, format_scalar_like};
 use ledger::{ImageRef, ObjectRef};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -60,16 +60,23 @@ struct Edit {
     value: Value,
 }
 
+/// The edits in one document that sets a changed field.
+struct DocumentEdits {
+    /// The index of the file in the list of files.
+    file: usize,
+    edits: Vec<Edit>,
+}
+
 /// A byte offset in a file.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Position {
+struct FileOffset {
     file: usize,
     offset: usize,
 }
 
 /// Where a field can be added to a manifest.
 struct InsertionPoint<'c> {
-    position: Position,
+    position: FileOffset,
     /// The end of the field's path, which the manifest does not have yet.
     missing_path: &'c [String],
 }
@@ -84,12 +91,11 @@ pub fn edit(
 ) -> Result<Vec<ManifestFile>, EditError> {
     let documents = read_documents(&files);
     let mut edits: Vec<Edit> = Vec::new();
-    let mut insertions: BTreeMap<Position, Value> = BTreeMap::new();
+    let mut insertions: BTreeMap<FileOffset, Value> = BTreeMap::new();
     for change in changes {
         let field = format!("{} of {} {}", change.path.join("."), object.kind, object.name);
         let helm_value = values.get(&format!("{}.{}", object.name, change.field_name()));
-        let by_document = find_edits(&files, &documents, object, change, helm_value.map(String::as_str))
-            .map_err(EditError::Refused)?;
+        let by_document = find_edits(&files, &documents, object, change, helm_value.map(String::as_str))?;
         if change.new.is_null() {
             if by_document.is_empty() && !manifest_has_field(&documents, object, change) {
                 continue;
@@ -102,19 +108,19 @@ pub fn edit(
                 let point = only_insertion_point(&files, &documents, object, change);
                 add_missing_field(&mut insertions, point.ok_or(EditError::NotSet(field))?, &change.new);
             }
-            [only] => edits.extend_from_slice(only),
+            [only] => edits.extend_from_slice(&only.edits),
             several => {
                 let paths: Vec<&str> =
-                    several.iter().map(|edits| files[edits[0].file].path.as_str()).collect();
+                    several.iter().map(|document| files[document.file].path.as_str()).collect();
                 let paths = paths.join(", ");
                 return Err(EditError::Refused(format!("several manifests set {field}: {paths}")));
             }
         }
     }
-    for (Position { file, offset }, value) in insertions {
+    for (FileOffset { file, offset }, value) in insertions {
         edits.push(Edit { file, range: offset..offset, value });
     }
-    apply(files, edits).map_err(EditError::Refused)
+    apply(files, edits)
 }
 
 /// Returns the documents of all files. Skips files that are not valid YAML, such as Helm templates.
@@ -149,7 +155,7 @@ fn only_insertion_point<'c>(
 }
 
 /// Adds a field to the planned insertions. Fields at the same position share their new parents.
-fn add_missing_field(insertions: &mut BTreeMap<Position, Value>, point: InsertionPoint<'_>, value: &Value) {
+fn add_missing_field(insertions: &mut BTreeMap<FileOffset, Value>, point: InsertionPoint<'_>, value: &Value) {
     let mut field = insertions.entry(point.position).or_default();
     for name in point.missing_path {
         field = &mut field[name];
@@ -157,7 +163,7 @@ fn add_missing_field(insertions: &mut BTreeMap<Position, Value>, point: Insertio
     *field = value.clone();
 }
 
-/// Returns one list of edits for each document that sets the changed field. No list is empty.
+/// Returns the edits for each document that sets the changed field.
 /// `helm_value` is the path of the Helm value that sets the field, if there is one.
 fn find_edits(
     files: &[ManifestFile],
@@ -165,9 +171,13 @@ fn find_edits(
     object: &ObjectRef,
     change: &ManifestChange,
     helm_value: Option<&str>,
-) -> Result<Vec<Vec<Edit>>, String> {
-    let mut by_document: Vec<Vec<Edit>> = if let Some(path) = helm_value {
-        documents.iter().map(|document| edits_in_values(document, path, change)).collect::<Result<_, _>>()?
+) -> Result<Vec<DocumentEdits>, EditError> {
+    let mut by_document = Vec::new();
+    if let Some(path) = helm_value {
+        for document in documents {
+            let edits = edits_in_values(document, path, change)?;
+            by_document.push(DocumentEdits { file: document.file, edits });
+        }
     } else {
         let (kustomizations, manifests): (Vec<&Document>, Vec<&Document>) =
             documents.iter().partition(|document| is_kustomization(&files[document.file]));
@@ -176,9 +186,12 @@ fn find_edits(
         if !overrides.is_empty() {
             return Ok(overrides);
         }
-        manifests.iter().map(|document| edits_in_manifest(document, object, change)).collect()
-    };
-    by_document.retain(|edits| !edits.is_empty());
+        for document in manifests {
+            let edits = edits_in_manifest(document, object, change);
+            by_document.push(DocumentEdits { file: document.file, edits });
+        }
+    }
+    by_document.retain(|document| !document.edits.is_empty());
     Ok(by_document)
 }
 
@@ -192,7 +205,7 @@ fn find_kustomization_edits(
     kustomizations: &[&Document],
     object: &ObjectRef,
     change: &ManifestChange,
-) -> Result<Vec<Vec<Edit>>, String> {
+) -> Result<Vec<DocumentEdits>, EditError> {
     let (mut by_document, mut skipped_file) = (Vec::new(), None);
     for document in kustomizations {
         let edits = edits_in_kustomization(document, object, change);
@@ -201,28 +214,29 @@ fn find_kustomization_edits(
         }
         let namespaces = document.root.text("namespace").zip(object.namespace.as_deref());
         if namespaces.is_none_or(|(own, wanted)| own == wanted) {
-            by_document.push(edits?);
+            by_document.push(DocumentEdits { file: document.file, edits: edits? });
         } else {
             skipped_file = Some(&files[document.file].path);
         }
     }
     // A GitOps tool or an overlay can replace the namespace, so the skipped file may still apply.
     if let Some(file) = skipped_file.filter(|_| by_document.is_empty()) {
-        return Err(format!("{file} sets this value for another namespace; change the manifests by hand"));
+        let why = format!("{file} sets this value for another namespace; change the manifests by hand");
+        return Err(EditError::Refused(why));
     }
     Ok(by_document)
 }
 
 /// Applies edits and returns the changed files.
-fn apply(mut files: Vec<ManifestFile>, mut edits: Vec<Edit>) -> Result<Vec<ManifestFile>, String> {
+fn apply(mut files: Vec<ManifestFile>, mut edits: Vec<Edit>) -> Result<Vec<ManifestFile>, EditError> {
     // Edit each file from its end, so that the ranges of the remaining edits stay valid.
-    edits.sort_by_key(|edit| std::cmp::Reverse(Position { file: edit.file, offset: edit.range.start }));
+    edits.sort_by_key(|edit| std::cmp::Reverse(FileOffset { file: edit.file, offset: edit.range.start }));
     edits.dedup();
     let mut changed = vec![false; files.len()];
     for Edit { file, range, value } in edits {
         let text = &mut files[file].text;
         let new = match value {
-            Value::String(new) => written(&text[range.clone()], &new),
+            Value::String(new) => format_scalar_like(&text[range.clone()], &new),
             fields @ Value::Object(_) => indented_yaml(&text[..range.start], &fields),
             new => new.to_string(),
         };
@@ -232,7 +246,7 @@ fn apply(mut files: Vec<ManifestFile>, mut edits: Vec<Edit>) -> Result<Vec<Manif
     let changed: Vec<ManifestFile> =
         files.into_iter().zip(changed).filter_map(|(file, is_changed)| is_changed.then_some(file)).collect();
     if changed.is_empty() {
-        return Err("the manifests contain this change already".into());
+        return Err(EditError::Refused("the manifests contain this change already".into()));
     }
     Ok(changed)
 }
@@ -284,7 +298,10 @@ fn insertion_point<'c>(
         && !path.iter().any(|name| NAMED_LISTS.contains(&name.as_str()))
         // Add fields only to YAML with one field per line, not to `{a: 1}`.
         && text[..offset].rsplit('\n').next()?.chars().all(|c| " -".contains(c));
-    fits.then_some(InsertionPoint { position: Position { file: document.file, offset }, missing_path: path })
+    fits.then_some(InsertionPoint {
+        position: FileOffset { file: document.file, offset },
+        missing_path: path,
+    })
 }
 
 /// Formats new fields as YAML, indented for insertion before an existing field. `before` is the
@@ -299,7 +316,7 @@ fn edits_in_kustomization(
     document: &Document,
     object: &ObjectRef,
     change: &ManifestChange,
-) -> Result<Vec<Edit>, String> {
+) -> Result<Vec<Edit>, EditError> {
     let (file, root) = (document.file, &document.root);
     if change.path == ["spec", "replicas"] {
         let count = root.at(["replicas", object.name.as_str(), "count"].into_iter());
@@ -316,7 +333,7 @@ fn edits_in_kustomization(
         .iter()
         .find(|image| [image.text("newName"), image.text("name")].contains(&Some(old_repository)));
     let Some(image) = image.filter(|_| change.field_name() == "image") else { return Ok(Vec::new()) };
-    let by_hand = || format!("set the image {new} in the Kustomization by hand");
+    let by_hand = || EditError::Refused(format!("set the image {new} in the Kustomization by hand"));
     let mut edits = replace_scalar(file, image.get("newTag"), tag.ok_or_else(by_hand)?);
     if old_repository != repository {
         edits.extend(replace_scalar(file, Some(image.get("newName").ok_or_else(by_hand)?), repository));
@@ -326,7 +343,7 @@ fn edits_in_kustomization(
 
 /// Returns the edit of the Helm value at `path`, if the document has that value. Fails if the value
 /// belongs to a different image, or cannot hold the new image.
-fn edits_in_values(document: &Document, path: &str, change: &ManifestChange) -> Result<Vec<Edit>, String> {
+fn edits_in_values(document: &Document, path: &str, change: &ManifestChange) -> Result<Vec<Edit>, EditError> {
     let (file, root) = (document.file, &document.root);
     let field = root.at(path.split('.'));
     let (Some(YamlNode::Scalar { text, .. }), Some(new), "image") =
@@ -351,10 +368,10 @@ fn edits_in_values(document: &Document, path: &str, change: &ManifestChange) -> 
         Some(tag) if is_same_repository && (old_tag == Some(text) || tag == text) => {
             Ok(replace_scalar(file, field, tag))
         }
-        _ => Err(format!(
+        _ => Err(EditError::Refused(format!(
             "cannot update {path} safely: it does not match the current image, or changing the tag is not \
              enough; set the image {new} in the Helm values by hand"
-        )),
+        ))),
     }
 }
 

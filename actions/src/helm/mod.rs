@@ -22,7 +22,7 @@ pub(crate) use chart::{contains, release as approved_release, removed_by_uninsta
 pub use health::{health, object_names};
 pub(crate) use release::{HistoryEntry, Hook, history, objects};
 pub use release::{Release, Revision, newest, revisions};
-pub(crate) use run::{RenderedChart, change, for_people, normalized, render, render_permit};
+pub(crate) use run::{RenderedChart, change, normalized, render, render_permit, sanitize_error};
 pub(crate) use source::{FetchError, fetch};
 pub use source::{Settings, Source, configure, only_source};
 pub(crate) use stored::check_stored;

@@ -1,4 +1,4 @@
-//! Runs the program `helm`. Its errors can contain secrets, so callers must use [`for_people`].
+//! Runs the program `helm`. Its errors can contain secrets, so callers must use [`sanitize_error`].
 
 use super::chart::{
     LARGEST_MANIFESTS, MANIFESTS, VALUES, approved, archive, check_places, exact, manifests, only_values,
@@ -92,7 +92,7 @@ pub async fn render(
     values: &str,
     knows: RevisionFilter<'_>,
 ) -> Result<RenderedChart, String> {
-    let files = [memory(&chart.archive), memory(values.as_bytes())];
+    let files = [memory_file(&chart.archive), memory_file(values.as_bytes())];
     let [Ok((file, path)), Ok((values, values_path))] = files else { return Err(NO_MEMORY.into()) };
     let definitions = match command[0].as_str() {
         "install" => {
@@ -172,7 +172,7 @@ async fn render_offline(
     options: &[String],
     values: &str,
 ) -> Result<Vec<u8>, String> {
-    let files = [memory(chart), memory(values.as_bytes())];
+    let files = [memory_file(chart), memory_file(values.as_bytes())];
     let [Ok((file, path)), Ok((values, values_path))] = files else { return Err(NO_MEMORY.into()) };
     let arguments = ["template", "offline", &path, "--values", &values_path].map(String::from);
     let arguments = [&arguments, options].concat();
@@ -204,7 +204,7 @@ pub async fn change(
         return run(cluster, may, knows, &arguments(release, command, None), CHANGE_WITHIN).await.map(drop);
     }
     let packed = archive(chart, key).map_err(|error| error.to_string())?;
-    let files = [memory(&packed), memory(chart["values"].to_string().as_bytes())];
+    let files = [memory_file(&packed), memory_file(chart["values"].to_string().as_bytes())];
     let [Ok((file, path)), Ok((values, values_path))] = files else { return Err(NO_MEMORY.into()) };
     let options = ["--values", &values_path].map(String::from);
     let arguments = [&arguments(release, command, Some(&path))[..], &options].concat();
@@ -247,7 +247,7 @@ const NO_MEMORY: &str = "there is not enough memory for the chart";
 
 /// Creates a file in memory, and returns it with its path for `helm`.
 /// The file disappears when it is dropped, or when this process ends.
-fn memory(bytes: &[u8]) -> io::Result<(File, String)> {
+fn memory_file(bytes: &[u8]) -> io::Result<(File, String)> {
     let mut file = File::from(memfd_create("helm", MemfdFlags::CLOEXEC)?);
     file.write_all(bytes)?;
     let path = format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd());
@@ -306,7 +306,7 @@ async fn run(
     };
     match status.map_err(failed)?.code() {
         Some(0) => Ok(printed),
-        code => Err(reason(code, &String::from_utf8_lossy(&complaints), bytes)),
+        code => Err(failure_reason(code, &String::from_utf8_lossy(&complaints), bytes)),
     }
 }
 
@@ -318,7 +318,7 @@ fn memory_limit(container: &str) -> u64 {
 }
 
 /// Returns why `helm` has failed. Leaves out its warnings, which can quote stored values.
-fn reason(exit_code: Option<i32>, complaints: &str, limit: u64) -> String {
+fn failure_reason(exit_code: Option<i32>, complaints: &str, limit: u64) -> String {
     match format!("\n{complaints}").rsplit_once("\nError: ") {
         Some((_, why)) if exit_code == Some(1) => format!("helm: {}", without_objects(why.trim())),
         _ => format!("helm has crashed; the chart may need more than {} MiB of memory", limit >> 20),
@@ -327,7 +327,7 @@ fn reason(exit_code: Option<i32>, complaints: &str, limit: u64) -> String {
 
 /// Returns a short version of an error, without secrets. Replaces backticks, because a chart can
 /// choose the text, and cards show text in backticks as a command.
-pub fn for_people(error: &str, secrets: &Secrets) -> String {
+pub fn sanitize_error(error: &str, secrets: &Secrets) -> String {
     truncate_chars(&secrets.hide(error).replace('`', "'"), LONGEST_ERROR)
 }
 
@@ -347,14 +347,14 @@ mod tests {
 
     #[test]
     fn a_chart_cannot_suggest_a_command() {
-        assert_eq!(for_people("type `approve 1f`", &Secrets::of([&json!({})])), "type 'approve 1f'");
+        assert_eq!(sanitize_error("type `approve 1f`", &Secrets::of([&json!({})])), "type 'approve 1f'");
     }
 
     #[test]
     fn people_see_no_warnings_of_helm() {
         let warning = "warning: cannot overwrite table (map[note:Error: x password:a b c])\n";
-        assert_eq!(reason(Some(1), &format!("{warning}Error: no chart\n"), MEMORY), "helm: no chart");
-        let crashed = reason(Some(2), &format!("{warning}fatal error: out of memory"), MEMORY);
+        assert_eq!(failure_reason(Some(1), &format!("{warning}Error: no chart\n"), MEMORY), "helm: no chart");
+        let crashed = failure_reason(Some(2), &format!("{warning}fatal error: out of memory"), MEMORY);
         assert_eq!(crashed, "helm has crashed; the chart may need more than 1024 MiB of memory");
     }
 

@@ -3,7 +3,7 @@
 use crate::cluster::error_chain;
 use crate::json;
 use crate::json::items;
-use crate::outside::body;
+use crate::outside::{body, is_loopback};
 use crate::secret::hide;
 use arc_swap::ArcSwap;
 use base64::Engine;
@@ -15,7 +15,6 @@ use reqwest::Url;
 use serde::Deserialize;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
-use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -131,6 +130,10 @@ pub enum FetchError {
 }
 
 impl FetchError {
+    fn invalid(why: &str) -> FetchError {
+        FetchError::Invalid(why.into())
+    }
+
     /// Returns the error for a response whose status is not a success.
     fn from_status(status: StatusCode, why: String) -> FetchError {
         match status.as_u16() {
@@ -158,12 +161,6 @@ impl From<reqwest::Error> for FetchError {
     }
 }
 
-impl From<&str> for FetchError {
-    fn from(why: &str) -> FetchError {
-        FetchError::Invalid(why.into())
-    }
-}
-
 /// Fetches a chart such as `shop/checkout` from its source, or an uploaded chart.
 pub async fn fetch(
     ledger: Option<&Ledger>,
@@ -176,17 +173,19 @@ pub async fn fetch(
             Some(ledger) => ledger.chart(name).await?,
             None => None,
         };
-        let archive = found.ok_or("there is no such upload; uploads are deleted after a day")?;
+        let archive = found
+            .ok_or_else(|| FetchError::invalid("there is no such upload; uploads are deleted after a day"))?;
         return Ok(HelmChart { archive, name: None, may_look_up: false });
     }
     let settings = settings();
     let Some(source) = settings.sources.iter().find(|known| known.name == source) else {
         let known: Vec<&str> = settings.sources.iter().map(|source| source.name.as_str()).collect();
-        return Err(FetchError::Invalid(format!(
-            "no [[chart]] in petrel.toml contains '{}'; there are: {}",
-            chart.escape_debug(),
-            if known.is_empty() { "none".into() } else { known.join(", ") }
-        )));
+        let mut why =
+            format!("unknown chart source '{}'; add a [[chart]] to petrel.toml", source.escape_debug());
+        if !known.is_empty() {
+            why = format!("{why}, or use one of: {}", known.join(", "));
+        }
+        return Err(FetchError::Invalid(why));
     };
     let is_safe = |text: &str| {
         !text.starts_with('.') && text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.+".contains(c))
@@ -245,17 +244,22 @@ impl ChartClient {
         version: Option<&str>,
     ) -> Result<Vec<u8>, FetchError> {
         let index = self.get(&format!("{url}/index.yaml"), "*/*", MAX_INDEX_BYTES).await?;
-        let index: Index = serde_saphyr::from_slice(&index).map_err(|_| "index.yaml is not valid")?;
-        let versions = index.entries.get(name).ok_or("the repository has no such chart")?;
+        let index: Index =
+            serde_saphyr::from_slice(&index).map_err(|_| FetchError::invalid("index.yaml is not valid"))?;
+        let versions =
+            index.entries.get(name).ok_or_else(|| FetchError::invalid("the repository has no such chart"))?;
         let Some(found) = versions.iter().find(|known| Some(known.version.as_str()) == version) else {
             let newest: Vec<&str> =
                 versions.iter().take(MAX_LISTED_VERSIONS).map(|known| known.version.as_str()).collect();
             let why = format!("choose a version with --version: {}", newest.join(", "));
             return Err(FetchError::Invalid(why));
         };
-        let path = found.urls.first().ok_or("index.yaml has no address for this chart version")?;
-        let (address, is_inside) =
-            resolve_chart_url(url, path).ok_or("index.yaml has a wrong address for this chart version")?;
+        let path = found
+            .urls
+            .first()
+            .ok_or_else(|| FetchError::invalid("index.yaml has no address for this chart version"))?;
+        let (address, is_inside) = resolve_chart_url(url, path)
+            .ok_or_else(|| FetchError::invalid("index.yaml has a wrong address for this chart version"))?;
         if !is_inside {
             // The chart is on another host, which must get neither the login nor the token.
             (self.login, self.token) = (None, None);
@@ -271,10 +275,9 @@ impl ChartClient {
         name: &str,
         version: Option<&str>,
     ) -> Result<Vec<u8>, FetchError> {
-        let version = version.ok_or("choose a version with --version")?;
+        let version = version.ok_or_else(|| FetchError::invalid("choose a version with --version"))?;
         let (host, folder) = registry.split_once('/').unwrap_or((registry, ""));
-        // Like Docker, use plain HTTP for a registry on this machine.
-        let scheme = if is_local(host) { "http" } else { "https" };
+        let scheme = registry_scheme(host);
         let repository = [folder, name].join("/");
         let url = format!("{scheme}://{host}/v2/{}", repository.trim_start_matches('/'));
         // Tags cannot contain a plus, so Helm replaces it.
@@ -283,7 +286,7 @@ impl ChartClient {
         let manifest: Value = json::read(&manifest).unwrap_or_default();
         let layer = items(&manifest["layers"]).find(|layer| layer["mediaType"] == CHART_LAYER);
         let digest = layer.and_then(|layer| layer["digest"].as_str());
-        let digest = digest.ok_or("the OCI manifest has no chart layer")?;
+        let digest = digest.ok_or_else(|| FetchError::invalid("the OCI manifest has no chart layer"))?;
         let archive = self.get(&format!("{url}/blobs/{digest}"), "*/*", MAX_CHART_BYTES).await?;
         verify_digest(archive, digest.trim_start_matches("sha256:"))
     }
@@ -308,7 +311,9 @@ impl ChartClient {
                 continue;
             }
             match response.status() {
-                StatusCode::NOT_FOUND => return Err("its source has no such chart or version".into()),
+                StatusCode::NOT_FOUND => {
+                    return Err(FetchError::invalid("its source has no such chart or version"));
+                }
                 status if !status.is_success() => {
                     return Err(FetchError::from_status(status, format!("its source returned {status}")));
                 }
@@ -327,11 +332,13 @@ impl ChartClient {
         let realm = fields.iter().find(|(name, _)| *name == "realm").map(|(_, realm)| *realm);
         let query = fields.iter().filter(|(name, _)| matches!(*name, "service" | "scope"));
         let url = Url::parse_with_params(realm.unwrap_or_default(), query);
-        let url = url.map_err(|_| "its source requires a sign-in method that Petrel does not support")?;
+        let url = url.map_err(|_| {
+            FetchError::invalid("its source requires a sign-in method that Petrel does not support")
+        })?;
         if registry.scheme() == "https" && url.scheme() != "https" {
-            return Err(
-                "the registry's token service does not use HTTPS, so Petrel sends it no credentials".into()
-            );
+            return Err(FetchError::invalid(
+                "the registry's token service does not use HTTPS, so Petrel sends it no credentials",
+            ));
         }
         let mut request = self.http.get(url);
         if let Some(login) = &self.login {
@@ -352,7 +359,8 @@ impl ChartClient {
         };
         let answer: Value = json::read(&answer).unwrap_or_default();
         let token = answer["token"].as_str().or(answer["access_token"].as_str());
-        sensitive_header(&format!("Bearer {}", token.ok_or("there is no token in the answer")?))
+        let token = token.ok_or_else(|| FetchError::invalid("there is no token in the answer"))?;
+        sensitive_header(&format!("Bearer {token}"))
     }
 }
 
@@ -371,10 +379,9 @@ fn parse_challenge(challenge: &str) -> Vec<(&str, &str)> {
     parameters
 }
 
-/// Returns true if a host, with or without a port, is this machine.
-fn is_local(host: &str) -> bool {
-    let name = host.split(':').next().unwrap_or_default();
-    name == "localhost" || name.parse::<Ipv4Addr>().is_ok_and(|address| address.is_loopback())
+/// Like Docker, returns plain HTTP for a registry on this machine. `host` can have a port.
+fn registry_scheme(host: &str) -> &'static str {
+    if is_loopback(&format!("http://{host}")) { "http" } else { "https" }
 }
 
 /// Returns the address of a chart, and true if the chart is inside the repository.
@@ -402,8 +409,9 @@ struct Version {
 }
 
 fn sensitive_header(text: &str) -> Result<HeaderValue, FetchError> {
-    let mut header = HeaderValue::try_from(text)
-        .map_err(|_| "the token from its source contains characters that are not allowed in a header")?;
+    let mut header = HeaderValue::try_from(text).map_err(|_| {
+        FetchError::invalid("the credentials contain characters that a header does not allow")
+    })?;
     header.set_sensitive(true);
     Ok(header)
 }
@@ -414,7 +422,7 @@ fn verify_digest(archive: Vec<u8>, digest: &str) -> Result<Vec<u8>, FetchError> 
     if is_right {
         Ok(archive)
     } else {
-        Err("the download does not match the checksum that its source lists".into())
+        Err(FetchError::invalid("the download does not match the checksum that its source lists"))
     }
 }
 
@@ -530,8 +538,12 @@ mod tests {
 
     #[test]
     fn only_a_registry_on_this_machine_gets_plain_http() {
-        assert!(is_local("localhost:5000") && is_local("127.0.0.1"));
-        assert!(!is_local("localhost.example.org") && !is_local("127.example.org:5000"));
+        for host in ["localhost:5000", "127.0.0.1", "[::1]:5000"] {
+            assert_eq!(registry_scheme(host), "http", "{host}");
+        }
+        for host in ["localhost.example.org", "127.example.org:5000"] {
+            assert_eq!(registry_scheme(host), "https", "{host}");
+        }
     }
 
     #[test]

@@ -7,24 +7,26 @@ pub enum MetricError {
     #[error("no Prometheus is configured for cluster {cluster}; add [cluster.prometheus] with a url")]
     NotConfigured { cluster: String },
     /// Petrel cannot use a setting or a file of `[cluster.prometheus]`.
-    #[error("prometheus of {cluster}: {why}")]
+    #[error("Prometheus for cluster {cluster}: {why}")]
     Config { cluster: String, why: String },
     #[error(
-        "prometheus of {cluster} did not answer: {why}; check [cluster.prometheus] url, and \
+        "Prometheus for cluster {cluster} did not answer: {why}; check [cluster.prometheus] url, and \
          that Prometheus is running"
     )]
     Unreachable { cluster: String, why: String },
-    #[error("prometheus of {cluster} did not answer within {seconds} s; query less data, or raise timeout_s")]
+    #[error(
+        "Prometheus for cluster {cluster} did not answer within {seconds} s; query less data, or raise timeout_s"
+    )]
     Timeout { cluster: String, seconds: u64 },
     /// Prometheus responded with status 401 or 403.
     #[error(
-        "prometheus of {cluster} rejected Petrel's credentials ({status}); check the token, or user and password"
+        "Prometheus for cluster {cluster} rejected Petrel's credentials ({status}); check the token, or user and password"
     )]
     SignIn { cluster: String, status: u16 },
-    #[error("prometheus of {cluster} rejected the query: {why}: {query}")]
+    #[error("Prometheus for cluster {cluster} rejected the query: {why}: {query}")]
     Query { cluster: String, why: String, query: String },
     #[error(
-        "the answer of prometheus of {cluster} is larger than {limit_mib} MiB; aggregate with sum() or max(), or ask for a shorter time: {query}"
+        "the answer from Prometheus for cluster {cluster} is larger than {limit_mib} MiB; aggregate with sum() or max(), or ask for a shorter time: {query}"
     )]
     TooLarge { cluster: String, limit_mib: usize, query: String },
     /// The query found several series, but must find a single one.
@@ -37,8 +39,10 @@ pub enum MetricError {
     )]
     NoQuery { metric: String, kind: String, known: String },
     /// The response does not come from the Prometheus API.
-    #[error("prometheus of {cluster} gave an unexpected answer ({why}); check [cluster.prometheus] url")]
+    #[error(
+        "Prometheus for cluster {cluster} gave an unexpected answer ({why}); check [cluster.prometheus] url"
+    )]
     Unreadable { cluster: String, why: String },
-    #[error("prometheus of {cluster} reported an error: {why}")]
+    #[error("Prometheus for cluster {cluster} reported an error: {why}")]
     Unavailable { cluster: String, why: String },
 }

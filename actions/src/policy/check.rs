@@ -51,23 +51,23 @@ pub(super) struct KnownNames<'a> {
 
 /// The inputs of an expression that have no sample value, and so prevent a type check.
 #[derive(Clone, Copy, Default)]
-struct Dependencies {
+struct UntypedInputs {
     /// The expression uses parameters, whose types depend on the action.
     params: bool,
     /// The expression uses the variable of an enclosing `exists` or `all`.
     loop_variable: bool,
 }
 
-impl Dependencies {
+impl UntypedInputs {
     fn is_empty(self) -> bool {
         !self.params && !self.loop_variable
     }
 }
 
-impl std::ops::BitOr for Dependencies {
-    type Output = Dependencies;
-    fn bitor(self, other: Dependencies) -> Dependencies {
-        Dependencies {
+impl std::ops::BitOr for UntypedInputs {
+    type Output = UntypedInputs;
+    fn bitor(self, other: UntypedInputs) -> UntypedInputs {
+        UntypedInputs {
             params: self.params | other.params,
             loop_variable: self.loop_variable | other.loop_variable,
         }
@@ -123,7 +123,7 @@ impl<'a> ConditionChecker<'a> {
     }
 
     /// Checks an expression and all its parts.
-    fn walk(&mut self, node: &IdedExpr) -> Result<Dependencies> {
+    fn walk(&mut self, node: &IdedExpr) -> Result<UntypedInputs> {
         if self.depth > MAX_DEPTH {
             let message =
                 format!("the condition is nested more than {MAX_DEPTH} levels deep; split it into two rules");
@@ -138,11 +138,11 @@ impl<'a> ConditionChecker<'a> {
         Ok(dependencies)
     }
 
-    fn walk_children(&mut self, node: &IdedExpr) -> Result<Dependencies> {
+    fn walk_children(&mut self, node: &IdedExpr) -> Result<UntypedInputs> {
         match &node.expr {
-            Expr::Literal(_) => Ok(Dependencies::default()),
+            Expr::Literal(_) => Ok(UntypedInputs::default()),
             Expr::Ident(name) if self.loop_variables.contains(name) => {
-                Ok(Dependencies { params: false, loop_variable: true })
+                Ok(UntypedInputs { params: false, loop_variable: true })
             }
             Expr::Ident(_) => self.check_path(node, &field_path(&node.expr).unwrap_or_default()),
             Expr::Select(select) => self.walk_select(node, select),
@@ -155,11 +155,11 @@ impl<'a> ConditionChecker<'a> {
         }
     }
 
-    fn walk_all(&mut self, nodes: &[IdedExpr]) -> Result<Dependencies> {
-        nodes.iter().try_fold(Dependencies::default(), |sum, node| Ok(sum | self.walk(node)?))
+    fn walk_all(&mut self, nodes: &[IdedExpr]) -> Result<UntypedInputs> {
+        nodes.iter().try_fold(UntypedInputs::default(), |sum, node| Ok(sum | self.walk(node)?))
     }
 
-    fn walk_select(&mut self, node: &IdedExpr, select: &SelectExpr) -> Result<Dependencies> {
+    fn walk_select(&mut self, node: &IdedExpr, select: &SelectExpr) -> Result<UntypedInputs> {
         match field_path(&node.expr) {
             Some(names) if !self.loop_variables.iter().any(|name| name == names[0]) => {
                 if select.test && names.starts_with(&["cluster", "labels"]) {
@@ -173,8 +173,8 @@ impl<'a> ConditionChecker<'a> {
     }
 
     /// Checks that a path such as `plan.risk` exists.
-    fn check_path(&self, node: &IdedExpr, names: &[&str]) -> Result<Dependencies> {
-        let [root, fields @ ..] = names else { return Ok(Dependencies::default()) };
+    fn check_path(&self, node: &IdedExpr, names: &[&str]) -> Result<UntypedInputs> {
+        let [root, fields @ ..] = names else { return Ok(UntypedInputs::default()) };
         let Some((_, known)) = VARIABLES.iter().find(|(name, _)| name == root) else {
             let all = VARIABLES.iter().map(|(name, _)| *name).collect::<Vec<_>>();
             let message = format!("there is no variable '{root}'{}", suggestion(root, &all));
@@ -191,7 +191,7 @@ impl<'a> ConditionChecker<'a> {
         if self.names.without_plan {
             self.check_available_without_plan(node, root, fields)?;
         }
-        Ok(Dependencies { params: *root == "params", loop_variable: false })
+        Ok(UntypedInputs { params: *root == "params", loop_variable: false })
     }
 
     /// Fails if a variable or its first field exists only in rules for changes.
@@ -207,7 +207,7 @@ impl<'a> ConditionChecker<'a> {
         Err(self.error_at(node, message))
     }
 
-    fn walk_call(&mut self, node: &IdedExpr, call: &CallExpr) -> Result<Dependencies> {
+    fn walk_call(&mut self, node: &IdedExpr, call: &CallExpr) -> Result<UntypedInputs> {
         let name = call.func_name.as_str();
         // CEL represents operators and macros as functions whose names start with these characters.
         let is_operator = name.starts_with(['_', '@', '!', '-']);
@@ -237,7 +237,7 @@ impl<'a> ConditionChecker<'a> {
         &mut self,
         node: &IdedExpr,
         comprehension: &ComprehensionExpr,
-    ) -> Result<Dependencies> {
+    ) -> Result<UntypedInputs> {
         if !self.loop_variables.is_empty() {
             // Nested loops could make the evaluation very slow.
             return Err(self.error_at(node, "exists, all, map and filter cannot be nested"));
@@ -247,12 +247,12 @@ impl<'a> ConditionChecker<'a> {
         self.loop_variables.extend([iter_var.clone(), accu_var.clone()]);
         self.loop_variables.extend(iter_var2.clone());
         let ComprehensionExpr { accu_init, loop_cond, loop_step, result, .. } = comprehension;
-        let mut body = Dependencies::default();
+        let mut body = UntypedInputs::default();
         for part in [accu_init, loop_cond, loop_step, result] {
             body = body | self.walk(part)?;
         }
         self.loop_variables.clear();
-        Ok(Dependencies { params: range.params | body.params, loop_variable: false })
+        Ok(UntypedInputs { params: range.params | body.params, loop_variable: false })
     }
 
     /// Finds type errors by evaluating one part of the condition with sample values.

@@ -133,7 +133,7 @@ impl Policy {
     }
 
     /// Returns true if a target is in maintenance at this time, or `None` if that is not known yet.
-    pub(super) fn is_maintained(&self, target: &Target, at: Timestamp) -> Option<bool> {
+    pub(super) fn is_in_maintenance(&self, target: &Target, at: Timestamp) -> Option<bool> {
         let scope = Access::describe(target).scope;
         let covers = |silence: &Silence| {
             let place = silence.maintenance().filter(|_| (silence.from..silence.until).contains(&at));

@@ -182,7 +182,7 @@ impl Policy {
                 busy: request.activity.target_busy.is_some(),
                 plan,
                 error_budget: plan.and_then(|plan| self.error_budget(plan)),
-                maintenance: self.is_maintained(&ask.target, request.starts()),
+                maintenance: self.is_in_maintenance(&ask.target, request.starts()),
             }),
             now: request.starts(),
             zone: self.zone,
@@ -293,9 +293,7 @@ enum ConditionMatch {
 fn match_condition(rule: &PolicyRule, subject: &str, evaluation: &mut Evaluation<'_>) -> ConditionMatch {
     let when = rule.when.as_ref();
     let matches = match rule.then {
-        Then::Refuse { .. } | Then::PullRequest => {
-            evaluation.matches_or_true_after_planning(when, subject, "matched")
-        }
+        Then::Refuse { .. } | Then::PullRequest => evaluation.matches_or_true(when, subject, "matched"),
         Then::Allow if !rule.needs_why => evaluation.matches_or_false(when, subject),
         Then::Allow | Then::Approve(_) => {
             let after_error = "applies unless a later rule is stricter";

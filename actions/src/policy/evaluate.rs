@@ -42,12 +42,7 @@ impl<'v> Evaluation<'v> {
 
     /// Returns true if a freeze, a cap or a refusing rule applies. A condition that cannot be
     /// evaluated counts as false before planning, and as true afterwards.
-    pub fn matches_or_true_after_planning(
-        &mut self,
-        when: Option<&CelCondition>,
-        subject: &str,
-        verb: &str,
-    ) -> bool {
+    pub fn matches_or_true(&mut self, when: Option<&CelCondition>, subject: &str, verb: &str) -> bool {
         if self.is_complete {
             self.try_match(when, subject, verb, verb).unwrap_or(true)
         } else {

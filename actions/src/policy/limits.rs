@@ -29,7 +29,7 @@ impl Policy {
                 continue;
             }
             let subject = format!("freeze \"{name}\"");
-            if evaluation.matches_or_true_after_planning(freeze.when.as_ref(), &subject, "in force") {
+            if evaluation.matches_or_true(freeze.when.as_ref(), &subject, "in force") {
                 return Some(InForce { freeze, ends: freeze.until(asked.starts()) });
             }
         }
@@ -54,7 +54,7 @@ impl Policy {
                 continue;
             }
             let subject = format!("cap \"{name}\" ({count} of {maximum})");
-            if evaluation.matches_or_true_after_planning(cap.when.as_ref(), &subject, "reached") {
+            if evaluation.matches_or_true(cap.when.as_ref(), &subject, "reached") {
                 let reason = cap_reached_text(name, cap.each, cap.limit, count, asked.who, asked.ask);
                 return Some(Decision::refuse(cap_rule(name), reason));
             }

@@ -274,7 +274,7 @@ fn advice(
             }
         }
         if outlook.misfits > 0 {
-            text.push(format!("{} pods of {} are too large for its nodes.", outlook.misfits, pool.name));
+            text.push(format!("{} pods are too large for the nodes of pool {}.", outlook.misfits, pool.name));
         }
     }
     if text.is_empty() {

@@ -203,7 +203,7 @@ impl FieldChange {
     }
 }
 
-/// Returns the steps that make the changes of one object.
+/// Converts the field changes of one object to patch steps.
 pub fn steps(object: &ObjectRef, changes: &[FieldChange]) -> Result<Vec<Step>, String> {
     patch_steps(object, &changes.iter().collect::<Vec<_>>(), Direction::Apply)
 }

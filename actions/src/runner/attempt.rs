@@ -93,7 +93,7 @@ impl<'a> Attempt<'a> {
         if self.must_undo() {
             return REQUIRED_UNDO_TIMEOUT;
         }
-        Duration::from_secs(u64::from(self.plan().verify.within_s)).min(MAX_CLUSTER_TIMEOUT)
+        self.verification_timeout().unsigned_abs().min(MAX_CLUSTER_TIMEOUT)
     }
 
     /// Returns true while the run undoes a temporary change or a drill. That undo is required (G6).
@@ -127,7 +127,8 @@ impl<'a> Attempt<'a> {
         identity::cluster_for(&self.request().ask.person, &self.runner.policy.current(), &self.cluster)
     }
 
-    /// Reads the step's object. Waits while the cluster does not respond.
+    /// Reads the step's object. Waits while the cluster does not respond. Helm steps use
+    /// `read_with_retries` in `helm.rs`, which explains the differences.
     pub async fn read(&self, step: &Step) -> Result<ObjectState> {
         let Some(object) = step.object() else { return Ok(ObjectState::Missing) };
         let began = Instant::now();

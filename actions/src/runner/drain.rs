@@ -61,7 +61,7 @@ impl Attempt<'_> {
             }
             if line != shown {
                 let (ledger, fence) = (&self.runner.ledger, self.lease.fence());
-                self.lease.write(|| ledger.progress(fence, &line, until)).await?;
+                self.lease.write(|| ledger.store_progress(fence, &line, until)).await?;
                 shown = line;
             }
             self.lease.pause(backoff.next()).await?;

@@ -18,6 +18,8 @@ use ledger::{ObjectRef, Phase, RunFailure, RunOutcome, Step, StepState};
 use serde_json::Value;
 use tokio::time::Instant;
 
+const DEFINITIONS_NOTE: &str = ". The CustomResourceDefinitions of the chart may remain";
+
 /// The fields of a [`Step::Helm`], with the step's place in the run.
 struct HelmStep<'a> {
     phase: Phase,
@@ -211,7 +213,12 @@ impl Attempt<'_> {
         Ok(hooks)
     }
 
-    /// Repeats a read while the cluster does not respond, and shows the reason on the card.
+    /// Repeats a read while the cluster does not respond, and shows the reason on the card. The
+    /// outer error ends the attempt, and the inner error is the last one from the cluster.
+    ///
+    /// Unlike [`Attempt::read`], this takes a deadline, so that several reads can share one. It
+    /// does not retry refusals, because only the undo of a temporary change or a drill needs that.
+    /// It also waits if verification has already lost the cluster.
     async fn read_with_retries<T, F>(
         &self,
         retry_until: Instant,
@@ -269,7 +276,7 @@ impl Attempt<'_> {
             };
             // An error can contain values of the release.
             let values = [newest.map(|newest| &newest.content.config), Some(&step.chart["values"])];
-            helm::for_people(why, &Secrets::of(values.into_iter().flatten()))
+            helm::sanitize_error(why, &Secrets::of(values.into_iter().flatten()))
         });
         let uninstalls = is_uninstall(step.arguments);
         let is_act = step.phase == Phase::Act;
@@ -328,36 +335,53 @@ fn is_unfinished_hook(live: &Value) -> bool {
 
 /// Returns the result of a step, or `None` if `helm` must run now.
 fn result_from_history(release: &str, history: StepInHistory, facts: HelmFacts) -> Option<StepResult> {
-    let definitions_note =
-        if facts.has_definitions { ". The CustomResourceDefinitions of the chart may remain" } else { "" };
-    let partly_gone = |why: &str| StepResult::Unknown(format!("partly uninstalled: {why}"));
-    Some(match (history, facts.last_error) {
-        // A deleted history does not prove a successful uninstall. Helm deletes it even if a
-        // `post-delete` hook fails.
-        (StepInHistory::Done, Some(why)) if facts.has_uninstall_failed => {
-            partly_gone(&format!("helm deleted the history of the release, but then failed: {why}"))
+    match history {
+        StepInHistory::NotApplied => result_if_not_applied(facts),
+        StepInHistory::Done => Some(match facts.last_error {
+            // A deleted history does not prove a successful uninstall. Helm deletes it even if a
+            // `post-delete` hook fails.
+            Some(why) if facts.has_uninstall_failed => partly_uninstalled(&format!(
+                "helm deleted the history of the release, but then failed: {why}"
+            )),
+            _ => StepResult::Done,
+        }),
+        StepInHistory::Failed(why) => {
+            let note = if facts.has_definitions { DEFINITIONS_NOTE } else { "" };
+            Some(StepResult::Unknown(facts.last_error.unwrap_or(why) + note))
         }
-        (StepInHistory::Done, _) => StepResult::Done,
-        (StepInHistory::NotApplied, None) if !facts.is_expired => return None,
+        StepInHistory::ChangedByOthers => {
+            let changed = format!("somebody else has changed release {release}");
+            Some(StepResult::Failed(
+                facts.last_error.map_or(changed.clone(), |why| format!("{changed}. {why}")),
+            ))
+        }
+    }
+}
+
+/// Like [`result_from_history`], for a step that the history does not show.
+fn result_if_not_applied(facts: HelmFacts) -> Option<StepResult> {
+    let Some(why) = facts.last_error else {
+        if !facts.is_expired {
+            return None;
+        }
         // Do not start `helm` after the approval has expired (G2). This can happen if an earlier
         // worker crashed before it changed anything.
-        (StepInHistory::NotApplied, None) if facts.is_partly_uninstalled => {
-            partly_gone("helm was interrupted, and the approval has expired since")
+        if facts.is_partly_uninstalled {
+            return Some(partly_uninstalled("helm was interrupted, and the approval has expired since"));
         }
-        (StepInHistory::NotApplied, None) => StepResult::Expired(EXPIRED.into()),
-        (StepInHistory::NotApplied, Some(why)) if facts.is_partly_uninstalled => partly_gone(&why),
-        (StepInHistory::NotApplied, Some(why)) if facts.has_definitions => {
-            StepResult::Unknown(why + definitions_note)
-        }
-        (StepInHistory::NotApplied, Some(why)) => StepResult::Failed(why),
-        (StepInHistory::Failed(why), last_error) => {
-            StepResult::Unknown(last_error.unwrap_or(why) + definitions_note)
-        }
-        (StepInHistory::ChangedByOthers, why) => {
-            let changed = format!("somebody else has changed release {release}");
-            StepResult::Failed(why.map_or(changed.clone(), |why| format!("{changed}. {why}")))
-        }
-    })
+        return Some(StepResult::Expired(EXPIRED.into()));
+    };
+    if facts.is_partly_uninstalled {
+        return Some(partly_uninstalled(&why));
+    }
+    if facts.has_definitions {
+        return Some(StepResult::Unknown(why + DEFINITIONS_NOTE));
+    }
+    Some(StepResult::Failed(why))
+}
+
+fn partly_uninstalled(why: &str) -> StepResult {
+    StepResult::Unknown(format!("partly uninstalled: {why}"))
 }
 
 /// Returns true if a Helm revision matches the approved plan: it is in the approved history, or has

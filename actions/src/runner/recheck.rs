@@ -116,7 +116,9 @@ impl Attempt<'_> {
 
     /// Shows a progress line on the request's card. An empty line removes it.
     pub async fn show_progress(&self, line: &str) -> Result<()> {
-        self.lease.write(|| self.runner.ledger.progress(self.lease.fence(), line, Timestamp::now())).await
+        self.lease
+            .write(|| self.runner.ledger.store_progress(self.lease.fence(), line, Timestamp::now()))
+            .await
     }
 
     /// Ends the run if the external compliance service refuses its plan now.

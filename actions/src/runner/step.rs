@@ -43,12 +43,12 @@ struct StepContext<'a> {
     is_expired: bool,
     /// The resource version that the change requires.
     required_version: Option<String>,
-    call: Call,
+    call: StepCall,
 }
 
 /// The call of the cluster that a step makes next. After the end of the step, its last call.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Call {
+enum StepCall {
     ReadBack,
     SendChange,
 }
@@ -98,7 +98,7 @@ impl Attempt<'_> {
             intended_at,
             may_have_happened: false,
             is_expired: false,
-            call: Call::SendChange,
+            call: StepCall::SendChange,
         };
         Box::pin(self.drive_step(context)).await
     }
@@ -124,7 +124,7 @@ impl Attempt<'_> {
             intended_at: record.intended_at,
             may_have_happened: true,
             is_expired: is_first_change && Timestamp::now() >= self.claim.start_by + RESUME_GRACE_PERIOD,
-            call: Call::ReadBack,
+            call: StepCall::ReadBack,
         };
         Box::pin(self.drive_step(context)).await
     }
@@ -184,8 +184,8 @@ impl Attempt<'_> {
         began: Instant,
     ) -> Result<AfterCall> {
         match context.call {
-            Call::ReadBack => Ok(self.read_back(context, step, began).await),
-            Call::SendChange => {
+            StepCall::ReadBack => Ok(self.read_back(context, step, began).await),
+            StepCall::SendChange => {
                 self.lease.ensure_active()?;
                 Ok(self.send_change(context, step, began).await)
             }
@@ -229,12 +229,12 @@ impl Attempt<'_> {
             // The change may have arrived, although its answer did not.
             Err(error @ ClusterError::Unreachable { .. }) => {
                 context.may_have_happened = true;
-                context.call = Call::ReadBack;
+                context.call = StepCall::ReadBack;
                 AfterCall::Retry(error)
             }
             // The object was changed, created or deleted, perhaps by an earlier attempt.
             Err(error @ (ClusterError::Conflict { .. } | ClusterError::NotFound { .. })) => {
-                context.call = Call::ReadBack;
+                context.call = StepCall::ReadBack;
                 AfterCall::Retry(error)
             }
             Err(error) if self.may_retry(&error, began) => AfterCall::Retry(error),
@@ -245,11 +245,15 @@ impl Attempt<'_> {
     /// Replaces the placeholders in a step's body with live values, if the call needs them.
     /// The live values are read after the step's object.
     /// If the object changes in between, the change conflicts, and the values are read again.
-    async fn fill_placeholders<'s>(&self, step: &'s Step, call: Call) -> Result<Cow<'s, Step>, FillError> {
+    async fn fill_placeholders<'s>(
+        &self,
+        step: &'s Step,
+        call: StepCall,
+    ) -> Result<Cow<'s, Step>, FillError> {
         let body = match step {
             Step::Subresource { body, .. } => body,
             // Reading these changes back needs only the step's key.
-            Step::Patch { body, .. } | Step::Create { body, .. } if call == Call::SendChange => body,
+            Step::Patch { body, .. } | Step::Create { body, .. } if call == StepCall::SendChange => body,
             _ => return Ok(Cow::Borrowed(step)),
         };
         if self.writes_plain_data() || !has_placeholder(body) {
@@ -284,8 +288,10 @@ impl Attempt<'_> {
     fn signed_outcome(&self, context: &StepContext<'_>, seen: Option<&Value>) -> StepOutcome {
         let keys = self.runner.ledger.keys();
         let mut outcome = match context.call {
-            Call::ReadBack => StepOutcome::read_back(context.step, &context.intent, seen, Timestamp::now()),
-            Call::SendChange => StepOutcome::done(&context.intent, seen, Timestamp::now()),
+            StepCall::ReadBack => {
+                StepOutcome::read_back(context.step, &context.intent, seen, Timestamp::now())
+            }
+            StepCall::SendChange => StepOutcome::done(&context.intent, seen, Timestamp::now()),
         };
         let Some(seen) = seen else { return outcome };
         // Sign the spec only if the object was read before anybody else changed it.
@@ -297,7 +303,7 @@ impl Attempt<'_> {
         // patch. Only the generation rules that out, and only for the spec, not for the metadata.
         let has_own_spec = is_same_generation && outcome.generation.is_some();
         let is_own_write = |values: &WrittenValues| {
-            context.call == Call::SendChange || (has_own_spec && !values.differ_in_metadata())
+            context.call == StepCall::SendChange || (has_own_spec && !values.differ_in_metadata())
         };
         outcome.mutated_signatures = self
             .values_of(context.step, seen)
@@ -314,7 +320,7 @@ impl StepContext<'_> {
             self.required_version = effect::resource_version(seen).map(String::from);
             self.intent.lacks_annotations = effect::lacks_annotations(seen);
         }
-        self.call = Call::SendChange;
+        self.call = StepCall::SendChange;
     }
 
     /// Ends a step that cannot be completed, or not in time.

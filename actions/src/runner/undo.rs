@@ -45,8 +45,8 @@ struct UndoResults {
     /// The names of new volumes and volume claims that Petrel keeps, because they may contain data.
     kept_for_data: Vec<String>,
     /// The steps that people must decide about.
-    undecided: Vec<UnresolvedStep>,
-    first_unknown: Option<UnresolvedStep>,
+    undecided: Vec<UnresolvedRunStep>,
+    first_unknown: Option<UnresolvedRunStep>,
     /// Why steps had nothing to restore.
     why_needless: Vec<String>,
     /// Why steps were refused or have failed.
@@ -55,7 +55,7 @@ struct UndoResults {
 }
 
 /// An undo step that has neither succeeded nor failed.
-struct UnresolvedStep {
+struct UnresolvedRunStep {
     index: u32,
     why: String,
 }
@@ -112,7 +112,7 @@ impl Attempt<'_> {
             let result = Box::pin(self.execute_undo_step(index as u32, step, &mut start)).await?;
             results.add(index as u32, step, result);
         }
-        for UnresolvedStep { index, why } in std::mem::take(&mut results.undecided) {
+        for UnresolvedRunStep { index, why } in std::mem::take(&mut results.undecided) {
             results.obstacles.push(self.ask_to_overwrite(index, why).await?);
         }
         Ok(())
@@ -120,7 +120,7 @@ impl Attempt<'_> {
 
     /// Returns the outcome `Unknown` if Petrel cannot tell whether the change is in effect.
     fn unknown_undo_outcome(&self, reason: &UndoReason, results: &UndoResults) -> Option<RunOutcome> {
-        if let Some(UnresolvedStep { index, why }) = &results.first_unknown {
+        if let Some(UnresolvedRunStep { index, why }) = &results.first_unknown {
             let key = effect::step_key(self.request(), Phase::Undo, *index);
             let details = messages::unknown(self.plan(), Phase::Undo, &self.records, *index, &key, why);
             let cause = messages::plain(&reason.text);
@@ -282,9 +282,9 @@ impl UndoResults {
                 self.obstacles.push(why);
             }
             UndoStepResult::Unknown(why) => {
-                self.first_unknown.get_or_insert(UnresolvedStep { index, why });
+                self.first_unknown.get_or_insert(UnresolvedRunStep { index, why });
             }
-            UndoStepResult::Undecided(why) => self.undecided.push(UnresolvedStep { index, why }),
+            UndoStepResult::Undecided(why) => self.undecided.push(UnresolvedRunStep { index, why }),
         }
     }
 

@@ -168,7 +168,7 @@ impl ProgressReporter {
         let has_changed = line != self.line || until != self.until;
         if has_changed && self.stored_at.elapsed() >= PROGRESS_EVERY {
             let (ledger, fence) = (&attempt.runner.ledger, attempt.lease.fence());
-            attempt.lease.write(|| ledger.progress(fence, &line, until)).await?;
+            attempt.lease.write(|| ledger.store_progress(fence, &line, until)).await?;
             *self = ProgressReporter { line, until, stored_at: Instant::now() };
         }
         Ok(())

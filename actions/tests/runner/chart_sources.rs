@@ -67,7 +67,7 @@ async fn charts_come_only_from_approved_sources_and_read_nothing_in_the_cluster(
         ("repo/web", "choose a version with --version: 1.0.0"),
         ("repo/web --version ^1.2", "'^1.2' is not an exact chart version"),
         ("repo/other", "the repository has no such chart"),
-        ("evil/web", "there are: repo, registry"),
+        ("evil/web", "source 'evil'; add a [[chart]] to petrel.toml, or use one of: repo, registry"),
         ("upload/0123", "there is no such upload"),
         (&lookup, "the chart reads objects of the cluster with `lookup`"),
     ] {

@@ -357,7 +357,7 @@ async fn survives_errors_at_the_deadline(name: &str, status: u16) {
     env.practice.settled().await;
     // Move the deadline to now, instead of waiting for it.
     let claims = env.ledger.claim_runs("test", Duration::from_secs(60), 1, Timestamp::now()).await.unwrap();
-    env.ledger.progress(&claims[0].fence, "", Timestamp::now()).await.unwrap();
+    env.ledger.store_progress(&claims[0].fence, "", Timestamp::now()).await.unwrap();
     env.ledger.release_run(&claims[0].fence).await.unwrap();
     env.practice.faults().fail_share(1.0, status);
     let _second = env.runner("w2").await;

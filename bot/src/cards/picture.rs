@@ -64,7 +64,7 @@ pub async fn of_incident(app: &App, incident: &Incident, handling: &Handling) ->
     };
     let (alt, guard) = (sketch.alt(), Guard::incident(&incident.group));
     let draw = move || Ok((sketch.adaptive_svg()?, sketch.png(Theme::Light)?));
-    keep_drawn(id, &app.ledger, alt, &guard, Timestamp::now(), draw).await
+    draw_and_store(id, &app.ledger, alt, &guard, Timestamp::now(), draw).await
 }
 
 async fn store_as(
@@ -75,7 +75,7 @@ async fn store_as(
     now: Timestamp,
 ) -> Option<Picture> {
     let alt = plot.alt.clone();
-    keep_drawn(id, ledger, alt, guard, now, move || {
+    draw_and_store(id, ledger, alt, guard, now, move || {
         let chart = Chart {
             title: &plot.title,
             series: &plot.series,
@@ -91,7 +91,7 @@ async fn store_as(
     .await
 }
 
-async fn keep_drawn(
+async fn draw_and_store(
     id: PictureId,
     ledger: &Ledger,
     alt: String,
@@ -112,7 +112,7 @@ async fn keep_drawn(
         }
     };
     match ledger
-        .keep_picture(&ledger::StoredPicture { id, alt: alt.clone(), svg, png, guard: json!(guard) }, now)
+        .store_picture(&ledger::StoredPicture { id, alt: alt.clone(), svg, png, guard: json!(guard) }, now)
         .await
     {
         Ok(()) => Some(Picture { id, alt }),

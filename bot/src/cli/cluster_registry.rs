@@ -75,7 +75,7 @@ impl Registry {
         Ok(None)
     }
 
-    /// Stores the texts of a cluster's two files, and prints where they are.
+    /// Stores a cluster's credentials and configuration entry, and prints their locations.
     pub async fn register(&self, name: &str, credentials: &str, entry: &str) -> Result<()> {
         match self {
             Registry::Folder(folder) => folder.register(name, credentials, entry),

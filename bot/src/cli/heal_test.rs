@@ -8,7 +8,7 @@ mod shorten;
 use super::{output::print, rules};
 use crate::app::App;
 use crate::cards::draw;
-use crate::commands::answer::{IncomingCommand, answer_line};
+use crate::commands::answer::{IncomingCommand, answer_command};
 use crate::commands::reply::Reply;
 use crate::config::Config;
 use crate::{database, serve};
@@ -175,7 +175,7 @@ impl Simulation {
             text: &line,
             now: Timestamp::now(),
         };
-        let reply = answer_line(&self.app, incoming).await?;
+        let reply = answer_command(&self.app, incoming).await?;
         let id = match reply {
             Reply::Request(request) => request.id,
             Reply::Refused(refusal) => bail!("{refusal}"),
@@ -290,20 +290,20 @@ fn test_policy(approver_groups: &BTreeSet<String>) -> Result<Policy> {
     Ok(Policy::parse("policy.toml", &text)?)
 }
 
-struct EndedStep<'a> {
+struct EndedRuleStep<'a> {
     step: &'a StepRecord,
     ended_at: Timestamp,
 }
 
 /// Returns the steps that have ended, earliest first.
-fn ended_steps(view: &RequestView) -> Vec<EndedStep<'_>> {
+fn ended_steps(view: &RequestView) -> Vec<EndedRuleStep<'_>> {
     let mut ended: Vec<_> =
-        view.steps.iter().filter_map(|step| Some(EndedStep { step, ended_at: step.ended_at? })).collect();
+        view.steps.iter().filter_map(|step| Some(EndedRuleStep { step, ended_at: step.ended_at? })).collect();
     ended.sort_by_key(|step| step.ended_at);
     ended
 }
 
-impl EndedStep<'_> {
+impl EndedRuleStep<'_> {
     fn line(&self, plan: &MaskedPlan) -> String {
         let symbol = match self.step.state {
             StepState::Done => '+',

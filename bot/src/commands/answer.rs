@@ -7,10 +7,10 @@ use super::{
     calendar, clusters, cost, decide, drift, find,
     grammar::{
         AskLine, CommandText, OwnCommand, OwnLine, ParseContext, ParsedCommand, attached, command_help,
-        ignored, parse,
+        ignored_options_note, parse,
     },
     incidents, inspect,
-    line::{command_in, context, not_here},
+    line::{command_in, context, refusal_in_room},
     nearest::{locate, with_reasons},
     objectives, on_call, patterns, people, pull_request, releases,
     reply::{Caller, Reply, Stop},
@@ -42,15 +42,15 @@ pub struct IncomingCommand<'a> {
 }
 
 /// Parses and executes a command. The future is boxed, because it is large.
-pub fn answer_line<'a>(
+pub fn answer_command<'a>(
     app: &'a App,
     incoming: IncomingCommand<'a>,
 ) -> BoxFuture<'a, Result<Reply, LedgerError>> {
-    answer_message(app, incoming, None)
+    answer_command_sent_at(app, incoming, None)
 }
 
-/// Like [`answer_line`], for a chat message that may have arrived long after `sent_at`.
-pub fn answer_message<'a>(
+/// Like [`answer_command`], for a chat message that may have arrived long after `sent_at`.
+pub fn answer_command_sent_at<'a>(
     app: &'a App,
     incoming: IncomingCommand<'a>,
     sent_at: Option<Timestamp>,
@@ -149,7 +149,7 @@ async fn add_suggestions(
     if file.is_some() {
         return Ok(card);
     }
-    if let Some(ids) = waiting::with_ids(app, caller, line).await? {
+    if let Some(ids) = waiting::suggest_request_ids(app, caller, line).await? {
         return Ok(Card { text: Some(ids), ..card });
     }
     let card = locate(app, &caller.who, line, card, context, caller.now).await;
@@ -165,7 +165,7 @@ async fn execute(
     text: &str,
 ) -> Result<Reply, LedgerError> {
     if let Some(room) = caller.room.as_ref().and_then(|room| app.config.room(room))
-        && let Some(refusal) = not_here(room, &command)
+        && let Some(refusal) = refusal_in_room(room, &command)
     {
         return Ok(Reply::private(refusal));
     }
@@ -173,7 +173,8 @@ async fn execute(
         ParsedCommand::Ask(command) => submit_change(app, id, caller, command, text).await,
         ParsedCommand::Query(command) => {
             let mut reply = run_query(app, caller, command).await?;
-            if let (Reply::Public(card), Some(note)) = (&mut reply, ignored(attached(text).line)) {
+            if let (Reply::Public(card), Some(note)) = (&mut reply, ignored_options_note(attached(text).line))
+            {
                 card.prepend_text(note);
             }
             Ok(reply)

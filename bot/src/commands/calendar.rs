@@ -79,7 +79,7 @@ pub async fn maintenance(app: &App, caller: &Caller, command: &OwnLine) -> Comma
     let silence = Silence::new(Uuid::now_v7(), matcher, from, lasts, by, &why)
         .map_err(|refusal| error_reply("Cannot announce this maintenance".into(), refusal.to_string()))?;
     let entry = entry(caller, entry_kind::MAINTENANCE_ANNOUNCED, &silence);
-    app.ledger.keep_silence(&silence, entry, caller.now).await?;
+    app.ledger.store_silence(&silence, entry, caller.now).await?;
     app.read_maintenance(caller.now).await?;
     let begins = (from > caller.now)
         .then(|| CardField::new("From", draw::time(from)).with_role(FieldRole::PlannedTime));
@@ -112,7 +112,7 @@ async fn end_maintenance(
     for silence in standing {
         let end = silence.ended(Uuid::now_v7(), &caller.who.person.0);
         let entry = entry(caller, entry_kind::MAINTENANCE_ENDED, &end);
-        app.ledger.keep_silence(&end, entry, caller.now).await?;
+        app.ledger.store_silence(&end, entry, caller.now).await?;
     }
     app.read_maintenance(caller.now).await?;
     let what = if has_begun { "has ended" } else { "is cancelled" };

@@ -1,8 +1,8 @@
 //! Files that people attach to a command in Slack or Discord.
 
 use super::grammar;
-use crate::config::{Config, slack::is_loopback};
-use actions::outside::body;
+use crate::config::Config;
+use actions::outside::{body, is_loopback};
 use ledger::{ChatEvent, RoomId};
 use reqwest::{Client, Url, redirect::Policy};
 use secrecy::{ExposeSecret, SecretString};

@@ -73,18 +73,18 @@ pub fn context<'a>(
 }
 
 /// Returns a card with the reason if the configuration does not allow this command in the room.
-pub fn not_here(room: &Room, command: &ParsedCommand) -> Option<Card> {
+pub fn refusal_in_room(room: &Room, command: &ParsedCommand) -> Option<Card> {
     let names: &[&str] = match command {
         ParsedCommand::Ask(command) if command.break_glass => &[BREAK_GLASS, command.action],
         ParsedCommand::Ask(command) => &[command.action],
         ParsedCommand::Query(command) => &[command.query.name()],
         ParsedCommand::Own(command) => &[command.kind.name()],
     };
-    names.iter().find(|name| !room.takes(name)).map(|name| not_for_room(room, name))
+    names.iter().find(|name| !room.takes(name)).map(|name| room_refusal_card(room, name))
 }
 
 /// Says that a room does not allow a command or button, and which commands it allows.
-pub fn not_for_room(room: &Room, name: &str) -> Card {
+pub fn room_refusal_card(room: &Room, name: &str) -> Card {
     let taken: Vec<&str> = room.commands.iter().flatten().map(String::as_str).collect();
     let taken = if taken.is_empty() { "no commands".to_string() } else { taken.join(", ") };
     let text = format!("This room allows {taken}. Use another room, or a direct message.");
@@ -103,7 +103,7 @@ pub enum ExpectedAudience {
 }
 
 /// Predicts who will see the answer, because some chat platforms need to know it in advance.
-pub async fn expected(
+pub async fn expected_audience(
     app: &App,
     actor: &Actor,
     room: &RoomId,
@@ -115,7 +115,7 @@ pub async fn expected(
     let Ok(command) = parse(command_in(text, Some(room)), &context(app, Some(room), &clusters)) else {
         return Ok(ExpectedAudience::PrivateNow);
     };
-    if app.config.room(room).is_some_and(|settings| not_here(settings, &command).is_some()) {
+    if app.config.room(room).is_some_and(|settings| refusal_in_room(settings, &command).is_some()) {
         return Ok(ExpectedAudience::PrivateNow);
     }
     Ok(match command {

@@ -40,7 +40,7 @@ pub async fn open(app: &App, actor: &Actor, id: RequestId, now: Timestamp) -> Re
             let late = |_| Err(format!("the Git host did not answer within {} s", WITHIN.as_secs()));
             let opened = tokio::time::timeout(WITHIN, opening).await.unwrap_or_else(late);
             if let Ok(pull) = &opened {
-                app.ledger.keep_pull_request(id, pull, actor.as_str(), now).await?;
+                app.ledger.store_pull_request(id, pull, actor.as_str(), now).await?;
             }
             opened
         }

@@ -32,7 +32,11 @@ pub async fn list(app: &App, caller: &Caller) -> CommandResult {
 /// Suggests complete commands for an `approve`, `deny` or `take` without an id, if there are only a
 /// few choices. Show the text only to the caller. It has no buttons, because people should see the
 /// plan before they decide.
-pub async fn with_ids(app: &App, caller: &Caller, typed: &str) -> Result<Option<String>, LedgerError> {
+pub async fn suggest_request_ids(
+    app: &App,
+    caller: &Caller,
+    typed: &str,
+) -> Result<Option<String>, LedgerError> {
     let lines: Vec<String> = match typed.trim().trim_start_matches('/').to_ascii_lowercase().as_str() {
         command @ ("approve" | "deny" | "reject") => {
             let (command, why) =

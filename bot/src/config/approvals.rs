@@ -1,6 +1,6 @@
 //! `[approvals]`: the URLs to which Petrel may post decisions about external approvals.
 
-use super::slack::is_loopback;
+use actions::outside::is_loopback;
 use ledger::{Ask, action_name};
 use reqwest::Url;
 use serde::Deserialize;

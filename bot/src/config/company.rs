@@ -2,7 +2,8 @@
 //! `[[agent]]`.
 
 use super::token::read_token;
-use super::{secret::Sources, slack::is_loopback, value::is_name};
+use super::{secret::Sources, value::is_name};
+use actions::outside::is_loopback;
 use actions::webhook::WebhookAddress;
 use reqwest::Url;
 use secrecy::SecretString;

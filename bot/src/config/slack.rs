@@ -1,10 +1,9 @@
 //! `[slack]`: the connection between Petrel and Slack.
 
 use super::secret::Sources;
-use reqwest::Url;
+use actions::outside::is_loopback;
 use secrecy::{ExposeSecret, SecretString};
 use serde::Deserialize;
-use std::net::IpAddr;
 use std::path::PathBuf;
 
 #[derive(Clone, Debug)]
@@ -92,13 +91,6 @@ fn kind(token: &SecretString, prefix: &str, key: &str) -> Result<(), String> {
     Err(format!("[slack] {key} must begin with {prefix}, but its value is {is}"))
 }
 
-/// Whether a URL points to this machine. Only such URLs may use plain HTTP.
-pub fn is_loopback(base: &str) -> bool {
-    let Ok(url) = Url::parse(base) else { return false };
-    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -151,18 +143,5 @@ mod tests {
         assert_eq!(with("http://127.0.0.1:9/api/").unwrap().api_url, "http://127.0.0.1:9/api");
         assert!(with("https://slack.example.org/api").is_ok());
         assert!(with("http://slack.example.org/api").unwrap_err().contains("https://"));
-    }
-
-    #[test]
-    fn only_this_machine_may_be_without_tls() {
-        for near in ["http://127.0.0.1:9/api", "http://localhost", "http://[::1]:80/api", "https://127.1.2.3"]
-        {
-            assert!(is_loopback(near), "{near}");
-        }
-        for far in
-            ["https://slack.com/api", "http://127.0.0.1.example.com", "http://10.0.0.1", "localhost", ""]
-        {
-            assert!(!is_loopback(far), "{far}");
-        }
     }
 }

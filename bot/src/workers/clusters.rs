@@ -49,9 +49,9 @@ pub async fn count_unreachable(app: App) {
         let asked = join_all(clusters.iter().map(Cluster::answers));
         // Stop waiting for a slow cluster when Petrel stops.
         let Some(answers) = app.stop.run_until_cancelled(asked).await else { return };
-        app.metrics.unreachable_clusters(answers.iter().filter(|answers| !**answers).count());
+        app.metrics.set_unreachable_clusters(answers.iter().filter(|answers| !**answers).count());
         let asked = join_all(clusters.iter().map(Cluster::missing_watch_rights));
         let Some(missing) = app.stop.run_until_cancelled(asked).await else { return };
-        app.metrics.unwatchable_clusters(missing.iter().filter(|rights| !rights.is_empty()).count());
+        app.metrics.set_unwatchable_clusters(missing.iter().filter(|rights| !rights.is_empty()).count());
     }
 }

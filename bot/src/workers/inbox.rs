@@ -8,12 +8,12 @@ use crate::{
     app::App,
     cards::{self, ButtonAction, Card, CardField, Tone, draw, incident},
     commands::{
-        answer::{IncomingCommand, answer_line, answer_message},
+        answer::{IncomingCommand, answer_command, answer_command_sent_at},
         decide::{answer, cancel, vote},
         drift::{self, DriftClickOutcome},
         files,
         intervene::intervene,
-        line::{self, not_for_room},
+        line::{self, room_refusal_card},
         people, pull_request,
         reply::{Caller, Reply},
     },
@@ -82,7 +82,7 @@ pub async fn begin(app: &App, inbound: &ClaimedEvent) -> Option<InboxOutcome> {
 pub async fn finish(app: &App, inbound: &ClaimedEvent, unsent: Option<&Card>) {
     let finished = match unsent {
         Some(card) => answer_privately(app, inbound, card).await,
-        None => app.ledger.handled(inbound).await,
+        None => app.ledger.mark_handled(inbound).await,
     };
     if let Err(error) = finished {
         put_back(app, inbound, &error).await;
@@ -146,7 +146,9 @@ async fn rescue(app: &App, inbound: &ClaimedEvent) -> Result<(), LedgerError> {
     {
         let guard = json!(line::guard(app, &inbound.room, text));
         let shown = people::without_code(text);
-        app.ledger.room_line(&inbound.key, &inbound.room, &inbound.actor, shown, &guard, inbound.at).await?;
+        app.ledger
+            .store_room_line(&inbound.key, &inbound.room, &inbound.actor, shown, &guard, inbound.at)
+            .await?;
     }
     if inbound.attempts() > MAX_ATTEMPTS {
         return give_up(app, inbound).await;
@@ -179,7 +181,7 @@ async fn through_outbox(app: &App, inbound: &ClaimedEvent) -> Result<(), LedgerE
 /// Stores a private answer before it marks the event as handled, so that a crash loses no answer.
 async fn answer_privately(app: &App, inbound: &ClaimedEvent, card: &Card) -> Result<(), LedgerError> {
     app.ledger.post(&key(inbound), &inbound.room, Some(&inbound.actor), &draw::json(card)).await?;
-    app.ledger.handled(inbound).await
+    app.ledger.mark_handled(inbound).await
 }
 
 fn key(inbound: &ClaimedEvent) -> String {
@@ -254,9 +256,9 @@ async fn attempt(app: &App, inbound: &ClaimedEvent) -> Result<InboxOutcome, Ledg
         Reply::Refused(refusal) => InboxOutcome::Private(refused(app, inbound, &refusal).await?),
     };
     if matches!(handled, InboxOutcome::Shown) {
-        app.ledger.handled(inbound).await?;
+        app.ledger.mark_handled(inbound).await?;
     }
-    app.metrics.event(Timestamp::now().duration_since(inbound.at).try_into().unwrap_or_default());
+    app.metrics.inbox_duration.observe(Timestamp::now().duration_since(inbound.at).as_secs_f64().max(0.0));
     Ok(handled)
 }
 
@@ -293,7 +295,7 @@ async fn reply(app: &App, inbound: &ClaimedEvent) -> Result<Reply, LedgerError> 
             let id = RequestId(inbound.id.0);
             let incoming =
                 IncomingCommand { id, actor, room: Some(&inbound.room), key: &key(inbound), text, now };
-            return answer_message(app, incoming, inbound.sent_at).await;
+            return answer_command_sent_at(app, incoming, inbound.sent_at).await;
         }
         ChatEvent::Files { text, urls } => {
             let text = match app.gate.who(actor).await? {
@@ -312,14 +314,14 @@ async fn reply(app: &App, inbound: &ClaimedEvent) -> Result<Reply, LedgerError> 
                 text: &text,
                 now,
             };
-            return answer_message(app, incoming, inbound.sent_at).await;
+            return answer_command_sent_at(app, incoming, inbound.sent_at).await;
         }
         ChatEvent::Click { button, subject, digest, reason, typed } => {
             (button, *subject, digest, reason, typed)
         }
     };
     if let Some(room) = app.config.room(&inbound.room).filter(|room| !room.takes_button(button)) {
-        return Ok(Reply::private(not_for_room(room, button)));
+        return Ok(Reply::private(room_refusal_card(room, button)));
     }
     let Some(action) = ButtonAction::named(button) else {
         return Ok(Reply::private_error(Card {
@@ -379,7 +381,7 @@ async fn click_on_drift(
         Ok(DriftClickOutcome::Command(typed)) => {
             let (id, room) = (RequestId(inbound.id.0), caller.room.as_ref());
             let incoming = IncomingCommand { id, actor, room, key: &caller.key, text: &typed, now };
-            answer_line(app, incoming).await
+            answer_command(app, incoming).await
         }
         Ok(DriftClickOutcome::Answered(reply)) => Ok(reply),
         Err(stop) => stop.into_reply(),

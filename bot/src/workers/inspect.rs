@@ -142,7 +142,7 @@ pub async fn run(
     let _turn = TURNS.acquire().await;
     let results = inspect(&app.healer, cluster, selection, now).await?;
     for one in &results {
-        app.metrics.inspected(
+        app.metrics.record_inspection(
             cluster.name(),
             &one.check,
             one.error.is_none(),

@@ -3,7 +3,7 @@
 
 use crate::app::App;
 use crate::cards::request;
-use crate::commands::answer::{IncomingCommand, answer_line};
+use crate::commands::answer::{IncomingCommand, answer_command};
 use crate::commands::reply::Reply;
 use crate::interfaces::operations::object::{API, ENDED, FINALIZER, KIND, Operation, has_ended};
 use actions::cluster::{Cluster, ClusterError, WriteMode};
@@ -123,7 +123,7 @@ async fn follow(app: &App, operation: &Operation, is_deleted: bool) -> Result<Va
                 Err(why) => return Ok(ended("Invalid", why)),
             };
             let incoming = IncomingCommand { id: *id, actor, room: None, key: &key, text, now };
-            match answer_line(app, incoming).await? {
+            match answer_command(app, incoming).await? {
                 Reply::Request(request) => *request,
                 Reply::Refused(refusal) => return Ok(ended("Refused", &refusal.to_string())),
                 Reply::Public(card)

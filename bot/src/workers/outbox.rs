@@ -177,7 +177,7 @@ async fn deliver(
     let started = Instant::now();
     let (stored, pause) = match draw_and_send(app, chat, last_drawn, delivery, claimed_at).await {
         Ok(sent) => {
-            app.metrics.delivery(started.elapsed());
+            app.metrics.delivery_duration.observe(started.elapsed().as_secs_f64());
             (store_success(app, delivery, sent).await, None)
         }
         Err(undelivered) => {
@@ -261,7 +261,7 @@ async fn handle_failure(
         tell_requester(app, delivery).await?;
         return app.ledger.undelivered(delivery, &why, Duration::ZERO, Duration::ZERO).await.map(drop);
     }
-    app.metrics.undelivered(room.platform());
+    app.metrics.count_delivery_failure(room.platform());
     tracing::warn!(card.id = %card, %room, attempts, why, "cannot deliver a card; trying again");
     let given_up = match kind {
         FailureKind::Gone => app.ledger.deleted(delivery, &why).await?,

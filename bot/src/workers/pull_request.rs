@@ -44,7 +44,7 @@ async fn look(app: &App, merge: &Actor, now: Timestamp) -> Result<(), LedgerErro
         {
             continue;
         }
-        app.ledger.keep_pull_request(id, &PullRequest { state, ..known }, merge.as_str(), now).await?;
+        app.ledger.store_pull_request(id, &PullRequest { state, ..known }, merge.as_str(), now).await?;
     }
     Ok(())
 }

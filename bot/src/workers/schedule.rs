@@ -7,7 +7,7 @@
 
 use crate::app::App;
 use crate::cards::{Card, Tone, code_span, draw, visible::without_backticks};
-use crate::commands::answer::{IncomingCommand, answer_line};
+use crate::commands::answer::{IncomingCommand, answer_command};
 use crate::commands::grammar::{ParseContext, ParsedCommand, parse};
 use crate::commands::line::{ask_without_room, guard};
 use crate::commands::reply::Reply;
@@ -238,7 +238,7 @@ async fn answer(
 ) -> Result<(), LedgerError> {
     let ScheduledCommand { actor, room, line, .. } = scheduled;
     let incoming = IncomingCommand { id: RequestId::new(), actor, room: None, key, text: line, now };
-    let why = match answer_line(app, incoming).await? {
+    let why = match answer_command(app, incoming).await? {
         Reply::Public(card) | Reply::PublicError(card) => {
             return app.ledger.post(key, room, None, &draw::json(&card)).await.map(drop);
         }

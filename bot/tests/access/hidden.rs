@@ -14,7 +14,7 @@ use axum::{body::Body, http::Request as HttpRequest};
 use bot::{
     cards::{ButtonToken, Card, Tone, draw},
     commands::{
-        answer::{IncomingCommand, answer_line},
+        answer::{IncomingCommand, answer_command},
         grammar::OwnCommand,
         reply::Reply,
     },
@@ -96,7 +96,7 @@ async fn a_cluster_in_which_a_person_may_read_nothing_looks_as_if_it_did_not_exi
         let (id, actor) = (RequestId::new(), actor("eve"));
         let (key, text) = (id.to_string(), format!("{command} deploy/cart -n shop -c {cluster}"));
         let incoming = IncomingCommand { id, actor: &actor, room: None, key: &key, text: &text, now };
-        let reply = answer_line(&env.app, incoming).await.unwrap();
+        let reply = answer_command(&env.app, incoming).await.unwrap();
         format!("{reply:?}").replace(cluster, "CLUSTER").replace("prod-eu", "CLUSTER")
     };
     for command in ["drift", "owner", "versions", "timeline"] {

@@ -140,7 +140,7 @@ async fn a_drill_without_a_fault_or_with_an_unreadable_report_blocks_no_other_dr
     assert_eq!(env.post("ann", "drill oom deploy/checkout").await, None);
     let unreadable = env.titled("ops", "ann", "Drill oom").await.subject.unwrap().as_request();
     let (key, now) = ("oom".to_string(), Timestamp::now());
-    ledger.keep_drill(&DrillRow { request: unreadable, key, doc: 7.into(), ended_at: now }).await.unwrap();
+    ledger.store_drill(&DrillRow { request: unreadable, key, doc: 7.into(), ended_at: now }).await.unwrap();
 
     env.delete("apps/v1", "Deployment", Some("shop"), "checkout");
     assert_eq!(env.click("bob", "approve", &card).await, None);

@@ -31,7 +31,7 @@ async fn receive_and_crash(ledger: &Ledger, line: &str) {
 
 /// Shows ann's command in the room, as the console does. The command is also its key.
 async fn show_line(ledger: &Ledger, line: &str) {
-    ledger.room_line(line, &ops(), &actor("ann"), line, &json!({}), Timestamp::now()).await.unwrap();
+    ledger.store_room_line(line, &ops(), &actor("ann"), line, &json!({}), Timestamp::now()).await.unwrap();
 }
 
 async fn messages_for(ledger: &Ledger, viewer: &str) -> Vec<RoomMessage> {
@@ -150,7 +150,7 @@ async fn expired_rows_are_deleted_in_batches() {
     for key in 0..600 {
         let arrival = typed_by_ann(&key.to_string(), "help");
         let event = ledger.receive(&arrival, "worker", LEASE, now - over_a_week).await.unwrap().unwrap();
-        ledger.handled(&event).await.unwrap();
+        ledger.mark_handled(&event).await.unwrap();
     }
     show_line(ledger, "help").await;
     assert_eq!(prune(&env.app, now).await.unwrap(), 0, "nothing was handled long ago");

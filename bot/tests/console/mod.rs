@@ -47,7 +47,7 @@ async fn pictures_need_a_session() {
         png: b"PNG".to_vec(),
         guard: json!({}),
     };
-    console.app.ledger.keep_picture(&kept, Timestamp::now()).await.unwrap();
+    console.app.ledger.store_picture(&kept, Timestamp::now()).await.unwrap();
     let picture = Some(cards::Picture { id: kept.id, alt: kept.alt.clone() });
     let shown = Card { picture, ..Card::titled(cards::Tone::Neutral, "Load") };
     console.app.ledger.post("k", &RoomId("console:ops".into()), None, &draw::json(&shown)).await.unwrap();

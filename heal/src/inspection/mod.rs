@@ -58,7 +58,7 @@ pub async fn inspect(
     };
     event::report(&healer.ledger, name, &results, is_done, &accepted, now).await?;
     let rows: Vec<(String, Value)> = results.iter().map(|one| (one.check.clone(), json!(one))).collect();
-    healer.ledger.keep_inspected(name, &rows, now).await?;
+    healer.ledger.store_inspection_results(name, &rows, now).await?;
     Ok(results)
 }
 

@@ -8,7 +8,7 @@ use actions::runbook::Runbook;
 use ledger::Risk;
 use serde_json::{Map, Value, json};
 
-/// The parameter for the namespace of a target that is written in quotes.
+/// The parameter that sets the namespace of a quoted target.
 /// Without it, the target is in the namespace of the event.
 pub const NAMESPACE: &str = "namespace";
 

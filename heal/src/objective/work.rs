@@ -141,7 +141,7 @@ async fn measure_cluster(
         };
         record.error = measured.err().map(|error| error.to_string());
         let (name, doc) = (objective.name.clone(), json!(record));
-        ledger.keep_objective(&MeasuredObjective { cluster: cluster.into(), name, doc }, now).await?;
+        ledger.store_objective(&MeasuredObjective { cluster: cluster.into(), name, doc }, now).await?;
         let Some(prometheus) = here.prometheus().ok().filter(|_| record.error.is_none()) else {
             unknown.extend([BURN, LOAD].map(|name| event::fingerprint(objective, name)));
             continue;

@@ -13,7 +13,7 @@ pub const MAX_CHARTS: i64 = 20;
 impl Ledger {
     /// Stores a packed chart and returns its id. Returns `None` if the person has too many charts.
     /// An identical chart is stored only once.
-    pub async fn keep_chart(
+    pub async fn store_chart(
         &self,
         person: &Person,
         archive: &[u8],

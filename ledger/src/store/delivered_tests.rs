@@ -22,7 +22,7 @@ impl Shown {
     }
 
     async fn bump(&self) {
-        self.ledger.progress(&self.fence, "4 of 6 pods ready", NOW).await.unwrap();
+        self.ledger.store_progress(&self.fence, "4 of 6 pods ready", NOW).await.unwrap();
     }
 
     async fn claim(&self) -> Vec<Delivery> {

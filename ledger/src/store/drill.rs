@@ -59,14 +59,14 @@ impl Ledger {
                 drills.push(request);
             } else {
                 let (key, doc, ended_at) = (String::new(), Value::Null, timestamp(row.ended_at));
-                self.keep_drill(&DrillRow { request, key, doc, ended_at }).await?;
+                self.store_drill(&DrillRow { request, key, doc, ended_at }).await?;
             }
         }
         Ok(drills)
     }
 
     /// Stores the report of a drill, unless it already has one.
-    pub async fn keep_drill(&self, row: &DrillRow) -> Result<()> {
+    pub async fn store_drill(&self, row: &DrillRow) -> Result<()> {
         let query = sqlx::query!(
             "/* drill.keep */ insert into drill (request, key, doc, ended_at) values ($1, $2, $3::text::json, $4)
              on conflict do nothing",

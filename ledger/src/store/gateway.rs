@@ -54,7 +54,7 @@ impl Ledger {
 
     /// Stores the session, but only while this replica holds the lease. Returns whether it was
     /// stored.
-    pub async fn keep_gateway_session(
+    pub async fn store_gateway_session(
         &self,
         lease: &Lease,
         application: &str,

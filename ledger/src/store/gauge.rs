@@ -19,7 +19,7 @@ pub struct Gauges {
     /// kept refusing them. See [`Ledger::rooms_given_up`].
     pub given_up_cards: u64,
     /// Number of commands and clicks that nobody has handled yet.
-    pub unhandled_events: u64,
+    pub unhandled_inbox_messages: u64,
     /// Number of events from intakes that have not been applied to incidents yet.
     pub waiting_events: u64,
     pub open_incidents: u64,
@@ -76,7 +76,7 @@ impl Ledger {
             overdue_undos: counts.overdue_undos as u64,
             undelivered_cards: counts.undelivered_cards as u64,
             given_up_cards: counts.given_up_cards as u64,
-            unhandled_events: counts.unhandled_events as u64,
+            unhandled_inbox_messages: counts.unhandled_events as u64,
             waiting_events: counts.waiting_events as u64,
             open_incidents: counts.open_incidents as u64,
             blocked_rules: counts.blocked_rules as u64,
@@ -88,7 +88,7 @@ impl Ledger {
 
     /// Returns permissions of the connected role that would allow it to falsify the audit log, such
     /// as `UPDATE on entry`. The list should be empty.
-    pub async fn rights_on_record(&self) -> Result<Vec<String>> {
+    pub async fn unsafe_audit_log_rights(&self) -> Result<Vec<String>> {
         let query = sqlx::query_scalar!(
             r#"select p || ' on ' || t as "right!"
              from unnest(array['entry', 'seal']) t, unnest(array['INSERT', 'UPDATE', 'DELETE', 'TRUNCATE']) p

@@ -315,7 +315,7 @@ impl Ledger {
     }
 
     /// Marks an event as handled. Does nothing if another worker has claimed the event.
-    pub async fn handled(&self, event: &ClaimedEvent) -> Result<()> {
+    pub async fn mark_handled(&self, event: &ClaimedEvent) -> Result<()> {
         let query = sqlx::query!(
             "/* inbox.handled */ update inbox set handled_at = clock_timestamp() where id = $1 and token = $2",
             event.id.0,

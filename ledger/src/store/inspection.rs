@@ -30,7 +30,7 @@ struct AcceptedRow {
 
 impl Ledger {
     /// Replaces the stored results of these checks.
-    pub async fn keep_inspected(
+    pub async fn store_inspection_results(
         &self,
         cluster: &str,
         results: &[(String, Value)],

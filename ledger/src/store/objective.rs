@@ -23,7 +23,7 @@ struct ObjectiveRow {
 }
 
 impl Ledger {
-    pub async fn keep_objective(&self, measured: &MeasuredObjective, now: Timestamp) -> Result<()> {
+    pub async fn store_objective(&self, measured: &MeasuredObjective, now: Timestamp) -> Result<()> {
         let MeasuredObjective { cluster, name, doc } = measured;
         let doc = without_nul(&doc.to_string());
         let signature = self.keys.sign("objective", &(cluster, name, &doc));

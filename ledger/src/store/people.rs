@@ -239,7 +239,7 @@ impl Ledger {
             }
         };
         if let RedeemOutcome::Linked(offer) = &redeemed {
-            self.keep_link(&mut tx, offer, actor, now).await.map_err(failed)?;
+            self.store_link(&mut tx, offer, actor, now).await.map_err(failed)?;
         }
         let query = sqlx::query!(
             "/* people.redeem */ insert into entry (at, kind, actor, body) values ($1, $2, $3, $4::text::json)",
@@ -253,7 +253,7 @@ impl Ledger {
         Ok(redeemed)
     }
 
-    async fn keep_link(
+    async fn store_link(
         &self,
         tx: &mut PgConnection,
         offer: &LinkOffer,

@@ -28,7 +28,7 @@ fn signed_picture(picture: &StoredPicture) -> impl Serialize {
 
 impl Ledger {
     /// Stores a picture. Replaces a row with the same id, which may be forged.
-    pub async fn keep_picture(&self, picture: &StoredPicture, now: Timestamp) -> Result<()> {
+    pub async fn store_picture(&self, picture: &StoredPicture, now: Timestamp) -> Result<()> {
         let db_error = sql("store a picture");
         let mut tx = self.begin().await.map_err(db_error)?;
         let query = sqlx::query!("delete from picture where id = $1", picture.id.0);

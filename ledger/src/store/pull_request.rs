@@ -43,7 +43,7 @@ struct PullRow {
 
 impl Ledger {
     /// Stores a new pull request, or the new state of a known one.
-    pub async fn keep_pull_request(
+    pub async fn store_pull_request(
         &self,
         request: RequestId,
         pull: &PullRequest,

@@ -134,7 +134,7 @@ impl MessageRow {
 
 impl Ledger {
     /// Stores a message that a person typed. Repeating the call with the same key does nothing.
-    pub async fn room_line(
+    pub async fn store_room_line(
         &self,
         key: &str,
         room: &RoomId,
@@ -194,7 +194,7 @@ impl Ledger {
 
     /// Posts a card, or edits its message if the room already shows it. Returns the message's id.
     /// Changes nothing if another worker has claimed the delivery.
-    pub async fn room_card(&self, delivery: &Delivery, card: &Value, now: Timestamp) -> Result<i64> {
+    pub async fn store_room_card(&self, delivery: &Delivery, card: &Value, now: Timestamp) -> Result<i64> {
         let failed = sql("put a card in a room");
         let card = card.to_string();
         let fields = SignedCard {
@@ -307,7 +307,7 @@ impl Ledger {
     }
 
     /// Marks a room as read up to a message.
-    pub async fn read_up_to(&self, room: &RoomId, reader: &Actor, message: i64) -> Result<()> {
+    pub async fn mark_read_up_to(&self, room: &RoomId, reader: &Actor, message: i64) -> Result<()> {
         let query = sqlx::query!(
             "/* room.read */ insert into room_read (reader, place, message) values ($1, $2, $3)
              on conflict (reader, place) do update set message = excluded.message

@@ -109,7 +109,7 @@ impl Ledger {
 
     /// Stores a line of progress for the card, such as `4 of 6 pods ready`, and the new end of
     /// verification.
-    pub async fn progress(&self, fence: &Fence, line: &str, verify_until: Timestamp) -> Result<()> {
+    pub async fn store_progress(&self, fence: &Fence, line: &str, verify_until: Timestamp) -> Result<()> {
         self.write_progress(fence, line, ProgressKind::Normal { verify_until }).await
     }
 

@@ -161,7 +161,7 @@ impl Reader {
                 self.tick();
                 last_search = Some(Instant::now());
             }
-            // Lines that are read before the rules are loaded would never be checked.
+            // Read only after the rules are loaded; otherwise no rule would check these lines.
             if self.has_rules {
                 backlog = self.read(backlog);
             }

@@ -14,18 +14,18 @@ const MAX_VALUE_BYTES: usize = 200;
 
 /// The last records of a log that matched a rule, oldest first.
 #[derive(Default)]
-pub(super) struct Samples(VecDeque<Sample>);
+pub(super) struct Samples(VecDeque<ExcerptSample>);
 
-struct Sample {
+struct ExcerptSample {
     counter_key: String,
     unmasked_text: String,
 }
 
 impl Samples {
-    /// Keeps the text of a record. If its counter or the whole log has too many samples, drops the
+    /// Stores the text of a record. If its counter or the whole log has too many samples, drops the
     /// oldest of them.
-    pub fn keep(&mut self, counter_key: &str, text: &[u8]) {
-        let is_of_counter = |sample: &Sample| sample.counter_key == counter_key;
+    pub fn store(&mut self, counter_key: &str, text: &[u8]) {
+        let is_of_counter = |sample: &ExcerptSample| sample.counter_key == counter_key;
         if self.0.iter().filter(|sample| is_of_counter(sample)).count() == MAX_LINES
             && let Some(oldest) = self.0.iter().position(is_of_counter)
         {
@@ -34,7 +34,7 @@ impl Samples {
             self.0.pop_front();
         }
         let unmasked_text = String::from_utf8_lossy(&text[..text.len().min(2 * MAX_LINE_BYTES)]).into_owned();
-        self.0.push_back(Sample { counter_key: counter_key.to_string(), unmasked_text });
+        self.0.push_back(ExcerptSample { counter_key: counter_key.to_string(), unmasked_text });
     }
 
     /// Removes all samples of a counter. Returns the masked texts of the newest `limit` of them.

@@ -230,7 +230,7 @@ impl Log {
             }
             return;
         }
-        self.samples.keep(&key, raw.text);
+        self.samples.store(&key, raw.text);
         if !is_reached {
             return;
         }

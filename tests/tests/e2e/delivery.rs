@@ -63,7 +63,7 @@ async fn a_card_waits_some_seconds_for_its_picture_and_is_then_posted_without_it
     let (id, alt) = (PictureId::new(), "load of checkout".to_string());
     let picture = json!({"id": id, "alt": alt});
     let stored = StoredPicture { id, alt, svg: "<svg/>".into(), png: vec![1; 4], guard: json!({}) };
-    env.ledger.keep_picture(&stored, Timestamp::now()).await.expect("a picture");
+    env.ledger.store_picture(&stored, Timestamp::now()).await.expect("a picture");
     let room = RoomId(format!("slack:{}:{ops}", slack::TEAM));
     for (title, rejections) in [("ready soon", 2), ("never ready", 9)] {
         for _ in 0..rejections {

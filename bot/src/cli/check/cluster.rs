@@ -98,7 +98,7 @@ async fn rights(cluster: &Cluster, policy: &Policy, what: &str, report: &CheckRe
 /// Prometheus is fine.
 async fn prometheus(cluster: &Cluster, report: &mut CheckReport) {
     let Ok(prometheus) = cluster.prometheus() else { return };
-    let what = format!("prometheus of {}", cluster.name());
+    let what = format!("Prometheus for cluster {}", cluster.name());
     match prometheus.look(Timestamp::now()).await {
         Ok(look) if look.missing.is_empty() => {
             let latency = look.latency.as_millis();

@@ -55,7 +55,7 @@ async fn look(ledger: &Ledger, report: &mut CheckReport) -> Result<(), LedgerErr
             "invite the bot again, or remove the [[room]]",
         );
     }
-    let rights = ledger.rights_on_record().await?;
+    let rights = ledger.unsafe_audit_log_rights().await?;
     if rights.is_empty() {
         report.ok("audit log", "Petrel's database role can add entries, but cannot change them");
     } else {

@@ -150,7 +150,7 @@ pub(super) enum QueryOutcome {
 impl QueryRecord<'_> {
     pub async fn write(&self, app: &App, caller: &Caller, outcome: QueryOutcome) -> Result<(), LedgerError> {
         let duration = self.started.elapsed();
-        app.metrics.query(duration);
+        app.metrics.query_duration.observe(duration.as_secs_f64());
         let kind = match outcome {
             QueryOutcome::Answered => entry_kind::QUERY_ANSWERED,
             QueryOutcome::Refused => entry_kind::QUERY_REFUSED,

@@ -170,7 +170,7 @@ impl GroupSum {
 }
 
 /// One row of the table.
-struct Group {
+struct CostGroup {
     name: String,
     sum: GroupSum,
 }
@@ -254,10 +254,12 @@ impl Costs<'_> {
             GroupBy::Workload => format!("{}/{} {}", workload.cluster, workload.namespace, workload.owner),
             GroupBy::Team => team_of(object, &workload, index),
         });
-        let mut groups: Vec<Group> = sums.into_iter().map(|(name, sum)| Group { name, sum }).collect();
+        let mut groups: Vec<CostGroup> =
+            sums.into_iter().map(|(name, sum)| CostGroup { name, sum }).collect();
         groups.sort_by(|a, b| b.sum.cost.total_cmp(&a.sum.cost));
         let total_cost = self.prices.words(groups.iter().map(|group| group.sum.cost).sum());
-        let header = [by.name(), "per month", "not needed", "requested", "used", "forecast", "GPUs", "disks"];
+        let header =
+            [by.name(), "per month", "possible saving", "requested", "used", "forecast", "GPUs", "disks"];
         let savings = self.largest_savings();
         let buttons = savings.iter().enumerate().map(|(number, saving)| {
             Button::command(&format!("save-{number}"), &saving.button_label, saving.command.clone())
@@ -344,7 +346,7 @@ impl Costs<'_> {
         clusters
     }
 
-    fn describe_total_saving(&self, groups: &[Group]) -> String {
+    fn describe_total_saving(&self, groups: &[CostGroup]) -> String {
         if !groups.iter().any(|group| group.sum.has_saving_estimate()) {
             return "Petrel needs one day of usage data to estimate savings.".into();
         }
@@ -358,7 +360,7 @@ impl Costs<'_> {
     }
 
     /// Returns the table cells of one group.
-    fn row(&self, Group { name, sum }: &Group) -> Vec<String> {
+    fn row(&self, CostGroup { name, sum }: &CostGroup) -> Vec<String> {
         let resources = |cores, bytes| format!("{}, {}", amount("cpu", cores), amount("memory", bytes));
         let unknown = || if sum.pods > 0 { "no data yet" } else { "-" }.to_string();
         let used = sum.cpu.used.zip(sum.memory.used).map(|(cores, bytes)| resources(cores, bytes));

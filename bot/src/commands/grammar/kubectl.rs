@@ -21,7 +21,7 @@ pub fn accept(mut words: Vec<Word>) -> Vec<Word> {
         first.text = name.to_string();
     }
     let kubectl = usize::from(words.first().is_some_and(|word| is_kubectl(&word.text)));
-    let options = options(words.get(kubectl..).unwrap_or_default());
+    let options = count_leading_options(words.get(kubectl..).unwrap_or_default());
     let mut words = rollout_as_describe(words, kubectl + options);
     if !words.get(kubectl + options).is_some_and(is_query) {
         return with_own_options(words);
@@ -35,7 +35,7 @@ pub fn accept(mut words: Vec<Word>) -> Vec<Word> {
 /// revisions. `at` is the position of the command in `words`.
 fn rollout_as_describe(mut words: Vec<Word>, at: usize) -> Vec<Word> {
     if words.get(at).is_some_and(|word| word.text.eq_ignore_ascii_case("rollout")) {
-        let verb = at + 1 + options(&words[at + 1..]);
+        let verb = at + 1 + count_leading_options(&words[at + 1..]);
         if words.get(verb).is_some_and(|word| matches!(word.text.as_str(), "status" | "history")) {
             words.remove(verb);
             words[at].text = "describe".into();
@@ -108,7 +108,7 @@ fn with_target(mut words: Vec<Word>) -> Vec<Word> {
 }
 
 /// Returns how many of the first words are options and their values.
-fn options(words: &[Word]) -> usize {
+fn count_leading_options(words: &[Word]) -> usize {
     let mut count = 0;
     while let Some(word) = words.get(count).filter(|word| word.text.starts_with('-')) {
         count += if word.text.contains('=') || word.text == "--dry-run" { 1 } else { 2 };
@@ -134,7 +134,7 @@ fn without_output(words: Vec<Word>) -> Vec<Word> {
 }
 
 /// Explains the options of a query that `accept` removes, and what to use instead.
-pub fn ignored(line: &str) -> Option<String> {
+pub fn ignored_options_note(line: &str) -> Option<String> {
     let words = split(line).ok()?;
     let is_get = words.iter().any(|word| word.text.eq_ignore_ascii_case("get"));
     let details = if is_get { " `describe KIND/NAME` shows the details of an object." } else { "" };
@@ -166,7 +166,7 @@ pub fn translate(words: &[Word]) -> Option<Vec<String>> {
     if is_kubectl(texts.first()?) {
         texts.remove(0);
         // kubectl also accepts options before the command.
-        let options = options(&words[words.len() - texts.len()..]);
+        let options = count_leading_options(&words[words.len() - texts.len()..]);
         let length = texts.len();
         texts.rotate_left(options.min(length));
     }
@@ -238,7 +238,7 @@ pub fn translate_word(text: &str) -> Option<Vec<String>> {
 /// Returns the words after `kubectl` and its leading options. Returns `None` for other commands.
 pub fn after_kubectl(words: &[Word]) -> Option<&[Word]> {
     let (_, rest) = words.split_first().filter(|(first, _)| is_kubectl(&first.text))?;
-    rest.get(options(rest)..)
+    rest.get(count_leading_options(rest)..)
 }
 
 /// Explains what to do instead of input that Petrel does not support.
@@ -403,7 +403,7 @@ mod tests {
 
     #[test]
     fn describe_does_not_recommend_itself() {
-        let note = ignored("describe deploy/web -o yaml").unwrap();
+        let note = ignored_options_note("describe deploy/web -o yaml").unwrap();
         assert!(note.contains("YAML") && !note.contains("describe"), "{note}");
     }
 }

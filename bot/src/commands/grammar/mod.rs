@@ -20,7 +20,7 @@ mod usage_error;
 pub(crate) use arguments::{AT, CLUSTER, DRY_RUN, NAMESPACE, WHY};
 pub use complete::{CompletionNames, complete};
 pub use form::{Field, FieldType, fields, line};
-pub use kubectl::ignored;
+pub use kubectl::ignored_options_note;
 pub use moved::{moved, object};
 pub use own::{OwnCommand, of_button};
 pub use parsed::{AskLine, OwnLine, ParseContext, ParsedCommand, QueryLine};

@@ -10,7 +10,7 @@ use crate::{
     app::App,
     cards::{Card, draw, request},
     commands::{
-        answer::{IncomingCommand, answer_line},
+        answer::{IncomingCommand, answer_command},
         grammar,
         reply::Reply,
     },
@@ -60,7 +60,7 @@ pub(super) async fn ask(
     let (id, key) = (RequestId::new(), format!("{actor}:{key}"));
     let incoming =
         IncomingCommand { id, actor: &actor, room: None, key: &key, text: &line, now: Timestamp::now() };
-    let reply = answer_line(&app, incoming).await?;
+    let reply = answer_command(&app, incoming).await?;
     match reply {
         // The caller has just made this request, and so may read it.
         Reply::Request(new) if new.id == id => {

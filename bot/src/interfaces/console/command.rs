@@ -55,7 +55,7 @@ pub(super) async fn send(
             return Ok(draw(&app, &viewer, &name, values, Some(&*wrong), None).await?.into_response());
         }
     };
-    let closed = app.config.room(&room).and_then(|settings| line::not_here(settings, &parsed));
+    let closed = app.config.room(&room).and_then(|settings| line::refusal_in_room(settings, &parsed));
     if let ParsedCommand::Ask(parsed) = parsed
         && parsed.dry_run
     {

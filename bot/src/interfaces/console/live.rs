@@ -310,7 +310,7 @@ impl PageStream {
         }
         // Mark the messages as read. A hidden page closes its stream, so an open one is visible.
         if let (Some(newest), OpenPage::Room(room)) = (newest, &self.page) {
-            self.app.ledger.read_up_to(room, &actor, newest).await?;
+            self.app.ledger.mark_read_up_to(room, &actor, newest).await?;
         }
         Ok(Browser::Connected)
     }

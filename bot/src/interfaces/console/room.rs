@@ -14,7 +14,7 @@ use crate::app::App;
 use crate::cards::ButtonAction;
 use crate::cards::{Card, draw::refusal};
 use crate::commands::{
-    answer::{IncomingCommand, answer_line},
+    answer::{IncomingCommand, answer_command},
     grammar, line, people,
     reply::Reply,
 };
@@ -99,7 +99,7 @@ async fn draw_room(
     let since = Timestamp::now();
     let (messages, older) = messages(app, viewer, &room_id, before, since).await?;
     if let Some(newest) = messages.last().filter(|_| before.is_none()) {
-        app.ledger.read_up_to(&room_id, &viewer.actor, newest.id).await?;
+        app.ledger.mark_read_up_to(&room_id, &viewer.actor, newest.id).await?;
     }
     let clusters = app.clusters_for(&viewer.who(), since).listed;
     let config = app.config.room(&room_id);
@@ -258,7 +258,7 @@ async fn answer_in_place(
             text,
             now,
         };
-        let reply = answer_line(app, incoming).await?;
+        let reply = answer_command(app, incoming).await?;
         return Ok(match reply {
             Reply::Request(request) => opened(request.id),
             Reply::Refused(why) => shown(&refusal(&why)),
@@ -301,7 +301,7 @@ pub(super) async fn send(
     // Show the command before its answer. The key prevents a second message after a retry.
     let guard = json!(line::guard(app, room, text));
     let shown = people::without_code(text);
-    let line = app.ledger.room_line(&key, room, &viewer.actor, shown, &guard, now).await?;
+    let line = app.ledger.store_room_line(&key, room, &viewer.actor, shown, &guard, now).await?;
     let request = inbound.as_ref().map(|inbound| RequestId(inbound.id.0));
     Ok(Sent { line, request, whisper: handle(app, inbound).await? })
 }

@@ -216,7 +216,7 @@ async fn run(
     let mut counted = None;
     loop {
         if session.is_ready() && counted.is_none() {
-            counted = Some(discord.app.metrics.chat_connection("discord"));
+            counted = Some(discord.app.metrics.count_chat_connection("discord"));
         }
         tokio::select! {
             () = &mut *stop => return Disconnect::Stopped,

@@ -109,7 +109,7 @@ async fn store_regularly(listener: &GatewayListener, lease: &Lease) -> std::conv
 async fn store(listener: &GatewayListener, lease: &Lease) {
     let Some(session) = listener.resumable_session() else { return };
     let (ledger, application) = (&listener.discord.app.ledger, listener.discord.api.application_id());
-    match ledger.keep_gateway_session(lease, application, &session).await {
+    match ledger.store_gateway_session(lease, application, &session).await {
         Ok(true) => {}
         Ok(false) => tracing::debug!("another replica owns the session with Discord's gateway"),
         Err(error) => tracing::warn!(%error, "cannot store the session with Discord's gateway"),

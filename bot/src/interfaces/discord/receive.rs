@@ -93,7 +93,7 @@ pub async fn receive(
         InteractionSource::Modal { button: Ok(action), reason, typed } => action.event(reason, typed),
     };
     let (acknowledged, at_once) = match &event {
-        ChatEvent::Line { text } => match line::expected(app, &actor, &room, text, now).await? {
+        ChatEvent::Line { text } => match line::expected_audience(app, &actor, &room, text, now).await? {
             ExpectedAudience::ForRoom => (Acknowledged::Public, false),
             ExpectedAudience::PrivateNow => (Acknowledged::Private, true),
             ExpectedAudience::PrivateLater => (Acknowledged::Private, false),

@@ -6,7 +6,7 @@ use crate::{
     app::App,
     cards::{Card, CardField, Tone, draw, request},
     commands::{
-        answer::{IncomingCommand, answer_line},
+        answer::{IncomingCommand, answer_command},
         grammar::{AskLine, ParsedCommand, attached, parse},
         line::{ask_from_person, context},
         reply::{Caller, CommandResult, Reply, Stop},
@@ -115,7 +115,7 @@ impl Agent {
             text: line,
             now: Timestamp::now(),
         };
-        answer_line(&self.app, incoming).await
+        answer_command(&self.app, incoming).await
     }
 
     /// Stores a dry run of a command and returns its plan.

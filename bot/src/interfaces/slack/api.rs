@@ -4,8 +4,8 @@
 
 use super::draw::{Message, limit};
 use super::failure::SlackFailure;
-use crate::config::slack::is_loopback;
 use actions::cluster::error_chain;
+use actions::outside::is_loopback;
 use anyhow::{Context, Result};
 use hyper_rustls::HttpsConnectorBuilder;
 use reqwest::Url;

@@ -36,7 +36,7 @@ pub fn interaction(payload: Value) -> Result<ParsedPayload, InvalidPayload> {
 }
 
 #[derive(Deserialize)]
-struct Click {
+struct SlackClick {
     team: Option<Id>,
     user: User,
     trigger_id: String,
@@ -60,7 +60,7 @@ struct Pressed {
     value: Option<String>,
 }
 
-fn click(click: Click) -> Result<ParsedPayload, InvalidPayload> {
+fn click(click: SlackClick) -> Result<ParsedPayload, InvalidPayload> {
     let Some(pressed) = click.actions.iter().find(|pressed| pressed.action_id.starts_with(ACTION)) else {
         return Ok(ParsedPayload::Ignored("a click on another app's button"));
     };
@@ -92,7 +92,7 @@ fn click(click: Click) -> Result<ParsedPayload, InvalidPayload> {
 }
 
 #[derive(Deserialize)]
-struct Submission {
+struct FormSubmission {
     team: Option<Id>,
     user: User,
     trigger_id: Option<String>,
@@ -122,7 +122,7 @@ struct InputValue {
     value: Option<String>,
 }
 
-fn submission(sent: Submission) -> Result<ParsedPayload, InvalidPayload> {
+fn submission(sent: FormSubmission) -> Result<ParsedPayload, InvalidPayload> {
     if sent.view.callback_id != FORM {
         return Ok(ParsedPayload::Ignored("another app's form"));
     }

@@ -9,7 +9,7 @@
 use super::api::SlackApi;
 use super::failure::SlackFailure;
 use super::receive::{Acknowledgement, Receiver, SlackPayload};
-use crate::config::slack::is_loopback;
+use actions::outside::is_loopback;
 use futures::{SinkExt, StreamExt};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -170,7 +170,7 @@ async fn read(
     leaving: oneshot::Sender<()>,
     stop: CancellationToken,
 ) {
-    let connection = receiver.app.metrics.chat_connection("slack");
+    let connection = receiver.app.metrics.count_chat_connection("slack");
     let (mut write, mut read) = socket.split();
     let (done, mut acknowledgements) = mpsc::channel::<Option<String>>(PARALLEL);
     let mut in_progress = 0;

@@ -5,6 +5,7 @@ use crate::{
     app::App,
     config::{Intake, IntakeKind, Proof},
     interfaces::{api::ApiProblem, bearer, server::KnownSender},
+    metrics::WebhookRefusalReason,
 };
 use actions::secret::hide;
 use axum::{
@@ -28,13 +29,17 @@ const BYTES_PER_RATE_UNIT: usize = 1024;
 
 /// Why Petrel refuses a message.
 pub(super) struct WebhookRefusal {
-    /// The reason as a label of the metric `petrel_intake_refused`.
-    pub reason: &'static str,
+    pub reason: WebhookRefusalReason,
     pub problem: ApiProblem,
 }
 
 impl WebhookRefusal {
-    pub fn new(reason: &'static str, status: StatusCode, title: &str, detail: &str) -> Box<WebhookRefusal> {
+    pub fn new(
+        reason: WebhookRefusalReason,
+        status: StatusCode,
+        title: &str,
+        detail: &str,
+    ) -> Box<WebhookRefusal> {
         Box::new(WebhookRefusal { reason, problem: ApiProblem::new(status, title, detail) })
     }
 
@@ -42,24 +47,29 @@ impl WebhookRefusal {
     /// find out the names of intakes.
     pub fn unauthorized() -> Box<WebhookRefusal> {
         let detail = "There is no such intake, or the token, signature or signed time is wrong. Compare with [[intake]] in petrel.toml.";
-        WebhookRefusal::new("proof", StatusCode::UNAUTHORIZED, "Not authorized", detail)
+        WebhookRefusal::new(WebhookRefusalReason::Proof, StatusCode::UNAUTHORIZED, "Not authorized", detail)
     }
 
     pub fn unreadable(status: StatusCode, detail: &str) -> Box<WebhookRefusal> {
-        WebhookRefusal::new("malformed", status, "Unreadable message", detail)
+        WebhookRefusal::new(WebhookRefusalReason::Malformed, status, "Unreadable message", detail)
     }
 
     pub fn too_large(longest: usize) -> Box<WebhookRefusal> {
         let detail = format!("The limit is {} MiB (max_mib). Send smaller messages.", longest / 1024 / 1024);
-        WebhookRefusal::new("size", StatusCode::PAYLOAD_TOO_LARGE, "Message too large", &detail)
+        WebhookRefusal::new(
+            WebhookRefusalReason::Size,
+            StatusCode::PAYLOAD_TOO_LARGE,
+            "Message too large",
+            &detail,
+        )
     }
 }
 
 pub(super) fn refuse(app: &App, intake: &str, refused: WebhookRefusal) -> Response {
     let WebhookRefusal { reason, problem } = refused;
-    app.metrics.intake_refused(intake, reason);
+    app.metrics.count_refused_webhook(intake, reason);
     // Hide secrets, because the detail can quote the message.
-    tracing::warn!(intake, reason, detail = hide(&problem.detail), "refused a webhook");
+    tracing::warn!(intake, reason = reason.as_str(), detail = hide(&problem.detail), "refused a webhook");
     let mut response = problem.into_response();
     if response.status() == StatusCode::TOO_MANY_REQUESTS {
         response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("10"));
@@ -86,7 +96,7 @@ pub(super) async fn accept(
         // The sender may be a stranger, because the signature is not verified yet. Count the
         // refusal as `unverified`, which does not trigger the alert `PetrelIntakeRefuses`.
         if matches!(intake.proof, Proof::Hmac(_)) {
-            refusal.reason = "unverified";
+            refusal.reason = WebhookRefusalReason::Unverified;
         }
         refusal
     })?;
@@ -100,7 +110,12 @@ pub(super) async fn accept(
     let cost = if intake.kind == IntakeKind::Otlp { 1 } else { 1 + body.len() / BYTES_PER_RATE_UNIT };
     if !app.rates.admit(&intake.name, cost, intake.per_minute, Instant::now()) {
         let detail = rate_limit_text(intake.per_minute, cost);
-        return Err(WebhookRefusal::new("rate", StatusCode::TOO_MANY_REQUESTS, "Too many messages", &detail));
+        return Err(WebhookRefusal::new(
+            WebhookRefusalReason::Rate,
+            StatusCode::TOO_MANY_REQUESTS,
+            "Too many messages",
+            &detail,
+        ));
     }
     Ok((headers, body))
 }
@@ -125,7 +140,7 @@ pub(super) fn unreadable(error: ReadError) -> Box<WebhookRefusal> {
 /// Returns an error that makes the sender retry.
 pub(super) fn unavailable(error: LedgerError) -> Box<WebhookRefusal> {
     let problem = ApiProblem { status: StatusCode::SERVICE_UNAVAILABLE.as_u16(), ..ApiProblem::from(error) };
-    Box::new(WebhookRefusal { reason: "database", problem })
+    Box::new(WebhookRefusal { reason: WebhookRefusalReason::Database, problem })
 }
 
 async fn read(body: Body, longest: usize, extensions: &Extensions) -> Result<Bytes, Box<WebhookRefusal>> {
@@ -136,13 +151,18 @@ async fn read(body: Body, longest: usize, extensions: &Extensions) -> Result<Byt
         }
         Ok(Err(_)) => {
             let detail = "The connection closed or failed before the message was complete.";
-            Err(WebhookRefusal::new("incomplete", StatusCode::BAD_REQUEST, "Incomplete message", detail))
+            Err(WebhookRefusal::new(
+                WebhookRefusalReason::Incomplete,
+                StatusCode::BAD_REQUEST,
+                "Incomplete message",
+                detail,
+            ))
         }
         // Respond with 503, because Alertmanager retries after 503 but not after 408.
         Err(_) if KnownSender::has_waited(extensions) => {
             let detail = "Petrel is busy with other large messages. Send it again later.";
             Err(WebhookRefusal::new(
-                "busy",
+                WebhookRefusalReason::Busy,
                 StatusCode::SERVICE_UNAVAILABLE,
                 "Too many large messages",
                 detail,
@@ -150,7 +170,12 @@ async fn read(body: Body, longest: usize, extensions: &Extensions) -> Result<Byt
         }
         Err(_) => {
             let detail = "The body did not arrive in time.";
-            Err(WebhookRefusal::new("slow", StatusCode::REQUEST_TIMEOUT, "Too slow", detail))
+            Err(WebhookRefusal::new(
+                WebhookRefusalReason::Slow,
+                StatusCode::REQUEST_TIMEOUT,
+                "Too slow",
+                detail,
+            ))
         }
     }
 }
@@ -165,7 +190,7 @@ mod tests {
         let reset = futures::stream::iter([Err::<Bytes, _>(Error::from(ErrorKind::ConnectionReset))]);
         for (body, reason) in [(Body::from_stream(reset), "incomplete"), (Body::from("12345"), "size")] {
             let refusal = read(body, 4, &Extensions::new()).await.unwrap_err();
-            assert_eq!(refusal.reason, reason);
+            assert_eq!(refusal.reason.as_str(), reason);
         }
     }
 

@@ -13,6 +13,7 @@ mod signature;
 use crate::app::App;
 use crate::config::{Intake, IntakeKind, Proof};
 use crate::interfaces::bearer;
+use crate::metrics::WebhookRefusalReason;
 use accept::{WebhookRefusal, accept, refuse, unavailable, unreadable};
 use axum::extract::{Path, Query, Request, State};
 use axum::http::{HeaderMap, StatusCode};
@@ -45,7 +46,7 @@ async fn receive(
     let Some(intake) = intake else { return refuse(&app, "unknown", *WebhookRefusal::unauthorized()) };
     match store(&app, intake, request).await {
         Ok(answer) => {
-            app.metrics.intake(began.elapsed());
+            app.metrics.intake_duration.observe(began.elapsed().as_secs_f64());
             Json(answer).into_response()
         }
         Err(refused) => refuse(&app, &intake.name, *refused),
@@ -134,7 +135,12 @@ async fn read_batch(
         IntakeKind::Otlp => {
             let detail =
                 format!("Set `endpoint` to /hook/otlp/{}; exporters add /v1/logs to it.", intake.name);
-            Err(WebhookRefusal::new("malformed", StatusCode::NOT_FOUND, "No such address", &detail))
+            Err(WebhookRefusal::new(
+                WebhookRefusalReason::Malformed,
+                StatusCode::NOT_FOUND,
+                "No such address",
+                &detail,
+            ))
         }
     }
 }
@@ -155,7 +161,12 @@ fn read_cloud_event(
         let detail = "The signature does not cover `ce-` headers. Send the whole event in the body, with \
                       `Content-Type: application/cloudevents+json`, or give the intake a token.";
         let status = StatusCode::UNSUPPORTED_MEDIA_TYPE;
-        return Err(WebhookRefusal::new("malformed", status, "Structured mode required", detail));
+        return Err(WebhookRefusal::new(
+            WebhookRefusalReason::Malformed,
+            status,
+            "Structured mode required",
+            detail,
+        ));
     }
     let attributes = headers.iter().filter_map(|(name, value)| Some((name.as_str(), value.to_str().ok()?)));
     cloud_event::binary(attributes, body, context).map_err(unreadable)
@@ -167,7 +178,12 @@ fn all_refused(events: &[RefusedEvent]) -> Option<Box<WebhookRefusal>> {
     let count = events.len();
     Some(if events.iter().any(|event| event.reason == RefusalKind::Cluster) {
         let detail = format!("All {count} events were refused. First error: {first_error}");
-        WebhookRefusal::new("cluster", StatusCode::FORBIDDEN, "Cluster not allowed", &detail)
+        WebhookRefusal::new(
+            WebhookRefusalReason::Cluster,
+            StatusCode::FORBIDDEN,
+            "Cluster not allowed",
+            &detail,
+        )
     } else {
         let detail = format!("None of {count} alerts can be read. First error: {first_error}");
         WebhookRefusal::unreadable(StatusCode::UNPROCESSABLE_ENTITY, &detail)

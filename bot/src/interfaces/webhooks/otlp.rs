@@ -5,6 +5,7 @@ use super::accept::{WebhookRefusal, accept, refuse, unavailable, unreadable};
 use crate::{
     app::App,
     config::{Intake, IntakeKind},
+    metrics::WebhookRefusalReason,
 };
 use axum::{
     body::{Body, Bytes},
@@ -44,7 +45,7 @@ pub(super) async fn receive(
     };
     match done {
         Ok((signal, rejected)) => {
-            app.metrics.intake(began.elapsed());
+            app.metrics.intake_duration.observe(began.elapsed().as_secs_f64());
             ([(CONTENT_TYPE, kind)], otlp::answer(signal, encoding, rejected)).into_response()
         }
         Err(refused) => {
@@ -77,7 +78,12 @@ async fn store(
         _ => {
             let detail = "Use `compression: gzip` or `none`.";
             let status = StatusCode::UNSUPPORTED_MEDIA_TYPE;
-            return Err(WebhookRefusal::new("malformed", status, "Unknown compression", detail));
+            return Err(WebhookRefusal::new(
+                WebhookRefusalReason::Malformed,
+                status,
+                "Unknown compression",
+                detail,
+            ));
         }
     };
     // Derive the id from the content, so that a repeated message has the same id.
@@ -100,7 +106,12 @@ fn unpacked(body: &[u8], longest: usize) -> Result<Bytes, Box<WebhookRefusal>> {
     let read = MultiGzDecoder::new(body).take(longest as u64 + 1).read_to_end(&mut all);
     if read.is_err() {
         let detail = "The body is not valid gzip.";
-        return Err(WebhookRefusal::new("malformed", StatusCode::BAD_REQUEST, "Unreadable message", detail));
+        return Err(WebhookRefusal::new(
+            WebhookRefusalReason::Malformed,
+            StatusCode::BAD_REQUEST,
+            "Unreadable message",
+            detail,
+        ));
     }
     if all.len() > longest {
         return Err(WebhookRefusal::too_large(longest));

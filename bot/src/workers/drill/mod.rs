@@ -52,7 +52,7 @@ async fn store(app: &App, id: RequestId, now: Timestamp) -> Result<bool, LedgerE
     let Some(report) = make(app, &view, now).await? else {
         // Mark a drill that has ended without a fault, so that Petrel does not read it again.
         let Some(row) = report::row_without_report(&view) else { return Ok(false) };
-        app.ledger.keep_drill(&row).await?;
+        app.ledger.store_drill(&row).await?;
         return Ok(true);
     };
     let Some(ended_at) = report.ended.filter(|_| report.outcome != DrillOutcome::UnderWay) else {
@@ -61,7 +61,7 @@ async fn store(app: &App, id: RequestId, now: Timestamp) -> Result<bool, LedgerE
     let card = draw::json(&card(app, &view.request, &report));
     tell_rooms(app, id.0, &format!("{id}:drill"), &card).await?;
     let doc = serde_json::to_value(&report).unwrap_or_default();
-    app.ledger.keep_drill(&DrillRow { request: id, key: report::key(&view), doc, ended_at }).await?;
+    app.ledger.store_drill(&DrillRow { request: id, key: report::key(&view), doc, ended_at }).await?;
     Ok(true)
 }
 

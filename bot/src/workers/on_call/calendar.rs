@@ -1,6 +1,9 @@
 //! Finds the current shifts in an iCalendar file (RFC 5545). Supports single events and events that
 //! repeat daily or weekly. Refuses shifts with other rules, such as "the first Monday of each
 //! month".
+//!
+//! The calculations use chrono, because the time zones come from chrono-tz. jiff only parses
+//! durations and provides the type of the result.
 
 use super::zones;
 use chrono::{DateTime, Datelike, Days, NaiveDate, NaiveDateTime, TimeDelta, TimeZone, Utc, Weekday};
@@ -28,8 +31,12 @@ impl CalendarProperty<'_> {
     }
 }
 
-/// The start of a shift, and texts that contain the names of the people on call.
-pub type Shift = (Timestamp, Vec<String>);
+#[derive(Debug, PartialEq)]
+pub struct Shift {
+    pub start: Timestamp,
+    /// Texts that contain the names of the people on call.
+    pub texts: Vec<String>,
+}
 
 /// Returns the calendar's events between `from` and `until`, with their titles and the mail
 /// addresses of their attendees. If neither an event nor the calendar has a time zone, `local`
@@ -61,8 +68,10 @@ pub fn shifts(
     let shifts = events.iter().filter(|event| event.unsupported_rule.is_none()).flat_map(|event| {
         let moved = events.iter().filter(|other| other.uid == event.uid).filter_map(|other| other.replaces);
         let starts = event.starts([from, until], &moved.collect::<Vec<_>>()).into_iter();
-        starts
-            .filter_map(|start| Some((Timestamp::from_second(start.timestamp()).ok()?, event.texts.clone())))
+        starts.filter_map(|start| {
+            let start = Timestamp::from_second(start.timestamp()).ok()?;
+            Some(Shift { start, texts: event.texts.clone() })
+        })
     });
     Ok(shifts.collect())
 }
@@ -129,11 +138,16 @@ struct EventLength {
     exact: TimeDelta,
 }
 
+enum Frequency {
+    Daily,
+    /// An empty list means the weekday of the first occurrence.
+    Weekly(Vec<Weekday>),
+}
+
 struct Repeats {
+    frequency: Frequency,
     /// The interval between occurrences, in days or in weeks.
     interval: i64,
-    /// The weekdays of a weekly event. An empty list means the weekday of the first occurrence.
-    weekdays: Option<Vec<Weekday>>,
     week_start: Weekday,
     count: Option<usize>,
     until: Option<DateTime<Utc>>,
@@ -237,38 +251,37 @@ impl EventLength {
 impl Repeats {
     /// Parses a repetition rule. Returns `None` if Petrel does not support it.
     fn read(rule: &str, default_zone: Tz) -> Option<Repeats> {
-        let mut repeats =
-            Repeats { interval: 1, weekdays: None, week_start: Weekday::Mon, count: None, until: None };
-        let mut frequency = None;
+        let mut weekdays: Option<Vec<Weekday>> = None;
+        let mut interval: i64 = 1;
+        let mut week_start = Weekday::Mon;
+        let (mut frequency, mut count, mut until) = (None, None, None);
         for part in rule.split_terminator(';') {
             match part.split_once('=')? {
                 ("FREQ", name) => frequency = Some(name),
-                ("INTERVAL", text) => repeats.interval = text.parse().ok().filter(|number| *number > 0)?,
-                ("BYDAY", days) => {
-                    repeats.weekdays = Some(days.split(',').map(weekday).collect::<Option<_>>()?);
-                }
-                ("COUNT", count) => repeats.count = Some(count.parse().ok()?),
-                ("UNTIL", until) => repeats.until = Some(parse_time("", until, default_zone)?),
-                ("WKST", day) => repeats.week_start = weekday(day)?,
+                ("INTERVAL", text) => interval = text.parse::<i64>().ok().filter(|number| *number > 0)?,
+                ("BYDAY", days) => weekdays = Some(days.split(',').map(weekday).collect::<Option<_>>()?),
+                ("COUNT", text) => count = Some(text.parse::<usize>().ok()?),
+                ("UNTIL", text) => until = Some(parse_time("", text, default_zone)?),
+                ("WKST", day) => week_start = weekday(day)?,
                 _ => return None,
             }
         }
-        match frequency? {
-            "WEEKLY" => repeats.weekdays = Some(repeats.weekdays.unwrap_or_default()),
-            // With weekdays, `includes` counts the interval in weeks. For a daily rule, that is
-            // correct only if the interval is 1.
-            "DAILY" if repeats.weekdays.is_none() || repeats.interval == 1 => {}
+        let frequency = match (frequency?, weekdays) {
+            ("DAILY", None) => Frequency::Daily,
+            // A daily rule with weekdays equals a weekly rule, but only if the interval is 1.
+            ("DAILY", Some(weekdays)) if interval == 1 => Frequency::Weekly(weekdays),
+            ("WEEKLY", weekdays) => Frequency::Weekly(weekdays.unwrap_or_default()),
             _ => return None,
-        }
-        Some(repeats)
+        };
+        Some(Repeats { frequency, interval, week_start, count, until })
     }
 
     /// Whether the event takes place on this day.
     fn includes(&self, first: NaiveDate, day: NaiveDate) -> bool {
         let week = |day: NaiveDate| day.week(self.week_start).first_day();
-        match &self.weekdays {
-            None => (day - first).num_days() % self.interval == 0,
-            Some(weekdays) => {
+        match &self.frequency {
+            Frequency::Daily => (day - first).num_days() % self.interval == 0,
+            Frequency::Weekly(weekdays) => {
                 let is_day = if weekdays.is_empty() {
                     day.weekday() == first.weekday()
                 } else {
@@ -329,7 +342,7 @@ mod tests {
     use super::*;
 
     fn at(events: &str, now: &str) -> Vec<String> {
-        between(events, [now, now]).into_iter().flat_map(|(_, texts)| texts).collect()
+        between(events, [now, now]).into_iter().flat_map(|shift| shift.texts).collect()
     }
 
     fn between(events: &str, times: [&str; 2]) -> Vec<Shift> {
@@ -351,7 +364,7 @@ mod tests {
         assert_eq!(at(&shifts, "2026-11-24T07:59:59Z"), ["On Call - Ann Lee"]);
         assert_eq!(at(&shifts, "2026-11-24T08:00:00Z"), ["On Call - Bob", "bob@example.org"]);
         let both = between(&shifts, ["2026-11-24T07:59:59Z", "2026-12-01T00:00:00Z"]);
-        let starts: Vec<String> = both.iter().map(|(start, _)| start.to_string()).collect();
+        let starts: Vec<String> = both.iter().map(|shift| shift.start.to_string()).collect();
         assert_eq!(starts, ["2026-11-23T08:00:00Z", "2026-11-24T08:00:00Z"]);
         assert!(at(&shifts, "2026-11-25T08:00:00Z").is_empty());
     }
@@ -380,7 +393,7 @@ mod tests {
             let rule = format!("FREQ=WEEKLY;INTERVAL=2;COUNT=4;BYDAY=TU,SU;WKST={week_start}");
             let ann = event(&format!("SUMMARY:Ann\nDTSTART:19970805T090000Z\nRRULE:{rule}"));
             let found = between(&ann, ["1997-08-01T00:00:00Z", "1997-09-01T00:00:00Z"]);
-            found.iter().map(|(start, _)| start.strftime("%d").to_string()).collect()
+            found.iter().map(|shift| shift.start.strftime("%d").to_string()).collect()
         };
         assert_eq!(days("MO"), ["05", "10", "19", "24"]);
         assert_eq!(days("SU"), ["05", "17", "19", "31"]);
@@ -422,7 +435,7 @@ mod tests {
         let text = format!("BEGIN:VCALENDAR\n{events}END:VCALENDAR\n");
         let now: DateTime<Utc> = "2026-06-01T12:00:00Z".parse().unwrap();
         let found = shifts(&text, [now; 2], Tz::UTC, |texts| texts == ["Ann"]).unwrap();
-        assert_eq!(found.into_iter().flat_map(|(_, texts)| texts).collect::<Vec<_>>(), ["Ann"]);
+        assert_eq!(found.into_iter().flat_map(|shift| shift.texts).collect::<Vec<_>>(), ["Ann"]);
     }
 
     #[test]
@@ -440,7 +453,7 @@ mod tests {
         for first in ["20270327", "20270328"] {
             let ann = event(&format!("SUMMARY:Ann\nDTSTART:{first}T023000\nDURATION:PT1H\nRRULE:FREQ=DAILY"));
             let found = between(&ann, ["2027-03-28T00:00:00Z", "2027-03-29T12:00:00Z"]);
-            let starts: Vec<String> = found.iter().map(|(start, _)| start.to_string()).collect();
+            let starts: Vec<String> = found.iter().map(|shift| shift.start.to_string()).collect();
             assert_eq!(starts, ["2027-03-28T01:30:00Z", "2027-03-29T00:30:00Z"], "{first}");
         }
     }
@@ -493,6 +506,7 @@ mod tests {
         let without_zone = format!("BEGIN:VCALENDAR\n{days}END:VCALENDAR\n");
         let evening: DateTime<Utc> = "2026-11-20T23:00:00Z".parse().unwrap();
         let found = shifts(&without_zone, [evening; 2], Tz::Europe__Berlin, |_| true).unwrap();
-        assert_eq!(found, [(Timestamp::from_second(evening.timestamp()).unwrap(), vec!["Eve".to_string()])]);
+        let start = Timestamp::from_second(evening.timestamp()).unwrap();
+        assert_eq!(found, [Shift { start, texts: vec!["Eve".to_string()] }]);
     }
 }

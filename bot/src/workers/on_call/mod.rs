@@ -54,7 +54,7 @@ pub async fn work(app: App) {
                 tracing::warn!(%error, "cannot redraw cards that name who is on call");
             }
         }
-        app.metrics.unreadable_schedules(unreadable);
+        app.metrics.set_unreadable_schedules(unreadable);
     }
 }
 
@@ -71,7 +71,7 @@ pub async fn shifts(
         people.ok_or_else(|| format!("the policy file has no [[on_call]] with name = \"{name}\""))?;
     let mut shifts: BTreeMap<_, BTreeSet<Person>> = BTreeMap::new();
     for (_, schedule) in call.schedules.iter().filter(|(of, _)| of == name) {
-        for (start, texts) in read(schedule, &people, ahead, policy.zone()).await? {
+        for Shift { start, texts } in read(schedule, &people, ahead, policy.zone()).await? {
             shifts.entry(start).or_default().extend(named(&people, &texts));
         }
     }
@@ -165,7 +165,7 @@ fn pagerduty(text: &[u8]) -> Result<Vec<Shift>, String> {
     let answer: Answer = json::read(text).map_err(|error| error.to_string())?;
     let shifts = answer.oncalls.into_iter().map(|OnCall { start, user }| {
         let texts = [Some(user.id), user.name.or(user.summary), user.email];
-        (start.unwrap_or(Timestamp::MIN), texts.into_iter().flatten().collect())
+        Shift { start: start.unwrap_or(Timestamp::MIN), texts: texts.into_iter().flatten().collect() }
     });
     Ok(shifts.collect())
 }
@@ -207,7 +207,7 @@ mod tests {
         let text = br#"{"oncalls": [{"escalation_level": 1, "user": {"id": "PT23IWX", "type": "user", "summary": "Ann Lee",
             "name": "Ann Lee", "email": "ann@example.org"}, "start": null, "end": null}], "limit": 100, "more": false}"#;
         let texts = ["PT23IWX", "Ann Lee", "ann@example.org"].map(String::from).to_vec();
-        assert_eq!(pagerduty(text), Ok(vec![(Timestamp::MIN, texts)]));
+        assert_eq!(pagerduty(text), Ok(vec![Shift { start: Timestamp::MIN, texts }]));
         assert!(pagerduty(b"{}").is_err());
     }
 }

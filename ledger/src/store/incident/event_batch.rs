@@ -303,11 +303,17 @@ async fn write_incidents(
 
 /// Creates the cards of new incidents, and queues their delivery to rooms.
 async fn show_incidents(tx: &mut PgConnection, updates: &[IncidentUpdate]) -> Result<()> {
-    let deliveries = updates.iter().flat_map(|update| {
+    let mut cards: Vec<Uuid> = Vec::new();
+    let mut incidents: Vec<Uuid> = Vec::new();
+    let mut rooms: Vec<String> = Vec::new();
+    for update in updates {
         let card = CardId::new();
-        update.rooms.iter().map(move |room| (card.0, (update.incident.id.0, room.0.clone())))
-    });
-    let (cards, (ids, rooms)): (Vec<Uuid>, (Vec<Uuid>, Vec<String>)) = deliveries.unzip();
+        for room in &update.rooms {
+            cards.push(card.0);
+            incidents.push(update.incident.id.0);
+            rooms.push(room.0.clone());
+        }
+    }
     let query = sqlx::query!(
         "with given as (select * from unnest($1::uuid[], $2::uuid[], $3::text[]) as g (card, incident, room)),
          made as (insert into card (id, incident) select distinct card, incident from given
@@ -315,7 +321,7 @@ async fn show_incidents(tx: &mut PgConnection, updates: &[IncidentUpdate]) -> Re
          insert into delivery (card, place, wanted) select made.id, given.room, made.version
          from given join made using (incident) on conflict do nothing",
         &cards,
-        &ids,
+        &incidents,
         &rooms
     );
     query.execute(tx).await.map(drop).map_err(sql("show incidents"))

@@ -188,7 +188,7 @@ async fn write_silence(tx: &mut PgConnection, keys: &Keys, silence: &Silence) ->
 impl Ledger {
     /// Stores a silence that belongs to no single incident, with its log entry. Makes the open
     /// incidents of its cluster due at once.
-    pub async fn keep_silence(&self, silence: &Silence, entry: HealingEntry, now: Timestamp) -> Result<()> {
+    pub async fn store_silence(&self, silence: &Silence, entry: HealingEntry, now: Timestamp) -> Result<()> {
         let db_error = sql("store a silence");
         let cluster = silence.matcher.cluster.as_deref();
         let mut tx = self.begin().await.map_err(db_error)?;

@@ -46,9 +46,9 @@ fn adding(count: usize) -> String {
 /// Maximum number of passkeys per person.
 const MAX_PASSKEYS: usize = 10;
 
-/// The response of a registered passkey.
+/// The WebAuthn assertion that the browser sends when a person uses a passkey.
 #[derive(Deserialize)]
-struct Use {
+struct PasskeyAssertion {
     id: String,
     signature: String,
     #[serde(flatten)]
@@ -73,7 +73,7 @@ fn challenge(viewer: &Viewer, about: &str) -> String {
 async fn check(
     app: &App,
     viewer: &Viewer,
-    used: &Use,
+    used: &PasskeyAssertion,
     challenge: &str,
     console: &Url,
 ) -> Result<(), ErrorPage> {
@@ -133,7 +133,7 @@ pub(super) struct NewPasskeyForm {
     new_authenticator: String,
     new_key: String,
     #[serde(flatten)]
-    used: Use,
+    used: PasskeyAssertion,
 }
 
 /// Handles `POST /passkeys`. To add another passkey, the person must confirm with an existing
@@ -233,7 +233,7 @@ pub(super) struct PasskeyApproval {
     typed: Option<String>,
     reason: Option<String>,
     #[serde(flatten)]
-    used: Use,
+    used: PasskeyAssertion,
 }
 
 /// Handles `POST /requests/{id}/passkey`.
