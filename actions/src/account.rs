@@ -25,7 +25,7 @@ const LOOKS: usize = 50;
 
 /// Returns the kubeconfig file that has this context.
 /// `files` can be a list of paths, like the variable KUBECONFIG.
-pub fn file_with(context: &str, files: &Path) -> Result<PathBuf, String> {
+pub fn kubeconfig_with_context(context: &str, files: &Path) -> Result<PathBuf, String> {
     let mut known = Vec::new();
     // Like kubectl, ignore files that do not exist.
     for file in std::env::split_paths(files).filter(|file| file.exists()) {
@@ -184,7 +184,12 @@ pub async fn add_to_secret(
 }
 
 /// Removes keys from a Secret. Returns false if the Secret has none of them.
-pub async fn forget(cluster: &ClusterConfig, namespace: &str, name: &str, files: &[String]) -> Result<bool> {
+pub async fn remove_from_secret(
+    cluster: &ClusterConfig,
+    namespace: &str,
+    name: &str,
+    files: &[String],
+) -> Result<bool> {
     let cluster = Clusters::new(vec![cluster.clone()]).get(&cluster.name)?;
     let secret =
         json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name, "namespace": namespace}});
@@ -203,7 +208,12 @@ pub async fn forget(cluster: &ClusterConfig, namespace: &str, name: &str, files:
 }
 
 /// Returns a value of a ConfigMap, or an empty text if the ConfigMap does not exist.
-pub async fn text(cluster: &ClusterConfig, namespace: &str, name: &str, key: &str) -> Result<String> {
+pub async fn config_map_text(
+    cluster: &ClusterConfig,
+    namespace: &str,
+    name: &str,
+    key: &str,
+) -> Result<String> {
     let cluster = Clusters::new(vec![cluster.clone()]).get(&cluster.name)?;
     let map =
         json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": namespace}});
@@ -281,8 +291,8 @@ mod tests {
             std::fs::write(file(context), text).unwrap();
         }
         let all = std::env::join_paths([file("missing"), file("staging"), file("prod")]).unwrap();
-        assert_eq!(file_with("prod", Path::new(&all)), Ok(file("prod")));
-        let error = file_with("prdo", Path::new(&all)).unwrap_err();
+        assert_eq!(kubeconfig_with_context("prod", Path::new(&all)), Ok(file("prod")));
+        let error = kubeconfig_with_context("prdo", Path::new(&all)).unwrap_err();
         assert!(error.ends_with("; available contexts: staging, prod"), "{error}");
     }
 }

@@ -37,7 +37,7 @@ pub async fn gather(
 ) -> PodEvidence {
     let (log, reasons) =
         tokio::join!(log(cluster, namespace, kind, name, pod), reasons(cluster, Some(namespace), kind, name));
-    let (pod, log) = log.map_err(left_out).ok().flatten().unzip();
+    let (pod, log) = log.map_err(log_omitted_evidence).ok().flatten().unzip();
     PodEvidence { pod, log: log.unwrap_or_default(), reasons }
 }
 
@@ -50,7 +50,7 @@ pub async fn reasons(cluster: &Cluster, namespace: Option<&str>, kind: &str, nam
 /// Returns the newest warnings about an object and the objects it owns, oldest first.
 /// Includes only warnings since `since`, and each reason once per object.
 pub(crate) async fn warnings(cluster: &Cluster, about: &ObjectRef, since: Timestamp) -> Vec<String> {
-    let events = warnings_about(cluster, about).await.map_err(left_out).unwrap_or_default();
+    let events = warnings_about(cluster, about).await.map_err(log_omitted_evidence).unwrap_or_default();
     let (mut said, mut lines) = (HashSet::new(), Vec::new());
     let is_new = |event: &&Value| {
         let seen = event_time(event).as_str().and_then(|time| time.parse::<Timestamp>().ok());
@@ -71,7 +71,7 @@ pub(crate) async fn warnings(cluster: &Cluster, about: &ObjectRef, since: Timest
     lines
 }
 
-fn left_out(error: ClusterError) {
+fn log_omitted_evidence(error: ClusterError) {
     tracing::debug!(%error, "cannot read a part of the evidence for an incident");
 }
 

@@ -117,7 +117,7 @@ impl Gate {
             let line = truncate_error(&hide_typed(&hide_link_codes(line)));
             let body = json!({ "line": line, "place": room, "because": because });
             self.ledger
-                .refused_unknown_identity(entry_kind::ASK_REJECTED, actor.as_str(), None, &body, now)
+                .record_unknown_identity_refusal(entry_kind::ASK_REJECTED, actor.as_str(), None, &body, now)
                 .await?;
         }
         Ok(who)
@@ -149,7 +149,7 @@ impl Gate {
         now: Timestamp,
     ) -> Result<(), LedgerError> {
         if self.who(actor).await?.is_none() {
-            return self.ledger.refused_unknown_identity(kind, actor.as_str(), None, &body, now).await;
+            return self.ledger.record_unknown_identity_refusal(kind, actor.as_str(), None, &body, now).await;
         }
         self.ledger.record(kind, actor.as_str(), request, &body, now).await?;
         Ok(())

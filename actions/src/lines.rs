@@ -41,7 +41,7 @@ pub async fn matching(
 ) -> Result<MatchCount> {
     let pods = pods(cluster, namespace, kind, name).await?;
     let runs: Vec<ContainerRun> = pods.iter().take(MAX_PODS).flat_map(container_runs).collect();
-    let asked = runs.into_iter().map(|run| written(cluster, namespace, run, since));
+    let asked = runs.into_iter().map(|run| read_log(cluster, namespace, run, since));
     let texts: Vec<Option<String>> = stream::iter(asked).buffered(AT_ONCE).try_collect().await?;
     let mut found = MatchCount { lines: 0, whole: pods.len() <= MAX_PODS };
     for text in texts.into_iter().flatten() {
@@ -52,7 +52,7 @@ pub async fn matching(
 }
 
 /// Returns the log of a container, or `None` if the container has no log.
-async fn written(
+async fn read_log(
     cluster: &Cluster,
     namespace: &str,
     run: ContainerRun,

@@ -45,7 +45,11 @@ pub(crate) fn placement(pod: &Value) -> PodPlacement {
 }
 
 /// Returns the kinds of workloads that have an object with this name.
-pub async fn called(cluster: &Cluster, namespace: Option<&str>, name: &str) -> Result<Vec<&'static str>> {
+pub async fn workload_kinds_named(
+    cluster: &Cluster,
+    namespace: Option<&str>,
+    name: &str,
+) -> Result<Vec<&'static str>> {
     const KINDS: [&str; 5] = ["Deployment", "StatefulSet", "DaemonSet", "CronJob", "Job"];
     let asked = KINDS.into_iter().map(|kind| async move {
         let Some(object) = object(namespace, kind, name) else { return Ok(None) };

@@ -75,7 +75,7 @@ impl NeededRights {
     /// Ignores kinds that the cluster does not have, such as custom resources.
     pub async fn missing(&self, cluster: &Cluster) -> Result<Vec<MissingRights>, ClusterError> {
         let rights: Vec<Right> = self.rights.keys().copied().collect();
-        let mut lacking = cluster.not_allowed(&rights).await?;
+        let mut lacking = cluster.missing_rights(&rights).await?;
         if !lacking.is_empty() {
             let groups = cluster.groups().await?;
             lacking.retain(|Right { resource: RbacResource(group, name), .. }| {
@@ -103,7 +103,7 @@ impl NeededRights {
             of_runbooks.commands.dedup();
             missing.push(of_runbooks);
         }
-        let people = cluster.not_impersonated(&self.people).await?;
+        let people = cluster.missing_impersonation_rights(&self.people).await?;
         if !people.is_empty() {
             let rights = people.iter().map(|name| format!("impersonate {name}")).collect();
             missing.push(MissingRights { commands: vec!["requests and queries of these people"], rights });

@@ -35,7 +35,7 @@ pub enum ScriptError {
 
 /// Runs a command in the sandbox and returns its output.
 /// Splits the line into words like a shell, but starts no shell.
-pub async fn output(
+pub async fn run_in_sandbox(
     ledger: &Ledger,
     sandbox: &Sandbox,
     actor: &Actor,
@@ -68,7 +68,7 @@ pub struct ExecTarget<'a> {
 }
 
 /// Runs a command in a container and returns its output.
-pub async fn output_in_pod(
+pub async fn run_in_pod(
     ledger: &Ledger,
     place: ExecTarget<'_>,
     actor: &Actor,
@@ -87,7 +87,7 @@ pub async fn output_in_pod(
 }
 
 /// Runs a command on a node's operating system and returns its output.
-pub async fn output_on_host(
+pub async fn run_on_host(
     ledger: &Ledger,
     cluster: &Cluster,
     node: &str,

@@ -52,7 +52,7 @@ pub fn record_root_span(id: RequestId, name: &str, source: &str, arrived: Timest
 }
 
 /// Adds a span for a waiting time that ends now to the trace of a request.
-pub fn waited(id: RequestId, name: &'static str, since: Timestamp) {
+pub fn record_wait(id: RequestId, name: &'static str, since: Timestamp) {
     add(id, name, SpanKind::Internal, since, Vec::new());
 }
 
@@ -69,7 +69,7 @@ fn add(
 }
 
 /// Stores the final state of a request in the current span.
-pub fn ended(state: RequestState) {
+pub fn record_final_state(state: RequestState) {
     let span = Span::current();
     span.set_attribute("petrel.request.state", state.as_str());
     if matches!(state, RequestState::Failed | RequestState::Unknown) {
@@ -78,7 +78,7 @@ pub fn ended(state: RequestState) {
 }
 
 /// Marks the current span as failed, without the reason, which can contain text from people.
-pub fn failed() {
+pub fn mark_failed() {
     Span::current().set_status(Status::error(""));
 }
 

@@ -45,7 +45,7 @@ where
         patience: Duration,
         read: impl Future<Output = V> + Send + 'static,
     ) -> Option<V> {
-        let (value, is_due) = self.look(&key, fresh);
+        let (value, is_due) = self.get_and_claim_refresh(&key, fresh);
         if !is_due {
             return value;
         }
@@ -64,7 +64,7 @@ where
     }
 
     /// Returns the cached value, and whether the caller must read a new one.
-    fn look(&self, key: &K, fresh: Duration) -> (Option<V>, bool) {
+    fn get_and_claim_refresh(&self, key: &K, fresh: Duration) -> (Option<V>, bool) {
         let now = Instant::now();
         let mut all = self.lock();
         all.retain(|_, entry| now.duration_since(entry.used) < FORGOTTEN);

@@ -58,7 +58,7 @@ pub fn maintenance_access(cluster: &str, namespace: Option<&str>) -> Access {
 
 impl App {
     /// Tells this replica's policy about announced maintenance.
-    pub async fn read_maintenance(&self, now: Timestamp) -> Result<(), LedgerError> {
+    pub async fn refresh_maintenance(&self, now: Timestamp) -> Result<(), LedgerError> {
         let mut announced = self.ledger.silences(now).await?;
         announced.retain(|silence| silence.maintenance().is_some());
         self.policy.set_maintenance(&announced);

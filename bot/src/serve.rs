@@ -116,7 +116,7 @@ pub async fn serve(config: Config) -> Result<()> {
 async fn load_rules_and_conditions(app: &App) -> Result<()> {
     app.healer.rules.reload().context("cannot use the healing rules")?;
     heal::objective::read(&app.healer).await;
-    app.read_maintenance(Timestamp::now()).await.context("cannot read the announced maintenance")?;
+    app.refresh_maintenance(Timestamp::now()).await.context("cannot read the announced maintenance")?;
     Ok(())
 }
 

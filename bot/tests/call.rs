@@ -116,7 +116,7 @@ async fn page_and_resolve(database: &str, path: &str, forged_key: Option<&str>) 
     let id = needs.incidents[0].id;
     if let Some(key) = forged_key {
         app.ledger.begin_page(id, key).await.unwrap();
-        app.ledger.paged(id, key, &json!({}), Timestamp::now()).await.unwrap();
+        app.ledger.record_page(id, key, &json!({}), Timestamp::now()).await.unwrap();
     }
 
     tokio::spawn(call::work(app.clone()));

@@ -182,7 +182,7 @@ async fn merge(host: &str) {
     {
         *repository.lock().unwrap() =
             Repository { is_merged: true, base: Some(base), is_from_fork, ..Repository::default() };
-        let (pull, merged_at) = actions::git::look(&configs, &known).await.unwrap();
+        let (pull, merged_at) = actions::git::refresh_pull_request(&configs, &known).await.unwrap();
         let state = if counts { PullState::Merged } else { PullState::Closed };
         assert_eq!((pull.state, merged_at.is_some()), (state, counts), "{base} {is_from_fork}");
     }

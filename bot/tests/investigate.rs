@@ -286,7 +286,7 @@ async fn an_answer_needs_the_rights_for_the_planning_errors_that_the_model_has_r
     let drain = json!({"command": "drain node/gone -c prod-eu --why full"});
     case.script([Turn::Call(vec![("plan_change", drain)])]);
     case.why("ann", "Answer of the model").await;
-    let stored = case.env.app.ledger.investigated(case.incident).await.unwrap().remove(0);
+    let stored = case.env.app.ledger.investigation_answers(case.incident).await.unwrap().remove(0);
     let answer: Card = serde_json::from_value(stored).unwrap();
     assert!(answer.guard.needs.contains(&guard::requests("prod-eu")), "{}", case.sent());
 }

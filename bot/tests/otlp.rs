@@ -153,7 +153,7 @@ async fn a_metric_is_an_event_while_a_rule_asks_for_its_value() {
 async fn invented_services_neither_fill_the_database_nor_keep_it_busy() {
     let (app, _folder) = with_rules("otlp_services").await;
     send(&app, "logs", &logs("payment 17 failed", &[])).await;
-    let memory = app.ledger.log_memory("collector", &[]).await.unwrap();
+    let memory = app.ledger.lock_log_memory("collector", &[]).await.unwrap();
     let invented = (0..memory.room).map(|at| (at.to_string(), Some(json!({})))).collect();
     memory.store(invented, Timestamp::now()).await.unwrap();
     let other = [("k8s.container.name", "other")];
@@ -187,7 +187,7 @@ async fn a_service_with_nul_in_its_name_does_not_fail_the_message() {
 #[tokio::test]
 async fn a_slow_message_delays_no_other_intake() {
     let app = app("otlp_slow", &format!("{INTAKE}{}", INTAKE.replace("collector", "other"))).await;
-    let _slow = app.healer.otlp.turn("collector").await;
+    let _slow = app.healer.otlp.lock_reader("collector").await;
     let request = Request::post("/hook/otlp/other/v1/logs")
         .header("authorization", format!("Bearer {}", token("COLLECTOR")))
         .header("content-type", "application/json");

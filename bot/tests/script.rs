@@ -1,7 +1,7 @@
 //! Tests the commands of healing rules in the real sandbox, and their entries in the audit log.
 
 use crate::environment::ledger;
-use actions::script::{ScriptError, output};
+use actions::script::{ScriptError, run_in_sandbox};
 use bot::config::Config;
 use ledger::EntryFilter;
 use sandbox::{Layer, Sandbox};
@@ -41,10 +41,11 @@ async fn the_audit_log_has_the_digest_of_a_commands_output_but_not_the_output() 
     let ledger = ledger("script_ran").await;
     let actor = "alert:disk_full".parse().expect("an actor");
     let sandbox = petrel("[sandbox.limits]\nmemory = 1_000_000_000\n");
-    let said = output(&ledger, &sandbox, &actor, "sh -c 'id -u; echo sword\"\"fish'").await.expect("output");
+    let said =
+        run_in_sandbox(&ledger, &sandbox, &actor, "sh -c 'id -u; echo sword\"\"fish'").await.expect("output");
     assert_eq!(said.lines().nth(1), Some("swordfish"));
     assert_ne!(said.lines().next(), Some("0"));
-    let failed = output(&ledger, &sandbox, &actor, "ls /no/such/file --token=swordfish").await;
+    let failed = run_in_sandbox(&ledger, &sandbox, &actor, "ls /no/such/file --token=swordfish").await;
     assert_eq!(failed.expect_err("it failed").to_string(), "the command ended with code 2");
 
     let filter = EntryFilter { kind: Some("script.ran".into()), limit: 9, ..EntryFilter::default() };
@@ -66,7 +67,7 @@ async fn a_command_does_not_run_if_a_required_layer_of_the_sandbox_is_missing() 
     let ledger = ledger("script_refused").await;
     let actor = "alert:disk_full".parse().expect("an actor");
     let sandbox = Sandbox { disabled: [Layer::Seccomp].into(), ..petrel("") };
-    let refused = output(&ledger, &sandbox, &actor, "true").await.expect_err("it is refused");
+    let refused = run_in_sandbox(&ledger, &sandbox, &actor, "true").await.expect_err("it is refused");
     assert!(matches!(refused, ScriptError::Sandbox(sandbox::Error::Missing(_))), "{refused}");
     let filter = EntryFilter { kind: Some("script.refused".into()), limit: 9, ..EntryFilter::default() };
     assert!(ledger.entries(&filter).await.expect("entries")[0].body["why"].to_string().contains("seccomp"));
@@ -74,7 +75,7 @@ async fn a_command_does_not_run_if_a_required_layer_of_the_sandbox_is_missing() 
         disabled: [Layer::Seccomp].into(),
         ..petrel("[sandbox]\nrequired = [\"user-namespace\", \"mount-namespace\"]\n")
     };
-    assert_eq!(output(&ledger, &lenient, &actor, "true").await.expect("it runs"), "");
+    assert_eq!(run_in_sandbox(&ledger, &lenient, &actor, "true").await.expect("it runs"), "");
 }
 
 #[test]

@@ -16,10 +16,10 @@ use std::{fmt, sync::Arc};
 const KEY_BYTES: usize = 32;
 
 #[derive(Clone)]
-pub struct Keys(Arc<[Key]>);
+pub struct Keys(Arc<[DerivedKeys]>);
 
 #[derive(Clone)]
-struct Key {
+struct DerivedKeys {
     id: String,
     encrypt: hkdf::Prk,
     sign: hmac::Key,
@@ -60,9 +60,9 @@ impl Keys {
         let keys = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).map(|(at, line)| {
             let mut key = [0; KEY_BYTES];
             hex::decode_to_slice(line, &mut key).map_err(|_| KeyError::Line(at + 1))?;
-            Ok(Key::new(&key))
+            Ok(DerivedKeys::new(&key))
         });
-        let keys = keys.collect::<Result<Arc<[Key]>, KeyError>>()?;
+        let keys = keys.collect::<Result<Arc<[DerivedKeys]>, KeyError>>()?;
         if keys.is_empty() { Err(KeyError::Empty) } else { Ok(Keys(keys)) }
     }
 
@@ -131,20 +131,20 @@ impl Keys {
         Ok(plain.to_vec())
     }
 
-    fn key(&self, id: &str) -> Option<&Key> {
+    fn key(&self, id: &str) -> Option<&DerivedKeys> {
         self.0.iter().find(|key| key.id == id)
     }
 }
 
-impl Key {
+impl DerivedKeys {
     /// Derives one key for each purpose, and an id that does not reveal them.
-    fn new(secret: &[u8; KEY_BYTES]) -> Key {
+    fn new(secret: &[u8; KEY_BYTES]) -> DerivedKeys {
         let salt = hkdf::Salt::new(hkdf::HKDF_SHA256, b"petrel key file 1");
         let root = salt.extract(secret);
         let id = hex::encode(&derive(&root, b"id")[..8]);
         let encrypt = hkdf::Salt::new(hkdf::HKDF_SHA256, b"encrypt").extract(&derive(&root, b"encrypt"));
         let sign = hmac::Key::new(hmac::HMAC_SHA256, &derive(&root, b"sign"));
-        Key { id, encrypt, sign }
+        DerivedKeys { id, encrypt, sign }
     }
 
     /// Derives a key for each row. Random nonces could repeat if all rows shared one key.

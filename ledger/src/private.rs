@@ -13,7 +13,7 @@ pub use shared::{TEST_KEY, tables_with, test_database, test_dir, test_keys};
 
 use crate::Ledger;
 use error::file;
-use place::{SystemUser, installed, nobody, open_lock, private_folder, socket_dir, within_reach};
+use place::{SystemUser, accessible_dir, create_private_dir, installed, nobody, open_lock, socket_dir};
 use sqlx::postgres::{PgConnectOptions, PgConnection};
 use sqlx::{AssertSqlSafe, Connection, Executor};
 use std::fs::{self, File, TryLockError};
@@ -52,7 +52,7 @@ impl PrivatePostgres {
             Err(TryLockError::Error(source)) => return Err(file("lock", dir)(source)),
         }
         let mut server = PrivatePostgres::prepare(dir).await?;
-        server.up("").await?.close().await?;
+        server.ensure_running("").await?.close().await?;
         Ledger::migrate(&server.owner_url(), SERVING).await?;
         server._lock = Some(lock);
         Ok(server)
@@ -87,7 +87,7 @@ impl PrivatePostgres {
     async fn prepare(dir: &Path) -> Result<PrivatePostgres, PrivateError> {
         let dir = fs::canonicalize(dir).map_err(file("find", dir))?;
         let (dir, user) = match rustix::process::geteuid().is_root() {
-            true => (within_reach(&dir)?, Some(nobody())),
+            true => (accessible_dir(&dir)?, Some(nobody())),
             false => (dir, None),
         };
         let socket = socket_dir(&dir, user)?;
@@ -114,7 +114,7 @@ impl PrivatePostgres {
         if making.exists() {
             fs::remove_dir_all(&making).map_err(file("remove", &making))?;
         }
-        private_folder(&making, self.user)?;
+        create_private_dir(&making, self.user)?;
         let making_arg = making.to_string_lossy().into_owned();
         self.program(
             "initdb",
@@ -143,7 +143,7 @@ impl PrivatePostgres {
 
     /// Connects to the running server, or starts it with these options. Then creates the roles and
     /// the database if they do not exist. Returns a connection as the administrator.
-    async fn up(&self, options: &str) -> Result<PgConnection, PrivateError> {
+    async fn ensure_running(&self, options: &str) -> Result<PgConnection, PrivateError> {
         let mut admin = match self.admin("postgres").await {
             Ok(admin) => admin,
             Err(_) => self.launch(options).await?,

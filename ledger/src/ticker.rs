@@ -29,7 +29,7 @@ pub async fn supervise<S: Clone, F: Future<Output = ()>>(state: S, work: impl Fn
 ///
 /// ```ignore
 /// let mut ticker = Ticker::new(POLL, &stop)
-///     .woken_by(ledger.wakes(), |wake| *wake == Wake::Card, GATHER);
+///     .woken_by(ledger.subscribe(), |wake| *wake == Wake::Card, GATHER);
 /// while ticker.next().await {
 ///     let done = do_one_batch().await;
 ///     if done == BATCH {

@@ -46,7 +46,7 @@ async fn concurrent_calls_with_one_key_post_one_card() {
     assert_eq!(due.len(), 1);
     let found = (due[0].card, &due[0].subject, due[0].version, due[0].attempts);
     assert_eq!(found, (said[0], &CardSubject::Fixed(card), 1, 0));
-    assert!(ledger.delivered(&due[0], "m1").await.unwrap());
+    assert!(ledger.mark_delivered(&due[0], "m1").await.unwrap());
     assert_eq!(claim(&ledger, "w", LONG).await, []);
 }
 
@@ -59,10 +59,10 @@ async fn another_worker_takes_over_a_delivery_and_the_first_can_change_nothing()
     let second = claim(&ledger, "lives", LONG).await.remove(0);
     assert_eq!((first.attempts, second.attempts, &second.subject), (0, 1, &CardSubject::Request(request)));
     assert_eq!(claim(&ledger, "third", LONG).await, [], "held");
-    ledger.undelivered(&first, "late", Duration::ZERO, LONG).await.unwrap();
+    ledger.record_failed_delivery(&first, "late", Duration::ZERO, LONG).await.unwrap();
     assert_eq!(claim(&ledger, "third", LONG).await, [], "still held");
-    assert!(!ledger.delivered(&first, "wrong").await.unwrap());
-    assert!(ledger.delivered(&second, "right").await.unwrap());
+    assert!(!ledger.mark_delivered(&first, "wrong").await.unwrap());
+    assert!(ledger.mark_delivered(&second, "right").await.unwrap());
     assert_eq!(claim(&ledger, "third", LONG).await, [], "delivered");
 }
 
@@ -72,9 +72,9 @@ async fn a_failed_delivery_is_retried_after_a_pause() {
     ledger.post("k", &ops(), Some(&ann()), &json!(1)).await.unwrap();
     let first = claim(&ledger, "w", LONG).await.remove(0);
     assert_eq!(first.only_for, Some(ann()));
-    ledger.undelivered(&first, "platform is down", LONG, LONG).await.unwrap();
+    ledger.record_failed_delivery(&first, "platform is down", LONG, LONG).await.unwrap();
     assert_eq!(claim(&ledger, "w", LONG).await, []);
-    ledger.undelivered(&first, "it is back", Duration::ZERO, LONG).await.unwrap();
+    ledger.record_failed_delivery(&first, "it is back", Duration::ZERO, LONG).await.unwrap();
     let again = claim(&ledger, "w", LONG).await.remove(0);
     assert_eq!((again.card, again.attempts), (first.card, 1));
 }
@@ -256,10 +256,10 @@ async fn a_lease_has_one_holder_and_its_epoch_grows_with_each_change() {
     let held = &held[0];
     assert_eq!(take(&held.holder, LONG).await.as_ref(), Some(held), "renewed");
     assert_eq!(take("other", LONG).await, None);
-    ledger.give_lease(held).await.unwrap();
+    ledger.release_lease(held).await.unwrap();
     let other = take("other", LONG).await.expect("the first holder has returned the lease");
     assert_eq!(other.epoch, held.epoch + 1);
-    ledger.give_lease(held).await.unwrap();
+    ledger.release_lease(held).await.unwrap();
     assert_eq!(take("third", LONG).await, None, "a process cannot return a lease that it has lost");
     take("other", DEAD).await.expect("a lease that expires at once");
     assert_eq!(take("third", LONG).await.expect("it ran out").epoch, other.epoch + 1);
@@ -354,7 +354,7 @@ async fn listeners_receive_wakes_for_cards_rooms_and_lost_connections() {
     let url = owner_url.replace("petrel_owner", "petrel");
     let other = connect(url.clone()).await;
     let _listening = ledger.listen().await.unwrap();
-    let (mut wakes, mut deaf) = (ledger.wakes(), other.wakes());
+    let (mut wakes, mut deaf) = (ledger.subscribe(), other.subscribe());
     for (n, by) in [&ledger, &other].into_iter().enumerate() {
         by.post(&format!("k{n}"), &ops(), None, &json!(1)).await.unwrap();
         assert_eq!(

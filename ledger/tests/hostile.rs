@@ -319,7 +319,7 @@ async fn an_unknown_person_causes_one_log_entry_per_hour() {
         let now = "2026-12-17T09:05:00Z".parse::<Timestamp>().unwrap() + SignedDuration::from_mins(minute);
         let body = json!({});
         ledger
-            .refused_unknown_identity("sign_in.refused", "console:unknown", Some(address), &body, now)
+            .record_unknown_identity_refusal("sign_in.refused", "console:unknown", Some(address), &body, now)
             .await
             .unwrap();
     }

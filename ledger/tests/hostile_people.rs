@@ -32,7 +32,7 @@ async fn a_session_ends_with_its_time_or_with_any_sign_out_of_its_person_and_can
     query.execute(&pool).await.unwrap();
     assert_eq!(ledger.session("forged", at(1)).await.unwrap(), None);
     assert!(ledger.session_groups(&actor("bob"), at(1)).await.unwrap().is_empty());
-    let is_ended = async |id| ledger.is_ended(id, &actor("ann"), at(60)).await.unwrap();
+    let is_ended = async |id| ledger.has_session_ended(id, &actor("ann"), at(60)).await.unwrap();
     assert!(!is_ended("browser").await && is_ended("without a row").await);
     ledger.end_session("cookie", &[actor("ann")]).await.unwrap();
     assert!(is_ended("browser").await, "her cookie in another browser");
@@ -40,7 +40,7 @@ async fn a_session_ends_with_its_time_or_with_any_sign_out_of_its_person_and_can
     assert!(ledger.session_groups(&actor("ann"), at(1)).await.unwrap().is_empty());
     for (id, expires, ends) in [("late terminal", 60, true), ("from a slow replica", 30, false)] {
         ledger.begin_session(id, &session(expires)).await.unwrap();
-        assert_eq!(ledger.is_ended(id, &actor("ann"), at(expires)).await.unwrap(), ends, "{id}");
+        assert_eq!(ledger.has_session_ended(id, &actor("ann"), at(expires)).await.unwrap(), ends, "{id}");
     }
 }
 
@@ -131,8 +131,9 @@ async fn a_passkey_belongs_to_one_person_and_its_counter_only_grows() {
     }
     assert_eq!(ledger.passkeys(&ann).await.unwrap(), std::slice::from_ref(&passkey));
     assert!(ledger.passkeys(&eve).await.unwrap().is_empty());
-    let counted =
-        async |counter| ledger.count_passkey(&ann, &Passkey { counter, ..passkey.clone() }).await.unwrap();
+    let counted = async |counter| {
+        ledger.store_passkey_counter(&ann, &Passkey { counter, ..passkey.clone() }).await.unwrap()
+    };
     assert!(!counted(7).await && counted(8).await && !counted(8).await && !counted(0).await);
     assert_eq!(ledger.passkeys(&ann).await.unwrap()[0].counter, 8);
 }

@@ -45,8 +45,8 @@ async fn lists_leave_out_rows_that_cannot_be_read() {
     assert_eq!(ledger.configuration(&web, 1).await.unwrap(), Some(json!({"a": 1})));
     assert_eq!(ledger.configuration(&web, 2).await.unwrap(), None);
     assert_eq!(ledger.log_messages("web").await.unwrap(), None);
-    assert_eq!(ledger.log_memory("otlp", &["web".into()]).await.unwrap().docs["web"], Value::Null);
-    assert_eq!(ledger.inspected("prod").await.unwrap(), [json!({"a": "b"})]);
+    assert_eq!(ledger.lock_log_memory("otlp", &["web".into()]).await.unwrap().docs["web"], Value::Null);
+    assert_eq!(ledger.inspection_results("prod").await.unwrap(), [json!({"a": "b"})]);
     let search = RequestFilter { text: Some("scale".into()), limit: 9, ..RequestFilter::default() };
     assert_eq!(ledger.requests(&search).await.unwrap().len(), 1);
     let ignored = ledger.forged_rows();
@@ -236,7 +236,10 @@ async fn no_number_can_freeze_a_card_or_break_a_counter() {
     let delivery =
         ledger.claim_deliveries("console", "w", LEASE, &DeliveryLimits::of(1)).await.unwrap().remove(0);
     ledger.store_room_card(&delivery, &json!({"title": "old"}), now).await.unwrap();
-    ledger.refused_unknown_identity("sign_in.refused", "console:eve", None, &json!({}), now).await.unwrap();
+    ledger
+        .record_unknown_identity_refusal("sign_in.refused", "console:eve", None, &json!({}), now)
+        .await
+        .unwrap();
     write(
         &sql,
         "update room_message set token = 9223372036854775807; update stranger set count = 9223372036854775807;
@@ -246,7 +249,10 @@ async fn no_number_can_freeze_a_card_or_break_a_counter() {
     ledger.store_room_card(&delivery, &json!({"title": "new"}), now).await.unwrap();
     let shown = ledger.room(&room, &actor("bob"), None, 9).await.unwrap().remove(0);
     assert_eq!(shown.card, Some(json!({"title": "new"})));
-    ledger.refused_unknown_identity("sign_in.refused", "console:eve", None, &json!({}), now).await.unwrap();
+    ledger
+        .record_unknown_identity_refusal("sign_in.refused", "console:eve", None, &json!({}), now)
+        .await
+        .unwrap();
     let redeemed = ledger.redeem_link(&[1; 32], &"slack:T1:U1".parse().unwrap(), now).await.unwrap();
     assert_eq!(redeemed, RedeemOutcome::TooMany);
 }
@@ -291,7 +297,7 @@ async fn strangers_fill_neither_the_inbox_nor_the_log() {
     let (ledger, sql) = fresh_with_sql("rowsstrangers").await;
     let now = Timestamp::now();
     let refuse = async |actor: &str| {
-        ledger.refused_unknown_identity("ask.rejected", actor, None, &json!({}), now).await.unwrap()
+        ledger.record_unknown_identity_refusal("ask.rejected", actor, None, &json!({}), now).await.unwrap()
     };
     let receive = async |by: &str, key: usize| {
         ledger.receive(&typed(&format!("{by} {key}"), by, "help"), "w", LEASE, now).await.unwrap()

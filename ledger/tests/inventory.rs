@@ -340,7 +340,7 @@ async fn the_last_user_of_a_disk_is_known_while_the_disk_exists() {
 async fn a_watcher_that_has_lost_its_lease_stores_no_objects_and_no_problems() {
     let (ledger, _) = fresh("inventory_lost_lease").await;
     let lost = ledger.take_lease("watcher", "first", LEASE).await.unwrap().unwrap();
-    ledger.give_lease(&lost).await.unwrap();
+    ledger.release_lease(&lost).await.unwrap();
     let held = ledger.take_lease("watcher", "second", LEASE).await.unwrap().unwrap();
     let batch = SeenObjects { seen: vec![seen("Pod", "cart", 1, Value::Null, 0)], gone: Vec::new() };
     let stored = ledger.store_inventory(&lost, "prod-eu", &batch, NOW).await;

@@ -28,11 +28,11 @@ async fn another_worker_continues_an_investigation_and_only_one_answers() {
     let claimed = ledger.claim_investigation(Duration::ZERO).await.unwrap().unwrap();
     assert_eq!(claimed, (asked.clone(), ModelUsage::default()));
     let used = ModelUsage { tokens: 7, cost: 0.5 };
-    ledger.hold_investigation(&asked.key, used, Duration::ZERO).await.unwrap();
+    ledger.renew_investigation(&asked.key, used, Duration::ZERO).await.unwrap();
     // A forged number must not make each later statement fail.
     let forge = "update investigation set tokens = 9223372036854775807, cost = 1e308 where key = 'first'";
     raw_sql(forge).execute(&pool).await.unwrap();
-    ledger.hold_investigation(&asked.key, used, Duration::ZERO).await.unwrap();
+    ledger.renew_investigation(&asked.key, used, Duration::ZERO).await.unwrap();
     raw_sql("update investigation set tokens = 7, cost = 0.5").execute(&pool).await.unwrap();
     let taken_over = ledger.claim_investigation(Duration::from_secs(600)).await.unwrap();
     assert_eq!(taken_over, Some((asked.clone(), used)));
@@ -41,7 +41,7 @@ async fn another_worker_continues_an_investigation_and_only_one_answers() {
         let card = json!({ "title": answer });
         ledger.end_investigation(&asked, &card, &card, None, &json!({}), at(60)).await.unwrap();
     }
-    assert_eq!(ledger.investigated(incident.id).await.unwrap(), [json!({ "title": "a" })]);
+    assert_eq!(ledger.investigation_answers(incident.id).await.unwrap(), [json!({ "title": "a" })]);
     let deliveries =
         ledger.claim_deliveries("console", "w", Duration::from_secs(60), &DeliveryLimits::of(9)).await;
     assert_eq!(deliveries.unwrap().len(), 1);
@@ -53,7 +53,7 @@ async fn another_worker_continues_an_investigation_and_only_one_answers() {
     ledger.begin_investigation(&open, &[], 1).await.unwrap();
     let later = NOW + SignedDuration::from_hours(91 * 24);
     assert_eq!(ledger.prune(Retention::default(), 9, later).await.unwrap(), 1);
-    assert_eq!(ledger.investigated(incident.id).await.unwrap(), Vec::<Value>::new());
+    assert_eq!(ledger.investigation_answers(incident.id).await.unwrap(), Vec::<Value>::new());
     assert!(ledger.claim_investigation(Duration::from_secs(600)).await.unwrap().is_some());
 
     let forge = "insert into investigation (key, incident, actor, place, asked_at, due_at, signature)

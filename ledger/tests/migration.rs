@@ -47,7 +47,7 @@ pub async fn fill(ledger: &Ledger) {
     }
     let delivery =
         ledger.claim_deliveries("slack", "w", LONG, &DeliveryLimits::of(1)).await.unwrap().remove(0);
-    ledger.delivered(&delivery, "C1:1.1").await.unwrap();
+    ledger.mark_delivered(&delivery, "C1:1.1").await.unwrap();
     for key in ["handled", "open"] {
         let arrival = Arrival { reply_to: Some("there".into()), ..typed(key, "ann", "help") };
         let inbound = ledger.receive(&arrival, "w", LONG, at(5)).await.unwrap().unwrap();

@@ -97,7 +97,7 @@ async fn nobody_hears_of_an_interruption_before_its_commit() {
         create constraint trigger fail_commit after update on run deferrable initially deferred
         for each row execute function fail_commit()";
     write(&sql, fail_commits).await;
-    let mut wakes = ledger.wakes();
+    let mut wakes = ledger.subscribe();
     assert!(ledger.preempt_waiting_runs(at(4)).await.is_err());
     assert!(wakes.try_recv().is_err());
 
@@ -160,7 +160,7 @@ async fn people_hear_of_a_question_that_is_asked_while_the_last_one_is_posted() 
     ledger.wake_run(claim.run.id).await.unwrap();
     let claim = claimed(&ledger, "w2", LEASE).await;
     pause(&ledger, &claim, &question(4)).await;
-    ledger.posted(&first).await.unwrap();
+    ledger.mark_notice_posted(&first).await.unwrap();
     let second = ledger.claim_notices(LEASE, 9).await.unwrap();
     assert_eq!(second.len(), 1, "the next question is news: {second:?}");
 }

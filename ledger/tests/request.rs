@@ -172,9 +172,9 @@ async fn requests_with_a_sequel_are_found_when_they_have_ended() {
     for id in &ids[..3] {
         cancel(&ledger, *id, "ann", None, at(60)).await.unwrap();
     }
-    let ended = ledger.ended_since(at(60)).await.unwrap();
+    let ended = ledger.helm_changes_ended_since(at(60)).await.unwrap();
     assert_eq!(ended.iter().map(|request| request.id).collect::<Vec<_>>(), ids[..2]);
-    assert!(ledger.ended_since(at(61)).await.unwrap().is_empty());
+    assert!(ledger.helm_changes_ended_since(at(61)).await.unwrap().is_empty());
 }
 
 #[tokio::test]

@@ -43,7 +43,7 @@ async fn each_notice_is_posted_once() {
     );
     let due = ledger.claim_notices(LONG, 9).await.unwrap().remove(0);
     assert_eq!(ledger.claim_notices(LONG, 9).await.unwrap(), [], "one worker at a time");
-    ledger.posted(&due).await.unwrap();
+    ledger.mark_notice_posted(&due).await.unwrap();
 
     let mut loud = request("loud", allow());
     loud.ask.break_glass = true;
@@ -74,7 +74,7 @@ async fn a_busy_room_does_not_delay_other_rooms() {
     assert_eq!(first[0].subject, CardSubject::Fixed(json!(0)), "the oldest card of each room comes first");
     let rest = claim(&ledger, DeliveryLimits { limit: 8, per_room: 1, except: vec![room_id("A")] }).await;
     assert_eq!(rest, [], "the claim skips room A");
-    ledger.postponed(&first[0], NOW_DUE).await.unwrap();
+    ledger.postpone_delivery(&first[0], NOW_DUE).await.unwrap();
     let again = claim(&ledger, DeliveryLimits { limit: 40, per_room: 40, except: Vec::new() }).await;
     let put_off = again.iter().find(|delivery| delivery.card == first[0].card).unwrap();
     assert_eq!((again.len(), put_off.attempts), (30, 0), "a postponed delivery does not count as an attempt");
@@ -91,9 +91,9 @@ async fn a_card_may_be_posted_unless_every_earlier_claim_posted_nothing() {
         let delivery = claim(&ledger, DeliveryLimits::of(1)).await.remove(0);
         assert_eq!(delivery.may_be_posted, may_be_posted, "claim {}", delivery.token);
         if posts_nothing {
-            ledger.posted_nothing(&delivery).await.unwrap();
+            ledger.mark_not_posted(&delivery).await.unwrap();
         }
-        ledger.postponed(&delivery, NOW_DUE).await.unwrap();
+        ledger.postpone_delivery(&delivery, NOW_DUE).await.unwrap();
     }
 }
 
@@ -104,27 +104,30 @@ async fn a_deleted_message_is_posted_again_once() {
     let (room, all) = (room_id("A"), DeliveryLimits::of(9));
     ledger.show_request_in_room(request.id, &room).await.unwrap();
     let posted = claim(&ledger, all.clone()).await.remove(0);
-    assert!(ledger.delivered(&posted, "m1").await.unwrap());
+    assert!(ledger.mark_delivered(&posted, "m1").await.unwrap());
     cast(&ledger, request.id, &vote(&request, "bob")).await.unwrap();
     let edit = rested(&ledger, all.clone()).await.remove(0);
     assert_eq!(edit.message.as_deref(), Some("m1"));
-    assert!(!ledger.deleted(&edit, "message_not_found").await.unwrap(), "not given up");
+    assert!(!ledger.repost_deleted_card(&edit, "message_not_found").await.unwrap(), "not given up");
     let anew = claim(&ledger, all.clone()).await.remove(0);
     assert_eq!(anew.message, None, "posted, not edited");
-    assert!(ledger.delivered(&anew, "m2").await.unwrap());
+    assert!(ledger.mark_delivered(&anew, "m2").await.unwrap());
     let run = ledger.claim_runs("w", LONG, 1, at(2)).await.unwrap().pop().unwrap();
     let edit = rested(&ledger, all.clone()).await.remove(0);
     assert_eq!(edit.message.as_deref(), Some("m2"));
     assert!(
-        ledger.deleted(&edit, "message_not_found").await.unwrap(),
+        ledger.repost_deleted_card(&edit, "message_not_found").await.unwrap(),
         "after a second deletion, Petrel does not post the card again"
     );
     ledger.store_progress(&run.fence, "4 of 6 pods ready", at(99)).await.unwrap();
     assert_eq!(claim(&ledger, all.clone()).await, []);
-    assert_eq!(ledger.given_up(request.id).await.unwrap(), [(room.clone(), "message_not_found".into())]);
+    assert_eq!(
+        ledger.abandoned_deliveries(request.id).await.unwrap(),
+        [(room.clone(), "message_not_found".into())]
+    );
     ledger.show_request_in_room(request.id, &room).await.unwrap();
     assert_eq!(claim(&ledger, all).await.remove(0).message, None);
-    assert_eq!(ledger.given_up(request.id).await.unwrap(), []);
+    assert_eq!(ledger.abandoned_deliveries(request.id).await.unwrap(), []);
 }
 
 #[tokio::test]
@@ -159,11 +162,11 @@ async fn a_delivery_is_given_up_after_failing_for_too_long() {
     ledger.show_request_in_room(request.id, &room_id("A")).await.unwrap();
     let fail = async |patience: Duration| {
         let delivery = rested(&ledger, DeliveryLimits::of(9)).await.remove(0);
-        ledger.undelivered(&delivery, "channel_is_archived", NOW_DUE, patience).await.unwrap()
+        ledger.record_failed_delivery(&delivery, "channel_is_archived", NOW_DUE, patience).await.unwrap()
     };
     assert!(!fail(LONG).await);
     let delivery = claim(&ledger, DeliveryLimits::of(9)).await.remove(0);
-    ledger.delivered(&delivery, "m1").await.unwrap();
+    ledger.mark_delivered(&delivery, "m1").await.unwrap();
     cast(&ledger, request.id, &vote(&request, "bob")).await.unwrap();
     assert!(!fail(LONG).await, "the room has been failing for a moment only");
     assert!(fail(Duration::ZERO).await);
@@ -236,7 +239,7 @@ async fn only_old_and_finished_chat_data_is_deleted() {
     ledger.store_room_line("line", &console, &actor("ann"), "hello", &json!({}), NOW).await.unwrap();
     for delivery in ledger.claim_deliveries("console", "w", LONG, &DeliveryLimits::of(9)).await.unwrap() {
         let message = ledger.store_room_card(&delivery, &json!({}), NOW).await.unwrap();
-        ledger.delivered(&delivery, &message.to_string()).await.unwrap();
+        ledger.mark_delivered(&delivery, &message.to_string()).await.unwrap();
     }
     let picture = StoredPicture {
         id: PictureId::new(),
@@ -279,7 +282,10 @@ async fn only_old_and_finished_chat_data_is_deleted() {
     assert_eq!(ledger.room(&console, &actor("ann"), None, 9).await.unwrap().len(), 1);
     assert_eq!(ledger.picture(picture.id).await.unwrap(), None);
     ledger.begin_session("5e5510", &session).await.unwrap();
-    assert!(!ledger.is_ended("5e5510", &actor("ann"), at(1)).await.unwrap(), "the sign-out is deleted");
+    assert!(
+        !ledger.has_session_ended("5e5510", &actor("ann"), at(1)).await.unwrap(),
+        "the sign-out is deleted"
+    );
     for table in ["entry", "seal", "request", "vote", "run", "step", "identity", "link_offer"] {
         let query = sqlx::AssertSqlSafe(format!("delete from {table}"));
         let refused = sqlx::query(query).execute(&sql).await.unwrap_err();
@@ -295,7 +301,7 @@ async fn a_card_that_moves_to_another_request_stays_in_its_room() {
         let delivery =
             ledger.claim_deliveries("console", "w", LEASE, &DeliveryLimits::of(1)).await.unwrap().remove(0);
         ledger.store_room_card(&delivery, &json!({}), NOW).await.unwrap();
-        ledger.delivered(&delivery, "1").await.unwrap();
+        ledger.mark_delivered(&delivery, "1").await.unwrap();
     };
     draw().await;
     let new = request("web", needs(1));

@@ -1,7 +1,7 @@
 //! Groups log messages that differ only in their variable parts.
 //! This is a simple form of Drain: <https://jiemingzhu.github.io/pub/pjhe_icws2017.pdf>.
 
-use crate::engine::personal;
+use crate::engine::mask_personal_data;
 use memchr::memchr;
 use std::collections::HashMap;
 
@@ -110,7 +110,7 @@ pub fn pattern(message: &str) -> String {
 /// is not recognised later. The engine masks the other words when it reports the pattern.
 fn mask_long_words(message: &str) -> String {
     let word = |word: &str| match word.len() > MAX_WORD_BYTES && !has_digit(word.as_bytes()) {
-        true => personal(word),
+        true => mask_personal_data(word),
         false => word.to_string(),
     };
     message.split_ascii_whitespace().take(WORDS).map(word).collect::<Vec<String>>().join(" ")

@@ -218,12 +218,12 @@ fn secrets_and_personal_data_do_not_leave_the_node() {
     let sent = serde_json::to_string(&found).unwrap();
     assert!(sent.contains("login of (email) with (hidden)") && !sent.contains("ann@"), "{sent}");
     let patterns =
-        serde_json::to_string(&log.log.patterns(|text| text.replace("hunter2", "(hidden)"))).unwrap();
+        serde_json::to_string(&log.log.take_patterns(|text| text.replace("hunter2", "(hidden)"))).unwrap();
     assert!(patterns.contains("login of (email) with (hidden)"), "{patterns}");
 
     // A pattern keeps 60 bytes of a word. Here, they end after `ann.lee@shop`.
     log.read("cannot open https://shop.example/accounts/password-reset?to=ann.lee@shop.example\n", at(1));
-    let patterns = serde_json::to_string(&log.log.patterns(str::to_string)).unwrap();
+    let patterns = serde_json::to_string(&log.log.take_patterns(str::to_string)).unwrap();
     assert!(patterns.contains("?to=(email)") && !patterns.contains("ann.lee"), "{patterns}");
 }
 
@@ -299,10 +299,10 @@ fn new_messages_are_found_after_a_log_had_too_many_different_ones() {
         let word: String = number.to_string().bytes().map(|digit| char::from(digit + 49)).collect();
         log.read(&format!("{word} {word}\n"), at(0));
     }
-    let mut patterns = || log.log.patterns(str::to_string);
+    let mut patterns = || log.log.take_patterns(str::to_string);
     assert!(patterns().len() > 100 && patterns().is_empty());
     log.read("cannot reach the database\n", at(1));
-    assert_eq!(log.log.patterns(str::to_string)[0].text, "cannot reach the database");
+    assert_eq!(log.log.take_patterns(str::to_string)[0].text, "cannot reach the database");
 }
 
 #[test]

@@ -7,7 +7,7 @@ mod spec;
 
 pub(crate) use floors::{FLOORS, Floors};
 pub(crate) use question::{
-    ExplainedProposal, LoadForecast, ProposalError, ProposalOptions, RESOURCE, outlook, points, ready_after,
-    study,
+    ExplainedProposal, LoadForecast, ProposalError, ProposalOptions, RESOURCE, compute_proposal, points,
+    ready_after, recompute_forecast,
 };
-pub(crate) use spec::{PREVIOUS, autoscaler, by_forecast, changed, measured, of_workload, previous, written};
+pub(crate) use spec::{PREVIOUS, autoscaler, by_forecast, changed, measured, new_hpa, of_workload, previous};

@@ -63,7 +63,7 @@ pub(crate) enum ProposalError {
 }
 
 /// Reads the workload's HPA, pods and metrics, and computes a proposal.
-pub(crate) async fn study(
+pub(crate) async fn compute_proposal(
     cluster: &Cluster,
     workload: &ObjectRef,
     object: &Value,
@@ -133,7 +133,7 @@ pub(crate) struct LoadForecast {
 
 /// Computes the load forecast again, as it was at the time of the request. Returns `None` if no
 /// forecast is possible.
-pub(crate) async fn outlook(
+pub(crate) async fn recompute_forecast(
     cluster: &Cluster,
     workload: &ObjectRef,
     object: &Value,

@@ -100,7 +100,7 @@ pub(crate) fn changed(wanted: &Autoscaler, resource: &str) -> Value {
 }
 
 /// Returns a new HPA for a workload.
-pub(crate) fn written(
+pub(crate) fn new_hpa(
     workload: &ObjectRef,
     wanted: &Autoscaler,
     floors: Option<&Floors>,

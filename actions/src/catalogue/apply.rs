@@ -1,8 +1,8 @@
 //! `apply` creates and changes the objects in a manifest file, with server-side apply.
 
 use super::object_change::{
-    CONCURRENT_CALLS, MIN_VERIFY_S, ObjectChange, POWERFUL, hidden_command_warning, label, new_privileges,
-    rollout, scales_to_zero,
+    CONCURRENT_CALLS, MIN_VERIFY_S, ObjectChange, POWERFUL, add_rollout_impact, hidden_command_warning,
+    label, new_privileges, scales_to_zero,
 };
 use super::{change::undo_patch, draft::unblock, loss, manifest, prelude::*};
 use crate::cluster::{
@@ -149,7 +149,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         diffs.push_str(&format!("@@ {named} @@\n"));
         lines.lines().skip(2).for_each(|line| diffs.extend([line, "\n"]));
         loss::warn(object, before, after, &mut blast);
-        rollout(&context, change, &mut blast, &mut verify).await?;
+        add_rollout_impact(&context, change, &mut blast, &mut verify).await?;
     }
     steps.extend(unblock(&verify.conditions));
     undo.reverse();

@@ -151,7 +151,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
                     ));
                 }
                 Reads::Always | Reads::AtStart => {
-                    restart(&workload, &at, &mut plan).await?;
+                    add_restart(&workload, &at, &mut plan).await?;
                     restarted.push(workload.kind_and_name());
                 }
             }
@@ -171,9 +171,9 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
 }
 
 /// Adds the restart of a workload, the check of its rollout, and the restart for undo.
-async fn restart(workload: &LiveTarget, at: &str, plan: &mut Plan) -> Result<()> {
+async fn add_restart(workload: &LiveTarget, at: &str, plan: &mut Plan) -> Result<()> {
     let mut blast = workload.blast().await?;
-    workload.rollout_notes(&mut blast);
+    workload.add_rollout_notes(&mut blast);
     super::quota::warn_of_surge(&workload.cluster, &workload.object, &mut blast).await;
     let patch = |at: Value| Step::Patch {
         object: workload.reference.clone(),

@@ -54,7 +54,7 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let mut blast = BlastRadius { pods: 1, total_pods: 1, ..BlastRadius::default() };
     budgets(&subject.cluster, subject.reference.namespace.as_deref())
         .await?
-        .on(std::slice::from_ref(pod), &mut blast);
+        .add_to_blast(std::slice::from_ref(pod), &mut blast);
     let mut conditions = vec![Condition::Gone { object: subject.reference.clone() }];
     let mut risk = Risk::Medium;
     // The notes name the pod, because a runbook shows the notes of all its steps in one list.

@@ -54,7 +54,7 @@ impl Draft {
     pub async fn rollout(subject: &LiveTarget, kind: PatchKind, change: Value) -> Result<Draft> {
         let blast = subject.blast().err_into::<PlanError>();
         let (mut blast, draft) = try_join(blast, Draft::new(subject, kind, change)).await?;
-        subject.rollout_notes(&mut blast);
+        subject.add_rollout_notes(&mut blast);
         if draft.after["spec"]["template"] != *subject.template() {
             quota::warn_of_surge(&subject.cluster, &draft.after, &mut blast).await;
             quota::warn_of_growth(&subject.cluster, &subject.object, &draft.after, &mut blast).await;

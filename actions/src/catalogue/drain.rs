@@ -58,7 +58,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let mut blast =
         BlastRadius { pods: pods.len() as u32, total_pods: pods.len() as u32, ..BlastRadius::default() };
     blast.facts.push(count_fact("Node", nodes.len()));
-    budgets(cluster, None).await?.respected(&pods, &mut blast);
+    budgets(cluster, None).await?.add_eviction_note(&pods, &mut blast);
     blast.notes.extend(silent(&nodes, &pods));
     let lost = lost(&pods);
     if !lost.is_empty() && parameters["force"] != true {

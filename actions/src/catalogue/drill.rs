@@ -153,7 +153,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         return delay(context, within_s).await;
     }
     let subject = LiveTarget::read(&context).await?;
-    subject.not_paused("break")?;
+    subject.ensure_not_paused("break")?;
     let containers = &subject.template()["spec"]["containers"];
     let Some((change, field, value, what)) = fault.change(&containers[0]) else {
         return kill(context, subject, within_s).await;

@@ -82,7 +82,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     blast.facts.push(("Schedule".into(), format!("step {} of {}", index + 1, floors.last() + 1)));
     // Warn about the loss of volume claims, but demand no approval for it. A person already saw
     // this warning when they approved the schedule.
-    let warning = super::loss::by_autoscaler(&subject.object, &mut blast);
+    let warning = super::loss::record_autoscaler_loss(&subject.object, &mut blast);
     blast.notes.extend(warning);
     let verify = Verify {
         conditions: conditions(&subject, &object, &then, &mut blast.notes).await?,

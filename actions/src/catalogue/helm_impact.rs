@@ -1,7 +1,7 @@
 //! Describes a change of a Helm release to approvers: differences, pods and warnings.
 
 use super::helm_predict::{CRD_KIND, HookObject};
-use super::object_change::{ObjectChange, POWERFUL, add_pods, label, new_privileges, rollout};
+use super::object_change::{ObjectChange, POWERFUL, add_pods, add_rollout_impact, label, new_privileges};
 use super::prelude::*;
 use crate::objects::{Secrets, diff, diff_removed, diff_with_copies};
 use ledger::PodChange;
@@ -176,7 +176,7 @@ async fn add_workload_impact(
         add_pods(blast, PodChange::Replaced, pods, pods);
         return Ok(());
     }
-    rollout(context, change, blast, verify).await
+    add_rollout_impact(context, change, blast, verify).await
 }
 
 /// Warns of hooks that create powerful or privileged objects, or replace another hook's object.

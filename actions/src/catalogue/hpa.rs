@@ -4,7 +4,7 @@ use super::change::merge_patch;
 use super::hpa_facts::{bounds, facts, same_bounds};
 use super::{loss, prelude::*};
 use crate::autoscaler::{
-    self, ExplainedProposal, FLOORS, Floors, PREVIOUS, ProposalOptions, RESOURCE, study,
+    self, ExplainedProposal, FLOORS, Floors, PREVIOUS, ProposalOptions, RESOURCE, compute_proposal,
 };
 use crate::cluster::{ClusterError, NODE_METRICS, WriteMode};
 use crate::objects::{diff, diff_new, diff_removed, text};
@@ -81,9 +81,10 @@ impl Action for Hpa {
 async fn propose(context: PlanContext<'_>) -> Result<Plan> {
     let subject = LiveTarget::read(&context).await?;
     let running = subject.pods().await?;
-    let found = study(&subject.cluster, &subject.reference, &subject.object, &running, &wish(&context))
-        .await
-        .map_err(PlanError::from)?;
+    let found =
+        compute_proposal(&subject.cluster, &subject.reference, &subject.object, &running, &wish(&context))
+            .await
+            .map_err(PlanError::from)?;
     let current = found.hpa.as_ref().and_then(|hpa| autoscaler::autoscaler(hpa, RESOURCE).ok());
     let mut wanted = found.proposal.proposed.clone();
     let forecast = by_forecast(&context, &subject, &found)?;
@@ -127,7 +128,7 @@ async fn propose(context: PlanContext<'_>) -> Result<Plan> {
     }
     let from = if found.hpa.is_some() { format!(" from {before}") } else { String::new() };
     let mut risk = risk_of_maximum(replicas, found.proposal.current.max, wanted.max);
-    if let Some(warning) = loss::by_autoscaler(&subject.object, &mut blast) {
+    if let Some(warning) = loss::record_autoscaler_loss(&subject.object, &mut blast) {
         loss::demand_approval(warning, &mut blast);
         risk = Risk::High;
     }
@@ -273,7 +274,7 @@ async fn create(
     floors: Option<&Floors>,
     forecast: Option<&Value>,
 ) -> Result<Effect> {
-    let (object, mut body) = autoscaler::written(&subject.reference, wanted, floors, RESOURCE);
+    let (object, mut body) = autoscaler::new_hpa(&subject.reference, wanted, floors, RESOURCE);
     body["spec"]["metrics"].as_array_mut().into_iter().for_each(|metrics| metrics.extend(forecast.cloned()));
     let created = subject.cluster.create(&object, &body, WriteMode::DryRun).await?;
     let diff = diff_new(&created);
@@ -369,7 +370,7 @@ async fn rollback(context: PlanContext<'_>) -> Result<Plan> {
     plan.blast = impact(replicas, &then, false);
     let old_max = hpa["spec"]["maxReplicas"].as_u64().and_then(|max| u32::try_from(max).ok());
     plan.risk = risk_of_maximum(replicas, old_max.unwrap_or(replicas), then.max);
-    if let Some(warning) = loss::by_autoscaler(&subject.object, &mut plan.blast) {
+    if let Some(warning) = loss::record_autoscaler_loss(&subject.object, &mut plan.blast) {
         loss::demand_approval(warning, &mut plan.blast);
         plan.risk = Risk::High;
     }

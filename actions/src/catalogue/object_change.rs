@@ -7,7 +7,7 @@ use ledger::PodChange;
 
 /// How many dry runs Petrel sends to the cluster at the same time.
 pub(super) const CONCURRENT_CALLS: usize = 10;
-/// Minimum time limit for verifying a change, in seconds. [`rollout`] raises the limit for
+/// Minimum time limit for verifying a change, in seconds. [`add_rollout_impact`] raises the limit for
 /// workloads that need longer.
 pub(super) const MIN_VERIFY_S: u32 = 300;
 /// The warning for a change that scales a workload to zero.
@@ -134,7 +134,7 @@ fn takes_node(change: &ObjectChange) -> Option<String> {
 
 /// Adds the pods that a workload replaces, adds or removes, and the conditions for the end of its
 /// rollout. Warns if the number of replicas changes.
-pub(super) async fn rollout(
+pub(super) async fn add_rollout_impact(
     context: &PlanContext<'_>,
     change: &ObjectChange,
     blast: &mut BlastRadius,
@@ -159,7 +159,7 @@ pub(super) async fn rollout(
     let has_new_template = !change.creates() && before["spec"]["template"] != after["spec"]["template"];
     if has_new_template {
         let mut own = subject.blast().await?;
-        subject.rollout_notes(&mut own);
+        subject.add_rollout_notes(&mut own);
         super::quota::warn_of_surge(context.cluster, after, &mut own).await;
         super::quota::warn_of_growth(context.cluster, before, after, &mut own).await;
         pods = own.total_pods;

@@ -68,7 +68,7 @@ async fn plan_pause(context: PlanContext<'_>) -> Result<Plan> {
     }
     draft.summary = format!("pause rollouts of {}", subject.kind_and_name());
     draft.conditions = vec![field(&subject, true.into())];
-    temporary(context, draft.plan(context, &subject)?).await
+    apply_time_limit(context, draft.plan(context, &subject)?).await
 }
 
 async fn plan_resume(context: PlanContext<'_>) -> Result<Plan> {

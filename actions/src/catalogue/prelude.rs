@@ -4,7 +4,7 @@ pub(super) use super::action::{Action, PlanContext, PlanError, Result};
 pub(super) use super::definition::{Definition, Targets};
 pub(super) use super::draft::{Draft, retry_on_conflict};
 pub(super) use super::parameter::{Kind, Parameter};
-pub(super) use super::temporary::{TEMPORARY, temporary};
+pub(super) use super::temporary::{TEMPORARY, apply_time_limit};
 pub(super) use super::workload::{LiveTarget, ROLLOUT, pods};
 pub(super) use crate::argument::ArgumentError;
 pub(super) use crate::cluster::Verb::{Create, Delete, Get, List, Patch};

@@ -31,7 +31,7 @@ impl Action for Restart {
 
 async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let subject = LiveTarget::read(&context).await?;
-    subject.not_paused("restart")?;
+    subject.ensure_not_paused("restart")?;
     if subject.updates_on_delete() {
         return Err(PlanError::Invalid(format!(
             "{} has the update strategy OnDelete, so a restart replaces no pods; use delete-pod on each",

@@ -64,7 +64,7 @@ impl Action for Rollback {
 async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let RollbackParameters { to } = read_parameters(context.parameters)?;
     let subject = LiveTarget::read(&context).await?;
-    subject.not_paused("roll back")?;
+    subject.ensure_not_paused("roll back")?;
     let history = WorkloadHistory::read(context, &subject).await?;
     let WorkloadHistory { revisions, own_changes } = &history;
     let chosen = match to {
@@ -86,7 +86,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         super::loss::demand_approval(doubt, &mut draft.blast);
     }
     warn_of_faults(context, &subject, &history, wanted, to, &mut draft.blast).await;
-    temporary(context, draft.plan(context, &subject)?).await
+    apply_time_limit(context, draft.plan(context, &subject)?).await
 }
 
 /// The past of a workload, according to the cluster and to Petrel's database.

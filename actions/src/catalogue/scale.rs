@@ -134,7 +134,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         blast,
         ..draft
     };
-    temporary(context, draft.plan(context, &subject)?).await
+    apply_time_limit(context, draft.plan(context, &subject)?).await
 }
 
 async fn impact(
@@ -151,7 +151,7 @@ async fn impact(
         try_join3(subject.pods(), budgets(&subject.cluster, namespace), subject.autoscaler_warnings(wanted))
             .await?;
     let risk = if wanted < now {
-        budgets.on(&pods, &mut blast);
+        budgets.add_to_blast(&pods, &mut blast);
         if wanted == 0 { Risk::High } else { Risk::Medium }
     } else {
         // Take the size of a new pod from a running pod if possible. The template lacks defaults

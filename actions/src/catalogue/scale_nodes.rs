@@ -125,7 +125,7 @@ impl PoolOwner {
     fn change(&self, nodes: u32) -> Value {
         match &self.config {
             None => json!({"spec": {"replicas": nodes}}),
-            Some(config) => config.wanting(nodes),
+            Some(config) => config.size_patch(nodes),
         }
     }
 }

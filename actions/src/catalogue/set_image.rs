@@ -110,7 +110,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     draft.conditions = subject.rollout_conditions(fields.into_iter().map(field).collect());
     let pods = super::workload::replaced_pods(draft.blast.pods);
     draft.summary = format!("set image of {} ({pods}): {}", subject.kind_and_name(), words.join(", "));
-    temporary(context, draft.plan(context, &subject)?).await
+    apply_time_limit(context, draft.plan(context, &subject)?).await
 }
 
 /// Returns the container, its index, and the name of its list (`containers` or `initContainers`).

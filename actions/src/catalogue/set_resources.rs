@@ -138,7 +138,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         super::workload::replaced_pods(draft.blast.pods),
         words.join(", ")
     );
-    temporary(context, draft.plan(context, &subject)?).await
+    apply_time_limit(context, draft.plan(context, &subject)?).await
 }
 
 fn only_container(subject: &LiveTarget) -> Result<String> {

@@ -30,7 +30,7 @@ pub fn temporarily(action: &dyn Action, parameters: &Value, lasts_s: u64) -> Opt
 
 /// Makes a plan temporary if it has the parameter [`TEMPORARY`].
 /// The plan then pauses GitOps tools, makes and verifies the change, waits, and reverts everything.
-pub async fn temporary(context: PlanContext<'_>, plan: Plan) -> Result<Plan, PlanError> {
+pub async fn apply_time_limit(context: PlanContext<'_>, plan: Plan) -> Result<Plan, PlanError> {
     let Some(lasts_s) = context.parameters["for_s"].as_u64().and_then(|time| u32::try_from(time).ok()) else {
         return Ok(plan);
     };

@@ -88,7 +88,7 @@ impl LiveTarget {
 
     /// Fails if the Deployment is paused, because a new pod template would have no effect.
     /// `what` completes the error text "would not ...".
-    pub fn not_paused(&self, what: &str) -> Result<(), PlanError> {
+    pub fn ensure_not_paused(&self, what: &str) -> Result<(), PlanError> {
         let why = || format!("{} is paused and would not {what}; resume it first", self.kind_and_name());
         if self.is_paused() { Err(PlanError::Invalid(why())) } else { Ok(()) }
     }
@@ -121,7 +121,7 @@ impl LiveTarget {
         .await?;
         let count = pods.len() as u32;
         let mut blast = BlastRadius { pods: count, total_pods: count, ..BlastRadius::default() };
-        budgets.on(&pods, &mut blast);
+        budgets.add_to_blast(&pods, &mut blast);
         Ok(blast)
     }
 
@@ -164,7 +164,7 @@ impl LiveTarget {
     }
 
     /// Adds notes about a change of the pod template, for approvers.
-    pub fn rollout_notes(&self, blast: &mut BlastRadius) {
+    pub fn add_rollout_notes(&self, blast: &mut BlastRadius) {
         if self.is_paused() {
             blast
                 .notes
@@ -293,7 +293,7 @@ impl DisruptionBudgets {
     /// Adds the disruption budgets that select these pods, with notes about budgets at their limit.
     /// Use this function for actions that ignore disruption budgets: rollouts, scaling and
     /// deletions.
-    pub fn on(&self, pods: &[Value], blast: &mut BlastRadius) {
+    pub fn add_to_blast(&self, pods: &[Value], blast: &mut BlastRadius) {
         blast.notes.extend(self.0.unknown.clone());
         for (name, allowed) in self.of(pods) {
             if allowed == 0 {
@@ -307,7 +307,7 @@ impl DisruptionBudgets {
 
     /// Adds a note about budgets that block evictions.
     /// Names no budgets, because some readers of the request may not see their namespaces (G13).
-    pub fn respected(&self, pods: &[Value], blast: &mut BlastRadius) {
+    pub fn add_eviction_note(&self, pods: &[Value], blast: &mut BlastRadius) {
         blast.notes.extend(self.0.unknown.clone());
         match self.of(pods).filter(|(_, allowed)| *allowed == 0).count() {
             0 => {}

@@ -97,7 +97,7 @@ pub fn may_read_all() -> Vec<Right> {
 
 impl Cluster {
     /// Asks the cluster which of these permissions Petrel's credentials lack.
-    pub async fn not_allowed(&self, rights: &[Right]) -> Result<Vec<Right>, ClusterError> {
+    pub async fn missing_rights(&self, rights: &[Right]) -> Result<Vec<Right>, ClusterError> {
         let asked = rights.iter().map(|right| async move { Ok((*right, self.may(*right, None).await?)) });
         let answers = futures::future::try_join_all(asked).await?;
         Ok(answers.into_iter().filter_map(|(right, allowed)| (!allowed).then_some(right)).collect())
@@ -117,7 +117,7 @@ impl Cluster {
     /// Returns true if Petrel's credentials allow this verb for an object.
     /// If the object has no name, asks for all objects in its namespace. `part` is a subresource.
     pub async fn may_do(&self, verb: Verb, object: &ObjectRef, part: &str) -> Result<bool, ClusterError> {
-        let served = self.served(&object.api_version, &object.kind).await?;
+        let served = self.locate_kind(&object.api_version, &object.kind).await?;
         let group = ledger::api_group(&served.api_version);
         self.is_allowed(json!({
             "verb": verb.to_string(), "group": group, "resource": served.plural, "subresource": part,

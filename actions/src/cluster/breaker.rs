@@ -50,13 +50,13 @@ impl Breaker {
     }
 
     /// Closes the breaker. Call this after every response, including errors.
-    pub fn answered(&mut self) {
+    pub fn record_response(&mut self) {
         self.state = BreakerState::Closed { silent: 0 };
     }
 
     /// Counts a call without a response. Returns true if this has opened the breaker.
     /// `chance` (0 to 1) varies the delay by 20 %, to spread the probes of several replicas.
-    pub fn silent(&mut self, now: Instant, chance: f64) -> bool {
+    pub fn record_no_response(&mut self, now: Instant, chance: f64) -> bool {
         let was_closed = matches!(self.state, BreakerState::Closed { .. });
         let wait = match self.state {
             BreakerState::Closed { silent } if silent + 1 < OPENS_AFTER => {
@@ -84,7 +84,7 @@ mod tests {
         let mut breaker = Breaker::new();
         for _ in 0..OPENS_AFTER {
             breaker.admit(now, CALL).unwrap();
-            breaker.silent(now, 0.5);
+            breaker.record_no_response(now, 0.5);
         }
         breaker
     }
@@ -93,13 +93,13 @@ mod tests {
     fn the_breaker_opens_after_three_unanswered_calls_in_a_row() {
         let now = Instant::now();
         let mut breaker = Breaker::new();
-        breaker.silent(now, 0.5);
-        breaker.silent(now, 0.5);
-        breaker.answered();
-        breaker.silent(now, 0.5);
-        breaker.silent(now, 0.5);
+        breaker.record_no_response(now, 0.5);
+        breaker.record_no_response(now, 0.5);
+        breaker.record_response();
+        breaker.record_no_response(now, 0.5);
+        breaker.record_no_response(now, 0.5);
         assert_eq!(breaker.admit(now, CALL), Ok(()));
-        assert!(breaker.silent(now, 0.5));
+        assert!(breaker.record_no_response(now, 0.5));
         assert_eq!(breaker.admit(now, CALL), Err(FIRST_WAIT));
     }
 
@@ -110,7 +110,7 @@ mod tests {
         let later = now + FIRST_WAIT;
         assert_eq!(breaker.admit(later, CALL), Ok(()));
         assert_eq!(breaker.admit(later, CALL), Err(CALL));
-        breaker.answered();
+        breaker.record_response();
         assert_eq!(breaker.admit(later, CALL), Ok(()));
         assert_eq!(breaker.admit(later, CALL), Ok(()));
     }
@@ -125,7 +125,7 @@ mod tests {
             waits.push(wait.as_secs());
             now += wait;
             breaker.admit(now, CALL).unwrap();
-            breaker.silent(now, 0.5);
+            breaker.record_no_response(now, 0.5);
         }
         assert_eq!(waits, [1, 2, 4, 8, 16, 30, 30]);
     }
@@ -142,7 +142,7 @@ mod tests {
     fn late_timeouts_of_old_calls_do_not_extend_the_delay() {
         let now = Instant::now();
         let mut breaker = opened(now);
-        breaker.silent(now + Duration::from_millis(900), 1.0);
+        breaker.record_no_response(now + Duration::from_millis(900), 1.0);
         assert_eq!(breaker.admit(now + FIRST_WAIT, CALL), Ok(()));
     }
 
@@ -152,7 +152,7 @@ mod tests {
         for (chance, millis) in [(0.0, 800), (1.0, 1200)] {
             let mut breaker = Breaker::new();
             for _ in 0..OPENS_AFTER {
-                breaker.silent(now, chance);
+                breaker.record_no_response(now, chance);
             }
             assert_eq!(breaker.admit(now, CALL).unwrap_err().as_millis(), millis);
         }

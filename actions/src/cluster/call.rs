@@ -49,7 +49,7 @@ impl Cluster {
     }
 
     /// Returns a general error. For a write that may have happened, use `unreachable`.
-    pub(super) fn other(&self, message: impl Into<String>) -> ClusterError {
+    pub(super) fn general_error(&self, message: impl Into<String>) -> ClusterError {
         ClusterError::Other { cluster: self.name().to_string(), message: message.into(), status: None }
     }
 
@@ -65,7 +65,7 @@ impl Cluster {
         let text = self.call(call).await?;
         serde_json::from_slice(&text).map_err(|error| {
             let why = format!("the answer is not JSON: {error}");
-            if writes { self.unreachable(why) } else { self.other(why) }
+            if writes { self.unreachable(why) } else { self.general_error(why) }
         })
     }
 
@@ -77,7 +77,7 @@ impl Cluster {
             http.request.method = %call.method, url.template = %template, k8s.cluster.name = self.name(),
             http.response.status_code = tracing::field::Empty
         );
-        async { self.exchange(call).await.inspect_err(|_| trace::failed()) }.instrument(span).await
+        async { self.exchange(call).await.inspect_err(|_| trace::mark_failed()) }.instrument(span).await
     }
 
     async fn exchange(&self, call: ApiCall<'_>) -> Result<Vec<u8>> {
@@ -95,8 +95,9 @@ impl Cluster {
             }
             None => Body::empty(),
         };
-        let request =
-            request.body(body).map_err(|error| self.other(format!("cannot build a request: {error}")))?;
+        let request = request
+            .body(body)
+            .map_err(|error| self.general_error(format!("cannot build a request: {error}")))?;
         let (started, is_dry_run) = (Instant::now(), call.path.contains("dryRun=All"));
         let exchange = tokio::time::timeout(call.timeout, async {
             let answer = client.send(request).await?;
@@ -112,10 +113,12 @@ impl Cluster {
                 tracing::Span::current().record("http.response.status_code", answered.0.as_u16());
                 answered
             }
-            Ok(Err(error)) => return Err(self.failed(&error)),
-            Err(_) => return Err(self.lost(format!("no answer within {} s", call.timeout.as_secs()))),
+            Ok(Err(error)) => return Err(self.record_call_error(&error)),
+            Err(_) => {
+                return Err(self.record_unreachable(format!("no answer within {} s", call.timeout.as_secs())));
+            }
         };
-        self.answered();
+        self.record_response();
         self.0.latency_ms.store(started.elapsed().as_millis() as u64, Ordering::Relaxed);
         if status.is_success() {
             return Ok(body);
@@ -154,45 +157,45 @@ impl Cluster {
         match prepared.await {
             Ok(Ok(ready)) => Ok(ready),
             Ok(Err(message)) => {
-                self.answered();
-                Err(self.other(message))
+                self.record_response();
+                Err(self.general_error(message))
             }
             Err(_) => {
                 let limit = timeout.as_secs();
                 let why = format!(
                     "the call was not sent within {limit} s: too many calls are running, or Petrel is still waiting for credentials"
                 );
-                self.silent(&why);
-                Err(self.other(why))
+                self.record_no_response(&why);
+                Err(self.general_error(why))
             }
         }
     }
 
     /// Tells the circuit breaker that the cluster has responded.
-    pub(super) fn answered(&self) {
-        self.breaker(|breaker| breaker.answered());
+    pub(super) fn record_response(&self) {
+        self.breaker(|breaker| breaker.record_response());
     }
 
     /// Returns the error for a call without a response, and tells the circuit breaker.
-    pub(super) fn failed(&self, error: &kube::Error) -> ClusterError {
+    pub(super) fn record_call_error(&self, error: &kube::Error) -> ClusterError {
         if let kube::Error::Service(inner) = error
             && let Some(auth) = inner.downcast_ref::<kube::client::AuthError>()
         {
             // The call was not sent, so the failure says nothing about the cluster.
-            self.answered();
-            return self.other(connect::sign_in_failed(auth));
+            self.record_response();
+            return self.general_error(connect::sign_in_failed(auth));
         }
         tracing::info!(
             cluster = self.name(),
             error = answer::error_chain(error),
             "the cluster did not answer a call"
         );
-        self.lost(answer::no_answer(error))
+        self.record_unreachable(answer::no_answer(error))
     }
 
     /// Tells the circuit breaker that the cluster has not responded.
-    pub(super) fn lost(&self, why: String) -> ClusterError {
-        self.silent(&why);
+    pub(super) fn record_unreachable(&self, why: String) -> ClusterError {
+        self.record_no_response(&why);
         self.unreachable(why)
     }
 
@@ -220,13 +223,13 @@ impl Cluster {
     pub(crate) async fn watcher(&self) -> Result<kube::Client> {
         let (config, runtime) = (self.0.config.clone(), tokio::runtime::Handle::current());
         let made = tokio::task::spawn_blocking(move || connect::watcher(&config, &runtime)).await;
-        made.map_err(|error| error.to_string()).flatten().map_err(|error| self.other(error))
+        made.map_err(|error| error.to_string()).flatten().map_err(|error| self.general_error(error))
     }
 
-    fn silent(&self, why: &str) {
+    fn record_no_response(&self, why: &str) {
         *self.0.last_failure.lock().unwrap_or_else(PoisonError::into_inner) = why.to_string();
         let chance = f64::from(uuid::Uuid::new_v4().as_bytes()[0]) / 255.0;
-        if self.breaker(|breaker| breaker.silent(Instant::now(), chance)) {
+        if self.breaker(|breaker| breaker.record_no_response(Instant::now(), chance)) {
             let cluster = self.name();
             tracing::warn!(cluster, "the cluster does not answer; calls fail at once until a probe succeeds");
         }

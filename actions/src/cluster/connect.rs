@@ -95,20 +95,20 @@ impl Connection {
         let again = body.try_clone().map(|body| Request::from_parts(parts.clone(), body));
         let (version, client) = self.current();
         if client.valid_until().is_some_and(|until| until <= Timestamp::now()) {
-            return self.renewed_soon(version).await?.send(Request::from_parts(parts, body)).await;
+            return self.renew_with_timeout(version).await?.send(Request::from_parts(parts, body)).await;
         }
         let answer = client.send(Request::from_parts(parts, body)).await?;
         match again.filter(|_| answer.status() == StatusCode::UNAUTHORIZED) {
-            Some(again) => self.renewed_soon(version).await?.send(again).await,
+            Some(again) => self.renew_with_timeout(version).await?.send(again).await,
             None => Ok(answer),
         }
     }
 
-    /// Returns a client with new credentials, like [`Connection::renewed`], but waits at most half
+    /// Returns a client with new credentials, like [`Connection::renew`], but waits at most half
     /// the timeout of a call.
-    async fn renewed_soon(self: &Arc<Self>, version: u64) -> Result<Client, kube::Error> {
+    async fn renew_with_timeout(self: &Arc<Self>, version: u64) -> Result<Client, kube::Error> {
         let patience = Duration::from_secs(self.config.timeout_s.max(1)) / 2;
-        let renewed = timeout(patience, self.renewed(version)).await;
+        let renewed = timeout(patience, self.renew(version)).await;
         let renewed = renewed.unwrap_or_else(|_| Err("cannot sign in: still waiting for credentials".into()));
         renewed.map_err(|why| kube::Error::Service(AuthError::AuthExec(why).into()))
     }
@@ -118,7 +118,7 @@ impl Connection {
     }
 
     /// Renews the credentials, unless another caller has renewed them since `version`.
-    async fn renewed(self: &Arc<Self>, version: u64) -> Result<Client, String> {
+    async fn renew(self: &Arc<Self>, version: u64) -> Result<Client, String> {
         let renewal = self.renewal.clone().lock_owned().await;
         let (newest, client) = self.current();
         if newest > version {

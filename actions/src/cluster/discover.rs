@@ -41,7 +41,7 @@ impl Cluster {
     /// Finds a kind by its name and version.
     /// If the cluster does not serve this version, returns the version that the cluster prefers.
     pub async fn kind_in(&self, api_version: &str, kind: &str) -> Result<DiscoveredKind> {
-        let served = self.served(api_version, kind).await?;
+        let served = self.locate_kind(api_version, kind).await?;
         Ok(DiscoveredKind {
             api_version: served.api_version,
             kind: kind.into(),
@@ -68,7 +68,7 @@ impl Cluster {
         let others = items(&found["versions"]).filter(|one| *one != preferred);
         for version in std::iter::once(preferred).chain(others) {
             let Some(api_version) = version.get("groupVersion").and_then(Value::as_str) else { continue };
-            match self.served(api_version, name).await {
+            match self.locate_kind(api_version, name).await {
                 Ok(served) => {
                     let (api_version, kind) = (api_version.into(), name.into());
                     return Ok(DiscoveredKind { api_version, kind, namespaced: served.namespaced });

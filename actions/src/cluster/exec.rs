@@ -75,19 +75,24 @@ impl Cluster {
         let (turn, client) = self.ready(self.timeout()).await?;
         let request = self.in_the_name_of_user(http::Request::get(&path));
         let request = request.header(http::header::USER_AGENT, super::call::USER_AGENT).body(Vec::new());
-        let request = request.map_err(|error| self.other(format!("cannot build a request: {error}")))?;
+        let request =
+            request.map_err(|error| self.general_error(format!("cannot build a request: {error}")))?;
         let connection = match tokio::time::timeout(self.timeout(), client.connect(request)).await {
             Ok(Ok(connection)) => connection,
             Ok(Err(kube::Error::Api(status))) => {
-                self.answered();
+                self.record_response();
                 let body = serde_json::to_vec(&*status).unwrap_or_default();
                 let what = format!("Pod {}", pod.name);
                 return Err(answer::refusal(self.name(), &what, status.code, &body, false));
             }
-            Ok(Err(error)) => return Err(self.failed(&error)),
-            Err(_) => return Err(self.lost(format!("no answer within {} s", self.timeout().as_secs()))),
+            Ok(Err(error)) => return Err(self.record_call_error(&error)),
+            Err(_) => {
+                return Err(
+                    self.record_unreachable(format!("no answer within {} s", self.timeout().as_secs()))
+                );
+            }
         };
-        self.answered();
+        self.record_response();
         // Release the slot, so that other calls do not wait for a long command.
         drop(turn);
         match tokio::time::timeout(bounds.takes, read(connection, bounds.prints)).await {

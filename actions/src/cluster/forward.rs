@@ -25,8 +25,9 @@ impl Cluster {
             .filter_map(|name| Some((headers.get(&name)?, name)))
             .fold(request, |request, (value, name)| request.header(name, value));
         let request = request.header(USER_AGENT, call::USER_AGENT).body(Body::from(body)).map_err(other)?;
-        let (parts, body) = client.send(request).await.map_err(|error| self.failed(&error))?.into_parts();
-        self.answered();
+        let (parts, body) =
+            client.send(request).await.map_err(|error| self.record_call_error(&error))?.into_parts();
+        self.record_response();
         let answer = Response::builder().status(parts.status);
         let kind = parts.headers.get(CONTENT_TYPE);
         kind.into_iter()

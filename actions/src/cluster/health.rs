@@ -57,7 +57,7 @@ impl Cluster {
             return Vec::new();
         }
         let needed = may([Verb::List, Verb::Watch], [PODS, NODES, EVENTS]);
-        self.not_allowed(&needed).await.unwrap_or_default()
+        self.missing_rights(&needed).await.unwrap_or_default()
     }
     /// Reads the version, the nodes and the rights to watch, within one timeout.
     pub async fn health(&self) -> Health {

@@ -37,7 +37,10 @@ impl Cluster {
     }
 
     /// Returns the users and groups that Petrel may not impersonate, for example `group oncall`.
-    pub async fn not_impersonated(&self, users: &[KubernetesUser]) -> Result<Vec<String>, ClusterError> {
+    pub async fn missing_impersonation_rights(
+        &self,
+        users: &[KubernetesUser],
+    ) -> Result<Vec<String>, ClusterError> {
         let [names, groups] = names_of(users);
         let mut refused = Vec::new();
         for (resource, what, names) in [("users", "user", names), ("groups", "group", groups)] {

@@ -44,7 +44,7 @@ impl Cluster {
         fields: Option<&str>,
         limit: u32,
     ) -> Result<Vec<Value>> {
-        let path = path::path(&self.served(api_version, kind).await?, namespace, None)?;
+        let path = path::path(&self.locate_kind(api_version, kind).await?, namespace, None)?;
         let selectors = [("labelSelector", labels), ("fieldSelector", fields)];
         // The API server omits kind and version in lists, but code that shows objects needs them.
         let complete = |mut item: Value| {
@@ -64,7 +64,7 @@ impl Cluster {
         labels: &str,
         limit: u32,
     ) -> Result<Vec<Value>> {
-        let path = path::path(&self.served(api_version, kind).await?, namespace, None)?;
+        let path = path::path(&self.locate_kind(api_version, kind).await?, namespace, None)?;
         Ok(self.pages(METADATA, &path, kind, [("labelSelector", Some(labels))], limit, |item| item).await?.1)
     }
 
@@ -78,7 +78,7 @@ impl Cluster {
         fields: Option<&str>,
         part: impl Fn(Value) -> T,
     ) -> Result<Vec<T>> {
-        let path = path::path(&self.served(api_version, kind).await?, None, None)?;
+        let path = path::path(&self.locate_kind(api_version, kind).await?, None, None)?;
         let selectors = [("labelSelector", labels), ("fieldSelector", fields)];
         Ok(self.pages(OBJECTS, &path, kind, selectors, u32::MAX, part).await?.1)
     }
@@ -94,7 +94,7 @@ impl Cluster {
         limit: u32,
         token: Option<String>,
     ) -> Result<(Vec<Value>, Option<String>)> {
-        let path = path::path(&self.served(api_version, kind).await?, None, None)?;
+        let path = path::path(&self.locate_kind(api_version, kind).await?, None, None)?;
         let mut pairs = vec![("limit", limit.to_string()), ("labelSelector", labels.to_string())];
         pairs.extend(token.map(|text| ("continue", text)));
         let page = format!("{path}{}", path::query(&pairs));
@@ -134,7 +134,7 @@ impl Cluster {
         labels: Option<&str>,
         limit: u32,
     ) -> Result<Value> {
-        let path = path::path(&self.served(api_version, kind).await?, namespace, None)?;
+        let path = path::path(&self.locate_kind(api_version, kind).await?, namespace, None)?;
         let (mut table, rows) =
             self.pages(ROWS, &path, kind, [("labelSelector", labels)], limit, |row| row).await?;
         table["rows"] = rows.into();

@@ -145,7 +145,7 @@ impl Cluster {
     }
 
     pub async fn create(&self, object: &ObjectRef, body: &Value, mode: WriteMode) -> Result<Value> {
-        let served = self.served(&object.api_version, &object.kind).await?;
+        let served = self.locate_kind(&object.api_version, &object.kind).await?;
         let collection = path::path(&served, object.namespace.as_deref(), None)?;
         // Call `path_of` only to check the name.
         // The request has the name in its body, not in its path.
@@ -244,13 +244,13 @@ impl Cluster {
     }
 
     pub(super) async fn path_of(&self, object: &ObjectRef) -> Result<String> {
-        let served = self.served(&object.api_version, &object.kind).await?;
+        let served = self.locate_kind(&object.api_version, &object.kind).await?;
         path::path(&served, object.namespace.as_deref(), Some(&object.name))
     }
 
     /// Returns the API path of a kind, from the built-in table or by discovery.
     /// If the cluster does not serve this version, returns the version that the cluster prefers.
-    pub(crate) async fn served(&self, api_version: &str, name: &str) -> Result<KindLocation> {
+    pub(crate) async fn locate_kind(&self, api_version: &str, name: &str) -> Result<KindLocation> {
         if let Some(known) =
             kind::by_kind(api_version, name).filter(|known| known.group() != kind::CLUSTER_API)
         {
@@ -261,16 +261,16 @@ impl Cluster {
         if let Some(found) = self.0.discovered.read().unwrap_or_else(PoisonError::into_inner).get(&key) {
             return Ok(found.clone());
         }
-        let found = match (self.serves(api_version, name).await, api_version.split_once('/')) {
+        let found = match (self.discover_kind(api_version, name).await, api_version.split_once('/')) {
             (Err(missing @ ClusterError::NotFound { .. }), Some((group, _))) => {
                 match self.read(format!("/apis/{group}"), group).await {
                     Ok(group) => {
                         let preferred =
                             group["preferredVersion"]["groupVersion"].as_str().unwrap_or_default();
-                        let other = self.serves(preferred, name).await.map_err(|_| missing)?;
+                        let other = self.discover_kind(preferred, name).await.map_err(|_| missing)?;
                         // Ask for the wanted version again, because the kind may have been defined
                         // just now.
-                        match self.serves(api_version, name).await {
+                        match self.discover_kind(api_version, name).await {
                             Err(ClusterError::NotFound { .. }) => other,
                             found => found?,
                         }
@@ -286,7 +286,7 @@ impl Cluster {
     }
 
     /// Asks the cluster where it serves a kind in this version.
-    async fn serves(&self, api_version: &str, name: &str) -> Result<KindLocation> {
+    async fn discover_kind(&self, api_version: &str, name: &str) -> Result<KindLocation> {
         let what = format!("kind {name} in {api_version}");
         let resources = self.read(path::group_path(api_version)?, &what).await?;
         let all = items(&resources["resources"]);

@@ -39,7 +39,7 @@ impl PoolConfig {
     }
 
     /// Returns a merge patch that sets the desired number of nodes.
-    pub(crate) fn wanting(&self, nodes: u32) -> Value {
+    pub(crate) fn size_patch(&self, nodes: u32) -> Value {
         let fields = self.nodes.trim_start_matches('/').split('/');
         fields.rev().fold(nodes.into(), |inner: Value, field| json!({ field: inner }))
     }
@@ -62,7 +62,7 @@ mod tests {
         };
         let nested = pool("/spec/scalingConfig/desiredSize");
         assert_eq!(nested.check(), Ok(()));
-        assert_eq!(nested.wanting(5), json!({"spec": {"scalingConfig": {"desiredSize": 5}}}));
+        assert_eq!(nested.size_patch(5), json!({"spec": {"scalingConfig": {"desiredSize": 5}}}));
         for wrong in ["/metadata/labels/nodes", "spec.replicas", "/spec/", "/spec/a~1b"] {
             assert!(pool(wrong).check().unwrap_err().contains("such as \"/spec/replicas\""), "{wrong}");
         }

@@ -1,6 +1,6 @@
 //! Plans a request without writing anything, or says why there is no plan.
 
-use super::stored::readable;
+use super::stored::check_read_access;
 use super::{Gate, Rejection};
 use crate::catalogue::{Definition, Kind, PlanContext, PlanError};
 use crate::cluster::{Cluster, ClusterError};
@@ -63,7 +63,7 @@ impl Submission<'_> {
             parameters: full_parameters,
             request: id,
             at: now,
-            may_read: &|scope| readable(policy, &asked, scope),
+            may_read: &|scope| check_read_access(policy, &asked, scope),
             person: &who.person,
             approved: None,
             ledger: Some(&gate.ledger),

@@ -20,7 +20,7 @@ pub fn start(
     let who = requester(policy, request);
     let start = with_facts(clusters, &who, &request.ask, &request.plan, now, |facts| policy.start(facts))?;
     if let Start::WithinLimits(_) = &start {
-        still_enough(clusters, policy, request, &who, now)?;
+        check_approval_suffices(clusters, policy, request, &who, now)?;
     }
     Ok(start)
 }
@@ -28,7 +28,7 @@ pub fn start(
 /// Fails if the request now needs more approval than it got, for example because maintenance was
 /// cancelled or an error budget is spent. A request with a planned start also fails if the policy
 /// file became stricter or no longer names the requester.
-fn still_enough(
+fn check_approval_suffices(
     clusters: &Clusters,
     policy: &Policy,
     request: &Request,
@@ -71,11 +71,11 @@ pub fn may_read(
     now: Timestamp,
 ) -> Result<(), String> {
     let who = requester(policy, request);
-    let check = |facts: Facts<'_>| readable(policy, &facts.asked, access);
+    let check = |facts: Facts<'_>| check_read_access(policy, &facts.asked, access);
     with_facts(clusters, &who, &request.ask, &request.plan, now, check)
 }
 
-pub fn readable(policy: &Policy, asked: &RequestFacts<'_>, access: &Access) -> Result<(), String> {
+pub fn check_read_access(policy: &Policy, asked: &RequestFacts<'_>, access: &Access) -> Result<(), String> {
     policy.refusal_to_read(asked, access).map_or(Ok(()), |refusal| Err(refusal.reason))
 }
 

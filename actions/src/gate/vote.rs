@@ -55,7 +55,7 @@ impl Gate {
                 .await?;
             }
             DecisionOutcome::Accepted(request) if request.state != RequestState::Awaiting => {
-                trace::waited(request.id, "wait for approval", request.created_at);
+                trace::record_wait(request.id, "wait for approval", request.created_at);
             }
             DecisionOutcome::Accepted(_) => {}
         }

@@ -170,7 +170,7 @@ impl Repository<'_> {
     }
 
     /// Returns a pull request, and the time of its merge into the base.
-    pub async fn look(&self, number: i64) -> Result<(PullRequest, Option<Timestamp>), String> {
+    pub async fn read_pull_request(&self, number: i64) -> Result<(PullRequest, Option<Timestamp>), String> {
         let kind = if self.host == Host::GitHub { "pulls" } else { "merge_requests" };
         let answer = self.get(&format!("/{kind}/{number}")).await?;
         let pull = self.pull(&answer)?;

@@ -64,7 +64,7 @@ pub async fn check(config: &GitConfig) -> Result<(), String> {
 }
 
 /// Reads the state of a pull request again. Also returns the time of its merge.
-pub async fn look(
+pub async fn refresh_pull_request(
     configs: &[GitConfig],
     pull: &PullRequest,
 ) -> Result<(PullRequest, Option<Timestamp>), String> {
@@ -74,7 +74,7 @@ pub async fn look(
     });
     let config =
         config.ok_or_else(|| format!("petrel.toml no longer has a [[git]] for {}", pull.repository))?;
-    Repository::of(config)?.look(pull.number).await
+    Repository::of(config)?.read_pull_request(pull.number).await
 }
 
 /// Returns true if a request has paused Flux, and Flux has not yet fetched the merged commit.

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-pub use pause::{has_synced, pause, resume, to_pause};
+pub use pause::{pause, resume, sync_condition, to_pause};
 
 /// Maximum time to look for warnings, because people wait for the plan.
 const WITHIN: Duration = Duration::from_secs(2);
@@ -60,7 +60,7 @@ pub async fn warn(cluster: &Cluster, plan: &mut Plan) {
         plan.steps.iter().filter_map(change).take(MAX_CHECKED_CHANGES).collect();
     let until = Instant::now() + WITHIN;
     let asked = changes.iter().map(|(object, change)| async move {
-        timeout_at(until, outlook(cluster, object, change)).await.ok().flatten()
+        timeout_at(until, predict_revert(cluster, object, change)).await.ok().flatten()
     });
     let mut objects: BTreeMap<String, Vec<&ObjectRef>> = BTreeMap::new();
     for (warning, (object, _)) in join_all(asked).await.into_iter().zip(&changes) {
@@ -182,7 +182,7 @@ fn change(step: &Step) -> Option<(&ObjectRef, &Value)> {
     (!matches!(object.kind.as_str(), "Pod" | "Node")).then_some((object, change))
 }
 
-async fn outlook(cluster: &Cluster, object: &ObjectRef, change: &Value) -> Option<RevertPrediction> {
+async fn predict_revert(cluster: &Cluster, object: &ObjectRef, change: &Value) -> Option<RevertPrediction> {
     let seen = cluster.get(object).await.ok()?;
     if controller(&seen).is_some() {
         let warning = operated(cluster, object, seen, change).await?;
@@ -190,7 +190,7 @@ async fn outlook(cluster: &Cluster, object: &ObjectRef, change: &Value) -> Optio
     }
     let owner = Owner::of(&seen)?;
     let source = owner.source(cluster, object, &seen).await;
-    owner.outlook(source.as_ref(), &seen, change)
+    owner.predict_revert(source.as_ref(), &seen, change)
 }
 
 /// Returns the warning for an object that an operator has created from a custom resource.

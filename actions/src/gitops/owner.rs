@@ -149,7 +149,7 @@ impl Owner {
 
     /// Returns when the tool will revert a change of the object, or `None` if the change stays.
     /// `source` comes from [`Owner::source`].
-    pub fn outlook(
+    pub fn predict_revert(
         &self,
         source: Option<&Value>,
         object: &Value,

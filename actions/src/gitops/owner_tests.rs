@@ -37,7 +37,7 @@ fn helm() -> Value {
 
 fn said(object: &Value, spec: Option<Value>, change: Value) -> Option<String> {
     let source = spec.map(|spec| json!({"spec": spec}));
-    let outlook = Owner::of(object).expect("an owner").outlook(source.as_ref(), object, &change);
+    let outlook = Owner::of(object).expect("an owner").predict_revert(source.as_ref(), object, &change);
     outlook.map(|outlook| outlook.warning)
 }
 
@@ -95,7 +95,8 @@ fn petrel_waits_for_the_backoff_of_repeated_self_heals() {
             "status": {"operationState": {"operation": {"sync": {"autoHealAttemptsCount": attempts}}}},
         });
         let object = argo_cd();
-        let found = Owner::of(&object).unwrap().outlook(Some(&application), &object, &scale()).unwrap();
+        let found =
+            Owner::of(&object).unwrap().predict_revert(Some(&application), &object, &scale()).unwrap();
         assert!(found.warning.contains(when), "{}", found.warning);
         assert_eq!(found.within_s, Some(within_s));
     }

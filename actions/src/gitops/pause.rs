@@ -5,7 +5,7 @@
 //! When the last request ends, Petrel restores the setting.
 
 use super::owner::{IN_CLUSTER, Owner, Tool, may_be_remote, without};
-use super::{above, change, outlook};
+use super::{above, change, predict_revert};
 use crate::cluster::Cluster;
 use crate::objects::controller;
 use ledger::{Condition, Formula, FormulaOperation, ObjectRef, PatchKind, Plan, Read, RequestId, Step};
@@ -119,7 +119,7 @@ pub async fn to_pause(
         };
     };
     // The tool ignores the changed fields.
-    if owner.outlook(Some(&source), &seen, change).is_none() {
+    if owner.predict_revert(Some(&source), &seen, change).is_none() {
         return Ok(None);
     }
     let found = ObjectRef::of(&source);
@@ -147,7 +147,7 @@ pub async fn to_pause(
         };
         let left = without(&spec, &set["spec"]["ignoreApplicationDifferences"], &source);
         if left.pointer(setting(&found.kind).0).is_some()
-            && let Some(outlook) = outlook(cluster, &found, &spec).await
+            && let Some(outlook) = predict_revert(cluster, &found, &spec).await
         {
             return Err(format!(
                 "{owner} {would} revert this, and a pause would not last: {}",
@@ -160,7 +160,7 @@ pub async fn to_pause(
 
 /// Returns the condition to wait for after an undo step has resumed a GitOps tool.
 /// The condition is true when the tool has applied its manifests, or is paused for another change.
-pub fn has_synced(step: &Step) -> Option<Condition> {
+pub fn sync_condition(step: &Step) -> Option<Condition> {
     let Step::Suspend { owner } = step else { return None };
     let is = |path: &str, value: Value| {
         let object = Formula::Read(Read::Object(owner.clone()));

@@ -87,7 +87,7 @@ pub fn manifests(printed: &[u8]) -> Result<Vec<String>, String> {
         let mut manifest = String::new();
         for document in documents.iter().filter(|document| **document != json!({})) {
             check(document)?;
-            let text = exact(&cleaned(document), bytes_left).ok_or_else(too_large)?;
+            let text = unambiguous_json(&cleaned(document), bytes_left).ok_or_else(too_large)?;
             bytes_left -= text.len();
             manifest.extend(["---\n", text.as_str(), "\n"]);
         }
@@ -196,7 +196,7 @@ fn cleaned(document: &Value) -> Value {
 
 /// Returns JSON text that YAML parsers read in the same way, or `None` if it exceeds `limit` bytes.
 /// Escapes characters that YAML 1.1 does not accept or reads as line breaks.
-pub fn exact(value: &Value, limit: usize) -> Option<String> {
+pub fn unambiguous_json(value: &Value, limit: usize) -> Option<String> {
     let mut text = String::new();
     for c in crate::json::indented(value, limit)?.chars() {
         match c {
@@ -379,6 +379,6 @@ mod tests {
 
     #[test]
     fn json_stays_the_same_in_yaml() {
-        assert_eq!(exact(&json!("ä\n\u{2028}b: c"), 100).unwrap(), r#""ä\n\u2028b: c""#);
+        assert_eq!(unambiguous_json(&json!("ä\n\u{2028}b: c"), 100).unwrap(), r#""ä\n\u2028b: c""#);
     }
 }

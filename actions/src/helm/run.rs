@@ -1,8 +1,8 @@
 //! Runs the program `helm`. Its errors can contain secrets, so callers must use [`sanitize_error`].
 
 use super::chart::{
-    LARGEST_MANIFESTS, MANIFESTS, VALUES, approved, archive, check_places, exact, manifests, only_values,
-    reader, schema, too_large,
+    LARGEST_MANIFESTS, MANIFESTS, VALUES, approved, archive, check_places, manifests, only_values, reader,
+    schema, too_large, unambiguous_json,
 };
 use super::proxy::{ApiProxy, CallFilter, RevisionFilter};
 use super::release::{REPLACES, Release};
@@ -139,7 +139,7 @@ pub async fn normalized(cluster: &Cluster, mut release: Release) -> Result<Relea
         return Err(too_large());
     }
     // Leave room for the escapes of line breaks and quotes.
-    let values = exact(&json!({ "texts": texts }), 2 * LARGEST_MANIFESTS).ok_or_else(too_large)?;
+    let values = unambiguous_json(&json!({ "texts": texts }), 2 * LARGEST_MANIFESTS).ok_or_else(too_large)?;
     let printed = convert(cluster, MANIFESTS, &[], &values).await?;
     texts.into_iter().zip(manifests(&printed)?).for_each(|(text, read)| *text = read);
     Ok(release)

@@ -3,7 +3,7 @@
 //! Petrel renders a chart before anybody approves it. A template can print a secret in any
 //! encoding, so hiding the output is not enough.
 
-use super::chart::{exact, parsed};
+use super::chart::{parsed, unambiguous_json};
 use super::names::SUPERSEDED;
 use super::release::Release;
 use super::run::given_values;
@@ -23,7 +23,8 @@ pub async fn unambiguous(cluster: &Cluster, values: &str) -> Result<String, Stri
         return Ok(String::new());
     }
     let given = given_values(cluster, &[], values).await.map_err(without_values)?;
-    exact(&given, LARGEST_VALUES).ok_or_else(|| "the values are too large or too deeply nested".into())
+    unambiguous_json(&given, LARGEST_VALUES)
+        .ok_or_else(|| "the values are too large or too deeply nested".into())
 }
 
 /// Keeps only the line number of an error about the values. The parser's message can quote a

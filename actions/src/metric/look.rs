@@ -22,7 +22,7 @@ const NEEDED: &[(&str, &str)] = &[
 
 impl Prometheus {
     /// Counts the series of each needed metric.
-    pub async fn look(&self, now: Timestamp) -> Result<PrometheusHealth, MetricError> {
+    pub async fn health(&self, now: Timestamp) -> Result<PrometheusHealth, MetricError> {
         let counts = NEEDED.iter().map(async |(metric, source)| {
             let started = Instant::now();
             let found = self.value(&format!("count({metric}{{{}}})", self.labels()), now).await?;

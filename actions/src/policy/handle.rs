@@ -82,7 +82,7 @@ impl PolicyHandle {
     }
 
     /// Returns the error in the changed policy file if an older version stays in force.
-    pub fn refused(&self) -> Option<Arc<String>> {
+    pub fn reload_error(&self) -> Option<Arc<String>> {
         self.inner.refused.load_full()
     }
 

@@ -9,7 +9,7 @@ use super::members::{kubernetes_word, members, nobody_in, rotations};
 use super::rule::{BREAK_GLASS, Cap, CapLimit, PolicyRule, QUERY, Then};
 use super::source::PolicyText;
 use super::types::{CLUSTERS, IncidentAction, PolicyError, Result};
-use super::voters::{OnCall, select};
+use super::voters::{OnCall, update_on_call};
 use super::{check, file};
 use crate::catalogue::catalogue;
 use crate::query::queries;
@@ -52,7 +52,7 @@ fn read(source: &PolicyText<'_>, actions: &[&str], queries: &[&str]) -> Result<P
     let mut members = members(source, &file)?;
     let mut warnings = Vec::new();
     let mut rotations = rotations(source, &file, &members, &mut warnings)?;
-    select(&mut members, &mut rotations, &OnCall::new());
+    update_on_call(&mut members, &mut rotations, &OnCall::new());
     let mut oidc_groups = BTreeSet::new();
     for group in &file.oidc_groups {
         let name = kubernetes_word(source, group, "a group")?;

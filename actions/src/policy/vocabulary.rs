@@ -161,7 +161,7 @@ impl<'v> Variables<'v> {
         if !self.action.is_empty() {
             context.add_variable_as_val("action", text(self.action));
         }
-        let labels = Box::new(Labels(self.labels));
+        let labels = Box::new(CelLabels(self.labels));
         context.add_variable_as_val(
             "cluster",
             record([
@@ -242,9 +242,9 @@ fn json(value: &Value, depth: u8) -> Boxed<'_> {
 
 /// The labels of a cluster in CEL. A missing label is `""`, so a condition on it is not an error.
 #[derive(Clone, Debug)]
-struct Labels<'v>(&'v BTreeMap<String, String>);
+struct CelLabels<'v>(&'v BTreeMap<String, String>);
 
-impl Val for Labels<'_> {
+impl Val for CelLabels<'_> {
     fn get_type(&self) -> &Type {
         <Self as Val>::cel_type()
     }
@@ -268,13 +268,13 @@ impl Val for Labels<'_> {
     }
 }
 
-impl Container for Labels<'_> {
+impl Container for CelLabels<'_> {
     fn contains(&self, name: &dyn Val) -> Result<bool, ExecutionError> {
         Ok(self.0.contains_key(label_name(name)?))
     }
 }
 
-impl Indexer for Labels<'_> {
+impl Indexer for CelLabels<'_> {
     fn get<'b, 'w>(&'b self, name: &dyn Val) -> Result<CowVal<'b, 'w>, ExecutionError>
     where
         Self: 'w,

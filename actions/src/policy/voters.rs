@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub type OnCall = BTreeMap<String, Option<BTreeSet<Person>>>;
 
 /// Updates which members are on call now.
-pub(super) fn select(members: &mut [Member], rotations: &mut [Rotation], on_call: &OnCall) {
+pub(super) fn update_on_call(members: &mut [Member], rotations: &mut [Rotation], on_call: &OnCall) {
     members.iter_mut().for_each(|member| member.on_call.clear());
     for rotation in rotations {
         let entry = on_call.get(&rotation.name);
@@ -43,7 +43,7 @@ impl Policy {
     /// Returns a copy of the policy in which the given people are on call.
     pub(super) fn with_on_call(&self, on_call: &OnCall) -> Policy {
         let mut policy = self.clone();
-        select(&mut policy.members, &mut policy.rotations, on_call);
+        update_on_call(&mut policy.members, &mut policy.rotations, on_call);
         policy
     }
 

@@ -1,6 +1,6 @@
 //! `get` lists objects in a table, like `kubectl get`.
 
-use super::question::{Answer, Query, QueryContext, QueryError, Result, needed, option, place};
+use super::question::{Answer, Query, QueryContext, QueryError, Result, option, place, require_namespace};
 use super::table::QueryTable;
 use super::{events, selector};
 use crate::cluster;
@@ -89,7 +89,7 @@ async fn answer(context: QueryContext<'_>) -> Result<Answer> {
         return Err(QueryError::Invalid(why.into()));
     }
     let selector = selector::given(matches)?;
-    let what = what(cluster, word).await?;
+    let what = resolve_kind(cluster, word).await?;
     // The policy has checked `get`, but measured usage needs the query `top`.
     if ledger::api_group(&what.api_version) == "metrics.k8s.io" {
         return Err(QueryError::Invalid("`get` does not show measured usage; use `top`".into()));
@@ -112,7 +112,7 @@ async fn answer(context: QueryContext<'_>) -> Result<Answer> {
                 return Err(QueryError::Invalid(format!("'{}' is not a valid name", name.escape_debug())));
             }
             let about = format!("{word}/{name}");
-            let namespace = if what.namespaced { Some(needed(namespace, &about)?) } else { None };
+            let namespace = if what.namespaced { Some(require_namespace(namespace, &about)?) } else { None };
             let object = ObjectRef::new(&what.api_version, &what.kind, namespace, name);
             cluster.table_of(&object).await?
         }
@@ -146,7 +146,7 @@ async fn answer(context: QueryContext<'_>) -> Result<Answer> {
 
 /// Finds a kind by its plural, singular, short or kind name.
 /// The name can include the API group: `kafkatopics.kafka.strimzi.io`.
-pub async fn what(cluster: &Cluster, word: &str) -> Result<ResolvedKind> {
+pub async fn resolve_kind(cluster: &Cluster, word: &str) -> Result<ResolvedKind> {
     if let Some(kind) = cluster::by_word(word) {
         return Ok(ResolvedKind {
             api_version: kind.api_version.into(),

@@ -1,8 +1,8 @@
 //! `logs` shows the last log lines of a container.
 
 use super::question::{
-    Answer, Query, QueryContext, QueryError, Result, flag, needed, option, place, reference, since, target,
-    typed,
+    Answer, Query, QueryContext, QueryError, Result, flag, option, place, reference, require_namespace,
+    since, target, typed,
 };
 use crate::cluster::*;
 use crate::json::{has_condition, items};
@@ -56,7 +56,7 @@ impl Query for Logs {
 async fn answer(context: QueryContext<'_>) -> Result<Answer> {
     let QueryContext { cluster, namespace, matches } = context;
     let typed = typed(matches, "target");
-    let namespace = needed(namespace, typed)?;
+    let namespace = require_namespace(namespace, typed)?;
     let target = reference(typed, Some(namespace))?;
     let previous = matches.get_flag("previous");
     let lines = matches.get_one::<u32>("tail").copied().unwrap_or(50);

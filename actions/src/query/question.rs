@@ -164,7 +164,7 @@ pub(super) fn place(cluster: &Cluster, namespace: Option<&str>) -> String {
 }
 
 /// Returns the namespace, or an error if a query about one object has none.
-pub(super) fn needed<'a>(namespace: Option<&'a str>, about: &str) -> Result<&'a str> {
+pub(super) fn require_namespace<'a>(namespace: Option<&'a str>, about: &str) -> Result<&'a str> {
     namespace.ok_or_else(|| QueryError::Invalid(format!("add the namespace of {about} with -n")))
 }
 
@@ -182,6 +182,6 @@ pub(super) fn reference(typed: &str, namespace: Option<&str>) -> Result<ObjectRe
     let named = parse_target(typed).map_err(|why| QueryError::Invalid(why.into()))?;
     let kind = cluster::by_word(&named.kind)
         .ok_or_else(|| QueryError::Invalid(format!("'{typed}' is not a known kind")))?;
-    let namespace = if kind.namespaced { Some(needed(namespace, typed)?) } else { None };
+    let namespace = if kind.namespaced { Some(require_namespace(namespace, typed)?) } else { None };
     Ok(ObjectRef::new(kind.api_version, kind.kind, namespace, named.name))
 }

@@ -182,7 +182,7 @@ impl Attempt<'_> {
         let mut backoff = backoff();
         loop {
             let seen = if is_first_change {
-                Box::pin(self.before_first(index, step, intended)).await?
+                Box::pin(self.recheck_before_step(index, step, intended)).await?
             } else {
                 if let Some(by) = self.lease.cancelled() {
                     return Ok(StepResult::Cancelled(by));
@@ -202,7 +202,7 @@ impl Attempt<'_> {
             };
             intended = true;
             if step.object().is_none() {
-                self.intend_outside(Phase::Act, index).await?;
+                self.store_external_intent(Phase::Act, index).await?;
                 return Box::pin(self.resume(index, step)).await;
             }
             match self.start_step(Phase::Act, index, step, seen.as_ref()).await? {
@@ -227,7 +227,7 @@ impl Attempt<'_> {
                 ObjectState::Object(seen) => Some(seen),
                 ObjectState::Missing => None,
                 ObjectState::Unreadable(why) => {
-                    self.intend(Phase::Act, index, &intent).await?;
+                    self.store_intent(Phase::Act, index, &intent).await?;
                     self.finish(Phase::Act, index, StepState::Unknown, &StepOutcome::because(&why)).await?;
                     return Ok(StepResult::Unknown(why));
                 }
@@ -235,7 +235,7 @@ impl Attempt<'_> {
             let now = Timestamp::now();
             if effect::classify(step, &intent, seen.as_ref(), record.intended_at, now) == ChangeEvidence::Ours
             {
-                self.intend(Phase::Act, index, &intent).await?;
+                self.store_intent(Phase::Act, index, &intent).await?;
                 return self.resume_step(Phase::Act, index, step).await;
             }
         }

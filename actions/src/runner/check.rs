@@ -86,14 +86,14 @@ impl Interference {
 }
 
 /// The result of reading an object: `None` if it does not exist, or the verdict of a failed read.
-type ReadResult = Result<Option<Value>, ConditionVerdict>;
+type ObjectReadResult = Result<Option<Value>, ConditionVerdict>;
 
 /// The objects that one check has read. They are in the order of the conditions, which decides
 /// whose problem Petrel reports.
-struct ReadObjects<'a>(Vec<(&'a ObjectRef, ReadResult)>);
+struct ReadObjects<'a>(Vec<(&'a ObjectRef, ObjectReadResult)>);
 
 impl ReadObjects<'_> {
-    fn get(&self, object: &ObjectRef) -> Option<&ReadResult> {
+    fn get(&self, object: &ObjectRef) -> Option<&ObjectReadResult> {
         self.0.iter().find(|(known, _)| *known == object).map(|(_, read)| read)
     }
 
@@ -153,10 +153,12 @@ impl<'a> Verifier<'a> {
     /// before its first condition. For `due_at`, see [`Verifier::evaluate`].
     async fn evaluate_all(&mut self, due_at: Option<Duration>) -> (Vec<ConditionVerdict>, ReadObjects<'a>) {
         let mut verdicts = Vec::new();
-        let mut objects: Vec<(&'a ObjectRef, ReadResult)> = Vec::new();
+        let mut objects: Vec<(&'a ObjectRef, ObjectReadResult)> = Vec::new();
         for condition in self.conditions {
             let Some(object) = object_of(condition) else {
-                let state = live::look(&self.attempt.cluster, std::slice::from_ref(condition), false).await;
+                let state =
+                    live::check_conditions(&self.attempt.cluster, std::slice::from_ref(condition), false)
+                        .await;
                 verdicts.push(ConditionVerdict::new(state));
                 continue;
             };
@@ -174,7 +176,7 @@ impl<'a> Verifier<'a> {
     }
 
     /// Reads an object. Remembers the rollout settings of a workload at its first read.
-    async fn read(&mut self, object: &ObjectRef) -> ReadResult {
+    async fn read(&mut self, object: &ObjectRef) -> ObjectReadResult {
         match self.attempt.cluster.get(object).await {
             Ok(seen) => {
                 if let Some(controls) = RolloutControls::of(&seen) {

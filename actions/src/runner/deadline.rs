@@ -71,7 +71,7 @@ impl VerifyDeadline {
     /// Returns true if the rollouts have advanced since the last check.
     fn record_progress(&mut self, work: RolloutWork) -> bool {
         let began_late = std::mem::take(&mut self.began_late);
-        self.progress.advances(work.generation, work.left) || began_late
+        self.progress.record_remaining(work.generation, work.left) || began_late
     }
 
     /// Records an unanswered check after the deadline. Returns true until `cluster_timeout` has

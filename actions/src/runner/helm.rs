@@ -94,7 +94,7 @@ struct HelmFacts {
 impl Attempt<'_> {
     /// Executes a Helm step, or continues the step of an earlier worker. The caller must store the
     /// intent first.
-    pub async fn helm(&self, phase: Phase, index: u32, step: &Step) -> Result<StepResult> {
+    pub async fn execute_helm_step(&self, phase: Phase, index: u32, step: &Step) -> Result<StepResult> {
         let Some(step) = HelmStep::new(step, phase, step_key(self.request(), phase, index)) else {
             return Ok(StepResult::Failed("Petrel expected a Helm step; please report this as a bug".into()));
         };

@@ -115,7 +115,7 @@ async fn read_plurals(cluster: &Cluster, objects: &[ObjectRef]) -> Plurals {
     let mut plurals = Plurals::new();
     // Skip the first object, which is the release itself.
     for ObjectRef { api_version, kind, .. } in objects.iter().skip(1) {
-        let plural = match cluster.served(api_version, kind).await {
+        let plural = match cluster.locate_kind(api_version, kind).await {
             Ok(served) => served.plural,
             Err(ClusterError::NotFound { .. }) => continue,
             // An empty name matches no API path, so `helm` cannot change objects of this kind.

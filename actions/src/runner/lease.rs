@@ -75,7 +75,7 @@ impl RunLease {
     }
 
     /// Renews the lease now, instead of at the next interval.
-    pub fn poke(&self) {
+    pub fn renew_now(&self) {
         self.poke.notify_one();
     }
 
@@ -222,7 +222,7 @@ mod tests {
         let lease = RunLease::new(ledger.clone(), &claims[0], duration, Instant::now(), turn, stop);
         let write = lease.write(|| async {
             let released = ledger.release_run(lease.fence()).await;
-            lease.poke();
+            lease.renew_now();
             testing::eventually("a refused heartbeat", async || lease.ensure_held().is_err()).await;
             released
         });

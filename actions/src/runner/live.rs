@@ -12,7 +12,11 @@ use std::collections::BTreeSet;
 
 /// Checks all conditions of a wait once. A failed read makes the result inconclusive, never a
 /// success. Set `over` if the wait has timed out.
-pub(super) async fn look(cluster: &Cluster, conditions: &[Condition], over: bool) -> ConditionState {
+pub(super) async fn check_conditions(
+    cluster: &Cluster,
+    conditions: &[Condition],
+    over: bool,
+) -> ConditionState {
     let mut reads = BTreeSet::new();
     for condition in conditions {
         if let Condition::Live { until, fails, show } = condition {

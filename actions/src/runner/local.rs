@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 impl Attempt<'_> {
     /// Runs a program in the sandbox.
     /// Returns its output for later steps, either parsed from JSON or as a text.
-    pub async fn script(&self, command: &[String]) -> (StepResult, Option<Value>) {
+    pub async fn run_script(&self, command: &[String]) -> (StepResult, Option<Value>) {
         let (ledger, actor) = (&self.runner.ledger, &self.request().ask.actor);
         let line = shell_words::join(command);
-        match script::output(ledger, &self.runner.sandbox, actor, &line).await {
+        match script::run_in_sandbox(ledger, &self.runner.sandbox, actor, &line).await {
             Ok(output) => {
                 let output = output.trim();
                 let body = crate::json::read(output.as_bytes()).unwrap_or_else(|_| Value::from(output));

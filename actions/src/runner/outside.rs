@@ -18,7 +18,7 @@ use futures::{StreamExt, stream};
 use http::Method;
 use jiff::Timestamp;
 use ledger::{
-    Formula, LiveValues, ObjectRef, Phase, Read, RunOutcome, Step, StepState, filled, placeholders,
+    Formula, LiveValues, ObjectRef, Phase, Read, RunOutcome, Step, StepState, fill_placeholders, placeholders,
 };
 use serde_json::{Value, json};
 use std::borrow::Cow;
@@ -84,16 +84,16 @@ impl<'a> Attempt<'a> {
         step: &Step,
     ) -> Result<StepResult> {
         match step {
-            Step::OnHost { at_once, .. } => Box::pin(self.on_hosts(index, *at_once)).await,
+            Step::OnHost { at_once, .. } => Box::pin(self.run_on_hosts(index, *at_once)).await,
             step => {
                 let (result, answer) = match step {
                     Step::Suspend { owner } => (Box::pin(self.suspend(phase, owner)).await?, None),
-                    Step::Helm { .. } => (Box::pin(self.helm(phase, index, step)).await?, None),
+                    Step::Helm { .. } => (Box::pin(self.execute_helm_step(phase, index, step)).await?, None),
                     Step::Notify { room, text } => {
                         (Box::pin(self.notify(phase, index, room, text)).await?, None)
                     }
                     Step::Script { command, answer } => {
-                        let (result, output) = Box::pin(self.script(command)).await;
+                        let (result, output) = Box::pin(self.run_script(command)).await;
                         (result, output.filter(|_| answer.is_some()))
                     }
                     step => Box::pin(self.call(phase, index, step)).await?,
@@ -167,7 +167,7 @@ impl<'a> Attempt<'a> {
         placeholders(body, &mut reads);
         if reads.is_empty() {
             // Secrets are placeholders too, but need no read.
-            return filled(body, &LiveValues::new()).map_err(CallError::Failed);
+            return fill_placeholders(body, &LiveValues::new()).map_err(CallError::Failed);
         }
         // Use the requester's permissions, so that they do not learn what only Petrel may read.
         let cluster = self.cluster_as_requester().map_err(|error| CallError::NotSent(error.to_string()))?;
@@ -175,27 +175,27 @@ impl<'a> Attempt<'a> {
         let live = live::read(&cluster, reads).await;
         // A retry helps only if a value could not be read.
         let failed = if live.len() < count { CallError::NotSent } else { CallError::Failed };
-        filled(body, &live).map_err(failed)
+        fill_placeholders(body, &live).map_err(failed)
     }
 
     /// Runs a command on a host.
     /// If the plan allows it, the commands of the next steps run at the same time.
     /// Returns the result of this step, and stores the results of all.
-    async fn on_hosts(&mut self, index: u32, at_once: u32) -> Result<StepResult> {
+    async fn run_on_hosts(&mut self, index: u32, at_once: u32) -> Result<StepResult> {
         if self.is_left_over(Phase::Act, index) {
             self.end_left_over().await?;
             return Ok(StepResult::Unknown(LEFT_OVER.into()));
         }
         let commands = self.commands(index, at_once);
         for (next, ..) in &commands[1..] {
-            self.intend_outside(Phase::Act, *next).await?;
+            self.store_external_intent(Phase::Act, *next).await?;
         }
         self.lease.ensure_held()?;
         let cluster = &self.cluster.clone();
         let mut runs: Vec<BoxFuture<'_, (u32, Result<String, CallError>)>> = Vec::new();
         for (next, node, command) in commands.iter().copied() {
             let key = effect::step_key(self.request(), Phase::Act, next);
-            runs.push(Box::pin(async move { (next, output(cluster, node, command, &key).await) }));
+            runs.push(Box::pin(async move { (next, run_on_host(cluster, node, command, &key).await) }));
         }
         let mut runs = stream::iter(runs).buffer_unordered(HOSTS_AT_ONCE);
         let (mut first, mut failures, mut is_unknown) = (StepResult::Done, Vec::new(), false);
@@ -289,7 +289,7 @@ fn without_secrets(value: Value) -> Value {
     }
 }
 
-async fn output(
+async fn run_on_host(
     cluster: &Cluster,
     node: &ObjectRef,
     command: &[String],

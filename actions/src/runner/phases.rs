@@ -64,7 +64,7 @@ pub(super) async fn execute(runner: &Runner, lease: &RunLease, claim: &Claim) ->
     let ended = with_truncated_note(ended);
     match lease.write(|| runner.ledger.end_run(lease.fence(), &ended, Timestamp::now())).await {
         Ok(request) => {
-            trace::ended(request.state);
+            trace::record_final_state(request.state);
             Exit::Ended(ended)
         }
         Err(exit) => exit,
@@ -87,7 +87,7 @@ fn with_truncated_note(mut outcome: RunOutcome) -> RunOutcome {
 impl Attempt<'_> {
     /// Executes the remaining phases of the run, cleans up, and returns the outcome to store.
     async fn execute(&mut self) -> Result<RunOutcome> {
-        let ended = match self.phases().await {
+        let ended = match self.execute_phases().await {
             Ok(ended) | Err(Exit::Ended(ended)) => ended,
             Err(exit) => return Err(exit),
         };
@@ -121,7 +121,7 @@ impl Attempt<'_> {
 
     /// Executes the plan's steps, verifies them, and undoes them if necessary. Returns the outcome
     /// of the run. `Err` is an early exit, for example after a lost lease or an expired approval.
-    async fn phases(&mut self) -> Result<RunOutcome> {
+    async fn execute_phases(&mut self) -> Result<RunOutcome> {
         let run = &self.claim.run;
         // Check the stored phase against the records of the steps, because only the records are
         // signed (G10).
@@ -132,7 +132,7 @@ impl Attempt<'_> {
             )));
         }
         if self.plan().steps.is_empty() {
-            Box::pin(self.before_result()).await?;
+            Box::pin(self.recheck_before_result()).await?;
         }
         if run.phase == Phase::Verify && run.verified {
             return self.verify_again().await;
@@ -155,7 +155,7 @@ impl Attempt<'_> {
             VerifyOutcome::Holds | VerifyOutcome::Cancelled(_) if self.is_temporary() => {
                 UndoReason { cause: UndoCause::TimeIsOver, text: messages::TIME_IS_OVER.into() }
             }
-            VerifyOutcome::Holds => return self.verified().await,
+            VerifyOutcome::Holds => return self.finish_verified().await,
             // Other undo steps skip an object that somebody else has changed. Helm does not.
             VerifyOutcome::Halted(why) if self.changes_release() => {
                 let obstacle = "Helm could discard that person's change".to_string();

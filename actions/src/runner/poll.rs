@@ -66,13 +66,13 @@ async fn check(runner: &Runner, places: Arc<Semaphore>, due: DueRun) -> RunId {
     let left = due.until.map(|until| Timestamp::now().duration_until(until));
     let left = left.and_then(|left| Duration::try_from(left).ok()).unwrap_or_default();
     let _place = timeout(left, places.acquire()).await;
-    if let Err(error) = look(runner, &due).await {
+    if let Err(error) = wake_if_ready(runner, &due).await {
         tracing::warn!(%error, run.id = %due.run, "cannot wake a waiting run; trying again");
     }
     due.run
 }
 
-async fn look(runner: &Runner, due: &DueRun) -> Result<(), LedgerError> {
+async fn wake_if_ready(runner: &Runner, due: &DueRun) -> Result<(), LedgerError> {
     let Some(watch) = &due.watch else { return runner.ledger.wake_run(due.run).await };
     if due.until.is_none_or(|until| until <= Timestamp::now()) {
         return runner.ledger.wake_run(due.run).await;
@@ -82,7 +82,7 @@ async fn look(runner: &Runner, due: &DueRun) -> Result<(), LedgerError> {
     let Ok(cluster) = identity::cluster_for(&watch.person, &runner.policy.current(), &cluster) else {
         return runner.ledger.wake_run(due.run).await;
     };
-    match live::look(&cluster, &watch.conditions, false).await {
+    match live::check_conditions(&cluster, &watch.conditions, false).await {
         ConditionState::Holds | ConditionState::Fails(_) => runner.ledger.wake_run(due.run).await,
         ConditionState::Waiting(line) | ConditionState::Inconclusive(line)
             if due.progress.as_ref() != Some(&line) =>

@@ -38,13 +38,13 @@ impl Runner {
         let mut beside = JoinSet::new();
         let state = (runner.clone(), stop.clone());
         beside.spawn(supervise((runner.ledger.clone(), held.clone()), |(ledger, held)| {
-            poke_cancelled(ledger.wakes(), held)
+            poke_cancelled(ledger.subscribe(), held)
         }));
         beside.spawn(supervise(state.clone(), |(runner, stop)| waiting::release(runner, stop)));
         beside.spawn(supervise(state.clone(), |(runner, stop)| poll::wake(runner, stop)));
         beside.spawn(supervise(state.clone(), |(runner, stop)| poll::preempt_waiting_runs(runner, stop)));
         beside.spawn(supervise(state, |(runner, stop)| keys::report_missing(runner.ledger.clone(), stop)));
-        let wakes = runner.ledger.wakes();
+        let wakes = runner.ledger.subscribe();
         let mut ticker = Ticker::new(POLL, &stop).woken_by(wakes, |wake| *wake == Wake::Run, Duration::ZERO);
         let places = Arc::new(Semaphore::new(runner.config.concurrency));
         let mut runs = JoinSet::new();
@@ -101,7 +101,7 @@ impl Runner {
         let span = trace::part_of(request.id, span);
         if let Some(since) = claim.ready_since {
             self.starts.observe(jiff::Timestamp::now().duration_since(since).as_secs_f64());
-            trace::waited(request.id, "wait for a worker", since);
+            trace::record_wait(request.id, "wait for a worker", since);
         }
         let lease = Arc::new(lease);
         let id = request.id;
@@ -162,10 +162,10 @@ async fn poke_cancelled(mut wakes: Receiver<Wake>, held: Arc<Held>) {
     loop {
         match wakes.recv().await {
             Ok(Wake::Cancelled(id)) => {
-                held().get(&id).and_then(Weak::upgrade).inspect(|lease| lease.poke());
+                held().get(&id).and_then(Weak::upgrade).inspect(|lease| lease.renew_now());
             }
             Ok(Wake::Lost) | Err(RecvError::Lagged(_)) => {
-                held().values().filter_map(Weak::upgrade).for_each(|lease| lease.poke());
+                held().values().filter_map(Weak::upgrade).for_each(|lease| lease.renew_now());
             }
             Ok(_) => {}
             Err(RecvError::Closed) => return,

@@ -14,7 +14,7 @@ impl RolloutProgress {
     /// Returns true if fewer pods are left to update than at any earlier check.
     /// A pod that becomes ready several times counts once.
     /// If somebody changes the workload, the count starts again.
-    pub fn advances(&mut self, generation: i64, left: i64) -> bool {
+    pub fn record_remaining(&mut self, generation: i64, left: i64) -> bool {
         let before = self.fewest_left.filter(|_| self.generation == generation);
         self.generation = generation;
         self.fewest_left = Some(before.map_or(left, |before| before.min(left)));
@@ -63,7 +63,7 @@ mod tests {
         let look = |&(updated, all, available): &(i64, i64, i64)| {
             let status = json!({"observedGeneration": 2, "updatedReplicas": updated, "replicas": all, "availableReplicas": available});
             let seen = json!({"metadata": {"generation": 2}, "spec": {"replicas": 3}, "status": status});
-            progress.advances(2, left("Deployment", &seen).expect("a rollout"))
+            progress.record_remaining(2, left("Deployment", &seen).expect("a rollout"))
         };
         looks.iter().map(look).collect()
     }
@@ -95,9 +95,9 @@ mod tests {
     #[test]
     fn a_change_by_somebody_else_resets_the_progress() {
         let mut progress = RolloutProgress::default();
-        assert!(!progress.advances(2, 5) && progress.advances(2, 4));
-        assert!(!progress.advances(3, 20), "scaled up");
-        assert!(progress.advances(3, 19));
+        assert!(!progress.record_remaining(2, 5) && progress.record_remaining(2, 4));
+        assert!(!progress.record_remaining(3, 20), "scaled up");
+        assert!(progress.record_remaining(3, 19));
     }
 
     #[test]

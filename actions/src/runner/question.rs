@@ -9,7 +9,7 @@ use crate::runner::messages;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Actor, Decision, GivenChoice, LiveValues, Phase, QuestionKind, Quorum, RunChoice, RunQuestion, RunWait,
-    filled, placeholders, readable,
+    fill_placeholders, placeholders, readable,
 };
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -86,7 +86,7 @@ impl Attempt<'_> {
     }
 
     /// Asks people to approve the rest of the plan, or reads their answers.
-    pub async fn approval(
+    pub async fn await_approval(
         &self,
         index: u32,
         step: ApprovalStep<'_>,
@@ -151,7 +151,7 @@ impl Attempt<'_> {
 /// Hides the secrets in the objects first, because a single value lacks the name of its field.
 fn with_values(show: &Value, live: LiveValues) -> Value {
     let live: LiveValues = live.into_iter().map(|(read, value)| (read, masked(&value))).collect();
-    masked(&filled(show, &live).unwrap_or_else(|_| readable(show)))
+    masked(&fill_placeholders(show, &live).unwrap_or_else(|_| readable(show)))
 }
 
 #[cfg(test)]

@@ -35,7 +35,12 @@ impl Attempt<'_> {
     /// Ends the run without a change if it can no longer start, for example after a cancellation or
     /// an expired approval. `intended` is true if the run has already stored the step's intent.
     #[tracing::instrument(level = "debug", name = "check plan", skip_all)]
-    pub async fn before_first(&mut self, index: u32, step: &Step, intended: bool) -> Result<Option<Value>> {
+    pub async fn recheck_before_step(
+        &mut self,
+        index: u32,
+        step: &Step,
+        intended: bool,
+    ) -> Result<Option<Value>> {
         if !intended {
             self.ask_compliance().await?;
         }
@@ -91,7 +96,7 @@ impl Attempt<'_> {
     }
 
     /// Checks expiry, freezes and caps for a plan without steps, whose result is its only effect.
-    pub async fn before_result(&self) -> Result<()> {
+    pub async fn recheck_before_result(&self) -> Result<()> {
         let now = Timestamp::now();
         self.ensure_may_start(now).await?;
         self.ask_compliance().await?;

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 impl Attempt<'_> {
     /// Records that a step is about to start. Returns the start time that the record contains.
-    pub async fn intend(&mut self, phase: Phase, index: u32, intent: &Intent) -> Result<Timestamp> {
+    pub async fn store_intent(&mut self, phase: Phase, index: u32, intent: &Intent) -> Result<Timestamp> {
         let intent = serde_json::to_value(intent).expect("an intent is valid JSON");
         let (ledger, fence, now) = (&self.runner.ledger, self.lease.fence(), now());
         self.lease.write(|| ledger.intend_step(fence, phase, index, &intent, now)).await?;
@@ -21,9 +21,9 @@ impl Attempt<'_> {
     }
 
     /// Stores the start of a step that changes no object in the cluster.
-    pub async fn intend_outside(&mut self, phase: Phase, index: u32) -> Result<()> {
+    pub async fn store_external_intent(&mut self, phase: Phase, index: u32) -> Result<()> {
         let intent = Intent::new(effect::step_key(self.request(), phase, index), None);
-        self.intend(phase, index, &intent).await.map(drop)
+        self.store_intent(phase, index, &intent).await.map(drop)
     }
 
     fn set_record(&mut self, record: StepRecord) {

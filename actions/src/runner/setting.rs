@@ -71,12 +71,12 @@ impl Attempt<'_> {
             }
             Some(StepState::Unknown) => match self.chosen(Phase::Undo, index) {
                 Some(given) if given.choice == RunChoice::Undo => {
-                    self.intend_outside(Phase::Undo, index).await?;
+                    self.store_external_intent(Phase::Undo, index).await?;
                     Box::pin(self.execute_external_step(Phase::Undo, index, &known)).await?
                 }
                 Some(given) => {
                     let why = messages::chosen(&format!("{what} was left out"), &given);
-                    self.intend_outside(Phase::Undo, index).await?;
+                    self.store_external_intent(Phase::Undo, index).await?;
                     self.finish(Phase::Undo, index, StepState::Failed, &StepOutcome::because(&why)).await?;
                     StepResult::Failed(why)
                 }
@@ -85,7 +85,7 @@ impl Attempt<'_> {
             None => match Box::pin(self.compare(undo, &known)).await? {
                 Setting::Ours => {
                     self.begin_undo(start).await?;
-                    self.intend_outside(Phase::Undo, index).await?;
+                    self.store_external_intent(Phase::Undo, index).await?;
                     Box::pin(self.execute_external_step(Phase::Undo, index, &known)).await?
                 }
                 Setting::Old => {
@@ -98,7 +98,7 @@ impl Attempt<'_> {
                 }
                 Setting::Unclear(why) => {
                     self.begin_undo(start).await?;
-                    self.intend_outside(Phase::Undo, index).await?;
+                    self.store_external_intent(Phase::Undo, index).await?;
                     self.finish(Phase::Undo, index, StepState::Unknown, &StepOutcome::because(&why)).await?;
                     StepResult::Unknown(why)
                 }

@@ -9,7 +9,7 @@ use super::written::WrittenValues;
 use crate::cluster::{Cluster, ClusterError, ExecLimits, WriteMode};
 use crate::live;
 use jiff::{SignedDuration, Timestamp};
-use ledger::{ObjectRef, Phase, Step, filled, has_placeholder, placeholders};
+use ledger::{ObjectRef, Phase, Step, fill_placeholders, has_placeholder, placeholders};
 use serde::Deserialize;
 use serde_json::Value;
 use std::borrow::Cow;
@@ -87,7 +87,7 @@ impl Attempt<'_> {
         let Some(object) = step.object() else { return Ok(StepResult::Failed(NO_OBJECT.into())) };
         let intent = Intent::new(effect::step_key(self.request(), phase, index), seen);
         self.lease.ensure_active()?;
-        let intended_at = self.intend(phase, index, &intent).await?;
+        let intended_at = self.store_intent(phase, index, &intent).await?;
         let context = StepContext {
             phase,
             index,
@@ -276,7 +276,7 @@ impl Attempt<'_> {
         // Use the requester's permissions, so that they do not learn what only Petrel may read.
         let cluster = self.cluster_as_requester().map_err(|error| FillError::Transient(error.to_string()))?;
         let values = live::read(&cluster, reads).await;
-        match filled(body, &values) {
+        match fill_placeholders(body, &values) {
             Ok(body) => Ok(body),
             Err(why) if values.len() < needed => Err(FillError::Transient(why)),
             Err(why) => Err(FillError::Permanent(why)),

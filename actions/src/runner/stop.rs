@@ -118,7 +118,7 @@ impl Attempt<'_> {
         };
         let step = &*step;
         if !is_begun && step.object().is_none() {
-            self.intend_outside(Phase::Stop, index).await?;
+            self.store_external_intent(Phase::Stop, index).await?;
         }
         let result = match step {
             Step::Wait { conditions, within_s } => {
@@ -164,7 +164,7 @@ impl Attempt<'_> {
         let result = loop {
             self.lease.ensure_active()?;
             let is_over = Timestamp::now() >= until;
-            match live::look(&self.cluster, conditions, is_over).await {
+            match live::check_conditions(&self.cluster, conditions, is_over).await {
                 ConditionState::Holds => break StepResult::Done,
                 ConditionState::Fails(why) => break StepResult::Failed(why),
                 ConditionState::Waiting(why) | ConditionState::Inconclusive(why) if is_over => {

@@ -76,7 +76,7 @@ impl Attempt<'_> {
     /// Ends a verified run.
     /// If a GitOps tool may still revert the change, the run waits for the tool's next sync.
     /// The run has no worker while it waits.
-    pub async fn verified(&self) -> Result<RunOutcome> {
+    pub async fn finish_verified(&self) -> Result<RunOutcome> {
         let done = Ok(self.succeeded().await);
         let (Some(seconds), Some(changed_at), false) =
             (self.plan().blast.reverted_in_s, self.last_change(), self.plan().is_drill())

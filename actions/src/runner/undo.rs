@@ -223,7 +223,7 @@ impl Attempt<'_> {
     /// Waits for the rollouts that the undo steps have started. Returns the problem, if any.
     async fn watch_undo_rollouts(&self, context: &UndoContext, done: &[Step]) -> Result<Option<String>> {
         // Wait for the sync, but ignore its result, because some applications are never in sync.
-        let resumed: Vec<Condition> = done.iter().filter_map(gitops::has_synced).collect();
+        let resumed: Vec<Condition> = done.iter().filter_map(gitops::sync_condition).collect();
         if !resumed.is_empty() {
             self.watch(&resumed, Timestamp::now() + SYNC_TIMEOUT, OnCancel::Continue).await?;
         }

@@ -79,7 +79,7 @@ impl Attempt<'_> {
             // a paused GitOps tool must always resume.
             None if step.is_outside() => {
                 self.begin_undo(start).await?;
-                self.intend_outside(Phase::Undo, index).await?;
+                self.store_external_intent(Phase::Undo, index).await?;
                 Box::pin(self.execute_external_step(Phase::Undo, index, step)).await?
             }
             None => return self.restore_object(index, step, start).await,

@@ -32,7 +32,7 @@ impl Attempt<'_> {
                 (Box::pin(self.wait(index, conditions, since, until)).await?, None)
             }
             Step::Approve { groups, show, within_s } => {
-                self.approval(index, ApprovalStep { groups, show, within_s: *within_s }, since).await?
+                self.await_approval(index, ApprovalStep { groups, show, within_s: *within_s }, since).await?
             }
             Step::Drain { nodes, within_s } => {
                 let until = since + SignedDuration::from_secs((*within_s).into());
@@ -97,7 +97,7 @@ impl Attempt<'_> {
                 return Ok(StepResult::Cancelled(by));
             }
             let over = Timestamp::now() >= until;
-            let line = match live::look(cluster, conditions, over).await {
+            let line = match live::check_conditions(cluster, conditions, over).await {
                 ConditionState::Holds => return Ok(StepResult::Done),
                 ConditionState::Fails(why) => return Ok(StepResult::Failed(why)),
                 ConditionState::Waiting(why) if over => {

@@ -82,7 +82,7 @@ pub(super) async fn release(runner: Arc<Runner>, stop: CancellationToken) {
         let is_recent =
             |(version, at): &(String, Instant)| version == policy.version() && at.elapsed() < ALL_EVERY;
         let only_due = checked.as_ref().is_some_and(is_recent);
-        match look(&runner, &policy, only_due).await {
+        match reconsider_waiting_runs(&runner, &policy, only_due).await {
             Ok(()) if only_due => {}
             Ok(()) => checked = Some((policy.version().to_string(), begun)),
             Err(error) => tracing::warn!(%error, "cannot check waiting runs; trying again"),
@@ -90,7 +90,11 @@ pub(super) async fn release(runner: Arc<Runner>, stop: CancellationToken) {
     }
 }
 
-async fn look(runner: &Runner, policy: &Policy, only_due: bool) -> Result<(), LedgerError> {
+async fn reconsider_waiting_runs(
+    runner: &Runner,
+    policy: &Policy,
+    only_due: bool,
+) -> Result<(), LedgerError> {
     let now = Timestamp::now();
     for (request, run) in runner.ledger.waiting(only_due.then_some(now)).await? {
         if let Err(error) = reconsider(runner, policy, &request, &run, now).await {

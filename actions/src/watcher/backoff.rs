@@ -19,10 +19,10 @@ const MAX_DELAY_IF_REFUSED: Duration = Duration::from_secs(60);
 /// The backoff resets after this long without an error. A failing watch retries within a minute.
 pub(super) const MAX_PAUSE: Duration = Duration::from_secs(90);
 
-type Message = watcher::Result<watcher::Event<DynamicObject>>;
+type WatchResult = watcher::Result<watcher::Event<DynamicObject>>;
 
 /// Pauses a watch after each error.
-pub(super) fn with_backoff(messages: BoxStream<'static, Message>) -> BoxStream<'static, Message> {
+pub(super) fn with_backoff(messages: BoxStream<'static, WatchResult>) -> BoxStream<'static, WatchResult> {
     let state = (messages, WatchBackoff::default(), None);
     let messages = stream::unfold(state, |(mut messages, mut backoff, delay)| async move {
         if let Some(delay) = delay {
@@ -56,7 +56,7 @@ struct WatchBackoff {
 
 impl WatchBackoff {
     /// Returns how long to wait before reading the next message.
-    fn delay_after(&mut self, message: &Message, now: Instant) -> Option<Duration> {
+    fn delay_after(&mut self, message: &WatchResult, now: Instant) -> Option<Duration> {
         if message.as_ref().is_ok_and(proves_success) {
             self.last = None;
         }
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn failed_list(code: u16) -> Message {
+    fn failed_list(code: u16) -> WatchResult {
         let status = serde_json::from_value(json!({"code": code})).unwrap();
         Err(watcher::Error::InitialListFailed(kube::Error::Api(status)))
     }

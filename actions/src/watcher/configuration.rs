@@ -6,7 +6,7 @@ use crate::objects::{STEP_ANNOTATION, controller, masked, request_of_key, text};
 use crate::secret::{HIDDEN, find, hide};
 use jiff::Timestamp;
 use ledger::{
-    Keys, SECRET_HASH_DIGITS, SECRET_HASH_PREFIX, SECRET_KEY_DIGITS, SeenConfiguration, with_key_of,
+    Keys, SECRET_HASH_DIGITS, SECRET_HASH_PREFIX, SECRET_KEY_DIGITS, SeenConfiguration, variant_with_same_key,
 };
 use serde_json::{Value, json};
 
@@ -67,7 +67,7 @@ fn other_docs(cluster: &str, object: &Value, keys: &Keys, doc: &Value) -> Vec<Va
 pub fn comparable_configuration(cluster: &str, object: &Value, keys: &Keys, earlier: &Value) -> Value {
     let doc = configuration(cluster, object, keys);
     let others = other_docs(cluster, object, keys, &doc);
-    with_key_of(earlier, doc, others)
+    variant_with_same_key(earlier, doc, others)
 }
 
 /// Returns the configuration including its secrets, or `None` for kinds without versions.

@@ -19,7 +19,7 @@ const OF_EVERY_POD: &str = "kube-root-ca.crt";
 
 /// Returns the inventory's entry for an object.
 /// Returns `None` if the object has no name or uid, which no API server returns.
-pub(super) fn known(cluster: &str, kind: &str, object: &Value) -> Option<KnownObject> {
+pub(super) fn inventory_entry(cluster: &str, kind: &str, object: &Value) -> Option<KnownObject> {
     let metadata = &object["metadata"];
     let texts = |field: &str| metadata[field].as_object().into_iter().flatten();
     let labels = texts("labels").filter_map(|(key, value)| Some((key.clone(), value.as_str()?.to_string())));
@@ -184,7 +184,7 @@ mod tests {
     fn facts(kind: &str, mut object: Value) -> KnownObject {
         object["metadata"]["name"] = "one".into();
         object["metadata"]["uid"] = UID.into();
-        known("prod-eu", kind, &object).unwrap()
+        inventory_entry("prod-eu", kind, &object).unwrap()
     }
 
     #[test]

@@ -63,7 +63,7 @@ impl Inventory {
     }
 
     pub fn see(&mut self, kind: &str, object: &Value, now: Timestamp) {
-        let Some(mut known) = facts::known(&self.cluster, kind, object) else { return };
+        let Some(mut known) = facts::inventory_entry(&self.cluster, kind, object) else { return };
         let plain = configuration::versioned(kind, object);
         let digest = digest(&self.keys.sign("object", &(&known, &plain)));
         let unlisted = self.unlisted.get_mut(kind).and_then(|digests| digests.remove(&known.uid));

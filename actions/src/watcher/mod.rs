@@ -95,7 +95,7 @@ pub fn is_watched(kind: &str) -> bool {
 pub fn unwatched(cluster: &str, object: &Value, keys: &Keys) -> Option<SeenObject> {
     let kind = object["kind"].as_str()?;
     let configurations = vec![configuration::seen(cluster, object, keys, Timestamp::now(), true)];
-    Some(SeenObject { object: facts::known(cluster, kind, object)?, digest: 0, configurations })
+    Some(SeenObject { object: facts::inventory_entry(cluster, kind, object)?, digest: 0, configurations })
 }
 
 /// Changes that a watcher has seen.
@@ -111,12 +111,12 @@ pub struct WatchUpdate {
 
 /// The times of the first and the last error in a series of errors of one watch.
 #[derive(Clone, Copy)]
-struct Failure {
+struct WatchFailure {
     first: Instant,
     last: Instant,
 }
 
-impl Failure {
+impl WatchFailure {
     /// Returns true if the watch may still be failing. A recovered watch stays silent until an
     /// object changes, so Petrel assumes recovery once the backoff has passed without a new error.
     fn lasts(self, now: Instant) -> bool {
@@ -139,7 +139,7 @@ pub struct Watcher {
     inventory: Inventory,
     feed: Feed,
     /// Resources whose watch has failed, and has returned nothing since.
-    failing: BTreeMap<&'static str, Failure>,
+    failing: BTreeMap<&'static str, WatchFailure>,
     /// Resources that the cluster does not serve, or that Petrel may not watch.
     refused: BTreeSet<&'static str>,
 }
@@ -246,7 +246,7 @@ impl Watcher {
                 let earlier = self.failing.get(what).copied();
                 let series = earlier.filter(|failure| last.duration_since(failure.last) < MAX_PAUSE);
                 let first = series.map_or(last, |failure| failure.first);
-                self.failing.insert(what, Failure { first, last });
+                self.failing.insert(what, WatchFailure { first, last });
                 // The stream retries automatically, with backoff. Log only the first failure.
                 if series.is_none() {
                     let error = crate::cluster::error_chain(&error);

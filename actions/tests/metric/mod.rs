@@ -116,7 +116,7 @@ async fn a_check_names_the_metrics_that_are_not_scraped() {
         (200, format!(r#"{{"status":"success","data":{{"resultType":"vector","result":[{result}]}}}}"#))
     })
     .await;
-    let look = prometheus(&server.url, "labels = { cluster = 'a\"b' }").look(now()).await.unwrap();
+    let look = prometheus(&server.url, "labels = { cluster = 'a\"b' }").health(now()).await.unwrap();
     assert_eq!(look.missing, [("kube_pod_info", "kube-state-metrics")]);
     assert!(server.asked()[0].contains("%7Bcluster%3D%22a%5C%22b%22%2C%7D"), "{}", server.asked()[0]);
 }

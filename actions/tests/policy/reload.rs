@@ -30,7 +30,7 @@ fn an_invalid_file_is_refused_and_the_old_policy_stays_in_force() {
     let error = handle.reload().unwrap_err();
     assert_eq!((error.line, error.column), (2, 8), "{error}");
     assert_eq!(handle.current().version(), version);
-    assert_eq!(handle.refused().as_deref(), Some(&error.to_string()));
+    assert_eq!(handle.reload_error().as_deref(), Some(&error.to_string()));
 
     fs::remove_file(&file).unwrap();
     assert!(handle.reload().unwrap_err().message.contains("cannot read the policy file"));
@@ -40,7 +40,7 @@ fn an_invalid_file_is_refused_and_the_old_policy_stays_in_force() {
     assert_eq!(handle.reload(), Ok(true));
     assert_eq!(handle.reload(), Ok(false));
     assert_ne!(handle.current().version(), version);
-    assert_eq!(handle.refused(), None);
+    assert_eq!(handle.reload_error(), None);
 }
 
 #[test]

@@ -266,6 +266,6 @@ async fn people_and_groups_that_petrel_must_not_impersonate_are_named() {
     };
     let people = [user("ann", &["oncall"]), user("bob", &[])];
     let petrel = environment.cluster.acting_as(user("petrel", &[]));
-    assert_eq!(petrel.not_impersonated(&people).await.unwrap(), ["user bob", "group oncall"]);
-    assert!(environment.cluster.not_impersonated(&people).await.unwrap().is_empty());
+    assert_eq!(petrel.missing_impersonation_rights(&people).await.unwrap(), ["user bob", "group oncall"]);
+    assert!(environment.cluster.missing_impersonation_rights(&people).await.unwrap().is_empty());
 }

@@ -4,7 +4,8 @@ use actions::catalogue;
 use actions::cluster::WriteMode;
 use actions::runbook::{Precondition, Runbook, Statement};
 use ledger::{
-    Formula, FormulaOperation::*, LiveValues, PatchKind, Step, UndoWhen, filled, private::test_keys,
+    Formula, FormulaOperation::*, LiveValues, PatchKind, Step, UndoWhen, fill_placeholders,
+    private::test_keys,
 };
 use serde_json::json;
 
@@ -176,9 +177,12 @@ async fn a_copy_of_a_secret_stays_hidden() {
     let shown = serde_json::to_string(&catalogue::masked_plan(&plan, &test_keys()).plan).unwrap();
     assert!(!shown.contains("hunter2"), "{shown}");
     let Step::Patch { body, .. } = &plan.steps[1] else { panic!("{:?}", plan.steps) };
-    assert_eq!(filled(body, &LiveValues::new()).unwrap()["metadata"]["annotations"]["note"], "it is hunter2");
+    assert_eq!(
+        fill_placeholders(body, &LiveValues::new()).unwrap()["metadata"]["annotations"]["note"],
+        "it is hunter2"
+    );
     let Step::Create { body, .. } = &plan.steps[3] else { panic!("{:?}", plan.steps) };
-    assert_eq!(filled(body, &LiveValues::new()).unwrap()["data"]["a"], "hunter2");
+    assert_eq!(fill_placeholders(body, &LiveValues::new()).unwrap()["data"]["a"], "hunter2");
 
     let pod = call("object", [value("Pod"), value(environment.pods("web").await.remove(0))]);
     let command = Formula::List(vec![value("login"), at("copy")]);

@@ -84,9 +84,9 @@ impl App {
 /// Whether a room lets people click a button.
 pub fn allows_button(room: &Room, button: &Button) -> bool {
     match (&button.line, &button.link) {
-        (Some(line), _) => room.takes(line.split(' ').next().unwrap_or_default()),
+        (Some(line), _) => room.allows_command(line.split(' ').next().unwrap_or_default()),
         (None, Some(_)) => true,
-        (None, None) => room.takes_button(&button.id),
+        (None, None) => room.allows_button(&button.id),
     }
 }
 

@@ -129,7 +129,7 @@ impl App {
     }
 
     /// Begins the text of a card with a note if the inventory of these clusters is out of date.
-    pub async fn with_age(
+    pub async fn with_staleness_note(
         &self,
         card: Card,
         clusters: &[String],

@@ -99,7 +99,7 @@ impl Chart<'_> {
     }
 
     fn draw<B: DrawingBackend>(&self, area: &DrawingArea<B, Shift>, theme: Theme) -> Result<(), ChartError> {
-        with_font()?;
+        ensure_font_registered()?;
         self.draw_on(area, &theme.colours()).map_err(|error| ChartError(error.to_string()))
     }
 
@@ -297,7 +297,7 @@ pub(crate) fn encode(pixels: &[u8], (width, height): (u32, u32)) -> Result<Vec<u
 }
 
 /// Registers the embedded font, so that charts look the same on every system.
-pub(crate) fn with_font() -> Result<(), ChartError> {
+pub(crate) fn ensure_font_registered() -> Result<(), ChartError> {
     static FONT: OnceLock<bool> = OnceLock::new();
     let there =
         FONT.get_or_init(|| register_font("sans-serif", FontStyle::Normal, dejavu::sans::regular()).is_ok());

@@ -55,7 +55,7 @@ pub async fn incident(
         false => draw::incident(&incident, &handling, &alerts, request.as_ref(), &labels),
     };
     card.fields.extend(objective::budgets(app, &objective::workload(&incident.group)));
-    let picture = picture::of_incident(app, &incident, &handling).await;
+    let picture = picture::ensure_for_incident(app, &incident, &handling).await;
     let mut card = Card { picture, ..with_past(card, &incident, [&before, &since], &helped, needs) };
     if let Some(silence) = silence_of(&incident.group, &app.ledger.silences(now).await?) {
         show_silence(&mut card, id, silence);
@@ -69,7 +69,7 @@ pub async fn incident(
     }
     let is_open = |view: &RequestView| by_hand.is_none() && !view.request.state.is_final();
     Ok(Some(match request.filter(|view| !details && is_open(view)) {
-        Some(view) => below(card, request::with_picture(app, &view, now).await),
+        Some(view) => with_attached_incident(card, request::with_picture(app, &view, now).await),
         None => card,
     }))
 }
@@ -190,7 +190,7 @@ fn last_fix(helped: &ActionSuccessRate, other: Option<&Target>) -> Button {
 
 /// Returns the card of a running or proposed fix with its incident attached below. After the fix
 /// has ended, returns only the incident's card, which shows the result.
-fn below(incident: Card, request: Card) -> Card {
+fn with_attached_incident(incident: Card, request: Card) -> Card {
     // Use `finished`, because the stored state of an expired request can lag behind.
     if request.finished {
         return incident;

@@ -33,7 +33,7 @@ pub fn worst(results: &[CheckResult]) -> Vec<Open<'_>> {
 /// Counts the findings, such as `12 findings, 3 new, 5 solved`.
 pub fn summary(results: &[CheckResult]) -> String {
     let open: usize = worst(results).iter().map(|(_, open)| open.len()).sum();
-    let new = results.iter().flat_map(CheckResult::new_ones).filter(|one| one.accepted.is_none()).count();
+    let new = results.iter().flat_map(CheckResult::new_findings).filter(|one| one.accepted.is_none()).count();
     let solved: usize = results.iter().flat_map(|one| &one.solved).map(|group| group.objects.len()).sum();
     let findings = if open == 1 { "finding" } else { "findings" };
     format!("{open} {findings}, {new} new, {solved} solved")
@@ -47,7 +47,7 @@ pub fn everything(cluster: &str, results: &[CheckResult]) -> Card {
 /// A card with new and solved findings. Returns `None` if no finding is new or solved.
 pub fn news(cluster: &str, results: &[CheckResult]) -> Option<Card> {
     let new: BTreeSet<Fingerprint> =
-        results.iter().flat_map(CheckResult::new_ones).map(|one| one.id).collect();
+        results.iter().flat_map(CheckResult::new_findings).map(|one| one.id).collect();
     let mut all = worst(results);
     all.iter_mut().for_each(|(_, open)| open.retain(|one| new.contains(&one.id)));
     all.retain(|(_, open)| !open.is_empty());

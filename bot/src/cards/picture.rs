@@ -22,7 +22,7 @@ pub async fn store(ledger: &Ledger, plot: Plot, guard: &Guard, now: Timestamp) -
 
 /// Returns the picture of a request's card, if there is one. Petrel draws it before the first
 /// delivery, with the metrics at the time of the request.
-pub async fn of_request(app: &App, request: &Request) -> Option<Picture> {
+pub async fn ensure_for_request(app: &App, request: &Request) -> Option<Picture> {
     if request.plan.action != action_name::HPA {
         return None;
     }
@@ -49,7 +49,7 @@ pub async fn of_request(app: &App, request: &Request) -> Option<Picture> {
 
 /// Returns the picture of an incident's card, if there is a metric to show. Petrel draws it before
 /// the first delivery.
-pub async fn of_incident(app: &App, incident: &Incident, handling: &Handling) -> Option<Picture> {
+pub async fn ensure_for_incident(app: &App, incident: &Incident, handling: &Handling) -> Option<Picture> {
     let metric = handling.seen.as_ref()?.metric.as_ref()?;
     let id = PictureId(incident.id.0);
     if let Ok(Some(kept)) = app.ledger.picture(id).await {

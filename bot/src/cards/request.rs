@@ -22,19 +22,22 @@ const MAX_NAMED: usize = 6;
 /// Maximum number of waiting requests to read for one target.
 const MAX_AWAITING: u32 = 20;
 
-/// Returns the card of [`with_earlier`] with its picture, if there is one.
+/// Returns the card of [`request_with_warnings`] with its picture, if there is one.
 pub async fn with_picture(app: &App, view: &RequestView, now: Timestamp) -> Card {
-    Card { picture: picture::of_request(app, &view.request).await, ..with_earlier(app, view, now).await }
+    Card {
+        picture: picture::ensure_for_request(app, &view.request).await,
+        ..request_with_warnings(app, view, now).await
+    }
 }
 
 /// Draws the card of a request like [`request`]. While the request waits for approval, also names
 /// an earlier waiting request for the same target, to readers who may see it (G13). The card of a
 /// rule's fix also gets the warning of [`warn_of_takeover`].
-pub async fn with_earlier(app: &App, view: &RequestView, now: Timestamp) -> Card {
+pub async fn request_with_warnings(app: &App, view: &RequestView, now: Timestamp) -> Card {
     let mut card = request(app, view, now);
     if view.request.state == RequestState::Awaiting
         && !card.finished
-        && let Err(error) = name_earlier(app, &view.request, &mut card, now).await
+        && let Err(error) = add_duplicate_warning(app, &view.request, &mut card, now).await
     {
         tracing::warn!(%error, "cannot read the earlier requests for a card");
     }
@@ -65,7 +68,12 @@ pub fn warn_of_takeover(card: &mut Card, fix: &Request, incident: &Incident) {
     }
 }
 
-async fn name_earlier(app: &App, own: &Request, card: &mut Card, now: Timestamp) -> Result<(), LedgerError> {
+async fn add_duplicate_warning(
+    app: &App,
+    own: &Request,
+    card: &mut Card,
+    now: Timestamp,
+) -> Result<(), LedgerError> {
     let filter = RequestFilter { before: Some(own.created_at), ..awaiting(&own.plan.target) };
     // The API's answer to the requester hides no earlier request, so name only what the
     // requester may read.

@@ -1,7 +1,9 @@
 //! Draws a small chart of one metric for the card of an incident: the last hour, the rule's limit,
 //! and the time of detection.
 
-use crate::cards::chart::{ChartError, Colours, Theme, adaptive, caption, encode, short, with_font};
+use crate::cards::chart::{
+    ChartError, Colours, Theme, adaptive, caption, encode, ensure_font_registered, short,
+};
 use jiff::{Timestamp, tz::TimeZone};
 use plotters::coord::Shift;
 use plotters::prelude::*;
@@ -50,7 +52,7 @@ impl Sketch {
     }
 
     fn draw<B: DrawingBackend>(&self, area: &DrawingArea<B, Shift>, theme: Theme) -> Result<(), ChartError> {
-        with_font()?;
+        ensure_font_registered()?;
         self.draw_on(area, &theme.colours()).map_err(|error| ChartError(error.to_string()))
     }
 

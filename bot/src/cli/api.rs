@@ -15,7 +15,7 @@ pub(super) const NO_TOKEN: &str = "You are not signed in. Type `petrel login`.\n
                                    export PETREL_TOKEN=$(cat ci.token)";
 
 /// Returns the body of a response, or an error if the status is not successful.
-pub fn accepted((status, answer): (StatusCode, Value)) -> Result<Value> {
+pub fn body_if_success((status, answer): (StatusCode, Value)) -> Result<Value> {
     let text = |name| answer[name].as_str().unwrap_or_default();
     ensure!(status.is_success(), "{}: {}", text("title"), text("detail"));
     Ok(answer)
@@ -51,7 +51,7 @@ impl PetrelClient {
     /// Reads a request. Retries without a time limit while Petrel is unreachable or busy.
     /// Fails if Petrel refuses the call, for example because the token has expired.
     pub async fn request(&self, id: &str) -> Result<Value> {
-        accepted(self.get_with_retries(&format!("/requests/{id}")).await)
+        body_if_success(self.get_with_retries(&format!("/requests/{id}")).await)
             .with_context(|| format!("cannot read request {id}, which may still run"))
     }
 

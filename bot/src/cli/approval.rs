@@ -1,7 +1,7 @@
 //! `petrel approve-gate` lets a pipeline wait for an approval. `petrel approval` verifies the
 //! proof.
 
-use super::api::{PetrelClient, accepted, is_temporary};
+use super::api::{PetrelClient, body_if_success, is_temporary};
 use super::{configured::ConfigArgs, output::print};
 use crate::{interfaces::api::proof, workers::checkpoint};
 use anyhow::{Context, Result, bail, ensure};
@@ -83,13 +83,13 @@ impl GateArgs {
         let api = PetrelClient::new(&self.url)?;
         let body = self.body()?;
         let key = ledger::RequestId::new().to_string();
-        let mut approval = accepted(api.post("/approvals", &key, &body).await?)?;
+        let mut approval = body_if_success(api.post("/approvals", &key, &body).await?)?;
         let id = approval["id"].as_str().context("Petrel's response has no approval id")?.to_string();
         eprintln!("waiting for an approval: {}", approval["url"].as_str().unwrap_or_default());
         let mut failures = 0;
         while approval["state"] == "waiting" {
             match api.get(&format!("/approvals/{id}?wait=50")).await {
-                Ok(answer) if !is_temporary(answer.0) => (approval, failures) = (accepted(answer)?, 0),
+                Ok(answer) if !is_temporary(answer.0) => (approval, failures) = (body_if_success(answer)?, 0),
                 Ok((status, _)) if failures == MAX_FAILURES => {
                     bail!("gave up waiting: Petrel keeps answering {status}; see its log")
                 }

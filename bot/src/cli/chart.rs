@@ -1,6 +1,6 @@
 //! `petrel chart push FILE`: uploads a Helm chart.
 
-use super::api::{PetrelClient, accepted};
+use super::api::{PetrelClient, body_if_success};
 use super::output::print;
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
@@ -25,7 +25,7 @@ impl ChartCommand {
     pub async fn run(self) -> Result<ExitCode> {
         let ChartCommand::Push(Push { file, url }) = self;
         let archive = std::fs::read(&file).with_context(|| format!("cannot read {}", file.display()))?;
-        let answer = accepted(PetrelClient::new(&url)?.upload("/charts", archive).await?)?;
+        let answer = body_if_success(PetrelClient::new(&url)?.upload("/charts", archive).await?)?;
         print(&format!("{}\n", answer["chart"].as_str().unwrap_or_default()))?;
         Ok(ExitCode::SUCCESS)
     }

@@ -1,7 +1,7 @@
 //! `petrel cluster add` gives Petrel an account of its own in another cluster, and registers that
 //! cluster. `petrel cluster remove` undoes both.
 
-use super::cluster_registry::{ClusterFiles, ConfigFolder, HelmRelease, Registry};
+use super::cluster_registry::{ClusterFiles, ConfigFolder, HelmRelease, RegistrationStore};
 use super::configured::ConfigArgs;
 use crate::config::is_name;
 use actions::account;
@@ -233,14 +233,14 @@ impl ConfigLocation {
             (Ok(rest), Some(home)) => home.join(rest),
             _ => self.kubeconfig.clone(),
         };
-        let file = account::file_with(context, &files).map_err(anyhow::Error::msg)?;
+        let file = account::kubeconfig_with_context(context, &files).map_err(anyhow::Error::msg)?;
         cluster_config(name, &file, Some(context))
     }
 
-    fn registry(&self) -> Result<Registry> {
+    fn registry(&self) -> Result<RegistrationStore> {
         Ok(match &self.helm {
-            None => Registry::Folder(ConfigFolder { config: self.configured.config.clone() }),
-            Some(context) => Registry::Helm(Box::new(HelmRelease {
+            None => RegistrationStore::Folder(ConfigFolder { config: self.configured.config.clone() }),
+            Some(context) => RegistrationStore::Helm(Box::new(HelmRelease {
                 cluster: self.connection("petrel", context)?,
                 namespace: self.namespace.clone(),
                 release: self.release.clone(),

@@ -25,24 +25,26 @@ impl ClusterFiles {
 }
 
 /// Where Petrel reads the files of registered clusters.
-pub(super) enum Registry {
+pub(super) enum RegistrationStore {
     Folder(ConfigFolder),
     Helm(Box<HelmRelease>),
 }
 
-impl Registry {
+impl RegistrationStore {
     /// Fails if a new cluster cannot have this name. Adding the same cluster again is allowed.
     pub async fn ensure_free(&self, name: &str) -> Result<()> {
         match self {
-            Registry::Folder(folder) => folder.ensure_free(name),
-            Registry::Helm(helm) => helm.ensure_free(name).await,
+            RegistrationStore::Folder(folder) => folder.ensure_free(name),
+            RegistrationStore::Helm(helm) => helm.ensure_free(name).await,
         }
     }
 
     pub async fn policy(&self) -> Result<Arc<Policy>> {
         Ok(match self {
-            Registry::Folder(folder) => PolicyHandle::load(&Config::policy_file(&folder.config)?)?.current(),
-            Registry::Helm(helm) => {
+            RegistrationStore::Folder(folder) => {
+                PolicyHandle::load(&Config::policy_file(&folder.config)?)?.current()
+            }
+            RegistrationStore::Helm(helm) => {
                 Arc::new(Policy::parse("policy.toml", &helm.config_file("policy.toml").await?)?)
             }
         })
@@ -51,8 +53,8 @@ impl Registry {
     /// Returns a file that `register` has written, or an empty text if it does not exist.
     pub async fn read(&self, file: &str) -> Result<String> {
         match self {
-            Registry::Folder(folder) => folder.read(file),
-            Registry::Helm(helm) => {
+            RegistrationStore::Folder(folder) => folder.read(file),
+            RegistrationStore::Helm(helm) => {
                 Ok(account::secret_text(&helm.cluster, &helm.namespace, &helm.secret(), file).await?)
             }
         }
@@ -62,8 +64,8 @@ impl Registry {
     pub async fn user_of(&self, admin: &ClusterConfig) -> Result<Option<String>> {
         let token = account::token(admin).await?;
         let files: Vec<String> = match self {
-            Registry::Folder(folder) => folder.file_names()?,
-            Registry::Helm(helm) => {
+            RegistrationStore::Folder(folder) => folder.file_names()?,
+            RegistrationStore::Helm(helm) => {
                 account::secret_keys(&helm.cluster, &helm.namespace, &helm.secret()).await?
             }
         };
@@ -78,16 +80,16 @@ impl Registry {
     /// Stores a cluster's credentials and configuration entry, and prints their locations.
     pub async fn register(&self, name: &str, credentials: &str, entry: &str) -> Result<()> {
         match self {
-            Registry::Folder(folder) => folder.register(name, credentials, entry),
-            Registry::Helm(helm) => helm.register(name, credentials, entry).await,
+            RegistrationStore::Folder(folder) => folder.register(name, credentials, entry),
+            RegistrationStore::Helm(helm) => helm.register(name, credentials, entry).await,
         }
     }
 
     /// Removes the registration of a cluster. Returns false if the cluster is not registered.
     pub async fn forget(&self, name: &str) -> Result<bool> {
         match self {
-            Registry::Folder(folder) => folder.forget(name),
-            Registry::Helm(helm) => helm.forget(name).await,
+            RegistrationStore::Folder(folder) => folder.forget(name),
+            RegistrationStore::Helm(helm) => helm.forget(name).await,
         }
     }
 }
@@ -189,7 +191,7 @@ impl HelmRelease {
 
     /// Returns a configuration file of the release, or an empty text if it does not exist.
     async fn config_file(&self, file: &str) -> Result<String> {
-        Ok(account::text(&self.cluster, &self.namespace, &chart_name(&self.release), file).await?)
+        Ok(account::config_map_text(&self.cluster, &self.namespace, &chart_name(&self.release), file).await?)
     }
 
     /// Fails if `petrel.toml` uses the name, or if the release does not exist.
@@ -216,7 +218,8 @@ impl HelmRelease {
 
     async fn forget(&self, name: &str) -> Result<bool> {
         let ClusterFiles { credentials, entry } = ClusterFiles::of(name);
-        Ok(account::forget(&self.cluster, &self.namespace, &self.secret(), &[credentials, entry]).await?)
+        Ok(account::remove_from_secret(&self.cluster, &self.namespace, &self.secret(), &[credentials, entry])
+            .await?)
     }
 }
 

@@ -1,7 +1,7 @@
 //! `petrel drill suite FILE`: runs drills one after the other through the API, and compares their
 //! reports with the expectations.
 
-use super::api::{PetrelClient, accepted};
+use super::api::{PetrelClient, body_if_success};
 use super::output::{explain, print};
 use crate::workers::drill::{DrillOutcome, DrillReport, Seconds};
 use anyhow::{Context, Result, bail};
@@ -116,7 +116,7 @@ async fn run(api: &PetrelClient, plan: &SuiteFile, entry: &SuiteDrill) -> Result
     }
     let key = ledger::RequestId::new().to_string();
     let body = json!({"words": words, "why": "a suite of drills"});
-    let answer = accepted(api.ask(&key, &body).await?)?;
+    let answer = body_if_success(api.ask(&key, &body).await?)?;
     let id = answer["request"]["id"].as_str().context("Petrel's response has no request id")?;
     wait_for_report(api, id).await
 }

@@ -66,7 +66,7 @@ struct DelayedChange {
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Verdict {
+enum CaseOutcome {
     Passed,
     Failed,
 }
@@ -81,12 +81,12 @@ pub async fn run(file: &Path) -> Result<ExitCode> {
     let simulation = Simulation::start(&rules.runbooks, &cases).await?;
     let verdict = tokio::select! {
         verdict = simulation.run_cases(&cases) => verdict,
-        _ = tokio::signal::ctrl_c() => Ok(Verdict::Failed),
+        _ = tokio::signal::ctrl_c() => Ok(CaseOutcome::Failed),
     };
     simulation.stop().await?;
     Ok(match verdict? {
-        Verdict::Passed => ExitCode::SUCCESS,
-        Verdict::Failed => ExitCode::FAILURE,
+        CaseOutcome::Passed => ExitCode::SUCCESS,
+        CaseOutcome::Failed => ExitCode::FAILURE,
     })
 }
 
@@ -138,17 +138,17 @@ impl Simulation {
         self.database.close().await
     }
 
-    async fn run_cases(&self, cases: &[Case]) -> Result<Verdict> {
+    async fn run_cases(&self, cases: &[Case]) -> Result<CaseOutcome> {
         let mut passed = 0;
         for case in cases {
             print(&format!("{}\n", case.run))?;
             self.prepare_cluster(case).await?;
-            if self.run_case(case).await? == Verdict::Passed {
+            if self.run_case(case).await? == CaseOutcome::Passed {
                 passed += 1;
             }
         }
         print(&format!("{passed} of {} runs succeeded\n", cases.len()))?;
-        Ok(if passed == cases.len() { Verdict::Passed } else { Verdict::Failed })
+        Ok(if passed == cases.len() { CaseOutcome::Passed } else { CaseOutcome::Failed })
     }
 
     async fn prepare_cluster(&self, case: &Case) -> Result<()> {
@@ -164,7 +164,7 @@ impl Simulation {
         Ok(())
     }
 
-    async fn run_case(&self, case: &Case) -> Result<Verdict> {
+    async fn run_case(&self, case: &Case) -> Result<CaseOutcome> {
         let tester: Actor = TESTER.parse()?;
         let (id, line) = (RequestId::new(), format!("{} -c test", case.run));
         let incoming = IncomingCommand {
@@ -184,7 +184,7 @@ impl Simulation {
             | Reply::PublicError(card)
             | Reply::PrivateError(card) => {
                 print(&draw::text(&card, str::to_string))?;
-                return Ok(Verdict::Failed);
+                return Ok(CaseOutcome::Failed);
             }
         };
         let changes: Vec<_> = case.later.iter().map(|change| self.apply_after_delay(change)).collect();
@@ -201,7 +201,7 @@ impl Simulation {
     }
 
     /// Prints the steps and answers the questions of a run until it has ended.
-    async fn follow_run(&self, id: RequestId, tester: &Actor) -> Result<Verdict> {
+    async fn follow_run(&self, id: RequestId, tester: &Actor) -> Result<CaseOutcome> {
         let began = Instant::now();
         let mut printed = BTreeSet::new();
         loop {
@@ -217,8 +217,8 @@ impl Simulation {
                 let seconds = began.elapsed().as_secs_f64();
                 print(&format!("{} after {seconds:.1} s{note}\n", request.state.word()))?;
                 return Ok(match request.state {
-                    RequestState::Succeeded => Verdict::Passed,
-                    _ => Verdict::Failed,
+                    RequestState::Succeeded => CaseOutcome::Passed,
+                    _ => CaseOutcome::Failed,
                 });
             }
             self.answer_open_question(&view, tester).await?;

@@ -43,7 +43,7 @@ use tracing_subscriber::{EnvFilter, Layer, layer::SubscriberExt, util::Subscribe
 /// Chat-ops for Kubernetes: request changes in chat, approve, execute and verify them
 #[derive(Parser)]
 #[command(name = "petrel", version)]
-struct Petrel {
+struct PetrelArgs {
     #[command(subcommand)]
     command: Command,
 }
@@ -130,7 +130,7 @@ pub fn main() -> ExitCode {
     // Choose the TLS provider before the first connection. The binary contains two providers, so
     // rustls cannot choose one itself.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let petrel = Petrel::try_parse().unwrap_or_else(|error| with_tip(error).exit());
+    let petrel = PetrelArgs::try_parse().unwrap_or_else(|error| with_tip(error).exit());
     let outcome = match petrel.command {
         // Start the log agent before the rest of the program is initialized, to save memory.
         Command::Patrol(patrol) => {
@@ -249,7 +249,7 @@ mod tests {
 
     #[test]
     fn an_unknown_subcommand_gets_a_tip() {
-        let error = Petrel::try_parse_from(["petrel", "status"]).err().unwrap();
+        let error = PetrelArgs::try_parse_from(["petrel", "status"]).err().unwrap();
         assert!(with_tip(error).to_string().contains("`petrel ask incidents`"));
     }
 

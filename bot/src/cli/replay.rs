@@ -6,7 +6,7 @@ use crate::database;
 use actions::{cluster::Clusters, shorten};
 use anyhow::{Context as _, Result};
 use clap::Args;
-use heal::incident::past;
+use heal::incident::rule_history;
 use heal::language::ast::RuleCondition;
 use heal::language::parse_duration;
 use heal::react::condition;
@@ -81,8 +81,8 @@ impl Replay {
                     old += 1;
                     continue;
                 };
-                let then = then(ledger, incident, handling).await?;
-                let (now, why) = now(clusters, rules, incident, event, &mut attempts).await;
+                let then = past_reaction(ledger, incident, handling).await?;
+                let (now, why) = replay_reaction(clusters, rules, incident, event, &mut attempts).await;
                 let differs = !is_same(&then, &now);
                 if differs {
                     different += 1
@@ -144,7 +144,11 @@ fn ended(incident: &Incident) -> &'static str {
 }
 
 /// Returns the first reaction of a rule at the time of the incident.
-async fn then(ledger: &Ledger, incident: &Incident, handling: &Handling) -> Result<Option<ReplayedReaction>> {
+async fn past_reaction(
+    ledger: &Ledger,
+    incident: &Incident,
+    handling: &Handling,
+) -> Result<Option<ReplayedReaction>> {
     let Some(first) = incident.healings.first() else {
         // A rule that only notifies people makes no request, so the incident stores no fix.
         let execution = handling.execution.as_ref();
@@ -162,7 +166,7 @@ async fn then(ledger: &Ledger, incident: &Incident, handling: &Handling) -> Resu
 
 /// Returns how the given rules would react to an incident, or the reason why none applies. Records
 /// the reaction in `attempts`.
-async fn now(
+async fn replay_reaction(
     clusters: &Clusters,
     rules: &Rules,
     incident: &Incident,
@@ -173,10 +177,10 @@ async fn now(
     let recent = at.saturating_sub(FIX_HISTORY_PERIOD).unwrap_or(Timestamp::MIN);
     attempts.retain(|attempt| attempt.at >= recent);
     let mut why = "no rule matches".to_string();
-    for rule in rules.concerned(event) {
+    for rule in rules.matching(event) {
         let asked = rule.text.when.iter().map(|when| answer(clusters, &when.value, event, at));
         let answers = futures::future::join_all(asked).await;
-        let past = past(&rule.title, &incident.group, attempts);
+        let past = rule_history(&rule.title, &incident.group, attempts);
         // The number of replicas at the time of the incident is unknown.
         let judgement =
             rule.judge(event, RuleFacts { answers: &answers, past: &past, replicas: None, now: at });

@@ -1,6 +1,6 @@
 //! `petrel runbook`: writes runbooks with the help of a running Petrel.
 
-use super::api::{PetrelClient, accepted};
+use super::api::{PetrelClient, body_if_success};
 use super::output::print;
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
@@ -28,7 +28,7 @@ impl RunbookCommand {
             bail!("an id has eight letters and digits, such as 1f3c9a2b");
         }
         let answer =
-            accepted(PetrelClient::new(&url)?.get(&format!("/incidents/{incident}/runbook")).await?)?;
+            body_if_success(PetrelClient::new(&url)?.get(&format!("/incidents/{incident}/runbook")).await?)?;
         print(answer["text"].as_str().unwrap_or_default())?;
         Ok(ExitCode::SUCCESS)
     }

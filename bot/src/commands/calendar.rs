@@ -47,7 +47,7 @@ fn entry(caller: &Caller, kind: &'static str, silence: &Silence) -> HealingEntry
 }
 
 /// Announces or ends maintenance of a cluster or namespace. Maintenance silences its alerts.
-pub async fn maintenance(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+pub async fn handle_maintenance(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     let text = |name: &str| command.text(name).map(String::from);
     let (cluster, namespace) = (text(CLUSTER).unwrap_or_default(), text(NAMESPACE));
     let known = app.clusters_for(&caller.who, caller.now).listed;
@@ -80,7 +80,7 @@ pub async fn maintenance(app: &App, caller: &Caller, command: &OwnLine) -> Comma
         .map_err(|refusal| error_reply("Cannot announce this maintenance".into(), refusal.to_string()))?;
     let entry = entry(caller, entry_kind::MAINTENANCE_ANNOUNCED, &silence);
     app.ledger.store_silence(&silence, entry, caller.now).await?;
-    app.read_maintenance(caller.now).await?;
+    app.refresh_maintenance(caller.now).await?;
     let begins = (from > caller.now)
         .then(|| CardField::new("From", draw::time(from)).with_role(FieldRole::PlannedTime));
     let fields = [CardField::new("Until", draw::time(silence.until)), CardField::new("By", by.clone())];
@@ -114,7 +114,7 @@ async fn end_maintenance(
         let entry = entry(caller, entry_kind::MAINTENANCE_ENDED, &end);
         app.ledger.store_silence(&end, entry, caller.now).await?;
     }
-    app.read_maintenance(caller.now).await?;
+    app.refresh_maintenance(caller.now).await?;
     let what = if has_begun { "has ended" } else { "is cancelled" };
     Ok(Reply::public(Card { title: format!("The maintenance of {place} {what}"), ..card }))
 }

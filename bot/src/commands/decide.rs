@@ -3,7 +3,7 @@
 
 use super::grammar::OwnLine;
 use super::reply::{Caller, CommandResult, Reply, Stop};
-use super::requests::named;
+use super::requests::resolve_id;
 use super::undo;
 use crate::app::App;
 use actions::gate::{Ballot, RunAnswer};
@@ -11,9 +11,9 @@ use jiff::Timestamp;
 use ledger::{Actor, DecisionOutcome, Digest, LedgerError, RequestId, RunChoice, Verdict};
 
 /// Handles `approve <ID>` and `deny <ID>`.
-pub async fn typed_vote(app: &App, caller: &Caller, command: &OwnLine, verdict: Verdict) -> CommandResult {
+pub async fn handle_vote(app: &App, caller: &Caller, command: &OwnLine, verdict: Verdict) -> CommandResult {
     let ballot = Ballot {
-        request: named_in_time(app, caller, command).await?,
+        request: resolve_id_unless_late(app, caller, command).await?,
         actor: caller.actor.clone(),
         verdict,
         // Without a digest, the vote applies to the current plan.
@@ -25,14 +25,19 @@ pub async fn typed_vote(app: &App, caller: &Caller, command: &OwnLine, verdict: 
 }
 
 /// Handles `cancel <ID>`.
-pub async fn typed_cancel(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
-    let request = named(app, caller, command).await?;
+pub async fn handle_cancel(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    let request = resolve_id(app, caller, command).await?;
     Ok(cancel(app, &caller.actor, request, command.why().as_deref(), caller.now).await?)
 }
 
 /// Handles `retry <ID>`, `skip <ID>` and `undo <ID>`.
-pub async fn typed_answer(app: &App, caller: &Caller, command: &OwnLine, choice: RunChoice) -> CommandResult {
-    let request = named_in_time(app, caller, command).await?;
+pub async fn handle_answer(
+    app: &App,
+    caller: &Caller,
+    command: &OwnLine,
+    choice: RunChoice,
+) -> CommandResult {
+    let request = resolve_id_unless_late(app, caller, command).await?;
     let reply =
         answer(app, &caller.actor, request, choice, None, command.why().as_deref(), caller.now).await?;
     if choice == RunChoice::Undo
@@ -47,8 +52,8 @@ pub async fn typed_answer(app: &App, caller: &Caller, command: &OwnLine, choice:
 
 /// Returns the request that a typed vote or answer names. Refuses a command that the person sent
 /// before the request got its current plan or question.
-async fn named_in_time(app: &App, caller: &Caller, command: &OwnLine) -> Result<RequestId, Stop> {
-    let request = named(app, caller, command).await?;
+async fn resolve_id_unless_late(app: &App, caller: &Caller, command: &OwnLine) -> Result<RequestId, Stop> {
+    let request = resolve_id(app, caller, command).await?;
     if let Some(sent_at) = caller.sent_at
         && let Some(refusal) = app.gate.refuse_late(request, &caller.actor, sent_at, caller.now).await?
     {

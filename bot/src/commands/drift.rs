@@ -52,7 +52,7 @@ pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     let visible = app.clusters_for(&caller.who, caller.now);
     let mut known = filter.clusters;
     known.retain(|name| visible.listed.contains(name) || visible.unlisted.contains(name));
-    Ok(Reply::public(app.with_age(answer, &known, caller.now).await?))
+    Ok(Reply::public(app.with_staleness_note(answer, &known, caller.now).await?))
 }
 
 async fn readable(app: &App, caller: &Caller, filter: &DriftFilter) -> Result<Vec<Drift>, Stop> {
@@ -107,7 +107,7 @@ async fn card(app: &App, drift: &Drift) -> Result<Card, Stop> {
         code: Some(Code::diff(draw::head(&diff(&approved, &now)))),
         buttons: buttons(&target.kind),
         subject: Some(SubjectId::of_object(drift.uid)),
-        digest: Some(seen(drift).to_string()),
+        digest: Some(difference_digest(drift).to_string()),
         guard: Guard::configuration(&target),
         ..Card::titled(
             Tone::Waiting,
@@ -128,7 +128,7 @@ fn buttons(kind: &str) -> Vec<Button> {
 }
 
 /// Returns a digest of the difference, which identifies it on a card.
-fn seen(drift: &Drift) -> Digest {
+fn difference_digest(drift: &Drift) -> Digest {
     Digest::of(&json!([drift.uid, drift.approved, drift.newest.number]))
 }
 
@@ -144,7 +144,7 @@ fn restore(drift: &Drift) -> String {
     )
 }
 
-pub async fn typed_accept(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+pub async fn handle_accept(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     let target = target(command)?;
     let filter = DriftFilter { clusters: vec![target.cluster], namespace: target.namespace, object: None };
     let found = readable(app, caller, &filter).await?;
@@ -175,7 +175,7 @@ pub async fn click(
 ) -> Result<DriftClickOutcome, Stop> {
     let filter = DriftFilter { clusters: app.clusters.names(), namespace: None, object: Some(object) };
     let found = readable(app, caller, &filter).await?;
-    match found.iter().find(|drift| seen(drift).to_string() == digest) {
+    match found.iter().find(|drift| difference_digest(drift).to_string() == digest) {
         Some(drift) if action == ButtonAction::Restore => Ok(DriftClickOutcome::Command(restore(drift))),
         Some(drift) => accept(app, caller, drift).await.map(DriftClickOutcome::Answered),
         None => Ok(DriftClickOutcome::Answered(Reply::private_error(Card {

@@ -43,7 +43,7 @@ pub async fn download(config: &Config, room: &RoomId, urls: &[String]) -> Result
     let mut texts = Vec::new();
     for url in urls {
         let source = source(config, room, url).ok_or("Petrel does not download files from this address")?;
-        texts.push(one(&client, url, source).await?);
+        texts.push(download_file(&client, url, source).await?);
     }
     Ok(texts.join("\n---\n"))
 }
@@ -55,7 +55,7 @@ enum FilePlatform<'a> {
     Discord,
 }
 
-async fn one(client: &Client, url: &str, source: FilePlatform<'_>) -> Result<String, String> {
+async fn download_file(client: &Client, url: &str, source: FilePlatform<'_>) -> Result<String, String> {
     let lost = |error: reqwest::Error| {
         tracing::warn!(error = %error.without_url(), "cannot download an attached file");
         "The attached file cannot be downloaded. Send it again, or paste it below the command".to_string()

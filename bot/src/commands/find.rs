@@ -139,7 +139,7 @@ pub async fn owner(app: &App, caller: &Caller, command: &OwnLine) -> CommandResu
         guard: Guard::all(others.chain([Guard::configuration(&target)])),
         ..Card::titled(Tone::Neutral, format!("Owner of {} {}", target.kind, target.name))
     };
-    Ok(Reply::public(app.with_age(card, std::slice::from_ref(&target.cluster), caller.now).await?))
+    Ok(Reply::public(app.with_staleness_note(card, std::slice::from_ref(&target.cluster), caller.now).await?))
 }
 
 /// Finds an object that the caller may see.

@@ -1,7 +1,7 @@
 //! The commands about incidents: `incidents`, `incident <ID>`, `take`, `silence` and `unblock`.
 
 use super::grammar::OwnLine;
-use super::intervene::{self, intervene, no_such};
+use super::intervene::{self, intervene, no_such_incident};
 use super::line::only_one;
 use super::reply::{Caller, CommandResult, Reply, Stop};
 use crate::access::guard::{self, Guard};
@@ -21,7 +21,7 @@ pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     let mut guards: Vec<Guard> =
         found.iter().map(|(incident, _)| guard::incident(&incident.group).into()).collect();
     let mut blocked = Vec::new();
-    for CircuitBreaker { rule, target, .. } in app.ledger.blocked().await? {
+    for CircuitBreaker { rule, target, .. } in app.ledger.blocked_breakers().await? {
         let access = guard::incident(&target);
         if app.may_query(&caller.who, &access, caller.now).is_ok() {
             blocked.push(("Blocked".to_string(), format!("Rule \"{rule}\" for {target}")));
@@ -73,18 +73,18 @@ fn row(
 }
 
 pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
-    let id = named(app, caller, command).await?;
+    let id = resolve_id(app, caller, command).await?;
     let card = cards::incident::incident(app, id, true, caller.now).await?;
     Ok(match card.and_then(|card| app.card_for_person(&caller.who, card, caller.now)) {
         Some(card) => Reply::public(card),
-        None => Reply::private_error(no_such()),
+        None => Reply::private_error(no_such_incident()),
     })
 }
 
 pub async fn take(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     let back = command.matches.get_flag("back");
     let intervention = if back { Intervention::HandBack } else { Intervention::TakeOver };
-    let id = named(app, caller, command).await?;
+    let id = resolve_id(app, caller, command).await?;
     Ok(intervene(app, &caller.actor, id, &intervention, caller.now).await?)
 }
 
@@ -92,7 +92,7 @@ pub async fn silence(app: &App, caller: &Caller, command: &OwnLine) -> CommandRe
     let lasts = command.matches.get_one::<SignedDuration>("lasts").copied();
     let lasts = lasts.unwrap_or(SignedDuration::from_hours(1));
     let why = command.why().unwrap_or_default();
-    let id = named(app, caller, command).await?;
+    let id = resolve_id(app, caller, command).await?;
     let intervention = match command.matches.get_flag("end") {
         true => Intervention::EndSilence,
         false => Intervention::Silence { lasts, why },
@@ -101,13 +101,13 @@ pub async fn silence(app: &App, caller: &Caller, command: &OwnLine) -> CommandRe
 }
 
 pub async fn unblock(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
-    let id = named(app, caller, command).await?;
+    let id = resolve_id(app, caller, command).await?;
     Ok(intervene::unblock(app, &caller.actor, id, command.text("rule"), caller.now).await?)
 }
 
 /// Finds the incident with the id `<ID>`. Stops with a card if the id is ambiguous, or if the
 /// caller may read no such incident.
-pub(super) async fn named(app: &App, caller: &Caller, command: &OwnLine) -> Result<IncidentId, Stop> {
+pub(super) async fn resolve_id(app: &App, caller: &Caller, command: &OwnLine) -> Result<IncidentId, Stop> {
     let text = command.text("id").unwrap_or_default();
     let candidates = match text.parse::<IncidentId>() {
         Ok(id) => vec![id],
@@ -119,5 +119,5 @@ pub(super) async fn named(app: &App, caller: &Caller, command: &OwnLine) -> Resu
             found.push(id);
         }
     }
-    only_one(found, text, no_such)
+    only_one(found, text, no_such_incident)
 }

@@ -22,7 +22,7 @@ pub async fn intervene(
         Intervention::TakeOver | Intervention::HandBack => IncidentAction::Take,
         Intervention::Silence { .. } | Intervention::EndSilence => IncidentAction::Silence,
     };
-    let who = match allowed(app, actor, id, action, now).await? {
+    let who = match authorize(app, actor, id, action, now).await? {
         Allowed::Yes(who, _) => who,
         Allowed::No(reply) => return Ok(reply),
     };
@@ -32,9 +32,9 @@ pub async fn intervene(
             if let Some(fix) = app.ledger.incident(id).await?.and_then(|(_, handling)| handling.request) {
                 app.ledger.redraw(&[fix]).await?;
             }
-            Reply::private(Card::titled(Tone::Good, said(intervention, id)))
+            Reply::private(Card::titled(Tone::Good, confirmation_text(intervention, id)))
         }
-        InterventionOutcome::NotFound => Reply::private_error(no_such()),
+        InterventionOutcome::NotFound => Reply::private_error(no_such_incident()),
         InterventionOutcome::Refused(refusal) => Reply::private_error(Card {
             text: Some(refusal.to_string()),
             ..Card::titled(Tone::Bad, "This is not possible now")
@@ -42,7 +42,7 @@ pub async fn intervene(
     })
 }
 
-fn said(intervention: &Intervention, id: IncidentId) -> String {
+fn confirmation_text(intervention: &Intervention, id: IncidentId) -> String {
     let id = id.short();
     match intervention {
         Intervention::TakeOver => {
@@ -63,7 +63,7 @@ pub async fn unblock(
     rule: Option<&str>,
     now: Timestamp,
 ) -> Result<Reply, LedgerError> {
-    let (who, group) = match allowed(app, actor, id, IncidentAction::Unblock, now).await? {
+    let (who, group) = match authorize(app, actor, id, IncidentAction::Unblock, now).await? {
         Allowed::Yes(who, group) => (who, group),
         Allowed::No(reply) => return Ok(reply),
     };
@@ -83,7 +83,7 @@ enum Allowed {
 }
 
 /// Checks whether policy allows a person this action on an incident. Machines are always refused.
-async fn allowed(
+async fn authorize(
     app: &App,
     actor: &Actor,
     id: IncidentId,
@@ -98,13 +98,13 @@ async fn allowed(
         return Ok(Allowed::No(Reply::Refused(refusal)));
     }
     let Some((incident, _)) = app.ledger.incident(id).await? else {
-        return Ok(Allowed::No(Reply::private_error(no_such())));
+        return Ok(Allowed::No(Reply::private_error(no_such_incident())));
     };
     let group = incident.group;
     let access = guard::incident(&group);
     // Hide the existence of the incident from people who may not read it.
     if app.may_query(&who, &access, now).is_err() {
-        return Ok(Allowed::No(Reply::private_error(no_such())));
+        return Ok(Allowed::No(Reply::private_error(no_such_incident())));
     }
     Ok(match policy.may_act_on_incident(action, &who, &access, &app.labels(&access.cluster), now) {
         Ok(()) => Allowed::Yes(who, Box::new(group)),
@@ -113,7 +113,7 @@ async fn allowed(
 }
 
 /// The answer if there is no such incident, or if the person may not read it.
-pub fn no_such() -> Card {
+pub fn no_such_incident() -> Card {
     Card {
         text: Some("`incidents` lists open incidents.".into()),
         ..Card::titled(Tone::Bad, "There is no such incident")

@@ -80,7 +80,7 @@ pub fn refusal_in_room(room: &Room, command: &ParsedCommand) -> Option<Card> {
         ParsedCommand::Query(command) => &[command.query.name()],
         ParsedCommand::Own(command) => &[command.kind.name()],
     };
-    names.iter().find(|name| !room.takes(name)).map(|name| room_refusal_card(room, name))
+    names.iter().find(|name| !room.allows_command(name)).map(|name| room_refusal_card(room, name))
 }
 
 /// Says that a room does not allow a command or button, and which commands it allows.

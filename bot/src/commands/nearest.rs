@@ -292,7 +292,7 @@ fn keep_nearest_name(objects: &mut Vec<KnownObject>, typed: &str) {
 fn commands_for_objects(line: &str, found: &[KnownObject], context: &ParseContext<'_>) -> Vec<String> {
     let moved = |KnownObject { cluster, namespace, kind, name, .. }: &KnownObject| {
         let object = Target::new(cluster, namespace.as_deref(), kind, name);
-        let line = parse(&grammar::moved(line, &object)?, context).ok()?;
+        let line = parse(&grammar::replace_target(line, &object)?, context).ok()?;
         Some(line.canonical().to_string())
     };
     found.iter().filter_map(moved).collect()

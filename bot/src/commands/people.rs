@@ -48,7 +48,7 @@ pub async fn people(app: &App, caller: &Caller, command: &OwnLine) -> CommandRes
             ..Card::titled(Tone::Bad, format!("{} cannot link or remove identities", caller.actor))
         }),
         (Some("link"), None) => offer(app, caller).await?,
-        (Some("link"), Some(code)) => known(app, caller, code).await?,
+        (Some("link"), Some(code)) => handle_code_from_known_identity(app, caller, code).await?,
         (Some(_), Some(identity)) => unlink(app, caller, identity).await?,
         (Some(_), None) => Reply::private_error(Card {
             text: Some("`people` lists yours.".into()),
@@ -177,9 +177,9 @@ async fn notify(app: &App, offer: &LinkOffer, new: &Actor, key: &str) -> Result<
     // The identity that requested the code gets the message in the room where it asked.
     let room_of = |actor: &Actor| match actor == new {
         true => None,
-        false => room.clone().filter(|_| actor == by).or_else(|| direct(app, actor)),
+        false => room.clone().filter(|_| actor == by).or_else(|| direct_room(app, actor)),
     };
-    tell(app, person, &card, &format!("people:{key}"), room_of).await
+    send_to_person(app, person, &card, &format!("people:{key}"), room_of).await
 }
 
 /// Notifies a person about a new passkey in all their chats, because a thief could have added it.
@@ -191,11 +191,11 @@ pub async fn notify_passkey(app: &App, person: &Person) -> Result<(), LedgerErro
     // Use a random idempotency key for the warning about a new passkey. With the passkey's id as
     // the key, an attacker could suppress the warning by reusing an id.
     let key = format!("passkey:{}", uuid::Uuid::new_v4());
-    tell(app, person, &draw::json(&card), &key, |actor| direct(app, actor)).await
+    send_to_person(app, person, &draw::json(&card), &key, |actor| direct_room(app, actor)).await
 }
 
 /// Sends a card to all identities of a person. `key` makes each message idempotent.
-pub async fn tell(
+pub async fn send_to_person(
     app: &App,
     person: &Person,
     card: &Value,
@@ -217,7 +217,7 @@ pub async fn actors_of(app: &App, person: &Person) -> Result<BTreeSet<Actor>, Le
 }
 
 /// Returns the room for messages to an identity. `None` if its platform is not configured.
-pub fn direct(app: &App, actor: &Actor) -> Option<RoomId> {
+pub fn direct_room(app: &App, actor: &Actor) -> Option<RoomId> {
     match actor.kind() {
         "console" | "oidc" | "email" => {
             // Choose a console room that the person can read.
@@ -267,7 +267,11 @@ async fn offer(app: &App, caller: &Caller) -> Result<Reply, LedgerError> {
 }
 
 /// Handles a code from an identity that Petrel already knows.
-async fn known(app: &App, caller: &Caller, code: &str) -> Result<Reply, LedgerError> {
+async fn handle_code_from_known_identity(
+    app: &App,
+    caller: &Caller,
+    code: &str,
+) -> Result<Reply, LedgerError> {
     let hash = hash(code);
     let title = format!("Petrel already knows you as {}", caller.who.person);
     if app.policy.current().who(&caller.actor).is_some() {

@@ -2,7 +2,7 @@
 
 use super::grammar::OwnLine;
 use super::reply::{Caller, CommandResult, Reply};
-use super::requests::named;
+use super::requests::resolve_id;
 use crate::app::App;
 use crate::cards::{Card, Tone, visible::without_backticks};
 use actions::git;
@@ -13,8 +13,8 @@ use std::time::Duration;
 /// Maximum duration of the command. Each manifest needs several calls to the Git host.
 const WITHIN: Duration = Duration::from_secs(45);
 
-pub async fn typed(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
-    let request = named(app, caller, command).await?;
+pub async fn handle_command(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    let request = resolve_id(app, caller, command).await?;
     Ok(open(app, &caller.actor, request, caller.now).await?)
 }
 

@@ -21,7 +21,7 @@ pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
 }
 
 pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
-    let id = named(app, caller, command).await?;
+    let id = resolve_id(app, caller, command).await?;
     let view = app.view_for(&caller.who, id, caller.now).await?.ok_or(Refusal::NoSuchRequest)?;
     let labels = app.labels(&view.request.plan.target.cluster);
     Ok(Reply::public(draw::details(&view, &labels, caller.now)))
@@ -45,7 +45,7 @@ pub async fn history(app: &App, caller: &Caller, command: &OwnLine) -> CommandRe
 
 /// Finds the request with the id `<ID>`. Stops with a card if the id is ambiguous, or if the caller
 /// may read no such request.
-pub async fn named(app: &App, caller: &Caller, command: &OwnLine) -> Result<RequestId, Stop> {
+pub async fn resolve_id(app: &App, caller: &Caller, command: &OwnLine) -> Result<RequestId, Stop> {
     let text = command.text("id").unwrap_or_default();
     let candidates = match text.parse::<RequestId>() {
         Ok(id) => vec![id],

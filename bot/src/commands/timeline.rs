@@ -27,5 +27,5 @@ pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
         table: Table::new(&["when", "what", "by"], lines.iter().map(row), links),
         ..Card::titled(Tone::Neutral, format!("Timeline of {} {}", target.kind, target.name))
     };
-    Ok(Reply::public(app.with_age(card, std::slice::from_ref(&target.cluster), now).await?))
+    Ok(Reply::public(app.with_staleness_note(card, std::slice::from_ref(&target.cluster), now).await?))
 }

@@ -23,7 +23,7 @@ pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     };
     let cluster = Some(draw::badge(&target.cluster, &app.labels(&target.cluster)));
     let card = Card { cluster, guard: Guard::all([guard, card.guard.clone()]), ..card };
-    let card = app.with_age(card, std::slice::from_ref(&target.cluster), caller.now).await?;
+    let card = app.with_staleness_note(card, std::slice::from_ref(&target.cluster), caller.now).await?;
     Ok(Reply::visible_to(app, caller, card))
 }
 

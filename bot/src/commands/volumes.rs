@@ -168,7 +168,7 @@ fn card(all: Vec<Volume<'_>>, is_orphaned: bool, mut notes: Vec<String>, prices:
         ]
     };
     let links = shown.iter().map(|one| link(one.object).unwrap_or_default());
-    let commands = if is_orphaned { release(shown) } else { Vec::new() };
+    let commands = if is_orphaned { deletion_commands(shown) } else { Vec::new() };
     Card {
         fields: commands.into_iter().map(|line| CardField::new("To delete them", line)).collect(),
         table: Table::new(&header, shown.iter().map(row), links),
@@ -180,7 +180,7 @@ fn card(all: Vec<Volume<'_>>, is_orphaned: bool, mut notes: Vec<String>, prices:
 
 /// Returns commands that delete the unused volumes of each cluster, separately for volumes with and
 /// without a claim.
-fn release(all: &[Volume<'_>]) -> Vec<String> {
+fn deletion_commands(all: &[Volume<'_>]) -> Vec<String> {
     let mut groups: BTreeMap<(&str, bool), Vec<&str>> = BTreeMap::new();
     for one in all {
         let has_claim = one.object.kind == "PersistentVolumeClaim";

@@ -20,7 +20,7 @@ use super::{
     slack,
     telemetry::Telemetry,
     token::{check_shared_tokens, read_token},
-    value::{duration, unique},
+    value::{check_unique, duration},
     watch,
 };
 use ::heal::rules::RulesHandle;
@@ -175,7 +175,7 @@ impl RawServer {
 
 impl RawConsole {
     fn resolve(self, from: Sources<'_>) -> Result<Vec<ConsolePerson>, String> {
-        unique("[[console.person]] person", self.people.iter().map(|raw| raw.person.as_str()))?;
+        check_unique("[[console.person]] person", self.people.iter().map(|raw| raw.person.as_str()))?;
         let read = |RawPerson { person, token_file, token_env }| {
             let token = read_token(&format!("[[console.person]] {person}"), token_file, token_env, from);
             token.map(|token| ConsolePerson { person, token })
@@ -186,7 +186,7 @@ impl RawConsole {
 
 impl RawApi {
     fn resolve(self, from: Sources<'_>) -> Result<Vec<ApiToken>, String> {
-        unique("[[api.token]] name", self.tokens.iter().map(|raw| raw.name.as_str()))?;
+        check_unique("[[api.token]] name", self.tokens.iter().map(|raw| raw.name.as_str()))?;
         let read = |RawToken { name, token_file, token_env }| {
             let token = read_token(&format!("[[api.token]] {name}"), token_file, token_env, from);
             token.map(|token| ApiToken { name, token })
@@ -323,7 +323,7 @@ fn resolve_schedules(
     clusters: &[String],
 ) -> Result<Vec<ScheduledCommand>, String> {
     let schedules = schedules.into_iter().map(|raw| raw.resolve(clusters)).collect::<Result<Vec<_>, _>>()?;
-    unique("[[schedule]] name", schedules.iter().map(|schedule| schedule.name.as_str()))?;
+    check_unique("[[schedule]] name", schedules.iter().map(|schedule| schedule.name.as_str()))?;
     Ok(schedules)
 }
 
@@ -338,7 +338,7 @@ fn resolve_external_metrics(
 }
 
 fn resolve_agents(agents: Vec<company::RawAgent>, from: Sources<'_>) -> Result<Vec<AiAgent>, String> {
-    unique("[[agent]] name", agents.iter().map(|raw| raw.name.as_str()))?;
+    check_unique("[[agent]] name", agents.iter().map(|raw| raw.name.as_str()))?;
     agents.into_iter().map(|raw| raw.resolve(from)).collect()
 }
 
@@ -372,14 +372,14 @@ fn resolve_clusters(mut clusters: Vec<ClusterConfig>, base: &Path) -> Result<Vec
             resolve_paths(prometheus.files(), base);
         }
     }
-    unique("[[cluster]] name", clusters.iter().map(|cluster| cluster.name.as_str()))?;
+    check_unique("[[cluster]] name", clusters.iter().map(|cluster| cluster.name.as_str()))?;
     Ok(clusters)
 }
 
 /// Validates the sources of Helm charts and resolves their paths relative to the folder of the
 /// configuration.
 fn resolve_charts(mut sources: Vec<helm::Source>, base: &Path) -> Result<Vec<helm::Source>, String> {
-    unique("[[chart]] name", sources.iter().map(|source| source.name.as_str()))?;
+    check_unique("[[chart]] name", sources.iter().map(|source| source.name.as_str()))?;
     for source in &mut sources {
         source.check().map_err(|why| format!("[[chart]] {}: {why}", source.name))?;
         resolve_paths(source.password_file.iter_mut(), base);

@@ -304,7 +304,7 @@ mod tests {
             [[room]]\nid = \"discord:1:2\"\n";
         let config = parse(&format!("{MINIMAL_CONFIG}{rooms}")).unwrap();
         let hearing = |notice, cluster| -> Vec<String> {
-            config.hearing(notice, cluster).map(ToString::to_string).collect()
+            config.rooms_for_notice(notice, cluster).map(ToString::to_string).collect()
         };
         assert_eq!(hearing(Notice::Approvals, "prod"), ["slack:T1:C1"]);
         assert!(hearing(Notice::Approvals, "staging").is_empty());
@@ -327,7 +327,7 @@ mod tests {
             parse(&format!("{MINIMAL_CONFIG}[[room]]\nid = \"slack:T1:C1\"\ncommands = [\"get\"]\n"))
                 .unwrap();
         let room = config.room(&ledger::RoomId("slack:T1:C1".into())).unwrap();
-        assert!(room.takes("get") && room.takes("help") && !room.takes("restart"));
+        assert!(room.allows_command("get") && room.allows_command("help") && !room.allows_command("restart"));
     }
 
     #[test]

@@ -59,18 +59,18 @@ impl Room {
         self.groups.as_ref().is_none_or(|of_room| groups.iter().any(|group| of_room.contains(group)))
     }
 
-    pub fn takes(&self, command: &str) -> bool {
+    pub fn allows_command(&self, command: &str) -> bool {
         self.commands.as_ref().is_none_or(|commands| commands.contains(command))
             || grammar::is_always_allowed(command)
     }
 
     /// Whether the room allows a button. A button needs the same permission as its command.
-    pub fn takes_button(&self, button: &str) -> bool {
-        grammar::of_button(button).is_none_or(|command| self.takes(command))
+    pub fn allows_button(&self, button: &str) -> bool {
+        grammar::of_button(button).is_none_or(|command| self.allows_command(command))
     }
 
     /// Whether the room gets notices of this kind about a cluster.
-    pub fn hears(&self, notice: Notice, cluster: &str) -> bool {
+    pub fn gets_notice(&self, notice: Notice, cluster: &str) -> bool {
         self.notices.contains(&notice)
             && self.notice_clusters.as_ref().is_none_or(|clusters| clusters.contains(cluster))
     }

@@ -178,8 +178,12 @@ impl Config {
     }
 
     /// Returns the rooms that get notices of this kind about a cluster.
-    pub fn hearing<'a>(&'a self, notice: Notice, cluster: &'a str) -> impl Iterator<Item = &'a RoomId> {
-        self.rooms.iter().filter(move |room| room.hears(notice, cluster)).map(|room| &room.id)
+    pub fn rooms_for_notice<'a>(
+        &'a self,
+        notice: Notice,
+        cluster: &'a str,
+    ) -> impl Iterator<Item = &'a RoomId> {
+        self.rooms.iter().filter(move |room| room.gets_notice(notice, cluster)).map(|room| &room.id)
     }
 
     /// Returns the absolute URL of a console path.

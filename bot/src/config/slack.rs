@@ -61,9 +61,9 @@ impl RawSlack {
                 );
             }
         };
-        kind(&bot_token, "xoxb-", "bot_token")?;
+        check_token_prefix(&bot_token, "xoxb-", "bot_token")?;
         if let SlackEvents::Socket(token) = &events {
-            kind(token, "xapp-", "app_token")?;
+            check_token_prefix(token, "xapp-", "app_token")?;
         }
         let api_url = self.api_url.unwrap_or_else(|| "https://slack.com/api".into());
         if !(api_url.starts_with("https://") || api_url.starts_with("http://") && is_loopback(&api_url)) {
@@ -76,7 +76,7 @@ impl RawSlack {
 }
 
 /// Checks the prefix of a token. The error never contains the token.
-fn kind(token: &SecretString, prefix: &str, key: &str) -> Result<(), String> {
+fn check_token_prefix(token: &SecretString, prefix: &str, key: &str) -> Result<(), String> {
     let token = token.expose_secret();
     if token.starts_with(prefix) && token.bytes().all(|b| b.is_ascii_graphic()) {
         return Ok(());

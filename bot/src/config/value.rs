@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 /// Minimum length of a token in characters. 16 random bytes have 32 hex digits.
 pub(super) const TOKEN_CHARS: usize = 16;
 
-pub(super) fn unique<'a>(what: &str, names: impl Iterator<Item = &'a str>) -> Result<(), String> {
+pub(super) fn check_unique<'a>(what: &str, names: impl Iterator<Item = &'a str>) -> Result<(), String> {
     let mut seen = BTreeSet::new();
     for name in names {
         if !is_name(name) {

@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
 /// Returns the bearer token of an HTTP request.
-pub fn sent(headers: &HeaderMap) -> Option<&str> {
+pub fn token_from_headers(headers: &HeaderMap) -> Option<&str> {
     let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
@@ -72,7 +72,7 @@ pub async fn session(app: &App, secret: &str, now: Timestamp) -> Result<Option<S
     let Some(session) = session.filter(is_current) else { return Ok(None) };
     // Check for a sign-out too. A concurrent sign-in may have stored this session just after the
     // person signed out.
-    let is_ended = app.ledger.is_ended(&session_id(secret), &session.actor, session.expires).await?;
+    let is_ended = app.ledger.has_session_ended(&session_id(secret), &session.actor, session.expires).await?;
     Ok((!is_ended).then_some(session))
 }
 
@@ -99,8 +99,8 @@ pub async fn browser(app: &App, cookie: &str, now: Timestamp) -> Result<Option<S
 }
 
 /// Whether an HTTP request has the expected bearer token.
-pub fn has(headers: &HeaderMap, expected: &SecretString) -> bool {
-    sent(headers).is_some_and(|sent| is_same(sent, expected))
+pub fn has_token(headers: &HeaderMap, expected: &SecretString) -> bool {
+    token_from_headers(headers).is_some_and(|sent| is_same(sent, expected))
 }
 
 #[cfg(test)]
@@ -111,13 +111,13 @@ mod tests {
     fn only_the_right_token_is_accepted() {
         let token = SecretString::from("0123456789abcdef");
         let with = |value: &str| HeaderMap::from_iter([(AUTHORIZATION, value.parse().unwrap())]);
-        assert!(has(&with("Bearer 0123456789abcdef"), &token));
-        assert!(has(&with("bearer 0123456789abcdef"), &token));
+        assert!(has_token(&with("Bearer 0123456789abcdef"), &token));
+        assert!(has_token(&with("bearer 0123456789abcdef"), &token));
         for wrong in
             ["Bearer 0123456789abcdeg", "Bearer", "Basic 0123456789abcdef", "0123456789abcdef", "Bearer "]
         {
-            assert!(!has(&with(wrong), &token), "{wrong}");
+            assert!(!has_token(&with(wrong), &token), "{wrong}");
         }
-        assert!(!has(&HeaderMap::new(), &token));
+        assert!(!has_token(&HeaderMap::new(), &token));
     }
 }

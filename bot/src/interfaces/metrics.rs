@@ -47,13 +47,13 @@ async fn read_database(app: &App) -> Result<Gauges, LedgerError> {
 
 async fn metrics(State(app): State<App>, headers: HeaderMap) -> Result<Response, ApiProblem> {
     if let Some(token) = &app.config.metrics.token
-        && !bearer::has(&headers, token)
+        && !bearer::has_token(&headers, token)
     {
         let detail = "Send the token of [metrics] in petrel.toml as `Authorization: Bearer`.";
         return Err(ApiProblem::new(StatusCode::UNAUTHORIZED, "No valid token", detail));
     }
-    app.metrics.set_refused_file("policy", app.policy.refused().is_some());
-    app.metrics.set_refused_file("rules", app.healer.rules.refused().is_some());
+    app.metrics.set_refused_file("policy", app.policy.reload_error().is_some());
+    app.metrics.set_refused_file("rules", app.healer.rules.reload_error().is_some());
     let text = match tokio::time::timeout(DATABASE_PATIENCE, read_database(&app)).await {
         Ok(Ok(gauges)) => app.metrics.text(&gauges),
         Ok(Err(error)) => {

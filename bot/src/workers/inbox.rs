@@ -320,7 +320,7 @@ async fn reply(app: &App, inbound: &ClaimedEvent) -> Result<Reply, LedgerError> 
             (button, *subject, digest, reason, typed)
         }
     };
-    if let Some(room) = app.config.room(&inbound.room).filter(|room| !room.takes_button(button)) {
+    if let Some(room) = app.config.room(&inbound.room).filter(|room| !room.allows_button(button)) {
         return Ok(Reply::private(room_refusal_card(room, button)));
     }
     let Some(action) = ButtonAction::named(button) else {

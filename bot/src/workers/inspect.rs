@@ -39,7 +39,7 @@ async fn run_when_due(app: &App) {
     let mut done = LastRuns::new();
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
     while ticker.next().await {
-        let due = match due(app, &mut done, Utc::now()).await {
+        let due = match claim_due(app, &mut done, Utc::now()).await {
             Ok(due) => due,
             Err(error) => {
                 tracing::warn!(%error, "cannot check which inspections are due; trying again");
@@ -60,7 +60,7 @@ async fn run_when_due(app: &App) {
 }
 
 /// Returns the inspections that are due, and marks them as done in `done`.
-async fn due(
+async fn claim_due(
     app: &App,
     done: &mut LastRuns,
     now: DateTime<Utc>,
@@ -123,7 +123,7 @@ async fn tell(
         (card.fields, card.buttons) = (Vec::new(), Vec::new());
         card.text = Some("The findings have changed. The console shows them.".into());
     }
-    for room in app.config.hearing(Notice::Inspections, name) {
+    for room in app.config.rooms_for_notice(Notice::Inspections, name) {
         let key = format!("{NEWS}inspection:{name}:{now}:{room}");
         app.ledger.post(&key, room, None, &draw::json(&card)).await?;
     }

@@ -11,10 +11,10 @@ const POLL: Duration = Duration::from_secs(2);
 const GATHER: Duration = Duration::from_millis(200);
 
 pub async fn work(app: App) {
-    let wakes = app.ledger.wakes();
+    let wakes = app.ledger.subscribe();
     let mut ticker = Ticker::new(POLL, &app.stop).woken_by(wakes, |wake| *wake == Wake::Incident, GATHER);
     while ticker.next().await {
-        if let Err(error) = app.read_maintenance(Timestamp::now()).await {
+        if let Err(error) = app.refresh_maintenance(Timestamp::now()).await {
             tracing::warn!(%error, "cannot read the announced maintenance; trying again");
         }
     }

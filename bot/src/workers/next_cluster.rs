@@ -33,7 +33,7 @@ async fn ask_regularly(app: &App) {
 
 /// Continues each change that has succeeded recently and is not in `done`.
 pub async fn ask_all(app: &App, done: &mut HashSet<RequestId>, now: Timestamp) -> Result<(), LedgerError> {
-    for request in app.ledger.ended_since(now - PATIENCE).await? {
+    for request in app.ledger.helm_changes_ended_since(now - PATIENCE).await? {
         if request.has_succeeded && !done.contains(&request.id) {
             ask_next(app, &request, now).await?;
             done.insert(request.id);

@@ -30,7 +30,7 @@ const FRESH: SignedDuration = SignedDuration::from_secs(60);
 
 pub async fn work(app: App) {
     let wakes = |wake: &Wake| matches!(wake, Wake::Asked(_) | Wake::Request(_));
-    let mut ticker = Ticker::new(POLL, &app.stop).woken_by(app.ledger.wakes(), wakes, GATHER);
+    let mut ticker = Ticker::new(POLL, &app.stop).woken_by(app.ledger.subscribe(), wakes, GATHER);
     while ticker.next().await {
         let due = app.ledger.claim_notices(LEASE, BATCH).await.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot claim notices; trying again");
@@ -52,11 +52,11 @@ async fn post(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
         if due.notice == Notice::Unknown {
             post_unreadable(app, due).await?;
         }
-        return app.ledger.posted(due).await;
+        return app.ledger.mark_notice_posted(due).await;
     };
     let request = &view.request;
     let cluster = &request.plan.target.cluster;
-    let mut rooms: BTreeSet<&RoomId> = app.config.hearing(due.notice, cluster).collect();
+    let mut rooms: BTreeSet<&RoomId> = app.config.rooms_for_notice(due.notice, cluster).collect();
     match due.notice {
         // Skip the notice, because the request no longer waits for approval.
         Notice::Approvals if request.state != RequestState::Awaiting => {}
@@ -105,7 +105,7 @@ async fn post(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
             tell_requester(app, request, &key, alarm).await?;
         }
     }
-    app.ledger.posted(due).await
+    app.ledger.mark_notice_posted(due).await
 }
 
 /// Posts a run's question in rooms, and tells the approvers and the requester.
@@ -117,7 +117,7 @@ async fn post_question(app: &App, due: &DueNotice, view: &RequestView) -> Result
     let card = draw::json(&question);
     let key = format!("question:{}:{}", due.request, asked.as_deref().unwrap_or_default());
     let rooms: BTreeSet<&RoomId> =
-        app.config.hearing(Notice::Approvals, cluster).chain(&request.ask.room).collect();
+        app.config.rooms_for_notice(Notice::Approvals, cluster).chain(&request.ask.room).collect();
     let shown = app.ledger.shown_in(request.id.0).await?;
     for room in rooms {
         // Post only a short line if the room already has the request's card, which has the
@@ -145,7 +145,7 @@ async fn post_unreadable(app: &App, due: &DueNotice) -> Result<(), LedgerError> 
     });
     let clusters = app.clusters.names();
     let rooms: BTreeSet<&RoomId> =
-        clusters.iter().flat_map(|cluster| app.config.hearing(Notice::Unknown, cluster)).collect();
+        clusters.iter().flat_map(|cluster| app.config.rooms_for_notice(Notice::Unknown, cluster)).collect();
     for room in rooms {
         app.ledger.post(&format!("unknown:{id}:{}:{room}", due.revision), room, None, &card).await?;
     }
@@ -226,10 +226,11 @@ async fn tell_requester(app: &App, request: &Request, key: &str, card: Card) -> 
     let mut rooms = shown.iter().filter_map(|destination| app.config.room(&destination.room));
     let is_in_console = rooms.any(|room| room.id.platform() == "console" && room.has(&who.groups));
     let room_of = |actor: &Actor| {
-        let room = people::direct(app, actor)?;
+        let room = people::direct_room(app, actor)?;
         let is_wanted =
             if room.platform() == "console" { !is_in_console } else { app.config.call.direct_messages };
         is_wanted.then_some(room)
     };
-    people::tell(app, &who.person, &draw::json(&card), &format!("{NEWS}{key}:requester"), room_of).await
+    people::send_to_person(app, &who.person, &draw::json(&card), &format!("{NEWS}{key}:requester"), room_of)
+        .await
 }

@@ -33,7 +33,7 @@ async fn poll_regularly(app: &App, cluster: &str) {
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
     let mut logged = None;
     while ticker.next().await {
-        let error = look(app, cluster).await.err().map(|error| error.to_string());
+        let error = reconcile_all(app, cluster).await.err().map(|error| error.to_string());
         if let Some(error) = &error {
             if logged != Some(error.clone()) {
                 tracing::warn!(cluster, error, "cannot read the Operations of a cluster; trying again");
@@ -45,7 +45,7 @@ async fn poll_regularly(app: &App, cluster: &str) {
 }
 
 /// Handles each `Operation` object whose request has not ended.
-pub async fn look(app: &App, cluster: &str) -> Result<(), ClusterError> {
+pub async fn reconcile_all(app: &App, cluster: &str) -> Result<(), ClusterError> {
     let cluster = app.clusters.get(cluster)?;
     let selector = format!("!{ENDED}");
     let mut logged = HashSet::new();

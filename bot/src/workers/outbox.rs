@@ -48,7 +48,7 @@ pub const NEWS: &str = "news:";
 
 /// Delivers cards to one platform until Petrel stops.
 pub async fn work(app: App, chat: Arc<dyn ChatPlatform>) {
-    let wakes = app.ledger.wakes();
+    let wakes = app.ledger.subscribe();
     let mut ticker =
         Ticker::new(POLL, &app.stop).woken_by(wakes, |wake| *wake == Wake::Card, COLLECT_NOTIFICATIONS);
     let mut rooms = BusyRooms::default();
@@ -234,9 +234,11 @@ async fn send_in_time(
 
 async fn store_success(app: &App, delivery: &Delivery, sent: SentCard) -> Result<(), LedgerError> {
     if sent.has_secret {
-        app.ledger.delivered_once(delivery, &sent.message, &draw::json(&draw::shown_once())).await?;
+        app.ledger
+            .mark_delivered_and_replace(delivery, &sent.message, &draw::json(&draw::shown_once()))
+            .await?;
     } else {
-        app.ledger.delivered(delivery, &sent.message).await?;
+        app.ledger.mark_delivered(delivery, &sent.message).await?;
     }
     Ok(())
 }
@@ -249,30 +251,34 @@ async fn handle_failure(
 ) -> Result<(), LedgerError> {
     let DeliveryError { why, after, kind, posted_nothing } = undelivered;
     if posted_nothing && !delivery.may_be_posted {
-        app.ledger.posted_nothing(delivery).await?;
+        app.ledger.mark_not_posted(delivery).await?;
     }
     let (card, room, attempts) = (delivery.card, &delivery.room, delivery.attempts);
     if kind == FailureKind::Paced {
         tracing::debug!(card.id = %card, %room, ?after, "a card waits for the rate limit");
-        return app.ledger.postponed(delivery, after.unwrap_or(POLL)).await;
+        return app.ledger.postpone_delivery(delivery, after.unwrap_or(POLL)).await;
     }
     if gives_up_at_once(delivery, kind) {
         tracing::info!(card.id = %card, %room, why, "cannot deliver a message to this room");
         tell_requester(app, delivery).await?;
-        return app.ledger.undelivered(delivery, &why, Duration::ZERO, Duration::ZERO).await.map(drop);
+        return app
+            .ledger
+            .record_failed_delivery(delivery, &why, Duration::ZERO, Duration::ZERO)
+            .await
+            .map(drop);
     }
     app.metrics.count_delivery_failure(room.platform());
     tracing::warn!(card.id = %card, %room, attempts, why, "cannot deliver a card; trying again");
     let given_up = match kind {
-        FailureKind::Gone => app.ledger.deleted(delivery, &why).await?,
+        FailureKind::Gone => app.ledger.repost_deleted_card(delivery, &why).await?,
         FailureKind::Blocked => {
             tell_requester(app, delivery).await?;
             let wait = after.unwrap_or_else(|| long_back_off(attempts));
-            app.ledger.undelivered(delivery, &why, wait, GIVE_UP_BLOCKED_AFTER).await?
+            app.ledger.record_failed_delivery(delivery, &why, wait, GIVE_UP_BLOCKED_AFTER).await?
         }
         FailureKind::Later | FailureKind::Paced | FailureKind::Closed => {
             let wait = after.unwrap_or_else(|| back_off(attempts));
-            app.ledger.undelivered(delivery, &why, wait, GIVE_UP_AFTER).await?
+            app.ledger.record_failed_delivery(delivery, &why, wait, GIVE_UP_AFTER).await?
         }
     };
     if given_up {

@@ -14,7 +14,7 @@ pub async fn work(app: App) {
     let Ok(merge) = "git:merge".parse::<Actor>() else { return };
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
     while ticker.next().await {
-        if let Err(error) = look(&app, &merge, Timestamp::now()).await {
+        if let Err(error) = poll_pull_requests(&app, &merge, Timestamp::now()).await {
             tracing::warn!(%error, "cannot check open pull requests; trying again");
         }
         if let Err(error) = end_merged_changes(&app, &merge, Timestamp::now()).await {
@@ -23,9 +23,9 @@ pub async fn work(app: App) {
     }
 }
 
-async fn look(app: &App, merge: &Actor, now: Timestamp) -> Result<(), LedgerError> {
+async fn poll_pull_requests(app: &App, merge: &Actor, now: Timestamp) -> Result<(), LedgerError> {
     for (id, known) in app.ledger.due_pull_requests().await? {
-        let (pull, merged_at) = match git::look(&app.config.git, &known).await {
+        let (pull, merged_at) = match git::refresh_pull_request(&app.config.git, &known).await {
             Ok((pull, _)) if pull.state == PullState::Open => continue,
             Ok(found) => found,
             Err(error) => {

@@ -17,7 +17,7 @@ pub async fn work(app: App) {
     let mut ticker = Ticker::new(LOOK_EVERY, &app.stop);
     let mut before: Vec<(&str, Arc<String>)> = Vec::new();
     while ticker.next().await {
-        let files = [("policy", app.policy.refused()), ("rules", app.healer.rules.refused())];
+        let files = [("policy", app.policy.reload_error()), ("rules", app.healer.rules.reload_error())];
         let refused: Vec<_> = files.into_iter().filter_map(|(what, why)| Some((what, why?))).collect();
         for (what, why) in refused.iter().filter(|file| before.contains(file)) {
             if let Err(error) = tell(&app, what, why).await {

@@ -193,7 +193,7 @@ async fn run_line(
     match app.gate.submit(ask, &origin, now).await? {
         SubmitOutcome::Request { request, .. } if request.state == RequestState::Refused => {
             let why = request.note.unwrap_or_default();
-            not_run(app, scheduled, &format!("{why} Change the policy or the schedule."), now).await
+            report_not_run(app, scheduled, &format!("{why} Change the policy or the schedule."), now).await
         }
         SubmitOutcome::Request { request, .. } => show(app, scheduled, &request, &earlier, now).await,
         SubmitOutcome::Rejected(Rejection::NoChange(why)) => {
@@ -202,16 +202,16 @@ async fn run_line(
         }
         SubmitOutcome::Rejected(
             Rejection::NotFound(why) | Rejection::NoPlan(why) | Rejection::Unavailable(why),
-        ) => not_run(app, scheduled, &why, now).await,
+        ) => report_not_run(app, scheduled, &why, now).await,
         SubmitOutcome::Rejected(Rejection::Refused(refusal)) => {
-            not_run(app, scheduled, &refusal.to_string(), now).await
+            report_not_run(app, scheduled, &refusal.to_string(), now).await
         }
     }
 }
 
 /// Posts the reason why a command did not run. Posts it once a day, because a schedule can run
 /// every minute.
-async fn not_run(
+async fn report_not_run(
     app: &App,
     scheduled: &ScheduledCommand,
     why: &str,
@@ -246,7 +246,7 @@ async fn answer(
         Reply::Refused(refusal) => refusal.to_string(),
         Reply::Request(_) => return Ok(()),
     };
-    not_run(app, scheduled, &why, now).await
+    report_not_run(app, scheduled, &why, now).await
 }
 
 /// Shows a request, and cancels earlier requests of the schedule that nobody has answered.

@@ -2,7 +2,7 @@
 
 use super::{Simulation, alert_labels};
 use crate::environment::{self, actor};
-use bot::commands::{intervene::no_such, reply::Reply};
+use bot::commands::{intervene::no_such_incident, reply::Reply};
 use heal::react::people::Intervention::{self, HandBack, TakeOver};
 use jiff::SignedDuration;
 use ledger::{Actor, Refusal, incident::End};
@@ -42,7 +42,11 @@ async fn policy_decides_who_may_take_over_silence_and_unblock_an_incident() {
     let (joe, eve) = (actor("joe"), actor("eve"));
     for intervention in [TakeOver, silence(60)] {
         let reply = sim.intervene(&eve, intervention).await;
-        assert_eq!(reply, Reply::private_error(no_such()), "eve must not learn that the incident exists");
+        assert_eq!(
+            reply,
+            Reply::private_error(no_such_incident()),
+            "eve must not learn that the incident exists"
+        );
     }
     let refused = Reply::Refused(Refusal::Policy { reason: "Ask someone of sre.".into() });
     assert_eq!(sim.intervene(&joe, silence(60)).await, refused);

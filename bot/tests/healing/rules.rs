@@ -58,7 +58,7 @@ async fn a_rule_is_blocked_after_three_ineffective_healings_until_a_person_unblo
     sim.advance_minutes(6);
     assert_eq!(sim.reconcile_and_count_healings().await, 3);
     assert_eq!(escalations(&sim).await, 1);
-    assert_eq!(sim.app.ledger.blocked().await.unwrap().len(), 1);
+    assert_eq!(sim.app.ledger.blocked_breakers().await.unwrap().len(), 1);
 
     for _ in 0..5 {
         sim.restart();

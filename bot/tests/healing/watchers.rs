@@ -62,7 +62,7 @@ async fn the_problems_of_a_removed_cluster_are_closed_when_its_last_watcher_stop
         report_problem(&sim, ProblemChange::Began, watcher.epoch).await;
         assert_eq!(close_unwatched(&sim).await, 0, "the cluster still has a watcher");
         assert!(sim.open_incident().await.names.contains("ImagePullBackOff"), "round {round}");
-        ledger.give_lease(&watcher).await.unwrap();
+        ledger.release_lease(&watcher).await.unwrap();
         assert_eq!(close_unwatched(&sim).await, 1);
         let incidents = ledger.incidents(false, 10).await.unwrap();
         assert_eq!(incidents.len(), round + 1);

@@ -97,7 +97,7 @@ fn counts(scope: LimitScope, attempt: &HealingAttempt, rule: &str, target: &Grou
 }
 
 /// Returns the earlier attempts that the `unless` and `limit` clauses of a rule depend on.
-pub fn past(rule: &str, target: &Group, attempts: &[HealingAttempt]) -> RuleHistory {
+pub fn rule_history(rule: &str, target: &Group, attempts: &[HealingAttempt]) -> RuleHistory {
     let mut past = RuleHistory::default();
     for attempt in attempts.iter().filter(|attempt| attempt.rule == rule) {
         for scope in LimitScope::ALL.iter().filter(|scope| counts(**scope, attempt, rule, target)) {

@@ -63,7 +63,7 @@ pub async fn inspect(
 }
 
 pub async fn latest(healer: &Healer, cluster: &str) -> Result<BTreeMap<String, CheckResult>> {
-    let rows = healer.ledger.inspected(cluster).await?;
+    let rows = healer.ledger.inspection_results(cluster).await?;
     // Skip results that this version of Petrel cannot read, because another version stored them.
     let results = rows.into_iter().filter_map(|doc| serde_json::from_value::<CheckResult>(doc).ok());
     let results = results.filter(|result| exists(healer, cluster, &result.check));

@@ -47,9 +47,9 @@ async fn all(
             Some(pattern) => matching_nodes(cluster, &pattern.value).await?,
         };
         let title = otherwise.as_ref().map_or_else(|| condition_text(condition), |title| title.value.clone());
-        let looks = places
-            .into_iter()
-            .map(|(kind, name)| look(healer, cluster.name(), condition, &title, kind, name, now));
+        let looks = places.into_iter().map(|(kind, name)| {
+            evaluate_condition(healer, cluster.name(), condition, &title, kind, name, now)
+        });
         found.extend(join_all(looks).await.into_iter().flatten());
     }
     Ok(found)
@@ -67,7 +67,7 @@ async fn matching_nodes(cluster: &Cluster, pattern: &str) -> Result<Vec<(&'stati
 }
 
 /// Evaluates a condition. Returns a finding if the condition is false or cannot be evaluated.
-async fn look(
+async fn evaluate_condition(
     healer: &Healer,
     cluster: &str,
     condition: &RuleCondition,

@@ -111,7 +111,7 @@ impl CheckResult {
     }
 
     /// Returns the findings that did not exist in earlier inspections.
-    pub fn new_ones(&self) -> impl Iterator<Item = &StoredFinding> {
+    pub fn new_findings(&self) -> impl Iterator<Item = &StoredFinding> {
         let all = self.findings.iter().flat_map(|one| &one.objects);
         all.filter(|one| one.since == self.at)
     }
@@ -162,16 +162,16 @@ mod tests {
             all.iter().flat_map(|one| &one.objects).map(|one| one.name.clone()).collect()
         };
         let first = CheckResult::new("prod", outcome(&["a", "b", "b"]), None, at(1));
-        assert_eq!((names(&first.findings), first.new_ones().count()), (vec!["a".into(), "b".into()], 2));
+        assert_eq!((names(&first.findings), first.new_findings().count()), (vec!["a".into(), "b".into()], 2));
         let second = CheckResult::new("prod", outcome(&["b", "c"]), Some(first), at(2));
-        assert_eq!(second.new_ones().map(|one| one.name.as_str()).collect::<Vec<_>>(), ["c"]);
+        assert_eq!(second.new_findings().map(|one| one.name.as_str()).collect::<Vec<_>>(), ["c"]);
         assert_eq!(names(&second.solved), ["a"]);
 
         let failed = CheckOutcome { found: Err("no answer".into()), ..outcome(&[]) };
         let third = CheckResult::new("prod", failed, Some(second), at(3));
-        let found = (names(&third.findings), third.solved.len(), third.new_ones().count());
+        let found = (names(&third.findings), third.solved.len(), third.new_findings().count());
         assert_eq!(found, (vec!["b".into(), "c".into()], 0, 0));
         let fourth = CheckResult::new("prod", outcome(&["b", "c"]), Some(third), at(4));
-        assert_eq!(fourth.new_ones().count(), 0, "a failed check keeps earlier findings");
+        assert_eq!(fourth.new_findings().count(), 0, "a failed check keeps earlier findings");
     }
 }

@@ -75,7 +75,7 @@ impl Messages {
     /// Whether to report a log message as new. It is new if the workload has never written it
     /// before. Only a limited number are reported per hour. A repeated finding gets the same
     /// answer.
-    pub fn is_new(&mut self, found: &Finding, now: Timestamp) -> bool {
+    pub fn record_and_check_new(&mut self, found: &Finding, now: Timestamp) -> bool {
         let text = pattern(found.per.get("message").map_or("", String::as_str));
         let is_recent = |message: &LogMessage| now.duration_since(message.first).as_hours() == 0;
         let at = match self.find(&text) {
@@ -213,16 +213,19 @@ mod tests {
     fn an_error_message_is_new_once_and_only_if_the_workload_is_known() {
         let mut known = Messages::default();
         assert!(
-            !known.is_new(&error("1", "lost the database"), at(0)),
+            !known.record_and_check_new(&error("1", "lost the database"), at(0)),
             "the usual messages are not known yet"
         );
         known.learn(&wrote("a", "order <*> placed", 7, at(-60)), at(0));
-        assert!(!known.is_new(&error("2", "lost the database"), at(20)), "the message is already known");
-        assert!(known.is_new(&error("3", "cannot reach stripe"), at(20)));
-        let mut known = Messages::read(Some(known.write()));
-        assert!(known.is_new(&error("3", "cannot reach stripe"), at(21)), "a repeated report");
         assert!(
-            !known.is_new(&error("4", "cannot reach stripe"), at(22)),
+            !known.record_and_check_new(&error("2", "lost the database"), at(20)),
+            "the message is already known"
+        );
+        assert!(known.record_and_check_new(&error("3", "cannot reach stripe"), at(20)));
+        let mut known = Messages::read(Some(known.write()));
+        assert!(known.record_and_check_new(&error("3", "cannot reach stripe"), at(21)), "a repeated report");
+        assert!(
+            !known.record_and_check_new(&error("4", "cannot reach stripe"), at(22)),
             "the same message from another pod"
         );
     }
@@ -234,7 +237,7 @@ mod tests {
         known.learn(&wrote("a", "stock is low", 1, at(-55)), at(-55));
         known.learn(&wrote("a", "the pool is full", 1, at(0)), at(0));
         let mut is_new = |id: &str, text: &str, minutes| {
-            known.is_new(&Finding { rule: NEW_WARNING.into(), ..error(id, text) }, at(minutes))
+            known.record_and_check_new(&Finding { rule: NEW_WARNING.into(), ..error(id, text) }, at(minutes))
         };
         assert!(!is_new("1", "stock is low", -50), "the usual messages are not known yet");
         assert!(is_new("2", "the pool is full", 9) && is_new("2", "the pool is full", 70));
@@ -246,7 +249,7 @@ mod tests {
     fn at_most_five_new_messages_are_reported_within_an_hour() {
         let mut known = Messages::default();
         known.learn(&wrote("a", "order <*> placed", 7, at(-60)), at(0));
-        let mut is_new = |text: &str, minutes| known.is_new(&error(text, text), at(minutes));
+        let mut is_new = |text: &str, minutes| known.record_and_check_new(&error(text, text), at(minutes));
         assert!(["disk", "cache", "queue", "mail", "login"].iter().all(|text| is_new(text, 0)));
         assert!(!is_new("search", 59) && is_new("stripe", 60));
     }

@@ -54,8 +54,10 @@ pub async fn receive(
             let mut known = Messages::read(known);
             // Check which findings are new before learning the report's patterns. Afterwards, all
             // their messages would count as known.
-            let new: Vec<Finding> =
-                new.into_iter().filter(|finding| known.is_new(finding, context.received)).collect();
+            let new: Vec<Finding> = new
+                .into_iter()
+                .filter(|finding| known.record_and_check_new(finding, context.received))
+                .collect();
             patterns.iter().for_each(|patterns| known.learn(patterns, context.received));
             (known.write(), new)
         };

@@ -40,7 +40,7 @@ pub async fn close(healer: &Healer, now: Timestamp) -> Result<u64, LedgerError> 
         let closed_event = |event| kubernetes::watcher_event(resolved(event, lease.epoch));
         let events: Vec<NewEvent> = reported.into_iter().map(closed_event).collect();
         let fresh = healer.ledger.receive_events_with_lease(&lease, &source, &events, now).await?;
-        healer.ledger.give_lease(&lease).await?;
+        healer.ledger.release_lease(&lease).await?;
         if fresh > 0 {
             tracing::info!(
                 cluster,

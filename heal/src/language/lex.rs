@@ -12,7 +12,7 @@ use winnow::token::{any, one_of, take_while};
 use winnow::{LocatingSlice, Parser};
 
 #[derive(Clone, Debug)]
-pub(super) struct Token<'s> {
+pub(super) struct LexerToken<'s> {
     pub kind: TokenKind<'s>,
     pub span: Span,
     /// Comments on the lines before this token.
@@ -64,9 +64,9 @@ const SIGNS: [&str; 20] = [
 type LexerInput<'s> = LocatingSlice<&'s str>;
 
 /// Splits a text into tokens. The last token is always [`TokenKind::End`].
-pub(super) fn lex<'s>(source: &'s str, problems: &mut Problems) -> Vec<Token<'s>> {
+pub(super) fn lex<'s>(source: &'s str, problems: &mut Problems) -> Vec<LexerToken<'s>> {
     let mut input = LocatingSlice::new(source);
-    let mut tokens: Vec<Token<'s>> = Vec::new();
+    let mut tokens: Vec<LexerToken<'s>> = Vec::new();
     // Skip the byte order mark that some editors write at the start of a file.
     let _ = opt::<_, _, EmptyError, _>('\u{feff}').parse_next(&mut input);
     loop {
@@ -76,7 +76,7 @@ pub(super) fn lex<'s>(source: &'s str, problems: &mut Problems) -> Vec<Token<'s>
             if input.is_empty() || problems.full() { TokenKind::End } else { token(&mut input, problems) };
         let end = kind == TokenKind::End;
         let span = Span { start, end: input.previous_token_end().max(start) };
-        tokens.push(Token { kind, span, before: gap.comments, after: None, indent: gap.indent });
+        tokens.push(LexerToken { kind, span, before: gap.comments, after: None, indent: gap.indent });
         if end {
             return tokens;
         }
@@ -95,7 +95,7 @@ pub(super) fn is_bidi_control(letter: char) -> bool {
 
 /// Reads spaces and comments before a token. A comment at the end of a line belongs to the token
 /// before it. A comment after an opening bracket belongs to the first item in the brackets.
-fn gap<'s>(input: &mut LexerInput<'s>, tokens: &mut [Token<'s>]) -> Gap {
+fn gap<'s>(input: &mut LexerInput<'s>, tokens: &mut [LexerToken<'s>]) -> Gap {
     let mut gap = Gap { comments: Vec::new(), indent: tokens.is_empty().then_some(0) };
     loop {
         let spaces: &str =

@@ -55,14 +55,14 @@ impl WorkloadLoad {
         now: Timestamp,
     ) -> Option<(Timestamp, UsualRange)> {
         let usual = self.band.as_ref()?.at(now)?;
-        Some((since(&mut self.turned, !usual.includes(load), reported, now)?, usual))
+        Some((track_unusual_since(&mut self.turned, !usual.includes(load), reported, now)?, usual))
     }
 }
 
 /// Returns since when the load has been unusual, or `None` if it is usual. A change counts only
 /// after it has lasted for [`LASTING`]. `turned` remembers when the change began, and `reported` is
 /// the start of the active alert.
-fn since(
+fn track_unusual_since(
     turned: &mut Option<Timestamp>,
     is_unusual: bool,
     reported: Option<Timestamp>,
@@ -91,7 +91,7 @@ mod tests {
             // The load has a short peak,
             // then a long peak with a short pause, and then stays normal.
             let is_unusual = (5..15).contains(&now) || (30..60).contains(&now) && now != 50;
-            let found = since(&mut turned, is_unusual, reported, minute(now));
+            let found = track_unusual_since(&mut turned, is_unusual, reported, minute(now));
             if found != reported {
                 changes.push((now, found));
             }

@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Applies new events until the process stops.
 pub async fn work(healer: Healer) {
     let mut assigner = EventAssigner::default();
-    let wakes = healer.ledger.wakes();
+    let wakes = healer.ledger.subscribe();
     let mut ticker = Ticker::new(POLL_INTERVAL, &healer.stop).woken_by(
         wakes,
         |wake| *wake == Wake::Event,

@@ -72,12 +72,12 @@ async fn exec(healer: &Healer, pod: Option<&Pod>, line: &str, event: &Event) -> 
     let about = &event.subject;
     let (pod, cluster) = match (pod, &about.node) {
         (None, None) => {
-            let printed = script::output(&healer.ledger, &healer.sandbox, &actor, line).await;
+            let printed = script::run_in_sandbox(&healer.ledger, &healer.sandbox, &actor, line).await;
             return printed.map_err(|error| error.to_string());
         }
         (None, Some(node)) => {
             let cluster = cluster(&healer.clusters, event)?;
-            let printed = script::output_on_host(&healer.ledger, &cluster, node, &actor, line).await;
+            let printed = script::run_on_host(&healer.ledger, &cluster, node, &actor, line).await;
             return printed.map_err(|error| error.to_string());
         }
         (Some(pod), _) => (pod, cluster(&healer.clusters, event)?),
@@ -98,7 +98,7 @@ async fn exec(healer: &Healer, pod: Option<&Pod>, line: &str, event: &Event) -> 
     };
     let container = pod.container.as_ref().map(|container| container.value.as_str());
     let place = script::ExecTarget { cluster: &cluster, namespace, pod: &name, container };
-    script::output_in_pod(&healer.ledger, place, &actor, line).await.map_err(|error| error.to_string())
+    script::run_in_pod(&healer.ledger, place, &actor, line).await.map_err(|error| error.to_string())
 }
 
 /// Counts the matching log lines of the event's workload.

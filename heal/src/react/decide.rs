@@ -4,9 +4,9 @@
 //! and the stored state is read in the same transaction that writes the decision.
 
 use super::audit::{actor, matched_name};
-use super::update::{escalate, submits_next};
+use super::update::{await_next_request, escalate};
 use crate::healer::Rooms;
-use crate::incident::{Caps, Reaction, Reason, Situation, hides, past, react};
+use crate::incident::{Caps, Reaction, Reason, Situation, hides, react, rule_history};
 use crate::rules::{ConditionResult, Judgement, ProposedSteps, Rule, RuleFacts, RuleVerdict, Rules, Truth};
 use jiff::{SignedDuration, Timestamp};
 use ledger::event::{Event, Fingerprint};
@@ -65,7 +65,7 @@ impl Decider<'_> {
         }
         let mut note = None;
         for (alert, event) in alerts {
-            for rule in self.rules.concerned(event) {
+            for rule in self.rules.matching(event) {
                 let judgement = self.judge(rule, event);
                 if judgement.verdict != RuleVerdict::NoMatch {
                     return self.apply(&judgement, alert, event);
@@ -83,7 +83,7 @@ impl Decider<'_> {
     }
 
     fn judge(&self, rule: &Rule, event: &Event) -> Judgement {
-        let past = past(&rule.title, &self.state.incident.group, &self.state.attempts);
+        let past = rule_history(&rule.title, &self.state.incident.group, &self.state.attempts);
         let key = (event.fingerprint, rule.title.clone());
         let answers = self.facts.answers.get(&key).map_or(&[][..], Vec::as_slice);
         let replicas = self.facts.replicas.get(&event.fingerprint).copied();
@@ -97,12 +97,12 @@ impl Decider<'_> {
         // The problem has returned if the incident began after the last healing of the same target.
         let is_back =
             stored.under_way.is_none() && stored.last.is_some_and(|(last, _)| last < incident.times.detected);
-        let breaker = if is_back { stored.clone().again(now) } else { stored.clone() };
+        let breaker = if is_back { stored.clone().record_recurrence(now) } else { stored.clone() };
         let refusal = breaker.allows(now).err();
         let capped = Caps::default().reached(rule, &incident.group, &state.attempts, now);
         let node_down = state.nodes_down.iter().find(|node| hides(node, event));
         let silence = state.silences.iter().find(|silence| silence.covers(event, now));
-        let (storm, _) = state.storm.storm.look(state.storm.load, now);
+        let (storm, _) = state.storm.storm.update(state.storm.load, now);
         let situation = Situation {
             verdict: &judgement.verdict,
             incident,
@@ -238,7 +238,7 @@ impl Decider<'_> {
         let mut change = HealingChange::new(incident.clone(), handling, now);
         change.entries.push(entry);
         if heals {
-            let proposed = incident.clone().proposed(&rule, id, now);
+            let proposed = incident.clone().record_proposal(&rule, id, now);
             // `react` has already checked that the incident and the circuit breaker allow a
             // healing. If one of them refuses anyway, do not start the rule.
             let (Ok(proposed), Ok(breaker)) = (proposed, breaker.begin(now)) else {
@@ -250,7 +250,7 @@ impl Decider<'_> {
             change.breaker = Some(breaker);
             change.started = Some((id, attempt));
         }
-        HealingDecision::Start(submits_next(change, now))
+        HealingDecision::Start(await_next_request(change, now))
     }
 }
 

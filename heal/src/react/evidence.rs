@@ -55,9 +55,9 @@ pub fn collect(healer: &Healer, incident: &Incident, handling: &Handling, now: T
             }
         };
         // After a timeout, store an empty result, so that Petrel does not ask the cluster again.
-        let seen = tokio::time::timeout(TIMEOUT, look(&healer, &event, now)).await;
+        let seen = tokio::time::timeout(TIMEOUT, gather_evidence(&healer, &event, now)).await;
         let seen = seen.unwrap_or(IncidentEvidence::none(now));
-        if let Err(error) = healer.ledger.note_seen(id, seen).await {
+        if let Err(error) = healer.ledger.store_incident_evidence(id, seen).await {
             tracing::warn!(incident.id = %id, %error, "cannot store the evidence of an incident");
         }
         tokio::time::sleep(PAUSE).await;
@@ -73,7 +73,7 @@ async fn is_wanted(healer: &Healer, id: IncidentId) -> bool {
     found.is_some_and(|(incident, handling)| lacks_evidence(&incident, &handling))
 }
 
-async fn look(healer: &Healer, event: &Event, now: Timestamp) -> IncidentEvidence {
+async fn gather_evidence(healer: &Healer, event: &Event, now: Timestamp) -> IncidentEvidence {
     let subject = &event.subject;
     let cluster = subject.cluster.as_deref().and_then(|name| healer.clusters.get(name).ok());
     let Some(cluster) = cluster else { return IncidentEvidence::none(now) };
@@ -120,7 +120,7 @@ async fn new_messages(healer: &Healer, place: String, now: Timestamp) -> Vec<Str
 async fn metric(healer: &Healer, cluster: &Cluster, event: &Event, now: Timestamp) -> Option<MetricEvidence> {
     let prometheus = cluster.prometheus().ok()?;
     let rules = healer.rules.current();
-    let mut conditions = rules.concerned(event).into_iter().flat_map(|rule| rule.text.when.iter());
+    let mut conditions = rules.matching(event).into_iter().flat_map(|rule| rule.text.when.iter());
     let compared = conditions.find_map(|when| match &when.value {
         RuleCondition::Promql { query, bound, .. } => Some((query.value.clone(), bound.value)),
         _ => None,

@@ -4,8 +4,8 @@
 use super::audit::{actor, matched_name};
 use super::drill;
 use super::notice::HealingNotice;
-use super::since::since;
-use super::update::{escalate, submits_next};
+use super::since::history_window;
+use super::update::{await_next_request, escalate};
 use crate::healer::{Healer, Rooms};
 use jiff::{SignedDuration, Timestamp};
 use ledger::incident::{
@@ -71,22 +71,24 @@ impl StepEvent {
                     // A person has stopped the rule, so nobody knows whether it would have helped.
                     RequestState::Denied | RequestState::Cancelled => Next::Over(HealingResult::NotDone),
                     _ if is_taken => Next::Over(HealingResult::NotDone),
-                    _ => execution.ended(StepEnd::NotDone, fresh, now),
+                    _ => execution.after_step(StepEnd::NotDone, fresh, now),
                 }
             }
             StepEvent::RequestEnded { end, .. } | StepEvent::Ended { end, .. } => {
-                execution.ended(*end, fresh, now)
+                execution.after_step(*end, fresh, now)
             }
-            StepEvent::Abandoned { .. } if execution.failed => execution.ended(StepEnd::NotDone, fresh, now),
+            StepEvent::Abandoned { .. } if execution.failed => {
+                execution.after_step(StepEnd::NotDone, fresh, now)
+            }
             StepEvent::Abandoned { .. } if execution.acted && incident.active == 0 => {
                 execution.skip_to_verify(now)
             }
             StepEvent::Abandoned { .. } => Next::Over(HealingResult::NotDone),
-            StepEvent::Notify => execution.ended(StepEnd::Done, fresh, now),
-            StepEvent::Verified { failed } => execution.verified(failed.is_empty(), fresh, now),
+            StepEvent::Notify => execution.after_step(StepEnd::Done, fresh, now),
+            StepEvent::Verified { failed } => execution.after_verification(failed.is_empty(), fresh, now),
         };
         match next {
-            Next::Go(next) if is_taken => next.taken_over(now),
+            Next::Go(next) if is_taken => next.stop_for_takeover(now),
             next => next,
         }
     }
@@ -109,7 +111,7 @@ pub async fn pause(
     until: Timestamp,
     now: Timestamp,
 ) -> Result<NextMove> {
-    let none = since(&healer.rules.current(), Vec::new(), now);
+    let none = history_window(&healer.rules.current(), Vec::new(), now);
     healer
         .ledger
         .change_incident(id, &none, now, |HealingState { incident, handling, .. }| {
@@ -132,7 +134,7 @@ pub async fn record(
     let seems_healed = execution.heals()
         && event.next(execution.clone(), incident, execution.id, now) == Next::Over(HealingResult::Effective);
     let by_drill = seems_healed && Box::pin(drill::has_removed_its_fault(&healer.ledger, incident)).await?;
-    let none = since(&healer.rules.current(), Vec::new(), now);
+    let none = history_window(&healer.rules.current(), Vec::new(), now);
     let progress = healer
         .ledger
         .change_incident(incident.id, &none, now, |state| {
@@ -172,7 +174,7 @@ fn follow_up(
         StepEvent::Retry => {
             ending.retrying_since.get_or_insert(now);
             handling.execution = Some(ending);
-            let change = submits_next(HealingChange::new(state.incident, handling, now), now);
+            let change = await_next_request(HealingChange::new(state.incident, handling, now), now);
             return HealingChange { due_at: now + REQUEST_POLL, ..change };
         }
         StepEvent::RequestEnded { end, note, view } => {
@@ -209,7 +211,7 @@ fn follow_up(
     let change = match next {
         Next::Go(next) => {
             handling.execution = Some(next);
-            submits_next(HealingChange::new(state.incident, handling, now), now)
+            await_next_request(HealingChange::new(state.incident, handling, now), now)
         }
         Next::Over(result) => conclude(rooms, state, handling, &ending, result, now),
     };
@@ -265,11 +267,11 @@ fn with_times(incident: Incident, execution: &RuleExecution, view: &RequestView)
     let undecided =
         matches!(request.state, RequestState::Awaiting | RequestState::Denied | RequestState::Expired);
     let incident = match approved.filter(|_| !undecided) {
-        Some(at) => incident.clone().approved(execution.id, at).unwrap_or(incident),
+        Some(at) => incident.clone().record_approval(execution.id, at).unwrap_or(incident),
         None => incident,
     };
     match view.steps.first() {
-        Some(step) => incident.clone().acted(execution.id, step.intended_at).unwrap_or(incident),
+        Some(step) => incident.clone().record_run_start(execution.id, step.intended_at).unwrap_or(incident),
         None => incident,
     }
 }
@@ -307,7 +309,7 @@ fn conclude(
     for healing in incident.healings.iter_mut().filter(|healing| healing.request == execution.id) {
         healing.is_partial = result == HealingResult::NotDone && execution.acted;
     }
-    let incident = incident.clone().concluded(execution.id, result, now).unwrap_or(incident);
+    let incident = incident.clone().record_result(execution.id, result, now).unwrap_or(incident);
     let id = incident.id;
     let attempt = ended_attempt(state.attempts, &incident, execution, result, now);
     let entries = conclusion_entries(&incident, &handling, execution, result, blocked.is_some());

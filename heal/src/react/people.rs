@@ -1,6 +1,6 @@
 //! Actions of people on incidents. The caller must first check that the policy allows them.
 
-use super::since::since;
+use super::since::history_window;
 use crate::healer::Healer;
 use jiff::{SignedDuration, Timestamp};
 use ledger::incident::{Group, HealingResult, IncidentRefusal, Matcher, Silence};
@@ -39,7 +39,7 @@ pub async fn intervene(
     intervention: &Intervention,
     now: Timestamp,
 ) -> Result<InterventionOutcome> {
-    let none = since(&healer.rules.current(), Vec::new(), now);
+    let none = history_window(&healer.rules.current(), Vec::new(), now);
     let done = healer
         .ledger
         .change_incident(id, &none, now, |state| match apply(state, actor, person, intervention, now) {
@@ -126,7 +126,7 @@ pub async fn unblock(
     now: Timestamp,
 ) -> Result<Vec<String>> {
     let mut unblocked = Vec::new();
-    for breaker in healer.ledger.blocked().await? {
+    for breaker in healer.ledger.blocked_breakers().await? {
         let title = breaker.rule;
         if breaker.target != *group || rule.is_some_and(|rule| rule != title) {
             continue;

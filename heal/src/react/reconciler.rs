@@ -3,7 +3,7 @@
 
 use super::decide::{Decider, HealingDecision, HealingFacts};
 use super::outcome::NextMove;
-use super::since::since;
+use super::since::history_window;
 use super::update::LEASE;
 use super::{condition, evidence, step};
 use crate::healer::Healer;
@@ -32,7 +32,7 @@ const STEPS: usize = 20;
 
 /// Handles incidents that are due, until the process stops.
 pub async fn work(healer: Healer) {
-    let mut wakes = healer.ledger.wakes();
+    let mut wakes = healer.ledger.subscribe();
     let mut ticker =
         Ticker::new(POLL, &healer.stop).woken_by(wakes.resubscribe(), |wake| *wake == Wake::Incident, GATHER);
     let (mut heard, mut next_scan) = (Wakeups::default(), Instant::now());
@@ -155,7 +155,7 @@ async fn try_rules(
     let (facts, titles) = evaluate_conditions(healer, &rules, &alerts, is_stopped, now).await?;
     let started = healer
         .ledger
-        .change_incident(id, &since(&rules, titles, now), now, |state| {
+        .change_incident(id, &history_window(&rules, titles, now), now, |state| {
             let decider = Decider {
                 state: &state,
                 rules: &rules,
@@ -189,7 +189,7 @@ async fn evaluate_conditions(
 ) -> Result<(HealingFacts, Vec<String>)> {
     let (mut facts, mut titles) = (HealingFacts::default(), Vec::new());
     for (_, event) in alerts {
-        let concerned = rules.concerned(event);
+        let concerned = rules.matching(event);
         if !concerned.is_empty()
             && let Some(replicas) = condition::replicas(healer, event).await
         {

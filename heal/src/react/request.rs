@@ -28,7 +28,7 @@ pub struct StepRequest {
 }
 
 /// Converts a step to an action with its target and parameters. Errors are messages for users.
-pub async fn asked(
+pub async fn build_step_request(
     clusters: &Clusters,
     step: &str,
     target: Option<&Target>,
@@ -102,7 +102,7 @@ fn problem_start(incident_began: Timestamp, alert_began: Option<Timestamp>) -> T
 async fn kind_of(clusters: &Clusters, target: &Target) -> Result<&'static str, PlanError> {
     let cluster = clusters.get(&target.cluster)?;
     let namespace = target.namespace.as_deref();
-    let kinds = owner::called(&cluster, namespace, &target.name).await?;
+    let kinds = owner::workload_kinds_named(&cluster, namespace, &target.name).await?;
     match &kinds[..] {
         [kind] => Ok(*kind),
         [] => Err(PlanError::NotFound(format!(
@@ -129,7 +129,7 @@ mod tests {
     async fn line(step: &str, kind: &str, parameters: Value) -> Result<String, String> {
         let target = Target::new("prod", Some("shop"), kind, "x");
         let parameters = parameters.as_object().cloned().unwrap_or_default();
-        let asked = asked(&Clusters::new(Vec::new()), step, Some(&target), &parameters).await;
+        let asked = build_step_request(&Clusters::new(Vec::new()), step, Some(&target), &parameters).await;
         asked.map(|asked| asked.line).map_err(|error| error.to_string())
     }
 

@@ -10,7 +10,7 @@ use ledger::HistoryWindow;
 const LONGEST_WINDOW: SignedDuration = SignedDuration::from_hours(7 * 24);
 
 /// Returns the range of past data that is needed to decide whether these rules apply.
-pub fn since(rules: &Rules, titles: Vec<String>, now: Timestamp) -> HistoryWindow {
+pub fn history_window(rules: &Rules, titles: Vec<String>, now: Timestamp) -> HistoryWindow {
     let longest_of = |title: &String| {
         let rule = rules.by_title(title)?;
         let limits = rule.text.limits.iter().map(|limit| limit.value.per.value);

@@ -4,7 +4,7 @@
 use super::audit::{actor, matched_name};
 use super::condition;
 use super::outcome::{NextMove, REQUEST_POLL, RETRY_FOR, StepEvent, pause, record};
-use super::request::{StepRequest, asked, rollback_approval_reason};
+use super::request::{StepRequest, build_step_request, rollback_approval_reason};
 use crate::healer::Healer;
 use crate::incident::Reason;
 use crate::language::ast::{List, VerifyCheck};
@@ -154,7 +154,7 @@ async fn prepare(
     target: Option<&Target>,
     parameters: &Map<String, Value>,
 ) -> Result<(StepRequest, Option<String>), PlanError> {
-    let asked = asked(&healer.clusters, action, target, parameters).await?;
+    let asked = build_step_request(&healer.clusters, action, target, parameters).await?;
     let reason = rollback_approval_reason(healer, incident, execution, &asked).await?;
     Ok((asked, reason))
 }

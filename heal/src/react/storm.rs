@@ -16,7 +16,7 @@ const GATHER: Duration = Duration::from_secs(1);
 
 /// Checks for alert storms until the process stops.
 pub async fn work(healer: Healer) {
-    let wakes = healer.ledger.wakes();
+    let wakes = healer.ledger.subscribe();
     let mut ticker =
         Ticker::new(CHECK_INTERVAL, &healer.stop).woken_by(wakes, |wake| *wake == Wake::Incident, GATHER);
     while ticker.next().await {
@@ -36,7 +36,7 @@ async fn check(healer: &Healer, cluster: &str, now: Timestamp) -> Result<()> {
     let turn = healer
         .ledger
         .change_storm(cluster, now, |StormState { storm, load }| {
-            let (after, turn) = storm.look(load, now);
+            let (after, turn) = storm.update(load, now);
             let kind = match turn {
                 StormTransition::None => None,
                 StormTransition::Begins => Some(entry_kind::STORM_BEGAN),

@@ -15,7 +15,7 @@ pub const LEASE: SignedDuration = SignedDuration::from_secs(15);
 /// due again after [`LEASE`].
 ///
 /// An incident without active alerts stays due, so that the request gets cancelled.
-pub fn submits_next(mut change: HealingChange, now: Timestamp) -> HealingChange {
+pub fn await_next_request(mut change: HealingChange, now: Timestamp) -> HealingChange {
     let task = change.handling.execution.as_ref().map(|execution| &execution.task);
     let Some(Task::Ask { request }) = task.cloned() else { return change };
     change.handling.request = Some(request);

@@ -55,7 +55,7 @@ impl RulesHandle {
 
     /// Returns the errors in the current files, or `None` if the files are valid. While there are
     /// errors, Petrel continues to use the last valid rules.
-    pub fn refused(&self) -> Option<Arc<String>> {
+    pub fn reload_error(&self) -> Option<Arc<String>> {
         self.inner.refused.load_full()
     }
 

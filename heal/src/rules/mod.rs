@@ -1,6 +1,6 @@
 //! The current rules and runbooks.
 //!
-//! [`Rules::load`] compiles rule files. [`Rules::concerned`] finds the rules for an event.
+//! [`Rules::load`] compiles rule files. [`Rules::matching`] finds the rules for an event.
 //! [`Rule::judge`] decides whether a rule applies, and what it proposes.
 //! It is a pure function: results of conditions, earlier healings and the time are parameters.
 

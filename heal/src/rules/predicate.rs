@@ -121,19 +121,19 @@ pub(super) fn explain(filter: &EventFilter, event: &Event) -> Vec<EvaluatedPart>
         .map(|part| {
             let holds = Predicate::compile(part).is_some_and(|predicate| predicate.holds(event));
             let mut has = Vec::new();
-            what_it_has(part, event, &mut has);
+            describe_event_values(part, event, &mut has);
             has.dedup();
             EvaluatedPart::new(filter_text(part), holds.into(), has.join(", "))
         })
         .collect()
 }
 
-fn what_it_has(expression: &EventFilter, event: &Event, has: &mut Vec<String>) {
+fn describe_event_values(expression: &EventFilter, event: &Event, has: &mut Vec<String>) {
     let attribute = match expression {
         EventFilter::And(parts) | EventFilter::Or(parts) => {
-            return parts.iter().for_each(|part| what_it_has(part, event, has));
+            return parts.iter().for_each(|part| describe_event_values(part, event, has));
         }
-        EventFilter::Not(inner) => return what_it_has(inner, event, has),
+        EventFilter::Not(inner) => return describe_event_values(inner, event, has),
         EventFilter::Compare { attribute, .. } | EventFilter::In { attribute, .. } => attribute,
     };
     let field = field(attribute);

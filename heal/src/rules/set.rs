@@ -133,7 +133,7 @@ impl Rules {
 
     /// Returns the rules whose clause `on … where …` matches the event,
     /// in the order in which they are tried.
-    pub fn concerned<'r>(&'r self, event: &Event) -> Vec<&'r Rule> {
+    pub fn matching<'r>(&'r self, event: &Event) -> Vec<&'r Rule> {
         let places = self.index.get(&event.origin).and_then(|names| names.get(&event.name));
         let rules = places.into_iter().flatten().map(|place| &self.rules[*place]);
         rules.filter(|rule| rule.filter.as_ref().is_none_or(|filter| filter.holds(event))).collect()

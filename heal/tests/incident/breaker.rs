@@ -1,7 +1,7 @@
 //! Tests the limits and the circuit breakers of rules (G8).
 
 use super::*;
-use heal::incident::{Caps, past};
+use heal::incident::{Caps, rule_history};
 use heal::language::ast::LimitScope;
 use ledger::incident::{BreakerRefusal, CircuitBreaker, HealingAttempt, IncidentRefusal};
 use proptest::{collection::vec, prelude::*};
@@ -46,9 +46,9 @@ fn a_healing_that_helped_resets_the_count() {
 fn a_healing_is_ineffective_if_the_problem_returns_soon() {
     let mut breaker = breaker();
     for hour in 0..3 {
-        breaker = healing(breaker, hour, true).unwrap().again(at(hour * 3600 + 600));
+        breaker = healing(breaker, hour, true).unwrap().record_recurrence(at(hour * 3600 + 600));
         // Another report about the same problem does not count again.
-        breaker = breaker.again(at(hour * 3600 + 700));
+        breaker = breaker.record_recurrence(at(hour * 3600 + 700));
         assert_eq!(breaker.ineffective as i64, hour + 1);
     }
     assert!(breaker.blocked.is_some());
@@ -133,7 +133,7 @@ fn limits_of_a_rule_count_only_its_own_healings() {
         vec![attempt("a", "checkout", 10), attempt("b", "checkout", 20), attempt("a", "cart", 30)];
     attempts[0].healed = true;
     attempts[1].healed = true;
-    let past = past("a", &group("checkout"), &attempts);
+    let past = rule_history("a", &group("checkout"), &attempts);
     assert_eq!(past.healed, Some(at(10)));
     assert_eq!(past.asked[&LimitScope::Workload], [at(10)]);
     for scope in [LimitScope::Namespace, LimitScope::Cluster, LimitScope::Rule] {
@@ -155,7 +155,7 @@ proptest! {
                         in_a_row = if held { 0 } else { in_a_row + 1 };
                         last = Some((end, held));
                     }
-                    breaker = breaker.again(at(now));
+                    breaker = breaker.record_recurrence(at(now));
                     prop_assert_eq!(breaker.blocked.is_some(), in_a_row >= 3);
                     if let Ok(began) = breaker.clone().begin(at(now)) {
                         prop_assert!(in_a_row < 3 && breaker.under_way.is_none());

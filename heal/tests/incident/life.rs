@@ -85,11 +85,15 @@ fn an_alert_changes_only_its_own_open_incident() {
 #[test]
 fn an_incident_is_healed_if_a_healing_was_verified() {
     let (incident, alert) = open(&firing("A", "checkout", 0), 10);
-    let incident = incident.proposed("r", request_id(7), at(11)).unwrap();
-    let incident = incident.approved(request_id(7), at(20)).unwrap().acted(request_id(7), at(21)).unwrap();
+    let incident = incident.record_proposal("r", request_id(7), at(11)).unwrap();
+    let incident = incident
+        .record_approval(request_id(7), at(20))
+        .unwrap()
+        .record_run_start(request_id(7), at(21))
+        .unwrap();
     let incident = over(incident, &alert, 60);
     assert_eq!(incident.end, None, "the healing is still being verified");
-    let incident = incident.concluded(request_id(7), HealingResult::Effective, at(90)).unwrap();
+    let incident = incident.record_result(request_id(7), HealingResult::Effective, at(90)).unwrap();
     assert_eq!(incident.end, Some(End::Healed { request: request_id(7) }));
     let times = incident.times;
     let found = (times.proposed, times.approved, times.acted, times.recovered);
@@ -111,8 +115,11 @@ fn an_incident_is_not_healed_by_a_healing_that_was_denied_or_did_not_help() {
         let (mut incident, alert) = open(&firing("A", "checkout", 0), 10);
         for (number, result) in results.into_iter().enumerate() {
             let request = request_id(number as u128);
-            incident =
-                incident.proposed("r", request, at(20)).unwrap().concluded(request, result, at(30)).unwrap();
+            incident = incident
+                .record_proposal("r", request, at(20))
+                .unwrap()
+                .record_result(request, result, at(30))
+                .unwrap();
         }
         assert_eq!(over(incident, &alert, 60).end, Some(end));
     }
@@ -136,8 +143,9 @@ fn only_one_person_can_take_over_an_incident_until_it_is_handed_back() {
 #[test]
 fn a_result_for_an_unknown_or_ended_healing_is_refused() {
     let (incident, _) = open(&firing("A", "checkout", 0), 10);
-    let incident = incident.proposed("r", request_id(7), at(20)).unwrap();
-    let late = |incident: Incident, request| incident.concluded(request, HealingResult::Effective, at(30));
+    let incident = incident.record_proposal("r", request_id(7), at(20)).unwrap();
+    let late =
+        |incident: Incident, request| incident.record_result(request, HealingResult::Effective, at(30));
     assert_eq!(late(incident.clone(), request_id(8)).unwrap_err(), IncidentRefusal::NoHealing);
     let incident = late(incident, request_id(7)).unwrap();
     assert_eq!(late(incident, request_id(7)).unwrap_err(), IncidentRefusal::NoHealing);
@@ -200,9 +208,9 @@ proptest! {
                 Move::GiveBack => incident.hand_back(),
                 Move::Propose => {
                     let request = request_id(incident.healings.len() as u128);
-                    incident.proposed("r", request, at(second))
+                    incident.record_proposal("r", request, at(second))
                 }
-                Move::Conclude(request, result) => incident.concluded(request_id(request.into()), result, at(second)),
+                Move::Conclude(request, result) => incident.record_result(request_id(request.into()), result, at(second)),
                 Move::Escalate => incident.escalate("#oncall"),
             };
             if before.end.is_some() {

@@ -10,7 +10,7 @@ fn unhealthy(unhealthy: usize) -> StormCounts {
 
 #[test]
 fn a_storm_begins_at_once_and_ends_after_ten_quiet_minutes() {
-    let look = |storm: Storm, load, second| storm.look(load, at(second));
+    let look = |storm: Storm, load, second| storm.update(load, at(second));
     let (storm, turn) = look(Storm::default(), unhealthy(19), 0);
     assert_eq!((storm.allows_acting_alone(), turn), (true, StormTransition::None));
     let (storm, turn) = look(storm, unhealthy(20), 10);
@@ -40,7 +40,7 @@ proptest! {
         for (later, unhealthy, arrivals) in looks {
             now += later;
             let load = StormCounts { unhealthy, arrivals };
-            let (next, turn) = storm.look(load, at(now));
+            let (next, turn) = storm.update(load, at(now));
             let raged = !storm.allows_acting_alone();
             if unhealthy >= 20 || arrivals >= 100 {
                 prop_assert!(!next.allows_acting_alone());

@@ -6,7 +6,7 @@ use heal::rules::{RuleFile, Rules};
 use ledger::event::Event;
 
 fn titles(rules: &Rules, event: &Event) -> Vec<String> {
-    rules.concerned(event).iter().map(|rule| rule.title.clone()).collect()
+    rules.matching(event).iter().map(|rule| rule.title.clone()).collect()
 }
 
 fn rules(filters: &[&str]) -> Rules {
@@ -17,7 +17,7 @@ fn rules(filters: &[&str]) -> Rules {
 }
 
 fn passes(filter: &str, labels: &[(&str, &str)]) -> bool {
-    !rules(&[filter]).concerned(&alert("A", labels)).is_empty()
+    !rules(&[filter]).matching(&alert("A", labels)).is_empty()
 }
 
 #[test]

@@ -29,10 +29,10 @@ fn a_runbook_in_the_folder_is_an_action_until_its_file_changes() {
     fs::write(&file, GROW.replace("web.spec", "app.spec")).unwrap();
     assert!(rules.reload().is_err());
     assert_eq!(about(), Some("Grow"), "a file with an error changes nothing");
-    assert!(rules.refused().is_some_and(|errors| errors.contains("shop.heal")));
+    assert!(rules.reload_error().is_some_and(|errors| errors.contains("shop.heal")));
     fs::remove_file(&file).unwrap();
     assert!(rules.reload().unwrap());
-    assert_eq!(rules.refused(), None);
+    assert_eq!(rules.reload_error(), None);
     assert_eq!(about(), None);
 }
 

@@ -185,7 +185,7 @@ fn leading_hash(text: &str) -> Option<&str> {
 /// Chooses the variant of a configuration that uses the same key as `earlier`, because hashes from
 /// different keys cannot be compared. `doc` and `others` are the variants, one for each key.
 /// Prefers `doc` if `earlier` has no secrets.
-pub fn with_key_of(earlier: &Value, doc: Value, others: Vec<Value>) -> Value {
+pub fn variant_with_same_key(earlier: &Value, doc: Value, others: Vec<Value>) -> Value {
     if others.is_empty() {
         return doc;
     }
@@ -296,7 +296,11 @@ mod tests {
     fn a_configuration_is_compared_with_the_key_of_the_earlier_one() {
         let config = |hash: &str| json!({"args": [format!("--api-token=(hidden {hash})")]});
         let chosen = |earlier: Value| {
-            with_key_of(&earlier, config("b2.22222222"), vec![config("b2.33333333"), config("a1.11111111")])
+            variant_with_same_key(
+                &earlier,
+                config("b2.22222222"),
+                vec![config("b2.33333333"), config("a1.11111111")],
+            )
         };
         assert_eq!(chosen(config("a1.11111111")), config("a1.11111111"));
         assert_eq!(chosen(config("a1.00c0ffee")), config("a1.11111111"), "the secret has changed");

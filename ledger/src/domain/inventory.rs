@@ -1,7 +1,7 @@
 //! The objects of the clusters as their watchers last saw them, with the versions of their
 //! configuration.
 
-use super::difference::{FieldDifference, differences, with_key_of};
+use super::difference::{FieldDifference, differences, variant_with_same_key};
 use crate::RequestId;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -191,7 +191,7 @@ pub(crate) fn new_versions(
         };
         // Use the same key as the previous version, so that the hashes can be compared.
         let others = std::mem::take(&mut configuration.other_docs);
-        configuration.doc = with_key_of(previous_doc, configuration.doc.take(), others);
+        configuration.doc = variant_with_same_key(previous_doc, configuration.doc.take(), others);
         // Never copy the number of replicas from an unsigned version, because it may be forged.
         if is_trusted {
             configuration.inherit_replicas(previous_doc);

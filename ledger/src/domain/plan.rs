@@ -259,19 +259,19 @@ impl Plan {
     /// impact, the wording, and the diff's line numbers and context. It is keyed, because people
     /// who see it could otherwise brute-force a short secret.
     pub fn digest(&self, keys: &Keys) -> Digest {
-        let signature = keys.sign(DIGEST, &self.approved());
+        let signature = keys.sign(DIGEST, &self.approval_hash());
         let tag = signature.rsplit(':').next().and_then(|tag| tag.parse().ok());
         tag.expect("a signature ends with 64 hexadecimal digits")
     }
 
     /// Whether any key of the key file produces this digest for this plan.
     pub fn has_digest(&self, digest: &Digest, keys: &Keys) -> bool {
-        let approved = self.approved();
+        let approved = self.approval_hash();
         keys.ids().iter().any(|id| keys.verify(DIGEST, &approved, &format!("{id}:{digest}")))
     }
 
     /// Returns a hash of everything that an approval covers.
-    fn approved(&self) -> String {
+    fn approval_hash(&self) -> String {
         let mut approved = json!({
             "action": self.action,
             "parameters": self.parameters,

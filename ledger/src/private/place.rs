@@ -71,7 +71,7 @@ pub(super) fn nobody() -> SystemUser {
 /// Returns a directory that the server's user can access, normally `dir`. If `dir` is below a
 /// private directory such as /root, returns a directory in /var/lib/petrel and links `dir/database`
 /// to it.
-pub(super) fn within_reach(dir: &Path) -> Result<PathBuf, PrivateError> {
+pub(super) fn accessible_dir(dir: &Path) -> Result<PathBuf, PrivateError> {
     let mode = |path: &Path| fs::metadata(path).map(|meta| meta.mode()).map_err(file("read", path));
     // Let all users enter the directory. Private files are safe, because their subdirectories have
     // stricter permissions.
@@ -95,7 +95,7 @@ pub(super) fn within_reach(dir: &Path) -> Result<PathBuf, PrivateError> {
 }
 
 /// Creates a directory that only root and the server's user can access.
-pub(super) fn private_folder(path: &Path, user: Option<SystemUser>) -> Result<(), PrivateError> {
+pub(super) fn create_private_dir(path: &Path, user: Option<SystemUser>) -> Result<(), PrivateError> {
     match fs::DirBuilder::new().mode(0o700).create(path) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
             return Err(file("create", path)(error));
@@ -118,7 +118,7 @@ pub(super) fn socket_dir(dir: &Path, user: Option<SystemUser>) -> Result<PathBuf
     };
     let near = dir.join("socket");
     if plain(&near) {
-        private_folder(&near, user)?;
+        create_private_dir(&near, user)?;
         return Ok(near);
     }
     let remembered = dir.join("socket-dir");
@@ -135,7 +135,7 @@ pub(super) fn socket_dir(dir: &Path, user: Option<SystemUser>) -> Result<PathBuf
     let unique = uuid::Uuid::new_v4().simple().to_string();
     let far = std::env::temp_dir().join(format!("petrel-{}", &unique[..12]));
     fs::DirBuilder::new().mode(0o700).create(&far).map_err(file("create", &far))?;
-    private_folder(&far, user)?;
+    create_private_dir(&far, user)?;
     fs::write(&remembered, far.to_string_lossy().as_bytes()).map_err(file("write", &remembered))?;
     Ok(far)
 }

@@ -94,7 +94,7 @@ pub async fn test_database(name: &str) -> Result<(String, String), PrivateError>
         return Ok(urls);
     }
     let lock = wait_for_lock(&dir).await?;
-    server.up(FAST).await?.close().await?;
+    server.ensure_running(FAST).await?.close().await?;
     drop(lock);
     server.database(name).await
 }

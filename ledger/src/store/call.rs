@@ -33,7 +33,7 @@ impl Ledger {
 
     /// Sets when to check the incident again; `None` means never. Does nothing if the incident has
     /// changed in the meantime.
-    pub async fn looked(&self, due: &DueCall, again: Option<Timestamp>) -> Result<()> {
+    pub async fn schedule_call_check(&self, due: &DueCall, again: Option<Timestamp>) -> Result<()> {
         let (incident, seen) = (due.incident.0, due.due_at);
         let query = match again {
             Some(at) => sqlx::query!(
@@ -63,7 +63,13 @@ impl Ledger {
     }
 
     /// Stores that people were paged, and writes an entry in the audit log.
-    pub async fn paged(&self, incident: IncidentId, key: &str, entry: &Value, now: Timestamp) -> Result<()> {
+    pub async fn record_page(
+        &self,
+        incident: IncidentId,
+        key: &str,
+        entry: &Value,
+        now: Timestamp,
+    ) -> Result<()> {
         let query = sqlx::query!(
             "/* call.paged */ with paged as (
                  update incident_call set page = $2 where incident = $1 and page is null returning incident

@@ -107,7 +107,7 @@ impl Ledger {
         );
         let rows = query.fetch_all(&mut *tx).await.map_err(failed)?;
         tx.commit().await.map_err(failed)?;
-        Ok(rows.iter().filter_map(|row| self.readable("event of a cluster", row)).collect())
+        Ok(rows.iter().filter_map(|row| self.parse_or_ignore("event of a cluster", row)).collect())
     }
 
     /// Creates the partitions of the next days, and drops partitions older than `days`. Returns how

@@ -14,13 +14,18 @@ const NEW_INCIDENT_EDIT_DELAY: Duration = Duration::from_secs(2);
 impl Ledger {
     /// Stores the delivered version and the platform's message id. If the card has changed in the
     /// meantime, it is soon due again. Returns `false` if the claim was lost.
-    pub async fn delivered(&self, delivery: &Delivery, message: &str) -> Result<bool> {
+    pub async fn mark_delivered(&self, delivery: &Delivery, message: &str) -> Result<bool> {
         self.note_delivered(delivery, message, None).await
     }
 
-    /// Records a delivery like [`Ledger::delivered`], and replaces the card's stored content by
-    /// `instead`. Use this for content that must not stay in the database.
-    pub async fn delivered_once(&self, delivery: &Delivery, message: &str, instead: &Value) -> Result<bool> {
+    /// Records a delivery like [`Ledger::mark_delivered`], and replaces the card's stored content
+    /// by `instead`. Use this for content that must not stay in the database.
+    pub async fn mark_delivered_and_replace(
+        &self,
+        delivery: &Delivery,
+        message: &str,
+        instead: &Value,
+    ) -> Result<bool> {
         self.note_delivered(delivery, message, Some(instead)).await
     }
 
@@ -57,7 +62,7 @@ impl Ledger {
 
     /// Records that this delivery attempt certainly posted no message. Does nothing if the claim
     /// was lost, or if an earlier attempt may have posted one ([`Delivery::may_be_posted`]).
-    pub async fn posted_nothing(&self, delivery: &Delivery) -> Result<()> {
+    pub async fn mark_not_posted(&self, delivery: &Delivery) -> Result<()> {
         let query = sqlx::query!(
             "/* outbox.posted_nothing */ update delivery set unposted_token = token
              where card = $1 and place = $2 and token = $3 and unposted_token = token - 1",
@@ -70,7 +75,7 @@ impl Ledger {
 
     /// Delays a delivery by `wait`. This does not count as a failed attempt. Does nothing if the
     /// claim was lost.
-    pub async fn postponed(&self, delivery: &Delivery, wait: Duration) -> Result<()> {
+    pub async fn postpone_delivery(&self, delivery: &Delivery, wait: Duration) -> Result<()> {
         let query = sqlx::query!(
             "/* outbox.postponed */ update delivery set attempts = greatest(attempts - 1, 0), worker = null,
                     due_at = clock_timestamp() + make_interval(secs => $4)
@@ -88,7 +93,7 @@ impl Ledger {
     ///
     /// With zero `patience`, gives up at once and does not tell operators. Use this for direct
     /// messages, which people can block.
-    pub async fn undelivered(
+    pub async fn record_failed_delivery(
         &self,
         delivery: &Delivery,
         why: &str,
@@ -128,7 +133,7 @@ impl Ledger {
 
     /// Handles a card whose message was deleted by somebody. Posts the card again, but only once.
     /// Returns `true` if Petrel stops delivering the card. Does nothing if the claim was lost.
-    pub async fn deleted(&self, delivery: &Delivery, why: &str) -> Result<bool> {
+    pub async fn repost_deleted_card(&self, delivery: &Delivery, why: &str) -> Result<bool> {
         let query = sqlx::query_scalar!(
             r#"/* outbox.deleted */ update delivery
              set message = null, shown = 0, attempts = 0, error = $4, worker = null, due_at = clock_timestamp(),
@@ -157,7 +162,7 @@ impl Ledger {
     }
 
     /// Lists the rooms in which Petrel gave up delivering a request's card, with the reasons.
-    pub async fn given_up(&self, request: RequestId) -> Result<Vec<(RoomId, String)>> {
+    pub async fn abandoned_deliveries(&self, request: RequestId) -> Result<Vec<(RoomId, String)>> {
         let query = sqlx::query!(
             "select place, error from delivery join card on card.id = delivery.card
              where card.request = $1 and given_up_at is not null order by place",

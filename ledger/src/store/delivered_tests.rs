@@ -44,12 +44,12 @@ async fn changes_during_a_delivery_are_one_more_delivery_of_the_same_message() {
         shown.bump().await;
     }
     assert_eq!(shown.claim().await, [], "one worker at a time");
-    assert!(shown.ledger.delivered(&first, "m1").await.unwrap());
+    assert!(shown.ledger.mark_delivered(&first, "m1").await.unwrap());
     assert_eq!(shown.claim().await, [], "it was just shown");
     let second = shown.rested().await.remove(0);
     let found = (second.version, second.message.as_deref(), second.attempts);
     assert_eq!(found, (first.version + 3, Some("m1"), 0));
-    assert!(shown.ledger.delivered(&second, "m1").await.unwrap());
+    assert!(shown.ledger.mark_delivered(&second, "m1").await.unwrap());
     assert_eq!(shown.rested().await, []);
     shown.bump().await;
     assert_eq!(shown.claim().await.len(), 1, "due at once");
@@ -59,7 +59,7 @@ async fn changes_during_a_delivery_are_one_more_delivery_of_the_same_message() {
 async fn a_changed_card_still_waits_until_its_retry() {
     let shown = Shown::new().await;
     let first = shown.claim().await.remove(0);
-    shown.ledger.undelivered(&first, "told to wait", LONG, LONG).await.unwrap();
+    shown.ledger.record_failed_delivery(&first, "told to wait", LONG, LONG).await.unwrap();
     shown.bump().await;
     assert_eq!(shown.claim().await, []);
 }
@@ -67,7 +67,7 @@ async fn a_changed_card_still_waits_until_its_retry() {
 #[tokio::test]
 async fn a_new_request_without_a_card_wakes_workers() {
     let shown = Shown::new().await;
-    let mut wakes = shown.ledger.wakes();
+    let mut wakes = shown.ledger.subscribe();
     let ask = Ask { room: None, ..testing::ask("cart") };
     let plan = testing::plan("cart");
     let request =

@@ -58,7 +58,7 @@ pub struct Delivery {
     pub reposted: bool,
     /// Whether an earlier attempt may have posted the card. If so, the platform must search for
     /// that message before it posts. False if every earlier attempt called
-    /// [`Ledger::posted_nothing`].
+    /// [`Ledger::mark_not_posted`].
     pub may_be_posted: bool,
     /// Number of failed attempts to deliver this version.
     pub attempts: u32,

@@ -3,7 +3,7 @@
 
 use super::entry_body::body_text;
 use super::object_version::{SignedVersion, config_hash};
-use super::rows::each;
+use super::rows::check_each_row;
 use crate::store::time::{timestamp, utc};
 use crate::{Actor, Ledger, ObjectVersion, Person, RequestId, Result, Target, differences, sql};
 use jiff::Timestamp;
@@ -109,9 +109,10 @@ impl Ledger {
                 self.is_signed_version(&version, signature)
             });
             let Some((approved, config)) = accepted.max(requested) else { continue };
-            let (Some(approved_config), Some(newest_config)) =
-                (self.readable::<Value>("version", &config), self.readable("version", &row.config))
-            else {
+            let (Some(approved_config), Some(newest_config)) = (
+                self.parse_or_ignore::<Value>("version", &config),
+                self.parse_or_ignore("version", &row.config),
+            ) else {
                 continue;
             };
             let changes = differences(&approved_config, &newest_config);
@@ -152,7 +153,7 @@ impl Ledger {
                    config::text as "config!"
                from object_version where accept_signature is not null"#
         );
-        each(rows.fetch(conn), |row| {
+        check_each_row(rows.fetch(conn), |row| {
             let (cluster, kind, namespace, name) = (&row.cluster, &row.kind, &row.namespace, &row.name);
             let by = row.accepted_by.as_deref().unwrap_or_default();
             let config = Some(config_hash(&row.config));

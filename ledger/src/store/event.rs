@@ -133,7 +133,7 @@ impl Ledger {
         let rows = query.fetch_all(&self.pool).await.map_err(sql("read events"))?;
         let waiting = |row: EventRow| WaitingEvent {
             id: row.id,
-            event: if row.is_usable(self, now) { self.readable("event", &row.body) } else { None },
+            event: if row.is_usable(self, now) { self.parse_or_ignore("event", &row.body) } else { None },
         };
         Ok(rows.into_iter().map(waiting).collect())
     }
@@ -177,7 +177,7 @@ impl Ledger {
         );
         let alerts = query.fetch_all(&self.pool).await.map_err(db_error)?;
         let waiting = waiting.iter().filter(|row| row.is_usable(self, now));
-        let waiting = waiting.filter_map(|row| self.readable("event", &row.body));
+        let waiting = waiting.filter_map(|row| self.parse_or_ignore("event", &row.body));
         let alerts = alerts.iter().filter_map(|alert| self.last_event(alert));
         let mut last = BTreeMap::new();
         for event in alerts.chain(waiting) {

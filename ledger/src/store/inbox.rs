@@ -3,7 +3,7 @@
 
 use super::encrypted::{decrypt, encrypt};
 use super::entry_body::body_text;
-use super::rows::each;
+use super::rows::check_each_row;
 use crate::store::time::{micros, timestamp, utc};
 use crate::{Actor, InboxId, Keys, Ledger, LedgerError, NotAnActor, Result, RoomId, SubjectId, sql};
 use chrono::{DateTime, Utc};
@@ -272,7 +272,7 @@ impl Ledger {
             InboxRow,
             r#"select id, key, actor, place, event::text as "event!", reply_to, at, token, signature from inbox"#
         );
-        each(messages.fetch(conn), |row| self.is_signed_message(row)).await
+        check_each_row(messages.fetch(conn), |row| self.is_signed_message(row)).await
     }
 
     async fn set_aside(&self, messages: &[Uuid]) -> Result<()> {

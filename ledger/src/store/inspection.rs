@@ -2,7 +2,7 @@
 //! crate `heal` interprets the results.
 
 use super::entry_body::body_text;
-use super::rows::each;
+use super::rows::check_each_row;
 use crate::event::Fingerprint;
 use crate::store::rows::without_nul;
 use crate::store::time::utc;
@@ -51,13 +51,13 @@ impl Ledger {
     }
 
     /// Returns the last result of each check in a cluster.
-    pub async fn inspected(&self, cluster: &str) -> Result<Vec<Value>> {
+    pub async fn inspection_results(&self, cluster: &str) -> Result<Vec<Value>> {
         let query = sqlx::query_scalar!(
             r#"select doc::text as "doc!" from inspected where cluster = $1 order by check_name"#,
             cluster
         );
         let docs = query.fetch_all(&self.pool).await.map_err(sql("read the results of inspections"))?;
-        Ok(docs.iter().filter_map(|doc| self.readable("result of an inspection", doc)).collect())
+        Ok(docs.iter().filter_map(|doc| self.parse_or_ignore("result of an inspection", doc)).collect())
     }
 
     /// Stores that a person accepts a finding, and writes an entry in the audit log.
@@ -101,7 +101,7 @@ impl Ledger {
         );
         let rows = rows.fetch_all(&self.pool).await.map_err(sql("read accepted findings"))?;
         let accepted = rows.iter().filter(|row| self.is_signed_acceptance(row));
-        let accepted = accepted.filter_map(|row| self.readable("accepted finding", &row.doc));
+        let accepted = accepted.filter_map(|row| self.parse_or_ignore("accepted finding", &row.doc));
         Ok(accepted.filter(|one: &AcceptedFinding| one.until > now).collect())
     }
     fn is_signed_acceptance(&self, row: &AcceptedRow) -> bool {
@@ -115,6 +115,6 @@ impl Ledger {
             AcceptedRow,
             r#"select cluster, finding, doc::text as "doc!", signature from accepted_finding"#
         );
-        each(rows.fetch(conn), |row| self.is_signed_acceptance(row)).await
+        check_each_row(rows.fetch(conn), |row| self.is_signed_acceptance(row)).await
     }
 }

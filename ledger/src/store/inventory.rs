@@ -150,7 +150,7 @@ impl Ledger {
         query.push(" limit ").push(filter.limit);
         let query = query.build_query_scalar().persistent(false);
         let rows: Vec<String> = query.fetch_all(&self.pool).await.map_err(sql("read the inventory"))?;
-        Ok(rows.iter().filter_map(|row| self.readable("object", row)).collect())
+        Ok(rows.iter().filter_map(|row| self.parse_or_ignore("object", row)).collect())
     }
 
     /// Lists the workloads that use the volume claims of these clusters, or used them last.

@@ -135,7 +135,7 @@ impl Ledger {
     }
 
     /// Adds the usage of the model, and extends the claim by `lease`.
-    pub async fn hold_investigation(&self, key: &str, used: ModelUsage, lease: Duration) -> Result<()> {
+    pub async fn renew_investigation(&self, key: &str, used: ModelUsage, lease: Duration) -> Result<()> {
         let query = sqlx::query!(
             "/* investigation.hold */ update investigation set
                  tokens = least(tokens, 1000000000000) + $2, cost = least(cost, 1000000) + $3,
@@ -198,7 +198,7 @@ impl Ledger {
     }
 
     /// Returns the cards with the last answers about an incident, newest first.
-    pub async fn investigated(&self, incident: IncidentId) -> Result<Vec<Value>> {
+    pub async fn investigation_answers(&self, incident: IncidentId) -> Result<Vec<Value>> {
         let query = sqlx::query!(
             r#"select key, card as "card!" from investigation
                where incident = $1 and card is not null order by asked_at desc limit 20"#,

@@ -53,7 +53,7 @@ impl Ledger {
                             tracing::warn!(lease = name, "another replica took the lease and continues the work");
                         }
                     }
-                    if let Err(error) = self.give_lease(&lease).await {
+                    if let Err(error) = self.release_lease(&lease).await {
                         tracing::debug!(%error, lease = name, "cannot return a lease; it expires by itself");
                     }
                 }
@@ -153,7 +153,7 @@ impl Ledger {
     }
 
     /// Releases the lease early. Does nothing if another process has taken it.
-    pub async fn give_lease(&self, lease: &Lease) -> Result<()> {
+    pub async fn release_lease(&self, lease: &Lease) -> Result<()> {
         let query = sqlx::query!(
             "/* lease.give */ update lease set until = clock_timestamp() where name = $1 and holder = $2 and epoch = $3",
             lease.name,

@@ -54,7 +54,7 @@ impl Ledger {
 
 /// Checks the limits for an approved request, and returns the first limit that is reached. Keeps
 /// the locks until the transaction ends, so that the next transaction counts this request.
-pub(super) async fn reached(
+pub(super) async fn lock_and_check(
     tx: &mut PgConnection,
     limits: &[ConcurrencyLimit],
     request: &Request,
@@ -87,7 +87,7 @@ pub(super) async fn lock(tx: &mut PgConnection, limit: &str) -> Result<()> {
 }
 
 /// Whether an AI agent stays within its limit of requests per hour, including this one. Keeps a
-/// lock until the transaction ends, like [`reached`].
+/// lock until the transaction ends, like [`lock_and_check`].
 pub(super) async fn is_in_budget(tx: &mut PgConnection, request: &Request, per_hour: u32) -> Result<bool> {
     let ask = &request.ask;
     lock(tx, &format!("agent {}", ask.actor)).await?;

@@ -30,7 +30,7 @@ impl Ledger {
 
     /// Subscribes to wake-ups of this process. With [`Ledger::listen`], wake-ups of other processes
     /// arrive too. A receiver that falls behind must check for work itself.
-    pub fn wakes(&self) -> broadcast::Receiver<Wake> {
+    pub fn subscribe(&self) -> broadcast::Receiver<Wake> {
         self.waker.heard.subscribe()
     }
 

@@ -26,7 +26,7 @@ pub struct LogMemory {
 
 impl Ledger {
     /// Locks the state of an intake, and reads the state of these logs.
-    pub async fn log_memory(&self, intake: &str, logs: &[String]) -> Result<LogMemory> {
+    pub async fn lock_log_memory(&self, intake: &str, logs: &[String]) -> Result<LogMemory> {
         let db_error = sql("read the state of log rules");
         let mut tx = self.begin().await.map_err(db_error)?;
         let query =
@@ -39,7 +39,7 @@ impl Ledger {
         );
         let rows = query.fetch_all(&mut *tx).await.map_err(db_error)?;
         // State that cannot be read counts as empty.
-        let doc = |doc: String| self.readable("log memory", &doc).unwrap_or_default();
+        let doc = |doc: String| self.parse_or_ignore("log memory", &doc).unwrap_or_default();
         let docs = rows.into_iter().map(|row| (row.log, doc(row.doc))).collect();
         let query =
             sqlx::query_scalar!(r#"select count(*) as "count!" from log_memory where intake = $1"#, intake);

@@ -25,7 +25,7 @@ impl Ledger {
         let query =
             sqlx::query_scalar!(r#"select doc::text as "doc!" from log_messages where place = $1"#, place);
         let stored = query.fetch_optional(&mut *tx).await.map_err(db_error)?;
-        let (doc, result) = change(stored.and_then(|doc| self.readable("log messages", &doc)));
+        let (doc, result) = change(stored.and_then(|doc| self.parse_or_ignore("log messages", &doc)));
         let query = sqlx::query!(
             "/* log_messages.store */ insert into log_messages (place, doc, at) values ($1, $2::text::json, $3)
              on conflict (place) do update set doc = excluded.doc, at = excluded.at",
@@ -42,6 +42,6 @@ impl Ledger {
         let query =
             sqlx::query_scalar!(r#"select doc::text as "doc!" from log_messages where place = $1"#, place);
         let stored = query.fetch_optional(&self.pool).await.map_err(sql("read log messages"))?;
-        Ok(stored.and_then(|doc| self.readable("log messages", &doc)))
+        Ok(stored.and_then(|doc| self.parse_or_ignore("log messages", &doc)))
     }
 }

@@ -63,7 +63,7 @@ impl Ledger {
 
     /// Marks a notice as posted in all its rooms. Does nothing if the notice has become due again,
     /// which happens when its claim expires or the run asks another question.
-    pub async fn posted(&self, notice: &DueNotice) -> Result<()> {
+    pub async fn mark_notice_posted(&self, notice: &DueNotice) -> Result<()> {
         let query = sqlx::query!(
             "/* notice.posted */ update notice set posted_at = clock_timestamp()
              where request = $1 and revision = $2 and kind = $3 and posted_at is null and due_at > clock_timestamp()",

@@ -94,7 +94,7 @@ impl Ledger {
         query.push(" order by ").push(order).push(" desc limit ").push(filter.limit);
         let query = query.build_query_scalar().persistent(false);
         let rows: Vec<String> = query.fetch_all(&self.pool).await.map_err(sql("read versions"))?;
-        let rows = rows.iter().filter_map(|row| self.readable::<VersionRow>("version", row));
+        let rows = rows.iter().filter_map(|row| self.parse_or_ignore::<VersionRow>("version", row));
         Ok(rows.map(VersionRow::into_version).collect())
     }
 
@@ -102,7 +102,7 @@ impl Ledger {
     /// The result may be forged, so only show it. Plans use [`Ledger::signed_configuration`].
     pub async fn configuration(&self, target: &Target, number: u32) -> Result<Option<Value>> {
         let row = self.read_version(target, number).await?;
-        Ok(row.and_then(|row| self.readable("version", &row.config)))
+        Ok(row.and_then(|row| self.parse_or_ignore("version", &row.config)))
     }
 
     /// Like [`Ledger::configuration`], but also returns `None` if Petrel did not sign the version.
@@ -120,7 +120,7 @@ impl Ledger {
         if !self.is_signed_version(&version, row.signature.as_deref()) {
             return Ok(None);
         }
-        Ok(self.readable("version", &row.config))
+        Ok(self.parse_or_ignore("version", &row.config))
     }
 
     async fn read_version(&self, target: &Target, number: u32) -> Result<Option<ConfigurationRow>> {

@@ -54,7 +54,7 @@ impl Ledger {
             self.is_signed("objective", &row.name, &fields, &row.signature)
         };
         let measured = |ObjectiveRow { cluster, name, doc, .. }| {
-            Some(MeasuredObjective { cluster, name, doc: self.readable("objective", &doc)? })
+            Some(MeasuredObjective { cluster, name, doc: self.parse_or_ignore("objective", &doc)? })
         };
         Ok(rows.into_iter().filter(is_signed).filter_map(measured).collect())
     }

@@ -1,7 +1,7 @@
 //! The passkeys of people, and the plans that people confirmed with a passkey.
 
 use super::entry_body::body_text;
-use super::rows::each;
+use super::rows::check_each_row;
 use crate::store::time::{timestamp, utc};
 use crate::{Actor, Digest, Ledger, Person, RequestId, Result, sql};
 use chrono::{DateTime, Utc};
@@ -68,7 +68,7 @@ impl Ledger {
     /// Counts the passkeys of a person, including those without a valid signature. Otherwise an
     /// attacker could damage all signatures, and then register a passkey as if it were the person's
     /// first.
-    pub async fn stored_passkeys(&self, person: &Person) -> Result<usize> {
+    pub async fn count_passkeys(&self, person: &Person) -> Result<usize> {
         let query =
             sqlx::query_scalar!(r#"select count(*) as "count!" from passkey where person = $1"#, person.0);
         Ok(query.fetch_one(&self.pool).await.map_err(sql("count passkeys"))? as usize)
@@ -82,7 +82,7 @@ impl Ledger {
     pub(super) async fn check_passkeys(&self, conn: &mut PgConnection) -> Result<()> {
         let passkeys =
             sqlx::query_as!(PasskeyRow, "select id, person, key, counter, added_at, signature from passkey");
-        each(passkeys.fetch(conn), |row| self.is_signed_passkey(row)).await
+        check_each_row(passkeys.fetch(conn), |row| self.is_signed_passkey(row)).await
     }
 
     /// Stores a new passkey, and writes a log entry. Does not overwrite a passkey with the same id.
@@ -107,7 +107,7 @@ impl Ledger {
     }
 
     /// Stores the new counter of a passkey. Returns `false` if another use has stored a higher one.
-    pub async fn count_passkey(&self, person: &Person, passkey: &Passkey) -> Result<bool> {
+    pub async fn store_passkey_counter(&self, person: &Person, passkey: &Passkey) -> Result<bool> {
         let row = PasskeyRow::new(person, passkey);
         let query = sqlx::query!(
             "update passkey set counter = $2, signature = $3 where id = $1 and (counter < $2 or counter = 0 and $2 = 0)",

@@ -196,7 +196,7 @@ impl Ledger {
         struct QuestionRow {
             signature: String,
         }
-        let mut run: Run = self.readable("run", row)?;
+        let mut run: Run = self.parse_or_ignore("run", row)?;
         run.question = run.question.filter(|question| {
             let signature = read(row).ok().and_then(|row: RunRow| Some(row.question?.signature));
             let (id, signature) = (run.id, signature.unwrap_or_default());
@@ -345,7 +345,7 @@ impl Ledger {
         );
         let row = query.fetch_optional(tx).await.map_err(sql("read a run's question"))?;
         let Some(row) = row else { return Ok(None) };
-        let (run, steps) = (self.parse_run_row(&row.run), self.readable_rows("step", &row.steps));
+        let (run, steps) = (self.parse_run_row(&row.run), self.parse_rows_or_ignore("step", &row.steps));
         let Some(asked) = run.as_ref().and_then(Run::asks) else { return Ok(None) };
         Ok(Some(OpenQuestion { asked: asked.clone(), choices: asked.choices(&request.plan, &steps) }))
     }
@@ -405,7 +405,7 @@ impl Ledger {
                 self.is_signed("answer", format_args!("of {} on {id}", given.person), &fields, &signature);
             is_signed.then_some(given)
         };
-        self.readable_rows("answer", rows).into_iter().filter_map(answer).collect()
+        self.parse_rows_or_ignore("answer", rows).into_iter().filter_map(answer).collect()
     }
 }
 

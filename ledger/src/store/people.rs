@@ -3,7 +3,7 @@
 //! takes precedence, which callers must check.
 
 use super::entry_body::body_text;
-use super::rows::each;
+use super::rows::check_each_row;
 use crate::store::time::{timestamp, utc};
 use crate::{Actor, Ledger, LedgerError, NotAnActor, Person, Result, RoomId, entry_kind, sql};
 use chrono::{DateTime, Utc};
@@ -125,7 +125,7 @@ impl Ledger {
     pub(super) async fn check_links(&self, conn: &mut PgConnection) -> Result<()> {
         let links =
             sqlx::query_as!(LinkRow, "select actor, person, by_actor, linked_at, signature from identity");
-        each(links.fetch(conn), |link| self.is_signed_link(link)).await
+        check_each_row(links.fetch(conn), |link| self.is_signed_link(link)).await
     }
 
     /// Lists the linked identities of a person, oldest first.

@@ -119,7 +119,7 @@ impl Ledger {
 
     /// Reads a row. Returns `None` if its signature is invalid.
     pub(super) fn signed_pull(&self, row: &str) -> Option<(RequestId, PullRequest)> {
-        let PullRow { request, pull, signature } = self.readable("pull request", row)?;
+        let PullRow { request, pull, signature } = self.parse_or_ignore("pull request", row)?;
         let is_signed =
             self.is_signed("pull request", format_args!("of {request}"), &(request, &pull), &signature);
         is_signed.then_some((request, pull))

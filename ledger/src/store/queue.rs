@@ -212,8 +212,8 @@ impl Ledger {
         );
         let rows = query.fetch_all(&self.pool).await.map_err(sql("read steps"))?;
         let signed = |row: &String| {
-            self.readable::<StepRow>("step", row).filter(|row| self.is_signed_step(row))?;
-            self.readable("step", row)
+            self.parse_or_ignore::<StepRow>("step", row).filter(|row| self.is_signed_step(row))?;
+            self.parse_or_ignore("step", row)
         };
         Ok(rows.iter().map(signed).collect())
     }

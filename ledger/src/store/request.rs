@@ -216,7 +216,7 @@ async fn decide_start<'a>(
         Start::WithinLimits(_) if request.planned_wait(now).is_some() => return Ok(StartDecision::Unchanged),
         Start::WithinLimits(limits) => limits,
     };
-    Ok(match limit::reached(tx, limits, request).await? {
+    Ok(match limit::lock_and_check(tx, limits, request).await? {
         Some(LimitReached { limit: ConcurrencyLimit { cap, at_once, .. }, running }) => {
             StartDecision::Refuse(Refusal::CapReached { cap, at_once, running })
         }

@@ -196,7 +196,7 @@ impl Ledger {
     /// Reads the result of `row_to_json(request)`. Returns `None` if the row cannot be read or has
     /// no valid signature.
     pub(super) fn parse_signed_request(&self, row: &str) -> Option<Request> {
-        self.signed_request(self.readable("request", row)?)
+        self.signed_request(self.parse_or_ignore("request", row)?)
     }
 
     /// Converts a row to a request. Returns `None` if the row has no valid signature.
@@ -225,7 +225,7 @@ impl Ledger {
     /// Returns true if Petrel has signed a request that this version cannot read. During an
     /// upgrade, replicas of the newer version handle it.
     pub(super) fn is_newer(&self, row: &str) -> bool {
-        let row = self.readable::<RequestRow>("request", row);
+        let row = self.parse_or_ignore::<RequestRow>("request", row);
         row.is_some_and(|row| self.has_signed(&row) && row.request().is_err())
     }
 

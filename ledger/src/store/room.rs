@@ -1,6 +1,6 @@
 //! The chat rooms of the web console. Their messages are stored in PostgreSQL.
 
-use super::rows::each;
+use super::rows::check_each_row;
 use super::view::PAGES;
 use crate::store::time::{micros, timestamp, utc};
 use crate::{
@@ -290,7 +290,7 @@ impl Ledger {
             "select id, place, author, only_for, text, card::text, request, guard::text, at, edited_at, key, card_id, signature
              from room_message"
         );
-        each(messages.fetch(conn), |row| row.is_signed(self)).await
+        check_each_row(messages.fetch(conn), |row| row.is_signed(self)).await
     }
 
     /// Returns a message, or `None` if `viewer` may not see it.
@@ -341,7 +341,7 @@ impl Ledger {
 
     /// Returns the ids of messages that were posted or edited since a time, oldest first. Only
     /// messages that `viewer` may see count. If there are more than `limit`, returns the newest.
-    pub async fn room_changed(
+    pub async fn changed_message_ids(
         &self,
         room: &RoomId,
         viewer: &Actor,

@@ -24,7 +24,7 @@ pub(super) fn read<T: DeserializeOwned>(json: &str) -> Result<T> {
 }
 
 /// Passes each row to `check`, which counts forged rows. For `petrel audit verify`.
-pub(super) async fn each<R, T>(
+pub(super) async fn check_each_row<R, T>(
     rows: impl Stream<Item = sqlx::Result<R>>,
     check: impl Fn(&R) -> T,
 ) -> Result<()> {
@@ -48,14 +48,14 @@ pub(super) fn without_nul(json: &str) -> String {
 impl Ledger {
     /// Parses a row or a document. Ignores and logs it if that fails, so that a forged row cannot
     /// hide or block others.
-    pub(super) fn readable<T: DeserializeOwned>(&self, kind: &str, json: &str) -> Option<T> {
+    pub(super) fn parse_or_ignore<T: DeserializeOwned>(&self, kind: &str, json: &str) -> Option<T> {
         read(json).inspect_err(|error| self.ignore(&format!("{kind} {json}"), error)).ok()
     }
 
-    /// Like [`Ledger::readable`], for each row of a JSON list.
-    pub(super) fn readable_rows<T: DeserializeOwned>(&self, kind: &str, rows: &str) -> Vec<T> {
+    /// Like [`Ledger::parse_or_ignore`], for each row of a JSON list.
+    pub(super) fn parse_rows_or_ignore<T: DeserializeOwned>(&self, kind: &str, rows: &str) -> Vec<T> {
         let rows: Vec<Box<RawValue>> = serde_json::from_str(rows).unwrap_or_default();
-        rows.iter().filter_map(|row| self.readable(kind, row.get())).collect()
+        rows.iter().filter_map(|row| self.parse_or_ignore(kind, row.get())).collect()
     }
 
     /// Returns the votes on a request that have a valid signature. `rows` is a JSON list.
@@ -64,6 +64,6 @@ impl Ledger {
             let fields = signed_vote(id, row.revision, &row.vote);
             self.is_signed("vote", format_args!("of {} on {id}", row.vote.person), &fields, &row.signature)
         };
-        self.readable_rows("vote", rows).into_iter().filter(is_signed).collect()
+        self.parse_rows_or_ignore("vote", rows).into_iter().filter(is_signed).collect()
     }
 }

@@ -199,7 +199,7 @@ impl Ledger {
         let request = previous
             .replan(masked.clone(), decision.clone(), policy.into(), now)
             .map_err(|refusal| corrupt("store a new plan", refusal))?;
-        if let Some(reached) = limit::reached(&mut tx, limits, &request).await? {
+        if let Some(reached) = limit::lock_and_check(&mut tx, limits, &request).await? {
             return Ok(ReplanOutcome::LimitReached(reached));
         }
         end_replaced_run(&mut tx, run.id, now).await?;

@@ -1,7 +1,7 @@
 //! Sessions of people who have signed in. Every session has a row. Signing out records the ids of
 //! all of the person's sessions as ended.
 
-use super::rows::each;
+use super::rows::check_each_row;
 use crate::store::error::corrupt;
 use crate::store::time::{timestamp, utc};
 use crate::{Actor, Ledger, Result, sql};
@@ -101,7 +101,7 @@ impl Ledger {
             StoredSession,
             "select id, actor, groups, expires_at, token, signature from session"
         );
-        each(sessions.fetch(conn), |row| self.is_signed_session(row)).await
+        check_each_row(sessions.fetch(conn), |row| self.is_signed_session(row)).await
     }
 
     fn signed_sessions(
@@ -133,7 +133,7 @@ impl Ledger {
     /// A terminal session ends with the browser session that signed it in. This also holds if the
     /// terminal session was stored after the sign-out. Petrel matches the two sessions by their
     /// identical expiry time `expires`.
-    pub async fn is_ended(&self, id: &str, actor: &Actor, expires: Timestamp) -> Result<bool> {
+    pub async fn has_session_ended(&self, id: &str, actor: &Actor, expires: Timestamp) -> Result<bool> {
         let query = sqlx::query_scalar!(
             r#"select not exists (select from session where id = $1)
                    or exists (select from session s join ended_session e on e.id = s.id

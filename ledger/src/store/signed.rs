@@ -70,13 +70,13 @@ impl Ledger {
 
     /// Returns up to 1,000 rows that this process ignored as forged or unreadable, each with the
     /// reason.
-    pub(super) fn ignored(&self) -> BTreeMap<String, String> {
+    pub(super) fn ignored_rows(&self) -> BTreeMap<String, String> {
         self.ignored.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Number of rows that this process ignored, at most 1,000.
     pub fn forged_rows(&self) -> u64 {
-        self.ignored().len() as u64
+        self.ignored_rows().len() as u64
     }
 }
 

@@ -69,7 +69,7 @@ impl Ledger {
         let mut tx = self.begin().await.map_err(db_error)?;
         // If the request has a planned start, its limits are checked at that start, not now.
         let limits = if request.planned_wait(request.created_at).is_some() { &[] } else { limits };
-        if let Some(reached) = limit::reached(&mut tx, limits, request).await? {
+        if let Some(reached) = limit::lock_and_check(&mut tx, limits, request).await? {
             return Ok(StoreOutcome::LimitReached(reached));
         }
         let is_new = insert_request(&mut tx, &self.keys, request).await?;

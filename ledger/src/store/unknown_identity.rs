@@ -15,7 +15,7 @@ impl Ledger {
     /// Counts a refused message of an unknown identity. `address` is `None` if the platform has
     /// authenticated the identity. After 1,000 identities within an hour, all further identities
     /// share one counter.
-    pub async fn refused_unknown_identity(
+    pub async fn record_unknown_identity_refusal(
         &self,
         kind: &str,
         actor: &str,

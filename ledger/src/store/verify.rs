@@ -1,7 +1,7 @@
 //! Verifies the hash chain of the audit log, and names each fault.
 //!
 //! Reads two streams from one snapshot: the entries ordered by id, and the seals in the order of
-//! the chain. [`Walk`] compares them without I/O and with limited memory.
+//! the chain. [`ChainVerifier`] compares them without I/O and with limited memory.
 
 mod found;
 mod read;
@@ -14,7 +14,7 @@ use crate::{Checkpoint, Ledger, Result};
 use read::{RowReader, SharedSnapshot};
 use sqlx::PgConnection;
 use std::sync::Arc;
-use walk::{Claimed, Walk};
+use walk::{ChainVerifier, Claimed};
 
 impl Ledger {
     /// Verifies the hash chain, then the signatures of people's decisions and of healing limits.
@@ -30,7 +30,7 @@ impl Ledger {
     ) -> Result<AuditResult> {
         let mut snapshots = SharedSnapshot::open(&self.pool).await?;
         let total = snapshots.length;
-        let mut walk = Walk::new(checkpoints, trusted);
+        let mut walk = ChainVerifier::new(checkpoints, trusted);
         let mut entries = RowReader::entries(&snapshots).await?;
         let mut seals = RowReader::seals(snapshots.join().await?);
         let mut reported = 0;
@@ -77,7 +77,7 @@ impl Ledger {
         if sent > found.seq {
             found.add(Fault::CutTail { ends: found.seq, signed: sent });
         }
-        for (row, why) in reader.ignored() {
+        for (row, why) in reader.ignored_rows() {
             found.add(Fault::Forged { what: format!("{row}: {why}") });
         }
         Ok(found)

@@ -163,7 +163,7 @@ impl Ledger {
             votes: self.parse_signed_votes(request.id, &row.votes).into_iter().map(|row| row.vote).collect(),
             request,
             run: row.run.and_then(|run| self.parse_run_row(&run)),
-            steps: self.readable_rows("step", &row.steps),
+            steps: self.parse_rows_or_ignore("step", &row.steps),
             pull_request: row.pull.and_then(|pull| self.signed_pull(&pull)).map(|(_, pull)| pull),
         })
     }
@@ -254,7 +254,7 @@ impl Ledger {
     }
 
     /// Returns the changes of Helm releases that ended after a time, oldest first.
-    pub async fn ended_since(&self, since: Timestamp) -> Result<Vec<Request>> {
+    pub async fn helm_changes_ended_since(&self, since: Timestamp) -> Result<Vec<Request>> {
         // Skip requests that were created more than 40 days before `since`. They have ended
         // earlier, because a request waits at most 31 days for its planned start, plus some days
         // for a freeze.
@@ -275,7 +275,7 @@ impl Ledger {
     /// starts with each requester's latest decision.
     /// Does not check signatures.
     pub async fn pending_callbacks(&self, since: Timestamp) -> Result<Vec<RequestId>> {
-        // See `ended_since` for the 40 days.
+        // See `helm_changes_ended_since` for the 40 days.
         let query = sqlx::query_scalar!(
             r#"/* request.callbacks */ select id as "id!" from request r
                where action = 'external' and position('"callback"' in parameters::text) > 0

@@ -93,7 +93,7 @@ impl Ledger {
         }
         let (next, wait, kind) = match start {
             Start::After(wait) => (request.wait(wait, now), Some(wait), entry_kind::RUN_POSTPONED),
-            Start::WithinLimits(limits) => match limit::reached(&mut tx, limits, &request).await? {
+            Start::WithinLimits(limits) => match limit::lock_and_check(&mut tx, limits, &request).await? {
                 Some(full) => return Ok(Some(full)),
                 None => (request.resume(now), None, entry_kind::RUN_RESUMED),
             },

@@ -47,7 +47,7 @@ pub fn run(options: AgentOptions) -> Result<(), String> {
     };
     let petrel = options.petrel.clone().map(|address| (address, matches!(options.rules, RuleOrigin::Petrel)));
     let reader = Reader::open(options, spool.clone(), shared.clone(), api.as_ref())?;
-    let network = start_network(shared.clone(), move |shared| talk(petrel, api, &spool, shared));
+    let network = start_network(shared.clone(), move |shared| run_network(petrel, api, &spool, shared));
     let network = network.map_err(|error| error.to_string())?;
     reader.run();
     shared.finished.store(true, Ordering::Relaxed);
@@ -71,7 +71,7 @@ fn start_network(
 
 /// Does all network calls and handles signals. After the reader has finished, returns as soon as
 /// the last report is sent or sending fails.
-fn talk(
+fn run_network(
     petrel: Option<(Address, bool)>,
     api: Option<ApiServer>,
     spool: &Spool,
@@ -84,7 +84,7 @@ fn talk(
         let send = send_reports(&http, petrel.as_ref().map(|(to, _)| to), spool, shared);
         let rules = async {
             match &petrel {
-                Some((from, true)) => petrel::rules(&http, from, shared).await,
+                Some((from, true)) => petrel::poll_rules(&http, from, shared).await,
                 _ => std::future::pending().await,
             }
         };

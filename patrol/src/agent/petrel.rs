@@ -64,7 +64,7 @@ pub async fn send(http: &Client, to: &Address, spool: &Spool, shared: &AgentStat
 }
 
 /// Asks Petrel for new rules every few seconds. Never returns.
-pub async fn rules(http: &Client, from: &Address, shared: &AgentState) {
+pub async fn poll_rules(http: &Client, from: &Address, shared: &AgentState) {
     let (mut version, mut has_failed) = (None::<String>, false);
     loop {
         let call = http.get(&from.url).query(&[("version", &version)]);

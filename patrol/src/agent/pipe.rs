@@ -174,7 +174,7 @@ impl Pipe {
                     let program = entry.program.as_str().unwrap_or(JOURNAL);
                     let unit = if entry.unit.is_empty() { program } else { &entry.unit };
                     while self.logs.len() >= UNITS && !self.logs.contains_key(unit) {
-                        forget(&mut self.logs, now, out);
+                        evict_idlest_unit(&mut self.logs, now, out);
                     }
                     let log = self.logs.entry(unit.to_string()).or_insert_with(|| unit_log(node, unit));
                     let text = if entry.message.is_array() { with_text(line) } else { None };
@@ -276,7 +276,7 @@ fn journalctl_command(cursor: &str, is_following: bool) -> Command {
 
 /// Stops following the unit that was silent for longest, and ends its findings.
 /// Prefers units without a `missing` rule, and among those, units without an active finding.
-fn forget(logs: &mut HashMap<String, Log>, now: Timestamp, out: &mut Vec<Finding>) {
+fn evict_idlest_unit(logs: &mut HashMap<String, Log>, now: Timestamp, out: &mut Vec<Finding>) {
     let rank = |log: &Log| (!log.memory.missing.is_empty(), log.memory.has_active_count(), log.last_read);
     let oldest = logs.iter().min_by_key(|(_, log)| rank(log)).map(|(unit, _)| unit.clone());
     if let Some(mut log) = oldest.and_then(|unit| logs.remove(&unit)) {
@@ -362,7 +362,7 @@ mod tests {
         }
         pipe.logs.get_mut("session-2.scope").unwrap().last_read = Timestamp::MAX;
         for unit in ["session-2.scope", "session-1.scope"] {
-            forget(&mut pipe.logs, Timestamp::now(), &mut found);
+            evict_idlest_unit(&mut pipe.logs, Timestamp::now(), &mut found);
             assert!(!pipe.logs.contains_key(unit), "{unit}");
         }
     }

@@ -35,7 +35,7 @@ pub struct ApiServer {
 struct PodList {
     #[serde(default)]
     metadata: Meta,
-    items: Vec<Pod>,
+    items: Vec<ListedPod>,
 }
 
 #[derive(Default, Deserialize)]
@@ -45,7 +45,7 @@ struct Meta {
 }
 
 #[derive(Deserialize)]
-struct Pod {
+struct ListedPod {
     metadata: PodMeta,
 }
 

@@ -76,7 +76,7 @@ pub struct Reader {
 }
 
 /// The result of one search for logs.
-struct Discovery {
+struct DiscoveredLogs {
     logs: Vec<DiscoveredLog>,
     /// False if the folder of container logs could not be listed. A log that is missing from `logs`
     /// may then still exist.
@@ -235,7 +235,7 @@ impl Reader {
     /// Adds new logs, and removes logs that have ended.
     fn search(&mut self) {
         self.restart_ended_pipes();
-        let Discovery { mut logs, is_complete } = discover_logs(&self.options);
+        let DiscoveredLogs { mut logs, is_complete } = discover_logs(&self.options);
         for log in &mut logs {
             log.source.insert("node".into(), self.options.node.clone());
         }
@@ -369,7 +369,7 @@ impl Reader {
         let logs =
             self.tails.iter_mut().map(|tail| &mut tail.log).chain(self.pipes.iter_mut().flat_map(Pipe::logs));
         for log in logs.filter(|log| scope == PatternScope::AllLogs || log.has_new_patterns()) {
-            let patterns = log.patterns(hide);
+            let patterns = log.take_patterns(hide);
             if !patterns.is_empty() {
                 self.report.patterns.push(Patterns { source: log.source.clone(), patterns });
             }
@@ -443,8 +443,8 @@ fn open_standard_input(node: &str) -> Pipe {
     Pipe::input(Log::new("stdin", source, Default::default(), Timestamp::MIN), Timestamp::now())
 }
 
-fn discover_logs(options: &AgentOptions) -> Discovery {
-    let mut discovery = Discovery { logs: Vec::new(), is_complete: true };
+fn discover_logs(options: &AgentOptions) -> DiscoveredLogs {
+    let mut discovery = DiscoveredLogs { logs: Vec::new(), is_complete: true };
     if let Some(folder) = &options.containers {
         match containers(folder) {
             Ok(logs) => discovery.logs.extend(logs),

@@ -142,7 +142,7 @@ impl Tail {
         // Check only the original file for truncation. logrotate's copy can be shorter than
         // `offset`, because the program may have written more lines after the copy was made.
         if self.copy.is_none() && metadata.as_ref().is_some_and(is_truncated) {
-            return self.truncated().map(|()| Backlog::Unread);
+            return self.recover_from_truncation().map(|()| Backlog::Unread);
         }
         let end = self.offset + length as u64;
         // The size of a compressed file is unknown. A read that does not fill the buffer marks its
@@ -238,7 +238,7 @@ impl Tail {
     }
 
     /// Logs a read error, unless the previous read failed too.
-    pub fn failed(&mut self, error: &io::Error) {
+    pub fn log_read_error(&mut self, error: &io::Error) {
         if !std::mem::replace(&mut self.has_failed, true) {
             tracing::warn!(%error, log = self.log.name, "cannot read a log");
         }
@@ -287,7 +287,7 @@ impl Tail {
 
     /// After a truncation, continues in the copy that logrotate has made. Without a copy, reads the
     /// truncated file from its start.
-    fn truncated(&mut self) -> io::Result<()> {
+    fn recover_from_truncation(&mut self) -> io::Result<()> {
         let parts = parts(&self.path, self.framing)?;
         match self.copy_in(&parts) {
             Some(at) => {

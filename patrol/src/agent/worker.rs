@@ -104,7 +104,7 @@ impl Worker {
                 Ok(Backlog::Unread) => {}
                 Ok(Backlog::Empty) => return Backlog::Empty,
                 Err(error) => {
-                    tail.failed(&error);
+                    tail.log_read_error(&error);
                     return Backlog::Empty;
                 }
             }

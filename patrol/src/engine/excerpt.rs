@@ -1,6 +1,6 @@
 //! The parts of records that findings show. They are masked and truncated.
 
-use super::mask::personal;
+use super::mask::mask_personal_data;
 use std::collections::VecDeque;
 
 /// Maximum number of records that a finding shows.
@@ -61,7 +61,7 @@ fn mask(hide: fn(&str) -> String, text: &[u8], max_bytes: usize) -> String {
         let is_separator = |byte: &u8| b" \t\n\"',;".contains(byte);
         end = text[..end].iter().rposition(is_separator).unwrap_or(end);
     }
-    let mut text = personal(&hide(&String::from_utf8_lossy(&text[..end])));
+    let mut text = mask_personal_data(&hide(&String::from_utf8_lossy(&text[..end])));
     text.truncate(text.floor_char_boundary(max_bytes));
     text
 }

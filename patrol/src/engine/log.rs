@@ -66,7 +66,7 @@ impl<'a> CounterSpec<'a> {
     }
 }
 
-/// Statistics of a message pattern since the last call of [`Log::patterns`].
+/// Statistics of a message pattern since the last call of [`Log::take_patterns`].
 struct PatternStats {
     count: u64,
     first_seen: Timestamp,
@@ -75,7 +75,7 @@ struct PatternStats {
     is_watched: bool,
     /// The key of the counter that reports this pattern as new.
     counter_key: Option<String>,
-    /// True until [`Log::patterns`] returns this pattern for the first time.
+    /// True until [`Log::take_patterns`] returns this pattern for the first time.
     is_new: bool,
 }
 
@@ -387,13 +387,13 @@ impl Log {
         self.count_record(counter, &MatchedRecord { record, captures: None }, context);
     }
 
-    /// Returns true if there are patterns that [`Log::patterns`] has not returned yet.
+    /// Returns true if there are patterns that [`Log::take_patterns`] has not returned yet.
     pub fn has_new_patterns(&self) -> bool {
         self.pattern_stats.iter().any(|stats| stats.is_new)
     }
 
     /// Returns the message patterns that occurred since the last call, and resets their counts.
-    pub fn patterns(&mut self, hide: fn(&str) -> String) -> Vec<Pattern> {
+    pub fn take_patterns(&mut self, hide: fn(&str) -> String) -> Vec<Pattern> {
         let has_new = self.has_new_patterns();
         let mut patterns = Vec::new();
         for (index, stats) in self.pattern_stats.iter_mut().enumerate().filter(|(_, stats)| stats.count > 0) {

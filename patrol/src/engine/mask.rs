@@ -20,7 +20,7 @@ const MIN_GROUP_BYTES: usize = 4;
 type PersonalData = (Range<usize>, &'static str);
 
 /// Replaces personal data, and removes terminal colours.
-pub fn personal(text: &str) -> String {
+pub fn mask_personal_data(text: &str) -> String {
     let text = escaped::without_colours(text);
     // An escaped line break or tab ends a word. Each replacement keeps the positions valid.
     let words: Cow<'_, str> = match text.contains('\\') {
@@ -134,7 +134,7 @@ mod tests {
             ("größe 2223-0031-2200-3222, 3782 822463 10005", "größe (card), (card)"),
             ("paid to DE89 3704 0044 0532 0130 00.", "paid to (account)."),
         ] {
-            assert_eq!(personal(text), shown);
+            assert_eq!(mask_personal_data(text), shown);
         }
         for text in [
             "order 4111111111111112",
@@ -146,7 +146,7 @@ mod tests {
             "AB12 CDEF GHIJ",
             "10.0.0.1:8080",
         ] {
-            assert_eq!(personal(text), text);
+            assert_eq!(mask_personal_data(text), text);
         }
     }
 
@@ -160,7 +160,7 @@ mod tests {
             ("AT611904300234573201 EUR 20", "(account) EUR 20"),
             ("ES9121000418450200051332 100 EUR", "(account) 100 EUR"),
         ] {
-            assert_eq!(personal(text), shown);
+            assert_eq!(mask_personal_data(text), shown);
         }
     }
 
@@ -171,7 +171,7 @@ mod tests {
             (r#"{"msg":"a\n4111111111111111\tann@example.org"}"#, r#"{"msg":"a\n(card)\t(email)"}"#),
             ("?to=ann%40example.org&n=4111%201111%201111%201111", "?to=(email)&n=(card)"),
         ] {
-            assert_eq!(personal(text), shown);
+            assert_eq!(mask_personal_data(text), shown);
         }
     }
 }

@@ -22,7 +22,7 @@ const QUIET: SignedDuration = SignedDuration::from_mins(2);
 #[serde(default)]
 pub struct Memory {
     /// Counts, by their [`counter_key`].
-    pub(super) counts: BTreeMap<String, Count>,
+    pub(super) counts: BTreeMap<String, RecordCounter>,
     /// The state of rules that report missing records, by name.
     pub(crate) missing: BTreeMap<String, AbsenceState>,
     /// When each expression of `after` last matched.
@@ -48,7 +48,7 @@ pub(crate) struct ProcessedLines {
 
 /// Counts records that match a rule and have the same `group_values`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Count {
+pub(super) struct RecordCounter {
     pub rule: String,
     pub severity: u8,
     /// The fields that the rule names after `per`, with their masked values.
@@ -118,11 +118,11 @@ impl Memory {
         rule: &LogRule,
         group_values: BTreeMap<String, String>,
         within: SignedDuration,
-    ) -> Option<&mut Count> {
+    ) -> Option<&mut RecordCounter> {
         if !self.counts.contains_key(key) && self.counts.len() >= MAX_COUNTS {
             return None;
         }
-        Some(self.counts.entry(key.to_string()).or_insert_with(|| Count {
+        Some(self.counts.entry(key.to_string()).or_insert_with(|| RecordCounter {
             rule: rule.name.clone(),
             severity: rule.severity,
             group_values,
@@ -187,7 +187,7 @@ impl ActiveFinding {
     }
 }
 
-impl Count {
+impl RecordCounter {
     /// Adds a record. Returns true if there are now `threshold` records within the time `within`.
     pub fn add(&mut self, written: Timestamp, threshold: usize, within: SignedDuration) -> bool {
         let written = written.as_millisecond();

@@ -20,7 +20,7 @@ mod rules;
 mod value;
 
 pub use log::Log;
-pub(crate) use mask::personal;
+pub(crate) use mask::mask_personal_data;
 pub use memory::Memory;
 pub use read::{AfterInput, Engine, MAX_RECORD_BYTES, ReadChunk};
 pub use record::Framing;

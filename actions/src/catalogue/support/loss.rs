@@ -23,7 +23,7 @@ pub fn warn(object: &ObjectRef, before: &Value, after: &Value, blast: &mut Blast
     let Some(lost) = lost else { return false };
     let when = if is_undo { "after an undo, " } else { "" };
     let warning = match lost {
-        Loss::Claims(what) => data_loss(&format!("{when}{kind} {name} {what}"), blast),
+        Loss::Claims(what) => record_data_loss(&format!("{when}{kind} {name} {what}"), blast),
         Loss::Other(what) => format!("{when}{kind} {name} {what}"),
     };
     if is_undo {
@@ -36,9 +36,9 @@ pub fn warn(object: &ObjectRef, before: &Value, after: &Value, blast: &mut Blast
 
 /// Returns a warning if an autoscaler of this workload would cause the deletion of volume claims.
 /// Also sets [`BlastRadius::data_loss`].
-pub fn by_autoscaler(workload: &Value, blast: &mut BlastRadius) -> Option<String> {
+pub fn record_autoscaler_loss(workload: &Value, blast: &mut BlastRadius) -> Option<String> {
     deletes_claims(workload, "whenScaled")
-        .then(|| data_loss("when the HPA removes pods, the StatefulSet deletes their claims", blast))
+        .then(|| record_data_loss("when the HPA removes pods, the StatefulSet deletes their claims", blast))
 }
 
 /// Adds a warning that a person must read before the change runs.
@@ -48,7 +48,7 @@ pub fn demand_approval(warning: String, blast: &mut BlastRadius) {
 }
 
 /// Records that a plan deletes volume claims. Returns the warning for people.
-fn data_loss(what: &str, blast: &mut BlastRadius) -> String {
+fn record_data_loss(what: &str, blast: &mut BlastRadius) -> String {
     let warning = format!("{what}, with all their data");
     blast.data_loss.get_or_insert_with(|| warning.clone());
     warning
@@ -161,7 +161,7 @@ mod tests {
         for (when, may_be_temporary) in [(scaled, false), (deleted, true)] {
             let notes = vec!["a webhook keeps backups, with all their data".to_string()];
             let mut blast = BlastRadius { notes, ..BlastRadius::default() };
-            assert_eq!(by_autoscaler(&set(3, 0, when), &mut blast).is_none(), may_be_temporary);
+            assert_eq!(record_autoscaler_loss(&set(3, 0, when), &mut blast).is_none(), may_be_temporary);
             assert_eq!(check_temporary(&blast).is_ok(), may_be_temporary);
         }
     }

@@ -16,7 +16,8 @@ use serde_json::{Value, json};
 pub async fn proposal_plot(cluster: &Cluster, request: &Request) -> Result<Option<Plot>, PlanError> {
     let Some(context) = proposal(cluster, request) else { return Ok(None) };
     let subject = LiveTarget::read(&context).await?;
-    let found = autoscaler::outlook(cluster, &subject.reference, &subject.object, &wish(&context)).await?;
+    let found =
+        autoscaler::recompute_forecast(cluster, &subject.reference, &subject.object, &wish(&context)).await?;
     Ok(found.map(|LoadForecast { series, forecast, request: each, .. }| Plot {
         title: format!(
             "{}: cpu (cores), with the current and the proposed capacity",

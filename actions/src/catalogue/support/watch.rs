@@ -90,7 +90,7 @@ impl AppliedProposal {
     async fn compute_forecast(&self, cluster: &Cluster) -> Result<Option<ExpectedLoad>, PlanError> {
         let Some(context) = proposed::proposal(cluster, &self.request) else { return Ok(None) };
         let wish = wish(&context);
-        let found = autoscaler::outlook(cluster, &self.workload, &self.object, &wish).await?;
+        let found = autoscaler::recompute_forecast(cluster, &self.workload, &self.object, &wish).await?;
         let Some(LoadForecast { series, forecast, relation, request: size }) = found else { return Ok(None) };
         let (Some(step), Some(first)) = (series.step(), series.time_at(series.values().len())) else {
             return Ok(None);

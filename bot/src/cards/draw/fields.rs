@@ -1,6 +1,6 @@
 //! The labelled facts on the card of a request.
 
-use super::{state::temporary, time, title::image_change, upper};
+use super::{state::temporary_until, time, title::image_change, upper};
 use crate::cards::{
     field::{CardField, FieldRole},
     visible::without_markup,
@@ -33,7 +33,7 @@ pub(super) fn fields(view: &RequestView) -> Vec<CardField> {
         let lines = plan.diff.lines().count();
         all.push(warning(format!("Long diff: read all {lines} lines on the request's page")));
     }
-    let temporary = temporary(view);
+    let temporary = temporary_until(view);
     let waits_until = run.and_then(|run| run.waits_until).filter(|_| temporary.is_none());
     let starts = match request.state {
         RequestState::Awaiting | RequestState::Planned => ask.not_before,

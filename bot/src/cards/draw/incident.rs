@@ -292,7 +292,7 @@ fn status(incident: &Incident, handling: &Handling, fix: Fix) -> String {
 }
 
 /// Returns the tone and status of an incident in lists, without loading the request of its fix.
-pub fn standing(incident: &Incident, handling: &Handling, needs_approval: bool) -> (Tone, String) {
+pub fn tone_and_status(incident: &Incident, handling: &Handling, needs_approval: bool) -> (Tone, String) {
     let state = if needs_approval { RequestState::Awaiting } else { RequestState::Running };
     let fix = handling.request.map(|request| (request, state));
     (tone(incident, handling, fix), status(incident, handling, fix))

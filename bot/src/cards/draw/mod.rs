@@ -11,7 +11,7 @@ mod text;
 mod title;
 
 pub use fields::requester;
-pub use incident::{end as incident_end, fix_result, incident, incident_details, notice, standing};
+pub use incident::{end as incident_end, fix_result, incident, incident_details, notice, tone_and_status};
 pub use ledger::format_time as time;
 pub use line::{decided, ending, message, needs_approval, not_paged, recovery, result};
 pub use request::{alarm, details, plain_value, question, request};

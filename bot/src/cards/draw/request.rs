@@ -4,7 +4,7 @@ use super::{
     badge,
     fields::fields,
     head,
-    state::{failed_verification, is_past_time, sentence, status, temporary, view_tone},
+    state::{failed_verification, has_expired, sentence, status, temporary_until, view_tone},
     steps::{checks, steps},
     time,
     title::{change, title},
@@ -31,7 +31,7 @@ use std::collections::BTreeMap;
 pub fn request(view: &RequestView, labels: &BTreeMap<String, String>, now: Timestamp) -> Card {
     let request = &view.request;
     let plan = &request.plan;
-    let past_time = is_past_time(request, now);
+    let past_time = has_expired(request, now);
     let asked = view.asks();
     let code = match asked.map(|asked| &asked.asks) {
         // The runbook shows this value to people before they approve the rest of its plan.
@@ -194,7 +194,7 @@ fn buttons(view: &RequestView, past_time: bool) -> Vec<Button> {
     if !request.state.is_final() && !past_time && request.cancel.is_none() {
         let has_started = matches!(request.state, RequestState::Running | RequestState::Verifying);
         let label = match has_started {
-            true if temporary(view).is_some() => "End early",
+            true if temporary_until(view).is_some() => "End early",
             true => "Stop",
             false => "Withdraw request",
         };

@@ -14,7 +14,7 @@ const REASON: usize = 200;
 
 /// Whether a request has expired, even if no worker has stored that state yet. An expired request
 /// cannot run (G2).
-pub(super) fn is_past_time(request: &Request, now: Timestamp) -> bool {
+pub(super) fn has_expired(request: &Request, now: Timestamp) -> bool {
     let open = matches!(request.state, RequestState::Awaiting | RequestState::Approved);
     open && request.expires_at.is_some_and(|at| at <= now)
 }
@@ -25,7 +25,7 @@ fn waits(view: &RequestView) -> bool {
 }
 
 /// Returns when an active temporary change ends.
-pub(super) fn temporary(view: &RequestView) -> Option<Timestamp> {
+pub(super) fn temporary_until(view: &RequestView) -> Option<Timestamp> {
     view.request.plan.temporary_until(&view.steps).filter(|_| view.request.cancel.is_none())
 }
 
@@ -33,7 +33,7 @@ pub(super) fn temporary(view: &RequestView) -> Option<Timestamp> {
 pub fn view_tone(view: &RequestView, now: Timestamp) -> Tone {
     let request = &view.request;
     match request.state {
-        _ if is_past_time(request, now) => Tone::Neutral,
+        _ if has_expired(request, now) => Tone::Neutral,
         _ if view.asks().is_some() => Tone::Waiting,
         state if request.ask.break_glass && !state.is_final() => Tone::Urgent,
         _ => request_tone(request),
@@ -67,7 +67,7 @@ pub fn state_words(state: RequestState) -> String {
 /// Returns the state of a request in a few words. Cards and all lists use these words.
 pub fn status(view: &RequestView, now: Timestamp) -> String {
     let request = &view.request;
-    if is_past_time(request, now) {
+    if has_expired(request, now) {
         return "Expired".into();
     }
     match (request.state, &request.decision) {
@@ -83,7 +83,7 @@ pub fn status(view: &RequestView, now: Timestamp) -> String {
         (RequestState::Approved, _) => "Queued".into(),
         _ if view.asks().is_some() => "Needs a decision".into(),
         (RequestState::Running | RequestState::Verifying, _) if request.cancel.is_some() => "Stopping".into(),
-        (RequestState::Running, _) if temporary(view).is_some() => "In effect".into(),
+        (RequestState::Running, _) if temporary_until(view).is_some() => "In effect".into(),
         (RequestState::Running, _) if waits(view) => "Waiting".into(),
         _ if is_not_undone(request) => "Not undone".into(),
         (state, _) => state_words(state),
@@ -132,7 +132,7 @@ pub(super) fn sentence(view: &RequestView, past_time: bool) -> Option<String> {
             // Report a failing undo even if somebody has cancelled the temporary change.
             _ if view.run.as_ref().is_some_and(|run| run.undo_is_late) => progress().unwrap_or_default(),
             (Some(by), None) => format!("{}. It stops at the next safe point.", cancelled_by(request, by)),
-            (None, None) if temporary(view).is_some() => {
+            (None, None) if temporary_until(view).is_some() => {
                 "This change is temporary. Petrel undoes it when it expires.".into()
             }
             (None, None) => progress().unwrap_or_default(),

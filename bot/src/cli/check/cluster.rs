@@ -99,7 +99,7 @@ async fn rights(cluster: &Cluster, policy: &Policy, what: &str, report: &CheckRe
 async fn prometheus(cluster: &Cluster, report: &mut CheckReport) {
     let Ok(prometheus) = cluster.prometheus() else { return };
     let what = format!("Prometheus for cluster {}", cluster.name());
-    match prometheus.look(Timestamp::now()).await {
+    match prometheus.health(Timestamp::now()).await {
         Ok(look) if look.missing.is_empty() => {
             let latency = look.latency.as_millis();
             report.ok(

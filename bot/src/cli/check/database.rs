@@ -12,7 +12,7 @@ pub async fn check(config: &Config, report: &mut CheckReport) {
             return report.error("database", &explain(&error), fix);
         }
     };
-    if let Err(error) = look(&database.ledger, report).await {
+    if let Err(error) = check_ledger(&database.ledger, report).await {
         let fix = match error {
             LedgerError::ReadOnly => "use the primary server in [database] url, and allow writes there",
             LedgerError::WrongKeys => {
@@ -44,7 +44,7 @@ pub async fn check(config: &Config, report: &mut CheckReport) {
     }
 }
 
-async fn look(ledger: &Ledger, report: &mut CheckReport) -> Result<(), LedgerError> {
+async fn check_ledger(ledger: &Ledger, report: &mut CheckReport) -> Result<(), LedgerError> {
     let version = ledger.ping().await?;
     ledger.check_keys().await?;
     report.ok("database", &format!("PostgreSQL {version}, schema up to date"));

@@ -107,7 +107,7 @@ fn rooms(config: &Config, report: &CheckReport) {
     }
     for cluster in &config.clusters {
         for notice in [Notice::Unknown, Notice::BreakGlass] {
-            if config.hearing(notice, &cluster.name).next().is_none() {
+            if config.rooms_for_notice(notice, &cluster.name).next().is_none() {
                 report.warn(
                     &format!("cluster {}", cluster.name),
                     &format!("no room gets its \"{}\" notices", notice.as_str()),
@@ -158,7 +158,7 @@ fn healing(config: &Config, report: &mut CheckReport) {
         );
     }
     for cluster in &config.clusters {
-        if config.hearing(Notice::Incidents, &cluster.name).next().is_none() {
+        if config.rooms_for_notice(Notice::Incidents, &cluster.name).next().is_none() {
             report.warn(
                 &format!("cluster {}", cluster.name),
                 "no room gets its \"incidents\" notices, so Petrel cannot notify anybody",

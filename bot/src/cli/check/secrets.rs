@@ -28,7 +28,11 @@ fn files(config: &Config) -> BTreeSet<PathBuf> {
         found.extend(cluster.kubeconfig.iter().chain(&cluster.token_file).cloned());
     }
     if let Ok(table) = text.parse() {
-        named_in(&toml::Value::Table(table), config.file.parent().unwrap_or(Path::new("")), &mut found);
+        collect_secret_paths(
+            &toml::Value::Table(table),
+            config.file.parent().unwrap_or(Path::new("")),
+            &mut found,
+        );
     }
     if let DatabaseSource::Url { url, owner_url } = &config.database.source {
         let urls = [Some(url), owner_url.as_ref()].into_iter().flatten().map(ExposeSecret::expose_secret);
@@ -40,7 +44,7 @@ fn files(config: &Config) -> BTreeSet<PathBuf> {
 }
 
 /// Collects the values of keys such as `token_file`, but not of certificates, which are public.
-fn named_in(value: &toml::Value, base: &Path, found: &mut BTreeSet<PathBuf>) {
+fn collect_secret_paths(value: &toml::Value, base: &Path, found: &mut BTreeSet<PathBuf>) {
     match value {
         toml::Value::Table(table) => {
             for (key, value) in table {
@@ -51,11 +55,13 @@ fn named_in(value: &toml::Value, base: &Path, found: &mut BTreeSet<PathBuf>) {
                     {
                         found.insert(base.join(file));
                     }
-                    _ => named_in(value, base, found),
+                    _ => collect_secret_paths(value, base, found),
                 }
             }
         }
-        toml::Value::Array(values) => values.iter().for_each(|value| named_in(value, base, found)),
+        toml::Value::Array(values) => {
+            values.iter().for_each(|value| collect_secret_paths(value, base, found))
+        }
         _ => {}
     }
 }

@@ -289,9 +289,9 @@ communications:
         let room = |id: &str| config.room(&ledger::RoomId(id.into())).unwrap();
         let (ops, dev, news) =
             (room("slack:WORKSPACE:OPSEU"), room("slack:WORKSPACE:DEV"), room("discord:SERVER:77"));
-        assert!(ops.takes("restart") && !ops.notices.is_empty());
-        assert!(dev.takes("logs") && !dev.takes("restart") && dev.notices.is_empty());
-        assert!(!news.takes("logs") && !news.notices.is_empty());
+        assert!(ops.allows_command("restart") && !ops.notices.is_empty());
+        assert!(dev.allows_command("logs") && !dev.allows_command("restart") && dev.notices.is_empty());
+        assert!(!news.allows_command("logs") && !news.notices.is_empty());
         let policy = Policy::parse("policy.toml", &translated.policy).unwrap();
         assert!(policy.enables_action("restart"));
         assert!(!Policy::parse("policy.toml", &super::policy(false)).unwrap().enables_action("restart"));

@@ -73,7 +73,7 @@ impl Patrol {
 
 impl AgentArgs {
     fn run(self) -> Result<ExitCode> {
-        without_huge_pages();
+        restart_without_huge_pages();
         if self.containers.is_none() && self.files.is_empty() && !self.journal && !self.stdin {
             bail!(
                 "say which logs to follow: --containers /var/log/pods, --file \"/var/log/*.log\", --journal or --stdin"
@@ -90,7 +90,7 @@ impl AgentArgs {
         let rules = match self.rules {
             Some(folder) => {
                 let mut folder = RuleFolder::open(folder)?;
-                RuleOrigin::Own(Box::new(move || folder.changed()))
+                RuleOrigin::Own(Box::new(move || folder.reload_if_changed()))
             }
             None => RuleOrigin::Petrel,
         };
@@ -114,7 +114,7 @@ impl AgentArgs {
 
 /// Restarts the program with huge pages turned off. The allocator would request huge pages at the
 /// start and leave them mostly unused. They would make up a third of the agent's memory.
-fn without_huge_pages() {
+fn restart_without_huge_pages() {
     let has_them = transparent_huge_pages_are_disabled() == Ok(false);
     if has_them
         && disable_transparent_huge_pages(true).is_ok()

@@ -34,7 +34,7 @@ impl RuleFolder {
 
     /// Returns the rules if they have changed. If the new rules have errors, logs the errors and
     /// keeps the old rules.
-    pub fn changed(&mut self) -> Option<RuleSet> {
+    pub fn reload_if_changed(&mut self) -> Option<RuleSet> {
         if let Some(first) = self.first.take() {
             return Some(first);
         }
@@ -93,7 +93,7 @@ mod tests {
         write("log \"a\" { match \"x\" }", 0o644);
         let mut rules = RuleFolder::open(folder.path().into()).unwrap();
         let mut names = || {
-            let looks: Vec<_> = (0..3).filter_map(|_| rules.changed()).collect();
+            let looks: Vec<_> = (0..3).filter_map(|_| rules.reload_if_changed()).collect();
             looks.into_iter().flat_map(|set| set.rules).map(|rule| rule.name).collect::<Vec<_>>()
         };
         assert_eq!(names(), ["a"]);

@@ -96,7 +96,7 @@ async fn reply_missing_target(
     let namespace = target.namespace.as_deref().unwrap_or_default();
     let why = format!("{} {namespace}/{} does not exist", target.kind, target.name);
     let card = no_plan_card(app, target, canonical, why);
-    let card = app.with_age(card, std::slice::from_ref(&target.cluster), caller.now).await?;
+    let card = app.with_staleness_note(card, std::slice::from_ref(&target.cluster), caller.now).await?;
     let suggestion = private_suggestion(app, caller, canonical, &card).await;
     Ok(suggestion.unwrap_or_else(|| Reply::private_error(card)))
 }

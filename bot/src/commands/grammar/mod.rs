@@ -21,7 +21,7 @@ pub(crate) use arguments::{AT, CLUSTER, DRY_RUN, NAMESPACE, WHY};
 pub use complete::{CompletionNames, complete};
 pub use form::{Field, FieldType, fields, line};
 pub use kubectl::ignored_options_note;
-pub use moved::{moved, object};
+pub use moved::{object, replace_target};
 pub use own::{OwnCommand, of_button};
 pub use parsed::{AskLine, OwnLine, ParseContext, ParsedCommand, QueryLine};
 pub use reference::{CommandHelp, command_help, described, overview, reference, summary};

@@ -19,7 +19,7 @@ pub fn object(line: &str) -> Option<(Option<&'static str>, String)> {
 
 /// Replaces the object of a command, including its namespace and cluster. Does not check that the
 /// new command is valid.
-pub fn moved(line: &str, object: &Target) -> Option<String> {
+pub fn replace_target(line: &str, object: &Target) -> Option<String> {
     let mut texts = without_place(texts(line)?);
     let at = position(&texts)?;
     let typed = texts[at].split_once('/').map(|(kind, _)| kind.to_string());
@@ -92,11 +92,11 @@ mod tests {
             ("get deploy checkout -A", "get deploy/checkout -n shop -c staging"),
             ("run-on deploy/x -- du -c /var", "run-on deploy/checkout -n shop -c staging -- du -c /var"),
         ] {
-            assert_eq!(moved(line, &checkout).as_deref(), Some(expected));
+            assert_eq!(replace_target(line, &checkout).as_deref(), Some(expected));
         }
         let database = Target::new("staging", Some("shop"), "StatefulSet", "db");
         assert_eq!(
-            moved("restart deploy/db", &database).unwrap(),
+            replace_target("restart deploy/db", &database).unwrap(),
             "restart statefulset/db -n shop -c staging"
         );
         assert_eq!(object("logs deploy/cart --tail 5"), Some((Some("Deployment"), "cart".into())));

@@ -114,7 +114,7 @@ pub(super) async fn approval(
     let until = Instant::now() + Duration::from_secs(wait.min(LONGEST_WAIT));
     let changes = |wake: &Wake| matches!(wake, Wake::Request(_));
     let mut ticker =
-        Ticker::new(LOOK_EVERY, &app.stop).woken_by(app.ledger.wakes(), changes, LOOK_AT_MOST_EVERY);
+        Ticker::new(LOOK_EVERY, &app.stop).woken_by(app.ledger.subscribe(), changes, LOOK_AT_MOST_EVERY);
     loop {
         let goes_on = ticker.next().await;
         let view = app.view_for(&who(&app, &actor).await?, id, Timestamp::now()).await?;

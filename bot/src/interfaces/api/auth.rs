@@ -29,7 +29,7 @@ impl FromRequestParts<App> for Bearer {
     type Rejection = ApiProblem;
 
     async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Self, ApiProblem> {
-        let token = bearer::sent(&parts.headers).ok_or_else(unknown)?;
+        let token = bearer::token_from_headers(&parts.headers).ok_or_else(unknown)?;
         let actor: Actor = match bearer::find(&app.config.api, |known| &known.token, token) {
             // The configuration allows only names that are valid in identities.
             Some(known) => format!("api:{}", known.name).parse().map_err(|_| unknown())?,

@@ -65,7 +65,7 @@ pub(super) async fn ask(
         // The caller has just made this request, and so may read it.
         Reply::Request(new) if new.id == id => {
             let view = read(&app, &actor, id).await?;
-            let card = request::with_earlier(&app, &view, Timestamp::now()).await;
+            let card = request::request_with_warnings(&app, &view, Timestamp::now()).await;
             Ok(Json(CommandResponse { request: Some(ApiRequest::full(&view, &card)), card: None }))
         }
         Reply::Request(request) => {

@@ -52,19 +52,19 @@ pub(super) async fn one(
     Query(period): Query<Period>,
 ) -> Result<Markup, ErrorPage> {
     let (who, now) = (viewer.who(), Timestamp::now());
-    let cluster = known(&app, &who, &name, now).ok_or(NO_SUCH)?;
+    let cluster = visible_cluster(&app, &who, &name, now).ok_or(NO_SUCH)?;
     let subject = TimelineSubject { cluster: name.clone(), namespace: None, object: None };
     let events = ["events", "--since", "1h", "-A", "-c", &name];
     let (health, found, happened, capacity, events) = futures::join!(
         clusters::health(&app, cluster.clone()),
         readable(&app, &who, &name, None, now),
-        happened(&app, &who, &subject, now),
+        recent_history(&app, &who, &subject, now),
         runs_out(&app, &who, &cluster, now),
         ask(&app, &who, &events, now)
     );
     let (objects, missing) = found?;
     let (running, rest) = split(objects);
-    let is_taken = |command: &str| rooms(&app, &viewer).any(|room| room.takes(command));
+    let is_taken = |command: &str| rooms(&app, &viewer).any(|room| room.allows_command(command));
     Ok(page(
         &name,
         CurrentPage::Clusters,
@@ -102,12 +102,13 @@ pub(super) async fn namespace(
     Query(period): Query<Period>,
 ) -> Result<Markup, ErrorPage> {
     let (who, now) = (viewer.who(), Timestamp::now());
-    let cluster = known(&app, &who, &name, now).filter(|_| is_dns_label(&namespace)).ok_or(NO_SUCH)?;
+    let cluster =
+        visible_cluster(&app, &who, &name, now).filter(|_| is_dns_label(&namespace)).ok_or(NO_SUCH)?;
     let subject = TimelineSubject { cluster: name.clone(), namespace: Some(namespace.clone()), object: None };
     let events = ["events", "--since", "1h", "-n", &namespace, "-c", &name];
     let (found, happened, events) = futures::join!(
         readable(&app, &who, &name, Some(&namespace), now),
-        happened(&app, &who, &subject, now),
+        recent_history(&app, &who, &subject, now),
         ask(&app, &who, &events, now)
     );
     let (objects, missing) = found?;
@@ -139,7 +140,7 @@ pub(super) async fn namespace(
 }
 
 /// Returns the cluster, unless its existence is hidden from `who`.
-pub(super) fn known(app: &App, who: &Principal, name: &str, now: Timestamp) -> Option<Cluster> {
+pub(super) fn visible_cluster(app: &App, who: &Principal, name: &str, now: Timestamp) -> Option<Cluster> {
     let shown = app.clusters_for(who, now).listed;
     shown.iter().any(|one| one == name).then(|| app.clusters.get(name).ok()).flatten()
 }
@@ -171,7 +172,7 @@ fn split(objects: Vec<KnownObject>) -> (Vec<KnownObject>, Vec<KnownObject>) {
 }
 
 /// Returns recent changes and events of a place or an object that `who` may see.
-pub(super) async fn happened(
+pub(super) async fn recent_history(
     app: &App,
     who: &Principal,
     subject: &TimelineSubject,

@@ -109,7 +109,7 @@ async fn draw(
     plan: Option<Card>,
 ) -> Result<Markup, ErrorPage> {
     let fields = grammar::fields(name).ok_or(NONE)?;
-    let takes = |room: &&Room| room.takes(name);
+    let takes = |room: &&Room| room.allows_command(name);
     let rooms: Vec<&Room> = rooms::rooms(app, viewer).filter(takes).collect();
     let chosen = rooms.iter().find(|room| values.get(ROOM).is_some_and(|name| name == room.name()));
     const CLOSED: ErrorPage = ErrorPage::NotFound("None of your rooms allows this command.");

@@ -223,7 +223,7 @@ pub(super) async fn read(
         asked.push(view);
     }
     asked.sort_by_key(|view| view.request.created_at);
-    let answers = app.ledger.investigated(id).await?.into_iter();
+    let answers = app.ledger.investigation_answers(id).await?.into_iter();
     // Show an investigation of a cluster with impersonation only to the person who requested it.
     // The language model read the cluster with that person's rights.
     let decides = |access: &Access| app.clusters.get(&access.cluster).is_ok_and(|one| one.impersonates());

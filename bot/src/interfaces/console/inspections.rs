@@ -1,6 +1,6 @@
 //! The pages `/inspections` and `/inspections/{cluster}`: findings of inspections, also as a file.
 
-use super::cluster::known;
+use super::cluster::visible_cluster;
 use super::draw::findings::{self, FindingsReport};
 use super::draw::layout::{CurrentPage, page};
 use super::problem::ErrorPage;
@@ -52,7 +52,7 @@ pub(super) async fn one(
     Query(ReportQuery { format }): Query<ReportQuery>,
 ) -> Result<Response, ErrorPage> {
     let (who, now) = (viewer.who(), Timestamp::now());
-    known(&app, &who, &name, now).ok_or(ErrorPage::NotFound("This cluster does not exist."))?;
+    visible_cluster(&app, &who, &name, now).ok_or(ErrorPage::NotFound("This cluster does not exist."))?;
     let results = app.findings_for(&who, &name, now).await?;
     let report = FindingsReport { cluster: &name, results: &results, has_links: format.is_none() };
     let file = |end: &str| (CONTENT_DISPOSITION, format!("attachment; filename=\"inspection-{name}.{end}\""));

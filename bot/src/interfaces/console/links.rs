@@ -30,7 +30,7 @@ pub fn links(app: &App, viewer: &Viewer, target: &Target) -> (Vec<CommandLink>, 
         let address = address::command(command, &target.cluster, target.namespace.as_deref(), &typed, fields);
         CommandLink { address, label: label.into(), about: about.into() }
     };
-    let is_taken = |command: &str| rooms(app, viewer).any(|room| room.takes(command));
+    let is_taken = |command: &str| rooms(app, viewer).any(|room| room.allows_command(command));
     let fitting: Vec<_> = catalogue()
         .into_iter()
         .filter(|action| action.definition().targets.kinds.contains(&target.kind.as_str()))

@@ -1,6 +1,6 @@
 //! Live updates through server-sent events. One `LISTEN` connection to the database informs all
-//! streams of the process (`Ledger::wakes`). A stream then reads only the changed message. After
-//! lost notifications, it reads everything that changed since its last event.
+//! streams of the process (`Ledger::subscribe`). A stream then reads only the changed message.
+//! After lost notifications, it reads everything that changed since its last event.
 
 use super::{
     draw::{
@@ -120,7 +120,7 @@ pub(super) async fn events(
     let resumed = headers.get("last-event-id").and_then(|id| id.to_str().ok()?.parse().ok());
     let seen = resumed.or(query.since).and_then(|micros| Timestamp::from_microsecond(micros).ok());
     // Subscribe before reading, so that the page misses no change.
-    let wakes = app.ledger.wakes();
+    let wakes = app.ledger.subscribe();
     let (out, events) = mpsc::channel(16);
     let seen = seen.unwrap_or_else(Timestamp::now);
     let feed = PageStream { app, viewer, page, seen, last_incident: None, wakes, out };
@@ -210,7 +210,8 @@ impl PageStream {
         if self.send(hello).await == Browser::Gone || self.catch_up().await? == Browser::Gone {
             return Ok(());
         }
-        let mut menu_updates = MenuUpdates { wakes: self.app.ledger.wakes(), read_at: Some(Instant::now()) };
+        let mut menu_updates =
+            MenuUpdates { wakes: self.app.ledger.subscribe(), read_at: Some(Instant::now()) };
         loop {
             let changed = tokio::select! {
                 changed = self.next_change() => changed,
@@ -284,7 +285,7 @@ impl PageStream {
                 let missed = self
                     .app
                     .ledger
-                    .room_changed(room, &self.viewer.actor, since, MAX_CATCH_UP_CHANGES)
+                    .changed_message_ids(room, &self.viewer.actor, since, MAX_CATCH_UP_CHANGES)
                     .await?;
                 self.send_messages(missed).await
             }

@@ -97,7 +97,7 @@ pub fn router() -> Router<App> {
         .route("/help", get(help::page_of))
         .route("/sign-in", get(sign_in::page).post(sign_in::submit))
         .route("/sign-in/oidc", get(oidc::begin))
-        .route("/sign-in/oidc/done", get(oidc::done))
+        .route("/sign-in/oidc/done", get(oidc::handle_callback))
         .route("/sign-out", post(sign_in::leave))
         .route("/terminal", get(terminal::page).post(terminal::allow))
         .route("/people/link", post(unknown_identity::link))
@@ -106,7 +106,7 @@ pub fn router() -> Router<App> {
         .fallback(|| async { ErrorPage::NotFound("This page does not exist.") })
         .layer(DefaultBodyLimit::max(FORM_BYTES))
         .layer(Extension(Arc::new(sign_in::Failures::default())))
-        .layer(Extension(oidc::Discovery::default()))
+        .layer(Extension(oidc::ProviderCache::default()))
         .layer(Extension(Arc::new(live::Streams::default())))
         .layer(middleware::from_fn(guard::headers))
 }

@@ -3,7 +3,7 @@
 
 use super::address;
 use super::charts::Period;
-use super::cluster::{happened, known};
+use super::cluster::{recent_history, visible_cluster};
 use super::draw::object::Object;
 use super::links::{MEASURED, links};
 use super::problem::ErrorPage;
@@ -25,7 +25,7 @@ pub(super) async fn page(
     Query(period): Query<Period>,
 ) -> Result<Markup, ErrorPage> {
     let (who, now) = (viewer.who(), Timestamp::now());
-    let found = known(&app, &who, &cluster, now).ok_or(NO_SUCH)?;
+    let found = visible_cluster(&app, &who, &cluster, now).ok_or(NO_SUCH)?;
     let kind = by_word(&kind).ok_or(NO_SUCH)?;
     let has_place =
         if kind.namespaced { is_dns_label(&namespace) } else { namespace == address::NO_NAMESPACE };
@@ -44,7 +44,7 @@ pub(super) async fn page(
     let (state, events, happened) = futures::join!(
         ask(&app, &who, &describe, now),
         ask(&app, &who, &events, now),
-        happened(&app, &who, &subject, now)
+        recent_history(&app, &who, &subject, now)
     );
     let mut objectives = app.objectives_for(&who, now).await;
     objectives.retain(|one| one.objective.target == target);

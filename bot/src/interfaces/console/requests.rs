@@ -11,7 +11,7 @@ use crate::app::App;
 use crate::cards::{
     Button, ButtonStyle, Card, CardField, ListedRequest,
     draw::state_words,
-    request::{warn_of_takeover, with_earlier},
+    request::{request_with_warnings, warn_of_takeover},
     visible,
 };
 use crate::timeline::TimelineSubject;
@@ -227,8 +227,8 @@ pub(super) async fn live(
     let Some(view) = view else { return Ok(None) };
     let filter = EntryFilter { request: Some(id), limit: ENTRIES, ..EntryFilter::default() };
     let entries = app.ledger.entries(&filter).await?;
-    let given_up = app.ledger.given_up(id).await?;
-    let card = with_earlier(app, &view, now).await;
+    let given_up = app.ledger.abandoned_deliveries(id).await?;
+    let card = request_with_warnings(app, &view, now).await;
     let Some(card) = app.card_for_person(&viewer.who(), card, now) else { return Ok(None) };
     let (mut card, room) = card_with_room(app, viewer, card, view.request.ask.room.as_ref());
     if let Some(incident) = open_incident(app, viewer, &view.request, now).await? {

@@ -106,8 +106,9 @@ async fn draw_room(
     let default = config.and_then(|room| room.cluster.as_ref());
     let heals = !app.healer.rules.current().all().is_empty();
     let is_drilled = |name: &&String| {
-        config.is_some_and(|room| room.takes(action_name::DRILL) && room.hears(Notice::Incidents, name))
-            && app.clusters.get(name).is_ok_and(|cluster| !cluster.is_production())
+        config.is_some_and(|room| {
+            room.allows_command(action_name::DRILL) && room.gets_notice(Notice::Incidents, name)
+        }) && app.clusters.get(name).is_ok_and(|cluster| !cluster.is_production())
     };
     let clicks = ButtonFields { csrf: viewer.csrf.clone(), room: room.to_string(), page: CardPage::Room };
     Ok(RoomPage {

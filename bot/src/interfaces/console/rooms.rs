@@ -17,7 +17,7 @@ pub fn rooms<'a>(app: &'a App, viewer: &'a Viewer) -> impl Iterator<Item = &'a c
 
 /// Whether the viewer can use the form of an action.
 pub fn offers(app: &App, viewer: &Viewer, action: &str) -> bool {
-    app.policy.current().enables_action(action) && rooms(app, viewer).any(|room| room.takes(action))
+    app.policy.current().enables_action(action) && rooms(app, viewer).any(|room| room.allows_command(action))
 }
 
 pub fn room_id(app: &App, viewer: &Viewer, room: &str) -> Result<RoomId, ErrorPage> {

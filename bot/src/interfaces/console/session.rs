@@ -159,7 +159,7 @@ fn actor_of(person: &str) -> Result<Actor, ErrorPage> {
 }
 
 /// Starts a session for a person from the identity provider. Returns its cookie.
-pub async fn begin_provided(
+pub async fn begin_oidc(
     app: &App,
     actor: Actor,
     groups: Vec<String>,
@@ -183,13 +183,13 @@ pub async fn end(app: &App, holder: &SessionUser) -> Result<String, LedgerError>
 }
 
 /// Returns a short-lived proof that somebody has entered the token of this person.
-pub fn shown_token(app: &App, person: &str, now: Timestamp) -> Option<String> {
+pub fn sign_switch_proof(app: &App, person: &str, now: Timestamp) -> Option<String> {
     let token = token_of(app, person)?;
     Some(CookieContent::new(person, now, QUESTION_LASTS).sign(token, Purpose::Instead))
 }
 
-/// Returns the person of a proof from [`shown_token`].
-pub fn person_shown(app: &App, proof: &str, now: Timestamp) -> Option<String> {
+/// Returns the person of a proof from [`sign_switch_proof`].
+pub fn verify_switch_proof(app: &App, proof: &str, now: Timestamp) -> Option<String> {
     let verified = CookieContent::verify(proof, Purpose::Instead, now, |person| token_of(app, person));
     verified.map(|(session, _)| session.person)
 }

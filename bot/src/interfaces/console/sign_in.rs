@@ -74,7 +74,7 @@ pub(super) struct Onward {
 
 /// Returns the path if it belongs to the console, or else `/`. This prevents links to the sign-in
 /// page that redirect to other sites.
-pub(super) fn onward(to: Option<&str>) -> &str {
+pub(super) fn safe_redirect_path(to: Option<&str>) -> &str {
     let fits = |path: &&str| {
         path.starts_with('/')
             && !path.starts_with("//")
@@ -85,7 +85,7 @@ pub(super) fn onward(to: Option<&str>) -> &str {
 
 /// Handles `GET /sign-in`.
 pub(super) async fn page(State(app): State<App>, Query(query): Query<Onward>) -> Markup {
-    draw(onward(query.to.as_deref()), provider(&app), None)
+    draw(safe_redirect_path(query.to.as_deref()), provider(&app), None)
 }
 
 fn provider(app: &App) -> Option<&str> {
@@ -173,14 +173,14 @@ pub(super) async fn submit(
     if !same_origin(&headers) {
         return Err(ErrorPage::Forged);
     }
-    let to = onward(form.to.as_deref());
+    let to = safe_redirect_path(form.to.as_deref());
     if let Some(blocked) = blocked(&app, &failures, client, to) {
         return Ok(blocked);
     }
     let now = Timestamp::now();
     let from = json!({ "address": client.to_string() });
     let person = match &form.instead {
-        Some(proof) => session::person_shown(&app, proof, now),
+        Some(proof) => session::verify_switch_proof(&app, proof, now),
         None => session::person_of(&app, form.token.trim()).map(String::from),
     };
     let Some(person) = person else {
@@ -188,7 +188,7 @@ pub(super) async fn submit(
         failures.add(network, Instant::now());
         let address = network.to_string();
         app.ledger
-            .refused_unknown_identity(
+            .record_unknown_identity_refusal(
                 entry_kind::SIGN_IN_REFUSED,
                 "console:unknown",
                 Some(&address),
@@ -206,7 +206,7 @@ pub(super) async fn submit(
     if let Ok(current) = current {
         if form.instead.is_none()
             && current.actor.as_str() != actor
-            && let Some(proof) = session::shown_token(&app, &person, now)
+            && let Some(proof) = session::sign_switch_proof(&app, &person, now)
         {
             return Ok(ask_instead(current.name(), &person, &proof, to).into_response());
         }
@@ -236,11 +236,11 @@ mod tests {
 
     #[test]
     fn after_signing_in_a_person_reaches_only_pages_of_the_console() {
-        assert_eq!(onward(Some("/requests?state=open")), "/requests?state=open");
+        assert_eq!(safe_redirect_path(Some("/requests?state=open")), "/requests?state=open");
         for bad in
             ["https://evil.example", "//evil.example", "/\\evil.example", "javascript:x", "", "/a\r\nb", "/ü"]
         {
-            assert_eq!(onward(Some(bad)), "/", "{bad}");
+            assert_eq!(safe_redirect_path(Some(bad)), "/", "{bad}");
         }
     }
 

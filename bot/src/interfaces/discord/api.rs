@@ -82,13 +82,15 @@ impl DiscordApi {
     }
 
     /// Shows the typing indicator of the bot for some seconds.
-    pub async fn typing(&self, channel: &str) -> Result<(), Failed> {
+    pub async fn show_typing(&self, channel: &str) -> Result<(), Failed> {
         let path = format!("channels/{channel}/typing");
-        self.rest.done(RestCall::bot("show that the bot is typing", Method::POST, path, channel)).await
+        self.rest
+            .send_ignoring_body(RestCall::bot("show that the bot is typing", Method::POST, path, channel))
+            .await
     }
 
     /// Returns the channel for direct messages with a person.
-    pub async fn direct(&self, user: &str) -> Result<String, Failed> {
+    pub async fn open_direct_channel(&self, user: &str) -> Result<String, Failed> {
         let call = RestCall::bot("open direct messages", Method::POST, "users/@me/channels", "");
         self.rest.id(call.with(json!({ "recipient_id": user }))).await
     }
@@ -97,7 +99,7 @@ impl DiscordApi {
     pub async fn respond(&self, interaction: &str, token: &str, response: &Value) -> Result<(), Failed> {
         let path = format!("interactions/{interaction}/{token}/callback");
         let call = RestCall::interaction("answer an interaction", Method::POST, path, token);
-        self.rest.done(call.with(response.clone())).await
+        self.rest.send_ignoring_body(call.with(response.clone())).await
     }
 
     /// Edits the initial response to an interaction.
@@ -110,7 +112,9 @@ impl DiscordApi {
     /// Deletes the initial response to an interaction.
     pub async fn delete_original(&self, token: &str) -> Result<(), Failed> {
         let path = format!("webhooks/{}/{token}/messages/@original", self.application);
-        self.rest.done(RestCall::interaction("delete an answer", Method::DELETE, path, token)).await
+        self.rest
+            .send_ignoring_body(RestCall::interaction("delete an answer", Method::DELETE, path, token))
+            .await
     }
 
     /// Sends a further message for an interaction.
@@ -139,7 +143,7 @@ impl DiscordApi {
     pub async fn set_commands(&self, guild: Option<&str>, commands: &Value) -> Result<(), Failed> {
         let path = self.commands_path(guild);
         let call = RestCall::bot("register the commands", Method::PUT, path, guild.unwrap_or(""));
-        self.rest.done(call.with(commands.clone())).await
+        self.rest.send_ignoring_body(call.with(commands.clone())).await
     }
 
     fn commands_path(&self, guild: Option<&str>) -> String {

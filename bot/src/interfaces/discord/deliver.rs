@@ -145,7 +145,7 @@ impl Discord {
     /// Shows the typing indicator, unless the response to an interaction already shows progress.
     async fn show_progress(&self, sending: &Sending<'_>) -> Result<String, Failed> {
         if sending.reply.is_none() {
-            self.api.typing(&sending.channel).await?;
+            self.api.show_typing(&sending.channel).await?;
         }
         Ok("wait".into())
     }
@@ -273,7 +273,7 @@ impl Discord {
 
     /// Returns a copy of the message that is addressed to its reader's direct messages.
     async fn directly<'a>(&self, sending: &Sending<'a>) -> Result<Sending<'a>, Failed> {
-        let channel = self.api.direct(reader(sending.delivery)).await?;
+        let channel = self.api.open_direct_channel(reader(sending.delivery)).await?;
         let (delivery, message) = (sending.delivery, sending.message.clone());
         Ok(Sending { delivery, channel: channel.into(), message, reply: None })
     }

@@ -37,7 +37,7 @@ const READY_WITHIN: Duration = Duration::from_secs(30);
 
 /// A future that completes when Petrel stops or loses the lease.
 type StopSignal<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
-type Socket = WebSocketStream<MaybeTlsStream<TcpStream>>;
+type GatewaySocket = WebSocketStream<MaybeTlsStream<TcpStream>>;
 
 pub trait Listener: Send + Sync {
     /// Handles an event such as `INTERACTION_CREATE`. `seq` is its sequence number in the session.
@@ -76,7 +76,7 @@ pub async fn listen(
                 ended,
                 Disconnect::Unreachable(_) | Disconnect::Lost(_) | Disconnect::NoSessionsLeft(_)
             );
-        let next = session.after(&ended, begun.elapsed(), rand::random::<f64>());
+        let next = session.on_disconnect(&ended, begun.elapsed(), rand::random::<f64>());
         if has_failed {
             tracing::warn!(?ended, ?next, "cannot connect to Discord's gateway");
         } else {
@@ -141,7 +141,7 @@ async fn connection(
     ended
 }
 
-async fn connect(discord: &Discord, url: &str) -> Result<Socket, tungstenite::Error> {
+async fn connect(discord: &Discord, url: &str) -> Result<GatewaySocket, tungstenite::Error> {
     let mut request = address(url).into_client_request()?;
     request.headers_mut().insert(USER_AGENT, discord.api.user_agent().clone());
     connect_async(request).await.map(|(socket, _)| socket)
@@ -154,7 +154,7 @@ async fn handshake(
     session: &mut SessionState,
     identified: &mut Option<Instant>,
     stop: &mut StopSignal<'_>,
-    socket: &mut Socket,
+    socket: &mut GatewaySocket,
 ) -> Result<Duration, Disconnect> {
     let hello = tokio::select! {
         () = &mut *stop => return Err(Disconnect::Stopped),
@@ -198,7 +198,7 @@ async fn run(
     session: &mut SessionState,
     identified: &mut Option<Instant>,
     stop: &mut StopSignal<'_>,
-    socket: &mut Socket,
+    socket: &mut GatewaySocket,
 ) -> Disconnect {
     let interval = match handshake(discord, session, identified, stop, socket).await {
         Ok(interval) => interval,
@@ -258,16 +258,16 @@ fn dispatch(listener: &dyn Listener, session: &mut SessionState, payload: Gatewa
     let kind = payload.t.unwrap_or_default();
     match kind.as_str() {
         "READY" => {
-            session.begun(&payload.d);
+            session.on_ready(&payload.d);
             tracing::info!("connected to Discord's gateway");
         }
         "RESUMED" => {
-            session.resumed();
+            session.on_resumed();
             tracing::info!("resumed the session with Discord's gateway");
         }
         _ => listener.dispatch(&kind, payload.d, payload.s),
     }
-    session.seen(payload.s);
+    session.record_sequence(payload.s);
     listener.session_changed(session);
 }
 
@@ -303,12 +303,12 @@ fn address(url: &str) -> String {
     format!("{url}{slash}?v=10&encoding=json")
 }
 
-async fn send(socket: &mut Socket, payload: &Value) -> Result<(), Disconnect> {
+async fn send(socket: &mut GatewaySocket, payload: &Value) -> Result<(), Disconnect> {
     socket.send(Message::text(payload.to_string())).await.map_err(|error| Disconnect::Lost(error.to_string()))
 }
 
 /// Returns the next valid payload, and skips invalid ones.
-async fn receive(socket: &mut Socket) -> Result<GatewayPayload, Disconnect> {
+async fn receive(socket: &mut GatewaySocket) -> Result<GatewayPayload, Disconnect> {
     loop {
         match socket.next().await {
             Some(Ok(Message::Text(text))) => match serde_json::from_str(&text) {

@@ -93,7 +93,7 @@ struct Payload {
     guild_id: String,
     #[serde(default, deserialize_with = "id")]
     channel_id: String,
-    channel: Option<Channel>,
+    channel: Option<InteractionChannel>,
     member: Option<GuildMember>,
     user: Option<HasId>,
     data: Option<Data>,
@@ -106,7 +106,7 @@ struct HasId {
 }
 
 #[derive(Deserialize)]
-struct Channel {
+struct InteractionChannel {
     #[serde(deserialize_with = "id")]
     id: String,
     #[serde(default, deserialize_with = "id")]
@@ -143,15 +143,15 @@ struct Component {
 fn id<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged)]
-    enum Id {
+    enum RawId {
         Text(String),
         Number(u64),
         Nothing(()),
     }
-    Ok(match Id::deserialize(deserializer)? {
-        Id::Text(text) => text,
-        Id::Number(number) => number.to_string(),
-        Id::Nothing(()) => String::new(),
+    Ok(match RawId::deserialize(deserializer)? {
+        RawId::Text(text) => text,
+        RawId::Number(number) => number.to_string(),
+        RawId::Nothing(()) => String::new(),
     })
 }
 

@@ -90,7 +90,7 @@ async fn listen_with_lease(discord: &Arc<Discord>, lease: &Lease) {
         }
     }
     store(&listener, lease).await;
-    if let Err(error) = app.ledger.give_lease(lease).await {
+    if let Err(error) = app.ledger.release_lease(lease).await {
         tracing::debug!(%error, "cannot return the lease of Discord's gateway");
     }
 }

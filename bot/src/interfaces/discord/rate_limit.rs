@@ -47,7 +47,7 @@ pub struct DiscordRateLimit {
     /// The bucket of each route.
     buckets: HashMap<&'static str, String>,
     /// The remaining calls for each bucket and top-level resource.
-    windows: HashMap<(String, String), Window>,
+    windows: HashMap<(String, String), BucketWindow>,
     /// The times of all calls within the last second.
     sent: VecDeque<Instant>,
     global_until: Option<Instant>,
@@ -56,7 +56,7 @@ pub struct DiscordRateLimit {
 }
 
 #[derive(Debug)]
-struct Window {
+struct BucketWindow {
     remaining: u32,
     until: Instant,
 }
@@ -122,11 +122,13 @@ impl DiscordRateLimit {
                 self.global_until = Some(now + wait);
                 return;
             }
-            (429, wait) => Some(Window { remaining: 0, until: now + wait.unwrap_or(Duration::from_secs(1)) }),
+            (429, wait) => {
+                Some(BucketWindow { remaining: 0, until: now + wait.unwrap_or(Duration::from_secs(1)) })
+            }
             _ => limits
                 .remaining
                 .zip(limits.reset_after)
-                .map(|(remaining, after)| Window { remaining, until: now + after }),
+                .map(|(remaining, after)| BucketWindow { remaining, until: now + after }),
         };
         let Some(mut window) = window else { return };
         if self.windows.len() >= WINDOWS {

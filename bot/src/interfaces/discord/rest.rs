@@ -63,7 +63,7 @@ impl Failed {
 
 /// A response from which Petrel reads only the id.
 #[derive(Clone, Debug, Deserialize)]
-struct HasId {
+struct ResponseWithId {
     id: String,
 }
 
@@ -143,13 +143,13 @@ impl Rest {
     }
 
     /// Sends a call and ignores the content of the response.
-    pub async fn done(&self, call: RestCall) -> Result<(), Failed> {
+    pub async fn send_ignoring_body(&self, call: RestCall) -> Result<(), Failed> {
         self.send(call).await.map(drop)
     }
 
     /// Sends a call and returns the id of the object in the response.
     pub async fn id(&self, call: RestCall) -> Result<String, Failed> {
-        self.answer::<HasId>(call).await.map(|object| object.id)
+        self.answer::<ResponseWithId>(call).await.map(|object| object.id)
     }
 
     pub async fn answer<T: DeserializeOwned>(&self, call: RestCall) -> Result<T, Failed> {

@@ -88,7 +88,7 @@ impl SessionState {
     }
 
     /// Starts a new session after Discord has sent `READY`.
-    pub fn begun(&mut self, ready: &Value) {
+    pub fn on_ready(&mut self, ready: &Value) {
         let text = |name: &str| ready[name].as_str().map(str::to_string);
         let bot = ready["user"]["id"].as_str().unwrap_or_default().to_string();
         self.known =
@@ -97,7 +97,7 @@ impl SessionState {
     }
 
     /// Marks the connection as ready after Discord has sent `RESUMED`.
-    pub fn resumed(&mut self) {
+    pub fn on_resumed(&mut self) {
         (self.ready, self.unreachable) = (true, 0);
     }
 
@@ -107,7 +107,7 @@ impl SessionState {
     }
 
     /// Stores the sequence number of a received event.
-    pub fn seen(&mut self, seq: Option<u64>) {
+    pub fn record_sequence(&mut self, seq: Option<u64>) {
         self.seq = seq.or(self.seq);
     }
 
@@ -131,7 +131,7 @@ impl SessionState {
 
     /// Decides when to connect again after a connection has ended. `lasted` is its duration, and
     /// `chance` a random number from 0 to 1.
-    pub fn after(&mut self, ended: &Disconnect, lasted: Duration, chance: f64) -> Reconnect {
+    pub fn on_disconnect(&mut self, ended: &Disconnect, lasted: Duration, chance: f64) -> Reconnect {
         if let Disconnect::Closed(Some(code)) = ended
             && let Some(advice) = advice(*code)
         {
@@ -209,9 +209,9 @@ mod tests {
 
     fn begun() -> SessionState {
         let mut session = SessionState::default();
-        session.begun(&json!({ "session_id": "s", "resume_gateway_url": "wss://resume.example", "user": { "id": "9" } }));
-        session.seen(Some(42));
-        session.seen(None);
+        session.on_ready(&json!({ "session_id": "s", "resume_gateway_url": "wss://resume.example", "user": { "id": "9" } }));
+        session.record_sequence(Some(42));
+        session.record_sequence(None);
         session
     }
 
@@ -231,7 +231,11 @@ mod tests {
     fn a_dropped_connection_resumes_at_once_at_discords_address() {
         for ended in failures().into_iter().filter(|ended| !matches!(ended, Disconnect::Invalid { .. })) {
             let mut session = begun();
-            assert_eq!(session.after(&ended, AN_HOUR, 0.5), Reconnect::Again(Duration::ZERO), "{ended:?}");
+            assert_eq!(
+                session.on_disconnect(&ended, AN_HOUR, 0.5),
+                Reconnect::Again(Duration::ZERO),
+                "{ended:?}"
+            );
             assert_eq!(session.resume_url(), Some("wss://resume.example"));
             let resume = session.resume("t").unwrap();
             assert_eq!(resume, json!({ "op": 6, "d": { "token": "t", "session_id": "s", "seq": 42 } }));
@@ -242,11 +246,11 @@ mod tests {
     fn while_discord_is_unreachable_the_session_is_kept_and_the_address_comes_from_the_api() {
         let mut session = begun();
         for failures in 1..9 {
-            session.after(&Disconnect::Unreachable("no route".into()), AT_ONCE, 0.5);
+            session.on_disconnect(&Disconnect::Unreachable("no route".into()), AT_ONCE, 0.5);
             assert_eq!(session.resume_url().is_some(), failures < 3, "{failures}");
             assert_eq!(session.resume("t"), begun().resume("t"), "{failures}");
         }
-        session.resumed();
+        session.on_resumed();
         assert_eq!(session.resume_url(), Some("wss://resume.example"));
     }
 
@@ -256,10 +260,10 @@ mod tests {
             for lasted in [AT_ONCE, AN_HOUR] {
                 let mut session = SessionState::stored(begun().to_store().unwrap());
                 for _ in 0..2 {
-                    session.after(&ended, lasted, 0.5);
+                    session.on_disconnect(&ended, lasted, 0.5);
                     assert!(session.resume("t").is_some(), "{ended:?} after {lasted:?}");
                 }
-                session.after(&ended, lasted, 0.5);
+                session.on_disconnect(&ended, lasted, 0.5);
                 assert_eq!(
                     (session.resume("t"), session.resume_url()),
                     (None, None),
@@ -273,17 +277,20 @@ mod tests {
     fn only_short_connections_count_as_failures() {
         let mut session = begun();
         for _ in 0..9 {
-            session.resumed();
-            assert_eq!(session.after(&Disconnect::Reconnect, AN_HOUR, 0.5), Reconnect::Again(Duration::ZERO));
+            session.on_resumed();
+            assert_eq!(
+                session.on_disconnect(&Disconnect::Reconnect, AN_HOUR, 0.5),
+                Reconnect::Again(Duration::ZERO)
+            );
         }
         for _ in 0..9 {
-            session.resumed();
-            session.after(&Disconnect::Reconnect, AT_ONCE, 0.5);
+            session.on_resumed();
+            session.on_disconnect(&Disconnect::Reconnect, AT_ONCE, 0.5);
         }
         assert!(session.resume("t").is_some(), "Discord asked to reconnect");
         for _ in 0..3 {
-            session.resumed();
-            session.after(&Disconnect::Closed(None), AT_ONCE, 0.5);
+            session.on_resumed();
+            session.on_disconnect(&Disconnect::Closed(None), AT_ONCE, 0.5);
         }
         assert_eq!(session.resume("t"), None);
     }
@@ -293,10 +300,11 @@ mod tests {
         let (mut session, mut begun, mut day) = (SessionState::default(), 0, Duration::from_secs(24 * 3_600));
         while !day.is_zero() {
             if session.resume("t").is_none() {
-                session.begun(&json!({ "session_id": "s" }));
+                session.on_ready(&json!({ "session_id": "s" }));
                 begun += 1;
             }
-            let Reconnect::Again(wait) = session.after(&Disconnect::Closed(None), AT_ONCE, 0.5) else {
+            let Reconnect::Again(wait) = session.on_disconnect(&Disconnect::Closed(None), AT_ONCE, 0.5)
+            else {
                 panic!()
             };
             day = day.saturating_sub(wait);
@@ -317,7 +325,7 @@ mod tests {
         for chance in [0.0, 1.0] {
             let mut session = begun();
             let Reconnect::Again(wait) =
-                session.after(&Disconnect::Invalid { resumable: false }, AT_ONCE, chance)
+                session.on_disconnect(&Disconnect::Invalid { resumable: false }, AT_ONCE, chance)
             else {
                 panic!()
             };
@@ -326,7 +334,7 @@ mod tests {
         }
         for code in [4_003, 4_007, 4_009] {
             let mut session = begun();
-            session.after(&Disconnect::Closed(Some(code)), AT_ONCE, 0.5);
+            session.on_disconnect(&Disconnect::Closed(Some(code)), AT_ONCE, 0.5);
             assert_eq!(session.resume("t"), None, "{code}");
         }
     }
@@ -334,7 +342,8 @@ mod tests {
     #[test]
     fn errors_that_need_the_operator_stop_with_advice() {
         for code in [4_004, 4_010, 4_011, 4_012, 4_013, 4_014] {
-            let Reconnect::Stop(words) = begun().after(&Disconnect::Closed(Some(code)), AT_ONCE, 0.5) else {
+            let Reconnect::Stop(words) = begun().on_disconnect(&Disconnect::Closed(Some(code)), AT_ONCE, 0.5)
+            else {
                 panic!("{code}")
             };
             assert!(words.contains(&code.to_string()) && words.contains("restart Petrel"), "{words}");
@@ -348,7 +357,7 @@ mod tests {
             let mut last = Duration::ZERO;
             for _ in 0..failures {
                 let Reconnect::Again(wait) =
-                    session.after(&Disconnect::Unreachable("refused".into()), AT_ONCE, chance)
+                    session.on_disconnect(&Disconnect::Unreachable("refused".into()), AT_ONCE, chance)
                 else {
                     panic!()
                 };

@@ -182,9 +182,9 @@ impl Agent {
                 app.view_for(&who, request.id, now).await?.ok_or(Refusal::NoSuchRequest)?.request.id
             }
             None => {
-                let turn = self.turn(&planned.ask.person).await?;
+                let turn = self.acquire_lease(&planned.ask.person).await?;
                 let made = self.make(planned, key, now).await;
-                app.ledger.give_lease(&turn).await?;
+                app.ledger.release_lease(&turn).await?;
                 made?
             }
         };
@@ -195,7 +195,7 @@ impl Agent {
 
     /// Takes a lease, so that concurrent calls for the same person cannot request the same change
     /// several times.
-    async fn turn(&self, person: &Person) -> Result<Lease, LedgerError> {
+    async fn acquire_lease(&self, person: &Person) -> Result<Lease, LedgerError> {
         let (name, holder) = (format!("agent of {person}"), RequestId::new().to_string());
         loop {
             if let Some(lease) = self.app.ledger.take_lease(&name, &holder, TURN_LASTS).await? {

@@ -57,7 +57,7 @@ async fn serve(State(app): State<App>, request: Request) -> Result<Response, Api
 
 /// Returns the agent that the token belongs to.
 async fn caller(app: &App, headers: &HeaderMap) -> Result<Agent, ApiProblem> {
-    let token = bearer::sent(headers).ok_or_else(unknown)?;
+    let token = bearer::token_from_headers(headers).ok_or_else(unknown)?;
     let (identity, name, budget) = match bearer::find(&app.config.agents, |known| &known.token, token) {
         Some(known) => (known.name.clone(), format!("agent {}", known.name), known.budget),
         None => {

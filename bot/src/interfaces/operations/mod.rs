@@ -86,8 +86,8 @@ async fn admit(
     let review = server.read(&cluster, &token, call).await?;
     let request = &review["request"];
     let admitted = match request["operation"].as_str() {
-        Some("CREATE") => created(&server.app, &cluster, request).await,
-        _ => changed(request),
+        Some("CREATE") => admit_create(&server.app, &cluster, request).await,
+        _ => admit_update(request),
     };
     let mut response = json!({"uid": request["uid"], "allowed": admitted.is_ok()});
     match admitted {
@@ -102,7 +102,7 @@ async fn admit(
 }
 
 /// Checks a new object and returns a patch with its signature. The error is a text for people.
-async fn created(app: &App, cluster: &str, request: &Value) -> Result<Value, String> {
+async fn admit_create(app: &App, cluster: &str, request: &Value) -> Result<Value, String> {
     let user = request["userInfo"]["username"].as_str().unwrap_or_default();
     let actor = object::actor(cluster, user)?;
     let who = app.gate.who(&actor).await.map_err(|error| {
@@ -125,7 +125,7 @@ async fn created(app: &App, cluster: &str, request: &Value) -> Result<Value, Str
 }
 
 /// Refuses changes of an object's content, because Petrel creates its request only once.
-fn changed(request: &Value) -> Result<Value, String> {
+fn admit_update(request: &Value) -> Result<Value, String> {
     let (new, old) = (&request["object"], &request["oldObject"]);
     let signature = |object: &Value| object["metadata"]["annotations"][SIGNATURE].clone();
     let has_label = |object: &Value| !object["metadata"]["labels"][ENDED].is_null();

@@ -93,7 +93,7 @@ impl KnownSender {
         if let Some(sender) = extensions.get::<KnownSender>() {
             let _ = sender.0.name.set(name.into());
             if let Some(connection) = sender.0.connection.upgrade() {
-                let _ = sender.0.busy.set(connection.answering());
+                let _ = sender.0.busy.set(connection.begin_response());
             }
         }
     }
@@ -142,7 +142,7 @@ impl LimitedBody {
     /// Whether the server may read more of the body now. Takes a permit from [`BodyPermits`] if the
     /// body needs one. If none is free, returns false and wakes the task later. A body of unknown
     /// length counts as medium until more than `MEDIUM` bytes have arrived.
-    fn has_place(&mut self, context: &mut Context<'_>) -> bool {
+    fn try_acquire_permit(&mut self, context: &mut Context<'_>) -> bool {
         let sender = &self.sender.0;
         let rest = self.body.size_hint();
         let size = self.received.saturating_add(rest.lower());
@@ -173,7 +173,7 @@ impl HttpBody for LimitedBody {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
-        if self.has_place(context)
+        if self.try_acquire_permit(context)
             && let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(context)
         {
             if let Some(Ok(frame)) = &frame {

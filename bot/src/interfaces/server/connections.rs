@@ -208,7 +208,7 @@ impl ConnectionPermit {
     }
 
     /// Records that a request has arrived.
-    pub fn asked(&self, now: Instant) {
+    pub fn record_request(&self, now: Instant) {
         self.update(|entry| (entry.since, entry.has_asked) = (now, true));
     }
 
@@ -217,7 +217,7 @@ impl ConnectionPermit {
     }
 
     /// Marks a response as being in progress until the caller drops the result.
-    pub fn answering(self: &Arc<Self>) -> ResponseGuard {
+    pub fn begin_response(self: &Arc<Self>) -> ResponseGuard {
         self.update(|entry| entry.answering += 1);
         ResponseGuard(self.clone())
     }
@@ -258,7 +258,7 @@ mod tests {
         let (all, start) = (Connections::new(ConnectionLimits { total: 3, per_network: 3 }), Instant::now());
         let at = |second| start + Duration::from_secs(second);
         let open: Vec<_> = (0..3).map(|n| all.open(address(n), false, at(n.into()))).collect();
-        open[0].asked(at(9));
+        open[0].record_request(at(9));
         let newcomer = all.open(ANN, false, at(10));
         assert_eq!(open.iter().map(is_open).collect::<Vec<_>>(), [true, false, true]);
         drop(newcomer);
@@ -285,7 +285,7 @@ mod tests {
     fn idle_connections_are_closed_before_live_pages_and_proxies() {
         let (all, start) = (Connections::new(ConnectionLimits { total: 3, per_network: 3 }), Instant::now());
         let (proxy, live) = (all.open(address(1), true, start), Arc::new(all.open(ANN, false, start)));
-        let answering = live.answering();
+        let answering = live.begin_response();
         for n in 2..9 {
             let _idle = all.open(address(n), false, start + Duration::from_secs(n.into()));
         }

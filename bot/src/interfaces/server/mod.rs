@@ -145,7 +145,7 @@ async fn serve_http<S, I>(
     I: Clone + Send + Sync + 'static,
 {
     let service = service_fn(|request: Request<Incoming>| {
-        connection.asked(Instant::now());
+        connection.record_request(Instant::now());
         let sender = KnownSender::new(connection);
         let mut request = request.map(|body| match body.is_end_stream() {
             true => Body::empty(),
@@ -156,7 +156,7 @@ async fn serve_http<S, I>(
         let (router, connection) = (router.clone(), connection.clone());
         async move {
             let response = router.oneshot(request).await?;
-            let answering = connection.answering();
+            let answering = connection.begin_response();
             // The handler no longer needs the body, so release the permit for receiving it.
             drop(sender);
             Ok::<_, Infallible>(response.map(|body| {

@@ -165,13 +165,13 @@ impl SlackApi {
     /// it.
     pub async fn upload(&self, alt: &str, png: &[u8]) -> Result<SlackFileId, SlackFailure> {
         #[derive(Deserialize)]
-        struct Place {
+        struct UploadTarget {
             upload_url: Url,
             file_id: SlackFileId,
         }
         let (length, alt) = (png.len().to_string(), limit::line(alt, limit::ALT_TEXT));
         let form = [("filename", "picture.png"), ("length", length.as_str()), ("alt_txt", alt.as_str())];
-        let place: Place = self.post_form("files.getUploadURLExternal", &form).await?;
+        let place: UploadTarget = self.post_form("files.getUploadURLExternal", &form).await?;
         let span = tracing::Span::none();
         // Upload without the token. The library's own upload method would send it.
         let context = SlackClientApiCallContext {
@@ -201,17 +201,17 @@ impl SlackApi {
     }
 
     /// Returns the channel for direct messages with a person (`conversations.open`).
-    pub async fn direct(&self, user: &str) -> Result<String, SlackFailure> {
+    pub async fn open_direct_channel(&self, user: &str) -> Result<String, SlackFailure> {
         #[derive(Deserialize)]
-        struct Opened {
-            channel: Id,
+        struct OpenedChannel {
+            channel: ChannelRef,
         }
         #[derive(Deserialize)]
-        struct Id {
+        struct ChannelRef {
             id: String,
         }
         let request = serde_json::json!({ "users": user });
-        let opened: Opened = self.call("conversations.open", &request, CALL_WITHIN).await?;
+        let opened: OpenedChannel = self.call("conversations.open", &request, CALL_WITHIN).await?;
         Ok(opened.channel.id)
     }
 
@@ -224,24 +224,24 @@ impl SlackApi {
         since: u64,
     ) -> Result<Option<MessageRef>, SlackFailure> {
         #[derive(Deserialize)]
-        struct History {
+        struct HistoryPage {
             #[serde(default)]
             messages: Vec<PostedMessage>,
-            response_metadata: Option<Next>,
+            response_metadata: Option<PageCursor>,
         }
         #[derive(Deserialize)]
         struct PostedMessage {
             ts: String,
-            metadata: Option<Metadata>,
+            metadata: Option<MessageMetadata>,
         }
         #[derive(Deserialize)]
-        struct Metadata {
+        struct MessageMetadata {
             event_type: Option<String>,
             #[serde(default)]
             event_payload: serde_json::Value,
         }
         #[derive(Deserialize)]
-        struct Next {
+        struct PageCursor {
             next_cursor: Option<String>,
         }
         let (since, mut cursor) = (since.to_string(), None::<String>);
@@ -254,7 +254,7 @@ impl SlackApi {
                 ("limit", Some(PAGE)),
                 ("cursor", cursor.as_deref()),
             ];
-            let history: History = within(
+            let history: HistoryPage = within(
                 CALL_WITHIN,
                 session.http_session_api.http_get("conversations.history", &params, None),
             )
@@ -281,10 +281,11 @@ impl SlackApi {
     /// token.
     pub async fn socket(&self) -> Result<String, SlackFailure> {
         #[derive(Deserialize)]
-        struct Opened {
+        struct OpenedConnection {
             url: String,
         }
-        let opened: Opened = self.call("apps.connections.open", &serde_json::json!({}), CALL_WITHIN).await?;
+        let opened: OpenedConnection =
+            self.call("apps.connections.open", &serde_json::json!({}), CALL_WITHIN).await?;
         Ok(opened.url)
     }
 

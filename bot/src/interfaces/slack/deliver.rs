@@ -220,7 +220,7 @@ impl Slack {
         message: &Message,
     ) -> Result<MessageRef, DeliveryError> {
         self.acquire(ApiMethod::Open, "")?;
-        let channel = self.api.direct(user).await.map_err(|failure| {
+        let channel = self.api.open_direct_channel(user).await.map_err(|failure| {
             self.failed(ApiMethod::Open, "", &failure, "open a conversation with the person")
         })?;
         let posted = self.post(delivery, &channel, message).await;
@@ -339,7 +339,7 @@ impl Slack {
     fn failed(&self, method: ApiMethod, channel: &str, failure: &SlackFailure, what: &str) -> DeliveryError {
         if let SlackFailure::Limited(wait) = failure {
             let mut limit = self.rate_limit.lock().unwrap_or_else(PoisonError::into_inner);
-            limit.limited(method, channel, *wait, Instant::now());
+            limit.pause_method(method, channel, *wait, Instant::now());
         }
         self.undelivered(failure, what)
     }
@@ -355,7 +355,7 @@ impl Slack {
         let why = failure.explain(&format!("cannot {what}"));
         let undelivered = if failure.is_about_token() {
             let mut limit = self.rate_limit.lock().unwrap_or_else(PoisonError::into_inner);
-            limit.close(TOKEN_REJECTED, Instant::now());
+            limit.pause_all(TOKEN_REJECTED, Instant::now());
             DeliveryError { after: Some(TOKEN_REJECTED), ..DeliveryError::later(why) }
         } else {
             match failure {

@@ -85,7 +85,7 @@ async fn receive(State(context): State<SlackEndpoint>, headers: HeaderMap, body:
 /// any other form is a command. Returns `None` for a check of the TLS certificate.
 pub fn parse(content_type: &[u8], body: &[u8]) -> Result<Option<SlackPayload>, String> {
     #[derive(Deserialize)]
-    struct Fields {
+    struct SlackFormFields {
         payload: Option<String>,
         ssl_check: Option<String>,
     }
@@ -94,7 +94,7 @@ pub fn parse(content_type: &[u8], body: &[u8]) -> Result<Option<SlackPayload>, S
             .map(|body| Some(SlackPayload::Event(body)))
             .map_err(|error| error.to_string());
     }
-    let fields: Fields = serde_urlencoded::from_bytes(body).map_err(|error| error.to_string())?;
+    let fields: SlackFormFields = serde_urlencoded::from_bytes(body).map_err(|error| error.to_string())?;
     if let Some(payload) = fields.payload {
         let payload: Value = json::read(payload.as_bytes()).map_err(|error| error.to_string())?;
         return Ok(Some(SlackPayload::Interaction(payload)));

@@ -15,12 +15,12 @@ pub const ACTION: &str = "petrel.";
 pub const FORM: &str = "petrel_press";
 
 #[derive(Deserialize)]
-struct Id {
+struct SlackObjectRef {
     id: String,
 }
 
 #[derive(Deserialize)]
-struct User {
+struct InteractionUser {
     id: String,
     team_id: Option<String>,
 }
@@ -37,10 +37,10 @@ pub fn interaction(payload: Value) -> Result<ParsedPayload, InvalidPayload> {
 
 #[derive(Deserialize)]
 struct SlackClick {
-    team: Option<Id>,
-    user: User,
+    team: Option<SlackObjectRef>,
+    user: InteractionUser,
     trigger_id: String,
-    channel: Option<Id>,
+    channel: Option<SlackObjectRef>,
     container: Option<Container>,
     message: Option<Value>,
     response_url: Option<String>,
@@ -93,8 +93,8 @@ fn click(click: SlackClick) -> Result<ParsedPayload, InvalidPayload> {
 
 #[derive(Deserialize)]
 struct FormSubmission {
-    team: Option<Id>,
-    user: User,
+    team: Option<SlackObjectRef>,
+    user: InteractionUser,
     trigger_id: Option<String>,
     view: View,
 }
@@ -144,7 +144,7 @@ fn submission(sent: FormSubmission) -> Result<ParsedPayload, InvalidPayload> {
 
 /// Returns the workspace of the app. If the app is installed for a whole organisation, Slack names
 /// no workspace, so this returns the user's workspace.
-fn team(team: Option<Id>, user: &User) -> Result<String, InvalidPayload> {
+fn team(team: Option<SlackObjectRef>, user: &InteractionUser) -> Result<String, InvalidPayload> {
     team.map(|team| team.id).or(user.team_id.clone()).ok_or(InvalidPayload::new("no team"))
 }
 

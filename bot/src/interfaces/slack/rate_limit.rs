@@ -68,7 +68,7 @@ impl SlackRateLimit {
     }
 
     /// Pauses calls after a response with `Retry-After`.
-    pub fn limited(&mut self, method: ApiMethod, channel: &str, wait: Duration, now: Instant) {
+    pub fn pause_method(&mut self, method: ApiMethod, channel: &str, wait: Duration, now: Instant) {
         // Slack limits posts per channel, and seems to do the same for edits and ephemeral
         // messages. It limits other methods per workspace.
         let by_channel = matches!(method, ApiMethod::Post | ApiMethod::Update | ApiMethod::Ephemeral);
@@ -77,7 +77,7 @@ impl SlackRateLimit {
     }
 
     /// Pauses all calls, because Slack rejected the token.
-    pub fn close(&mut self, wait: Duration, now: Instant) {
+    pub fn pause_all(&mut self, wait: Duration, now: Instant) {
         self.closed.insert((None, String::new()), now + wait);
     }
 
@@ -136,18 +136,18 @@ mod tests {
     #[test]
     fn a_channel_that_must_wait_delays_no_other() {
         let (mut limit, now) = (SlackRateLimit::default(), Instant::now());
-        limit.limited(ApiMethod::Post, "C1", ms(5000), now);
+        limit.pause_method(ApiMethod::Post, "C1", ms(5000), now);
         assert_eq!(limit.acquire(ApiMethod::Post, "C1", now), Err(ms(5000)));
         assert_eq!(limit.acquire(ApiMethod::Post, "C2", now), Ok(()));
         assert_eq!(limit.acquire(ApiMethod::Update, "C1", now), Ok(()), "another method");
         assert_eq!(limit.acquire(ApiMethod::Post, "C1", now + ms(5000)), Ok(()));
-        limit.limited(ApiMethod::History, "C1", ms(5000), now);
+        limit.pause_method(ApiMethod::History, "C1", ms(5000), now);
         assert_eq!(
             limit.acquire(ApiMethod::History, "C2", now),
             Err(ms(5000)),
             "one limit for the workspace"
         );
-        limit.close(ms(9000), now);
+        limit.pause_all(ms(9000), now);
         assert_eq!(limit.acquire(ApiMethod::Update, "C3", now), Err(ms(9000)));
     }
 

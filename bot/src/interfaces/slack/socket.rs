@@ -94,10 +94,11 @@ struct NotOpened {
     delay: Option<Duration>,
 }
 
-type Socket = tokio_tungstenite::WebSocketStream<tokio_tungstenite::MaybeTlsStream<tokio::net::TcpStream>>;
+type SlackSocket =
+    tokio_tungstenite::WebSocketStream<tokio_tungstenite::MaybeTlsStream<tokio::net::TcpStream>>;
 
 /// Requests a URL from Slack, connects to it, and waits for Slack's `hello` message.
-async fn open(api: &SlackApi) -> Result<Socket, NotOpened> {
+async fn open(api: &SlackApi) -> Result<SlackSocket, NotOpened> {
     let url = api.socket().await.map_err(|failure| {
         let delay = match &failure {
             SlackFailure::Limited(wait) => Some(*wait),
@@ -122,7 +123,8 @@ async fn open(api: &SlackApi) -> Result<Socket, NotOpened> {
         while let Some(frame) = socket.next().await {
             let frame = frame.map_err(|error| failed(format!("the connection broke: {error}")))?;
             let Message::Text(text) = frame else { continue };
-            let first: Envelope = serde_json::from_str(&text).map_err(|error| failed(error.to_string()))?;
+            let first: SocketEnvelope =
+                serde_json::from_str(&text).map_err(|error| failed(error.to_string()))?;
             return match first.kind.as_str() {
                 "hello" => Ok(socket),
                 "disconnect" => Err(refused(first.reason.as_deref())),
@@ -150,7 +152,7 @@ fn refused(reason: Option<&str>) -> NotOpened {
 }
 
 #[derive(Deserialize)]
-struct Envelope {
+struct SocketEnvelope {
     #[serde(rename = "type")]
     kind: String,
     envelope_id: Option<String>,
@@ -165,7 +167,7 @@ struct Envelope {
 /// Reads one socket until it ends. Drops `leaving` when the caller should open the next socket.
 async fn read(
     number: usize,
-    socket: Socket,
+    socket: SlackSocket,
     receiver: Arc<Receiver>,
     leaving: oneshot::Sender<()>,
     stop: CancellationToken,
@@ -214,7 +216,7 @@ async fn read(
                     // The library tungstenite answers pings itself.
                     Some(Ok(_)) => continue,
                 };
-                let envelope: Envelope = match serde_json::from_str(&text) {
+                let envelope: SocketEnvelope = match serde_json::from_str(&text) {
                     Ok(envelope) => envelope,
                     Err(error) => {
                         tracing::warn!(slack.socket = number, %error, "ignored a message from Slack that is not a Socket Mode envelope");
@@ -243,7 +245,7 @@ async fn read(
 }
 
 /// Returns the acknowledgement of an envelope, or `None` if Slack has to send it again.
-async fn handle(receiver: &Receiver, envelope: Envelope) -> Option<String> {
+async fn handle(receiver: &Receiver, envelope: SocketEnvelope) -> Option<String> {
     let id = envelope.envelope_id?;
     if let Some(retry) = envelope.retry_attempt.filter(|retry| *retry > 0) {
         tracing::info!(

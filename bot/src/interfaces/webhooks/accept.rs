@@ -87,7 +87,7 @@ pub(super) async fn accept(
     let headers = parts.headers;
     // Check a token before reading the body. Checking a signature needs the body.
     if let Proof::Token(tokens) = &intake.proof {
-        if !tokens.iter().any(|token| bearer::has(&headers, token)) {
+        if !tokens.iter().any(|token| bearer::has_token(&headers, token)) {
             return Err(WebhookRefusal::unauthorized());
         }
         KnownSender::confirm(&parts.extensions, &format!("intake {}", intake.name));

@@ -69,7 +69,7 @@ async fn rules(
 ) -> Response {
     let is_authorized = |intake: &Intake| {
         let Proof::Token(tokens) = &intake.proof else { return false };
-        let has_token = tokens.iter().any(|token| bearer::has(&headers, token));
+        let has_token = tokens.iter().any(|token| bearer::has_token(&headers, token));
         intake.kind == IntakeKind::Patrol && intake.kind.as_str() == kind && intake.name == name && has_token
     };
     if !app.config.intakes.iter().any(is_authorized) {

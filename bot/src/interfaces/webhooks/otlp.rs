@@ -71,7 +71,7 @@ async fn store(
     request: Request,
 ) -> Result<RejectedRecords, Box<WebhookRefusal>> {
     let (headers, body) = accept(app, intake, request).await?;
-    let mut logs = app.healer.otlp.turn(&intake.name).await;
+    let mut logs = app.healer.otlp.lock_reader(&intake.name).await;
     let body = match header(&headers, CONTENT_ENCODING.as_str()) {
         "" | "identity" => body,
         "gzip" => unpacked(&body, intake.max_bytes)?,

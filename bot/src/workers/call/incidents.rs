@@ -27,20 +27,20 @@ pub async fn call(app: &App, pager: Option<&Pager>, now: Timestamp) -> Result<()
     let due = app.ledger.due_calls().await?;
     let silences = if due.is_empty() { Vec::new() } else { app.ledger.silences(now).await? };
     for due in &due {
-        let again = look(app, pager, due, &silences, now).await.unwrap_or_else(|error| {
+        let again = page_if_needed(app, pager, due, &silences, now).await.unwrap_or_else(|error| {
             tracing::warn!(incident.id = %due.incident, %error, "cannot page people about an incident; trying again");
             Some(RETRY)
         });
         // Read the clock again, because the paging service may have responded slowly.
         let again = again.map(|wait| Timestamp::now().saturating_add(wait).unwrap_or(Timestamp::MAX));
-        app.ledger.looked(due, again).await?;
+        app.ledger.schedule_call_check(due, again).await?;
     }
     Ok(())
 }
 
 /// Checks an incident and pages people if necessary. Returns the delay before the next check, or
 /// `None` if no further check is necessary.
-async fn look(
+async fn page_if_needed(
     app: &App,
     pager: Option<&Pager>,
     due: &DueCall,
@@ -166,7 +166,7 @@ async fn page(
         return Ok(false);
     }
     let entry = json!({ "incident": due.incident, "because": why, "key": key });
-    app.ledger.paged(due.incident, &key, &entry, now).await?;
+    app.ledger.record_page(due.incident, &key, &entry, now).await?;
     tracing::info!(incident.id = %due.incident, why, "paged people");
     Ok(true)
 }

@@ -56,7 +56,7 @@ pub struct ReadResult {
     pub page: String,
 }
 
-struct Conversation<'a> {
+struct ModelConversation<'a> {
     app: &'a App,
     model: &'a LanguageModel,
     asked: &'a Investigation,
@@ -107,7 +107,7 @@ pub async fn investigate(
         budget: AgentLimits::default(),
         only_request: Some(key.clone()),
     };
-    let mut talk = Conversation {
+    let mut talk = ModelConversation {
         app,
         model,
         asked,
@@ -124,14 +124,14 @@ pub async fn investigate(
     let conclusion = talk.conclude(&client, lease).await?;
     let proposal = app.ledger.request_by_key(&key).await?;
     if let Some(request) = &proposal {
-        talk.needs(Guard::request(request));
+        talk.extend_guard(Guard::request(request));
     }
-    let Conversation { results, used, guard, who, .. } = talk;
+    let ModelConversation { results, used, guard, who, .. } = talk;
     let guard = Guard { requester: Some(who.person), ..Guard::all([guard]) };
     Ok(InvestigationResult { conclusion, results, proposal, used, guard })
 }
 
-impl Conversation<'_> {
+impl ModelConversation<'_> {
     async fn conclude(
         &mut self,
         client: &ModelClient<'_>,
@@ -171,7 +171,7 @@ impl Conversation<'_> {
             };
             self.used.tokens += said.used.tokens;
             self.used.cost += said.used.cost;
-            self.app.ledger.hold_investigation(&self.asked.key, said.used, lease).await?;
+            self.app.ledger.renew_investigation(&self.asked.key, said.used, lease).await?;
             let mut message = said.message;
             let calls = calls(&mut message);
             if calls.is_empty() || !may_call {
@@ -182,7 +182,7 @@ impl Conversation<'_> {
             let before = self.useful;
             for (at, call) in calls.iter().enumerate() {
                 let content = if at < CALLS {
-                    self.function(call).await?
+                    self.execute_tool_call(call).await?
                 } else {
                     "You made too many calls at once. Repeat this call if you still need its result.".into()
                 };
@@ -216,7 +216,7 @@ impl Conversation<'_> {
 
     /// Executes a tool call of the model. If the call is invalid, the result is the error text, so
     /// that the model can correct its call.
-    async fn function(&mut self, call: &Value) -> Result<String, LedgerError> {
+    async fn execute_tool_call(&mut self, call: &Value) -> Result<String, LedgerError> {
         let (name, arguments) = (&call["function"]["name"], &call["function"]["arguments"]);
         let arguments = match arguments {
             Value::String(text) if text.trim().is_empty() => Some(Map::new()),
@@ -252,7 +252,7 @@ impl Conversation<'_> {
         let text = as_data(&text);
         let line = tools::line(tool, arguments.clone()).ok().flatten().filter(|_| !is_error);
         let page = line.as_ref().map(|_| page(&arguments, card.link.as_deref()));
-        self.needs(card.guard);
+        self.extend_guard(card.guard);
         let (Some(line), Some(page)) = (line, page) else { return Ok(text) };
         self.results.push(ReadResult { line, page });
         Ok(format!("Result [{}]\n{text}", self.results.len()))
@@ -260,7 +260,7 @@ impl Conversation<'_> {
 
     /// Requires readers of the model's answer to have the permissions for a tool's result. Parts of
     /// the result that were hidden from the model require no permission.
-    fn needs(&mut self, guard: Guard) {
+    fn extend_guard(&mut self, guard: Guard) {
         let parts = guard.log.into_iter().chain(guard.fix).chain(guard.past).chain(guard.events);
         let now = Timestamp::now();
         self.guard.needs.extend(parts.filter(|access| self.app.may_query(&self.who, access, now).is_ok()));

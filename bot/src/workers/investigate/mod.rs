@@ -33,7 +33,7 @@ pub async fn work(app: App) {
     if app.config.investigate.is_none() {
         return;
     }
-    let wakes = app.ledger.wakes();
+    let wakes = app.ledger.subscribe();
     let mut ticker =
         Ticker::new(POLL_INTERVAL, &app.stop).woken_by(wakes, |wake| *wake == Wake::Incident, GATHER);
     let mut tasks = JoinSet::new();
@@ -58,7 +58,7 @@ async fn run(app: App, asked: Investigation, used: ModelUsage) {
     let Some(model) = &app.config.investigate else { return };
     let (ledger, key) = (&app.ledger, &asked.key);
     let hold = move |lease: Duration| async move {
-        if let Err(error) = ledger.hold_investigation(key, ModelUsage::default(), lease).await {
+        if let Err(error) = ledger.renew_investigation(key, ModelUsage::default(), lease).await {
             tracing::debug!(%error, "cannot renew the claim on an investigation");
         }
     };

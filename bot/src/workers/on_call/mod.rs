@@ -146,24 +146,24 @@ async fn read(
 
 fn pagerduty(text: &[u8]) -> Result<Vec<Shift>, String> {
     #[derive(Deserialize)]
-    struct Answer {
-        oncalls: Vec<OnCall>,
+    struct PagerDutyResponse {
+        oncalls: Vec<PagerDutyOnCall>,
     }
     #[derive(Deserialize)]
-    struct OnCall {
+    struct PagerDutyOnCall {
         /// PagerDuty sends no start for people who are always on call.
         start: Option<Timestamp>,
-        user: User,
+        user: PagerDutyUser,
     }
     #[derive(Deserialize)]
-    struct User {
+    struct PagerDutyUser {
         id: String,
         name: Option<String>,
         summary: Option<String>,
         email: Option<String>,
     }
-    let answer: Answer = json::read(text).map_err(|error| error.to_string())?;
-    let shifts = answer.oncalls.into_iter().map(|OnCall { start, user }| {
+    let answer: PagerDutyResponse = json::read(text).map_err(|error| error.to_string())?;
+    let shifts = answer.oncalls.into_iter().map(|PagerDutyOnCall { start, user }| {
         let texts = [Some(user.id), user.name.or(user.summary), user.email];
         Shift { start: start.unwrap_or(Timestamp::MIN), texts: texts.into_iter().flatten().collect() }
     });

@@ -66,7 +66,7 @@ impl NewEvents {
             let known = known.map(|event| (event.fingerprint, event)).collect();
             self.active.insert(cluster.clone(), known);
         }
-        let is_problem = !healer.rules.current().concerned(&event).is_empty();
+        let is_problem = !healer.rules.current().matching(&event).is_empty();
         let series = event.fingerprint;
         self.events.remove(&series);
         match next(self.active[&cluster].get(&series), event, is_problem) {

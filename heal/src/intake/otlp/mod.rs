@@ -56,7 +56,7 @@ pub async fn settle(healer: &Healer, now: Timestamp) -> Result<(), LedgerError> 
     for (intake, logs) in healer.ledger.idle_logs(now - logs::RESTS).await? {
         let logs = logs.into_iter().map(|log| (log, Vec::new())).collect();
         let records = Records { logs, ..Records::default() };
-        logs::read(healer, &intake, &mut *healer.otlp.turn(&intake).await, records, 0, now).await?;
+        logs::read(healer, &intake, &mut *healer.otlp.lock_reader(&intake).await, records, 0, now).await?;
     }
     metrics::end_silent(healer, now).await
 }

@@ -41,7 +41,7 @@ pub struct Intakes(Arc<Mutex<HashMap<String, Arc<tokio::sync::Mutex<LogReader>>>
 impl Intakes {
     /// Waits until no other message of this intake is being read, and locks the intake's logs.
     /// Reading one message at a time saves memory, and a slow message delays only its own intake.
-    pub async fn turn(&self, intake: &str) -> OwnedMutexGuard<LogReader> {
+    pub async fn lock_reader(&self, intake: &str) -> OwnedMutexGuard<LogReader> {
         let all = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let logs = all().entry(intake.into()).or_default().clone();
         logs.lock_owned().await
@@ -187,7 +187,7 @@ impl LogReader {
         log.tick(&self.rules, now, &mut report.findings);
         if log.has_new_patterns() || now.duration_since(*reported) >= COUNTED {
             *reported = now;
-            let patterns = log.patterns(hide);
+            let patterns = log.take_patterns(hide);
             if !patterns.is_empty() {
                 report.patterns.push(Patterns { source: log.source.clone(), patterns });
             }

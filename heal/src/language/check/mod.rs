@@ -44,7 +44,7 @@ pub fn check(file: &File, catalogue: &Catalogue) -> Vec<Problem> {
         } else {
             titles.insert(title, rule.span);
         }
-        one(&mut problems, rule, catalogue);
+        check_rule(&mut problems, rule, catalogue);
     }
     unreachable(&mut problems, file);
     once(&mut problems, "log rules", file.logs.iter().map(|log| &log.value.name));
@@ -71,7 +71,7 @@ fn once<'f>(problems: &mut Problems, what: &str, names: impl Iterator<Item = &'f
     }
 }
 
-fn one(problems: &mut Problems, rule: &ParsedRule, catalogue: &Catalogue) {
+fn check_rule(problems: &mut Problems, rule: &ParsedRule, catalogue: &Catalogue) {
     let on = &rule.on.value;
     for (name, what) in rule.name.iter().map(|name| (name, "a rule")).chain([(&on.name, "an event")]) {
         if name.value.trim().is_empty() {

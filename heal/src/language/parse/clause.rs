@@ -152,7 +152,7 @@ fn clause(input: &mut Input<'_>, parts: &mut RuleClauses, short: bool) -> Parsed
             next(input);
             if !at_word(input, "within") {
                 let help = "add a time limit: `verify within 5m { … }`";
-                return Err(helped(expected(input, "`within`"), help));
+                return Err(with_help(expected(input, "`within`"), help));
             }
             next(input);
             let within = duration(input)?;
@@ -174,7 +174,7 @@ fn steps(input: &mut Input<'_>) -> Parsed<Commented<List<RuleStep>>> {
 /// Parses `on alert "KubePodCrashLooping" where severity >= 3`.
 fn on(input: &mut Input<'_>) -> Parsed<Trigger> {
     word("on").parse_next(input)?;
-    let origin = closed(input, "the kind of event", Origin::ALL, Origin::word)?;
+    let origin = keyword_value(input, "the kind of event", Origin::ALL, Origin::word)?;
     let name = text("the event's name in quotes").parse_next(input)?;
     let filter = after(input, &["where"], expression)?;
     Ok(Trigger { origin, name, filter })
@@ -187,6 +187,6 @@ fn limit(input: &mut Input<'_>) -> Parsed<Limit> {
     word("per").parse_next(input)?;
     let per = duration(input)?;
     word("per").parse_next(input)?;
-    let scope = closed(input, "the scope of the limit", LimitScope::ALL, LimitScope::word)?;
+    let scope = keyword_value(input, "the scope of the limit", LimitScope::ALL, LimitScope::word)?;
     Ok(Limit { count, per, scope })
 }

@@ -2,7 +2,7 @@
 
 use super::input::*;
 use crate::language::ast::{Commented, Trivia};
-use crate::language::lex::Token;
+use crate::language::lex::LexerToken;
 use crate::language::span::Span;
 
 /// Attaches the comments of all tokens since `start` to a value.
@@ -25,7 +25,7 @@ pub(super) fn commented_around<T>(input: &Input<'_>, start: usize, value: T, lis
     Commented { before, value, after }
 }
 
-pub(super) fn comments(tokens: &[Token<'_>]) -> (Vec<Trivia>, Option<String>) {
+pub(super) fn comments(tokens: &[LexerToken<'_>]) -> (Vec<Trivia>, Option<String>) {
     let Some((first, rest)) = tokens.split_first() else { return (Vec::new(), None) };
     let mut before = first.before.clone();
     let mut after = first.after.clone();

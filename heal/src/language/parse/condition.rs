@@ -62,7 +62,7 @@ fn exec(input: &mut Input<'_>) -> Parsed<RuleCondition> {
     let command = text("the command in quotes").parse_next(input)?;
     if !at_sign(input, "->") {
         let help = "say what to read from its output: `exec \"…\" -> parse(\"([0-9]+)%\") > 95`";
-        return Err(helped(expected(input, "`->`"), help));
+        return Err(with_help(expected(input, "`->`"), help));
     }
     next(input);
     word("parse").parse_next(input)?;
@@ -81,7 +81,8 @@ fn pod(input: &mut Input<'_>) -> Parsed<Pod> {
         TokenKind::Text(name) => WithSpan::new(PodSelection::Name(name.clone()), next(input).span),
         _ => {
             let what = "`workload`, `pod` or a pod's name in quotes";
-            let subject = closed(input, what, &[SubjectKind::Workload, SubjectKind::Pod], SubjectKind::word)?;
+            let subject =
+                keyword_value(input, what, &[SubjectKind::Workload, SubjectKind::Pod], SubjectKind::word)?;
             WithSpan::new(PodSelection::Subject(subject.value), subject.span)
         }
     };
@@ -102,7 +103,7 @@ fn log(input: &mut Input<'_>) -> Parsed<RuleCondition> {
     let pattern = text("a regular expression in quotes").parse_next(input)?;
     if !at_sign(input, ",") {
         let help = "say how far back to look: `log(\"…\", within: 5m)`";
-        return Err(helped(expected(input, "`,`"), help));
+        return Err(with_help(expected(input, "`,`"), help));
     }
     next(input);
     word("within").parse_next(input)?;
@@ -117,7 +118,7 @@ fn log(input: &mut Input<'_>) -> Parsed<RuleCondition> {
 fn status(input: &mut Input<'_>) -> Parsed<RuleCondition> {
     next(input);
     sign("(").parse_next(input)?;
-    let subject = closed(input, "the object to check", SubjectKind::ALL, SubjectKind::word)?;
+    let subject = keyword_value(input, "the object to check", SubjectKind::ALL, SubjectKind::word)?;
     sign(",").parse_next(input)?;
     let name = text("the condition's type in quotes").parse_next(input)?;
     sign(")").parse_next(input)?;

@@ -103,7 +103,7 @@ pub(super) fn value(input: &mut Input<'_>) -> Parsed<WithSpan<Literal>> {
         }
         TokenKind::Word(word) => {
             let help = format!("texts need quotes: \"{}\"", safe_excerpt(word));
-            Err(helped(expected(input, "a number or a text"), help))
+            Err(with_help(expected(input, "a number or a text"), help))
         }
         _ => Err(expected(input, "a number or a text")),
     }

@@ -183,7 +183,7 @@ fn field(input: &mut Input<'_>) -> Parsed<(Text, Term)> {
     };
     if at_sign(input, "-") || at_sign(input, ".") {
         let help = format!("put the name into quotes: \"{}-…\"", safe_excerpt(&name.value));
-        return Err(helped(expected(input, "`:`"), help));
+        return Err(with_help(expected(input, "`:`"), help));
     }
     sign(":").parse_next(input)?;
     Ok((name, term(input)?))

@@ -1,7 +1,7 @@
 //! Functions that all parsers use to read tokens and to create error messages.
 
 use crate::language::ast::{Operator, Text};
-use crate::language::lex::{Token, TokenKind};
+use crate::language::lex::{LexerToken, TokenKind};
 use crate::language::problem::{Problem, Problems, safe_excerpt};
 use crate::language::span::{Span, WithSpan};
 use crate::language::{MAX_DEPTH, suggest};
@@ -14,11 +14,11 @@ use winnow::token::any;
 /// The keywords of clauses in healing rules.
 pub(super) const CLAUSES: [&str; 7] = ["on", "when", "unless", "limit", "then", "verify", "else"];
 
-pub(super) type Input<'t> = Stateful<TokenSlice<'t, Token<'t>>, ParserState<'t>>;
+pub(super) type Input<'t> = Stateful<TokenSlice<'t, LexerToken<'t>>, ParserState<'t>>;
 
 #[derive(Debug)]
 pub(super) struct ParserState<'t> {
-    pub tokens: &'t [Token<'t>],
+    pub tokens: &'t [LexerToken<'t>],
     pub problems: Problems,
     /// The current nesting depth of parentheses and `not`.
     pub depth: usize,
@@ -54,7 +54,7 @@ pub(super) type Parsed<T> = Result<T, SyntaxError>;
 pub(super) type Block<T> = Option<(T, usize)>;
 
 /// Returns the next token without consuming it.
-pub(super) fn peek<'t>(input: &Input<'t>) -> &'t Token<'t> {
+pub(super) fn peek<'t>(input: &Input<'t>) -> &'t LexerToken<'t> {
     let state = &input.state;
     &state.tokens[index(input).min(state.tokens.len() - 1)]
 }
@@ -65,7 +65,7 @@ pub(super) fn index(input: &Input<'_>) -> usize {
 }
 
 /// Consumes the next token, unless it is the end of the file.
-pub(super) fn next<'t>(input: &mut Input<'t>) -> &'t Token<'t> {
+pub(super) fn next<'t>(input: &mut Input<'t>) -> &'t LexerToken<'t> {
     let token = peek(input);
     if token.kind != TokenKind::End {
         let _ = any::<_, SyntaxError>.parse_next(input);
@@ -106,14 +106,14 @@ pub(super) fn expected_word(input: &Input<'_>, what: &str, words: &[&str]) -> Sy
             .help(format!("did you mean `{meant}`?"))
             .into();
     }
-    helped(expected(input, what), suggest::one_of(words.iter().copied()))
+    with_help(expected(input, what), suggest::one_of(words.iter().copied()))
 }
 
 pub(super) fn syntax_error<T>(span: Span, problem: impl Into<String>, help: impl Into<String>) -> Parsed<T> {
     Err(Problem::error(span, problem).help(help).into())
 }
 
-pub(super) fn helped(SyntaxError(problem): SyntaxError, help: impl Into<String>) -> SyntaxError {
+pub(super) fn with_help(SyntaxError(problem): SyntaxError, help: impl Into<String>) -> SyntaxError {
     SyntaxError(problem.map(|problem| Box::new(problem.help(help))))
 }
 
@@ -189,7 +189,7 @@ pub(super) fn text<'t>(what: &'static str) -> impl Parser<Input<'t>, Text, Synta
     move |input: &mut Input<'t>| match &peek(input).kind {
         TokenKind::Text(text) => Ok(WithSpan::new(text.clone(), next(input).span)),
         TokenKind::Word(word) => {
-            Err(helped(expected(input, what), format!("write \"{}\", in quotes", safe_excerpt(word))))
+            Err(with_help(expected(input, what), format!("write \"{}\", in quotes", safe_excerpt(word))))
         }
         _ => Err(expected(input, what)),
     }
@@ -200,7 +200,7 @@ pub(super) fn duration(input: &mut Input<'_>) -> Parsed<WithSpan<Duration>> {
         TokenKind::Duration(duration) => Ok(WithSpan::new(duration, next(input).span)),
         TokenKind::Number(number) => {
             let help = format!("it needs a unit: `{number}m`, or ms, s, h or d");
-            Err(helped(expected(input, "a duration"), help))
+            Err(with_help(expected(input, "a duration"), help))
         }
         _ => Err(expected(input, "a duration such as `30m`")),
     }
@@ -239,11 +239,11 @@ pub(super) fn operator(input: &mut Input<'_>) -> Parsed<WithSpan<Operator>> {
         return Ok(WithSpan::new(operator, next(input).span));
     }
     let words: Vec<&str> = Operator::ALL.iter().map(|operator| operator.word()).collect();
-    Err(helped(expected(input, "a comparison"), suggest::one_of(words)))
+    Err(with_help(expected(input, "a comparison"), suggest::one_of(words)))
 }
 
 /// Parses a keyword that stands for one of the values in `all`.
-pub(super) fn closed<T: Copy>(
+pub(super) fn keyword_value<T: Copy>(
     input: &mut Input<'_>,
     what: &'static str,
     all: &[T],

@@ -111,7 +111,7 @@ fn condition(input: &mut Input<'_>) -> Parsed<LogCondition> {
         }
         TokenKind::Word(word) => {
             let help = format!("texts need quotes: \"{}\"", safe_excerpt(word));
-            return Err(helped(expected(input, "a number, a duration, a size or a text"), help));
+            return Err(with_help(expected(input, "a number, a duration, a size or a text"), help));
         }
         _ => return Err(expected(input, "a number, a duration, a size or a text")),
     };

@@ -39,7 +39,7 @@ pub fn parse(source: &str) -> (File, Vec<Problem>) {
         );
         return (File::default(), problems.0);
     }
-    hidden(source, &mut problems);
+    report_bidi_controls(source, &mut problems);
     let tokens = lex(source, &mut problems);
     let state = ParserState { tokens: &tokens, problems, depth: 0, parts: 0 };
     let mut input = Stateful { input: TokenSlice::new(&tokens), state };
@@ -51,7 +51,7 @@ pub fn parse(source: &str) -> (File, Vec<Problem>) {
 
 /// Reports invisible characters that change the text direction. They could make a rule look
 /// different from what it does.
-fn hidden(source: &str, problems: &mut Problems) {
+fn report_bidi_controls(source: &str, problems: &mut Problems) {
     for (start, letter) in source.char_indices().filter(|(_, letter)| is_bidi_control(*letter)) {
         let span = Span { start, end: start + letter.len_utf8() };
         let code = u32::from(letter);

@@ -69,7 +69,7 @@ fn goal(input: &mut Input<'_>) -> Parsed<Goal> {
     let percent = match peek(input).kind {
         TokenKind::Percent(percent) => WithSpan::new(percent, next(input).span),
         TokenKind::Number(number) => {
-            return Err(helped(expected(input, "a percentage"), format!("write `{number}%`")));
+            return Err(with_help(expected(input, "a percentage"), format!("write `{number}%`")));
         }
         _ => return Err(expected(input, "a percentage such as `99.9%`")),
     };

@@ -95,7 +95,7 @@ fn clause(input: &mut Input<'_>) -> Parsed<Clause> {
                 Risk::Medium => "medium",
                 Risk::High => "high",
             };
-            Clause::Risk(closed(input, "the risk", &[Risk::Low, Risk::Medium, Risk::High], word)?)
+            Clause::Risk(keyword_value(input, "the risk", &[Risk::Low, Risk::Medium, Risk::High], word)?)
         }
         "undo" => {
             (word("on"), word("failure")).parse_next(input)?;
@@ -202,7 +202,7 @@ fn statement(input: &mut Input<'_>) -> Parsed<ParsedStatement> {
             let name = any_word("a step").parse_next(input)?;
             if !at_sign(input, "(") {
                 let help = "steps have parentheses: `restart(workload)`";
-                return Err(helped(expected(input, "`(`"), help));
+                return Err(with_help(expected(input, "`(`"), help));
             }
             let arguments = list(input, "(", ")", "argument", |input| {
                 let name = if is_named(input) { Some(self::name(input)?) } else { None };

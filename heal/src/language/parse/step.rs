@@ -20,7 +20,7 @@ pub(super) fn step(input: &mut Input<'_>) -> Parsed<RuleStep> {
             TokenKind::Sign("-") => "names use `_` between words: `set_image`".to_string(),
             _ => format!("add the target: `{}(workload)`", safe_excerpt(&action.value)),
         };
-        return Err(helped(expected(input, "`(`"), help));
+        return Err(with_help(expected(input, "`(`"), help));
     }
     let list = list(input, "(", ")", "argument", argument)?;
     let span = action.span.to(list.span);

@@ -26,7 +26,7 @@ pub fn has_placeholder(body: &Value) -> bool {
 
 /// Collects the external values ("reads") that the placeholders in `body` need.
 pub fn placeholders(body: &Value, reads: &mut BTreeSet<Read>) {
-    // Ignore errors here, because `filled` reports invalid placeholders.
+    // Ignore errors here, because `fill_placeholders` reports invalid placeholders.
     let _ = replaced(body, &mut |formula| {
         formula.reads(reads);
         Ok(Value::Null)
@@ -35,7 +35,7 @@ pub fn placeholders(body: &Value, reads: &mut BTreeSet<Read>) {
 
 /// Replaces each placeholder by its value. Fails if a value is missing, because `null` in a patch
 /// would delete the field.
-pub fn filled(body: &Value, live: &LiveValues) -> Result<Value, String> {
+pub fn fill_placeholders(body: &Value, live: &LiveValues) -> Result<Value, String> {
     replaced(body, &mut |formula| match formula.value(live)? {
         Value::Null => Err(no_value(formula)),
         value => Ok(value),

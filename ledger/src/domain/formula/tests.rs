@@ -130,22 +130,22 @@ fn a_placeholder_is_filled_when_its_read_succeeded() {
     assert_eq!(reads, BTreeSet::from([read("a")]));
     assert_eq!(readable(&body)["spec"]["replicas"], "now(Node a).spec.replicas - 1");
     let live = LiveValues::from([(read("a"), json!({"spec": {"replicas": 5}}))]);
-    assert_eq!(filled(&body, &live), Ok(json!({"spec": {"replicas": 4, "x": [1]}})));
-    assert_eq!(filled(&body, &LiveValues::new()).unwrap_err(), "cannot read now(Node a)");
+    assert_eq!(fill_placeholders(&body, &live), Ok(json!({"spec": {"replicas": 4, "x": [1]}})));
+    assert_eq!(fill_placeholders(&body, &LiveValues::new()).unwrap_err(), "cannot read now(Node a)");
     // In a merge patch, `null` would delete the field.
     let gone = placeholder(&field(Formula::Read(read("a")), "spec.size"));
     assert_eq!(
-        filled(&gone, &live).unwrap_err(),
+        fill_placeholders(&gone, &live).unwrap_err(),
         "now(Node a).spec.size has no value; check that it exists and is spelled correctly"
     );
-    assert!(filled(&json!({"$": "text"}), &live).is_err());
+    assert!(fill_placeholders(&json!({"$": "text"}), &live).is_err());
 }
 
 #[test]
 fn a_secret_is_filled_in_but_never_shown() {
     let body = json!({"note": placeholder(&Formula::Secret("hunter2".into()))});
     assert_eq!(readable(&body), json!({"note": "(hidden)"}));
-    assert_eq!(filled(&body, &LiveValues::new()), Ok(json!({"note": "hunter2"})));
+    assert_eq!(fill_placeholders(&body, &LiveValues::new()), Ok(json!({"note": "hunter2"})));
 }
 
 #[test]

@@ -75,7 +75,7 @@ impl CircuitBreaker {
         }
     }
 
-    /// Checks whether a healing may start now. Call [`CircuitBreaker::again`] first.
+    /// Checks whether a healing may start now. Call [`CircuitBreaker::record_recurrence`] first.
     pub fn allows(&self, now: Timestamp) -> Result<(), BreakerRefusal> {
         if let Some(since) = self.blocked {
             return Err(BreakerRefusal::Blocked { since, times: self.ineffective });
@@ -95,10 +95,10 @@ impl CircuitBreaker {
     /// Records that the problem has returned. If the last healing ended less than half an hour ago,
     /// that healing counts as ineffective. If the target stayed healthy for longer, the count of
     /// ineffective healings is reset.
-    pub fn again(self, now: Timestamp) -> CircuitBreaker {
+    pub fn record_recurrence(self, now: Timestamp) -> CircuitBreaker {
         match self.last {
             Some((at, true)) if now.duration_since(at) < HOLDS => {
-                CircuitBreaker { last: Some((at, false)), ..self }.missed(now)
+                CircuitBreaker { last: Some((at, false)), ..self }.record_ineffective(now)
             }
             Some((_, true)) if self.blocked.is_none() => CircuitBreaker { ineffective: 0, ..self },
             _ => self,
@@ -108,19 +108,19 @@ impl CircuitBreaker {
     /// Starts a healing. Call this when its request is submitted, not when the run starts.
     /// Otherwise two requests could wait for approval at the same time.
     pub fn begin(self, now: Timestamp) -> Result<CircuitBreaker, BreakerRefusal> {
-        let breaker = self.again(now);
+        let breaker = self.record_recurrence(now);
         breaker.allows(now)?;
         Ok(CircuitBreaker { under_way: Some(now), ..breaker })
     }
 
     /// Ends a healing. Failed and inconclusive steps count as ineffective. If the problem returns
-    /// soon, [`CircuitBreaker::again`] also counts an effective healing as ineffective.
+    /// soon, [`CircuitBreaker::record_recurrence`] also counts an effective healing as ineffective.
     pub fn end(self, effective: bool, now: Timestamp) -> Result<CircuitBreaker, IncidentRefusal> {
         if self.under_way.is_none() {
             return Err(IncidentRefusal::NoHealing);
         }
         let breaker = CircuitBreaker { under_way: None, last: Some((now, effective)), ..self };
-        Ok(if effective { breaker } else { breaker.missed(now) })
+        Ok(if effective { breaker } else { breaker.record_ineffective(now) })
     }
 
     /// Ends a healing that was denied, expired or cancelled, without counting it as ineffective.
@@ -132,7 +132,7 @@ impl CircuitBreaker {
         Ok(CircuitBreaker { under_way: None, last: Some((now, false)), ..self })
     }
 
-    fn missed(self, now: Timestamp) -> CircuitBreaker {
+    fn record_ineffective(self, now: Timestamp) -> CircuitBreaker {
         let ineffective = self.ineffective.saturating_add(1);
         let blocked = self.blocked.or((ineffective >= MAX_INEFFECTIVE).then_some(now));
         CircuitBreaker { ineffective, blocked, ..self }

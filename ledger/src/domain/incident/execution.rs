@@ -162,7 +162,7 @@ impl RuleExecution {
     }
 
     /// Continues after a step has ended.
-    pub fn ended(mut self, end: StepEnd, fresh: RequestId, now: Timestamp) -> Next {
+    pub fn after_step(mut self, end: StepEnd, fresh: RequestId, now: Timestamp) -> Next {
         let asked = matches!(self.task, Task::Ask { .. });
         match end {
             StepEnd::NotDone if !self.failed => {
@@ -186,7 +186,7 @@ impl RuleExecution {
 
     /// Decides what follows a check of the rule's `verify` conditions. Pass `holds = false` if a
     /// condition is false or cannot be evaluated.
-    pub fn verified(self, holds: bool, fresh: RequestId, now: Timestamp) -> Next {
+    pub fn after_verification(self, holds: bool, fresh: RequestId, now: Timestamp) -> Next {
         match self.task {
             Task::Verify { .. } if holds && self.heals() && !self.acted => Next::Over(HealingResult::NotDone),
             Task::Verify { .. } if holds => Next::Over(HealingResult::Effective),
@@ -198,7 +198,7 @@ impl RuleExecution {
     /// Stops the rule because a person has taken over the incident. Call this before the current
     /// step starts. If all requests of `then` have already run, the rule still verifies whether
     /// they helped.
-    pub fn taken_over(self, now: Timestamp) -> Next {
+    pub fn stop_for_takeover(self, now: Timestamp) -> Next {
         let is_request =
             |step: &ProposedStep| matches!(step, ProposedStep::Action { action, .. } if asks(action));
         if self.acted && self.failed {
@@ -212,8 +212,8 @@ impl RuleExecution {
         }
         // The remaining steps submit no request, so any request id will do.
         let id = self.id;
-        match self.ended(StepEnd::Done, id, now) {
-            Next::Go(next) => next.taken_over(now),
+        match self.after_step(StepEnd::Done, id, now) {
+            Next::Go(next) => next.stop_for_takeover(now),
             over @ Next::Over(_) => over,
         }
     }
@@ -331,17 +331,20 @@ mod tests {
             rolled_back: false,
             retrying_since: None,
         };
-        running(running(execution.begin(NOW)).ended(end, RequestId::new(), NOW))
+        running(running(execution.begin(NOW)).after_step(end, RequestId::new(), NOW))
     }
 
     #[test]
     fn after_a_takeover_a_finished_fix_is_verified_and_no_other_step_starts() {
-        let taken = |then: &[&str], end| after_first_step(then, end).taken_over(NOW);
+        let taken = |then: &[&str], end| after_first_step(then, end).stop_for_takeover(NOW);
         for then in [&["restart"][..], &["restart", "notify", "escalate"]] {
             let verifying = running(taken(then, StepEnd::Done));
-            let verified = |holds| verifying.clone().verified(holds, RequestId::new(), NOW);
+            let verified = |holds| verifying.clone().after_verification(holds, RequestId::new(), NOW);
             assert_eq!(verified(true), Next::Over(HealingResult::Effective));
-            assert_eq!(running(verified(false)).taken_over(NOW), Next::Over(HealingResult::Ineffective));
+            assert_eq!(
+                running(verified(false)).stop_for_takeover(NOW),
+                Next::Over(HealingResult::Ineffective)
+            );
         }
         assert!(matches!(running(taken(&["restart", "wait"], StepEnd::Done)).task, Task::Wait { .. }));
         assert_eq!(taken(&["restart", "wait", "scale"], StepEnd::Done), Next::Over(HealingResult::NotDone));
@@ -352,6 +355,9 @@ mod tests {
     #[test]
     fn a_fix_whose_later_steps_are_not_needed_is_verified() {
         let verifying = running(after_first_step(&["restart", "scale"], StepEnd::Done).skip_to_verify(NOW));
-        assert_eq!(verifying.verified(true, RequestId::new(), NOW), Next::Over(HealingResult::Effective));
+        assert_eq!(
+            verifying.after_verification(true, RequestId::new(), NOW),
+            Next::Over(HealingResult::Effective)
+        );
     }
 }

@@ -186,7 +186,7 @@ impl Incident {
             }
             AlertChange::Over => {
                 self.active = self.active.saturating_sub(1);
-                self.maybe_over(now)
+                self.end_if_resolved(now)
             }
             AlertChange::Again | AlertChange::Worse | AlertChange::Flaps | AlertChange::Stale => self,
         }
@@ -202,11 +202,11 @@ impl Incident {
         self.taken.as_ref().filter(|(_, at)| *at >= self.times.detected).map(|(by, _)| by.as_str())
     }
 
-    fn not_ended(self) -> IncidentResult {
+    fn check_not_ended(self) -> IncidentResult {
         if self.end.is_some() { Err(IncidentRefusal::Ended) } else { Ok(self) }
     }
 
-    fn maybe_over(mut self, now: Timestamp) -> Incident {
+    fn end_if_resolved(mut self, now: Timestamp) -> Incident {
         // A running healing keeps the incident open, because its verification decides how the
         // incident ended.
         let under_way = self.healings.iter().any(|healing| healing.result.is_none());
@@ -230,7 +230,7 @@ impl Incident {
     /// Assigns the incident to a person. Rules do nothing from now on.
     /// Replaces an inherited takeover.
     pub fn take(self, by: &str, now: Timestamp) -> IncidentResult {
-        let mut incident = self.not_ended()?;
+        let mut incident = self.check_not_ended()?;
         if let Some(by) = incident.attended_by() {
             return Err(IncidentRefusal::Taken { by: by.to_string() });
         }
@@ -240,14 +240,14 @@ impl Incident {
 
     /// Hands the incident back to the rules.
     pub fn hand_back(self) -> IncidentResult {
-        let mut incident = self.not_ended()?;
+        let mut incident = self.check_not_ended()?;
         incident.taken.take().ok_or(IncidentRefusal::NotTaken)?;
         incident.denied = false;
         Ok(incident)
     }
 
-    pub fn proposed(self, rule: &str, request: RequestId, now: Timestamp) -> IncidentResult {
-        let mut incident = self.not_ended()?;
+    pub fn record_proposal(self, rule: &str, request: RequestId, now: Timestamp) -> IncidentResult {
+        let mut incident = self.check_not_ended()?;
         incident.healings.push(Healing {
             rule: rule.to_string(),
             request,
@@ -260,30 +260,30 @@ impl Incident {
         Ok(incident)
     }
 
-    pub fn approved(self, request: RequestId, now: Timestamp) -> IncidentResult {
-        let mut incident = self.under_way(request)?;
+    pub fn record_approval(self, request: RequestId, now: Timestamp) -> IncidentResult {
+        let mut incident = self.check_under_way(request)?;
         incident.times.approved.get_or_insert(now);
         Ok(incident)
     }
 
     /// Records that the run of this request has started.
-    pub fn acted(self, request: RequestId, now: Timestamp) -> IncidentResult {
-        let mut incident = self.under_way(request)?;
+    pub fn record_run_start(self, request: RequestId, now: Timestamp) -> IncidentResult {
+        let mut incident = self.check_under_way(request)?;
         incident.times.acted.get_or_insert(now);
         Ok(incident)
     }
 
     /// Records the result of a healing. Ends the incident if no alert is active any more.
-    pub fn concluded(self, request: RequestId, result: HealingResult, now: Timestamp) -> IncidentResult {
-        let mut incident = self.under_way(request)?;
+    pub fn record_result(self, request: RequestId, result: HealingResult, now: Timestamp) -> IncidentResult {
+        let mut incident = self.check_under_way(request)?;
         for healing in incident.healings.iter_mut().filter(|healing| healing.request == request) {
             healing.result = Some(result);
         }
-        Ok(incident.maybe_over(now))
+        Ok(incident.end_if_resolved(now))
     }
 
-    fn under_way(self, request: RequestId) -> IncidentResult {
-        let incident = self.not_ended()?;
+    fn check_under_way(self, request: RequestId) -> IncidentResult {
+        let incident = self.check_not_ended()?;
         if incident.healings.iter().any(|healing| healing.request == request && healing.result.is_none()) {
             return Ok(incident);
         }
@@ -291,7 +291,7 @@ impl Incident {
     }
 
     pub fn escalate(self, to: &str) -> IncidentResult {
-        let mut incident = self.not_ended()?;
+        let mut incident = self.check_not_ended()?;
         incident.escalated = Some(to.to_string());
         Ok(incident)
     }

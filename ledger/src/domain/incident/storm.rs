@@ -50,7 +50,7 @@ impl Storm {
     }
 
     /// Updates the state of the storm. Call it before each decision, and about every ten seconds.
-    pub fn look(self, load: StormCounts, now: Timestamp) -> (Storm, StormTransition) {
+    pub fn update(self, load: StormCounts, now: Timestamp) -> (Storm, StormTransition) {
         let reaches =
             |part: usize| load.unhealthy * part >= STORM_INCIDENTS || load.arrivals * part >= STORM_ALERTS;
         match self {

@@ -5,12 +5,12 @@ use super::*;
 
 impl Ledger {
     /// Lists the circuit breakers of blocked rules.
-    pub async fn blocked(&self) -> Result<Vec<CircuitBreaker>> {
+    pub async fn blocked_breakers(&self) -> Result<Vec<CircuitBreaker>> {
         let query = sqlx::query_scalar!(
             r#"select doc::text as "doc!" from brake where blocked_at is not null order by blocked_at desc limit 100"#
         );
         let docs = query.fetch_all(&self.pool).await.map_err(sql("read circuit breakers"))?;
-        Ok(docs.iter().filter_map(|doc| self.readable("brake", doc)).collect())
+        Ok(docs.iter().filter_map(|doc| self.parse_or_ignore("brake", doc)).collect())
     }
 
     /// Unblocks a rule for a target. `decide` gets the circuit breaker, and returns the new one

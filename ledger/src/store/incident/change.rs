@@ -94,7 +94,7 @@ impl Ledger {
             id.0
         );
         let row = query.fetch_optional(tx).await.map_err(sql("lock an incident"))?;
-        let incident: Option<IncidentRow> = row.and_then(|row| self.readable("incident", &row));
+        let incident: Option<IncidentRow> = row.and_then(|row| self.parse_or_ignore("incident", &row));
         Ok(incident.filter(|incident| incident.is_signed(self)))
     }
 
@@ -127,10 +127,10 @@ impl Ledger {
             incident.id
         );
         let row = query.fetch_one(&mut *tx).await.map_err(sql("read an incident"))?;
-        let breakers: Vec<BreakerRow> = self.readable_rows("brake", &row.brakes);
-        let attempts: Vec<AttemptRow> = self.readable_rows("attempt", &row.attempts);
-        let alerts: Vec<AlertRow> = self.readable_rows("alert", &row.alerts);
-        let nodes_down: Vec<AlertRow> = self.readable_rows("alert", &row.nodes_down);
+        let breakers: Vec<BreakerRow> = self.parse_rows_or_ignore("brake", &row.brakes);
+        let attempts: Vec<AttemptRow> = self.parse_rows_or_ignore("attempt", &row.attempts);
+        let alerts: Vec<AlertRow> = self.parse_rows_or_ignore("alert", &row.alerts);
+        let nodes_down: Vec<AlertRow> = self.parse_rows_or_ignore("alert", &row.nodes_down);
         let count = attempts.len();
         let attempts: Vec<HealingAttempt> = attempts.iter().filter_map(|row| row.attempt(self)).collect();
         let limits_forged = attempts.len() < count || breakers.iter().any(|breaker| !breaker.is_signed(self));
@@ -142,7 +142,7 @@ impl Ledger {
             handling: read(&incident.handling)?,
             attempts,
             limits_forged,
-            silences: self.silences_in_force(self.readable_rows("silence", &row.silences)),
+            silences: self.silences_in_force(self.parse_rows_or_ignore("silence", &row.silences)),
             storm: self.storm_state(tx, incident.cluster.as_deref(), now).await?,
             nodes_down: nodes_down.iter().filter_map(|alert| alert.alert(self)).collect(),
         };
@@ -150,7 +150,7 @@ impl Ledger {
     }
 
     /// Stores the evidence for an open incident, unless the incident already has evidence.
-    pub async fn note_seen(&self, id: IncidentId, seen: IncidentEvidence) -> Result<()> {
+    pub async fn store_incident_evidence(&self, id: IncidentId, seen: IncidentEvidence) -> Result<()> {
         let db_error = sql("store the evidence of an incident");
         let mut tx = self.begin().await.map_err(db_error)?;
         let incident = self.lock_incident(&mut tx, id).await?;

@@ -68,7 +68,7 @@ impl Ledger {
         let rows = query.fetch_all(&self.pool).await.map_err(sql("claim incidents"))?;
         let claimed = self.signed_incidents(&rows);
         if claimed.len() < rows.len() {
-            let forged = rows.iter().filter_map(|row| self.readable::<IncidentRow>("incident", row));
+            let forged = rows.iter().filter_map(|row| self.parse_or_ignore::<IncidentRow>("incident", row));
             let forged = forged.filter(|row| claimed.iter().all(|(incident, _)| incident.id.0 != row.id));
             end_forged(&self.pool, &forged.map(|row| row.id).collect::<Vec<_>>(), now).await?;
         }

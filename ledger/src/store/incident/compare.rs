@@ -1,7 +1,7 @@
 //! Finds forged rows about healing, for `petrel audit verify`.
 
 use super::signed::{AttemptRow, BreakerRow, IncidentRow, SilenceRow};
-use crate::store::rows::each;
+use crate::store::rows::check_each_row;
 use crate::{Ledger, Result};
 use sqlx::PgConnection;
 
@@ -12,8 +12,8 @@ impl Ledger {
         let incidents = sqlx::query_scalar!(
             r#"select row_to_json(i)::text as "row!" from incident i where signature <> ''"#
         );
-        each(incidents.fetch(&mut *conn), |row| {
-            let row: IncidentRow = self.readable("incident", row)?;
+        check_each_row(incidents.fetch(&mut *conn), |row| {
+            let row: IncidentRow = self.parse_or_ignore("incident", row)?;
             let incident = row.incident(self)?;
             if row.ended_at.is_some() && incident.end.is_none() {
                 self.ignore(&format!("incident {}", incident.id), "somebody ended it in the database");
@@ -24,19 +24,23 @@ impl Ledger {
         let breakers = sqlx::query_scalar!(
             r#"select row_to_json(b)::text as "row!" from brake b where signature <> ''"#
         );
-        each(breakers.fetch(&mut *conn), |row| {
-            Some(self.readable::<BreakerRow>("brake", row)?.is_signed(self))
+        check_each_row(breakers.fetch(&mut *conn), |row| {
+            Some(self.parse_or_ignore::<BreakerRow>("brake", row)?.is_signed(self))
         })
         .await?;
         let attempts = sqlx::query_scalar!(
             r#"select row_to_json(a)::text as "row!" from attempt a where signature <> ''"#
         );
-        each(attempts.fetch(&mut *conn), |row| self.readable::<AttemptRow>("attempt", row)?.attempt(self))
-            .await?;
+        check_each_row(attempts.fetch(&mut *conn), |row| {
+            self.parse_or_ignore::<AttemptRow>("attempt", row)?.attempt(self)
+        })
+        .await?;
         let silences = sqlx::query_scalar!(
             r#"select row_to_json(s)::text as "row!" from silence s where signature <> ''"#
         );
-        each(silences.fetch(conn), |row| Some(self.readable::<SilenceRow>("silence", row)?.is_signed(self)))
-            .await
+        check_each_row(silences.fetch(conn), |row| {
+            Some(self.parse_or_ignore::<SilenceRow>("silence", row)?.is_signed(self))
+        })
+        .await
     }
 }

@@ -128,7 +128,7 @@ impl Ledger {
         );
         let rows = query.fetch_all(&mut *tx).await.map_err(sql("lock incidents"))?;
         let (mut incidents, mut forged) = (Vec::new(), Vec::new());
-        for row in rows.iter().filter_map(|row| self.readable::<IncidentRow>("incident", row)) {
+        for row in rows.iter().filter_map(|row| self.parse_or_ignore::<IncidentRow>("incident", row)) {
             match row.incident(self) {
                 Some(incident) => incidents.push((row, incident)),
                 None => forged.push(row.id),
@@ -186,7 +186,7 @@ impl Ledger {
         );
         let row = query.fetch_one(&mut *tx).await.map_err(sql("read alerts"))?;
         let (mut alerts, mut forged) = (Vec::new(), Vec::new());
-        for row in self.readable_rows::<AlertRow>("alert", &row.alerts) {
+        for row in self.parse_rows_or_ignore::<AlertRow>("alert", &row.alerts) {
             match row.alert(self) {
                 Some(alert) => alerts.push(alert),
                 None => forged.push(row.fingerprint),
@@ -201,7 +201,7 @@ impl Ledger {
             );
             query.execute(tx).await.map_err(sql("end forged alerts"))?;
         }
-        let storms = self.readable_rows::<StormRow>("storm", &row.storms).into_iter();
+        let storms = self.parse_rows_or_ignore::<StormRow>("storm", &row.storms).into_iter();
         let storms = storms.filter(|storm| storm.is_signed(self)).map(|storm| storm.cluster).collect();
         Ok(BatchState { event_ids: row.events, alerts, incidents, storms })
     }

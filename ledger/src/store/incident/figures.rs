@@ -101,7 +101,7 @@ impl Ledger {
         let mut rows = query.fetch(&self.pool);
         let mut rules: BTreeMap<String, (RuleFigures, [Vec<f64>; 4])> = BTreeMap::new();
         while let Some(row) = rows.try_next().await.map_err(sql("read statistics about rules"))? {
-            let attempt = self.readable::<AttemptRow>("attempt", &row.attempt);
+            let attempt = self.parse_or_ignore::<AttemptRow>("attempt", &row.attempt);
             let attempt = attempt.and_then(|attempt| attempt.attempt(self));
             let incident = self.signed_incidents(&[row.incident]).pop();
             let Some((attempt, (incident, _))) = attempt.zip(incident) else { continue };

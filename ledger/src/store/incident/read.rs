@@ -136,19 +136,20 @@ impl Ledger {
             utc(now)
         );
         let rows = query.fetch_all(&self.pool).await.map_err(sql("list silences"))?;
-        Ok(self.silences_in_force(rows.iter().filter_map(|row| self.readable("silence", row)).collect()))
+        Ok(self
+            .silences_in_force(rows.iter().filter_map(|row| self.parse_or_ignore("silence", row)).collect()))
     }
 
     pub(super) fn silences_in_force(&self, rows: Vec<SilenceRow>) -> Vec<Silence> {
         let signed = rows.iter().filter(|row| row.is_signed(self));
-        Silence::in_force(signed.filter_map(|row| self.readable("silence", &row.doc)).collect())
+        Silence::in_force(signed.filter_map(|row| self.parse_or_ignore("silence", &row.doc)).collect())
     }
 
     /// Parses incidents. Leaves out those that cannot be read or have no valid signature.
     pub(super) fn signed_incidents(&self, rows: &[String]) -> Vec<(Incident, Handling)> {
         let incident = |row: &String| {
-            let row: IncidentRow = self.readable("incident", row)?;
-            Some((row.incident(self)?, self.readable("handling", &row.handling)?))
+            let row: IncidentRow = self.parse_or_ignore("incident", row)?;
+            Some((row.incident(self)?, self.parse_or_ignore("handling", &row.handling)?))
         };
         rows.iter().filter_map(incident).collect()
     }
@@ -173,7 +174,7 @@ impl Ledger {
         let rows = query.fetch_all(&self.pool).await.map_err(sql("read alerts"))?;
         Ok(rows
             .iter()
-            .filter_map(|row| self.readable("alert", row))
+            .filter_map(|row| self.parse_or_ignore("alert", row))
             .filter_map(|row| self.with_event(&row))
             .collect())
     }
@@ -186,7 +187,7 @@ impl Ledger {
     /// Reads the last event from the row of a firing alert. Returns `None` for a resolved alert,
     /// even if it is flapping. The watcher then reports the problem again if it returns.
     pub(in crate::store) fn last_event(&self, row: &str) -> Option<Event> {
-        let (alert, event) = self.with_event(&self.readable::<AlertRow>("alert", row)?)?;
+        let (alert, event) = self.with_event(&self.parse_or_ignore::<AlertRow>("alert", row)?)?;
         alert.firing.then_some(event)
     }
 
@@ -205,6 +206,6 @@ impl Ledger {
             fingerprint.to_string()
         );
         let row = query.fetch_optional(&self.pool).await.map_err(sql("read an alert"))?;
-        Ok(row.and_then(|row| self.readable("alert", &row)))
+        Ok(row.and_then(|row| self.parse_or_ignore("alert", &row)))
     }
 }

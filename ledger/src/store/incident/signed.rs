@@ -48,7 +48,7 @@ impl IncidentRow {
 
     /// Returns `None` if the incident cannot be read or has no valid signature.
     pub fn incident(&self, ledger: &Ledger) -> Option<Incident> {
-        if self.is_signed(ledger) { ledger.readable("incident", &self.doc) } else { None }
+        if self.is_signed(ledger) { ledger.parse_or_ignore("incident", &self.doc) } else { None }
     }
 
     /// Signs the row with its current values.
@@ -84,7 +84,7 @@ impl AlertRow {
     pub fn alert(&self, ledger: &Ledger) -> Option<Alert> {
         let fields = alert(&self.fingerprint, self.incident, self.is_active, &self.doc);
         let is_signed = ledger.is_signed(ALERT_LABEL, &self.fingerprint, &fields, &self.signature);
-        if is_signed { ledger.readable("alert", &self.doc) } else { None }
+        if is_signed { ledger.parse_or_ignore("alert", &self.doc) } else { None }
     }
 
     /// Returns `None` if the event cannot be read, has no valid signature, or does not exist.
@@ -93,7 +93,7 @@ impl AlertRow {
         let is_signed =
             ledger.is_signed(ALERT_EVENT_LABEL, &self.fingerprint, &fields, &self.event_signature);
         // The text is `null` if there is no event.
-        if is_signed { ledger.readable("event", &self.event)? } else { None }
+        if is_signed { ledger.parse_or_ignore("event", &self.event)? } else { None }
     }
 }
 
@@ -157,12 +157,12 @@ impl BreakerRow {
     /// blocked.
     pub fn breaker(&self, ledger: &Ledger, target: &Group) -> CircuitBreaker {
         #[derive(Deserialize)]
-        struct Count {
+        struct IneffectiveCount {
             ineffective: u32,
         }
-        let breaker = if self.is_signed(ledger) { ledger.readable("brake", &self.doc) } else { None };
+        let breaker = if self.is_signed(ledger) { ledger.parse_or_ignore("brake", &self.doc) } else { None };
         let breaker: CircuitBreaker = breaker.unwrap_or_else(|| {
-            let ineffective = read(&self.doc).map_or(0, |count: Count| count.ineffective);
+            let ineffective = read(&self.doc).map_or(0, |count: IneffectiveCount| count.ineffective);
             CircuitBreaker { ineffective, ..CircuitBreaker::new(&self.rule, target.clone()) }
         });
         CircuitBreaker { blocked: breaker.blocked.or(self.blocked_at), ..breaker }
@@ -181,7 +181,7 @@ impl AttemptRow {
     /// Returns `None` if the healing cannot be read or has no valid signature.
     pub fn attempt(&self, ledger: &Ledger) -> Option<HealingAttempt> {
         let is_signed = ledger.is_signed("attempt", self.id, &attempt(self.id, &self.doc), &self.signature);
-        if is_signed { ledger.readable("attempt", &self.doc) } else { None }
+        if is_signed { ledger.parse_or_ignore("attempt", &self.doc) } else { None }
     }
 }
 

@@ -80,9 +80,9 @@ impl Ledger {
     }
 
     fn signed_storm(&self, row: Option<&str>) -> Storm {
-        let storm = row.and_then(|row| self.readable::<StormRow>("storm", row));
+        let storm = row.and_then(|row| self.parse_or_ignore::<StormRow>("storm", row));
         let storm = storm.filter(|storm| storm.is_signed(self));
-        storm.and_then(|storm| self.readable("storm", &storm.doc)).unwrap_or_default()
+        storm.and_then(|storm| self.parse_or_ignore("storm", &storm.doc)).unwrap_or_default()
     }
 
     /// Returns whether a cluster was in an alert storm at the last check.
@@ -101,7 +101,7 @@ impl Ledger {
         let query =
             sqlx::query_scalar!(r#"select row_to_json(s)::text as "storm!" from storm s where rages"#);
         let storms = query.fetch_all(&self.pool).await.map_err(db_error)?;
-        let storms = storms.iter().filter_map(|row| self.readable::<StormRow>("storm", row));
+        let storms = storms.iter().filter_map(|row| self.parse_or_ignore::<StormRow>("storm", row));
         let storms = storms.filter(|storm| storm.is_signed(self)).map(|storm| storm.cluster);
         let query = sqlx::query_scalar!(
             r#"select distinct cluster as "cluster!" from incident where ended_at is null and cluster is not null"#

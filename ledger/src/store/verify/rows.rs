@@ -43,7 +43,7 @@ struct Recorded {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Body {
+struct RecordedBody {
     revision: u32,
     choice: String,
     state: Option<String>,
@@ -51,7 +51,7 @@ struct Body {
 }
 
 impl Recorded {
-    fn body(&self) -> Body {
+    fn body(&self) -> RecordedBody {
         read(self.body.get()).unwrap_or_default()
     }
 
@@ -152,7 +152,7 @@ impl Ledger {
                 fault("its entries in the audit log are too large to compare".into());
                 continue;
             };
-            let entries: Vec<Recorded> = self.readable_rows("entry", entries);
+            let entries: Vec<Recorded> = self.parse_rows_or_ignore("entry", entries);
             if !entries.iter().any(|entry| entry.kind == entry_kind::REQUEST_SUBMITTED) {
                 fault("the audit log does not say who requested it".into());
             }
@@ -163,9 +163,9 @@ impl Ledger {
                 fault(format!("{unsigned} of its votes and answers are not signed by Petrel"));
             }
             compare_decisions(&votes, &answers, &entries, &mut fault);
-            let runs: Vec<ApprovedRun> = self.readable_rows("run", &row.runs);
+            let runs: Vec<ApprovedRun> = self.parse_rows_or_ignore("run", &row.runs);
             self.check_runs(&request, &runs, &votes, &mut fault);
-            let steps: Vec<StepRow> = self.readable_rows("step", &row.steps);
+            let steps: Vec<StepRow> = self.parse_rows_or_ignore("step", &row.steps);
             let unsigned = self.unsigned_results(&request, &steps, row.step_count);
             if request.created_at < signed_since {
                 too_old += u64::from(!unsigned.is_empty());
@@ -283,7 +283,7 @@ async fn find_deleted_requests(conn: &mut PgConnection, found: &mut AuditResult)
     .fetch(conn);
     while let Some(row) = missing.try_next().await.map_err(sql(COMPARE))? {
         // Petrel deletes old dry runs.
-        if !read::<Body>(&row.body).unwrap_or_default().dry_run {
+        if !read::<RecordedBody>(&row.body).unwrap_or_default().dry_run {
             let what = "the request is in the audit log, but its row is missing".into();
             found.add(Fault::Unexplained { request: RequestId(row.request), what });
         }

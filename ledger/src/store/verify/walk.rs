@@ -51,7 +51,7 @@ pub(super) enum Claimed {
 /// only those that were committed out of order.
 const HELD: usize = 1 << 20;
 
-pub(super) struct Walk {
+pub(super) struct ChainVerifier {
     signed: BTreeMap<i64, Vec<String>>,
     ahead: VecDeque<Leaf>,
     no_more: bool,
@@ -71,11 +71,11 @@ pub(super) struct Walk {
     found: AuditResult,
 }
 
-impl Walk {
+impl ChainVerifier {
     /// Starts a verification against these checkpoints. `trusted` are their public keys, newest
     /// first.
-    pub fn new(checkpoints: &[Checkpoint], trusted: &[String]) -> Walk {
-        let mut walk = Walk {
+    pub fn new(checkpoints: &[Checkpoint], trusted: &[String]) -> ChainVerifier {
+        let mut walk = ChainVerifier {
             signed: BTreeMap::new(),
             ahead: VecDeque::new(),
             no_more: false,
@@ -312,7 +312,7 @@ mod tests {
 
     /// Verifies with a memory limit of two entries. The database contains the entries in `stored`.
     fn walk(entries: &[i64], seals: &[Seal], stored: &[i64]) -> AuditResult {
-        let mut walk = Walk::new(&[], &[]);
+        let mut walk = ChainVerifier::new(&[], &[]);
         walk.held = 2;
         walk.read(entries.iter().copied().map(leaf).collect());
         walk.end_of_entries();

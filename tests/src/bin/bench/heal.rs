@@ -93,7 +93,7 @@ fn matching() {
     let mut micros: Vec<f64> = (0..ROUNDS)
         .map(|_| {
             let began = Instant::now();
-            black_box(rules.concerned(black_box(event)));
+            black_box(rules.matching(black_box(event)));
             began.elapsed().as_secs_f64() * 1e6
         })
         .collect();

@@ -42,7 +42,7 @@ impl FindingsReport<'_> {
         let accepted = groups().flat_map(|group| group.objects.iter().map(move |one| (group, one)));
         let accepted: Vec<(&Findings, &StoredFinding)> =
             accepted.filter(|(_, one)| one.accepted.is_some()).collect();
-        let new = self.results.iter().flat_map(CheckResult::new_ones).map(|one| one.id).collect();
+        let new = self.results.iter().flat_map(CheckResult::new_findings).map(|one| one.id).collect();
         let solved: Vec<&Findings> = self.results.iter().flat_map(|one| &one.solved).collect();
         html! {
             h1 { "Findings in " (self.cluster) }

@@ -23,7 +23,7 @@ pub fn row(
 ) -> Markup {
     let id = incident.id;
     let needs_approval = handling.request.is_some_and(|request| awaiting.contains(&request));
-    let (state, words) = draw::standing(incident, handling, needs_approval);
+    let (state, words) = draw::tone_and_status(incident, handling, needs_approval);
     let is_silenced = incident.end.is_none() && silence_of(&incident.group, silences).is_some();
     html! {
         li.request data-incident=(id) {

@@ -12,7 +12,7 @@ use super::{
     draw::layout,
     problem::ErrorPage,
     session::{self, cookie_value, is_https},
-    sign_in::{self, Failures, Onward, blocked, onward},
+    sign_in::{self, Failures, Onward, blocked, safe_redirect_path},
     viewer::SessionUser,
 };
 use crate::{
@@ -57,7 +57,7 @@ const NONE: ErrorPage = ErrorPage::NotFound("Single sign-on is not configured. S
 
 /// The cached discovery document of the identity provider, or the error from reading it. The cache
 /// keeps anonymous visits of the sign-in page from flooding the provider.
-pub(super) type Discovery = Cache<(), Result<Provider, String>>;
+pub(super) type ProviderCache = Cache<(), Result<Provider, String>>;
 
 /// An attempt to sign in. The provider and the page see only hashes of its secret.
 struct SignInAttempt {
@@ -85,12 +85,12 @@ impl SignInAttempt {
     fn read(app: &App, headers: &HeaderMap) -> Option<SignInAttempt> {
         let (secret, to) = cookie_value(headers, SignInAttempt::cookie_name(app))?.split_once('.')?;
         let to = String::from_utf8(hex::decode(to).ok()?).ok()?;
-        Some(SignInAttempt { secret: secret.into(), to: onward(Some(&to)).into() })
+        Some(SignInAttempt { secret: secret.into(), to: safe_redirect_path(Some(&to)).into() })
     }
 }
 
 /// Returns the identity provider's metadata from the cache, or fetches it.
-async fn discover(oidc: &Oidc, known: &Discovery) -> Result<Provider, String> {
+async fn discover(oidc: &Oidc, known: &ProviderCache) -> Result<Provider, String> {
     let provider = known.get((), FRESH, PATIENCE, Provider::discover(oidc.issuer.clone())).await;
     provider.unwrap_or_else(|| Err("the provider does not answer".into()))
 }
@@ -98,11 +98,11 @@ async fn discover(oidc: &Oidc, known: &Discovery) -> Result<Provider, String> {
 /// Handles `GET /sign-in/oidc`, which redirects the browser to the provider.
 pub(super) async fn begin(
     State(app): State<App>,
-    Extension(all): Extension<Discovery>,
+    Extension(all): Extension<ProviderCache>,
     Query(query): Query<Onward>,
 ) -> Result<Response, ErrorPage> {
     let oidc = app.config.oidc.clone().ok_or(NONE)?;
-    let to = onward(query.to.as_deref());
+    let to = safe_redirect_path(query.to.as_deref());
     let provider = match discover(&oidc, &all).await {
         Ok(provider) => provider,
         Err(why) => return Ok(failed(&app, to, &why)),
@@ -153,9 +153,9 @@ pub(super) struct RedirectQuery {
 }
 
 /// Handles `GET /sign-in/oidc/done`, to which the provider redirects the browser.
-pub(super) async fn done(
+pub(super) async fn handle_callback(
     State(app): State<App>,
-    Extension(all): Extension<Discovery>,
+    Extension(all): Extension<ProviderCache>,
     Extension(failures): Extension<Arc<Failures>>,
     current: Result<SessionUser, ErrorPage>,
     ClientAddress(client): ClientAddress,
@@ -207,7 +207,7 @@ pub(super) async fn done(
     }
     let from = json!({ "address": client.to_string(), "groups": groups });
     app.ledger.record(entry_kind::SIGN_IN_ACCEPTED, actor.as_str(), None, &from, now).await?;
-    let cookie = session::begin_provided(&app, actor, groups, now).await?;
+    let cookie = session::begin_oidc(&app, actor, groups, now).await?;
     let cookies = AppendHeaders([(SET_COOKIE, cookie), (SET_COOKIE, SignInAttempt::cookie(&app, "", 0))]);
     Ok((cookies, layout::hop(&attempt.to)).into_response())
 }

@@ -25,7 +25,7 @@ pub struct Provider {
 }
 
 #[derive(Deserialize)]
-struct Tokens {
+struct TokenResponse {
     id_token: String,
     access_token: Option<String>,
 }
@@ -87,7 +87,7 @@ impl Provider {
             }
             None => form.push(("client_id", oidc.client_id.as_str())),
         }
-        let tokens: Tokens = read(request.form(&form)).await?;
+        let tokens: TokenResponse = read(request.form(&form)).await?;
         // Do not cache the keys, because providers replace them.
         let keys: KeySet = read(http.get(&self.jwks_uri)).await?;
         let expected =

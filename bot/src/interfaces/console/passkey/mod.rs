@@ -40,7 +40,7 @@ use sha2::{Digest, Sha256};
 const NO_SUCH: ErrorPage = ErrorPage::NotFound("This request does not exist.");
 /// Returns the subject of the challenge for adding a passkey. It contains the number of existing
 /// passkeys, so a challenge cannot be reused for a further passkey.
-fn adding(count: usize) -> String {
+fn registration_subject(count: usize) -> String {
     format!("add {count}")
 }
 /// Maximum number of passkeys per person.
@@ -83,7 +83,7 @@ async fn check(
     let known = known.ok_or_else(|| ErrorPage::Bad("This passkey is not one of yours.".into()))?;
     let checked = used.statement.verify(&used.signature, known, challenge, console);
     let checked = checked.map_err(|why| ErrorPage::Bad(why.into()))?;
-    match app.ledger.count_passkey(&person, &checked).await? {
+    match app.ledger.store_passkey_counter(&person, &checked).await? {
         true => Ok(()),
         false => Err(ErrorPage::Bad(
             "This passkey may have been copied: its signature counter is too low. Use another one.".into(),
@@ -121,7 +121,7 @@ pub(super) async fn list(State(app): State<App>, viewer: Viewer) -> Result<Marku
             p { "Some changes can be approved only with a passkey: your fingerprint, your face, or a key with a PIN." }
             ul { @for passkey in &known { li data-known-passkey { "Added " (time(passkey.added_at)) } } }
             @if !known.is_empty() { p.small { "Your browser creates the new passkey, and then asks you to confirm with an existing one." } }
-            (form(&viewer, &adding(known.len()), &known, Some(&viewer.name), add))
+            (form(&viewer, &registration_subject(known.len()), &known, Some(&viewer.name), add))
         },
     ))
 }
@@ -145,14 +145,14 @@ pub(super) async fn add(
 ) -> Result<Redirect, ErrorPage> {
     check_rate(&app, &viewer, "")?;
     let (person, console) = (viewer.who().person, console(&app, &headers)?);
-    let count = app.ledger.stored_passkeys(&person).await?;
+    let count = app.ledger.count_passkeys(&person).await?;
     if add.new_id.len() > 1_400 {
         return Err(ErrorPage::Bad("The id of this passkey is too long. Use another device.".into()));
     }
     if count >= MAX_PASSKEYS {
         return Err(ErrorPage::Bad(format!("A person can have at most {MAX_PASSKEYS} passkeys.")));
     }
-    let challenge = challenge(&viewer, &adding(app.ledger.passkeys(&person).await?.len()));
+    let challenge = challenge(&viewer, &registration_subject(app.ledger.passkeys(&person).await?.len()));
     if count > 0 {
         // The confirmation covers the new key, so that a copied confirmation cannot add another
         // key.
