@@ -53,7 +53,7 @@ pub enum SubmitOutcome {
         request: Box<Request>,
         /// True if this call created the request. False if the caller gets an earlier one, because
         /// the idempotency key was used before or the same change already waits for approval.
-        fresh: bool,
+        is_new: bool,
     },
     /// The gate has stored no request.
     Rejected(Rejection),

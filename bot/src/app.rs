@@ -58,7 +58,7 @@ impl App {
             rooms: Arc::new(rooms(&config)),
             sandbox: config.sandbox.clone(),
             scripts: Arc::new(Semaphore::new(SCRIPTS_AT_ONCE)),
-            events: metrics.intake_events.clone(),
+            events: metrics.intake.events.clone(),
             otlp: Default::default(),
             worker: worker.clone(),
             stop: stop.clone(),

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
 /// How long migrations wait for the database, which may start at the same time as Petrel.
-const STARTS_WITHIN: Duration = Duration::from_secs(120);
+const DATABASE_START_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub struct OpenDatabase {
     pub ledger: Ledger,
@@ -139,7 +139,7 @@ pub async fn migrate(source: &DatabaseSource) -> Result<()> {
                 user(owner.expose_secret()).as_ref() != Some(&serving),
                 "[database] url and owner_url have the same role {serving}; use another role in url, which must not own the schema"
             );
-            let give_up = Instant::now() + STARTS_WITHIN;
+            let give_up = Instant::now() + DATABASE_START_TIMEOUT;
             loop {
                 match Ledger::migrate(owner.expose_secret(), &serving).await {
                     Err(error) if error.is_transient() && Instant::now() < give_up => {

@@ -10,6 +10,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::{Metric, Registry, Unit};
+use serde::Serialize;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -35,54 +36,28 @@ struct RefusalLabels {
     outcome: &'static str,
 }
 
-/// Why Petrel refuses a webhook message. It is the label `outcome` of `petrel_intake_refused`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WebhookRefusalReason {
-    /// The intake is unknown, or the token or signature is wrong.
-    Proof,
-    /// Petrel cannot read the body of a signed message, so the sender is unknown.
-    Unverified,
-    Size,
-    Rate,
-    Slow,
-    /// The message has waited too long for other large messages.
-    Busy,
-    Incomplete,
-    Malformed,
-    /// The intake may not send events about this cluster.
-    Cluster,
-    Database,
+ledger::names! {
+    /// Why Petrel refuses a webhook message. It is the label `outcome` of `petrel_intake_refused`.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+    pub enum WebhookRefusalReason {
+        /// The intake is unknown, or the token or signature is wrong.
+        Proof = "proof",
+        /// Petrel cannot read the body of a signed message, so the sender is unknown.
+        Unverified = "unverified",
+        Size = "size",
+        Rate = "rate",
+        Slow = "slow",
+        /// The message has waited too long for other large messages.
+        Busy = "busy",
+        Incomplete = "incomplete",
+        Malformed = "malformed",
+        /// The intake may not send events about this cluster.
+        Cluster = "cluster",
+        Database = "database",
+    }
 }
 
 impl WebhookRefusalReason {
-    const ALL: [Self; 10] = [
-        Self::Proof,
-        Self::Unverified,
-        Self::Size,
-        Self::Rate,
-        Self::Slow,
-        Self::Busy,
-        Self::Incomplete,
-        Self::Malformed,
-        Self::Cluster,
-        Self::Database,
-    ];
-
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Proof => "proof",
-            Self::Unverified => "unverified",
-            Self::Size => "size",
-            Self::Rate => "rate",
-            Self::Slow => "slow",
-            Self::Busy => "busy",
-            Self::Incomplete => "incomplete",
-            Self::Malformed => "malformed",
-            Self::Cluster => "cluster",
-            Self::Database => "database",
-        }
-    }
-
     /// Whether one such refusal triggers the alert `PetrelIntakeRefuses`.
     fn triggers_alert(self) -> bool {
         matches!(self, Self::Cluster | Self::Malformed | Self::Size | Self::Slow)
@@ -113,29 +88,20 @@ pub struct Metrics {
     database_up: Gauge,
     disk_full_errors: Counter,
     inspections: InspectionMetrics,
+    pub audit: AuditMetrics,
+    pub chat: ChatMetrics,
+    pub intake: IntakeMetrics,
     pub query_duration: Histogram,
     /// Time to answer a command or click. Its exported name is `petrel_event_duration_seconds`.
     pub inbox_duration: Histogram,
-    pub delivery_duration: Histogram,
     /// Time from the approval of a change to its start.
-    pub run_starts: Histogram,
-    delivery_failures: Family<PlatformLabels, Counter>,
-    chat_connected: Family<PlatformLabels, Gauge>,
-    pub intake_duration: Histogram,
-    /// Events by intake and outcome.
-    pub intake_events: EventCounter,
-    intake_refused: Family<RefusalLabels, Counter>,
-    unreachable: LateGauge,
-    unwatchable: LateGauge,
+    pub run_start_duration: Histogram,
+    unreachable_clusters: LateGauge,
+    unwatchable_clusters: LateGauge,
     unreadable_schedules: LateGauge,
     refused_files: Family<FileLabels, Gauge>,
     panics: Counter,
-    pub checkpoint_failures: Counter,
-    pub checkpoint_position: Gauge,
-    pub checkpoint_overdue: Gauge<f64, AtomicU64>,
     pub pager_failures: Counter,
-    /// How long the oldest unsent audit log entry has been waiting.
-    pub audit_stream_delay: Gauge<f64, AtomicU64>,
 }
 
 /// Counts as one connection in `petrel_chat_connected` until it is dropped.
@@ -155,49 +121,29 @@ impl Default for Metrics {
         let mut process_registry = Registry::with_prefix("petrel");
         let mut database_registry = Registry::with_prefix("petrel");
         let (process, database) = (&mut process_registry, &mut database_registry);
-        let refusal_reasons = WebhookRefusalReason::ALL.map(WebhookRefusalReason::as_str).join(", ");
         Metrics {
             database: DatabaseGauges::register(database),
             inspections: InspectionMetrics::new(),
+            audit: AuditMetrics::register(process, database),
+            chat: ChatMetrics::register(process),
+            intake: IntakeMetrics::register(process),
             query_duration: register_duration(process, "query_duration", "Time to answer a query"),
             inbox_duration: register_duration(
                 process,
                 "event_duration",
                 "Time from the arrival of a typed line or click to its answer",
             ),
-            delivery_duration: register_duration(
-                process,
-                "delivery_duration",
-                "Time to draw and deliver a card",
-            ),
-            run_starts: register_duration(
+            run_start_duration: register_duration(
                 process,
                 "run_start_duration",
                 "Time from the approval of a change to its start",
             ),
-            delivery_failures: add(
+            unreachable_clusters: add(
                 process,
-                "delivery_failures",
-                "Failed attempts to deliver a card, by platform",
+                "unreachable_clusters",
+                "Clusters that do not answer this replica",
             ),
-            chat_connected: add(
-                process,
-                "chat_connected",
-                "Open connections of this replica to Slack's Socket Mode or Discord's gateway, by platform",
-            ),
-            intake_duration: register_duration(process, "intake_duration", "Time to store a webhook message"),
-            intake_events: add(
-                process,
-                "intake_events",
-                "Events from webhooks, by outcome: new, known, refused, other_cluster (the intake may not send events about that cluster)",
-            ),
-            intake_refused: add(
-                process,
-                "intake_refused",
-                &format!("Refused webhook messages, by outcome: {refusal_reasons}"),
-            ),
-            unreachable: add(process, "unreachable_clusters", "Clusters that do not answer this replica"),
-            unwatchable: add(
+            unwatchable_clusters: add(
                 process,
                 "unwatchable_clusters",
                 "Watched clusters in which Petrel may not list or watch pods, nodes or events",
@@ -207,6 +153,93 @@ impl Default for Metrics {
                 "unreadable_schedules",
                 "On-call lists whose schedule this replica could not read at its last attempt",
             ),
+            pager_failures: add(process, "pager_failures", "Failed attempts to send or resolve a page"),
+            refused_files: add(
+                process,
+                "refused_files",
+                "Whether the changed policy or rules have errors, so that their old version stays in force",
+            ),
+            panics: add(process, "panics", "Panics that interrupted a task"),
+            database_up: add(process, "database_up", "Whether the database answers and is not read-only"),
+            disk_full_errors: add(
+                process,
+                "disk_full_errors",
+                "Statements that failed because the disk of the database is full",
+            ),
+            process_registry,
+            database_registry,
+        }
+    }
+}
+
+/// The metrics about webhooks.
+pub struct IntakeMetrics {
+    pub duration: Histogram,
+    /// Events by intake and outcome.
+    pub events: EventCounter,
+    refused: Family<RefusalLabels, Counter>,
+}
+
+impl IntakeMetrics {
+    fn register(process: &mut Registry) -> IntakeMetrics {
+        let refusal_reasons = WebhookRefusalReason::ALL.map(WebhookRefusalReason::as_str).join(", ");
+        IntakeMetrics {
+            duration: register_duration(process, "intake_duration", "Time to store a webhook message"),
+            events: add(
+                process,
+                "intake_events",
+                "Events from webhooks, by outcome: new, known, refused, other_cluster (the intake may not send events about that cluster)",
+            ),
+            refused: add(
+                process,
+                "intake_refused",
+                &format!("Refused webhook messages, by outcome: {refusal_reasons}"),
+            ),
+        }
+    }
+}
+
+/// The metrics about cards and connections to chat platforms.
+pub struct ChatMetrics {
+    pub delivery_duration: Histogram,
+    delivery_failures: Family<PlatformLabels, Counter>,
+    connected: Family<PlatformLabels, Gauge>,
+}
+
+impl ChatMetrics {
+    fn register(process: &mut Registry) -> ChatMetrics {
+        ChatMetrics {
+            delivery_duration: register_duration(
+                process,
+                "delivery_duration",
+                "Time to draw and deliver a card",
+            ),
+            delivery_failures: add(
+                process,
+                "delivery_failures",
+                "Failed attempts to deliver a card, by platform",
+            ),
+            connected: add(
+                process,
+                "chat_connected",
+                "Open connections of this replica to Slack's Socket Mode or Discord's gateway, by platform",
+            ),
+        }
+    }
+}
+
+/// The metrics about the audit log.
+pub struct AuditMetrics {
+    pub checkpoint_failures: Counter,
+    pub checkpoint_position: Gauge,
+    pub checkpoint_overdue: Gauge<f64, AtomicU64>,
+    /// How long the oldest unsent audit log entry has been waiting.
+    pub stream_delay: Gauge<f64, AtomicU64>,
+}
+
+impl AuditMetrics {
+    fn register(process: &mut Registry, database: &mut Registry) -> AuditMetrics {
+        AuditMetrics {
             checkpoint_failures: add(process, "checkpoint_failures", "Failed attempts to write a checkpoint"),
             checkpoint_position: add(
                 process,
@@ -218,26 +251,11 @@ impl Default for Metrics {
                 "checkpoint_overdue",
                 "How long a checkpoint of this replica is overdue. Only one replica writes, so use the minimum",
             ),
-            pager_failures: add(process, "pager_failures", "Failed attempts to send or resolve a page"),
-            refused_files: add(
-                process,
-                "refused_files",
-                "Whether the changed policy or rules have errors, so that their old version stays in force",
-            ),
-            panics: add(process, "panics", "Panics that interrupted a task"),
-            audit_stream_delay: register_age(
+            stream_delay: register_age(
                 database,
                 "audit_stream_delay",
                 "How long the oldest unsent audit log entry has been waiting",
             ),
-            database_up: add(process, "database_up", "Whether the database answers and is not read-only"),
-            disk_full_errors: add(
-                process,
-                "disk_full_errors",
-                "Statements that failed because the disk of the database is full",
-            ),
-            process_registry,
-            database_registry,
         }
     }
 }
@@ -380,13 +398,13 @@ impl Metrics {
     pub fn add_intake(&self, intake: &str) {
         for reason in WebhookRefusalReason::ALL.into_iter().filter(|reason| reason.triggers_alert()) {
             let outcome = reason.as_str();
-            self.intake_refused.get_or_create(&RefusalLabels { intake: intake.into(), outcome }).inc_by(0);
+            self.intake.refused.get_or_create(&RefusalLabels { intake: intake.into(), outcome }).inc_by(0);
         }
     }
 
     pub fn count_refused_webhook(&self, intake: &str, reason: WebhookRefusalReason) {
         let outcome = reason.as_str();
-        self.intake_refused.get_or_create(&RefusalLabels { intake: intake.into(), outcome }).inc();
+        self.intake.refused.get_or_create(&RefusalLabels { intake: intake.into(), outcome }).inc();
     }
 
     /// Records the duration and the success of an inspection's check.
@@ -400,17 +418,17 @@ impl Metrics {
 
     /// Counts a failed attempt to deliver a card.
     pub fn count_delivery_failure(&self, platform: &str) {
-        self.delivery_failures.get_or_create(&PlatformLabels { platform: platform.into() }).inc();
+        self.chat.delivery_failures.get_or_create(&PlatformLabels { platform: platform.into() }).inc();
     }
 
     /// Reports 0 connections to a platform, so that the alert also fires if Petrel never connects.
     pub fn expect_chat_connection(&self, platform: &str) {
-        self.chat_connected.get_or_create(&PlatformLabels { platform: platform.into() }).inc_by(0);
+        self.chat.connected.get_or_create(&PlatformLabels { platform: platform.into() }).inc_by(0);
     }
 
     /// Counts a connection over which Petrel receives events from a platform.
     pub fn count_chat_connection(&self, platform: &str) -> ChatConnection {
-        let gauge = self.chat_connected.get_or_create_owned(&PlatformLabels { platform: platform.into() });
+        let gauge = self.chat.connected.get_or_create_owned(&PlatformLabels { platform: platform.into() });
         gauge.inc();
         ChatConnection(gauge)
     }
@@ -425,11 +443,11 @@ impl Metrics {
     }
 
     pub fn set_unreachable_clusters(&self, count: usize) {
-        self.unreachable.get_or_create(&[]).set(gauge_value(count));
+        self.unreachable_clusters.get_or_create(&[]).set(gauge_value(count));
     }
 
     pub fn set_unwatchable_clusters(&self, count: usize) {
-        self.unwatchable.get_or_create(&[]).set(gauge_value(count));
+        self.unwatchable_clusters.get_or_create(&[]).set(gauge_value(count));
     }
 
     pub fn set_unreadable_schedules(&self, count: i64) {
@@ -486,8 +504,10 @@ mod tests {
         let metrics = Metrics::default();
         metrics.add_intake("prom");
         let text = metrics.text_without_database();
-        let help = "by outcome: proof, unverified, size, rate, slow, busy, incomplete, malformed, cluster";
-        assert!(text.contains(help), "{text}");
+        let help = text.lines().find(|line| line.starts_with("# HELP petrel_intake_refused")).unwrap();
+        for reason in WebhookRefusalReason::ALL {
+            assert!(help.contains(reason.as_str()), "{help}");
+        }
         assert_eq!(text.matches("\npetrel_intake_refused_total{").count(), 4, "{text}");
         assert!(text.ends_with("\n# EOF\n"), "{text}");
     }

@@ -332,7 +332,7 @@ fn start_runner(app: &App, tasks: &TaskTracker) {
         clusters: app.clusters.clone(),
         policy: app.policy.clone(),
         config,
-        starts: app.metrics.run_starts.clone(),
+        starts: app.metrics.run_start_duration.clone(),
         rooms: app.healer.rooms.names.clone(),
         sandbox: app.healer.sandbox.clone(),
     };

@@ -16,7 +16,7 @@ use tracing::{Level, Metadata, Subscriber};
 use tracing_subscriber::{Layer, filter::filter_fn, registry::LookupSpan};
 
 /// Timeout for the last export when the process stops.
-const STOP_WITHIN: Duration = Duration::from_secs(3);
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The exporter of this process.
 pub struct Traces(SdkTracerProvider);
@@ -74,7 +74,7 @@ impl Traces {
     pub async fn stop(self) {
         // Use a separate thread. The call blocks until the exporter has finished, which needs this
         // runtime.
-        let stopped = tokio::task::spawn_blocking(move || self.0.shutdown_with_timeout(STOP_WITHIN)).await;
+        let stopped = tokio::task::spawn_blocking(move || self.0.shutdown_with_timeout(STOP_TIMEOUT)).await;
         if let Ok(Err(error)) = stopped {
             tracing::warn!(%error, "cannot export the last traces");
         }

@@ -44,8 +44,15 @@ async fn answer(State(left): State<Arc<AtomicI32>>, Json(asked): Json<Value>) ->
 async fn restart(app: &App, at: Timestamp) -> Request {
     let (id, key) = (RequestId::new(), RequestId::new().to_string());
     let line = "restart deploy/checkout -n shop -c prod-eu";
-    let incoming =
-        IncomingCommand { id, actor: &actor("ann"), room: Some(&ops()), key: &key, text: line, now: at };
+    let incoming = IncomingCommand {
+        id,
+        actor: &actor("ann"),
+        room: Some(&ops()),
+        key: &key,
+        text: line,
+        now: at,
+        sent_at: None,
+    };
     match answer_command(app, incoming).await.unwrap() {
         Reply::Request(request) => *request,
         _ => panic!("no request"),

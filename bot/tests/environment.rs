@@ -239,6 +239,7 @@ impl Environment {
             key: &id.to_string(),
             text: line,
             now,
+            sent_at: None,
         };
         answer_command(&self.app, incoming).await.unwrap()
     }

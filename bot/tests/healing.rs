@@ -171,6 +171,7 @@ impl Simulation {
             key: &id.to_string(),
             text: line,
             now: self.now,
+            sent_at: None,
         };
         let reply = answer_command(&self.app, incoming).await;
         format!("{:?}", reply.unwrap())

@@ -58,6 +58,7 @@ async fn people_find_objects_and_those_who_are_responsible() {
             key: command,
             text: &line,
             now: later,
+            sent_at: None,
         };
         let answer = answer_command(&env.app, incoming).await;
         let Ok(Reply::Public(card)) = answer else { panic!("no answer to {line}") };

@@ -16,10 +16,10 @@ fn the_dashboard_and_the_alerts_use_metrics_that_exist() {
     let metrics = Metrics::default();
     metrics.query_duration.observe(0.1);
     metrics.inbox_duration.observe(0.1);
-    metrics.delivery_duration.observe(0.1);
-    metrics.run_starts.observe(0.1);
-    metrics.intake_duration.observe(0.1);
-    metrics.intake_events.get_or_create(&EventLabels { intake: "prom".into(), outcome: "new" }).inc();
+    metrics.chat.delivery_duration.observe(0.1);
+    metrics.run_start_duration.observe(0.1);
+    metrics.intake.duration.observe(0.1);
+    metrics.intake.events.get_or_create(&EventLabels { intake: "prom".into(), outcome: "new" }).inc();
     metrics.count_refused_webhook("prom", WebhookRefusalReason::Proof);
     metrics.count_delivery_failure("slack");
     metrics.expect_chat_connection("slack");

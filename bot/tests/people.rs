@@ -235,6 +235,7 @@ async fn a_person_is_notified_of_a_new_identity_in_every_chat_where_petrel_knows
             key: &id.to_string(),
             text: line,
             now: Timestamp::now(),
+            sent_at: None,
         };
         let reply = answer_command(&app, incoming).await;
         format!("{:?}", reply.unwrap())
@@ -267,6 +268,7 @@ async fn a_replayed_message_cannot_use_an_expired_code() {
             key: &id.to_string(),
             text: line,
             now: then,
+            sent_at: None,
         };
         let reply = answer_command(&app, incoming).await;
         format!("{:?}", reply.unwrap())

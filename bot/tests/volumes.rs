@@ -137,8 +137,15 @@ async fn cost_compares_what_a_pod_requests_with_what_it_needs() {
     // Advance the time by 25 hours, so that the pod is old enough for a cost report.
     let (key, now) = (RequestId::new(), Timestamp::now() + SignedDuration::from_hours(25));
     let line = "cost --by workload -n shop -c prod-eu";
-    let incoming =
-        IncomingCommand { id: key, actor: &actor("ann"), room: Some(&ops()), key: "cost", text: line, now };
+    let incoming = IncomingCommand {
+        id: key,
+        actor: &actor("ann"),
+        room: Some(&ops()),
+        key: "cost",
+        text: line,
+        now,
+        sent_at: None,
+    };
     let answer = answer_command(&env.app, incoming).await;
     let Reply::Public(card) = answer.unwrap() else { panic!("no answer") };
 

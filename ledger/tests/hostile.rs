@@ -64,7 +64,7 @@ async fn the_serving_role_can_write_no_seal_and_choose_no_position() {
 }
 
 #[tokio::test]
-async fn a_forged_seal_does_not_exclude_an_entry_from_the_chain() {
+async fn sealing_in_a_writing_transaction_cannot_hide_an_entry() {
     let (ledger, pool) = fresh_with_sql("hostilehide").await;
     record(&ledger, 1).await;
     let write_then_seal = "begin;

@@ -59,7 +59,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     }
     if hpa["spec"]["maxReplicas"].as_u64().is_some_and(|most| most < due.into()) {
         return Err(PlanError::Invalid(format!(
-            "the HPA's maximum is below the scheduled minimum of {due}; raise it first"
+            "the HPA's maximum is below the scheduled minimum of {due}; raise maxReplicas first"
         )));
     }
     let mut body = json!({"spec": {"minReplicas": due}});

@@ -1,6 +1,8 @@
 //! `pause` stops the rollouts of a Deployment, and `resume` continues them.
 
-use super::{prelude::*, rollback};
+use super::prelude::*;
+use crate::cluster::ClusterError;
+use crate::objects::{canonical, revisions};
 use futures::future::try_join;
 
 pub struct Pause;
@@ -77,7 +79,7 @@ async fn plan_resume(context: PlanContext<'_>) -> Result<Plan> {
         return Err(PlanError::Nothing(format!("{} is not paused", subject.kind_and_name())));
     }
     let draft = Draft::new(&subject, PatchKind::Merge, paused(Value::Null)).await?;
-    let waiting = rollback::pods_of_other_templates(&subject);
+    let waiting = pods_of_other_templates(&subject);
     let (mut blast, waiting) = try_join(subject.blast(), waiting).await?;
     if waiting == 0 {
         (blast.pods, blast.budgets, blast.notes) = (0, Vec::new(), Vec::new());
@@ -106,6 +108,14 @@ async fn plan_resume(context: PlanContext<'_>) -> Result<Plan> {
         ..draft
     };
     draft.plan(context, &subject)
+}
+
+/// Counts pods that run an older template. A paused Deployment replaces them when it resumes.
+async fn pods_of_other_templates(subject: &LiveTarget) -> Result<u32, ClusterError> {
+    let current = canonical(subject.template());
+    let revisions = revisions(&subject.cluster, &subject.object).await?;
+    let others = revisions.iter().filter(|revision| revision.template != current);
+    Ok(others.map(|revision| revision.pods).sum())
 }
 
 /// Returns true if the rollout is complete, by the same rule as `kubectl rollout status`.

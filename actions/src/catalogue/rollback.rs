@@ -8,7 +8,6 @@ use super::{
     change::{is_empty_collection, strategic_patch},
     prelude::*,
 };
-use crate::cluster::ClusterError;
 use crate::json::items;
 use crate::objects::{PodRevision, canonical, is_image, revisions};
 use crate::policy::Access;
@@ -247,14 +246,6 @@ fn no_release_text(revisions: &[PodRevision]) -> String {
 
 fn list_numbers(revisions: &[PodRevision]) -> String {
     revisions.iter().map(|revision| revision.number.to_string()).collect::<Vec<_>>().join(", ")
-}
-
-/// Counts pods that run an older template. A paused Deployment replaces them when it resumes.
-pub(super) async fn pods_of_other_templates(subject: &LiveTarget) -> Result<u32, ClusterError> {
-    let current = canonical(subject.template());
-    let revisions = revisions(&subject.cluster, &subject.object).await?;
-    let others = revisions.iter().filter(|revision| revision.template != current);
-    Ok(others.map(|revision| revision.pods).sum())
 }
 
 /// Returns true if an older revision replaced this one.

@@ -12,7 +12,7 @@ use jiff::{SignedDuration, Timestamp};
 use ledger::PodChange;
 
 /// A pod that is not ready for this long counts as failing.
-const STARTS_WITHIN: SignedDuration = SignedDuration::from_mins(2);
+const POD_START_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 /// The kubelet ends the backoff of a container that runs for this long.
 const RECOVERS_AFTER: SignedDuration = SignedDuration::from_mins(10);
 
@@ -204,7 +204,7 @@ fn is_failing(pod: &Value, at: Timestamp) -> bool {
     });
     let ready = items(&pod["status"]["conditions"]).find(|condition| condition["type"] == "Ready");
     let since = ready.map_or(&pod["metadata"]["creationTimestamp"], |ready| &ready["lastTransitionTime"]);
-    let is_late = !has_condition(pod, "Ready") && age(since).is_some_and(|age| age >= STARTS_WITHIN);
+    let is_late = !has_condition(pod, "Ready") && age(since).is_some_and(|age| age >= POD_START_TIMEOUT);
     pod["metadata"]["deletionTimestamp"].is_null() && (in_trouble(pod) || crashes || is_late)
 }
 

@@ -37,7 +37,7 @@ pub struct ClusterConfig {
     /// If true, people's queries and requests use their own Kubernetes identity, through
     /// impersonation.
     /// The RBAC rules of each person apply, and the cluster's audit log names the person.
-    /// Machines, watches, verification and undo always use Petrel's account.
+    /// Automated requests, watchers, verification and undo always use Petrel's account.
     #[serde(default)]
     pub impersonate: bool,
     /// Folders in containers where `rotate-logs` may empty and delete files.

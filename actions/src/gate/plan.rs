@@ -207,7 +207,7 @@ impl From<PlanError> for Unplanned {
 
 /// Returns the refusal if the policy refuses the request whatever its plan is.
 fn refusal_before_planning(policy: &Policy, asked: RequestFacts<'_>) -> Option<Unplanned> {
-    let ExplainedDecision { decision, trace, obstacle } = policy.refuses_every_plan(asked)?;
+    let ExplainedDecision { decision, trace, obstacle } = policy.refusal_before_planning(asked)?;
     let Decision::Refuse { rule, reason, demands } = decision else { return None };
     Some(Unplanned::RefusedByRule { rule, reason, demands, trace, obstacle })
 }

@@ -34,7 +34,7 @@ impl Gate {
         let source = ask.actor.kind().to_string();
         let span = trace::part_of(id, debug_span!("submit"));
         let submitted = self.submit_with_id(id, ask.clone(), origin, now).instrument(span).await?;
-        if let (RequestOrigin::Command(_), SubmitOutcome::Request { request, fresh: false }) =
+        if let (RequestOrigin::Command(_), SubmitOutcome::Request { request, is_new: false }) =
             (origin, &submitted)
             && request.ask.key == ask.key
             && !repeated::is_same_command(request, &ask, self.ledger.keys(), now)
@@ -43,7 +43,7 @@ impl Gate {
         }
         // Start the trace of a new request. A typed command has had its trace since it arrived.
         if !matches!(origin, RequestOrigin::Command(_))
-            && let SubmitOutcome::Request { request, fresh: true } = &submitted
+            && let SubmitOutcome::Request { request, is_new: true } = &submitted
         {
             trace::record_root_span(id, &request.plan.action, &source, now);
         }
@@ -61,7 +61,7 @@ impl Gate {
         // time, and must get the same plan.
         let now = ledger::to_the_microsecond(now);
         if let Some(request) = self.ledger.request_by_key(&ask.key).await? {
-            return Ok(SubmitOutcome::Request { request: Box::new(request), fresh: false });
+            return Ok(SubmitOutcome::Request { request: Box::new(request), is_new: false });
         }
         let mut ask = sanitize(ask);
         let policy = self.policy.current();
@@ -99,7 +99,7 @@ impl Gate {
         {
             let why = format!("already requested: request {} is waiting for approval", request.id.short());
             self.record_rejection(&ask, &why, None, now).await?;
-            return Ok(SubmitOutcome::Request { request: Box::new(request), fresh: false });
+            return Ok(SubmitOutcome::Request { request: Box::new(request), is_new: false });
         }
         let version = policy.version();
         let new_request =
@@ -157,10 +157,10 @@ impl Gate {
                 self.ledger.submit(&request, plan, limits, origin).instrument(debug_span!("store")).await?;
             match stored {
                 StoreOutcome::New => {
-                    return Ok(SubmitOutcome::Request { request: Box::new(request), fresh: true });
+                    return Ok(SubmitOutcome::Request { request: Box::new(request), is_new: true });
                 }
                 StoreOutcome::Duplicate(request) => {
-                    return Ok(SubmitOutcome::Request { request: Box::new(request), fresh: false });
+                    return Ok(SubmitOutcome::Request { request: Box::new(request), is_new: false });
                 }
                 // Other requests have reached the concurrency limit since the policy decided. Store
                 // this request as refused. That write cannot hit a limit, so the loop ends.

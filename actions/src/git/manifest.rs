@@ -396,7 +396,22 @@ mod tests {
         change("spec/template/spec/containers/app/image", json!("example/app:1.42"), new.into())
     }
 
-    const MANIFEST: &str = "# The shop.\nkind: Service\nmetadata: {name: checkout}\n---\nkind: Deployment\nmetadata:\n  name: checkout   # keep\nspec:\n  replicas: 3  # for the sale\n  template:\n    spec:\n      containers:\n        - image: 'example/app:1.42'\n          name: app\n        - {name: proxy, image: \"envoy:1\"}\n";
+    const MANIFEST: &str = r#"# The shop.
+kind: Service
+metadata: {name: checkout}
+---
+kind: Deployment
+metadata:
+  name: checkout   # keep
+spec:
+  replicas: 3  # for the sale
+  template:
+    spec:
+      containers:
+        - image: 'example/app:1.42'
+          name: app
+        - {name: proxy, image: "envoy:1"}
+"#;
 
     fn edited(
         files: &[(&str, &str)],
@@ -426,9 +441,14 @@ mod tests {
         };
         let changes = [replicas(6), resource("cpu", "2"), resource("memory", "1Gi")];
         let after = edited(&[("a.yaml", &without)], &changes, &[]).unwrap();
-        let expected = without
-            .replace("  template:", "  replicas: 6\n  template:")
-            .replace("          name: app", "          resources:\n            limits:\n              cpu: \"2\"\n              memory: 1Gi\n          name: app");
+        let expected = without.replace("  template:", "  replicas: 6\n  template:").replace(
+            "          name: app",
+            r#"          resources:
+            limits:
+              cpu: "2"
+              memory: 1Gi
+          name: app"#,
+        );
         assert_eq!(after, format!("a.yaml\n{expected}"));
         let elsewhere = MANIFEST.replace("  name: checkout ", "  namespace: test\n  name: checkout ");
         let missing = edited(&[("a.yaml", &elsewhere)], &[replicas(6)], &[]);

@@ -121,8 +121,8 @@ impl Owner {
     }
 
     /// Reads the Application, Kustomization or HelmRelease.
-    /// Returns `None` if Petrel cannot read it, if it does not manage the object, or if several
-    /// Applications claim the object. `seen` is the current state of the object.
+    /// Returns `None` if that resource is unreadable or does not manage `object`, or if several
+    /// Applications claim `object`. `seen` is the current state of the object.
     pub async fn source(&self, cluster: &Cluster, object: &ObjectRef, seen: &Value) -> Option<Value> {
         let source = self.read_source(cluster, object).await?;
         (!deploys_elsewhere(self.tool, &source, seen)).then_some(source)

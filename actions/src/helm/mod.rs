@@ -24,6 +24,6 @@ pub(crate) use release::{HistoryEntry, Hook, history, objects};
 pub use release::{Release, Revision, newest, revisions};
 pub(crate) use run::{RenderedChart, change, normalized, render, render_permit, sanitize_error};
 pub(crate) use source::{FetchError, fetch};
-pub use source::{Settings, Source, configure, only_source};
+pub use source::{Settings, Source, configure, qualified_chart_name};
 pub(crate) use stored::check_stored;
 pub(crate) use values::{check_copies, is_harmless, protect_secrets, unambiguous};

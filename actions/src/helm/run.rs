@@ -43,16 +43,16 @@ const CONTAINER_LIMITS: [&str; 2] =
 /// Maximum output of `helm` in bytes.
 const LARGEST_ANSWER: u64 = 32 << 20;
 /// Maximum time to wait for a [`render_permit`].
-/// This time plus `RENDER_WITHIN` must fit into the 10 s that planning may take.
-const PERMIT_WITHIN: Duration = Duration::from_secs(3);
-const RENDER_WITHIN: Duration = Duration::from_secs(6);
+/// This time plus `RENDER_TIMEOUT` must fit into the 10 s that planning may take.
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(3);
+const RENDER_TIMEOUT: Duration = Duration::from_secs(6);
 /// Limits how many charts this process renders at the same time, because each needs memory.
 static RENDERERS: Semaphore = Semaphore::const_new(3);
 /// Lets each person render only one chart at a time, so that one person's endless templates cannot
 /// block everybody else.
 static PEOPLE: Mutex<BTreeMap<Person, Arc<Semaphore>>> = Mutex::new(BTreeMap::new());
 /// Maximum time for a change of a release. `helm` waits up to 5 minutes for each hook.
-const CHANGE_WITHIN: Duration = Duration::from_secs(15 * 60);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// Maximum length of an error in characters.
 const LONGEST_ERROR: usize = 600;
 
@@ -79,7 +79,7 @@ pub async fn render_permit(person: &Person) -> Option<impl Sized> {
         .clone();
     // `acquire` cannot fail, because the semaphores are never closed.
     let permits = async { (own.acquire_owned().await, RENDERERS.acquire().await) };
-    timeout(PERMIT_WITHIN, permits).await.ok()
+    timeout(PERMIT_TIMEOUT, permits).await.ok()
 }
 
 /// Renders a chart without changing anything. The chart sees cluster objects only if its source
@@ -97,7 +97,7 @@ pub async fn render(
     let definitions = match command[0].as_str() {
         "install" => {
             let arguments = ["show", "crds", &path].map(String::from);
-            run(cluster, &|_, _, _| Err(StatusCode::NOT_FOUND), &|_| true, &arguments, RENDER_WITHIN).await?
+            run(cluster, &|_, _, _| Err(StatusCode::NOT_FOUND), &|_| true, &arguments, RENDER_TIMEOUT).await?
         }
         _ => Vec::new(),
     };
@@ -114,7 +114,7 @@ pub async fn render(
         ["--values", &values_path, "--dry-run=server", "--output", "json", "--skip-schema-validation"]
             .map(String::from);
     let arguments = [&arguments(release, command, Some(&path))[..], &options].concat();
-    let printed = run(cluster, &may, knows, &arguments, RENDER_WITHIN).await?;
+    let printed = run(cluster, &may, knows, &arguments, RENDER_TIMEOUT).await?;
     drop((file, values));
     let mut rendered: Release =
         json::read(&printed).map_err(|error| format!("helm did not print a release: {error}"))?;
@@ -177,7 +177,7 @@ async fn render_offline(
     let arguments = ["template", "offline", &path, "--values", &values_path].map(String::from);
     let arguments = [&arguments, options].concat();
     let printed =
-        run(cluster, &|_, _, _| Err(StatusCode::FORBIDDEN), &|_| true, &arguments, RENDER_WITHIN).await;
+        run(cluster, &|_, _, _| Err(StatusCode::FORBIDDEN), &|_| true, &arguments, RENDER_TIMEOUT).await;
     drop((file, values));
     printed
 }
@@ -201,14 +201,14 @@ pub async fn change(
     key: &str,
 ) -> Result<(), String> {
     if chart.is_null() {
-        return run(cluster, may, knows, &arguments(release, command, None), CHANGE_WITHIN).await.map(drop);
+        return run(cluster, may, knows, &arguments(release, command, None), CHANGE_TIMEOUT).await.map(drop);
     }
     let packed = archive(chart, key).map_err(|error| error.to_string())?;
     let files = [memory_file(&packed), memory_file(chart["values"].to_string().as_bytes())];
     let [Ok((file, path)), Ok((values, values_path))] = files else { return Err(NO_MEMORY.into()) };
     let options = ["--values", &values_path].map(String::from);
     let arguments = [&arguments(release, command, Some(&path))[..], &options].concat();
-    let changed = run(cluster, may, knows, &arguments, CHANGE_WITHIN).await;
+    let changed = run(cluster, may, knows, &arguments, CHANGE_TIMEOUT).await;
     drop((file, values));
     changed.map(drop)
 }

@@ -65,7 +65,6 @@ impl Default for Settings {
 /// these settings.
 static SETTINGS: LazyLock<ArcSwap<Settings>> = LazyLock::new(ArcSwap::default);
 
-/// Replaces the settings.
 pub fn configure(settings: Settings) {
     SETTINGS.store(Arc::new(settings));
 }
@@ -76,7 +75,7 @@ pub(super) fn settings() -> Arc<Settings> {
 
 /// Returns the name of a chart with its source: `shop/checkout` for `checkout`.
 /// Returns `None` unless there is exactly one source.
-pub fn only_source(chart: &str) -> Option<String> {
+pub fn qualified_chart_name(chart: &str) -> Option<String> {
     match settings().sources.as_slice() {
         [source] => Some(format!("{}/{chart}", source.name)),
         _ => None,
@@ -261,7 +260,7 @@ impl ChartClient {
         let (address, is_inside) = resolve_chart_url(url, path)
             .ok_or_else(|| FetchError::invalid("index.yaml has a wrong address for this chart version"))?;
         if !is_inside {
-            // The chart is on another host, which must get neither the login nor the token.
+            // The chart is outside the repository's URL, so send neither the login nor the token.
             (self.login, self.token) = (None, None);
         }
         let archive = self.get(address.as_str(), "*/*", MAX_CHART_BYTES).await?;

@@ -109,9 +109,9 @@ impl<'a> ConditionChecker<'a> {
 
     /// Type-checks the condition; it must return a boolean.
     pub fn check_condition(&mut self, expression: &IdedExpr) -> Result<()> {
-        let dependencies = self.walk(expression)?;
+        let untyped = self.walk(expression)?;
         match Value::resolve_val(expression, &self.sample) {
-            Ok(value) if !dependencies.params && value.downcast_ref::<CelBool>().is_none() => {
+            Ok(value) if !untyped.params && value.downcast_ref::<CelBool>().is_none() => {
                 let kind = value.get_type().name();
                 Err(ConditionError {
                     offset: 0,
@@ -130,12 +130,12 @@ impl<'a> ConditionChecker<'a> {
             return Err(self.error_at(node, message));
         }
         self.depth += 1;
-        let dependencies = self.walk_children(node)?;
+        let untyped = self.walk_children(node)?;
         self.depth -= 1;
-        if dependencies.is_empty() {
+        if untyped.is_empty() {
             self.check_types(node)?;
         }
-        Ok(dependencies)
+        Ok(untyped)
     }
 
     fn walk_children(&mut self, node: &IdedExpr) -> Result<UntypedInputs> {
@@ -215,9 +215,9 @@ impl<'a> ConditionChecker<'a> {
             let message = format!("there is no function '{name}'{}", suggestion(name, FUNCTIONS));
             return Err(self.error_at(node, message));
         }
-        let mut dependencies = self.walk_all(&call.args)?;
+        let mut untyped = self.walk_all(&call.args)?;
         if let Some(target) = &call.target {
-            dependencies = dependencies | self.walk(target)?;
+            untyped = untyped | self.walk(target)?;
         }
         if let (operators::EQUALS | operators::NOT_EQUALS | operators::IN, [left, right]) =
             (name, &call.args[..])
@@ -226,11 +226,11 @@ impl<'a> ConditionChecker<'a> {
             self.check_known_values(right, left)?;
             self.warn_of_production_label(left, right);
             self.warn_of_production_label(right, left);
-            if name != operators::IN && dependencies.is_empty() {
+            if name != operators::IN && untyped.is_empty() {
                 self.check_comparable(node, left, right)?;
             }
         }
-        Ok(dependencies)
+        Ok(untyped)
     }
 
     fn walk_comprehension(

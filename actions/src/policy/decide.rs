@@ -30,7 +30,7 @@ impl Policy {
     ///
     /// A condition that uses `plan` counts only if its other parts decide the result, as in
     /// `false && plan.risk == "high"`.
-    pub fn refuses_every_plan(&self, request: RequestFacts<'_>) -> Option<ExplainedDecision> {
+    pub fn refusal_before_planning(&self, request: RequestFacts<'_>) -> Option<ExplainedDecision> {
         let mut evaluation = self.evaluation(&request, None);
         let refusal = match self.refusal_before_rules(&request, &mut evaluation) {
             Some(refusal) => refusal,

@@ -200,7 +200,7 @@ impl RuleReader<'_> {
     /// policy in force, so a person who was removed from the file could still approve.
     fn quorum(&self, raw: &file::RawRule) -> Result<Quorum> {
         let Some(from) = raw.from.as_ref().filter(|from| !from.get_ref().is_empty()) else {
-            return Err(self.source.at(&raw.decide, "say who may approve: from = [\"a group\"]"));
+            return Err(self.source.at(&raw.decide, "this rule needs approvers; add from = [\"GROUP\"]"));
         };
         let mut groups = Vec::new();
         for group in from.get_ref() {

@@ -3,7 +3,7 @@
 
 use super::effect::ChangeEvidence;
 use super::for_each::{item_failed, may_fail};
-use super::question::PEOPLE_DECIDE_WITHIN;
+use super::question::DECISION_TIMEOUT;
 use super::records::recorded_why;
 use crate::objects::redact;
 use crate::runner::attempt::{Attempt, ObjectState, StepResult, UndoReason, backoff};
@@ -131,9 +131,9 @@ impl Attempt<'_> {
         }
         if let Some(question) = self.failure_question(&result, why, can_undo)
             && let Some(failed_at) = self.record(Phase::Act, index).and_then(|record| record.ended_at)
-            && Timestamp::now() < failed_at + PEOPLE_DECIDE_WITHIN
+            && Timestamp::now() < failed_at + DECISION_TIMEOUT
         {
-            let until = failed_at + PEOPLE_DECIDE_WITHIN;
+            let until = failed_at + DECISION_TIMEOUT;
             let by = self.ask_about_failure(index, question, failed_at, until).await?;
             return Err(self.cancelled_between(&by).await);
         }

@@ -58,7 +58,7 @@ impl<'a> Attempt<'a> {
     }
 
     /// Returns the exit for a run that somebody cancelled before its first change.
-    pub async fn cancelled_before(&self, by: &Actor) -> Exit {
+    pub async fn exit_cancelled_before_change(&self, by: &Actor) -> Exit {
         Exit::Ended(RunOutcome::Cancelled(messages::cancelled_before(&self.name_of(by).await)))
     }
 

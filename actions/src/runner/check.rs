@@ -33,7 +33,7 @@ pub(super) struct VerifierResult {
     pub has_lost_job: bool,
     /// True if the fault of a drill is in place.
     pub has_fault: bool,
-    /// What the rollouts still have to do. `None` if the check saw no current status of a rollout.
+    /// Remaining rollout work. `None` if no rollout has reported an up-to-date status.
     pub work: Option<RolloutWork>,
 }
 

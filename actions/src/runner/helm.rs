@@ -21,36 +21,25 @@ use tokio::time::Instant;
 const DEFINITIONS_NOTE: &str = ". The CustomResourceDefinitions of the chart may remain";
 
 /// The fields of a [`Step::Helm`], with the step's place in the run.
-struct HelmStep<'a> {
-    phase: Phase,
+pub(super) struct HelmStep<'a> {
+    pub phase: Phase,
+    pub index: u32,
     /// Identifies the step in the revision that it creates.
-    key: String,
-    release: &'a ObjectRef,
+    pub key: String,
+    pub release: &'a ObjectRef,
     /// The newest revision before the step. 0 if the release does not exist.
-    revision: u32,
-    arguments: &'a [String],
-    chart: &'a Value,
-    objects: &'a [ObjectRef],
-    deletes: &'a [ObjectRef],
+    pub revision: u32,
+    pub arguments: &'a [String],
+    pub chart: &'a Value,
+    pub objects: &'a [ObjectRef],
+    pub deletes: &'a [ObjectRef],
 }
 
-impl<'a> HelmStep<'a> {
-    /// Returns `None` for other kinds of steps.
-    fn new(step: &'a Step, phase: Phase, key: String) -> Option<HelmStep<'a>> {
-        let Step::Helm { release, revision, command, chart, objects, deletes, .. } = step else {
-            return None;
-        };
-        Some(HelmStep {
-            phase,
-            key,
-            release,
-            revision: *revision,
-            arguments: command,
-            chart,
-            objects,
-            deletes,
-        })
-    }
+/// The result of [`Attempt::read_with_retries`].
+enum ReadOutcome<T> {
+    Read(T),
+    /// The last error from the cluster.
+    Unreadable(ClusterError),
 }
 
 #[derive(Debug)]
@@ -94,20 +83,17 @@ struct HelmFacts {
 impl Attempt<'_> {
     /// Executes a Helm step, or continues the step of an earlier worker. The caller must store the
     /// intent first.
-    pub async fn execute_helm_step(&self, phase: Phase, index: u32, step: &Step) -> Result<StepResult> {
-        let Some(step) = HelmStep::new(step, phase, step_key(self.request(), phase, index)) else {
-            return Ok(StepResult::Failed("Petrel expected a Helm step; please report this as a bug".into()));
-        };
+    pub async fn execute_helm_step(&self, step: HelmStep<'_>) -> Result<StepResult> {
         let mut retry_until = Instant::now() + self.cluster_timeout();
         let mut exit: Option<HelmExit> = None;
         loop {
             self.lease.ensure_active()?;
             let (cluster, release) = (&self.cluster, step.release);
             let newest = match self.read_with_retries(retry_until, || read_newest(cluster, release)).await? {
-                Ok(newest) => newest,
-                Err(error) => {
+                ReadOutcome::Read(newest) => newest,
+                ReadOutcome::Unreadable(error) => {
                     let why = format!("cannot read the history of the Helm release: {error}");
-                    if exit.is_some() || self.is_left_over(phase, index) {
+                    if exit.is_some() || self.is_left_over(step.phase, step.index) {
                         return Ok(StepResult::Unknown(why));
                     }
                     return Ok(StepResult::Failed(why));
@@ -203,8 +189,10 @@ impl Attempt<'_> {
                 continue;
             }
             let problem = match self.read_with_retries(retry_until, || self.cluster.find(object)).await? {
-                Ok(Some(live)) if is_unfinished_hook(&live) => "has not finished".to_string(),
-                Err(error) if record.state != StepState::Failed => format!("cannot be checked: {error}"),
+                ReadOutcome::Read(Some(live)) if is_unfinished_hook(&live) => "has not finished".to_string(),
+                ReadOutcome::Unreadable(error) if record.state != StepState::Failed => {
+                    format!("cannot be checked: {error}")
+                }
                 _ => continue,
             };
             let namespace = object.namespace.as_deref().unwrap_or_default();
@@ -213,8 +201,8 @@ impl Attempt<'_> {
         Ok(hooks)
     }
 
-    /// Repeats a read while the cluster does not respond, and shows the reason on the card. The
-    /// outer error ends the attempt, and the inner error is the last one from the cluster.
+    /// Repeats a read while the cluster does not respond, and shows the reason on the card.
+    /// An `Err` ends the attempt.
     ///
     /// Unlike [`Attempt::read`], this takes a deadline, so that several reads can share one. It
     /// does not retry refusals, because only the undo of a temporary change or a drill needs that.
@@ -223,15 +211,16 @@ impl Attempt<'_> {
         &self,
         retry_until: Instant,
         read: impl Fn() -> F,
-    ) -> Result<Result<T, ClusterError>>
+    ) -> Result<ReadOutcome<T>>
     where
         F: Future<Output = Result<T, ClusterError>>,
     {
         let (mut backoff, mut has_waited) = (backoff(), false);
-        let result = loop {
+        let outcome = loop {
             let error = match read().await {
                 Err(error) if is_transient(&error) && Instant::now() < retry_until => error,
-                result => break result,
+                Err(error) => break ReadOutcome::Unreadable(error),
+                Ok(value) => break ReadOutcome::Read(value),
             };
             if !has_waited {
                 tracing::warn!(%error, "waiting for the cluster");
@@ -243,7 +232,7 @@ impl Attempt<'_> {
         if has_waited {
             self.clear_progress().await?;
         }
-        Ok(result)
+        Ok(outcome)
     }
 
     /// Runs `helm`. It can make only approved changes, and only while this worker holds the lease.
@@ -317,13 +306,13 @@ impl Attempt<'_> {
 }
 
 /// Returns the problem of an object that an undo should have restored, such as `is gone`.
-fn why_not_restored(object: &ObjectRef, found: Result<Option<Value>, ClusterError>) -> Option<String> {
+fn why_not_restored(object: &ObjectRef, found: ReadOutcome<Option<Value>>) -> Option<String> {
     match found {
-        Ok(Some(live)) => is_terminating(&live).then(|| "is still being deleted".to_string()),
+        ReadOutcome::Read(Some(live)) => is_terminating(&live).then(|| "is still being deleted".to_string()),
         // Kubernetes can delete a Job as soon as it ends.
-        Ok(None) if object.kind == "Job" => None,
-        Ok(None) => Some("is gone".to_string()),
-        Err(error) => Some(format!("cannot be checked: {error}")),
+        ReadOutcome::Read(None) if object.kind == "Job" => None,
+        ReadOutcome::Read(None) => Some("is gone".to_string()),
+        ReadOutcome::Unreadable(error) => Some(format!("cannot be checked: {error}")),
     }
 }
 

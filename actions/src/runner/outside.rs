@@ -1,7 +1,9 @@
 //! Executes steps outside of the cluster, such as commands on hosts and calls of services.
 //! Petrel cannot read back their effect. If a change gets no answer, its result is unknown.
 
+use super::effect::step_key;
 use super::for_each::item_failed;
+use super::helm::HelmStep;
 use super::step::EXEC_LIMITS;
 use crate::cluster::Cluster;
 use crate::objects::{masked, redact};
@@ -88,7 +90,20 @@ impl<'a> Attempt<'a> {
             step => {
                 let (result, answer) = match step {
                     Step::Suspend { owner } => (Box::pin(self.suspend(phase, owner)).await?, None),
-                    Step::Helm { .. } => (Box::pin(self.execute_helm_step(phase, index, step)).await?, None),
+                    Step::Helm { release, revision, command, chart, objects, deletes, .. } => {
+                        let step = HelmStep {
+                            phase,
+                            index,
+                            key: step_key(self.request(), phase, index),
+                            release,
+                            revision: *revision,
+                            arguments: command,
+                            chart,
+                            objects,
+                            deletes,
+                        };
+                        (Box::pin(self.execute_helm_step(step)).await?, None)
+                    }
                     Step::Notify { room, text } => {
                         (Box::pin(self.notify(phase, index, room, text)).await?, None)
                     }

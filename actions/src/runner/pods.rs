@@ -15,7 +15,7 @@ const STAYS: Duration = Duration::from_secs(2);
 const RESTARTS: i64 = 2;
 /// How long the kubelet may retry an image pull. Registries often fail briefly, such as at a rate
 /// limit.
-const PULLS_WITHIN: Duration = Duration::from_secs(60);
+const IMAGE_PULL_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ContainerProblem {
@@ -47,8 +47,8 @@ pub(super) fn not_crash_looping(
             let words = format!("container {container} of pod {name}: {reason}{}", detail(status, restarts));
             let lasted = elapsed.saturating_sub(first);
             // Petrel's own clock also limits the retries, because the node's clock can be ahead.
-            let may_retry =
-                reason == "ImagePullBackOff" && pulling_for(pod, status, now).max(lasted) < PULLS_WITHIN;
+            let may_retry = reason == "ImagePullBackOff"
+                && pulling_for(pod, status, now).max(lasted) < IMAGE_PULL_TIMEOUT;
             worst = worst.worse(if !may_retry && (lasted >= STAYS || restarts >= RESTARTS) {
                 ConditionState::Fails(words)
             } else {

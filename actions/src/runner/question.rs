@@ -15,7 +15,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// If nobody decides about a failed step in this time, the run ends.
-pub(super) const PEOPLE_DECIDE_WITHIN: SignedDuration = SignedDuration::from_hours(24);
+pub(super) const DECISION_TIMEOUT: SignedDuration = SignedDuration::from_hours(24);
 
 /// The parameters of a step that asks for approval.
 pub(super) struct ApprovalStep<'a> {

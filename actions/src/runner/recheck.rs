@@ -106,7 +106,7 @@ impl Attempt<'_> {
     /// Ends the run if somebody has cancelled it, or if its approval has expired.
     async fn ensure_may_start(&self, now: Timestamp) -> Result<()> {
         if let Some(by) = self.lease.cancelled() {
-            return Err(self.cancelled_before(&by).await);
+            return Err(self.exit_cancelled_before_change(&by).await);
         }
         if now >= self.claim.start_by {
             return Err(fail_unstarted(messages::EXPIRED, messages::REQUEST_AGAIN));
@@ -250,7 +250,7 @@ impl Attempt<'_> {
             match outcome {
                 ReplanOutcome::Stored(_) => return Ok(()),
                 ReplanOutcome::Cancelled(by) => {
-                    return Err(self.cancelled_before(&by).await);
+                    return Err(self.exit_cancelled_before_change(&by).await);
                 }
                 // Other requests have reached the concurrency limit since the counts were read.
                 // Store the new plan as refused. That write cannot hit the limit again.

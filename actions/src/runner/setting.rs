@@ -2,7 +2,7 @@
 //! Others may have changed them since, so the runner first compares them.
 //! If the runner cannot tell who has changed a setting, it asks people (G7).
 
-use super::question::PEOPLE_DECIDE_WITHIN;
+use super::question::DECISION_TIMEOUT;
 use super::records::recorded_why;
 use super::undo_step::{UndoStart, UndoStepResult};
 use super::written::contains;
@@ -165,7 +165,7 @@ impl Attempt<'_> {
     /// nobody decides in time, returns the explanation for the run's final message.
     pub async fn ask_to_overwrite(&self, index: u32, why: String) -> Result<String> {
         let asked_at = self.record(Phase::Undo, index).and_then(|record| record.ended_at);
-        if let Some((asked_at, until)) = asked_at.map(|at| (at, at + PEOPLE_DECIDE_WITHIN))
+        if let Some((asked_at, until)) = asked_at.map(|at| (at, at + DECISION_TIMEOUT))
             && Timestamp::now() < until
         {
             let asks = QuestionKind::Overwrite { why: redact(&why) };

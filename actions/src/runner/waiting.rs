@@ -51,7 +51,7 @@ impl Attempt<'_> {
             // The run has already started with waits or approvals, so it keeps its target locked.
             self.pause(self.until_it_may_start(wait, now)).await?
         };
-        Err(self.cancelled_before(&by).await)
+        Err(self.exit_cancelled_before_change(&by).await)
     }
 
     fn until_it_may_start(&self, wait: Wait, now: Timestamp) -> RunWait {

@@ -208,12 +208,12 @@ async fn twenty_simultaneous_submits_with_one_key_create_one_request() {
         .await
         .into_iter()
         .map(|submitted| match submitted.unwrap() {
-            SubmitOutcome::Request { request, fresh } => (request.id, fresh),
+            SubmitOutcome::Request { request, is_new } => (request.id, is_new),
             other => panic!("{other:?}"),
         })
         .collect();
     assert!(all.iter().all(|(id, _)| *id == all[0].0), "{all:?}");
-    assert_eq!(all.iter().filter(|(_, fresh)| *fresh).count(), 1);
+    assert_eq!(all.iter().filter(|(_, is_new)| *is_new).count(), 1);
     let submitted = env.entries().await.into_iter().filter(|(kind, _)| kind == "request.submitted");
     assert_eq!(submitted.count(), 1);
 }
@@ -226,7 +226,10 @@ async fn a_repeated_key_returns_the_request_without_a_new_plan() {
     env.practice.clone().stop().await;
     let typed = RequestOrigin::Command(RequestId::new());
     let again = env.gate.submit(the_ask.clone(), &typed, env.now).await.unwrap();
-    assert_eq!(again, SubmitOutcome::Request { request: Box::new(env.stored(first.id).await), fresh: false });
+    assert_eq!(
+        again,
+        SubmitOutcome::Request { request: Box::new(env.stored(first.id).await), is_new: false }
+    );
     let other = Ask { key: the_ask.key, ..ask("console:joe", "restart", "cart", json!({})) };
     let other = env.gate.submit(other, &typed, env.now).await.unwrap();
     assert!(

@@ -124,7 +124,7 @@ impl Case {
 
     /// Returns the decision before planning.
     pub fn refused_with_every_plan(&self, policy: &Policy) -> Option<ExplainedDecision> {
-        self.asked(policy, |asked| policy.refuses_every_plan(asked))
+        self.asked(policy, |asked| policy.refusal_before_planning(asked))
     }
 
     /// Returns the warning about a freeze at the planned start.

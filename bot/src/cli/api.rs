@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 /// Maximum time for retries of a call. If the database is down, Petrel needs 10 s for each error
 /// response.
-const RETRY_WITHIN: Duration = Duration::from_secs(5);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) const NO_TOKEN: &str = "You are not signed in. Type `petrel login`.\nScripts set PETREL_TOKEN to the token of an [[api.token]] in \
                                    petrel.toml, whose identity api:NAME must be in the policy file, such as:\n\n  \
@@ -98,7 +98,7 @@ impl PetrelClient {
     pub async fn post(&self, path: &str, key: &str, body: &Value) -> Result<(StatusCode, Value)> {
         let (begun, mut last) = (Instant::now(), None);
         for pause in [0, 200, 500, 1000, 2000] {
-            if begun.elapsed() > RETRY_WITHIN {
+            if begun.elapsed() > RETRY_TIMEOUT {
                 break;
             }
             tokio::time::sleep(Duration::from_millis(pause)).await;

@@ -174,6 +174,7 @@ impl Simulation {
             key: &id.to_string(),
             text: &line,
             now: Timestamp::now(),
+            sent_at: None,
         };
         let reply = answer_command(&self.app, incoming).await?;
         let id = match reply {

@@ -39,6 +39,8 @@ pub struct IncomingCommand<'a> {
     /// The command line, followed by the attached file if there is one.
     pub text: &'a str,
     pub now: Timestamp,
+    /// When the person sent the chat message, which may be long before `now`.
+    pub sent_at: Option<Timestamp>,
 }
 
 /// Parses and executes a command. The future is boxed, because it is large.
@@ -46,19 +48,10 @@ pub fn answer_command<'a>(
     app: &'a App,
     incoming: IncomingCommand<'a>,
 ) -> BoxFuture<'a, Result<Reply, LedgerError>> {
-    answer_command_sent_at(app, incoming, None)
-}
-
-/// Like [`answer_command`], for a chat message that may have arrived long after `sent_at`.
-pub fn answer_command_sent_at<'a>(
-    app: &'a App,
-    incoming: IncomingCommand<'a>,
-    sent_at: Option<Timestamp>,
-) -> BoxFuture<'a, Result<Reply, LedgerError>> {
     let IncomingCommand { id, actor, now, .. } = incoming;
     let span = trace::part_of(id, debug_span!("answer"));
     Box::pin(async move {
-        let reply = answer(app, incoming, sent_at).instrument(span).await?;
+        let reply = answer(app, incoming).instrument(span).await?;
         let trace_name = match &reply {
             Reply::Request(request) if request.id == id => &request.plan.action,
             _ => "command",
@@ -80,7 +73,7 @@ pub fn preview<'a>(
     Box::pin(async move {
         let (id, action) = (RequestId::new(), command.action);
         let key = format!("{actor}:{id}");
-        let incoming = IncomingCommand { id, actor, room: None, key: &key, text, now };
+        let incoming = IncomingCommand { id, actor, room: None, key: &key, text, now, sent_at: None };
         let Some(caller) = admit(app, incoming).await? else {
             return Ok(Reply::Refused(app.gate.unknown_identity(actor)));
         };
@@ -92,11 +85,7 @@ pub fn preview<'a>(
 
 /// Parses and executes a command. Refuses people who are not in the policy file before parsing
 /// their text. The only exception is a code for `people link`.
-async fn answer(
-    app: &App,
-    incoming: IncomingCommand<'_>,
-    sent_at: Option<Timestamp>,
-) -> Result<Reply, LedgerError> {
+async fn answer(app: &App, incoming: IncomingCommand<'_>) -> Result<Reply, LedgerError> {
     let IncomingCommand { id, actor, room, text, now, .. } = incoming;
     let text = command_in(text, room);
     people::invalidate_codes(app, actor, attached(text).line, now).await?;
@@ -113,7 +102,6 @@ async fn answer(
     let Some(caller) = admit(app, IncomingCommand { text, ..incoming }).await? else {
         return Ok(Reply::Refused(app.gate.unknown_identity(actor)));
     };
-    let caller = Caller { sent_at, ..caller };
     let clusters = app.clusters_for(&caller.who, now);
     let context = context(app, room, &clusters);
     match debug_span!("parse").in_scope(|| parse(text, &context)) {
@@ -129,11 +117,11 @@ async fn answer(
 
 /// Returns the sender of a command, or `None` if the policy file does not know the sender.
 async fn admit(app: &App, incoming: IncomingCommand<'_>) -> Result<Option<Caller>, LedgerError> {
-    let IncomingCommand { actor, room, key, text, now, .. } = incoming;
+    let IncomingCommand { actor, room, key, text, now, sent_at, .. } = incoming;
     // Log and store the command without its attached file, which only the parser needs.
     let who = app.gate.admit(actor, room, attached(text).line, now).await?;
     let (actor, room, key) = (actor.clone(), room.cloned(), key.to_string());
-    Ok(who.map(|who| Caller { actor, who, room, key, now, sent_at: None }))
+    Ok(who.map(|who| Caller { actor, who, room, key, now, sent_at }))
 }
 
 /// Adds what the caller probably meant to the card about the invalid command `text`.

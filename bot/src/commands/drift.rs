@@ -205,7 +205,9 @@ async fn accept(app: &App, caller: &Caller, drift: &Drift) -> CommandResult {
         activity: &activity,
         now: caller.now,
     };
-    if let Some(Decision::Refuse { reason, .. }) = policy.refuses_every_plan(asked).map(|one| one.decision) {
+    if let Some(Decision::Refuse { reason, .. }) =
+        policy.refusal_before_planning(asked).map(|one| one.decision)
+    {
         return Err(Refusal::Policy { reason }.into());
     }
     let newest = &drift.newest;

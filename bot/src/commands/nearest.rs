@@ -65,7 +65,7 @@ pub fn needs_why(app: &App, caller: &Caller, line: &str) -> bool {
     let (labels, activity) = (app.labels(&ask.target.cluster), Activity::default());
     let (who, now) = (&caller.who, caller.now);
     let asked = RequestFacts { who, ask: &ask, cluster_labels: &labels, activity: &activity, now };
-    policy.refuses_every_plan(asked).is_some_and(|refused| refused.decision.needs_why())
+    policy.refusal_before_planning(asked).is_some_and(|refused| refused.decision.needs_why())
 }
 
 /// Makes the buttons of a card ask for a reason if the policy refuses their command without one.

@@ -41,7 +41,7 @@ pub fn whoami(app: &App, caller: &Caller) -> Reply {
 }
 
 pub async fn people(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
-    Ok(match (command.text("do"), command.text("what")) {
+    Ok(match (command.text("operation"), command.text("code_or_identity")) {
         // Refuse the API and terminals, because their tokens could be stolen.
         (Some(_), _) if !is_in_chat(&caller.actor) || caller.room.is_none() => Reply::private_error(Card {
             text: Some("Type this command in Slack, Discord or the console.".into()),

@@ -11,7 +11,7 @@ use ledger::{Actor, LedgerError, PullState, Refusal, RequestId};
 use std::time::Duration;
 
 /// Maximum duration of the command. Each manifest needs several calls to the Git host.
-const WITHIN: Duration = Duration::from_secs(45);
+const GIT_HOST_TIMEOUT: Duration = Duration::from_secs(45);
 
 pub async fn handle_command(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     let request = resolve_id(app, caller, command).await?;
@@ -37,8 +37,9 @@ pub async fn open(app: &App, actor: &Actor, id: RequestId, now: Timestamp) -> Re
                 let cluster = cluster.map_err(|error| error.to_string())?;
                 git::open(&app.config.git, &cluster, &view.request, &link).await
             };
-            let late = |_| Err(format!("the Git host did not answer within {} s", WITHIN.as_secs()));
-            let opened = tokio::time::timeout(WITHIN, opening).await.unwrap_or_else(late);
+            let late =
+                |_| Err(format!("the Git host did not answer within {} s", GIT_HOST_TIMEOUT.as_secs()));
+            let opened = tokio::time::timeout(GIT_HOST_TIMEOUT, opening).await.unwrap_or_else(late);
             if let Ok(pull) = &opened {
                 app.ledger.store_pull_request(id, pull, actor.as_str(), now).await?;
             }
@@ -51,7 +52,7 @@ pub async fn open(app: &App, actor: &Actor, id: RequestId, now: Timestamp) -> Re
             PullState::Merged => (Tone::Good, "The pull request was merged", pull.url),
             PullState::Closed => (
                 Tone::Neutral,
-                "The pull request was closed without a merge into the configured branch",
+                "The pull request is closed, and was not merged into the configured branch",
                 pull.url,
             ),
         },

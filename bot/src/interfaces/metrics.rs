@@ -37,10 +37,13 @@ async fn read_database(app: &App) -> Result<Gauges, LedgerError> {
     // A read-only database counts as down.
     app.ledger.ping().await?;
     if let Some(stream) = &app.config.audit_stream {
-        app.metrics.audit_stream_delay.set(app.ledger.audit_delay_s(&stream.to.url).await?);
+        app.metrics.audit.stream_delay.set(app.ledger.audit_delay_s(&stream.to.url).await?);
     }
     if let Some(audit) = &app.config.audit {
-        app.metrics.checkpoint_overdue.set(checkpoint::overdue_s(&app.ledger, audit, &app.metrics).await?);
+        app.metrics
+            .audit
+            .checkpoint_overdue
+            .set(checkpoint::overdue_s(&app.ledger, audit, &app.metrics).await?);
     }
     app.ledger.gauges().await
 }

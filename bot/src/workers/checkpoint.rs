@@ -157,7 +157,7 @@ pub async fn work(
 ///
 /// Ignores the lease, which an attacker can hold, and the folder, which replicas may not share.
 pub async fn overdue_s(ledger: &Ledger, audit: &Audit, metrics: &Metrics) -> Result<f64, LedgerError> {
-    let waited = ledger.sealed_age_s(metrics.checkpoint_position.get()).await?;
+    let waited = ledger.sealed_age_s(metrics.audit.checkpoint_position.get()).await?;
     Ok((waited - audit.every.as_secs_f64()).max(0.0))
 }
 
@@ -169,14 +169,14 @@ async fn write_regularly(ledger: &Ledger, audit: &Audit, metrics: &Metrics, stop
             Ok(Some((checkpoint, file))) => {
                 tracing::info!(seq = checkpoint.seq, file = %file.display(), "wrote a checkpoint of the audit log");
                 last = checkpoint.seq;
-                metrics.checkpoint_position.set(last);
+                metrics.audit.checkpoint_position.set(last);
                 audit.every
             }
             // A new database has no sealed entry yet, so retry soon.
             Ok(None) if last == 0 => audit.every.min(NOTHING_YET),
             Ok(None) => audit.every,
             Err(error) => {
-                metrics.checkpoint_failures.inc();
+                metrics.audit.checkpoint_failures.inc();
                 tracing::warn!(
                     error = format!("{error:#}"),
                     "cannot write a checkpoint of the audit log; trying again"
@@ -267,7 +267,7 @@ mod tests {
         let (metrics, stop) = (Arc::new(Metrics::default()), CancellationToken::new());
         let writer = tokio::spawn(work(ledger, audit, "replica".into(), metrics.clone(), stop));
         let counted = async {
-            while metrics.checkpoint_failures.get() == 0 {
+            while metrics.audit.checkpoint_failures.get() == 0 {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };

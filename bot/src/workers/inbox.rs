@@ -8,7 +8,7 @@ use crate::{
     app::App,
     cards::{self, ButtonAction, Card, CardField, Tone, draw, incident},
     commands::{
-        answer::{IncomingCommand, answer_command, answer_command_sent_at},
+        answer::{IncomingCommand, answer_command},
         decide::{answer, cancel, vote},
         drift::{self, DriftClickOutcome},
         files,
@@ -293,9 +293,16 @@ async fn reply(app: &App, inbound: &ClaimedEvent) -> Result<Reply, LedgerError> 
     let (button, subject, digest, reason, typed) = match &inbound.event {
         ChatEvent::Line { text } => {
             let id = RequestId(inbound.id.0);
-            let incoming =
-                IncomingCommand { id, actor, room: Some(&inbound.room), key: &key(inbound), text, now };
-            return answer_command_sent_at(app, incoming, inbound.sent_at).await;
+            let incoming = IncomingCommand {
+                id,
+                actor,
+                room: Some(&inbound.room),
+                key: &key(inbound),
+                text,
+                now,
+                sent_at: inbound.sent_at,
+            };
+            return answer_command(app, incoming).await;
         }
         ChatEvent::Files { text, urls } => {
             let text = match app.gate.who(actor).await? {
@@ -313,8 +320,9 @@ async fn reply(app: &App, inbound: &ClaimedEvent) -> Result<Reply, LedgerError> 
                 key: &key(inbound),
                 text: &text,
                 now,
+                sent_at: inbound.sent_at,
             };
-            return answer_command_sent_at(app, incoming, inbound.sent_at).await;
+            return answer_command(app, incoming).await;
         }
         ChatEvent::Click { button, subject, digest, reason, typed } => {
             (button, *subject, digest, reason, typed)
@@ -380,7 +388,8 @@ async fn click_on_drift(
     match drift::click(app, &caller, action, subject.as_object(), digest).await {
         Ok(DriftClickOutcome::Command(typed)) => {
             let (id, room) = (RequestId(inbound.id.0), caller.room.as_ref());
-            let incoming = IncomingCommand { id, actor, room, key: &caller.key, text: &typed, now };
+            let incoming =
+                IncomingCommand { id, actor, room, key: &caller.key, text: &typed, now, sent_at: None };
             answer_command(app, incoming).await
         }
         Ok(DriftClickOutcome::Answered(reply)) => Ok(reply),

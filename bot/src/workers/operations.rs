@@ -122,7 +122,8 @@ async fn follow(app: &App, operation: &Operation, is_deleted: bool) -> Result<Va
                 Ok(line) => line,
                 Err(why) => return Ok(ended("Invalid", why)),
             };
-            let incoming = IncomingCommand { id: *id, actor, room: None, key: &key, text, now };
+            let incoming =
+                IncomingCommand { id: *id, actor, room: None, key: &key, text, now, sent_at: None };
             match answer_command(app, incoming).await? {
                 Reply::Request(request) => *request,
                 Reply::Refused(refusal) => return Ok(ended("Refused", &refusal.to_string())),

@@ -177,7 +177,7 @@ async fn deliver(
     let started = Instant::now();
     let (stored, pause) = match draw_and_send(app, chat, last_drawn, delivery, claimed_at).await {
         Ok(sent) => {
-            app.metrics.delivery_duration.observe(started.elapsed().as_secs_f64());
+            app.metrics.chat.delivery_duration.observe(started.elapsed().as_secs_f64());
             (store_success(app, delivery, sent).await, None)
         }
         Err(undelivered) => {

@@ -237,7 +237,8 @@ async fn answer(
     now: Timestamp,
 ) -> Result<(), LedgerError> {
     let ScheduledCommand { actor, room, line, .. } = scheduled;
-    let incoming = IncomingCommand { id: RequestId::new(), actor, room: None, key, text: line, now };
+    let incoming =
+        IncomingCommand { id: RequestId::new(), actor, room: None, key, text: line, now, sent_at: None };
     let why = match answer_command(app, incoming).await? {
         Reply::Public(card) | Reply::PublicError(card) => {
             return app.ledger.post(key, room, None, &draw::json(&card)).await.map(drop);

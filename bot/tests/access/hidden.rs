@@ -95,7 +95,8 @@ async fn a_cluster_in_which_a_person_may_read_nothing_looks_as_if_it_did_not_exi
     let said = async |command: &str, cluster: &str| {
         let (id, actor) = (RequestId::new(), actor("eve"));
         let (key, text) = (id.to_string(), format!("{command} deploy/cart -n shop -c {cluster}"));
-        let incoming = IncomingCommand { id, actor: &actor, room: None, key: &key, text: &text, now };
+        let incoming =
+            IncomingCommand { id, actor: &actor, room: None, key: &key, text: &text, now, sent_at: None };
         let reply = answer_command(&env.app, incoming).await.unwrap();
         format!("{reply:?}").replace(cluster, "CLUSTER").replace("prod-eu", "CLUSTER")
     };

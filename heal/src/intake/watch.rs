@@ -28,7 +28,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(10);
 const RESTART_EVERY: Duration = Duration::from_secs(30 * 60);
 
 /// How long a batch of problems waits for its workloads while the cluster returns errors.
-const FIND_WITHIN: Duration = Duration::from_secs(10);
+const FIND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum number of events to store with one SQL statement.
 const EVENTS: usize = 5_000;
@@ -207,7 +207,7 @@ async fn report(
     mut problems: Vec<ProblemChange>,
     lease: &Lease,
 ) -> Result<(), LedgerError> {
-    let give_up = Instant::now() + FIND_WITHIN;
+    let give_up = Instant::now() + FIND_TIMEOUT;
     for change in &mut problems {
         if let ProblemChange::Began(problem) = change {
             find_workload(cluster, problem, give_up).await;

@@ -23,7 +23,7 @@ use serde_json::{Map, Value};
 const VERIFY_EVERY: SignedDuration = SignedDuration::from_secs(2);
 /// Workers normally claim an approved request within this time. After that, Petrel assumes that the
 /// request is waiting, usually for a busy target.
-const STARTS_WITHIN: SignedDuration = SignedDuration::from_secs(5);
+const USUAL_CLAIM_DELAY: SignedDuration = SignedDuration::from_secs(5);
 
 /// Runs the current step.
 /// `is_new` means that the rule has just started, so its request cannot exist yet.
@@ -251,7 +251,7 @@ fn waits_to_start(view: &RequestView, now: Timestamp) -> bool {
         RequestState::Awaiting => true,
         RequestState::Approved => {
             view.run.as_ref().is_some_and(|run| run.waits_for.is_some())
-                || now.duration_since(view.request.updated_at) >= STARTS_WITHIN
+                || now.duration_since(view.request.updated_at) >= USUAL_CLAIM_DELAY
         }
         _ => false,
     }

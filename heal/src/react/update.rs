@@ -1,4 +1,4 @@
-//! Adds details to a change of an incident before it is stored.
+//! Helpers that extend a `HealingChange`, for example to wait for a request or to escalate.
 
 use super::notice::HealingNotice;
 use crate::healer::Rooms;

@@ -192,7 +192,8 @@ pub fn variant_with_same_key(earlier: &Value, doc: Value, others: Vec<Value>) ->
     let earlier = earlier.to_string();
     let hashes: BTreeSet<&str> = split_at_secrets(&earlier).hashes.into_iter().collect();
     let key_ids: BTreeSet<&str> = hashes.iter().map(|hash| &hash[..SECRET_KEY_DIGITS]).collect();
-    // Rank by matching hashes first, because two keys can have the same short id.
+    // Prefer the variant that shares the most hashes with `earlier`. Key ids only break ties,
+    // because they can collide.
     let likeness = |one: &Value| {
         let text = one.to_string();
         let own = split_at_secrets(&text).hashes;

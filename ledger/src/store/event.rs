@@ -5,7 +5,7 @@
 //! The table `trouble` contains alerts, and its column `going_on` means that an alert is active.
 
 use crate::event::{Event, EventState};
-use crate::store::inbox::OLDEST;
+use crate::store::inbox::MAX_MESSAGE_AGE;
 use crate::store::lease::{Lease, lock_lease};
 use crate::store::rows::without_nul;
 use crate::store::time::{micros, utc};
@@ -47,7 +47,8 @@ impl EventRow {
     /// Returns true if the row is signed, and too recent to be a replay (G10).
     fn is_usable(&self, ledger: &Ledger, now: Timestamp) -> bool {
         let fields = signed(&self.key, &self.intake, &self.body, self.at.timestamp_micros());
-        ledger.is_signed("event", &self.key, &fields, &self.signature) && self.at >= utc(now - OLDEST)
+        ledger.is_signed("event", &self.key, &fields, &self.signature)
+            && self.at >= utc(now - MAX_MESSAGE_AGE)
     }
 }
 

@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 /// Older inbox messages and waiting events are rejected. Otherwise an attacker could replay a
 /// signed one after Petrel has deleted the original (migrations 0026 and 0028).
-pub(super) const OLDEST: SignedDuration = SignedDuration::from_hours(5 * 24);
+pub(super) const MAX_MESSAGE_AGE: SignedDuration = SignedDuration::from_hours(5 * 24);
 
 /// A command or a click of a person.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -245,7 +245,7 @@ impl Ledger {
         );
         let mut rows = query.fetch_all(&self.pool).await.map_err(sql("claim events"))?;
         rows.sort_by_key(|row| row.id);
-        let oldest = utc(Timestamp::now() - OLDEST);
+        let oldest = utc(Timestamp::now() - MAX_MESSAGE_AGE);
         let is_usable = |row: &InboxRow| self.is_signed_message(row) && row.at >= oldest;
         let (rows, unusable): (Vec<_>, Vec<_>) = rows.into_iter().partition(is_usable);
         if !unusable.is_empty() {

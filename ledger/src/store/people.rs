@@ -12,9 +12,9 @@ use serde::Serialize;
 use serde_json::json;
 use sqlx::{PgConnection, PgExecutor};
 
-/// How many wrong codes an identity may type within [`ATTEMPTS_WITHIN`].
+/// How many wrong codes an identity may type within [`ATTEMPTS_WINDOW`].
 const ATTEMPTS: i32 = 5;
-const ATTEMPTS_WITHIN: SignedDuration = SignedDuration::from_hours(1);
+const ATTEMPTS_WINDOW: SignedDuration = SignedDuration::from_hours(1);
 
 /// The SHA-256 hash of a code. The code itself is not stored.
 pub type CodeHash = [u8; 32];
@@ -202,7 +202,7 @@ impl Ledger {
              returning failures",
             actor.as_str(),
             utc(now),
-            utc(now - ATTEMPTS_WITHIN)
+            utc(now - ATTEMPTS_WINDOW)
         );
         let failures = query.fetch_one(&mut *tx).await.map_err(failed)?;
         if failures > ATTEMPTS {

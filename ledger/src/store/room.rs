@@ -61,7 +61,7 @@ struct SignedLine<'a> {
     place: &'a str,
     author: &'a str,
     text: &'a str,
-    /// The JSON text as it is stored.
+    /// The exact stored JSON text, which the signature covers.
     guard: &'a str,
     at: i64,
 }
@@ -73,7 +73,7 @@ struct SignedCard<'a> {
     place: &'a str,
     only_for: Option<&'a str>,
     request: Option<Uuid>,
-    /// The JSON text as it is stored.
+    /// The exact stored JSON text, which the signature covers.
     card: &'a str,
 }
 

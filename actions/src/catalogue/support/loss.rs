@@ -73,8 +73,8 @@ fn destroys(kind: &str, before: &Value, after: &Value) -> Option<Loss> {
     match kind {
         _ if before.is_null() => None,
         "StatefulSet" => claims(before, after).map(Loss::Claims),
-        // A JSON object in `taints` is a runbook's formula, whose value is unknown until the step
-        // runs. Only an undo starts from a formula, and restoring the old taints needs no warning.
+        // If `before` has a runbook's formula (a JSON object) instead of a list of taints, this
+        // step is an undo. Restoring the old taints needs no warning.
         "Node" if before["spec"]["taints"].is_object() => None,
         "Node" if after["spec"]["taints"].is_object() => {
             any_text(&after["spec"]["taints"], |text| text == "NoExecute").then_some(Loss::Other(EVICTS))

@@ -383,7 +383,7 @@ fn rightsizing(workload: &WorkloadKey, monthly_amount: f64) -> Option<Saving> {
     let (kind, name) = owner.split_once('/')?;
     WORKLOADS.contains(&kind).then(|| Saving {
         monthly_amount,
-        description: format!("{owner} in {cluster}/{namespace} requests more than it needs"),
+        description: format!("{owner} in {cluster}/{namespace} reserves more resources than it needs"),
         button_label: format!("Rightsize {name}"),
         command: format!("rightsize {} -n {namespace} -c {cluster}", owner.to_lowercase()),
     })

@@ -436,14 +436,14 @@ pub(super) const PEOPLE: OwnDefinition = OwnDefinition {
     about: "List your identities, link one from another chat, or remove one",
     arguments: || {
         vec![
-            Arg::new("do")
+            Arg::new("operation")
                 .value_name("link|unlink")
                 .value_parser(["link", "unlink"])
                 .hide_possible_values(true)
                 .help("link: show a code to type in the other chat. unlink: remove an identity"),
-            Arg::new("what")
+            Arg::new("code_or_identity")
                 .value_name("CODE|IDENTITY")
-                .requires("do")
+                .requires("operation")
                 .help("For link: the code from your other chat. For unlink: the identity"),
         ]
     },

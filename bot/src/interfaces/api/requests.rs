@@ -58,8 +58,15 @@ pub(super) async fn ask(
     // Add the caller's identity to the idempotency key, because two callers can choose the same
     // key.
     let (id, key) = (RequestId::new(), format!("{actor}:{key}"));
-    let incoming =
-        IncomingCommand { id, actor: &actor, room: None, key: &key, text: &line, now: Timestamp::now() };
+    let incoming = IncomingCommand {
+        id,
+        actor: &actor,
+        room: None,
+        key: &key,
+        text: &line,
+        now: Timestamp::now(),
+        sent_at: None,
+    };
     let reply = answer_command(&app, incoming).await?;
     match reply {
         // The caller has just made this request, and so may read it.

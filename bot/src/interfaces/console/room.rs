@@ -258,6 +258,7 @@ async fn answer_in_place(
             key: &key,
             text,
             now,
+            sent_at: None,
         };
         let reply = answer_command(app, incoming).await?;
         return Ok(match reply {

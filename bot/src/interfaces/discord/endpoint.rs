@@ -17,7 +17,7 @@ use std::time::Duration;
 /// Maximum size of a body in bytes. Typical interactions have a few kilobytes.
 const BODY: usize = 256 * 1024;
 /// Discord expects a response within three seconds, including the time on the network.
-const RECEIVE_WITHIN: Duration = Duration::from_millis(2_800);
+const RECEIVE_TIMEOUT: Duration = Duration::from_millis(2_800);
 
 pub fn router() -> Router<App> {
     Router::new().route("/discord/interactions", post(receive_interaction)).layer(DefaultBodyLimit::max(BODY))
@@ -44,7 +44,7 @@ async fn receive_interaction(State(app): State<App>, headers: HeaderMap, body: B
         }
     };
     let id = interaction.id.clone();
-    let received = tokio::time::timeout(RECEIVE_WITHIN, receive::receive(&app, interaction, now)).await;
+    let received = tokio::time::timeout(RECEIVE_TIMEOUT, receive::receive(&app, interaction, now)).await;
     match received {
         Ok(Ok(received)) => {
             if let Some(inbound) = received.then {
@@ -62,7 +62,10 @@ async fn receive_interaction(State(app): State<App>, headers: HeaderMap, body: B
             StatusCode::SERVICE_UNAVAILABLE.into_response()
         }
         Err(_) => {
-            tracing::warn!(interaction.id = id, "cannot store an interaction in time");
+            tracing::warn!(
+                interaction.id = id,
+                "timed out storing a Discord command or click; Discord shows it as failed"
+            );
             StatusCode::SERVICE_UNAVAILABLE.into_response()
         }
     }

@@ -27,13 +27,13 @@ use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
 /// bot contain their text even without `MESSAGE_CONTENT`.
 pub const INTENTS: GatewayIntents = GatewayIntents::GUILD_MESSAGES.union(GatewayIntents::DIRECT_MESSAGES);
 
-const CONNECT_WITHIN: Duration = Duration::from_secs(15);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Minimum time between two new sessions:
 /// <https://docs.discord.com/developers/events/gateway#rate-limiting>.
 const IDENTIFY_EVERY: Duration = Duration::from_secs(5);
 /// Maximum time until `READY` or `RESUMED`. Otherwise a server that only acknowledges heartbeats
 /// could block Petrel forever.
-const READY_WITHIN: Duration = Duration::from_secs(30);
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A future that completes when Petrel stops or loses the lease.
 type StopSignal<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
@@ -128,10 +128,10 @@ async fn connection(
     };
     let mut socket = tokio::select! {
         () = &mut *stop => return Disconnect::Stopped,
-        socket = tokio::time::timeout(CONNECT_WITHIN, connect(discord, &url)) => match socket {
+        socket = tokio::time::timeout(CONNECT_TIMEOUT, connect(discord, &url)) => match socket {
             Ok(Ok(socket)) => socket,
             Ok(Err(error)) => return Disconnect::Unreachable(error.to_string()),
-            Err(_) => return Disconnect::Unreachable(format!("no answer within {} s", CONNECT_WITHIN.as_secs())),
+            Err(_) => return Disconnect::Unreachable(format!("no answer within {} s", CONNECT_TIMEOUT.as_secs())),
         },
     };
     let ended = run(discord, listener, session, identified, stop, &mut socket).await;
@@ -158,10 +158,10 @@ async fn handshake(
 ) -> Result<Duration, Disconnect> {
     let hello = tokio::select! {
         () = &mut *stop => return Err(Disconnect::Stopped),
-        hello = tokio::time::timeout(CONNECT_WITHIN, receive(socket)) => match hello {
+        hello = tokio::time::timeout(CONNECT_TIMEOUT, receive(socket)) => match hello {
             Ok(hello) => hello?,
             Err(_) => {
-                let seconds = CONNECT_WITHIN.as_secs();
+                let seconds = CONNECT_TIMEOUT.as_secs();
                 return Err(Disconnect::Lost(format!("the Discord gateway sent no Hello event within {seconds} s")));
             }
         },
@@ -212,7 +212,7 @@ async fn run(
     );
     heartbeat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut acknowledged = true;
-    let mut ready_within = pin!(tokio::time::sleep(READY_WITHIN));
+    let mut ready_within = pin!(tokio::time::sleep(READY_TIMEOUT));
     let mut counted = None;
     loop {
         if session.is_ready() && counted.is_none() {
@@ -221,7 +221,7 @@ async fn run(
         tokio::select! {
             () = &mut *stop => return Disconnect::Stopped,
             () = &mut ready_within, if !session.is_ready() => {
-                return Disconnect::Lost(format!("Discord did not start or resume the session within {} s", READY_WITHIN.as_secs()));
+                return Disconnect::Lost(format!("Discord did not start or resume the session within {} s", READY_TIMEOUT.as_secs()));
             }
             _ = heartbeat.tick() => {
                 if !acknowledged {

@@ -35,7 +35,7 @@ const TRUSTED: Duration = Duration::from_secs(5);
 /// repeats the events since the last write, and the inbox drops the duplicates.
 const STORE_EVERY: Duration = Duration::from_millis(500);
 /// Discord expects the initial response within three seconds, including the time on the network.
-const RECEIVE_WITHIN: Duration = Duration::from_millis(2_600);
+const RECEIVE_TIMEOUT: Duration = Duration::from_millis(2_600);
 /// Maximum number of attempts to store a message.
 const ATTEMPTS: u32 = 6;
 
@@ -229,12 +229,17 @@ async fn on_interaction(discord: &Discord, data: Value) {
     let (id, token) = (interaction.id.clone(), interaction.token.clone());
     let receive = receive::receive(&discord.app, interaction, Timestamp::now());
     // Without a response, Discord tells the person that the interaction failed.
-    let received = match tokio::time::timeout(RECEIVE_WITHIN, receive).await {
+    let received = match tokio::time::timeout(RECEIVE_TIMEOUT, receive).await {
         Ok(Ok(received)) => received,
         Ok(Err(error)) => {
             return tracing::warn!(%error, interaction.id = id, "cannot store an interaction");
         }
-        Err(_) => return tracing::warn!(interaction.id = id, "cannot store an interaction in time"),
+        Err(_) => {
+            return tracing::warn!(
+                interaction.id = id,
+                "timed out storing a Discord command or click; Discord shows it as failed"
+            );
+        }
     };
     let InteractionOutcome { response, then, answered, is_repeated } = received;
     // Only the replica that received the event first responds.

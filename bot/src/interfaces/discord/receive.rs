@@ -21,7 +21,7 @@ use std::time::Duration;
 
 /// Maximum time to compute an immediate answer. After this time, Petrel only acknowledges the event
 /// and answers later.
-const HANDLE_WITHIN: Duration = Duration::from_millis(1_500);
+const HANDLE_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// The response to an interaction, and the remaining work.
 #[derive(Debug)]
@@ -134,7 +134,7 @@ async fn handle(app: &App, inbound: ClaimedEvent, acknowledged: Acknowledged) ->
         let (app, inbound) = (app.clone(), inbound.clone());
         async move { inbox::begin(&app, &inbound).await }
     });
-    match tokio::time::timeout(HANDLE_WITHIN, &mut task).await {
+    match tokio::time::timeout(HANDLE_TIMEOUT, &mut task).await {
         Ok(Ok(Some(InboxOutcome::Private(card)))) => {
             let response = response::private(&card, &address);
             InteractionOutcome { answered: Some((inbound, card)), ..InteractionOutcome::only(response) }

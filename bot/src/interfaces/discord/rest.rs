@@ -16,7 +16,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// Timeout of a call. Must be much shorter than the outbox's claim on a delivery.
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why a call failed.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
@@ -135,7 +135,7 @@ impl Rest {
         let user_agent = user_agent(home);
         let http = reqwest::Client::builder()
             .user_agent(user_agent.clone())
-            .timeout(ANSWER_WITHIN)
+            .timeout(ANSWER_TIMEOUT)
             .redirect(reqwest::redirect::Policy::none())
             .build()?;
         let (base, token) = (config.api_url.clone(), config.token.clone());

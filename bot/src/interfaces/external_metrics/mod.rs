@@ -28,7 +28,7 @@ use tokio_util::task::TaskTracker;
 /// The name of the metric in the API's list of resources.
 const METRIC: &str = "petrel_forecast";
 /// Timeout for a forecast. An HPA waits for half a minute.
-const ANSWER_WITHIN: Duration = Duration::from_secs(20);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum number of concurrent forecasts.
 const PARALLEL: usize = 4;
 
@@ -110,11 +110,11 @@ async fn metric(
     let bad = |why: String| StatusError::new(StatusReason::BadRequest, &why);
     let labels = labels(query.label_selector.as_deref().unwrap_or_default()).map_err(bad)?;
     let selected = Selected::parse(&labels).map_err(bad)?;
-    let answered = tokio::time::timeout(ANSWER_WITHIN, answer(&server, &namespace, selected)).await;
+    let answered = tokio::time::timeout(ANSWER_TIMEOUT, answer(&server, &namespace, selected)).await;
     let (value, newest) = answered.map_err(|_| {
         StatusError::new(
             StatusReason::Unavailable,
-            &format!("no forecast within {} s", ANSWER_WITHIN.as_secs()),
+            &format!("no forecast within {} s", ANSWER_TIMEOUT.as_secs()),
         )
     })??;
     Ok(document::values(&name, &labels, value, newest))

@@ -33,8 +33,8 @@ const DENIAL_LASTS: SignedDuration = SignedDuration::from_hours(24);
 /// Maximum number of earlier requests that Petrel compares with a plan. With the default limits, an
 /// agent makes fewer requests in a day.
 const MAX_COMPARED: u32 = 1_000;
-/// Maximum time that a call can block other requests of the same person's agents.
-const TURN_LASTS: Duration = Duration::from_secs(30);
+/// Duration of the lease that lets only one of a person's agents make a request at a time.
+const AGENT_LEASE_DURATION: Duration = Duration::from_secs(30);
 const TURN_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Clone)]
@@ -114,6 +114,7 @@ impl Agent {
             key: &key,
             text: line,
             now: Timestamp::now(),
+            sent_at: None,
         };
         answer_command(&self.app, incoming).await
     }
@@ -198,7 +199,7 @@ impl Agent {
     async fn acquire_lease(&self, person: &Person) -> Result<Lease, LedgerError> {
         let (name, holder) = (format!("agent of {person}"), RequestId::new().to_string());
         loop {
-            if let Some(lease) = self.app.ledger.take_lease(&name, &holder, TURN_LASTS).await? {
+            if let Some(lease) = self.app.ledger.take_lease(&name, &holder, AGENT_LEASE_DURATION).await? {
                 return Ok(lease);
             }
             sleep(TURN_PAUSE).await;

@@ -17,9 +17,9 @@ use std::{collections::HashMap, future::Future, time::Duration};
 /// The type of the metadata that names the card of a message.
 const EVENT_TYPE: &str = "petrel_card";
 /// Timeout of a call. Must be shorter than a delivery's lease of 10 s.
-const CALL_WITHIN: Duration = Duration::from_secs(4);
+const CALL_TIMEOUT: Duration = Duration::from_secs(4);
 /// Timeout for opening a form. Slack accepts the click's `trigger_id` for three seconds.
-const FORM_WITHIN: Duration = Duration::from_millis(2_300);
+const FORM_TIMEOUT: Duration = Duration::from_millis(2_300);
 /// Delay after a rate limit if Slack sends no `Retry-After`.
 const LIMITED: Duration = Duration::from_secs(10);
 /// Messages per page of a channel's history.
@@ -89,7 +89,7 @@ impl SlackApi {
 
     /// Returns the owner of the token (`auth.test`).
     pub async fn identity(&self) -> Result<Identity, SlackFailure> {
-        self.call("auth.test", &serde_json::json!({}), CALL_WITHIN).await
+        self.call("auth.test", &serde_json::json!({}), CALL_TIMEOUT).await
     }
 
     /// Posts a message (`chat.postMessage`). Its metadata names the card, so that
@@ -108,7 +108,7 @@ impl SlackApi {
                 .with_parse("none".into())
                 .with_unfurl_links(false)
                 .with_unfurl_media(false);
-        self.call("chat.postMessage", &request, CALL_WITHIN).await
+        self.call("chat.postMessage", &request, CALL_TIMEOUT).await
     }
 
     /// Edits a message (`chat.update`). Slack keeps the metadata.
@@ -117,7 +117,7 @@ impl SlackApi {
         let request = SlackApiChatUpdateRequest::new(channel.into(), content(message), ts.into())
             .with_link_names(false)
             .with_parse("none".into());
-        let _: EmptyResponse = self.call("chat.update", &request, CALL_WITHIN).await?;
+        let _: EmptyResponse = self.call("chat.update", &request, CALL_TIMEOUT).await?;
         Ok(())
     }
 
@@ -131,7 +131,7 @@ impl SlackApi {
         let request = SlackApiChatPostEphemeralRequest::new(channel.into(), user.into(), content(message))
             .with_link_names(false)
             .with_parse("none".into());
-        let _: EmptyResponse = self.call("chat.postEphemeral", &request, CALL_WITHIN).await?;
+        let _: EmptyResponse = self.call("chat.postEphemeral", &request, CALL_TIMEOUT).await?;
         Ok(())
     }
 
@@ -158,7 +158,7 @@ impl SlackApi {
             is_sensitive_url: true,
         };
         let post = self.client.http_api.connector.http_post_uri::<_, EmptyResponse>(url, &response, context);
-        within(CALL_WITHIN, async { confirmed(post.await) }).await
+        within(CALL_TIMEOUT, async { confirmed(post.await) }).await
     }
 
     /// Uploads a PNG and returns its file id. Slack shows the file only in messages that contain
@@ -186,17 +186,17 @@ impl SlackApi {
             png,
             context,
         );
-        within(CALL_WITHIN, async { confirmed::<EmptyResponse>(upload.await) }).await?;
+        within(CALL_TIMEOUT, async { confirmed::<EmptyResponse>(upload.await) }).await?;
         let file =
             SlackApiFilesComplete::new(place.file_id.clone()).with_title(alt.chars().take(200).collect());
         let request = SlackApiFilesCompleteUploadExternalRequest::new(vec![file]);
-        let _: EmptyResponse = self.call("files.completeUploadExternal", &request, CALL_WITHIN).await?;
+        let _: EmptyResponse = self.call("files.completeUploadExternal", &request, CALL_TIMEOUT).await?;
         Ok(place.file_id)
     }
 
     pub async fn open_form(&self, trigger: &str, view: &SlackView) -> Result<(), SlackFailure> {
         let request = SlackApiViewsOpenRequest::new(trigger.into(), view.clone());
-        let _: EmptyResponse = self.call("views.open", &request, FORM_WITHIN).await?;
+        let _: EmptyResponse = self.call("views.open", &request, FORM_TIMEOUT).await?;
         Ok(())
     }
 
@@ -211,7 +211,7 @@ impl SlackApi {
             id: String,
         }
         let request = serde_json::json!({ "users": user });
-        let opened: OpenedChannel = self.call("conversations.open", &request, CALL_WITHIN).await?;
+        let opened: OpenedChannel = self.call("conversations.open", &request, CALL_TIMEOUT).await?;
         Ok(opened.channel.id)
     }
 
@@ -255,7 +255,7 @@ impl SlackApi {
                 ("cursor", cursor.as_deref()),
             ];
             let history: HistoryPage = within(
-                CALL_WITHIN,
+                CALL_TIMEOUT,
                 session.http_session_api.http_get("conversations.history", &params, None),
             )
             .await?;
@@ -285,7 +285,7 @@ impl SlackApi {
             url: String,
         }
         let opened: OpenedConnection =
-            self.call("apps.connections.open", &serde_json::json!({}), CALL_WITHIN).await?;
+            self.call("apps.connections.open", &serde_json::json!({}), CALL_TIMEOUT).await?;
         Ok(opened.url)
     }
 
@@ -301,7 +301,7 @@ impl SlackApi {
         let body = serde_urlencoded::to_string(form).map_err(|error| invalid(error.to_string()))?;
         let session = self.client.open_session(&self.token);
         let kind = "application/x-www-form-urlencoded".to_string();
-        within(CALL_WITHIN, session.http_session_api.http_post_uri_binary(url, kind, body.as_bytes(), None))
+        within(CALL_TIMEOUT, session.http_session_api.http_post_uri_binary(url, kind, body.as_bytes(), None))
             .await
     }
 

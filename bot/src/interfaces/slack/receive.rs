@@ -17,11 +17,11 @@ use std::time::{Duration, Instant};
 
 /// Maximum time for storing an event. Slack waits three seconds for the acknowledgement, which
 /// leaves some time for the network.
-const STORE_WITHIN: Duration = Duration::from_millis(2_300);
+const STORE_TIMEOUT: Duration = Duration::from_millis(2_300);
 /// Maximum time for checking a cluster's name that a person typed into a form.
-const CHECK_WITHIN: Duration = Duration::from_millis(500);
+const CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 /// Petrel acknowledges a click after this time, even if Slack has not opened its form yet.
-const FORM_WITHIN: Duration = Duration::from_millis(1_500);
+const FORM_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Tells a person that Petrel did not store their command or click.
 const NOT_STORED: &str = "Petrel's database does not answer, so nothing was done. Try again in a moment.";
 /// Tells a person that Petrel may or may not have stored their command or click.
@@ -87,7 +87,7 @@ impl Receiver {
                 if is_form && let Some(why) = self.wrong_cluster(&arrival).await {
                     return keep_form_open(&why);
                 }
-                let stored = self.store(&arrival, STORE_WITHIN.saturating_sub(started.elapsed())).await;
+                let stored = self.store(&arrival, STORE_TIMEOUT.saturating_sub(started.elapsed())).await;
                 tracing::debug!(slack.kind = kind, inbox.key = arrival.key, actor = %arrival.actor, ?stored,
                     duration_ms = started.elapsed().as_millis(), "received an event, command or click from Slack");
                 match stored {
@@ -129,7 +129,7 @@ impl Receiver {
             let who = self.app.gate.who(&arrival.actor).await.ok()??;
             self.app.view_for(&who, subject.as_request(), Timestamp::now()).await.ok()?
         };
-        let cluster = tokio::time::timeout(CHECK_WITHIN, view).await.ok()??.request.plan.target.cluster;
+        let cluster = tokio::time::timeout(CHECK_TIMEOUT, view).await.ok()??.request.plan.target.cluster;
         (*typed != cluster).then(|| "This is not the cluster's name. Type it as the card shows it.".into())
     }
 
@@ -177,11 +177,11 @@ impl Receiver {
         }
     }
 
-    /// Opens a form, and stops waiting for Slack after [`FORM_WITHIN`]. Stores nothing, because a
+    /// Opens a form, and stops waiting for Slack after [`FORM_TIMEOUT`]. Stores nothing, because a
     /// click counts only when the person submits the form.
     async fn open_form(&self, form: ConfirmationForm) {
         let opened = tokio::spawn(open_form(self.api.clone(), form));
-        let _ = tokio::time::timeout(FORM_WITHIN, opened).await;
+        let _ = tokio::time::timeout(FORM_TIMEOUT, opened).await;
     }
 
     fn tell(&self, url: Option<String>, why: String) {

@@ -29,7 +29,7 @@ const SOCKETS: usize = 2;
 const SILENT: Duration = Duration::from_secs(30);
 const PING_EVERY: Duration = Duration::from_secs(10);
 /// Timeout for connecting and receiving Slack's `hello` message.
-const CONNECT_WITHIN: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long Petrel still reads a socket after Slack has announced that it will close it.
 const LINGER: Duration = Duration::from_secs(30);
 /// Maximum number of envelopes per socket that Petrel handles concurrently.
@@ -133,9 +133,9 @@ async fn open(api: &SlackApi) -> Result<SlackSocket, NotOpened> {
         }
         Err(failed("Slack closed the connection before hello".into()))
     };
-    tokio::time::timeout(CONNECT_WITHIN, hello)
+    tokio::time::timeout(CONNECT_TIMEOUT, hello)
         .await
-        .unwrap_or_else(|_| Err(failed(format!("no hello within {} s", CONNECT_WITHIN.as_secs()))))
+        .unwrap_or_else(|_| Err(failed(format!("no hello within {} s", CONNECT_TIMEOUT.as_secs()))))
 }
 
 fn refused(reason: Option<&str>) -> NotOpened {

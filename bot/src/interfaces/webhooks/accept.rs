@@ -22,7 +22,7 @@ use std::error::Error as _;
 use std::time::{Duration, Instant};
 
 /// Timeout for receiving a message's body.
-const BODY_WITHIN: Duration = Duration::from_secs(20);
+const BODY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// For the rate limit, a message counts once for each block of this many bytes.
 const BYTES_PER_RATE_UNIT: usize = 1024;
@@ -54,8 +54,9 @@ impl WebhookRefusal {
         WebhookRefusal::new(WebhookRefusalReason::Malformed, status, "Unreadable message", detail)
     }
 
-    pub fn too_large(longest: usize) -> Box<WebhookRefusal> {
-        let detail = format!("The limit is {} MiB (max_mib). Send smaller messages.", longest / 1024 / 1024);
+    pub fn too_large(max_bytes: usize) -> Box<WebhookRefusal> {
+        let detail =
+            format!("The limit is {} MiB (max_mib). Send smaller messages.", max_bytes / 1024 / 1024);
         WebhookRefusal::new(
             WebhookRefusalReason::Size,
             StatusCode::PAYLOAD_TOO_LARGE,
@@ -143,11 +144,11 @@ pub(super) fn unavailable(error: LedgerError) -> Box<WebhookRefusal> {
     Box::new(WebhookRefusal { reason: WebhookRefusalReason::Database, problem })
 }
 
-async fn read(body: Body, longest: usize, extensions: &Extensions) -> Result<Bytes, Box<WebhookRefusal>> {
-    match tokio::time::timeout(BODY_WITHIN, to_bytes(body, longest)).await {
+async fn read(body: Body, max_bytes: usize, extensions: &Extensions) -> Result<Bytes, Box<WebhookRefusal>> {
+    match tokio::time::timeout(BODY_TIMEOUT, to_bytes(body, max_bytes)).await {
         Ok(Ok(bytes)) => Ok(bytes),
         Ok(Err(error)) if error.source().is_some_and(|source| source.is::<LengthLimitError>()) => {
-            Err(WebhookRefusal::too_large(longest))
+            Err(WebhookRefusal::too_large(max_bytes))
         }
         Ok(Err(_)) => {
             let detail = "The connection closed or failed before the message was complete.";

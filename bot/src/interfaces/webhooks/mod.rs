@@ -46,7 +46,7 @@ async fn receive(
     let Some(intake) = intake else { return refuse(&app, "unknown", *WebhookRefusal::unauthorized()) };
     match store(&app, intake, request).await {
         Ok(answer) => {
-            app.metrics.intake_duration.observe(began.elapsed().as_secs_f64());
+            app.metrics.intake.duration.observe(began.elapsed().as_secs_f64());
             Json(answer).into_response()
         }
         Err(refused) => refuse(&app, &intake.name, *refused),
@@ -185,7 +185,7 @@ fn all_refused(events: &[RefusedEvent]) -> Option<Box<WebhookRefusal>> {
             &detail,
         )
     } else {
-        let detail = format!("None of {count} alerts can be read. First error: {first_error}");
+        let detail = format!("Petrel cannot read any of the {count} events. First error: {first_error}");
         WebhookRefusal::unreadable(StatusCode::UNPROCESSABLE_ENTITY, &detail)
     })
 }

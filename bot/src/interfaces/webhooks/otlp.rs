@@ -45,7 +45,7 @@ pub(super) async fn receive(
     };
     match done {
         Ok((signal, rejected)) => {
-            app.metrics.intake_duration.observe(began.elapsed().as_secs_f64());
+            app.metrics.intake.duration.observe(began.elapsed().as_secs_f64());
             ([(CONTENT_TYPE, kind)], otlp::answer(signal, encoding, rejected)).into_response()
         }
         Err(refused) => {
@@ -101,9 +101,9 @@ async fn store(
 }
 
 /// Decompresses a body. Limits the result, because a small compressed body can contain gigabytes.
-fn unpacked(body: &[u8], longest: usize) -> Result<Bytes, Box<WebhookRefusal>> {
+fn unpacked(body: &[u8], max_bytes: usize) -> Result<Bytes, Box<WebhookRefusal>> {
     let mut all = Vec::new();
-    let read = MultiGzDecoder::new(body).take(longest as u64 + 1).read_to_end(&mut all);
+    let read = MultiGzDecoder::new(body).take(max_bytes as u64 + 1).read_to_end(&mut all);
     if read.is_err() {
         let detail = "The body is not valid gzip.";
         return Err(WebhookRefusal::new(
@@ -113,8 +113,8 @@ fn unpacked(body: &[u8], longest: usize) -> Result<Bytes, Box<WebhookRefusal>> {
             detail,
         ));
     }
-    if all.len() > longest {
-        return Err(WebhookRefusal::too_large(longest));
+    if all.len() > max_bytes {
+        return Err(WebhookRefusal::too_large(max_bytes));
     }
     Ok(all.into())
 }

@@ -59,8 +59,8 @@ pub fn shifts(
         .into_iter()
         .filter_map(|event| CalendarEvent::read(&event, zone))
         .collect();
-    // Check only events that name a member. If another event made the calendar unreadable, all
-    // members could approve.
+    // Ignore unsupported rules in events that name no member. An error makes the calendar
+    // unreadable, and then every member may approve.
     for event in events.iter().filter(|event| event.unsupported_rule.is_some() && names_member(&event.texts))
     {
         event.check_rule(from)?;
@@ -372,7 +372,11 @@ mod tests {
     #[test]
     fn shifts_repeat_in_local_time_with_exceptions() {
         // Ann is on call every second week from Monday 9:00 to Monday 9:00 in Berlin.
-        let ann = "UID:a\nSUMMARY:Ann\nDTSTART;TZID=Europe/Berlin:20261005T090000\nDURATION:P1W\nRRULE:FREQ=WEEKLY;INTERVAL=2";
+        let ann = "UID:a
+SUMMARY:Ann
+DTSTART;TZID=Europe/Berlin:20261005T090000
+DURATION:P1W
+RRULE:FREQ=WEEKLY;INTERVAL=2";
         let shifts = event(&format!("{ann}\nEXDATE;TZID=Europe/Berlin:20261130T090000"));
         assert_eq!(at(&shifts, "2026-10-05T07:00:00Z"), ["Ann"]);
         assert!(at(&shifts, "2026-10-12T07:00:00Z").is_empty(), "the week of somebody else");
@@ -380,7 +384,11 @@ mod tests {
         assert_eq!(at(&shifts, "2026-11-02T08:00:00Z"), ["Ann"], "9:00 in winter");
         assert!(at(&shifts, "2026-12-01T12:00:00Z").is_empty(), "an exception");
 
-        let swap = "UID:a\nSUMMARY:Bob instead\nRECURRENCE-ID;TZID=Europe/Berlin:20261102T090000\nDTSTART;TZID=Europe/Berlin:20261102T090000\nDURATION:P1W";
+        let swap = "UID:a
+SUMMARY:Bob instead
+RECURRENCE-ID;TZID=Europe/Berlin:20261102T090000
+DTSTART;TZID=Europe/Berlin:20261102T090000
+DURATION:P1W";
         assert_eq!(at(&(shifts.clone() + &event(swap)), "2026-11-03T12:00:00Z"), ["Bob instead"]);
         let cancelled = event(&format!("{swap}\nSTATUS:CANCELLED"));
         assert!(at(&(shifts + &cancelled), "2026-11-03T12:00:00Z").is_empty(), "only this week is cancelled");

@@ -13,7 +13,7 @@ const MAX_NAMES: usize = 50;
 /// A new incident inherits a takeover or a denial from its group's last incident, if that one ended
 /// within this time. The fault may be the same: replacing a pod ends its alert without repairing
 /// anything.
-pub const INHERITS_WITHIN: SignedDuration = SignedDuration::from_mins(15);
+pub const INHERITANCE_WINDOW: SignedDuration = SignedDuration::from_mins(15);
 
 /// All alerts of a group, from the first event until all are resolved. An ended incident never
 /// changes.
@@ -144,7 +144,7 @@ impl Incident {
 
     /// Opens an incident for an alert whose group has none. `last` is the group's last incident.
     fn open(id: IncidentId, group: Group, last: Option<Incident>, began: Timestamp, now: Timestamp) -> Self {
-        let is_recent = |ended| now.duration_since(ended) < INHERITS_WITHIN;
+        let is_recent = |ended| now.duration_since(ended) < INHERITANCE_WINDOW;
         let last = last.filter(|last| last.ended_at().is_some_and(is_recent));
         let (taken, denied) = last.map_or((None, false), |last| (last.taken, last.denied));
         let times =

@@ -35,7 +35,7 @@ pub use breaker::{BreakerRefusal, CircuitBreaker, HealingAttempt};
 pub use execution::{Next, ProposedStep, RuleExecution, StepEnd, Task, VerifyClause};
 pub use group::Group;
 pub use handling::{Handling, IncidentEvidence, MetricEvidence};
-pub use incident::{End, Healing, HealingResult, INHERITS_WITHIN, Incident, Times, assign_to_incident};
+pub use incident::{End, Healing, HealingResult, INHERITANCE_WINDOW, Incident, Times, assign_to_incident};
 pub use refusal::IncidentRefusal;
 pub use silence::{LONGEST_SILENCE, Matcher, Silence};
 pub use storm::{STORM_INCIDENTS, Storm, StormCounts, StormTransition};

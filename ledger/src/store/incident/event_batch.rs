@@ -10,7 +10,7 @@
 use super::signed::{ALERT_EVENT_LABEL, ALERT_LABEL, AlertRow, IncidentRow, StormRow};
 use super::{HealingEntry, document, record_all, signed};
 use crate::event::{Event, Fingerprint};
-use crate::incident::{Alert, Group, Handling, INHERITS_WITHIN, Incident};
+use crate::incident::{Alert, Group, Handling, INHERITANCE_WINDOW, Incident};
 use crate::store::time::utc;
 use crate::{CardId, Keys, Ledger, Result, RoomId, Wake, sql, to_the_microsecond};
 use jiff::Timestamp;
@@ -154,7 +154,7 @@ impl Ledger {
         let query = sqlx::query_scalar!(
             r#"select row_to_json(i)::text as "row!" from incident i where place = any ($1) and ended_at > $2"#,
             &group_keys[..],
-            utc(now - INHERITS_WITHIN)
+            utc(now - INHERITANCE_WINDOW)
         );
         let rows: Vec<String> = query.fetch_all(tx).await.map_err(sql("read ended incidents"))?;
         // The column `ended_at` is not signed, so check in the signed document whether the incident

@@ -142,7 +142,7 @@ fn is_refused(policy: &Policy, ask: &Ask) -> bool {
         activity: &activity,
         now: Timestamp::UNIX_EPOCH,
     };
-    policy.refuses_every_plan(facts).is_some()
+    policy.refusal_before_planning(facts).is_some()
 }
 
 fn policy_of(objects: &[Value]) -> Policy {

@@ -9,7 +9,7 @@ use crate::interfaces::console::address;
 use crate::interfaces::console::viewer::Viewer;
 use crate::releases::{self, InstalledRelease, Releases};
 use actions::cluster::Cluster;
-use actions::helm::{Revision, only_source};
+use actions::helm::{Revision, qualified_chart_name};
 use ledger::KnownObject;
 use maud::{Markup, html};
 use std::collections::BTreeMap;
@@ -151,7 +151,7 @@ fn on_cluster(found: &InstalledRelease, forms: &Forms) -> Markup {
 fn upgrade(first: &InstalledRelease, then: &[InstalledRelease]) -> String {
     let newest = &first.history[0];
     let chart = first.content.as_ref().map(|content| content.chart.as_str());
-    let chart = chart.and_then(only_source).unwrap_or_default();
+    let chart = chart.and_then(qualified_chart_name).unwrap_or_default();
     let then = then.iter().map(|one| one.cluster.name()).collect::<Vec<_>>().join(",");
     let more = [("chart", chart.as_str()), ("then", then.as_str())];
     address::command("helm-upgrade", first.cluster.name(), Some(&newest.namespace), &newest.release, &more)
