@@ -717,7 +717,7 @@ spec:
                     description: Hold back rollouts of a Deployment until it is resumed
                     properties:
                       for:
-                        description: "Undo the change after this time, such as 2h. Pauses Argo CD or Flux meanwhile"
+                        description: Undo the change after this time, such as 2h. Pauses Argo CD or Flux meanwhile
                         type: string
                       target:
                         description: The target in the namespace of this object, such as deploy/checkout
@@ -785,7 +785,7 @@ spec:
                     description: Go back to an earlier revision of a workload's pods
                     properties:
                       for:
-                        description: "Undo the change after this time, such as 2h. Pauses Argo CD or Flux meanwhile"
+                        description: Undo the change after this time, such as 2h. Pauses Argo CD or Flux meanwhile
                         type: string
                       target:
                         description: The target in the namespace of this object, such as deploy/checkout
@@ -855,7 +855,7 @@ spec:
                         description: Never reduce the number
                         type: boolean
                       for:
-                        description: "Undo the change after this time, such as 2h. Pauses Argo CD or Flux meanwhile"
+                        description: Undo the change after this time, such as 2h. Pauses Argo CD or Flux meanwhile
                         type: string
                       max:
                         description: "Upper limit of a change: scale deploy/checkout +2 --max 12"
@@ -900,7 +900,7 @@ spec:
                     description: Set the image of one or more containers
                     properties:
                       for:
-                        description: "Undo the change after this time, such as 2h. Pauses Argo CD or Flux meanwhile"
+                        description: Undo the change after this time, such as 2h. Pauses Argo CD or Flux meanwhile
                         type: string
                       images:
                         additionalProperties:
@@ -921,7 +921,7 @@ spec:
                         description: Which container; needed if there are several
                         type: string
                       for:
-                        description: "Undo the change after this time, such as 2h. Pauses Argo CD or Flux meanwhile"
+                        description: Undo the change after this time, such as 2h. Pauses Argo CD or Flux meanwhile
                         type: string
                       limits:
                         additionalProperties:
