@@ -7,8 +7,8 @@ use ledger::PodChange;
 
 /// How many dry runs Petrel sends to the cluster at the same time.
 pub(super) const CONCURRENT_CALLS: usize = 10;
-/// Minimum time limit for verifying a change, in seconds. [`add_rollout_impact`] raises the limit for
-/// workloads that need longer.
+/// Minimum time limit for verifying a change, in seconds. [`add_rollout_impact`] raises the limit
+/// for workloads that need longer.
 pub(super) const MIN_VERIFY_S: u32 = 300;
 /// The warning for a change that scales a workload to zero.
 pub(super) const NO_REPLICA: &str = "no replica is left, so requests to the workload fail";
