@@ -172,6 +172,9 @@ pub fn conditions(conditions: &[Condition], target: &Target) -> String {
             Condition::Replicas { object, count } => (object, format!("{count} ready")),
             Condition::NotCrashLooping { object } => (object, "not crash-looping".into()),
             Condition::Gone { object } => return format!("{} is gone", name(object, target)),
+            Condition::PodReplaced { object } | Condition::OwnsPods { owner: object, .. } => {
+                (object, "new pod ready".into())
+            }
             Condition::JobComplete { object } => (object, "job complete".into()),
             Condition::ScalingActive { object } => (object, "autoscaler active".into()),
             Condition::Field { object, pointer, equals } => {

@@ -82,6 +82,18 @@ async fn an_expired_request_cannot_run_before_it_is_marked_as_expired() {
 }
 
 #[tokio::test]
+async fn a_replica_with_a_slow_clock_skips_an_expired_request_and_runs_the_others() {
+    let (ledger, _) = fresh("slow_clock").await;
+    let slow = jiff::Timestamp::now() - jiff::SignedDuration::from_hours(3);
+    let masked = masked_plan(&plan("cart"));
+    let expired = Request::new(RequestId::new(), ask("cart"), masked, allow(), "policy-1".into(), slow);
+    store(&ledger, &expired, &plan("cart")).await;
+    let valid = submitted(&ledger, "checkout", allow()).await;
+    assert_eq!(ledger.claim_runs("w1", LEASE, 2, slow).await.unwrap().len(), 1);
+    assert_eq!(state(&ledger, valid.id).await, RequestState::Running);
+}
+
+#[tokio::test]
 async fn only_old_requests_expire() {
     let (ledger, _) = fresh("sweeper").await;
     let old = submitted(&ledger, "checkout", needs(1)).await;

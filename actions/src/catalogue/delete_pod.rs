@@ -2,12 +2,14 @@
 
 use super::prelude::*;
 use super::workload::{budgets, short_lived_volumes};
-use crate::cluster::{ClusterError, JOBS, WriteMode};
-use crate::json::items;
-use crate::objects::{controller, diff_removed, is_live, pods_of, text};
+use crate::cluster::{Cluster, ClusterError, JOBS, WriteMode};
+use crate::json::{has_condition, items};
+use crate::objects::{controller, diff_removed, is_live, pods_controlled_by, pods_of, text};
 
 /// Seconds until the new pod must be ready, without the grace period of the old one.
 const WITHIN_S: u32 = 300;
+/// Limits the size of a plan. Verification waits for any further pods that are not ready.
+const MAX_UNREADY_PODS: usize = 500;
 
 pub struct DeletePod;
 
@@ -61,19 +63,11 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let name = subject.kind_and_name();
     match owner(&subject).await? {
         Some(workload) => {
-            count_pods(&subject, &workload, &mut blast).await?;
-            if workload.api_version == "batch/v1" && workload.kind == "Job" && is_live(pod) {
+            let pods = count_pods(&subject, &workload, &mut blast).await?;
+            if is_job(&workload) && is_live(pod) {
                 risk = warn_about_job(&subject, &workload, &mut blast).await?;
             }
-            if WORKLOADS.contains(&workload.kind.as_str()) {
-                // Send an empty patch as a dry run, so that the cluster warns if it would refuse
-                // the replacement pod. Ignore errors, because deleting a pod needs no right to
-                // patch its workload.
-                let _ = subject.cluster.try_patch(&workload, PatchKind::Merge, &json!({})).await;
-                conditions.push(Condition::RolloutComplete { object: workload.clone() });
-                // Without a readiness probe, the new pod is ready until it crashes.
-                conditions.push(Condition::NotCrashLooping { object: workload });
-            }
+            conditions.extend(replacement_conditions(&subject, workload, pods, &mut blast).await);
         }
         None => {
             blast.notes.push(format!("{name} has no controller, so nothing replaces it"));
@@ -96,6 +90,58 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     })
 }
 
+/// Returns the conditions that verify the pod's replacement. `pods` are the controller's current
+/// pods, or `None` if Petrel cannot read them.
+async fn replacement_conditions(
+    subject: &LiveTarget,
+    workload: ObjectRef,
+    pods: Option<Vec<Value>>,
+    blast: &mut BlastRadius,
+) -> Vec<Condition> {
+    // The controllers of pods that run to completion, such as Jobs, do not always replace them.
+    let is_task = matches!(subject.object["spec"]["restartPolicy"].as_str(), Some("Never" | "OnFailure"));
+    let Some(pods) = pods.filter(|_| !is_task) else {
+        let ObjectRef { kind, name, .. } = workload;
+        blast.notes.push(format!("Petrel does not check whether {kind} {name} replaces a deleted pod"));
+        return Vec::new();
+    };
+    warn_about_unready_pods(&subject.object, &workload, &pods, blast);
+    if !has_known_spec(&workload) {
+        return vec![Condition::OwnsPods { owner: workload, count: pods.len() as u32 }];
+    }
+    if WORKLOADS.contains(&workload.kind.as_str()) {
+        // Send an empty patch as a dry run, so that the cluster warns if it would refuse the
+        // replacement pod. Ignore errors, because deleting a pod needs no right to patch its
+        // workload.
+        let _ = subject.cluster.try_patch(&workload, PatchKind::Merge, &json!({})).await;
+    }
+    // Without a readiness probe, the new pod is ready until it crashes.
+    vec![Condition::PodReplaced { object: workload.clone() }, Condition::NotCrashLooping { object: workload }]
+}
+
+/// Records the pods that are already not ready, if there are any besides the deleted one.
+fn warn_about_unready_pods(deleted: &Value, workload: &ObjectRef, pods: &[Value], blast: &mut BlastRadius) {
+    let uid = |pod: &Value| text(pod, "/metadata/uid");
+    let unready: Vec<String> = pods.iter().filter(|pod| !has_condition(pod, "Ready")).map(uid).collect();
+    if unready.iter().any(|one| *one != uid(deleted)) {
+        let ObjectRef { kind, name, .. } = workload;
+        let (ready, all) = (pods.len() - unready.len(), pods.len());
+        blast.notes.push(format!(
+            "{kind} {name} has only {ready} of {all} pods ready; Petrel does not wait for the others"
+        ));
+        blast.unready_pods = unready.into_iter().take(MAX_UNREADY_PODS).collect();
+    }
+}
+
+/// Returns true for the built-in workloads and ReplicaSets. Operators can use the same kind names.
+fn has_known_spec(controller: &ObjectRef) -> bool {
+    controller.api_version == "apps/v1"
+}
+
+fn is_job(controller: &ObjectRef) -> bool {
+    controller.api_version == "batch/v1" && controller.kind == "Job"
+}
+
 /// Returns the fields of the pod that people see. Its uid binds the approval to this pod.
 fn shown_fields(pod: &Value) -> Value {
     let owner = controller(pod).map(|owner| format!("{} {}", text(owner, "/kind"), text(owner, "/name")));
@@ -111,7 +157,7 @@ fn shown_fields(pod: &Value) -> Value {
     })
 }
 
-/// Returns the workload that will replace the pod, such as its Deployment.
+/// Returns the pod's Deployment, or else its direct controller.
 async fn owner(subject: &LiveTarget) -> Result<Option<ObjectRef>, ClusterError> {
     let namespace = subject.reference.namespace.clone();
     let reference = |owner: &Value| ObjectRef {
@@ -125,7 +171,7 @@ async fn owner(subject: &LiveTarget) -> Result<Option<ObjectRef>, ClusterError> 
     let mut workload = reference(direct);
     if workload.kind == "ReplicaSet" {
         match subject.cluster.get(&workload).await {
-            Ok(set) => workload = controller(&set).map(reference).unwrap_or(workload),
+            Ok(set) => workload = controller(&set).map(reference).filter(has_known_spec).unwrap_or(workload),
             Err(ClusterError::NotFound { .. } | ClusterError::Forbidden { .. }) => {}
             Err(error) => return Err(error),
         }
@@ -153,41 +199,63 @@ async fn warn_about_job(
         note.push_str("; its podFailurePolicy may handle the failure differently");
     }
     blast.notes.push(note);
+    // A runbook can delete several pods, and their failures add up.
+    let active = seen["status"]["active"].as_u64().unwrap_or(0);
+    if let Some(left) = retries_left(&seen).filter(|left| (1..active).contains(left)) {
+        blast.notes.push(format!("Job {} fails if {} or more of its pods are deleted", job.name, left + 1));
+    }
     Ok(if will_fail { Risk::High } else { Risk::Medium })
 }
 
 /// Returns true if a failure of the pod exceeds the backoff limit of its Job or of its index.
 fn has_no_retry_left(job: &Value, pod: &Value) -> bool {
-    let (spec, status) = (&job["spec"], &job["status"]);
-    let uncounted = items(&status["uncountedTerminatedPods"]["failed"]).count() as u64;
-    let failures = status["failed"].as_u64().unwrap_or(0) + uncounted;
     let annotation = &pod["metadata"]["annotations"]["batch.kubernetes.io/job-index-failure-count"];
     let index_failures: u64 = annotation.as_str().and_then(|count| count.parse().ok()).unwrap_or(0);
-    spec["backoffLimit"].as_u64().is_some_and(|limit| failures >= limit)
-        || spec["backoffLimitPerIndex"].as_u64().is_some_and(|limit| index_failures >= limit)
+    retries_left(job) == Some(0)
+        || job["spec"]["backoffLimitPerIndex"].as_u64().is_some_and(|limit| index_failures >= limit)
 }
 
-/// Adds the workload's number of pods to the blast radius, or a warning if the number is unknown.
+/// Returns how many more failed pods a Job tolerates.
+fn retries_left(job: &Value) -> Option<u64> {
+    let uncounted = items(&job["status"]["uncountedTerminatedPods"]["failed"]).count() as u64;
+    let failures = job["status"]["failed"].as_u64().unwrap_or(0) + uncounted;
+    Some(job["spec"]["backoffLimit"].as_u64()?.saturating_sub(failures))
+}
+
+/// Returns the workload's pods, and adds their number to the blast radius. Returns `None` if the
+/// workload no longer exists, or if Petrel lacks a right.
 async fn count_pods(
     subject: &LiveTarget,
     workload: &ObjectRef,
     blast: &mut BlastRadius,
-) -> Result<(), ClusterError> {
-    let count = match subject.cluster.get(workload).await {
-        Ok(object) => pods_of(&subject.cluster, workload, &object).await?.len() as u32,
-        Err(ClusterError::NotFound { .. }) => u32::from(is_live(&subject.object)),
+) -> Result<Option<Vec<Value>>, ClusterError> {
+    let ObjectRef { kind, name, .. } = workload;
+    let mut pods = match list_pods(&subject.cluster, workload).await {
+        Ok(pods) => pods,
+        Err(ClusterError::NotFound { .. }) => {
+            blast.notes.push(format!("{kind} {name} no longer exists"));
+            return Ok(None);
+        }
         Err(ClusterError::Forbidden { message }) => {
             blast.notes.push(format!("the number of pods of its workload is unknown: {message}"));
-            return Ok(());
+            return Ok(None);
         }
         Err(error) => return Err(error),
     };
-    blast.total_pods = count.max(1);
-    if count == 1 {
-        let ObjectRef { kind, name, .. } = workload;
+    pods.retain(|pod| pod["metadata"]["deletionTimestamp"].is_null());
+    blast.total_pods = pods.len().max(1) as u32;
+    if pods.len() == 1 && is_live(&subject.object) {
         blast.notes.push(format!("{} is the only pod of {kind} {name}", subject.kind_and_name()));
     }
-    Ok(())
+    Ok(Some(pods))
+}
+
+async fn list_pods(cluster: &Cluster, workload: &ObjectRef) -> Result<Vec<Value>, ClusterError> {
+    if has_known_spec(workload) || is_job(workload) {
+        pods_of(cluster, workload, &cluster.get(workload).await?).await
+    } else {
+        pods_controlled_by(cluster, workload).await
+    }
 }
 
 #[cfg(test)]

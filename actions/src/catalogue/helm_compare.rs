@@ -75,6 +75,7 @@ pub async fn compare(
         )));
     }
     hooks.retain(|one| is_shown(operation, one.hook, old, new));
+    hooks.iter().try_for_each(|hook| require_name(&hook.object))?;
     check_kinds(context, &old_objects, &new_objects, &hooks).await?;
     check_hooks(context, &changes, &old_hook_objects, &mut hooks).await?;
     diff.push_str(&diff_of_hooks(namespace, &hooks, &copies));
@@ -157,12 +158,24 @@ async fn manifests(
 fn unique(objects: Vec<(ObjectRef, Value)>) -> Result<Objects> {
     let mut all = Objects::new();
     for (object, document) in objects {
+        require_name(&object)?;
         let why = format!("the release has two different objects {} {}", object.kind, object.name);
         if all.insert(object, document.clone()).is_some_and(|other| other != document) {
             return Err(PlanError::Invalid(why));
         }
     }
     Ok(all)
+}
+
+/// Fails for an object without a fixed name, because a plan lists the objects that `helm` may change.
+fn require_name(object: &ObjectRef) -> Result<()> {
+    if object.name.is_empty() {
+        return Err(PlanError::Invalid(format!(
+            "a {} of the release has no metadata.name; set one, because Petrel does not support generateName",
+            object.kind
+        )));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

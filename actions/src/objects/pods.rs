@@ -7,14 +7,25 @@ use ledger::ObjectRef;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-const MAX_PODS: u32 = 5_000;
+/// Maximum number of pods that Petrel reads of one workload or node.
+pub const MAX_PODS: u32 = 5_000;
+/// A field selector that omits ended pods. Thousands of evicted pods could otherwise fill a list.
+const NOT_ENDED: &str = "status.phase!=Succeeded,status.phase!=Failed";
 
 /// Returns the pods of a workload, without completed and failed pods.
 pub async fn pods_of(cluster: &Cluster, workload: &ObjectRef, object: &Value) -> Result<Vec<Value>> {
     let Some(selector) = pod_selector(object) else { return Ok(Vec::new()) };
-    let pods =
-        cluster.list("v1", "Pod", workload.namespace.as_deref(), Some(&selector), None, MAX_PODS).await?;
-    Ok(pods.into_iter().filter(|pod| is_live(pod) && belongs_to(pod, workload, object)).collect())
+    let namespace = workload.namespace.as_deref();
+    let pods = cluster.list("v1", "Pod", namespace, Some(&selector), Some(NOT_ENDED), MAX_PODS).await?;
+    Ok(pods.into_iter().filter(|pod| belongs_to(pod, workload, object)).collect())
+}
+
+/// Returns the pods of any controller, without completed and failed pods. Needs no right to read
+/// the controller, but lists the whole namespace.
+pub async fn pods_controlled_by(cluster: &Cluster, owner: &ObjectRef) -> Result<Vec<Value>> {
+    let pods = cluster.list("v1", "Pod", owner.namespace.as_deref(), None, Some(NOT_ENDED), u32::MAX).await?;
+    let is_owner = |found: &Value| found["uid"].as_str() == owner.uid.as_deref();
+    Ok(pods.into_iter().filter(|pod| controller(pod).is_some_and(is_owner)).collect())
 }
 
 /// Returns the pods that mount a PersistentVolumeClaim, without completed and failed pods.

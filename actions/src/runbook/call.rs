@@ -324,10 +324,14 @@ impl Planner<'_> {
     /// Adds the blast radius of an action to that of the runbook, except for the counts of pods.
     fn merge_blast(&mut self, blast: BlastRadius) {
         self.blast.change = blast.change;
-        let BlastRadius { budgets, notes, was_failing, .. } = blast;
+        let BlastRadius { budgets, notes, was_failing, unready_pods, .. } = blast;
         self.blast.was_failing |= was_failing;
-        // Add each budget and note only once. Drains of several nodes return the same ones.
-        for (all, more) in [(&mut self.blast.budgets, budgets), (&mut self.blast.notes, notes)] {
+        // Add each item only once. Drains of several nodes return the same ones.
+        for (all, more) in [
+            (&mut self.blast.budgets, budgets),
+            (&mut self.blast.notes, notes),
+            (&mut self.blast.unready_pods, unready_pods),
+        ] {
             let new: Vec<String> = more.into_iter().filter(|one| !all.contains(one)).collect();
             all.extend(new);
         }
@@ -339,7 +343,7 @@ impl Planner<'_> {
 /// Identifies the workload whose pods a plan counts in its total.
 async fn workload_of(context: PlanContext<'_>, plan: &Plan) -> Result<String> {
     let rollout = plan.verify.conditions.iter().find_map(|condition| match condition {
-        Condition::RolloutComplete { object } => Some(object),
+        Condition::RolloutComplete { object } | Condition::PodReplaced { object } => Some(object),
         _ => None,
     });
     let Target { kind, namespace, name, .. } = &plan.target;

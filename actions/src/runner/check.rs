@@ -7,9 +7,10 @@ use super::deadline::RolloutWork;
 use super::effect::RolloutControls;
 use super::halt::FirstControls;
 use super::pods::Sightings;
+use super::replacement::{ExpectedPods, is_one_of};
 use super::{live, pods};
 use crate::cluster::{Cluster, ClusterError};
-use crate::objects::{Selector, in_trouble, pods_of};
+use crate::objects::{MAX_PODS, Selector, in_trouble, pods_controlled_by, pods_of};
 use jiff::Timestamp;
 use ledger::{Condition, ObjectRef};
 use serde_json::Value;
@@ -156,10 +157,7 @@ impl<'a> Verifier<'a> {
         let mut objects: Vec<(&'a ObjectRef, ObjectReadResult)> = Vec::new();
         for condition in self.conditions {
             let Some(object) = object_of(condition) else {
-                let state =
-                    live::check_conditions(&self.attempt.cluster, std::slice::from_ref(condition), false)
-                        .await;
-                verdicts.push(ConditionVerdict::new(state));
+                verdicts.push(self.evaluate_without_object(condition).await);
                 continue;
             };
             let index = objects.iter().position(|(known, _)| *known == object).unwrap_or(objects.len());
@@ -173,6 +171,26 @@ impl<'a> Verifier<'a> {
             verdicts.push(verdict);
         }
         (verdicts, ReadObjects(objects))
+    }
+
+    async fn evaluate_without_object(&self, condition: &Condition) -> ConditionVerdict {
+        let cluster = &self.attempt.cluster;
+        let Condition::OwnsPods { owner, count } = condition else {
+            let state = live::check_conditions(cluster, std::slice::from_ref(condition), false).await;
+            return ConditionVerdict::new(state);
+        };
+        match pods_controlled_by(cluster, owner).await {
+            Ok(pods) => ConditionVerdict::new(ExpectedPods::at_least(*count).check(
+                &pods,
+                self.unready_pods(),
+                Timestamp::now(),
+            )),
+            Err(error) => ConditionVerdict::cannot_list("pods", &error),
+        }
+    }
+
+    fn unready_pods(&self) -> &'a [String] {
+        &self.attempt.plan().blast.unready_pods
     }
 
     /// Reads an object. Remembers the rollout settings of a workload at its first read.
@@ -200,32 +218,37 @@ impl<'a> Verifier<'a> {
     ) -> ConditionVerdict {
         let writes = self.attempt.last_writes(object, Timestamp::now());
         let state = condition::evaluate(condition, seen, writes.as_ref());
-        let (Condition::RolloutComplete { .. }, Some(workload)) = (condition, seen) else {
-            return ConditionVerdict::new(state);
-        };
-        match (state, due_at) {
-            (ConditionState::Waiting(why), Some(elapsed)) => {
-                ConditionVerdict::new(Box::pin(self.attempt.unblock(object, workload, why, elapsed)).await)
+        let Some(workload) = seen else { return ConditionVerdict::new(state) };
+        let checked = match (condition, state, due_at) {
+            (Condition::RolloutComplete { .. }, ConditionState::Waiting(why), Some(elapsed)) => {
+                Ok(Box::pin(self.attempt.unblock(object, workload, why, elapsed)).await)
             }
-            (ConditionState::Holds, _) => match Box::pin(self.confirm_rollout(object, workload)).await {
-                Ok(state) => ConditionVerdict::new(state),
-                Err(error) => ConditionVerdict::cannot_list("pods", &error),
-            },
-            (state, _) => ConditionVerdict::new(state),
-        }
+            (Condition::RolloutComplete { .. }, ConditionState::Holds, _) => {
+                Box::pin(self.attempt.check_complete(object, workload)).await
+            }
+            (Condition::PodReplaced { .. }, ConditionState::Holds, _) => {
+                Box::pin(self.check_replaced(object, workload)).await
+            }
+            (_, state, _) => Ok(state),
+        };
+        checked.map_or_else(|error| ConditionVerdict::cannot_list("pods", &error), ConditionVerdict::new)
     }
 
-    /// Checks the pods of a workload whose status says that its rollout is complete.
-    async fn confirm_rollout(
+    /// Checks that a workload has all its pods again after one was deleted.
+    async fn check_replaced(
         &self,
         object: &ObjectRef,
         workload: &Value,
     ) -> Result<ConditionState, ClusterError> {
-        let state = self.attempt.check_complete(object, workload).await?;
-        if state == ConditionState::Holds && awaits_deleted_pod(self.conditions) {
-            return self.attempt.check_replaced(object, workload).await;
+        let replica_sets = replica_sets_of(&self.attempt.cluster, object, workload).await?;
+        let expected = ExpectedPods::of(&object.kind, workload, &replica_sets);
+        if expected.count > i64::from(MAX_PODS) {
+            // The list of pods would be incomplete, so rely on the status.
+            let rollout = Condition::RolloutComplete { object: object.clone() };
+            return Ok(condition::evaluate(&rollout, Some(workload), None));
         }
-        Ok(state)
+        let pods = pods_of(&self.attempt.cluster, object, workload).await?;
+        Ok(expected.check(&pods, self.unready_pods(), Timestamp::now()))
     }
 
     /// Returns the interference with the first object that has one.
@@ -292,7 +315,10 @@ impl<'a> Verifier<'a> {
             Ok(replica_sets) => replica_sets,
             Err(error) => return ConditionVerdict::cannot_list("replica sets", &error),
         };
-        let newest = pods::of_newest_revision(&object.kind, workload, &all_pods, &replica_sets);
+        let mut newest = pods::of_newest_revision(&object.kind, workload, &all_pods, &replica_sets);
+        if self.conditions.contains(&Condition::PodReplaced { object: object.clone() }) {
+            newest.retain(|pod| !is_one_of(pod, self.unready_pods()));
+        }
         let now = (Timestamp::now(), elapsed);
         let mut state = pods::not_crash_looping(&newest, &mut self.sightings, now);
         if let Some(time) = stable_for {
@@ -321,11 +347,6 @@ async fn replica_sets_of(
 fn has_fault(conditions: &[Condition], verdicts: &[ConditionVerdict]) -> bool {
     let last = conditions.iter().rposition(|condition| matches!(condition, Condition::Changed { .. }));
     last.is_some_and(|index| matches!(verdicts[index].state, ConditionState::Waiting(_)))
-}
-
-/// Returns true if the conditions verify the deletion of a pod.
-fn awaits_deleted_pod(conditions: &[Condition]) -> bool {
-    conditions.iter().any(|condition| matches!(condition, Condition::Gone { object } if object.kind == "Pod"))
 }
 
 /// Returns true if a Job that must complete no longer exists.

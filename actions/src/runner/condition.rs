@@ -77,8 +77,8 @@ pub(super) struct LastWrites {
 }
 
 /// Checks a condition against its object, which is `None` if it does not exist. For
-/// `NotCrashLooping`, checks only that the workload exists; the module `pods` checks its pods. If
-/// `written` is `None`, assumes that the object's status is up to date.
+/// `NotCrashLooping` and `PodReplaced`, checks only that the workload exists; the modules `pods` and
+/// `replacement` check its pods. If `written` is `None`, assumes that the status is up to date.
 pub(super) fn evaluate(
     condition: &Condition,
     seen: Option<&Value>,
@@ -110,7 +110,11 @@ pub(super) fn evaluate(
             Some(value) if value == from => Waiting("the fault is not repaired yet".into()),
             _ => Holds,
         },
-        Condition::NotCrashLooping { .. } | Condition::Gone { .. } | Condition::Live { .. } => Holds,
+        Condition::NotCrashLooping { .. }
+        | Condition::PodReplaced { .. }
+        | Condition::OwnsPods { .. }
+        | Condition::Gone { .. }
+        | Condition::Live { .. } => Holds,
     }
 }
 
@@ -121,11 +125,12 @@ pub(super) fn object_of(condition: &Condition) -> Option<&ObjectRef> {
         | Condition::Replicas { object, .. }
         | Condition::NotCrashLooping { object }
         | Condition::Gone { object }
+        | Condition::PodReplaced { object }
         | Condition::JobComplete { object }
         | Condition::ScalingActive { object }
         | Condition::Field { object, .. }
         | Condition::Changed { object, .. } => Some(object),
-        Condition::Live { .. } => None,
+        Condition::OwnsPods { .. } | Condition::Live { .. } => None,
     }
 }
 

@@ -34,6 +34,7 @@ mod question;
 mod recheck;
 mod records;
 mod remaining;
+mod replacement;
 mod report;
 mod rollout;
 mod setting;

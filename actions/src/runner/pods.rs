@@ -169,6 +169,7 @@ pub(super) fn of_newest_revision<'a>(
             let Some(revision) = newest.and_then(label) else { return Vec::new() };
             live(pods, uid(workload)).filter(|pod| label(pod).as_ref() == Some(&revision)).collect()
         }
+        "ReplicaSet" => live(pods, uid(workload)).collect(),
         _ => Vec::new(),
     }
 }
@@ -177,7 +178,7 @@ fn live<'a>(pods: &'a [Value], owner: Option<&str>) -> impl Iterator<Item = &'a 
     pods.iter().filter(move |pod| owned(pod, owner) && pod.pointer("/metadata/deletionTimestamp").is_none())
 }
 
-fn owned(object: &Value, owner: Option<&str>) -> bool {
+pub(super) fn owned(object: &Value, owner: Option<&str>) -> bool {
     let owners = object.pointer("/metadata/ownerReferences").and_then(Value::as_array).into_iter().flatten();
     owner.is_some() && owners.into_iter().any(|reference| text(reference, "/uid") == owner)
 }

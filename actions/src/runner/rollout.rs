@@ -9,7 +9,7 @@ use super::condition::{ConditionState, number, observed};
 use super::effect::{is_terminating, status_condition, uid};
 use crate::cluster::{ClusterError, WriteMode};
 use crate::json::{has_condition, items};
-use crate::objects::{Selector, belongs_to, in_trouble, pod_selector, pods_of, share_of, text};
+use crate::objects::{Selector, in_trouble, pods_of, share_of, text};
 use futures::future::try_join_all;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{ObjectRef, Step};
@@ -23,8 +23,6 @@ const POD_START_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) const PARTITION: &str = "/spec/updateStrategy/rollingUpdate/partition";
 /// Maximum number of ControllerRevisions to read.
 const MAX_REVISIONS: u32 = 500;
-/// Maximum number of running pods to read after a pod was deleted.
-const MAX_RUNNING_PODS: u32 = 5_000;
 /// Maximum number of nodes that a message names.
 const MAX_NAMED_NODES: usize = 10;
 
@@ -147,19 +145,6 @@ impl Attempt<'_> {
         Ok(check_partitioned_rollout(workload, &pods_of(&self.cluster, object, workload).await?))
     }
 
-    /// Checks that a workload has all its pods again after one was deleted. A deletion does not
-    /// change the workload's generation, so nothing shows whether its status is outdated.
-    pub async fn check_replaced(
-        &self,
-        object: &ObjectRef,
-        workload: &Value,
-    ) -> Result<ConditionState, ClusterError> {
-        let (namespace, labels) = (object.namespace.as_deref(), pod_selector(workload));
-        let running = Some("status.phase=Running");
-        let pods = self.cluster.list("v1", "Pod", namespace, labels.as_deref(), running, MAX_RUNNING_PODS);
-        Ok(check_ready_pods(object, workload, &pods.await?))
-    }
-
     /// Names the nodes that a verified rollout has not reached: `node-3, which is down`.
     pub async fn describe_skipped_nodes(&self) -> Option<String> {
         let mut down = BTreeSet::new();
@@ -257,7 +242,7 @@ fn readiness_changed_at(object: &Value) -> Option<Timestamp> {
     text(status_condition(object, "Ready")?, "/lastTransitionTime").parse().ok()
 }
 
-fn desired_replicas(set: &Value) -> i64 {
+pub(super) fn desired_replicas(set: &Value) -> i64 {
     set["spec"]["replicas"].as_i64().unwrap_or(1)
 }
 
@@ -275,20 +260,6 @@ fn pods_by_ordinal<'a>(set: &Value, pods: &'a [Value]) -> Vec<Option<&'a Value>>
 
 fn is_updated(set: &Value, pod: &Value) -> bool {
     text(pod, REVISION_HASH) == text(set, "/status/updateRevision")
-}
-
-/// Checks that a workload has as many ready pods as it wants. A list that has reached
-/// [`MAX_RUNNING_PODS`] may be incomplete, so it cannot show that a pod is missing.
-fn check_ready_pods(object: &ObjectRef, workload: &Value, pods: &[Value]) -> ConditionState {
-    let wanted = match object.kind.as_str() {
-        "DaemonSet" => number(workload, "/status/desiredNumberScheduled"),
-        _ => desired_replicas(workload),
-    };
-    let ready = pods.iter().filter(|pod| is_ready(pod) && belongs_to(pod, object, workload)).count() as i64;
-    if ready < wanted && pods.len() < MAX_RUNNING_PODS as usize {
-        return ConditionState::Waiting(format!("{ready} of {wanted} pods ready"));
-    }
-    ConditionState::Holds
 }
 
 /// Checks that a StatefulSet's pods from its partition on are updated and ready.
@@ -379,7 +350,7 @@ impl<'a> DaemonPods<'a> {
 }
 
 /// Returns true if a pod has been ready for at least `min_ready`.
-fn is_available(pod: &Value, min_ready: SignedDuration, now: Timestamp) -> bool {
+pub(super) fn is_available(pod: &Value, min_ready: SignedDuration, now: Timestamp) -> bool {
     let ready_for = readiness_changed_at(pod).map(|since| now.duration_since(since));
     is_ready(pod) && (min_ready.is_zero() || ready_for.is_some_and(|time| time >= min_ready))
 }

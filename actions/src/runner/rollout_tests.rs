@@ -1,9 +1,5 @@
-use super::{
-    ConditionState, DaemonPods, DownNodes, MAX_RUNNING_PODS, blocking_pod, check_partitioned_rollout,
-    check_ready_pods, text,
-};
+use super::{ConditionState, DaemonPods, DownNodes, blocking_pod, check_partitioned_rollout, text};
 use jiff::Timestamp;
-use ledger::ObjectRef;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -123,31 +119,5 @@ fn a_daemon_set_is_rolled_out_without_the_nodes_that_are_down() {
         assert_eq!(look(json!(1), &pods[1..]), (1, 1, vec![]), "it is not created yet");
         let pods = [pod("a", "new", true), pod("b", "new", true), lost.clone()];
         assert_eq!(look(json!(1), &pods), (0, 0, vec![]));
-    }
-}
-
-#[test]
-fn only_ready_pods_of_the_same_workload_replace_a_deleted_pod() {
-    let owned = |is_ready: bool| {
-        let mut owned = pod("web-1-a", "new", is_ready);
-        owned["metadata"]["ownerReferences"] =
-            json!([{"kind": "ReplicaSet", "name": "web-1", "uid": "w", "controller": true}]);
-        owned
-    };
-    let mut terminating = owned(true);
-    terminating["metadata"]["deletionTimestamp"] = json!("2026-12-24T12:00:00Z");
-    let too_few = [owned(true), owned(false), terminating, pod("foreign", "new", true)];
-    let cut_list = vec![Value::Null; MAX_RUNNING_PODS as usize];
-    for (kind, mut workload) in [
-        ("Deployment", json!({"spec": {"replicas": 2}})),
-        ("StatefulSet", json!({"spec": {"replicas": 2}})),
-        ("DaemonSet", json!({"status": {"desiredNumberScheduled": 2}})),
-    ] {
-        workload["metadata"] = json!({"uid": "w"});
-        let object = ObjectRef::new("apps/v1", kind, Some("shop"), "web");
-        let check = |pods: &[Value]| check_ready_pods(&object, &workload, pods);
-        assert_eq!(check(&too_few), ConditionState::Waiting("1 of 2 pods ready".into()), "{kind}");
-        assert_eq!(check(&[owned(true), owned(true)]), ConditionState::Holds, "{kind}");
-        assert_eq!(check(&cut_list), ConditionState::Holds, "{kind}");
     }
 }

@@ -211,13 +211,15 @@ async fn delete_pod_warns_that_the_deletion_counts_as_a_failure_of_a_job() {
             "spec": {"restartPolicy": "Never", "containers": [container]}});
         environment.practice.apply(json!({"apiVersion": "batch/v1", "kind": "Job",
             "metadata": {"name": name, "namespace": "shop"},
-            "spec": {"backoffLimit": retries, "template": template}}));
+            "spec": {"backoffLimit": retries, "parallelism": 2, "completions": 2, "template": template}}));
         environment.practice.settled().await;
         let pod = environment.pods(name).await.remove(0);
         let plan = environment.plan(&format!("delete-pod pod/{pod}")).await.unwrap();
         let warning = format!("deleting Pod {pod} counts as a failure of Job {name}{ending}");
         assert!(plan.blast.notes.contains(&warning), "{:?}", plan.blast.notes);
         assert_eq!(plan.risk, risk);
+        let limit = format!("Job {name} fails if 2 or more of its pods are deleted");
+        assert_eq!(plan.blast.notes.contains(&limit), retries == 1, "{:?}", plan.blast.notes);
     }
 }
 

@@ -232,6 +232,15 @@ async fn a_hook_neither_changes_nor_deletes_objects_of_others() {
 }
 
 #[tokio::test]
+async fn a_hook_needs_a_fixed_name() {
+    let Some(helm) = Helm::new("charts_generated_name").await else { return };
+    let template = hook("hook-succeeded").replace("name: level", "generateName: level-");
+    let line = format!("helm-install web {}", helm.upload("1.0.0", &template).await);
+    let refused = helm.env.refused(&line).await;
+    assert!(refused.contains("does not support generateName"), "{refused}");
+}
+
+#[tokio::test]
 async fn people_approve_that_a_hook_replaces_the_object_of_another_hook() {
     let Some(helm) = Helm::new("charts_foreign").await else { return };
     let line = format!("helm-install web {}", helm.upload("1.0.0", &hook("before-hook-creation")).await);

@@ -9,6 +9,7 @@ mod chart_sources;
 mod charts;
 mod crash;
 mod delay;
+mod delete_pod;
 mod drain;
 mod drill;
 pub mod environment;

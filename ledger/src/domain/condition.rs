@@ -27,6 +27,12 @@ pub enum Condition {
         /// The object that must be gone. The reference must have a `uid`.
         object: ObjectRef,
     },
+    /// A workload or a ReplicaSet has all its pods again after a deletion. They must be ready,
+    /// except for the plan's [`unready_pods`](crate::BlastRadius::unready_pods).
+    PodReplaced { object: ObjectRef },
+    /// Like `PodReplaced`, for a controller whose spec Petrel cannot interpret, such as an operator.
+    /// `count` is the number of its pods before the deletion.
+    OwnsPods { owner: ObjectRef, count: u32 },
     /// The autoscaler can read its metric, and has applied its minimum and maximum.
     ScalingActive { object: ObjectRef },
     /// The Job has succeeded. A failed Job fails the condition.

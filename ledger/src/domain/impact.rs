@@ -57,6 +57,10 @@ pub struct BlastRadius {
     /// Whether pods were already failing when Petrel made the plan.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub was_failing: bool,
+    /// Uids of pods that were not ready when Petrel planned to delete another pod of their workload.
+    /// Verification does not wait for them. The digest omits them, because readiness changes often.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unready_pods: Vec<String>,
     /// The warning in `notes` which says that the change or its undo deletes volume claims.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_loss: Option<String>,

@@ -78,7 +78,9 @@ impl Ledger {
         let rows = loop {
             let query = sqlx::query_as!(
                 ClaimedRow,
-                r#"/* run.claim */ with next as materialized (select request, run from next_runs($1, $2, $3)),
+                r#"/* run.claim */ with next as materialized (
+                    -- If the replica's clock is slow, skip the requests that the database would refuse to start.
+                    select request, run from next_runs(greatest($1, now() - interval '5 minutes'), $2, $3)),
                  claimed as (
                     update run u
                     set worker = $4, lease_until = now() + make_interval(secs => $5), token = token + 1,

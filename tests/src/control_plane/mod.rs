@@ -175,9 +175,6 @@ impl Files {
             ("root-ca-file", &certificate),
             ("leader-elect", "false"),
             ("secure-port", "0"),
-            // The default rate limits would slow down tests that run in parallel.
-            ("kube-api-qps", "200"),
-            ("kube-api-burst", "400"),
             // The verification of `hpa` waits for the next sync, by default for up to 15 s.
             ("horizontal-pod-autoscaler-sync-period", "1s"),
         ])

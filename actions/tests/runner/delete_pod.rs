@@ -1,0 +1,64 @@
+//! `delete-pod` succeeds when the replacement of the pod is ready, whatever its controller is.
+
+use super::environment::{CLUSTER, Environment, deployment, eventually};
+use ledger::RequestState;
+use practice::PracticeConfig;
+use serde_json::{Value, json};
+use std::time::Duration;
+
+/// Returns an environment whose controllers create no pods. The tests do their work.
+async fn without_controllers(name: &str) -> Environment {
+    let lag = Duration::from_secs(3600);
+    Environment::with(name, PracticeConfig { name: CLUSTER.into(), lag, ..PracticeConfig::default() }).await
+}
+
+async fn add_pod(env: &Environment, name: &str, image: &str, owner: &Value) {
+    let workload = deployment("web", 1, image);
+    let mut pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": workload["metadata"],
+        "spec": workload["spec"]["template"]["spec"]});
+    pod["metadata"]["name"] = json!(name);
+    pod["metadata"]["ownerReferences"] = json!([{"apiVersion": owner["apiVersion"], "kind": owner["kind"],
+        "name": owner["metadata"]["name"], "uid": owner["metadata"]["uid"], "controller": true}]);
+    env.practice.apply(pod);
+    eventually("the pod to run", || async {
+        env.get("Pod", name).is_some_and(|pod| pod["status"]["phase"] == "Running")
+    })
+    .await;
+}
+
+/// Deletes one of two pods while the other one crashes.
+async fn waits_only_for_the_replacement(env: &Environment, owner: &Value) {
+    add_pod(env, "web-old", "shop/app:1", owner).await;
+    add_pod(env, "web-broken", "shop/app:crash", owner).await;
+    eventually("the pod to crash", || async {
+        env.get("Pod", "web-broken").is_some_and(|pod| pod.to_string().contains("CrashLoopBackOff"))
+    })
+    .await;
+    let _runner = env.runner("w1").await;
+    let id = env.ask("delete-pod pod/web-old").await;
+    let notes = env.view(id).await.request.plan.blast.notes;
+    assert!(notes.iter().any(|note| note.contains("has only 1 of 2 pods ready")), "{notes:?}");
+    eventually("the card to say that the pod is missing", || async {
+        env.view(id).await.run?.progress.filter(|line| line == "0 of 1 pods ready")
+    })
+    .await;
+    add_pod(env, "web-new", "shop/app:1", owner).await;
+    env.ends(id, RequestState::Succeeded).await;
+}
+
+#[tokio::test]
+async fn a_replica_set_must_replace_the_deleted_pod_but_not_repair_others() {
+    let env = without_controllers("runner_delete_of_set").await;
+    let mut set = deployment("web", 2, "shop/app:1");
+    set["kind"] = json!("ReplicaSet");
+    waits_only_for_the_replacement(&env, &env.practice.apply(set)).await;
+}
+
+#[tokio::test]
+async fn an_operator_must_replace_the_deleted_pod_but_not_repair_others() {
+    let env = without_controllers("runner_delete_of_operator").await;
+    // Any object can control pods. Petrel has no right to read this one.
+    let metadata = &deployment("web", 2, "")["metadata"];
+    let owner = env.practice.apply(json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata}));
+    waits_only_for_the_replacement(&env, &owner).await;
+}
