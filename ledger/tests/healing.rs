@@ -14,9 +14,10 @@ use sqlx::{AssertSqlSafe, PgPool, raw_sql};
 const SCENE: &str = r#"
     insert into incident (id, place, doc, handling, opened_at, due_at, signature)
         values ('00000000-0000-0000-0000-000000000001', 'p', '{}', '{}', now(), now(), 'x');
-    insert into attempt (id, incident, rule, doc, at, ended_at, result, signature) values
-        ('00000000-0000-0000-0000-000000000002', '00000000-0000-0000-0000-000000000001', 'r', '{}', now(), now(), 'ineffective', 'x'),
-        ('00000000-0000-0000-0000-000000000003', '00000000-0000-0000-0000-000000000001', 'r', '{}', now(), null, null, 'x');
+    insert into attempt (id, incident, rule, doc, at, signature) values
+        ('00000000-0000-0000-0000-000000000002', '00000000-0000-0000-0000-000000000001', 'r', '{}', now(), 'x'),
+        ('00000000-0000-0000-0000-000000000003', '00000000-0000-0000-0000-000000000001', 'r', '{}', now(), 'x');
+    update attempt set ended_at = now(), result = 'ineffective' where id = '00000000-0000-0000-0000-000000000002';
     insert into brake (rule, place, doc, blocked_at, signature) values
         ('r', 'p', '{"ineffective": 3, "last": ["2026-01-01T00:00:00Z", false]}', now(), 'x'),
         ('s', 'p', '{"ineffective": 2, "last": ["2026-01-01T00:00:00Z", false]}', null, 'x'),

@@ -64,6 +64,19 @@ async fn the_serving_role_can_write_no_seal_and_choose_no_position() {
 }
 
 #[tokio::test]
+async fn the_serving_role_can_insert_only_named_columns() {
+    let (_ledger, pool) = fresh_with_sql("hostilecolumns").await;
+    let query = sqlx::query_scalar(
+        "select relname::text from pg_class
+         where relnamespace = 'public'::regnamespace and relkind in ('r', 'p', 'v')
+           and has_table_privilege(oid, 'insert')",
+    );
+    let tables: Vec<String> = query.fetch_all(&pool).await.unwrap();
+    assert!(tables.is_empty(), "GRANTS must name the columns of {tables:?}");
+    assert_not_permitted(&pool, "insert into request (success_signature) values ('x')").await;
+}
+
+#[tokio::test]
 async fn sealing_in_a_writing_transaction_cannot_hide_an_entry() {
     let (ledger, pool) = fresh_with_sql("hostilehide").await;
     record(&ledger, 1).await;
@@ -164,12 +177,15 @@ async fn a_forged_request_cannot_be_seen_approved_or_run() {
     let (ledger, pool) = fresh_with_sql("hostilerequest").await;
     let honest = submitted(&ledger, "web", needs(1)).await;
     // Copy ann's request with another target and id.
+    let insert_requests = insert_copy(&pool, "request").await;
     write(
         &pool,
-        "create temp table copy as select * from request;
-         update copy set id = '00000000-0000-7000-8000-000000000001', key = 'forged', name = 'database',
-             expires_at = now() + interval '1 h';
-         insert into request select * from copy",
+        &format!(
+            "create temp table copy as select * from request;
+             update copy set id = '00000000-0000-7000-8000-000000000001', key = 'forged', name = 'database',
+                 expires_at = now() + interval '1 h';
+             {insert_requests}"
+        ),
     )
     .await;
     let forged = RequestId("00000000-0000-7000-8000-000000000001".parse().unwrap());

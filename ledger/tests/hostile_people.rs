@@ -51,8 +51,9 @@ async fn nobody_can_keep_an_identity_from_linking_for_years() {
         "insert into link_attempt values ('slack:T1:U1', 99, '9000-01-01')",
         "insert into identity (actor, person, by_actor, linked_at, signature)
          values ('slack:T1:U1', 'ann', 'console:ann', '9000-01-01', '')",
-        "insert into identity (actor, person, by_actor, linked_at, unlinked_at, signature)
-         values ('slack:T1:U1', 'ann', 'console:ann', now(), '9000-01-01', '')",
+        "insert into identity (actor, person, by_actor, linked_at, signature)
+         values ('slack:T1:U1', 'ann', 'console:ann', now(), '');
+         update identity set unlinked_at = '9000-01-01'",
     ] {
         assert!(refused(&pool, forged).await.contains("too far"), "{forged}");
     }

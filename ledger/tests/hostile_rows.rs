@@ -3,8 +3,8 @@
 use crate::hostile_healing::store_batch;
 use crate::sealing::{record, verify};
 use crate::support::{
-    LEASE, actor, allow, at, claimed, fresh, fresh_with_sql, needs, opened, owner, plan, refused, request,
-    store, submitted, typed, write,
+    LEASE, actor, allow, at, claimed, fresh, fresh_with_sql, insert_copy, needs, opened, owner, plan,
+    refused, request, store, submitted, typed, write,
 };
 use crate::waiting::frozen;
 use jiff::{SignedDuration, Timestamp};
@@ -30,10 +30,17 @@ async fn lists_leave_out_rows_that_cannot_be_read() {
                   ('prod', 'Deployment', 'shop', 'web', 2, now(), 'x', '{without_field}', '{"a": 1e999}');
            insert into log_messages values ('web', '"\ud800"', now());
            insert into log_memory values ('otlp', 'web', '1e999', now());
-           insert into inspected values ('prod', 'a', '{"a": "b"}', now()), ('prod', 'b', '1e999', now());
-           create temp table copy as select * from request;
-           update copy set id = '00000000-0000-7000-8000-000000000001', key = 'x', plan = '{"summary": "\u0000"}';
-           insert into request select * from copy"#,
+           insert into inspected values ('prod', 'a', '{"a": "b"}', now()), ('prod', 'b', '1e999', now())"#,
+    )
+    .await;
+    let insert_requests = insert_copy(&sql, "request").await;
+    write(
+        &sql,
+        &format!(
+            r#"create temp table copy as select * from request;
+               update copy set id = '00000000-0000-7000-8000-000000000001', key = 'x', plan = '{{"summary": "\u0000"}}';
+               {insert_requests}"#
+        ),
     )
     .await;
     let all = InventoryFilter { limit: 9, ..InventoryFilter::default() };
@@ -167,14 +174,17 @@ async fn forged_rows_from_the_future_hide_no_others_and_use_up_no_cap() {
     let honest = submitted(&ledger, "web", needs(1)).await;
     let (incident, _) = opened("web");
     store_batch(&ledger, &[&incident], vec![]).await;
+    let insert_requests = insert_copy(&sql, "request").await;
     write(
         &sql,
-        "create temp table copy as select r.* from request r, generate_series(1, 300);
-         update copy set id = gen_random_uuid(), key = gen_random_uuid(), created_at = '8000-01-01';
-         insert into request select * from copy;
-         insert into incident (id, place, cluster, doc, handling, opened_at, ended_at, due_at, signature)
-         select gen_random_uuid(), place, cluster, doc, handling, '8000-01-01', '8000-01-01', due_at, signature from incident;
-         insert into chart select n, 'ann', '', '8000-01-01' from generate_series(1, 20) n",
+        &format!(
+            "create temp table copy as select r.* from request r, generate_series(1, 300);
+             update copy set id = gen_random_uuid(), key = gen_random_uuid(), created_at = '8000-01-01';
+             {insert_requests};
+             insert into incident (id, place, cluster, doc, handling, opened_at, ended_at, due_at, signature)
+             select gen_random_uuid(), place, cluster, doc, handling, '8000-01-01', '8000-01-01', due_at, signature from incident;
+             insert into chart select n, 'ann', '', '8000-01-01' from generate_series(1, 20) n"
+        ),
     )
     .await;
     let newest = ledger.requests(&RequestFilter { limit: 1, ..RequestFilter::default() }).await.unwrap();
@@ -207,18 +217,21 @@ async fn forged_rows_take_the_place_of_no_message_and_no_waiting_run() {
     let waits = frozen(&ledger).await;
     submitted(&ledger, "web", needs(1)).await;
     // Forge runs for a real request. Also forge whole requests with their runs.
+    let insert_requests = insert_copy(&sql, "request").await;
     write(
         &sql,
-        "insert into room_message (key, place, author, text, guard, at, signature)
-         select n, 'console:ops', 'console:ann', 'x', '{}', now(), '' from generate_series(1, 9) n;
-         create temp table copy as select r.* from request r, generate_series(1, 1000) where state = 'awaiting';
-         insert into run (id, request, revision, target, phase, queued_at, approval, waits_for)
-         select gen_random_uuid(), id, n, target, 'act', '2000-01-01', '', 'x'
-         from request, generate_series(2, 1001) n where state = 'awaiting';
-         update copy set id = gen_random_uuid(), key = gen_random_uuid();
-         insert into request select * from copy;
-         insert into run (id, request, revision, target, phase, queued_at, approval, waits_for)
-         select gen_random_uuid(), id, revision, target, 'act', '2000-01-01', '', 'x' from copy",
+        &format!(
+            "insert into room_message (key, place, author, text, guard, at, signature)
+             select n, 'console:ops', 'console:ann', 'x', '{{}}', now(), '' from generate_series(1, 9) n;
+             create temp table copy as select r.* from request r, generate_series(1, 1000) where state = 'awaiting';
+             insert into run (id, request, revision, target, phase, queued_at, approval, waits_for)
+             select gen_random_uuid(), id, n, target, 'act', '2000-01-01', '', 'x'
+             from request, generate_series(2, 1001) n where state = 'awaiting';
+             update copy set id = gen_random_uuid(), key = gen_random_uuid();
+             {insert_requests};
+             insert into run (id, request, revision, target, phase, queued_at, approval, waits_for)
+             select gen_random_uuid(), id, revision, target, 'act', '2000-01-01', '', 'x' from copy"
+        ),
     )
     .await;
     let page = ledger.room(&room, &actor("bob"), None, 2).await.unwrap();
@@ -261,11 +274,14 @@ async fn no_number_can_freeze_a_card_or_break_a_counter() {
 async fn a_forged_request_does_not_take_the_key_of_a_later_one() {
     let (ledger, sql) = fresh_with_sql("rowskey").await;
     submitted(&ledger, "web", needs(1)).await;
+    let insert_requests = insert_copy(&sql, "request").await;
     write(
         &sql,
-        "create temp table copy as select * from request;
-         update copy set id = '00000000-0000-7000-8000-000000000001', key = 'schedule/nightly/1';
-         insert into request select * from copy",
+        &format!(
+            "create temp table copy as select * from request;
+             update copy set id = '00000000-0000-7000-8000-000000000001', key = 'schedule/nightly/1';
+             {insert_requests}"
+        ),
     )
     .await;
     let mut nightly = request("api", needs(1));
@@ -334,7 +350,8 @@ async fn forge_rows_of_people(sql: &sqlx::PgPool, known: RequestId, unknown: Req
                insert into room_message (key, place, author, text, guard, at, signature)
                values ('k', 'console:ops', 'console:ann', 'yes', '1', now(), '');
                insert into accepted_finding values ('prod', 'f', '1', now(), '');
-               insert into object_version values ('prod', 'Deployment', 'shop', 'web', 1, now(), 'x', null, '{{}}', '1', 'ann', '');
+               insert into object_version values ('prod', 'Deployment', 'shop', 'web', 1, now(), 'x', null, '{{}}', '1');
+               update object_version set accepted_by = 'ann', accept_signature = '';
                insert into silence (id, doc, until, signature) values (gen_random_uuid(), '1', now(), 'x');
                insert into attempt (id, incident, rule, doc, at, signature) select gen_random_uuid(), id, 'r', '1', now(), 'x' from incident;
                insert into audit_position values ('siem', 9, '');

@@ -1,6 +1,8 @@
 //! Tests of the inventory and of the versions of configurations.
 
-use crate::support::{LEASE, NOW, allow, at, claimed, firing, fresh, fresh_with_sql, submitted, write};
+use crate::support::{
+    LEASE, NOW, allow, at, claimed, firing, fresh, fresh_with_sql, insert_copy, submitted, write,
+};
 use jiff::SignedDuration;
 use ledger::*;
 use serde_json::{Value, json};
@@ -196,12 +198,15 @@ async fn only_signed_versions_are_approved_or_can_be_restored() {
         (cart.configurations[0].request, cart.configurations[0].is_scaled) = (request, true);
         store(&ledger, vec![cart], &[], second).await;
     };
+    let insert_versions = insert_copy(&sql, "object_version").await;
     let forge = async |number: u32, set: &str| {
         let statements = format!(
             "create temp table copy as select * from object_version where number = {number};
              update copy set {set};
              delete from object_version where number = {number};
-             insert into object_version select * from copy;
+             {insert_versions};
+             update object_version set accepted_by = copy.accepted_by, accept_signature = copy.accept_signature
+             from copy where object_version.number = copy.number;
              drop table copy"
         );
         write(&sql, &statements).await;

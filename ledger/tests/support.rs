@@ -35,6 +35,17 @@ pub async fn write(pool: &sqlx::PgPool, statement: &str) {
     query.execute(pool).await.unwrap_or_else(|error| panic!("{statement}: {error}"));
 }
 
+/// Returns a statement that inserts the rows of the temporary table `copy` into `table`. It copies
+/// all columns that the role may insert.
+pub async fn insert_copy(pool: &sqlx::PgPool, table: &str) -> String {
+    let query = sqlx::query_scalar(
+        "select string_agg(quote_ident(attname), ', ') from pg_attribute
+         where attrelid = $1::text::regclass and attnum > 0 and has_column_privilege(attrelid, attnum, 'insert')",
+    );
+    let columns: String = query.bind(table).fetch_one(pool).await.unwrap();
+    format!("insert into {table} ({columns}) select {columns} from copy")
+}
+
 /// Runs a statement that must fail, and returns the error message of the database.
 pub async fn refused(pool: &sqlx::PgPool, statement: &'static str) -> String {
     sqlx::raw_sql(statement).execute(pool).await.expect_err(statement).to_string()
