@@ -179,3 +179,68 @@ async fn verification_names_incidents_and_limits_that_changed_only_in_the_databa
     let limits = format!("brake r at {}: Petrel did not sign it", web.group.key());
     assert_eq!(faults, [limits, ended].map(|what| Fault::Forged { what }));
 }
+
+/// Stores an incident with one alert. Returns the update that stored the alert.
+async fn store_alert(ledger: &Ledger, name: &str) -> AlertUpdate {
+    let (incident, alert) = opened(name);
+    let update = AlertUpdate { alert, settle_at: None, began_at: Some(NOW), event: Some(firing(name)) };
+    store_batch(ledger, &[&incident], vec![update.clone()]).await;
+    update
+}
+
+#[tokio::test]
+async fn verification_names_forged_alerts_and_waiting_events() {
+    let (ledger, pool) = fresh_with_sql("hostileverifyalert").await;
+    let web = store_alert(&ledger, "web").await.alert.fingerprint;
+    let api = store_alert(&ledger, "api").await.alert.fingerprint;
+    let old = NewEvent { key: "k".into(), event: firing("web") };
+    ledger.receive_events("prom", &[old], Timestamp::UNIX_EPOCH).await.unwrap();
+    assert_eq!(verify(&ledger).await.faults, []);
+    write(
+        &pool,
+        "update trouble set going_on = false where name = 'web';
+         update trouble set event = '{}' where name = 'api';
+         insert into event (key, at) values ('forged', now());
+         insert into event_waiting (source, body, at, key, signature) values ('prom', '{}', now(), 'forged', '')",
+    )
+    .await;
+    let mut rows = ["event forged".to_string(), format!("trouble {web}"), format!("trouble event {api}")];
+    rows.sort();
+    let expected = rows.map(|row| Fault::Forged { what: format!("{row}: Petrel did not sign it") });
+    assert_eq!(verify(&ledger).await.faults, expected);
+}
+
+#[tokio::test]
+async fn an_empty_signature_cannot_hide_a_new_row_from_verification() {
+    let (ledger, pool) = fresh_with_sql("hostileunsigned").await;
+    store_alert(&ledger, "web").await;
+    for statement in [
+        "update trouble set signature = ''",
+        "update trouble set event_signature = ''",
+        "insert into trouble (fingerprint, name, going_on, doc, event, at) values ('f', 'n', true, '1', '1', now())",
+        "update incident set signature = ''",
+        r#"insert into brake (rule, place, doc) values ('r', 'p', '{"ineffective": 0}')"#,
+        "insert into attempt (id, incident, rule, doc, at) select id, id, 'r', '1', now() from incident",
+        "insert into silence (id, doc, until) values (gen_random_uuid(), '1', now())",
+    ] {
+        let error = refused(&pool, statement).await;
+        assert!(error.contains("signed"), "{statement}: {error}");
+    }
+}
+
+#[tokio::test]
+async fn an_old_unsigned_alert_can_change_and_passes_verification() {
+    let (ledger, owner_url) = fresh("oldalert").await;
+    let update = store_alert(&ledger, "web").await;
+    write(
+        &owner(&owner_url).await,
+        "alter table trouble disable trigger trouble_stays_signed;
+         update trouble set signature = '', event_signature = '';
+         alter table trouble enable trigger trouble_stays_signed",
+    )
+    .await;
+    assert_eq!(verify(&ledger).await.faults, []);
+    // This update signs the alert, and keeps its unsigned event.
+    store_batch(&ledger, &[], vec![AlertUpdate { event: None, ..update }]).await;
+    assert_eq!(verify(&ledger).await.faults, []);
+}

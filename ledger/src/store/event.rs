@@ -7,7 +7,7 @@
 use crate::event::{Event, EventState};
 use crate::store::inbox::MAX_MESSAGE_AGE;
 use crate::store::lease::{Lease, lock_lease};
-use crate::store::rows::without_nul;
+use crate::store::rows::{check_each_row, without_nul};
 use crate::store::time::{micros, utc};
 use crate::{Ledger, Result, Wake, sql};
 use chrono::{DateTime, Utc};
@@ -44,11 +44,14 @@ struct EventRow {
 }
 
 impl EventRow {
-    /// Returns true if the row is signed, and too recent to be a replay (G10).
-    fn is_usable(&self, ledger: &Ledger, now: Timestamp) -> bool {
+    fn is_signed(&self, ledger: &Ledger) -> bool {
         let fields = signed(&self.key, &self.intake, &self.body, self.at.timestamp_micros());
         ledger.is_signed("event", &self.key, &fields, &self.signature)
-            && self.at >= utc(now - MAX_MESSAGE_AGE)
+    }
+
+    /// Returns true if the row is signed, and too recent to be a replay (G10).
+    fn is_usable(&self, ledger: &Ledger, now: Timestamp) -> bool {
+        self.is_signed(ledger) && self.at >= utc(now - MAX_MESSAGE_AGE)
     }
 }
 
@@ -137,6 +140,15 @@ impl Ledger {
             event: if row.is_usable(self, now) { self.parse_or_ignore("event", &row.body) } else { None },
         };
         Ok(rows.into_iter().map(waiting).collect())
+    }
+
+    /// Checks the signatures of all waiting events, for `petrel audit verify`.
+    pub(super) async fn check_waiting_events(&self, conn: &mut PgConnection) -> Result<()> {
+        let events = sqlx::query_as!(
+            EventRow,
+            r#"select id, key, source as intake, body::text as "body!", at, signature from event_waiting"#
+        );
+        check_each_row(events.fetch(conn), |row| row.is_signed(self)).await
     }
 
     /// Lists clusters that have active alerts from the source `<prefix><cluster>`. Omits the

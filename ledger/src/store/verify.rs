@@ -17,7 +17,7 @@ use std::sync::Arc;
 use walk::{ChainVerifier, Claimed};
 
 impl Ledger {
-    /// Verifies the hash chain, then the signatures of people's decisions and of healing limits.
+    /// Verifies the hash chain, then the signatures of people's decisions, alerts and limits.
     /// Calls `progress(done, total)` regularly.
     ///
     /// `trusted` lists the public keys for checkpoints in hex, newest first. If the list is empty,
@@ -83,7 +83,7 @@ impl Ledger {
         Ok(found)
     }
 
-    /// Checks the signatures of all rows except requests and their votes, answers, runs and steps.
+    /// Checks the signatures of rows about people and healing. `compare_rows` checks requests.
     async fn check_signatures(&self, conn: &mut PgConnection) -> Result<()> {
         self.check_links(conn).await?;
         self.check_passkeys(conn).await?;
@@ -92,6 +92,7 @@ impl Ledger {
         self.check_rooms(conn).await?;
         self.check_accepted_findings(conn).await?;
         self.check_accepted_versions(conn).await?;
+        self.check_waiting_events(conn).await?;
         self.check_healing(conn).await
     }
 }

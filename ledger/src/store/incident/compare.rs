@@ -1,14 +1,22 @@
 //! Finds forged rows about healing, for `petrel audit verify`.
 
-use super::signed::{AttemptRow, BreakerRow, IncidentRow, SilenceRow};
+use super::signed::{AlertRow, AttemptRow, BreakerRow, IncidentRow, SilenceRow};
 use crate::store::rows::check_each_row;
 use crate::{Ledger, Result};
 use sqlx::PgConnection;
 
 impl Ledger {
-    /// Checks the signatures of all incidents, circuit breakers and healings. Skips rows with an
-    /// empty signature, because rows from before migration 0046 are not signed.
+    /// Checks the signatures of all alerts, incidents, circuit breakers, healings and silences.
+    /// Skips rows with an empty signature, because rows from before migration 0046 are not signed.
+    /// The database refuses new empty signatures (migrations 0163 and 0176).
     pub(in crate::store) async fn check_healing(&self, conn: &mut PgConnection) -> Result<()> {
+        let alerts = sqlx::query_scalar!(
+            r#"select row_to_json(alert)::text as "row!" from trouble as alert where signature <> ''"#
+        );
+        check_each_row(alerts.fetch(&mut *conn), |row| {
+            Some(self.parse_or_ignore::<AlertRow>("alert", row)?.is_forged(self))
+        })
+        .await?;
         let incidents = sqlx::query_scalar!(
             r#"select row_to_json(i)::text as "row!" from incident i where signature <> ''"#
         );

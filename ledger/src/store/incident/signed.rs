@@ -80,20 +80,31 @@ pub(super) struct AlertRow {
 }
 
 impl AlertRow {
+    fn is_signed(&self, ledger: &Ledger) -> bool {
+        let fields = alert(&self.fingerprint, self.incident, self.is_active, &self.doc);
+        ledger.is_signed(ALERT_LABEL, &self.fingerprint, &fields, &self.signature)
+    }
+
+    fn is_event_signed(&self, ledger: &Ledger) -> bool {
+        let fields = event(&self.fingerprint, &self.event);
+        ledger.is_signed(ALERT_EVENT_LABEL, &self.fingerprint, &fields, &self.event_signature)
+    }
+
+    /// Whether a signature is wrong. Skips an empty signature of the event, because a signed alert
+    /// can keep its event from before migration 0046.
+    pub fn is_forged(&self, ledger: &Ledger) -> bool {
+        !(self.is_signed(ledger) && (self.event_signature.is_empty() || self.is_event_signed(ledger)))
+    }
+
     /// Returns `None` if the alert cannot be read or has no valid signature.
     pub fn alert(&self, ledger: &Ledger) -> Option<Alert> {
-        let fields = alert(&self.fingerprint, self.incident, self.is_active, &self.doc);
-        let is_signed = ledger.is_signed(ALERT_LABEL, &self.fingerprint, &fields, &self.signature);
-        if is_signed { ledger.parse_or_ignore("alert", &self.doc) } else { None }
+        if self.is_signed(ledger) { ledger.parse_or_ignore("alert", &self.doc) } else { None }
     }
 
     /// Returns `None` if the event cannot be read, has no valid signature, or does not exist.
     pub fn event(&self, ledger: &Ledger) -> Option<Event> {
-        let fields = event(&self.fingerprint, &self.event);
-        let is_signed =
-            ledger.is_signed(ALERT_EVENT_LABEL, &self.fingerprint, &fields, &self.event_signature);
         // The text is `null` if there is no event.
-        if is_signed { ledger.parse_or_ignore("event", &self.event)? } else { None }
+        if self.is_event_signed(ledger) { ledger.parse_or_ignore("event", &self.event)? } else { None }
     }
 }
 
