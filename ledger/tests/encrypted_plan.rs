@@ -139,6 +139,24 @@ async fn a_plan_that_was_changed_or_moved_in_the_database_is_not_executed() {
 }
 
 #[tokio::test]
+async fn the_encrypted_plan_of_an_earlier_revision_is_not_executed() {
+    let (ledger, owner_url) = fresh("encryptedrevision").await;
+    let owner = owner(&owner_url).await;
+    let request = submitted(&ledger, "web", allow()).await;
+    let query = sqlx::query_scalar("select plan from encrypted_plan");
+    let earlier: Vec<u8> = query.fetch_one(&owner).await.unwrap();
+    let claim = claimed(&ledger, "w1", LEASE).await;
+    // Both revisions have the same plan, so the digest cannot reveal the swap.
+    let same =
+        Replan { plan: &claim.plan, masked: &masked_plan(&claim.plan), decision: &allow(), policy: "p" };
+    ledger.replan(&claim.fence, same, &[], at(3)).await.unwrap();
+    sqlx::query("update encrypted_plan set plan = $1").bind(earlier).execute(&owner).await.unwrap();
+    assert_eq!(ledger.claim_runs("w1", LEASE, 9, at(4)).await.unwrap(), []);
+    let ended = view_of(&ledger, request.id).await.request;
+    assert_eq!((ended.revision, ended.state), (request.revision + 1, RequestState::Failed));
+}
+
+#[tokio::test]
 async fn the_serving_role_cannot_change_a_stored_plan() {
     let (ledger, sql) = fresh_with_sql("encryptedrole").await;
     with_secret(&ledger, "checkout", allow()).await;
