@@ -1,5 +1,5 @@
 //! Installs the Helm chart on a practice cluster. The real `petrel` gets the files and variables
-//! that its pods would get. The test follows the chart's notes up to the first repair.
+//! that its pods would get. The test follows the chart's notes up to the first approved change.
 
 use crate::helm::Helm;
 use crate::manifests::INSTALLATIONS;
@@ -162,17 +162,21 @@ async fn shell(helm: &Helm, kubeconfig: &Path, line: &str) -> String {
 
 // Use several threads, because Helm blocks one while others serve the cluster.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_notes_of_the_chart_lead_to_a_healed_release() {
+async fn the_notes_of_the_chart_lead_to_a_healed_release_and_an_approved_change() {
     let Some(helm) = Helm::find() else { return };
     let _ = rustls::crypto::ring::default_provider().install_default();
     let folder = tempfile::tempdir().expect("a folder");
     let cluster = Cluster::practice("main", folder.path(), 3).await.expect("a cluster");
     let kubeconfig = with_tls(&cluster.kubeconfig, folder.path()).await.expect("TLS");
 
+    assert!(include_str!("../../../README.md").contains("--values deploy/trial-values.yaml"));
+    let trial = include_str!("../../../deploy/trial-values.yaml");
     // Give Petrel a kubeconfig, because it finds its own cluster only when it runs in a pod. Set
     // the metrics address, because tests may listen only on loopback.
     let values = format!(
-        "{{clusters: [{{name: main, watch: true, kubeconfig: '{}'}}], config: {{metrics: {{listen: '127.0.0.1:0'}}}}}}",
+        "{trial}\n\
+         clusters: [{{name: main, watch: true, labels: {{production: 'true'}}, kubeconfig: '{}'}}]\n\
+         config: {{metrics: {{listen: '127.0.0.1:0'}}}}",
         cluster.kubeconfig.display()
     );
     let objects = helm.render_for(&kubeconfig, &values);
@@ -233,6 +237,33 @@ async fn the_notes_of_the_chart_lead_to_a_healed_release() {
     let replicas = "kubectl -n petrel-try get deploy/web -o 'jsonpath={.spec.replicas}'";
     wait::until("three replicas without an approval", || async {
         (shell(&helm, &kubeconfig, replicas).await == "3").then_some(())
+    })
+    .await;
+
+    approve_a_change(&helm, &kubeconfig, &notes, &petrel.base, &console).await;
+}
+
+/// Follows the step of the notes in which the second person approves a change.
+async fn approve_a_change(helm: &Helm, kubeconfig: &Path, notes: &str, base: &str, requester: &Console) {
+    let step =
+        notes.split_once("4. Approve").and_then(|(_, rest)| rest.split_once("Next:")).expect("step 4").0;
+    let commands: Vec<&str> =
+        step.lines().map(str::trim).filter(|line| line.starts_with("kubectl")).collect();
+    let (get_token, setup) = commands.split_last().expect("commands");
+    for command in setup {
+        shell(helm, kubeconfig, command).await;
+    }
+    let line = step.lines().find_map(|line| line.split_once("in #ops:")).expect("a command").1;
+    let card = requester.say(line.trim()).await.expect("a card");
+    assert!(card.text.contains("Needs 1 approval"), "{}", card.text);
+    let token = shell(helm, kubeconfig, get_token).await;
+    let approver = Console::sign_in(base, &token).await.expect("signed in");
+    let request = card.request.expect("a request");
+    let (status, page) = approver.click(&request, "approve", None).await.expect("a click");
+    assert!(status.is_success(), "{page}");
+    let replicas = "kubectl -n petrel-approval get deploy/shop -o 'jsonpath={.spec.replicas}'";
+    wait::until("two replicas after the approval", || async {
+        (shell(helm, kubeconfig, replicas).await == "2").then_some(())
     })
     .await;
 }
