@@ -158,6 +158,9 @@ async fn impact(
         // and injected sidecars.
         let like = pods.first().map_or(&subject.template()["spec"], |pod| &pod["spec"]);
         let room = FreeCapacity::on(&subject.cluster, like, blast.pods).await;
+        if room.holds(blast.pods) {
+            blast.facts.push(("Capacity".into(), "the nodes have room for all new pods".into()));
+        }
         blast.notes.extend(shortage(&room, blast.pods));
         let quotas = quota::shortages(&subject.cluster, &subject.object, like, blast.pods).await;
         blast.notes.extend(quotas);

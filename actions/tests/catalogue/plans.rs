@@ -29,6 +29,27 @@ async fn scale_plans_an_absolute_number() {
 }
 
 #[tokio::test]
+async fn scale_says_how_many_pods_it_adds_and_whether_the_nodes_have_room() {
+    let environment = Environment::shop().await;
+    environment.practice.delete("autoscaling/v2", "HorizontalPodAutoscaler", Some("shop"), "web");
+    // The nodes have 48 cores in total.
+    let resources = json!({"requests": {"cpu": "1"}});
+    environment.set("Deployment", "web", "/spec/template/spec/containers/0/resources", resources);
+    environment.practice.settled().await;
+    let room = ("Capacity".to_string(), "the nodes have room for all new pods".to_string());
+
+    let few = environment.plan("scale deploy/web 4").await.unwrap();
+    assert_eq!((few.blast.words().as_str(), few.risk), ("adds 2 pods (2 → 4)", Risk::Low));
+    assert!(few.blast.facts.contains(&room), "{:?}", few.blast);
+    assert!(!few.blast.notes.concat().contains("room"), "{:?}", few.blast);
+
+    let many = environment.plan("scale deploy/web 500").await.unwrap();
+    assert_eq!((many.blast.words().as_str(), many.risk), ("adds 498 pods (2 → 500)", Risk::High));
+    assert!(!many.blast.facts.contains(&room), "{:?}", many.blast);
+    assert!(many.blast.notes.concat().contains("will wait for other nodes"), "{:?}", many.blast);
+}
+
+#[tokio::test]
 async fn a_scale_that_deletes_volume_claims_needs_a_person_and_cannot_be_temporary() {
     let environment = Environment::shop().await;
     let claim = json!({"metadata": {"name": "data"}, "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}});
