@@ -49,14 +49,15 @@ pub async fn reasons(cluster: &Cluster, namespace: Option<&str>, kind: &str, nam
 
 /// Returns the newest warnings about an object and the objects it owns, oldest first.
 /// Includes only warnings since `since`, and each reason once per object.
+/// The last lines name the kinds of owned objects that Petrel may not list.
 pub(crate) async fn warnings(cluster: &Cluster, about: &ObjectRef, since: Timestamp) -> Vec<String> {
-    let events = warnings_about(cluster, about).await.map_err(log_omitted_evidence).unwrap_or_default();
+    let found = warnings_about(cluster, about).await.map_err(log_omitted_evidence).unwrap_or_default();
     let (mut said, mut lines) = (HashSet::new(), Vec::new());
     let is_new = |event: &&Value| {
         let seen = event_time(event).as_str().and_then(|time| time.parse::<Timestamp>().ok());
         seen.is_some_and(|seen| seen >= since)
     };
-    for event in events.iter().rev().filter(is_new) {
+    for event in found.events.iter().rev().filter(is_new) {
         let text = |field: &str| event[field].as_str().unwrap_or_default();
         let message = redact(text("message")).replace('\n', " ");
         let line = shorten::truncate_chars(&format!("{}: {message}", text("reason")), WIDE);
@@ -68,6 +69,7 @@ pub(crate) async fn warnings(cluster: &Cluster, about: &ObjectRef, since: Timest
         }
     }
     lines.reverse();
+    lines.extend(found.unknown.iter().map(|line| shorten::truncate_chars(line, WIDE)));
     lines
 }
 

@@ -136,7 +136,7 @@ impl Temporary {
                 None => {
                     let warnings = warnings_about(cluster, job).await.map_err(|error| error.to_string())?;
                     // Do not quote the warning: readers of a request can lack `events` (G13).
-                    warnings.last().map(|warning| {
+                    warnings.events.last().map(|warning| {
                         let why = redact(&text(warning, "/message"));
                         tracing::warn!(job = job.name, why, "the cluster refused the pod of a command");
                         format!(

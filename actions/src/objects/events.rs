@@ -14,18 +14,25 @@ const MAX_EVENTS_READ: u32 = 5_000;
 const LONGEST_NAME: usize = 253;
 const LONGEST_MESSAGE: usize = 1024;
 
+#[derive(Default)]
+pub struct FoundEvents {
+    pub events: Vec<Value>,
+    /// Lines for people that say which events are missing, and why.
+    pub unknown: Vec<String>,
+}
+
 /// Returns the newest Kubernetes events, oldest first.
 /// With a target, these are events about the object and its owned objects, otherwise all events.
 pub async fn events_about(
     cluster: &Cluster,
     namespace: Option<&str>,
     target: Option<&ObjectRef>,
-) -> Result<Vec<Value>, ClusterError> {
+) -> Result<FoundEvents, ClusterError> {
     select(cluster, namespace, target, None).await
 }
 
 /// Returns the newest warnings about an object and the objects it owns, oldest first.
-pub async fn warnings_about(cluster: &Cluster, target: &ObjectRef) -> Result<Vec<Value>, ClusterError> {
+pub async fn warnings_about(cluster: &Cluster, target: &ObjectRef) -> Result<FoundEvents, ClusterError> {
     select(cluster, None, Some(target), Some("type=Warning")).await
 }
 
@@ -34,15 +41,16 @@ async fn select(
     namespace: Option<&str>,
     target: Option<&ObjectRef>,
     fields: Option<&str>,
-) -> Result<Vec<Value>, ClusterError> {
+) -> Result<FoundEvents, ClusterError> {
     // Kubernetes stores events about cluster-scoped objects, such as nodes, in `default`.
     let namespace = match target {
         Some(target) => target.namespace.as_deref().or(Some("default")),
         None => namespace,
     };
     let mut events = cluster.list("v1", "Event", namespace, None, fields, MAX_EVENTS_READ).await?;
+    let mut unknown = Vec::new();
     if let Some(target) = target {
-        let owned = owned(cluster, target).await?;
+        let owned = owned(cluster, target, &mut unknown).await?;
         events.retain(|event| {
             let about = &event["involvedObject"];
             (about["kind"] == target.kind.as_str() && about["name"] == target.name.as_str())
@@ -54,21 +62,29 @@ async fn select(
     events.sort_by_cached_key(|event| {
         event_time(event).as_str().and_then(|text| text.parse::<Timestamp>().ok())
     });
-    Ok(events.split_off(events.len().saturating_sub(MAX_EVENTS_RETURNED)))
+    let events = events.split_off(events.len().saturating_sub(MAX_EVENTS_RETURNED));
+    Ok(FoundEvents { events, unknown })
 }
 
 /// Returns the objects that a workload owns, including its pods.
 /// If Kubernetes cannot create a pod, only the event of the pod's owner explains why.
-async fn owned(cluster: &Cluster, target: &ObjectRef) -> Result<Vec<Value>, ClusterError> {
+/// Adds a line to `unknown` for each kind that Petrel may not list.
+async fn owned(
+    cluster: &Cluster,
+    target: &ObjectRef,
+    unknown: &mut Vec<String>,
+) -> Result<Vec<Value>, ClusterError> {
     let list = |api_version, kind, labels: Option<String>| async move {
-        match cluster
+        cluster
             .list(api_version, kind, target.namespace.as_deref(), labels.as_deref(), None, MAX_EVENTS_READ)
             .await
-        {
-            // Without permission to list this kind, return only events of the other objects.
-            Err(ClusterError::Forbidden { .. }) => Ok(Vec::new()),
-            listed => listed,
+    };
+    let mut or_unknown = |what: &str, listed: Result<Vec<Value>, ClusterError>| match listed {
+        Err(ClusterError::Forbidden { message }) => {
+            unknown.push(format!("the events of its {what} are unknown: {message}"));
+            Ok(Vec::new())
         }
+        listed => listed,
     };
     let is_of = |object: &Value, owner: &Value| {
         let owners = object["metadata"]["ownerReferences"].as_array();
@@ -81,9 +97,9 @@ async fn owned(cluster: &Cluster, target: &ObjectRef) -> Result<Vec<Value>, Clus
         _ => return Ok(Vec::new()),
     };
     if target.kind == "CronJob" {
-        let jobs = list("batch/v1", "Job", None).await?;
+        let jobs = or_unknown("Jobs and pods", list("batch/v1", "Job", None).await)?;
         owned.extend(jobs.into_iter().filter(|job| is_of(job, &owned[0])).collect::<Vec<_>>());
-        let pods = list("v1", "Pod", Some("job-name".into())).await?;
+        let pods = or_unknown("pods", list("v1", "Pod", Some("job-name".into())).await)?;
         owned.extend(
             pods.into_iter().filter(|pod| owned.iter().any(|job| is_of(pod, job))).collect::<Vec<_>>(),
         );
@@ -92,7 +108,8 @@ async fn owned(cluster: &Cluster, target: &ObjectRef) -> Result<Vec<Value>, Clus
     if target.kind == "Deployment"
         && let Some(selector) = Selector::of(&owned[0]["spec"]["selector"])
     {
-        let sets = list("apps/v1", "ReplicaSet", Some(selector.to_string())).await?;
+        let sets =
+            or_unknown("ReplicaSets", list("apps/v1", "ReplicaSet", Some(selector.to_string())).await)?;
         owned.extend(sets.into_iter().filter(|set| is_of(set, &owned[0])).collect::<Vec<_>>());
     }
     owned.extend(pods_of(cluster, target, &owned[0]).await?);

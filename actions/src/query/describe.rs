@@ -63,8 +63,10 @@ async fn describe(cluster: &Cluster, target: &ObjectRef) -> Result<Answer> {
     );
     let mut pods = pods?;
     let events = match events {
-        Ok(events) if events.is_empty() => None,
-        Ok(events) => Some(format!("events:\n  {}\n", events::lines(&events, target, now).join("\n  "))),
+        Ok(found) => {
+            let lines = [events::lines(&found.events, target, now), found.unknown].concat();
+            (!lines.is_empty()).then(|| format!("events:\n  {}\n", lines.join("\n  ")))
+        }
         Err(error) => Some(format!("events: cannot be read: {error}\n")),
     };
     let count = pods.rows.len();

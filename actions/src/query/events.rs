@@ -105,11 +105,15 @@ pub async fn recent(
     target: Option<&ObjectRef>,
 ) -> Result<Answer> {
     let now = Timestamp::now();
-    let events = events_about(cluster, namespace, target).await?;
-    let events: Vec<_> = events.iter().map(|event| cluster_event(cluster.name(), event, now)).collect();
+    let found = events_about(cluster, namespace, target).await?;
+    let events: Vec<_> = found.events.iter().map(|event| cluster_event(cluster.name(), event, now)).collect();
     let none =
         "no recent events; clusters keep them for about an hour, and `events --since 3d` shows earlier ones";
-    Ok(answer(cluster, namespace, target, &events, none, now))
+    let mut answer = answer(cluster, namespace, target, &events, none, now);
+    if !found.unknown.is_empty() {
+        answer.text = Some(found.unknown.join("\n"));
+    }
+    Ok(answer)
 }
 
 /// Creates the answer, with the newest event last.

@@ -163,6 +163,24 @@ async fn a_missing_right_is_named_with_the_commands_that_need_it() {
 }
 
 #[tokio::test]
+async fn events_of_owned_objects_that_cannot_be_listed_are_shown_as_unknown() {
+    let environment = Environment::shop().await;
+    let mut rights = all_rights();
+    rights
+        .retain(|right| !["list replicasets.apps", "list jobs.batch"].contains(&right.to_string().as_str()));
+    let cluster = environment.also(&with_rights(&environment.practice, &rights), 5);
+    for (target, owned) in [("deploy/checkout", "ReplicaSets"), ("cj/nightly-report", "Jobs and pods")] {
+        for query in ["events", "describe"] {
+            let answer = environment.ask_on(&cluster, &format!("{query} {target}"), Some("shop")).await;
+            let text = format!("{:?}", answer.unwrap());
+            assert!(text.contains(&format!("the events of its {owned} are unknown: ")), "{text}");
+        }
+    }
+    let reasons = actions::evidence::reasons(&cluster, Some("shop"), "Deployment", "checkout").await;
+    assert!(reasons.concat().contains("the events of its ReplicaSets are unknown: "), "{reasons:?}");
+}
+
+#[tokio::test]
 async fn the_configuration_needs_rights_too() {
     let environment = Environment::shop().await;
     let access = tempfile::NamedTempFile::new().unwrap();
