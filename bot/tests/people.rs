@@ -221,6 +221,25 @@ async fn tokens_and_machines_cannot_link_and_cannot_be_linked() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_machine_with_a_chat_identity_cannot_link() {
+    let env = Environment::under(SEVERAL_CHATS, "people_machine", ROOM).await;
+    let (ledger, now) = (&env.app.ledger, Timestamp::now());
+    // The policy file allows no chat identity for a machine. Simulate a link from a time when robot
+    // was a person.
+    let offer = LinkOffer {
+        person: Person("robot".into()),
+        actor: "console:robot".parse().unwrap(),
+        room: None,
+        key: "k".into(),
+    };
+    assert!(ledger.offer_link(&offer, &[1; 32], SignedDuration::from_mins(1), now).await.unwrap());
+    let linked: Actor = NEW.parse().unwrap();
+    assert!(matches!(ledger.redeem_link(&[1; 32], &linked, now).await.unwrap(), RedeemOutcome::Linked(_)));
+    let refused = types(&env, NEW, "people link").await;
+    assert!(refused.contains("Only people can link identities"), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_person_is_notified_of_a_new_identity_in_every_chat_where_petrel_knows_them() {
     let config = "[[room]]\nid = \"console:ops\"\n[discord]\napplication_id = \"900\"\ntoken_env = \"DISCORD\"\n\
          [slack]\nbot_token_env = \"SLACK_BOT\"\nsigning_secret_env = \"SLACK\"\n";

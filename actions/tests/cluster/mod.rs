@@ -39,6 +39,19 @@ async fn patches_have_our_field_manager_and_dry_runs_write_nothing() {
 }
 
 #[tokio::test]
+async fn the_patch_of_managed_fields_requires_the_version_that_was_read() {
+    let environment = Environment::shop().await;
+    let body = json!({"metadata": {"labels": {"tier": "front"}}});
+    environment.cluster.patch(&checkout(), PatchKind::Merge, &body, WriteMode::Real).await.unwrap();
+    environment.practice.settled().await;
+    environment.cluster.disown(&checkout(), false).await.unwrap();
+    let patch = environment.practice.audit().pop().unwrap();
+    let metadata = &patch.body["metadata"];
+    assert!(metadata["managedFields"].is_array(), "{metadata}");
+    assert_eq!(metadata["resourceVersion"], patch.version_before.unwrap());
+}
+
+#[tokio::test]
 async fn errors_of_the_api_server_are_distinguished() {
     let environment = Environment::shop().await;
     let cluster = &environment.cluster;

@@ -177,6 +177,15 @@ fn a_cluster_is_production_unless_its_label_is_false() {
 }
 
 #[test]
+fn the_policy_for_a_first_installation_treats_an_unlabelled_cluster_as_production() {
+    let policy = Policy::parse("policy.toml", include_str!("../../../deploy/example/policy.toml")).unwrap();
+    let mut case = Case::new("console:ann", "restart");
+    assert_eq!(case.short(&policy), "allow by changes outside production need no approval");
+    case.labels.clear();
+    assert_eq!(case.short(&policy), "1 of oncall by changes in production need one approval");
+}
+
+#[test]
 fn time_is_local_time() {
     let policy = policy(
         "[[rule]]\nname = \"office hours\"\naction = \"*\"\ndecide = \"allow\"\n\

@@ -1,7 +1,8 @@
 //! Tests freezes and caps that start after the approval.
 
-use super::environment::{Environment, eventually};
+use super::environment::{Environment, deployment, eventually};
 use ledger::{RequestId, RequestState, RequestView};
+use serde_json::json;
 use std::time::Duration;
 
 /// The freeze allows `scale`, so some tests can still run requests.
@@ -76,4 +77,25 @@ async fn when_a_freeze_ends_no_more_runs_begin_than_a_cap_allows() {
         () = ends => {}
         () = most => {}
     }
+}
+
+#[tokio::test]
+async fn an_approved_run_waits_before_its_first_step_if_a_cap_is_reached() {
+    let cap = "[[cap]]\nname = \"one by one\"\neach = \"cluster\"\nat_once = 1\n";
+    let env = Environment::new("runner_cap_reached").await.with_rules(cap);
+    let mut stuck = deployment("a", 1, "shop/app:1");
+    stuck["spec"]["template"]["metadata"]["annotations"] =
+        json!({"practice.petrel.dev/behaviour": "unready with shop/app:2"});
+    env.practice.apply(stuck);
+    env.deployment("b", 1).await;
+    let _runner = env.runner("w1").await;
+    // The new pod never becomes ready, so this run stays active.
+    let first = env.ask("set-image deploy/a app=shop/app:2").await;
+    env.until(first, &[RequestState::Verifying]).await;
+    // `ask` bypasses the gate, so only the runner checks the cap.
+    let second = env.ask("scale deploy/b 2").await;
+    let view = waits(&env, second).await;
+    let note = view.note().expect("a note");
+    assert!(note.contains("because of the cap \"one by one\""), "{note}");
+    assert_eq!(env.replicas("b"), 1);
 }

@@ -113,6 +113,17 @@ fn no_dependency_has_a_known_vulnerability() {
     assert!(problems.is_empty(), "{}", problems.join("\n"));
 }
 
+/// More features add unused dependencies, such as the outdated TLS stack of serenity.
+#[test]
+fn the_chat_libraries_have_only_the_features_that_petrel_uses() {
+    let manifest: toml::Table = read(include_str!("../../../Cargo.toml"), Path::new("Cargo.toml"));
+    for (name, feature) in [("serenity", "builder"), ("slack-morphism", "hyper")] {
+        let dependency = &manifest["workspace"]["dependencies"][name];
+        assert_eq!(dependency["default-features"].as_bool(), Some(false), "{name}");
+        assert_eq!(dependency["features"], toml::Value::from(vec![feature]), "{name}");
+    }
+}
+
 #[test]
 fn only_unmaintained_crates_can_be_accepted_not_vulnerable_ones() {
     let folder = tempfile::tempdir().expect("a folder");

@@ -50,6 +50,19 @@ async fn the_example_configuration_leads_to_an_approved_change() {
     assert!(text.contains("it has no label production, so it counts as production"), "{text}");
     fs::write(&file, complete).expect("the config");
 
+    // `check` reports the rights that read-only credentials lack.
+    let other = practice::Practice::start(Default::default()).await.expect("a cluster");
+    let read: &[&str] = &["list", "watch"];
+    let read_only = other.limited_kubeconfig(&[("pods", read), ("nodes", read), ("events", read)]);
+    let kubeconfig = folder.join("kubeconfig");
+    let original = fs::read(&kubeconfig).expect("the kubeconfig");
+    fs::write(&kubeconfig, read_only).expect("the kubeconfig");
+    let (_, text) = petrel(folder, "check").await;
+    for expected in ["restart", "will not work: not allowed to", "patch deployments.apps"] {
+        assert!(text.contains(expected), "{expected}: {text}");
+    }
+    fs::write(&kubeconfig, original).expect("the kubeconfig");
+
     let replica = Petrel::start(&file, folder.join("log")).await.expect("a replica");
     let sign_in = async |name: &str| {
         let console = Console::sign_in(&replica.base, &tests::environment::token(name)).await;
@@ -66,6 +79,19 @@ async fn the_example_configuration_leads_to_an_approved_change() {
         room.iter().any(|message| message.text.to_lowercase().contains("succeeded")).then_some(())
     })
     .await;
+}
+
+#[tokio::test]
+async fn petrel_ask_without_a_token_says_which_token_it_needs() {
+    let empty = tempfile::tempdir().expect("a folder");
+    let mut ask = Command::new(program("petrel"));
+    ask.args(["ask", "whoami"]).env_remove("PETREL_TOKEN").env("XDG_CONFIG_HOME", empty.path());
+    let output = ask.output().await.expect("petrel");
+    let text = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success(), "{text}");
+    for expected in ["petrel login", "PETREL_TOKEN", "[[api.token]]"] {
+        assert!(text.contains(expected), "{expected}: {text}");
+    }
 }
 
 #[tokio::test]

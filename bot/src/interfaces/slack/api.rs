@@ -385,3 +385,29 @@ fn failure(error: SlackClientError) -> SlackFailure {
         _ => SlackFailure::Unclear("no connection to Slack".into()),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::SlackApi;
+    use axum::{Form, Json, Router, routing::post};
+    use std::collections::HashMap;
+
+    #[tokio::test]
+    async fn a_long_description_of_a_picture_is_shortened_for_the_upload() {
+        actions::cluster::install_tls();
+        let (sender, mut forms) = tokio::sync::mpsc::unbounded_channel();
+        let refuse = move |Form(form): Form<HashMap<String, String>>| async move {
+            sender.send(form).unwrap();
+            Json(serde_json::json!({"ok": false, "error": "missing_scope"}))
+        };
+        let slack = Router::new().route("/files.getUploadURLExternal", post(refuse));
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let base = format!("http://{}", listener.local_addr().unwrap());
+        tokio::spawn(async move { axum::serve(listener, slack).await });
+
+        let api = SlackApi::new(&base, &"token".to_string().into()).unwrap();
+        assert!(api.upload(&"a".repeat(2_000), b"png").await.is_err());
+        let form: HashMap<String, String> = forms.try_recv().unwrap();
+        assert_eq!(form["alt_txt"].chars().count(), 1_000);
+    }
+}
