@@ -73,7 +73,7 @@ async fn the_serving_role_can_insert_only_named_columns() {
     );
     let tables: Vec<String> = query.fetch_all(&pool).await.unwrap();
     assert!(tables.is_empty(), "GRANTS must name the columns of {tables:?}");
-    assert_not_permitted(&pool, "insert into request (success_signature) values ('x')").await;
+    assert_not_permitted(&pool, "insert into identity (unlinked_at) values (now())").await;
 }
 
 #[tokio::test]

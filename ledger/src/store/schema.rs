@@ -23,12 +23,13 @@ const GRANTS: &[(&str, &str)] = &[
     ("function seal_entries()", "execute"),
     ("lease", "select, insert (name, holder, process, epoch, until), update"),
     ("gateway_session", "select, insert (application, session, bot, url, seq, signature), update"),
+    // Only earlier versions insert the last three columns. They still serve during an upgrade.
     (
         "request",
         "select, insert (id, key, actor, person, place, line, why, ticket, action, parameters, cluster,
              namespace, kind, name, target, break_glass, dry_run, with_person, not_before, revision, plan,
              digest, decision, policy, state, note, failure, expires_at, created_at, updated_at,
-             ask_signature, plan_signature), update",
+             ask_signature, plan_signature, cancel, cancel_signature, success_signature), update",
     ),
     ("encrypted_plan", "select, insert (request, revision, key, plan)"),
     (
