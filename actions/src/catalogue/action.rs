@@ -168,7 +168,7 @@ pub enum PlanError {
     /// The target is already as requested.
     #[error("nothing to do: {0}")]
     Nothing(String),
-    /// A drill or a temporary change is in effect on the target. The request itself is valid.
+    /// Another request, such as a drill, is in effect on the target. The request itself is valid.
     #[error("{0}")]
     Occupied(String),
     /// Petrel, its database or a chart source is down or busy. A retry can succeed.

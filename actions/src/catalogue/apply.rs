@@ -4,7 +4,7 @@ use super::object_change::{
     CONCURRENT_CALLS, MIN_VERIFY_S, ObjectChange, POWERFUL, add_rollout_impact, hidden_command_warning,
     label, new_privileges, scales_to_zero,
 };
-use super::{change::undo_patch, draft::unblock, loss, manifest, prelude::*};
+use super::{change::undo_patch, draft::unblock, loss, manifest, prelude::*, temporary};
 use crate::cluster::{
     CONFIG_MAPS, CRON_JOBS, ClusterError, JOBS, RbacResource, SERVICES, WriteMode, normalize_target,
 };
@@ -127,6 +127,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let (changes, bodies): (Vec<ObjectChange>, Vec<Value>) =
         read_changes(context).await?.into_iter().map(|FileObject { change, body }| (change, body)).unzip();
     if changes.is_empty() {
+        ensure_none_is_being_applied(&context).await?;
         return Err(PlanError::Nothing("all objects already match the file".into()));
     }
     let (mut steps, mut undo, mut prior, mut diffs) = (Vec::new(), Vec::new(), Map::new(), String::new());
@@ -174,6 +175,27 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         verify,
         ..context.blank_plan(summary(&changes))
     })
+}
+
+/// Fails if another request is still applying one of the file's objects. "Nothing to do" could then
+/// be wrong: that request may be undone. Also, a dry run removes no fields from a new object until
+/// that request ends, because Petrel marks them as applied only then.
+async fn ensure_none_is_being_applied(context: &PlanContext<'_>) -> Result<()> {
+    let in_file = Apply.changes(context.target, context.parameters);
+    let is_in_file = |object: &&ObjectRef| {
+        in_file.iter().any(|one| {
+            let is_same_scope = object.namespace.is_none() || one.namespace == object.namespace;
+            is_same_scope && one.kind == object.kind && one.name == object.name
+        })
+    };
+    let others = temporary::running(context).await?;
+    let steps = others.iter().flat_map(|other| other.plan.steps.iter());
+    match steps.filter_map(|step| step.for_display().object()).find(is_in_file) {
+        Some(ObjectRef { kind, name, .. }) => Err(PlanError::Occupied(format!(
+            "another request is still applying {kind} {name}; try again when it has ended"
+        ))),
+        None => Ok(()),
+    }
 }
 
 fn is_high_risk(change: &ObjectChange) -> bool {

@@ -63,7 +63,7 @@ pub async fn apply_time_limit(context: PlanContext<'_>, plan: Plan) -> Result<Pl
 }
 
 /// Returns the other requests that are running on the target.
-async fn running(context: &PlanContext<'_>) -> Result<Vec<Request>, PlanError> {
+pub(super) async fn running(context: &PlanContext<'_>) -> Result<Vec<Request>, PlanError> {
     let Some(ledger) = context.ledger else { return Ok(Vec::new()) };
     Ok(ledger.running_beside(context.request, context.target).await?)
 }

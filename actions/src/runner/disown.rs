@@ -22,19 +22,8 @@ impl Attempt<'_> {
         {
             return Ok(());
         }
-        self.disown_all(changed(self.plan())).await
-    }
-
-    /// Marks the fields of new objects as applied, so that the next file can remove them. Call this
-    /// before the verification, because Petrel can plan the next file meanwhile.
-    pub async fn mark_created_as_applied(&self) -> Result<()> {
-        let mut objects = changed(self.plan());
-        objects.retain(|(_, created)| *created);
-        self.disown_all(objects).await
-    }
-
-    async fn disown_all(&self, changed: Vec<(&ObjectRef, bool)>) -> Result<()> {
         let give_up = Instant::now() + WITHIN;
+        let changed = changed(self.plan());
         let disown = |(object, created)| self.disown_one(object, created, give_up);
         stream::iter(changed).map(Ok).try_for_each_concurrent(AT_ONCE, disown).await
     }

@@ -144,10 +144,7 @@ impl Attempt<'_> {
         };
         match reason {
             Some(reason) => Box::pin(self.undo(reason)).await,
-            None => {
-                Box::pin(self.mark_created_as_applied()).await?;
-                self.verify_and_undo_if_needed().await
-            }
+            None => self.verify_and_undo_if_needed().await,
         }
     }
 

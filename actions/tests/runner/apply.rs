@@ -71,13 +71,12 @@ async fn a_file_creates_and_changes_objects_and_the_next_one_removes_what_it_no_
 }
 
 #[tokio::test]
-async fn the_next_file_can_remove_a_field_while_a_new_object_is_still_verified() {
+async fn a_file_does_not_count_as_applied_while_another_request_still_verifies_its_objects() {
     let env = Environment::new("runner_apply_twice").await;
     let _runner = env.runner("w1").await;
     verifying(&env, &[deployment("web", 1, "shop/app:missing"), settings(json!({"A": "1", "B": "2"}))]).await;
     let outcome = apply(&env, &[settings(json!({"A": "1"}))]).await;
-    let SubmitOutcome::Request { request, .. } = outcome else { panic!("Petrel sees no change") };
-    assert!(request.plan.diff.contains("-  B:"), "{}", request.plan.diff);
+    assert!(format!("{outcome:?}").contains("still applying ConfigMap settings"), "{outcome:?}");
 }
 
 #[tokio::test]
