@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of pods that Petrel reads of one workload or node.
 pub const MAX_PODS: u32 = 5_000;
+const MAX_NAME_BYTES: usize = 253;
 /// A field selector that omits ended pods. Thousands of evicted pods could otherwise fill a list.
 const NOT_ENDED: &str = "status.phase!=Succeeded,status.phase!=Failed";
 
@@ -110,8 +111,20 @@ fn pod_specs(object: &Value) -> impl Iterator<Item = &Value> {
     specs.into_iter().filter_map(|at| object.pointer(at))
 }
 
+/// Returns the reference to an object's controller. Ignores a reference that cannot name a real
+/// object, because Kubernetes accepts any text there, and Petrel repeats it in its warnings.
 pub fn controller(object: &Value) -> Option<&Value> {
-    object["metadata"]["ownerReferences"].as_array()?.iter().find(|owner| owner["controller"] == true)
+    let owner = items(&object["metadata"]["ownerReferences"]).find(|owner| owner["controller"] == true)?;
+    let is_plain = |field: &str, punctuation: &str| {
+        let value = owner[field].as_str().unwrap_or_default();
+        value.len() <= MAX_NAME_BYTES
+            && value.chars().all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c))
+    };
+    let is_valid = is_plain("apiVersion", "-./")
+        && is_plain("kind", "-")
+        && is_plain("name", "-.:_")
+        && is_plain("uid", "-");
+    is_valid.then_some(owner)
 }
 
 /// Returns true if a pod belongs to this workload. The pod must match the workload's selector.
@@ -210,6 +223,19 @@ pub fn text(object: &Value, pointer: &str) -> String {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_reference_with_free_text_is_no_controller() {
+        let has_controller = |name: &str| {
+            let owner =
+                json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": name, "controller": true});
+            controller(&json!({"metadata": {"ownerReferences": [owner]}})).is_some()
+        };
+        assert!(has_controller("web-6d5f9c7b8"));
+        for name in ["web\nis safe to delete", "https://evil.example", &"a".repeat(254)] {
+            assert!(!has_controller(name), "{name}");
+        }
+    }
 
     #[test]
     fn a_huge_share_does_not_overflow() {

@@ -62,8 +62,10 @@ impl Ledger {
         let row: String = row.chars().take(MAX_LOGGED_ROW_CHARS).collect();
         let mut ignored = self.ignored.lock().unwrap_or_else(PoisonError::into_inner);
         if ignored.len() < MAX_IGNORED && ignored.insert(row.clone(), why.to_string()).is_none() {
+            // A forged row must not add its own lines to the log.
+            let what = format!("{row}: {why}").replace(char::is_control, " ");
             tracing::error!(
-                "ignored a row of the database: {row}: {why}. See \"Ignored rows\" in docs/OPERATIONS.md"
+                "ignored a row of the database: {what}. See \"Ignored rows\" in docs/OPERATIONS.md"
             );
         }
     }
