@@ -176,6 +176,36 @@ async fn an_error_of_the_server_does_not_sign_in_a_terminal() {
     }
 }
 
+#[tokio::test]
+async fn sessions_are_valid_only_with_their_issuer_and_client_id() {
+    let store = ledger("oidc_changed").await;
+    let config = |issuer: &str, client: &str| {
+        format!(
+            "[server]\npublic_url = \"http://localhost\"\n\
+             [oidc]\nname = \"corp\"\nissuer = \"{issuer}\"\nclient_id = \"{client}\"\n"
+        )
+    };
+    let (bob, issuer) = ("oidc:corp:bob", "https://id.example.org");
+    let token = Some(store.keys().sign("identity provider", &(bob, issuer, "petrel")));
+    let expires = Timestamp::now() + jiff::SignedDuration::from_hours(1);
+    let session = Session { actor: bob.parse().unwrap(), groups: Vec::new(), expires, token };
+    let id = hex::encode(Sha256::digest("petrel_bob"));
+    store.begin_session(&id, &session).await.unwrap();
+    store.begin_session(&format!("browser {id}"), &session).await.unwrap();
+    for (config, is_valid) in [
+        (config(issuer, "petrel"), true),
+        (config(issuer, "other"), false),
+        (config("https://other.example.org", "petrel"), false),
+        (String::new(), false),
+    ] {
+        let router = serve::router(app(store.clone(), &format!("{config}{TERMINAL}"), POLICY));
+        let browser = Browser { cookie: "petrel=petrel_bob".into(), ..Browser::new(router) };
+        assert_eq!(browser.get("/passkeys").await.status.is_success(), is_valid, "{config}");
+        let call = Request::get("/api/v1/clusters").header("authorization", "Bearer petrel_bob");
+        assert_eq!(browser.send(call, Body::empty()).await.status().is_success(), is_valid, "{config}");
+    }
+}
+
 const TERMINAL: &str = r#"
 [[console.person]]
 person = "cat"

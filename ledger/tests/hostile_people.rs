@@ -103,23 +103,33 @@ async fn a_changed_position_of_the_audit_stream_sends_everything_again() {
 
 #[tokio::test]
 async fn where_policy_wants_a_passkey_only_a_confirmation_of_the_same_plan_counts() {
-    let (ledger, pool) = fresh_with_sql("hostilepasskey").await;
+    let (ledger, _) = fresh("hostilepasskey").await;
     let Decision::Needs { rule, quorum } = needs(1) else { unreachable!() };
-    let guarded = Decision::Needs { rule, quorum: Quorum { passkey: true, ..quorum } };
+    let guarded = Decision::Needs { rule, quorum: Quorum { passkey: true, type_cluster: true, ..quorum } };
     let request = submitted(&ledger, "web", guarded).await;
-    let bob = vote(&request, "bob");
-    assert_eq!(cast(&ledger, request.id, &bob).await, Err(Refusal::Passkey));
-    ledger.confirm_with_passkey(request.id, &Person("cat".into()), &request.digest).await.unwrap();
-    ledger.confirm_with_passkey(request.id, &bob.person, &Digest([0; 32])).await.unwrap();
-    let query = raw_sql(
-        "insert into passkey_proof select request, 'bob', digest, signature from passkey_proof where person = 'cat'",
-    );
-    query.execute(&pool).await.unwrap();
-    assert_eq!(cast(&ledger, request.id, &bob).await, Err(Refusal::Passkey), "forged");
-    let request = submitted(&ledger, "api", request.decision.clone()).await;
-    let bob = vote(&request, "bob");
-    ledger.confirm_with_passkey(request.id, &bob.person, &request.digest).await.unwrap();
-    assert_eq!(cast(&ledger, request.id, &bob).await.unwrap().state, RequestState::Approved);
+    let mistyped = Vote { typed: Some("wrong".into()), ..vote(&request, "bob") };
+    let bob = Vote { typed: Some(request.plan.target.cluster.clone()), ..vote(&request, "bob") };
+    let confirm = async |vote: &Vote, digest: Digest| {
+        ledger.vote_with_passkey(request.id, vote, &Start::immediately(), Some(digest)).await.unwrap()
+    };
+    assert_eq!(confirm(&bob, Digest([0; 32])).await, DecisionOutcome::Refused(Refusal::Passkey));
+    let refused = confirm(&mistyped, request.digest).await;
+    assert!(matches!(refused, DecisionOutcome::Refused(Refusal::TypeCluster { .. })));
+    assert_eq!(cast(&ledger, request.id, &bob).await, Err(Refusal::Passkey), "no confirmation remains");
+    assert!(matches!(confirm(&bob, request.digest).await, DecisionOutcome::Accepted(_)));
+}
+
+#[tokio::test]
+async fn parallel_registrations_store_only_one_first_passkey() {
+    let (ledger, _) = fresh("first_passkey").await;
+    let ann = Person("ann".into());
+    let add = async |id: &str| {
+        let passkey = Passkey { id: id.into(), key: vec![4; 65], counter: 0, added_at: NOW };
+        ledger.add_passkey(&ann, &actor("ann"), &passkey, 0).await.unwrap()
+    };
+    let (one, other) = tokio::join!(add("k1"), add("k2"));
+    assert_ne!(one, other);
+    assert_eq!(ledger.count_passkeys(&ann).await.unwrap(), 1);
 }
 
 #[tokio::test]
@@ -127,8 +137,8 @@ async fn a_passkey_belongs_to_one_person_and_its_counter_only_grows() {
     let (ledger, _) = fresh("passkey").await;
     let (ann, eve) = (Person("ann".into()), Person("eve".into()));
     let passkey = Passkey { id: "k1".into(), key: vec![4; 65], counter: 7, added_at: NOW };
-    for person in [&ann, &eve] {
-        ledger.add_passkey(person, &actor(&person.0), &passkey).await.unwrap();
+    for (person, is_added) in [(&ann, true), (&eve, false)] {
+        assert_eq!(ledger.add_passkey(person, &actor(&person.0), &passkey, 0).await.unwrap(), is_added);
     }
     assert_eq!(ledger.passkeys(&ann).await.unwrap(), std::slice::from_ref(&passkey));
     assert!(ledger.passkeys(&eve).await.unwrap().is_empty());

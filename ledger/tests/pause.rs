@@ -75,13 +75,16 @@ async fn if_the_approval_needed_a_passkey_so_do_approving_the_rest_and_skipping(
     {
         let request = submitted(&ledger, name, guarded.clone()).await;
         let (bob, asked) = (given("bob", choice), RunQuestion { asks, ..question(3) });
-        ledger.confirm_with_passkey(request.id, &bob.person, &request.digest).await.unwrap();
-        cast(&ledger, request.id, &vote(&request, "bob")).await.unwrap();
+        let plan = Some(request.digest);
+        ledger
+            .vote_with_passkey(request.id, &vote(&request, "bob"), &Start::immediately(), plan)
+            .await
+            .unwrap();
         pause(&ledger, &claimed(&ledger, "w1", LEASE).await, &asked).await;
-        let refused = ledger.answer(request.id, &bob, None).await.unwrap();
+        let refused = ledger.answer_with_passkey(request.id, &bob, None, plan).await.unwrap();
         assert_eq!(refused, DecisionOutcome::Refused(Refusal::Passkey), "he has confirmed only the plan");
-        ledger.confirm_with_passkey(request.id, &bob.person, &asked.digest()).await.unwrap();
-        assert!(matches!(ledger.answer(request.id, &bob, None).await.unwrap(), DecisionOutcome::Accepted(_)));
+        let outcome = ledger.answer_with_passkey(request.id, &bob, None, Some(asked.digest())).await;
+        assert!(matches!(outcome.unwrap(), DecisionOutcome::Accepted(_)));
     }
 }
 

@@ -230,7 +230,8 @@ async fn only_old_and_finished_chat_data_is_deleted() {
         );
         store(&ledger, &dry, &plan(name)).await;
         if name == "confirmed" {
-            ledger.confirm_with_passkey(dry.id, &dry.ask.person, &dry.digest).await.unwrap();
+            let query = sqlx::query("insert into passkey_proof values ($1, 'ann', '', '')");
+            query.bind(dry.id.0).execute(&sql).await.unwrap();
         }
     }
     let console = RoomId("console:ops".into());

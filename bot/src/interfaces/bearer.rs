@@ -62,27 +62,39 @@ pub async fn session(app: &App, secret: &str, now: Timestamp) -> Result<Option<S
         true => app.ledger.session(&session_id(secret), now).await?,
         false => None,
     };
-    // The session ends when the person's console token changes or is removed.
-    let is_current = |session: &Session| match console_token(app, &session.actor) {
-        Some(token) => session.token.as_ref().is_some_and(|proof| {
-            app.ledger.keys().verify(TOKEN, &(session.actor.as_str(), token.expose_secret()), proof)
-        }),
-        None => session.actor.kind() != "console",
-    };
-    let Some(session) = session.filter(is_current) else { return Ok(None) };
+    let Some(session) = session.filter(|session| is_current(app, session)) else { return Ok(None) };
     // Check for a sign-out too. A concurrent sign-in may have stored this session just after the
     // person signed out.
     let is_ended = app.ledger.has_session_ended(&session_id(secret), &session.actor, session.expires).await?;
     Ok((!is_ended).then_some(session))
 }
 
-/// The purpose of the signature in [`token_proof`].
+/// The purposes of the signatures in [`sign_in_proof`].
 const TOKEN: &str = "console token";
+const PROVIDER: &str = "identity provider";
 
-/// Proves which console token the identity signed in with, without revealing the token.
-pub fn token_proof(app: &App, actor: &Actor) -> Option<String> {
-    let token = console_token(app, actor)?;
-    Some(app.ledger.keys().sign(TOKEN, &(actor.as_str(), token.expose_secret())))
+/// Proves which console token or identity provider the identity signed in with, without revealing
+/// the token.
+pub fn sign_in_proof(app: &App, actor: &Actor) -> Option<String> {
+    let (purpose, fields) = sign_in_method(app, actor)?;
+    Some(app.ledger.keys().sign(purpose, &fields))
+}
+
+/// Whether the console token or the identity provider of a session is still configured.
+fn is_current(app: &App, session: &Session) -> bool {
+    match (sign_in_method(app, &session.actor), &session.token) {
+        (Some((purpose, fields)), Some(proof)) => app.ledger.keys().verify(purpose, &fields, proof),
+        _ => false,
+    }
+}
+
+/// Returns the purpose and the fields of an identity's proof. `None` if it cannot sign in.
+fn sign_in_method<'a>(app: &'a App, actor: &'a Actor) -> Option<(&'static str, Vec<&'a str>)> {
+    if actor.kind() == "console" {
+        return Some((TOKEN, vec![actor.as_str(), console_token(app, actor)?.expose_secret()]));
+    }
+    let oidc = app.config.oidc.as_ref()?;
+    Some((PROVIDER, vec![actor.as_str(), oidc.issuer.as_str(), oidc.client_id.as_str()]))
 }
 
 fn console_token<'a>(app: &'a App, actor: &Actor) -> Option<&'a SecretString> {
@@ -92,10 +104,11 @@ fn console_token<'a>(app: &'a App, actor: &Actor) -> Option<&'a SecretString> {
 
 /// Returns the session of a browser, unless it has ended.
 pub async fn browser(app: &App, cookie: &str, now: Timestamp) -> Result<Option<Session>, LedgerError> {
-    match cookie.starts_with(SESSION) {
-        true => app.ledger.session(&browser_id(cookie), now).await,
-        false => Ok(None),
-    }
+    let session = match cookie.starts_with(SESSION) {
+        true => app.ledger.session(&browser_id(cookie), now).await?,
+        false => None,
+    };
+    Ok(session.filter(|session| is_current(app, session)))
 }
 
 /// Whether an HTTP request has the expected bearer token.

@@ -212,6 +212,17 @@ async fn an_approver_reads_the_impact_and_the_warnings_before_the_button() {
 }
 
 #[tokio::test]
+async fn the_passkey_page_shows_the_card_and_the_plan_without_the_buttons() {
+    let console = Console::new("console_passkey").await;
+    let (bob, request) = (console.sign_in("bob").await, console.request("stale cache").await);
+    let page = bob.get(&format!("/requests/{}/passkey", request.id)).await.text;
+    for part in ["<dt>Why</dt>", "stale cache", "<h3>Steps</h3>", "<h3>Undo</h3>", "Command: "] {
+        assert!(page.contains(part), "{part}: {page}");
+    }
+    assert!(!page.contains("data-button"), "{page}");
+}
+
+#[tokio::test]
 async fn a_denial_shows_its_reason() {
     let console = Console::new("console_deny").await;
     let bob = console.sign_in("bob").await;

@@ -1,9 +1,9 @@
-//! The passkeys of people, and the plans that people confirmed with a passkey.
+//! The passkeys of people.
 
 use super::entry_body::body_text;
 use super::rows::check_each_row;
 use crate::store::time::{timestamp, utc};
-use crate::{Actor, Digest, Ledger, Person, RequestId, Result, sql};
+use crate::{Actor, Ledger, Person, Result, sql};
 use chrono::{DateTime, Utc};
 use jiff::Timestamp;
 use serde::Serialize;
@@ -69,9 +69,7 @@ impl Ledger {
     /// attacker could damage all signatures, and then register a passkey as if it were the person's
     /// first.
     pub async fn count_passkeys(&self, person: &Person) -> Result<usize> {
-        let query =
-            sqlx::query_scalar!(r#"select count(*) as "count!" from passkey where person = $1"#, person.0);
-        Ok(query.fetch_one(&self.pool).await.map_err(sql("count passkeys"))? as usize)
+        count(&self.pool, person).await
     }
 
     fn is_signed_passkey(&self, row: &PasskeyRow) -> bool {
@@ -85,8 +83,23 @@ impl Ledger {
         check_each_row(passkeys.fetch(conn), |row| self.is_signed_passkey(row)).await
     }
 
-    /// Stores a new passkey, and writes a log entry. Does not overwrite a passkey with the same id.
-    pub async fn add_passkey(&self, person: &Person, actor: &Actor, passkey: &Passkey) -> Result<()> {
+    /// Stores a new passkey, and writes a log entry. Returns `false` and stores nothing if the id
+    /// exists, or if the person no longer has exactly `expected_count` passkeys.
+    pub async fn add_passkey(
+        &self,
+        person: &Person,
+        actor: &Actor,
+        passkey: &Passkey,
+        expected_count: usize,
+    ) -> Result<bool> {
+        let db_error = sql("add a passkey");
+        let mut tx = self.begin().await.map_err(db_error)?;
+        let lock =
+            sqlx::query!("select pg_advisory_xact_lock(hashtext('petrel.passkey'), hashtext($1))", person.0);
+        lock.execute(&mut *tx).await.map_err(db_error)?;
+        if count(&mut *tx, person).await? != expected_count {
+            return Ok(false);
+        }
         let row = PasskeyRow::new(person, passkey);
         let signature = self.keys.sign("passkey", &row.signed());
         let query = sqlx::query!(
@@ -103,7 +116,9 @@ impl Ledger {
             actor.as_str(),
             body_text(&json!({ "person": person, "id": row.id }))
         );
-        query.execute(&self.pool).await.map(drop).map_err(sql("add a passkey"))
+        let done = query.execute(&mut *tx).await.map_err(db_error)?;
+        tx.commit().await.map_err(db_error)?;
+        Ok(done.rows_affected() > 0)
     }
 
     /// Stores the new counter of a passkey. Returns `false` if another use has stored a higher one.
@@ -118,41 +133,10 @@ impl Ledger {
         let done = query.execute(&self.pool).await.map_err(sql("count the use of a passkey"))?;
         Ok(done.rows_affected() > 0)
     }
+}
 
-    /// Stores that a person confirmed a plan or the question of a run with a passkey.
-    pub async fn confirm_with_passkey(
-        &self,
-        request: RequestId,
-        person: &Person,
-        digest: &Digest,
-    ) -> Result<()> {
-        let query = sqlx::query!(
-            "/* passkey.confirm */ insert into passkey_proof (request, person, digest, signature) values ($1, $2, $3, $4)
-             on conflict do nothing",
-            request.0,
-            person.0,
-            &digest.0[..],
-            self.keys.sign("passkey proof", &(request, person, digest))
-        );
-        query.execute(&self.pool).await.map(drop).map_err(sql("store the use of a passkey"))
-    }
-
-    /// Whether a person has confirmed the plan or the question with a passkey.
-    pub(super) async fn has_confirmed(
-        &self,
-        executor: impl PgExecutor<'_>,
-        request: RequestId,
-        person: &Person,
-        digest: &Digest,
-    ) -> Result<bool> {
-        let query = sqlx::query_scalar!(
-            "select signature from passkey_proof where request = $1 and person = $2 and digest = $3",
-            request.0,
-            person.0,
-            &digest.0[..]
-        );
-        let signature = query.fetch_optional(executor).await.map_err(sql("look for the use of a passkey"))?;
-        let fields = (request, person, digest);
-        Ok(signature.is_some_and(|signature| self.is_signed("passkey proof", request, &fields, &signature)))
-    }
+async fn count(executor: impl PgExecutor<'_>, person: &Person) -> Result<usize> {
+    let query =
+        sqlx::query_scalar!(r#"select count(*) as "count!" from passkey where person = $1"#, person.0);
+    Ok(query.fetch_one(executor).await.map_err(sql("count passkeys"))? as usize)
 }

@@ -289,6 +289,18 @@ impl Ledger {
         given: &GivenChoice,
         seen: Option<Digest>,
     ) -> Result<DecisionOutcome> {
+        self.answer_with_passkey(id, given, seen, None).await
+    }
+
+    /// Like [`Ledger::answer`]. `confirmed` is the digest that the person has just confirmed with a
+    /// passkey.
+    pub async fn answer_with_passkey(
+        &self,
+        id: RequestId,
+        given: &GivenChoice,
+        seen: Option<Digest>,
+        confirmed: Option<Digest>,
+    ) -> Result<DecisionOutcome> {
         let db_error = sql("answer a run's question");
         let refused = |refusal| Ok(DecisionOutcome::Refused(refusal));
         let mut tx = self.begin().await.map_err(db_error)?;
@@ -309,9 +321,7 @@ impl Ledger {
         if answers.iter().any(|earlier| earlier.person == given.person || earlier.actor == given.actor) {
             return refused(Refusal::VotedAlready);
         }
-        if asked.needs_passkey(&request.decision) == Some(given.choice)
-            && !self.has_confirmed(&mut *tx, id, &given.person, &digest).await?
-        {
+        if asked.needs_passkey(&request.decision) == Some(given.choice) && confirmed != Some(digest) {
             return refused(Refusal::Passkey);
         }
         self.insert_answer(&mut tx, id, &digest, given).await?;

@@ -9,8 +9,8 @@ use super::signed::signed_vote;
 use super::time::utc;
 use super::waiting::Start;
 use crate::{
-    Actor, ConcurrencyLimit, Decision, Keys, Ledger, LimitReached, Person, Refusal, Request, RequestId,
-    RequestState, Result, Verdict, Vote, Wait, Wake, entry_kind, sql,
+    Actor, ConcurrencyLimit, Decision, Digest, Keys, Ledger, LimitReached, Person, Refusal, Request,
+    RequestId, RequestState, Result, Verdict, Vote, Wait, Wake, entry_kind, sql,
 };
 use jiff::Timestamp;
 use serde_json::json;
@@ -30,6 +30,18 @@ impl Ledger {
     /// Stores a vote if [`Request::vote`] accepts it. If the vote approves the request, queues its
     /// run. `start` says whether the run must wait.
     pub async fn vote(&self, id: RequestId, vote: &Vote, start: &Start) -> Result<DecisionOutcome> {
+        self.vote_with_passkey(id, vote, start, None).await
+    }
+
+    /// Like [`Ledger::vote`]. `confirmed` is the digest that the voter has just confirmed with a
+    /// passkey. The confirmation is not stored, so no later vote can use it.
+    pub async fn vote_with_passkey(
+        &self,
+        id: RequestId,
+        vote: &Vote,
+        start: &Start,
+        confirmed: Option<Digest>,
+    ) -> Result<DecisionOutcome> {
         let db_error = sql("vote");
         let mut tx = self.begin().await.map_err(db_error)?;
         let Some(request) = lock_request(&mut tx, self, id).await? else {
@@ -45,7 +57,7 @@ impl Ledger {
             Ok(request) => request,
             Err(refusal) => return Ok(DecisionOutcome::Refused(refusal)),
         };
-        if needs_passkey && !self.has_confirmed(&mut *tx, id, &vote.person, &vote.digest).await? {
+        if needs_passkey && confirmed != Some(vote.digest) {
             return Ok(DecisionOutcome::Refused(Refusal::Passkey));
         }
         let (request, wait) = match decide_start(&mut tx, &request, start, vote.at).await? {

@@ -76,6 +76,7 @@ const GRANTS: &[(&str, &str)] = &[
         "passkey",
         "select, insert (id, person, key, counter, added_at, signature), update (counter, signature)",
     ),
+    // Only earlier versions use this table.
     ("passkey_proof", "select, insert (request, person, digest, signature)"),
     ("stranger", "select, insert (kind, actor, address, hour, count, first), update (count), delete"),
     (

@@ -17,7 +17,8 @@ pub struct Session {
     /// Groups from the identity provider. The policy decides which of them count.
     pub groups: Vec<String>,
     pub expires: Timestamp,
-    /// For a terminal, identifies the console token that the person signed in with, if any.
+    /// Identifies the console token or the identity provider that the person signed in with.
+    /// `None` for a browser with a console token, because that token signs the cookie.
     pub token: Option<String>,
 }
 

@@ -23,7 +23,7 @@ use jiff::{Timestamp, civil::Date, tz::TimeZone};
 use ledger::incident::Incident;
 use ledger::{
     EntryFilter, IncidentFilter, LedgerError, Person, Request, RequestFilter, RequestId, RequestState,
-    SubjectId,
+    RequestView, SubjectId,
 };
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -228,7 +228,19 @@ pub(super) async fn live(
     let filter = EntryFilter { request: Some(id), limit: ENTRIES, ..EntryFilter::default() };
     let entries = app.ledger.entries(&filter).await?;
     let given_up = app.ledger.abandoned_deliveries(id).await?;
-    let card = request_with_warnings(app, &view, now).await;
+    let Some((card, clicks)) = readable_card(app, viewer, &view, now).await? else { return Ok(None) };
+    let telemetry = &app.config.telemetry;
+    Ok(Some(drawn::request(&view, &card, &entries, &given_up, &clicks, told, telemetry)))
+}
+
+/// Returns the card of a request as the viewer may read it, and the values for its buttons.
+pub(super) async fn readable_card(
+    app: &App,
+    viewer: &Viewer,
+    view: &RequestView,
+    now: Timestamp,
+) -> Result<Option<(Card, ButtonFields)>, LedgerError> {
+    let card = request_with_warnings(app, view, now).await;
     let Some(card) = app.card_for_person(&viewer.who(), card, now) else { return Ok(None) };
     let (mut card, room) = card_with_room(app, viewer, card, view.request.ask.room.as_ref());
     if let Some(incident) = open_incident(app, viewer, &view.request, now).await? {
@@ -238,8 +250,7 @@ pub(super) async fn live(
         card.buttons.push(Button { link, ..Button::new("open", "Show incident", ButtonStyle::Plain) });
     }
     let clicks = ButtonFields { csrf: viewer.csrf.clone(), room, page: CardPage::Request };
-    let telemetry = &app.config.telemetry;
-    Ok(Some(drawn::request(&view, &card, &entries, &given_up, &clicks, told, telemetry)))
+    Ok(Some((card, clicks)))
 }
 
 /// Returns the open incident of a request's target, if the viewer may read it and it began before

@@ -4,7 +4,7 @@
 //! cookie without signing in.
 //!
 //! People who signed in through the identity provider have no token. Their cookie contains the
-//! secret of a session in the database.
+//! secret of a session in the database. It is valid only with the same issuer and client id.
 
 use super::menu::Menu;
 use super::problem::ErrorPage;
@@ -166,7 +166,8 @@ pub async fn begin_oidc(
     now: Timestamp,
 ) -> Result<String, LedgerError> {
     let secret = bearer::new_secret();
-    let session = ledger::Session { actor, groups, expires: now + SESSION_LASTS, token: None };
+    let token = bearer::sign_in_proof(app, &actor);
+    let session = ledger::Session { actor, groups, expires: now + SESSION_LASTS, token };
     app.ledger.begin_session(&bearer::browser_id(&secret), &session).await?;
     Ok(cookie(app, &secret, SESSION_LASTS.as_secs()))
 }

@@ -31,6 +31,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
     time::{Duration, Instant},
 };
+use tokio::sync::Notify;
 
 /// Maximum number of failed attempts per network within `WINDOW`.
 const MAX_FAILURES: u32 = 10;
@@ -40,17 +41,74 @@ const MAX_NETWORKS: usize = 10_000;
 
 /// Counts failed attempts per network, because one client can have many addresses.
 #[derive(Debug, Default)]
-pub struct Failures(Mutex<HashMap<IpAddr, (u32, Instant)>>);
+pub struct Failures {
+    counts: Mutex<HashMap<IpAddr, (u32, Instant)>>,
+    /// The number of running attempts per network. Lock it before `counts`.
+    running: Mutex<HashMap<IpAddr, u32>>,
+    attempt_ended: Notify,
+}
+
+/// An attempt that calls the identity provider. Dropping it counts as a failure, so that a client
+/// cannot avoid the limit by disconnecting.
+pub(super) struct RunningAttempt<'a> {
+    failures: &'a Failures,
+    from: IpAddr,
+    has_succeeded: bool,
+}
+
+impl RunningAttempt<'_> {
+    pub(super) fn succeed(mut self) {
+        self.has_succeeded = true;
+        drop(self);
+    }
+}
+
+impl Drop for RunningAttempt<'_> {
+    fn drop(&mut self) {
+        let mut running = self.failures.running.lock().unwrap_or_else(PoisonError::into_inner);
+        if !self.has_succeeded {
+            self.failures.add(self.from, Instant::now());
+        }
+        if let Some(count) = running.remove(&self.from).filter(|count| *count > 1) {
+            running.insert(self.from, count - 1);
+        }
+        self.failures.attempt_ended.notify_waiters();
+    }
+}
 
 impl Failures {
-    fn too_many(&self, from: IpAddr, now: Instant) -> bool {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        all.get(&from)
-            .is_some_and(|(count, since)| *count >= MAX_FAILURES && now.duration_since(*since) < WINDOW)
+    fn count(&self, from: IpAddr, now: Instant) -> u32 {
+        let all = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
+        all.get(&from).filter(|(_, since)| now.duration_since(*since) < WINDOW).map_or(0, |(count, _)| *count)
     }
 
-    pub(super) fn add(&self, from: IpAddr, now: Instant) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+    fn too_many(&self, from: IpAddr, now: Instant) -> bool {
+        self.count(from, now) >= MAX_FAILURES
+    }
+
+    /// Starts an attempt, or returns `None` if too many have failed. Waits while the running
+    /// attempts of the network could still reach the limit.
+    pub(super) async fn start(&self, from: IpAddr) -> Option<RunningAttempt<'_>> {
+        loop {
+            let attempt_ended = self.attempt_ended.notified();
+            {
+                let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+                let failed = self.count(from, Instant::now());
+                if failed >= MAX_FAILURES {
+                    return None;
+                }
+                let count = running.entry(from).or_insert(0);
+                if failed + *count < MAX_FAILURES {
+                    *count += 1;
+                    return Some(RunningAttempt { failures: self, from, has_succeeded: false });
+                }
+            }
+            attempt_ended.await;
+        }
+    }
+
+    fn add(&self, from: IpAddr, now: Instant) {
+        let mut all = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
         if all.len() >= MAX_NETWORKS {
             all.retain(|_, (_, since)| now.duration_since(*since) < WINDOW);
         }
@@ -151,14 +209,11 @@ pub(super) struct SignIn {
     to: Option<String>,
 }
 
-/// Returns an error page if too many attempts from the client's network have failed.
-pub(super) fn blocked(app: &App, failures: &Failures, client: IpAddr, to: &str) -> Option<Response> {
-    if !failures.too_many(network(client), Instant::now()) {
-        return None;
-    }
+/// Returns the error page for a network with too many failed attempts.
+pub(super) fn too_many_failures(app: &App, to: &str) -> Response {
     let why = "Too many failed attempts from your network. Wait a minute and try again.";
     let page = draw(to, provider(app), Some(why));
-    Some((StatusCode::TOO_MANY_REQUESTS, [(header::RETRY_AFTER, "60")], page).into_response())
+    (StatusCode::TOO_MANY_REQUESTS, [(header::RETRY_AFTER, "60")], page).into_response()
 }
 
 /// Handles `POST /sign-in`.
@@ -174,8 +229,8 @@ pub(super) async fn submit(
         return Err(ErrorPage::Forged);
     }
     let to = safe_redirect_path(form.to.as_deref());
-    if let Some(blocked) = blocked(&app, &failures, client, to) {
-        return Ok(blocked);
+    if failures.too_many(network(client), Instant::now()) {
+        return Ok(too_many_failures(&app, to));
     }
     let now = Timestamp::now();
     let from = json!({ "address": client.to_string() });
@@ -257,12 +312,29 @@ mod tests {
         assert!(!failures.too_many(here, start + WINDOW));
     }
 
+    #[tokio::test]
+    async fn parallel_attempts_stop_at_the_limit_only_if_they_fail() {
+        let (failures, here) = (&Failures::default(), IpAddr::from([10, 0, 0, 1]));
+        for (succeeds, expected) in [(true, 100), (false, MAX_FAILURES)] {
+            let attempts = (0..100).map(|_| async move {
+                let Some(running) = failures.start(here).await else { return 0u32 };
+                tokio::task::yield_now().await;
+                if succeeds {
+                    running.succeed();
+                }
+                1
+            });
+            assert_eq!(futures::future::join_all(attempts).await.into_iter().sum::<u32>(), expected);
+        }
+        assert!(failures.running.lock().unwrap().is_empty());
+    }
+
     #[test]
     fn the_number_of_networks_in_memory_is_limited() {
         let (failures, start) = (Failures::default(), Instant::now());
         for n in 0..(MAX_NETWORKS as u32 + 10) {
             failures.add(IpAddr::from(n.to_be_bytes()), start);
         }
-        assert!(failures.0.lock().unwrap().len() <= MAX_NETWORKS);
+        assert!(failures.counts.lock().unwrap().len() <= MAX_NETWORKS);
     }
 }

@@ -54,7 +54,7 @@ pub(super) async fn allow(
 ) -> Result<Markup, ErrorPage> {
     let (code, now) = (terminal.code()?, Timestamp::now());
     let groups = app.ledger.session_groups(&viewer.actor, now).await?;
-    let token = bearer::token_proof(&app, &viewer.actor);
+    let token = bearer::sign_in_proof(&app, &viewer.actor);
     let session = Session { actor: viewer.actor, groups, expires: viewer.expires, token };
     // The first confirmation of a link wins, and everybody who knows the link can confirm it.
     if app.ledger.session(&terminal.id, now).await?.is_none() {

@@ -224,7 +224,7 @@ fn step_body(step: &Step) -> Option<String> {
 }
 
 /// Draws the plan. `with_diff` is false if the card above already shows the whole diff.
-fn plan(plan: &MaskedPlan, with_diff: bool) -> Markup {
+pub fn plan(plan: &MaskedPlan, with_diff: bool) -> Markup {
     html! {
         section aria-labelledby="plan" {
             h2 id="plan" { "Plan" }

@@ -12,7 +12,7 @@ use super::{
     draw::layout,
     problem::ErrorPage,
     session::{self, cookie_value, is_https},
-    sign_in::{self, Failures, Onward, blocked, safe_redirect_path},
+    sign_in::{self, Failures, Onward, safe_redirect_path, too_many_failures},
     viewer::SessionUser,
 };
 use crate::{
@@ -37,10 +37,7 @@ use provider::{Exchange, Provider};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Duration};
 use subtle::ConstantTimeEq;
 
 /// How long a person can take to sign in at the provider, in seconds.
@@ -172,9 +169,9 @@ pub(super) async fn handle_callback(
         return Ok((StatusCode::FORBIDDEN, sign_in::draw("/", Some(&oidc.name), Some(why))).into_response());
     };
     // Limit failed attempts, because anybody can start one and each calls the provider.
-    if let Some(blocked) = blocked(&app, &failures, client, &attempt.to) {
-        return Ok(blocked);
-    }
+    let Some(running) = failures.start(network(client)).await else {
+        return Ok(too_many_failures(&app, &attempt.to));
+    };
     let now = Timestamp::now();
     let claims = match (provider, answer.code, answer.error) {
         (Err(why), ..) | (_, _, Some(why)) => Err(why),
@@ -192,15 +189,13 @@ pub(super) async fn handle_callback(
     };
     let person = claims.and_then(|claims| {
         let actor = identity(&app, &oidc.name, &claims).ok_or("the claim `sub` is missing or invalid")?;
-        Ok((actor, groups(&claims, &oidc.groups_claim)))
+        Ok((actor, groups(&claims, &oidc.groups_claim)?))
     });
     let (actor, groups) = match person {
         Ok(person) => person,
-        Err(why) => {
-            failures.add(network(client), Instant::now());
-            return Ok(failed(&app, &attempt.to, &why));
-        }
+        Err(why) => return Ok(failed(&app, &attempt.to, &why)),
     };
+    running.succeed();
     if let Ok(current) = current {
         // End the old session now, because the browser replaces its cookie.
         session::end(&app, &current).await?;
@@ -237,12 +232,39 @@ fn identity(app: &App, provider: &str, claims: &Map<String, Value>) -> Option<Ac
     Some(email.filter(|email| !is_named(&subject) && is_named(email)).unwrap_or(subject))
 }
 
-/// Reads the groups claim, which is a list or a single group.
-fn groups(claims: &Map<String, Value>, claim: &str) -> Vec<String> {
-    let groups = match claims.get(claim) {
+/// Reads the groups claim, which is a list or a single group. Fails unless Petrel can store all
+/// groups, because a missing group could bypass a rule that refuses its members.
+fn groups(claims: &Map<String, Value>, claim: &str) -> Result<Vec<String>, String> {
+    let groups: Vec<&str> = match claims.get(claim) {
         Some(Value::Array(groups)) => groups.iter().filter_map(Value::as_str).collect(),
         Some(Value::String(group)) => vec![group.as_str()],
+        // Entra ID sends only a reference if a person has too many groups.
+        None if claims.get("_claim_names").is_some_and(|names| names.get(claim).is_some()) => {
+            return Err(format!("the provider sent a reference instead of the claim `{claim}`"));
+        }
         _ => Vec::new(),
     };
-    groups.into_iter().take(MAX_GROUPS).map(String::from).collect()
+    if groups.len() > MAX_GROUPS {
+        return Err(format!("the claim `{claim}` has more than {MAX_GROUPS} groups"));
+    }
+    if groups.iter().any(|group| group.contains('\0')) {
+        return Err(format!("the claim `{claim}` contains a NUL character"));
+    }
+    Ok(groups.into_iter().map(String::from).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sign_in_fails_unless_all_groups_can_be_stored() {
+        let read = |claims: Value| groups(claims.as_object().unwrap(), "groups");
+        let mut all = vec!["sre"; MAX_GROUPS];
+        assert_eq!(read(json!({"groups": all})).unwrap().len(), MAX_GROUPS);
+        all.push("contractors");
+        assert!(read(json!({"groups": all})).is_err());
+        assert!(read(json!({"groups": "s\0re"})).is_err());
+        assert!(read(json!({"_claim_names": {"groups": "src1"}})).is_err());
+    }
 }

@@ -81,9 +81,9 @@ pub fn verify(
         Err("the token is for another client")
     } else if !is("nonce", expected.nonce) {
         Err("the token is from another attempt to sign in")
-    } else if time("exp").is_none_or(|at| at + SKEW <= second) {
+    } else if time("exp").is_none_or(|at| at <= second - SKEW) {
         Err("the token has expired")
-    } else if [time("iat"), time("nbf")].into_iter().flatten().any(|at| at - SKEW > second) {
+    } else if [time("iat"), time("nbf")].into_iter().flatten().any(|at| at > second + SKEW) {
         Err("the token is not valid yet; check the clocks")
     } else {
         Ok(claims)
@@ -158,6 +158,8 @@ mod tests {
         assert_eq!(check(&sign(&key, &header, &good)).unwrap()["sub"], "1");
         assert_eq!(with("aud", json!(["petrel"])), Ok(()));
         assert_eq!(with("azp", json!("petrel")), Ok(()));
+        assert_eq!(with("exp", json!(1e30)), Ok(()));
+        assert_eq!(with("iat", json!(-1e30)), Ok(()));
         for (name, value, why) in [
             ("iss", json!("https://id.example.org/"), "issuer"),
             ("aud", json!("other"), "client"),

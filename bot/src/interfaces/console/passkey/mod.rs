@@ -1,36 +1,32 @@
 //! Passkeys: people register theirs, and use them for approvals that the policy protects. Each
-//! confirmation applies to one request, one plan or question, and one session.
+//! confirmation applies to one vote on one plan or question, in one session.
 
 mod proof;
 
 use super::assets;
 use super::draw::layout::{CurrentPage, page};
-use super::draw::parts::{cluster_badge, time};
-use super::draw::{icon, layout};
+use super::draw::parts::time;
+use super::draw::{card::card, request::plan as plan_section};
 use super::form::VerifiedForm;
 use super::problem::ErrorPage;
+use super::requests::readable_card;
 use super::room::check_rate;
 use super::viewer::Viewer;
 use crate::{
     app::App,
-    cards::{
-        draw::{badge, requester, title},
-        visible,
-    },
-    commands::{
-        decide::{answer, vote},
-        people::notify_passkey,
-        reply::Reply,
-    },
+    cards::{Code, draw::plain_value, visible},
+    commands::people::notify_passkey,
 };
-use actions::gate::Ballot;
+use actions::gate::{Ballot, RunAnswer};
 use axum::extract::{Path, State};
 use axum::http::HeaderMap;
 use axum::http::header::HOST;
 use axum::response::Redirect;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jiff::Timestamp;
-use ledger::{Decision, Passkey, QuestionKind, RequestId, RequestView, RunChoice, RunQuestion, Verdict};
+use ledger::{
+    Decision, DecisionOutcome, Passkey, QuestionKind, RequestId, RequestView, RunChoice, RunQuestion, Verdict,
+};
 use maud::{Markup, html};
 use proof::PasskeyStatement;
 use reqwest::Url;
@@ -164,7 +160,10 @@ pub(super) async fn add(
     let made = statement.new_key(&add.new_key, &challenge, &console);
     let (key, counter) = made.map_err(|why| ErrorPage::Bad(why.into()))?;
     let passkey = Passkey { id: add.new_id, key, counter, added_at: Timestamp::now() };
-    app.ledger.add_passkey(&person, &viewer.actor, &passkey).await?;
+    if !app.ledger.add_passkey(&person, &viewer.actor, &passkey, count).await? {
+        let why = "This passkey is already registered, or your passkeys have changed. Reload the page.";
+        return Err(ErrorPage::Bad(why.into()));
+    }
     notify_passkey(&app, &person).await?;
     Ok(Redirect::to("/passkeys"))
 }
@@ -193,7 +192,16 @@ pub(super) async fn question(
     let (plan, digest) = (&request.plan, asked.map_or(request.digest, RunQuestion::digest).to_string());
     let types =
         asked.is_none() && matches!(&request.decision, Decision::Needs { quorum, .. } if quorum.type_cluster);
-    let badge = badge(&plan.target.cluster, &app.labels(&plan.target.cluster));
+    // The card and the digest come from the same view, so the person confirms what they read (G3).
+    let (mut shown, clicks) = readable_card(&app, &viewer, &view, Timestamp::now()).await?.ok_or(NO_SUCH)?;
+    shown.buttons.clear();
+    if let Some(RunQuestion { asks: QuestionKind::Approval { show, .. }, .. }) = asked
+        && !show.is_null()
+    {
+        // Show the whole value, because a card cuts off long texts.
+        shown.code = Some(Code::plain(plain_value(show)));
+    }
+    let lacks_diff = shown.code.as_ref().is_none_or(|code| code.text != plan.diff);
     let rest = html! {
         input type="hidden" name="digest" value=(digest);
         @if types {
@@ -203,26 +211,29 @@ pub(super) async fn question(
             p { "Step " (step + 1) " failed: " (visible::line(why)) }
             label { span { "Reason for skipping this step" } input name="reason" required; }
             button.button.primary { "Skip with your passkey" }
-        } @else if let Some(RunQuestion { asks: QuestionKind::Approval { show, .. }, .. }) = asked {
-            @if !show.is_null() { pre.code tabindex="0" { (visible::block(&crate::cards::draw::plain_value(show))) } }
+        } @else if let Some(RunQuestion { asks: QuestionKind::Approval { .. }, .. }) = asked {
             button.button.primary { "Approve the next steps with your passkey" }
         } @else {
             button.button.primary { "Approve with your passkey" }
         }
     };
-    Ok(layout::bare(
+    Ok(page(
         "Approve",
+        CurrentPage::Requests,
+        &viewer,
         html! {
-            (icon::petrel())
-            h1 { (visible::line(&title(request))) }
-            p { (cluster_badge(&badge.name, badge.production)) " requested by " (visible::line(&requester(request))) }
-            p { "Impact: " (plan.blast.words()) ", " (plan.risk) " risk" }
-            @for note in &plan.blast.notes { p.warning { strong { "Warning: " (visible::line(note)) } } }
-            @if !plan.diff.is_empty() { pre.code tabindex="0" { (visible::block(&plan.diff)) } }
-            @if known.is_empty() {
-                p { "You have no passkey yet. " a href="/passkeys" { "Add one" } ", and come back." }
-            } @else { (form(&viewer, &format!("{} {digest}", request.id), &known, None, rest)) }
-            p { a href={ "/requests/" (request.id) } { "All details" } }
+            h1 { "Approve request " code { (request.id.short()) } }
+            div {
+                (card(&shown, &clicks, None))
+                (plan_section(plan, lacks_diff))
+                section.passkey {
+                    p { "Command: " code { (visible::line(&request.ask.line)) } }
+                    @if known.is_empty() {
+                        p { "You have no passkey yet. " a href="/passkeys" { "Add one" } ", and come back." }
+                    } @else { (form(&viewer, &format!("{} {digest}", request.id), &known, None, rest)) }
+                    p { a href={ "/requests/" (request.id) } { "All details" } }
+                }
+            }
         },
     ))
 }
@@ -246,31 +257,34 @@ pub(super) async fn approve(
     check_rate(&app, &viewer, "")?;
     let view = readable(&app, &viewer, &id).await?;
     let request = view.request.id;
-    let digest =
+    let digest: ledger::Digest =
         form.digest.parse().map_err(|_| ErrorPage::Bad("The form is invalid. Reload the page.".into()))?;
     let challenge = challenge(&viewer, &format!("{request} {}", form.digest));
     check(&app, &viewer, &form.used, &challenge, &console(&app, &headers)?).await?;
-    app.ledger.confirm_with_passkey(request, &viewer.who().person, &digest).await?;
     let now = Timestamp::now();
     // Check whether the viewer can still read the request after answering. Somebody who could read
     // it only as an approver of the run's question loses access.
     let keeps_access = app.may_read(&viewer.who(), &crate::access::guard::Guard::request(&view.request), now);
-    let reply = if let Some((_, choice)) = protected(&view) {
+    let outcome = if let Some((_, choice)) = protected(&view) {
         let why = form.reason.as_deref().filter(|why| !why.trim().is_empty());
-        answer(&app, &viewer.actor, request, choice, Some(digest), why, now).await?
+        let answer = RunAnswer { request, actor: &viewer.actor, choice, question: Some(digest), why };
+        app.gate.answer_with_passkey(answer, Some(digest), now).await?
     } else {
         let ballot = Ballot {
             request,
-            actor: viewer.actor,
+            actor: viewer.actor.clone(),
             verdict: Verdict::Approve,
             digest: Some(form.digest),
             reason: None,
             typed: form.typed,
         };
-        vote(&app, &ballot, now).await?
+        app.gate.vote_with_passkey(&ballot, Some(digest), now).await?
     };
-    match reply {
-        Reply::Refused(refusal) => Err(ErrorPage::Bad(refusal.to_string())),
+    match outcome {
+        DecisionOutcome::Refused(refusal) => {
+            let refusal = app.refusal_for(&viewer.actor, request, refusal, now).await?;
+            Err(ErrorPage::Bad(refusal.to_string()))
+        }
         _ if keeps_access => Ok(Redirect::to(&format!("/requests/{request}"))),
         _ => Ok(Redirect::to("/")),
     }
