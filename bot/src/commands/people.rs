@@ -101,6 +101,13 @@ pub async fn invalidate_all_codes(
     invalidate_codes(app, actor, line, now).await
 }
 
+/// Whether a message that is no command may contain a code. Plain words, such as "what does this",
+/// count only if the text also says "link". So ordinary talk causes no work in the database.
+pub fn may_contain_code(text: &str) -> bool {
+    let says_link = text.to_ascii_lowercase().contains("link");
+    possible_codes(text).iter().any(|code| says_link || !code.bytes().all(|b| b.is_ascii_alphabetic()))
+}
+
 /// Returns what could be a code: with its dashes, without them, or with other separators.
 fn possible_codes(line: &str) -> Vec<String> {
     let words: Vec<&str> =

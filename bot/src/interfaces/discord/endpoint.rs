@@ -12,12 +12,9 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Json, Router};
 use jiff::Timestamp;
-use std::time::Duration;
 
 /// Maximum size of a body in bytes. Typical interactions have a few kilobytes.
 const BODY: usize = 256 * 1024;
-/// Discord expects a response within three seconds, including the time on the network.
-const RECEIVE_TIMEOUT: Duration = Duration::from_millis(2_800);
 
 pub fn router() -> Router<App> {
     Router::new().route("/discord/interactions", post(receive_interaction)).layer(DefaultBodyLimit::max(BODY))
@@ -44,9 +41,8 @@ async fn receive_interaction(State(app): State<App>, headers: HeaderMap, body: B
         }
     };
     let id = interaction.id.clone();
-    let received = tokio::time::timeout(RECEIVE_TIMEOUT, receive::receive(&app, interaction, now)).await;
-    match received {
-        Ok(Ok(received)) => {
+    match receive::receive(&app, interaction, now).await {
+        Ok(received) => {
             if let Some(inbound) = received.then {
                 inbox::spawn(&app, inbound);
             }
@@ -57,15 +53,8 @@ async fn receive_interaction(State(app): State<App>, headers: HeaderMap, body: B
             Json(received.response).into_response()
         }
         // After an HTTP error, Discord tells the person that the interaction failed.
-        Ok(Err(error)) => {
+        Err(error) => {
             tracing::warn!(%error, interaction.id = id, "cannot store an interaction");
-            StatusCode::SERVICE_UNAVAILABLE.into_response()
-        }
-        Err(_) => {
-            tracing::warn!(
-                interaction.id = id,
-                "timed out storing a Discord command or click; Discord shows it as failed"
-            );
             StatusCode::SERVICE_UNAVAILABLE.into_response()
         }
     }

@@ -2,18 +2,18 @@
 //! keeps the slash command registered.
 
 use super::client::Discord;
-use super::interaction::{self, DiscordPayload, Sender};
+use super::interaction::{self, DiscordPayload};
 use super::message::{self, UserMessage};
 use super::pending::UnstoredEvents;
 use super::receive::{self, InteractionOutcome};
 use super::rest::Failed;
 use super::session::SessionState;
-use super::{command, gateway, snowflake, thread};
+use super::{command, gateway, response, snowflake, thread};
 use crate::commands::{files, people};
-use crate::{cards::draw, workers::inbox};
+use crate::{app::App, cards::draw, workers::inbox};
 use futures::future::join_all;
 use jiff::Timestamp;
-use ledger::{Arrival, ChatEvent, ClaimedEvent, GatewaySession, Lease};
+use ledger::{Arrival, ClaimedEvent, GatewaySession, Lease};
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -34,10 +34,9 @@ const TRUSTED: Duration = Duration::from_secs(5);
 /// Minimum time between two writes of the gateway session to the database. After a crash, Discord
 /// repeats the events since the last write, and the inbox drops the duplicates.
 const STORE_EVERY: Duration = Duration::from_millis(500);
-/// Discord expects the initial response within three seconds, including the time on the network.
-const RECEIVE_TIMEOUT: Duration = Duration::from_millis(2_600);
-/// Maximum number of attempts to store a message.
-const ATTEMPTS: u32 = 6;
+/// How long Petrel tries to store a message.
+const RETRY_FOR: Duration = Duration::from_secs(5 * 60);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Listens to the gateway whenever this replica holds the lease. Resumes the session of the
 /// previous holder.
@@ -206,7 +205,10 @@ impl gateway::Listener for GatewayListener {
                     drop(pending);
                 });
             }
-            "MESSAGE_CREATE" => {
+            // Discord also updates a message to add a preview. That must not invalidate the code of
+            // a link command.
+            "MESSAGE_UPDATE" if data["edited_timestamp"].is_null() => {}
+            "MESSAGE_CREATE" | "MESSAGE_UPDATE" => {
                 if let Some(written) = message::read(data, &self.bot()) {
                     let (discord, pending) = (self.discord.clone(), self.pending.begin(seq));
                     tokio::spawn(async move {
@@ -227,19 +229,10 @@ async fn on_interaction(discord: &Discord, data: Value) {
         Err(error) => return tracing::warn!(%error, "cannot read an event from Discord"),
     };
     let (id, token) = (interaction.id.clone(), interaction.token.clone());
-    let receive = receive::receive(&discord.app, interaction, Timestamp::now());
-    // Without a response, Discord tells the person that the interaction failed.
-    let received = match tokio::time::timeout(RECEIVE_TIMEOUT, receive).await {
-        Ok(Ok(received)) => received,
-        Ok(Err(error)) => {
-            return tracing::warn!(%error, interaction.id = id, "cannot store an interaction");
-        }
-        Err(_) => {
-            return tracing::warn!(
-                interaction.id = id,
-                "timed out storing a Discord command or click; Discord shows it as failed"
-            );
-        }
+    let received = match receive::receive(&discord.app, interaction, Timestamp::now()).await {
+        Ok(received) => received,
+        // Without a response, Discord tells the person that the interaction failed.
+        Err(error) => return tracing::warn!(%error, interaction.id = id, "cannot store an interaction"),
     };
     let InteractionOutcome { response, then, answered, is_repeated } = received;
     // Only the replica that received the event first responds.
@@ -272,45 +265,92 @@ async fn respond(discord: &Discord, id: &str, token: &str, response: &Value) -> 
 }
 
 async fn on_message(discord: &Discord, written: UserMessage) {
-    let app = &discord.app;
-    let UserMessage { id, from, text, files } = written;
-    let event = files::event(text, files);
-    let mut delay = Duration::from_millis(200);
-    for _ in 0..ATTEMPTS {
-        match store_message(discord, &id, &from, &event).await {
+    let (app, started) = (&discord.app, Instant::now());
+    loop {
+        let error = match store_message(discord, &written).await {
             Ok(Some(inbound)) => return inbox::spawn(app, inbound),
             Ok(None) => return,
-            Err(error) => {
-                tracing::warn!(%error, message.id = id, "cannot store a message; retrying")
-            }
+            Err(error) => error,
+        };
+        tracing::warn!(%error, message.id = written.id, "cannot store a message");
+        let failed = error.downcast_ref::<Failed>();
+        let Some(delay) = retry_delay(started.elapsed(), failed) else { break };
+        if failed.is_some() && delay == MAX_RETRY_DELAY {
+            let text = "Discord has a problem, and Petrel keeps trying. Do not send the command again.";
+            tell_author(app, &written, "delayed", text).await;
         }
-        wait(discord, delay).await;
-        delay *= 3;
+        // Keep waiting during a shutdown. The event then stays pending, so the next replica gets it.
+        tokio::time::sleep(delay).await;
     }
-    tracing::error!(message.id = id, "a message could not be stored and is lost; its author gets no answer");
+    tracing::error!(message.id = written.id, "gave up on a message that could not be stored");
+    if written.is_command {
+        let text = "Petrel gave up. Its log says why. Check `requests --by me` before you try again.";
+        tell_author(app, &written, "lost", text).await;
+    }
 }
 
-/// Stores a message in the inbox. Returns `None` if the inbox already contains it, or if its thread
-/// takes no commands.
-async fn store_message(
-    discord: &Discord,
-    id: &str,
-    from: &Sender,
-    event: &ChatEvent,
-) -> anyhow::Result<Option<ClaimedEvent>> {
+/// Returns the delay before the next attempt to store a message, or `None` to give up. `failed` is
+/// the error of the last attempt, if it came from Discord.
+fn retry_delay(elapsed: Duration, failed: Option<&Failed>) -> Option<Duration> {
+    let is_permanent = matches!(failed, Some(Failed::Refused { status: 403 | 404, .. }));
+    let delay = elapsed.clamp(Duration::from_millis(200), MAX_RETRY_DELAY);
+    (elapsed < RETRY_FOR && !is_permanent).then_some(delay)
+}
+
+/// Tells the author of a message privately what happened to it, once for each `state`.
+async fn tell_author(app: &App, written: &UserMessage, state: &str, text: &str) {
+    let (key, room) = (format!("discord:{}:{state}", written.id), written.from.room_id());
+    let card = draw::json(&response::hint(&format!("Your command is {state}"), text));
+    let posted = match receive::actor(app, &written.from).await {
+        Ok(actor) => app.ledger.post(&key, &room, Some(&actor), &card).await,
+        Err(error) => Err(error),
+    };
+    if let Err(error) = posted {
+        tracing::warn!(%error, message.id = written.id, "cannot notify the author of a message");
+    }
+}
+
+/// Stores a message in the inbox. Returns `None` if the inbox already contains it, if it is no
+/// command, or if its thread takes no commands.
+async fn store_message(discord: &Discord, written: &UserMessage) -> anyhow::Result<Option<ClaimedEvent>> {
+    let UserMessage { id, from, text, .. } = written;
     let (app, key, room) = (&discord.app, format!("discord:{id}"), from.room_id());
+    if !written.is_command {
+        receive::invalidate_codes(app, from, text).await?;
+        return Ok(None);
+    }
     let actor = receive::actor(app, from).await?;
     // Check whether the thread takes commands only for known people, so that strangers cause no
     // calls to Discord. The inbox refuses their commands anyway.
     let is_known = app.gate.who(&actor).await?.is_some();
-    if is_known && thread::is_closed_for_message(discord, from).await? {
-        if let ChatEvent::Line { text } | ChatEvent::Files { text, .. } = event {
-            people::invalidate_all_codes(app, &actor, text, Timestamp::now()).await?;
-        }
+    let is_closed = if is_known { thread::is_closed_for_message(discord, from).await } else { Ok(false) };
+    // Invalidate codes also if Discord fails, because the channel can read them during the retries.
+    if is_closed != Ok(false) {
+        people::invalidate_all_codes(app, &actor, text, Timestamp::now()).await?;
+    }
+    if is_closed? {
         app.ledger.post(&key, &room, None, &draw::json(&thread::refusal())).await?;
         return Ok(None);
     }
+    let event = files::event(text.clone(), written.files.clone());
     let sent_at = snowflake::created_at(id);
-    let arrival = Arrival { key, actor, room, event: event.clone(), reply_to: None, sent_at };
+    let arrival = Arrival { key, actor, room, event, reply_to: None, sent_at };
     Ok(app.ledger.receive(&arrival, &app.worker, inbox::LEASE, Timestamp::now()).await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_is_retried_every_few_seconds_until_the_failure_is_permanent() {
+        let delay = |seconds: u64, status: u16| {
+            let failed =
+                Failed::Refused { what: "", status, code: 0, webhook: false, message: String::new() };
+            retry_delay(Duration::from_secs(seconds), Some(&failed))
+        };
+        assert_eq!(delay(35, 503), Some(MAX_RETRY_DELAY));
+        assert_eq!(delay(300, 503), None);
+        assert_eq!(delay(0, 404), None);
+    }
 }

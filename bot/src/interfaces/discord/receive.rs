@@ -12,13 +12,18 @@ use super::{choices, command, snowflake, thread};
 use crate::app::App;
 use crate::cards::Card;
 use crate::commands::line::{self, ExpectedAudience};
+use crate::commands::people;
 use crate::config::discord::DIRECT;
 use crate::workers::inbox::{self, InboxOutcome};
 use jiff::Timestamp;
 use ledger::{Actor, Arrival, ChatEvent, ClaimedEvent, LedgerError};
 use serde_json::Value;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use tokio::sync::oneshot;
 
+/// Discord expects the initial response within three seconds, including the time on the network.
+const RECEIVE_TIMEOUT: Duration = Duration::from_millis(2_600);
 /// Maximum time to compute an immediate answer. After this time, Petrel only acknowledges the event
 /// and answers later.
 const HANDLE_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -62,16 +67,85 @@ pub async fn actor(app: &App, from: &Sender) -> Result<Actor, LedgerError> {
     Ok(candidates.into_iter().next().unwrap_or_else(|| unreachable!("valid ids make an actor")))
 }
 
-/// Stores an interaction and returns the response. If this fails, the caller must not acknowledge
-/// the interaction.
+/// Invalidates the link codes in a text that does not run as a command.
+pub async fn invalidate_codes(app: &App, from: &Sender, text: &str) -> Result<(), LedgerError> {
+    if people::may_contain_code(text) {
+        let actor = actor(app, from).await?;
+        people::invalidate_all_codes(app, &actor, text, Timestamp::now()).await?;
+    }
+    Ok(())
+}
+
+/// Stores an interaction and returns the response within [`RECEIVE_TIMEOUT`]. If the database is
+/// slower, the response says so, and a task still stores and handles the interaction. After an
+/// error, the caller must not acknowledge the interaction.
 pub async fn receive(
     app: &App,
     interaction: Interaction,
     now: Timestamp,
 ) -> Result<InteractionOutcome, LedgerError> {
+    let chosen = Arc::new(OnceLock::<Acknowledged>::new());
+    if matches!(interaction.used, InteractionSource::Completion(_)) {
+        let completed = tokio::time::timeout(RECEIVE_TIMEOUT, process(app, interaction, &chosen, now)).await;
+        return completed.unwrap_or(Ok(InteractionOutcome::only(response::choices(Vec::new()))));
+    }
+    let id = interaction.id.clone();
+    let (sender, mut receiver) = oneshot::channel();
+    // Use a task, because an insert can commit even if its future is dropped.
+    tokio::spawn({
+        let (app, chosen) = (app.clone(), chosen.clone());
+        async move {
+            let received = process(&app, interaction, &chosen, now).await;
+            if let Err(late) = sender.send(received) {
+                finish_late(&app, late).await;
+            }
+        }
+    });
+    if let Ok(Ok(received)) = tokio::time::timeout(RECEIVE_TIMEOUT, &mut receiver).await {
+        return received;
+    }
+    // The task may have finished since the timeout.
+    receiver.close();
+    if let Ok(received) = receiver.try_recv() {
+        return received;
+    }
+    tracing::warn!(interaction.id = id, "the database is too slow to store an event from Discord");
+    let text = "Your command may or may not have arrived. Wait for an answer here before you try again.";
+    let card = response::hint("Petrel's database is slow", text);
+    let address = |path: &str| app.config.address(path);
+    Ok(InteractionOutcome::only(match *chosen.get_or_init(|| Acknowledged::Silent) {
+        // The answer for the room will replace this response, so the room must see it.
+        Acknowledged::Public => response::public(&card, &address),
+        Acknowledged::Private | Acknowledged::Silent => response::private(&card, &address),
+    }))
+}
+
+/// Does the remaining work for an interaction that was too slow for the initial response.
+async fn finish_late(app: &App, received: Result<InteractionOutcome, LedgerError>) {
+    match received {
+        Ok(InteractionOutcome { then: Some(inbound), .. }) => inbox::spawn(app, inbound),
+        Ok(InteractionOutcome { answered: Some((inbound, card)), .. }) => {
+            inbox::finish(app, &inbound, Some(&card)).await;
+        }
+        Ok(_) => {}
+        Err(error) => tracing::warn!(%error, "cannot store an interaction"),
+    }
+}
+
+/// Like [`receive`] without a time limit. This function or the timeout sets `chosen`, whichever is
+/// first. So the stored reply address always matches the initial response.
+async fn process(
+    app: &App,
+    interaction: Interaction,
+    chosen: &OnceLock<Acknowledged>,
+    now: Timestamp,
+) -> Result<InteractionOutcome, LedgerError> {
     let Interaction { id, token, from, parent, used } = interaction;
     let address = |path: &str| app.config.address(path);
     if !matches!(used, InteractionSource::Completion(_)) && thread::is_closed(&app.config, &from, &parent) {
+        if let InteractionSource::Command(options) = &used {
+            invalidate_codes(app, &from, &command::line(options)).await?;
+        }
         return Ok(InteractionOutcome::only(response::private(&thread::refusal(), &address)));
     }
     let (room, actor) = (from.room_id(), actor(app, &from).await?);
@@ -100,6 +174,7 @@ pub async fn receive(
         },
         _ => (Acknowledged::Silent, true),
     };
+    let acknowledged = *chosen.get_or_init(|| acknowledged);
     let reply_to = Some(DiscordReplyTarget { acknowledged, token }.encode());
     let sent_at = snowflake::created_at(&id);
     let arrival = Arrival { key: format!("discord:{id}"), actor, room, event, reply_to, sent_at };

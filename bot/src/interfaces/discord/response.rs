@@ -78,6 +78,11 @@ pub fn private(card: &Card, address: &dyn Fn(&str) -> String) -> Value {
     json!({ "type": 4, "data": ephemeral(draw::message(card, address)) })
 }
 
+/// Returns a response with a message that everybody in the channel sees (type 4).
+pub fn public(card: &Card, address: &dyn Fn(&str) -> String) -> Value {
+    json!({ "type": 4, "data": draw::message(card, address) })
+}
+
 /// Marks a message as visible only to the person who used the command or button.
 pub fn ephemeral(mut message: Value) -> Value {
     message["flags"] = json!(MessageFlags::EPHEMERAL.bits());

@@ -8,7 +8,7 @@ use super::interaction::{INPUT, interaction};
 use super::payload::{self, SlashCommand};
 use super::received::{ConfirmationForm, ParsedPayload};
 use super::reply::SlackReplyTarget;
-use crate::{app::App, interfaces::button::ButtonPayload, workers::inbox};
+use crate::{app::App, commands::people, interfaces::button::ButtonPayload, workers::inbox};
 use jiff::Timestamp;
 use ledger::{Arrival, ChatEvent};
 use serde_json::{Value, json};
@@ -108,6 +108,15 @@ impl Receiver {
                 self.tell(url, why);
                 Acknowledgement::Ack
             }
+            Ok(ParsedPayload::ExposedCodes { actor, text }) => {
+                let invalidate = people::invalidate_all_codes(&self.app, &actor, &text, Timestamp::now());
+                let outcome = tokio::time::timeout(STORE_TIMEOUT, invalidate).await;
+                if matches!(outcome, Ok(Ok(()))) {
+                    return Acknowledgement::Ack;
+                }
+                tracing::warn!(%actor, ?outcome, "cannot invalidate the link codes in a message from Slack");
+                Acknowledgement::SendAgain
+            }
             Ok(ParsedPayload::Ignored(why)) => {
                 tracing::debug!(slack.kind = kind, why, "ignored an event from Slack");
                 Acknowledgement::Ack
@@ -134,20 +143,10 @@ impl Receiver {
     }
 
     async fn store(&self, arrival: &Arrival, within: Duration) -> IsStored {
-        let receive = self.app.ledger.receive(arrival, &self.app.worker, inbox::LEASE, Timestamp::now());
-        match tokio::time::timeout(within, receive).await {
-            Ok(Ok(Some(inbound))) => {
-                inbox::spawn(&self.app, inbound);
-                IsStored::Yes
-            }
-            Ok(Ok(None)) => {
-                tracing::info!(inbox.key = arrival.key, "ignored an event that Slack has repeated");
-                IsStored::Yes
-            }
-            Ok(Err(error)) => {
-                tracing::warn!(inbox.key = arrival.key, %error, "cannot store an event from Slack");
-                IsStored::No
-            }
+        // Use a task, because an insert can commit even if its future is dropped.
+        let task = tokio::spawn(store_and_handle(self.app.clone(), arrival.clone()));
+        match tokio::time::timeout(within, task).await {
+            Ok(stored) => stored.unwrap_or(IsStored::Unsure),
             Err(_) => {
                 tracing::warn!(
                     inbox.key = arrival.key,
@@ -188,6 +187,18 @@ impl Receiver {
         let api = self.api.clone();
         tokio::spawn(async move { tell(&api, url, &why).await });
     }
+}
+
+async fn store_and_handle(app: App, arrival: Arrival) -> IsStored {
+    match app.ledger.receive(&arrival, &app.worker, inbox::LEASE, Timestamp::now()).await {
+        Ok(Some(inbound)) => inbox::spawn(&app, inbound),
+        Ok(None) => tracing::info!(inbox.key = arrival.key, "ignored an event that Slack has repeated"),
+        Err(error) => {
+            tracing::warn!(inbox.key = arrival.key, %error, "cannot store an event from Slack");
+            return IsStored::No;
+        }
+    }
+    IsStored::Yes
 }
 
 /// Returns a response that keeps the form open with its input and shows the error `why`.

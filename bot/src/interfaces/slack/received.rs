@@ -15,6 +15,8 @@ pub enum ParsedPayload {
     Challenge(String),
     /// The click is invalid. The receiver tells the person the reason at the `response_url`.
     Rejected { url: Option<String>, why: String },
+    /// The text is no command, but may contain link codes. The receiver invalidates them.
+    ExposedCodes { actor: Actor, text: String },
     /// Petrel ignores the payload for this reason.
     Ignored(&'static str),
 }
@@ -59,6 +61,10 @@ pub fn room_id(team: &str, channel: &str) -> Result<RoomId, InvalidPayload> {
     Ok(RoomId(format!("slack:{}:{}", id(team)?, id(channel)?)))
 }
 
+pub fn actor(team: &str, user: &str) -> Result<Actor, InvalidPayload> {
+    format!("slack:{}:{}", id(team)?, id(user)?).parse().map_err(InvalidPayload::new)
+}
+
 /// Converts an event for the inbox. `key` must be the same if Slack repeats the event.
 pub fn arrival(
     key: String,
@@ -67,7 +73,7 @@ pub fn arrival(
     event: ChatEvent,
     url: Option<String>,
 ) -> Result<ParsedPayload, InvalidPayload> {
-    let actor: Actor = format!("slack:{}:{}", id(team)?, id(user)?).parse().map_err(InvalidPayload::new)?;
+    let actor = actor(team, user)?;
     let reply_to = Some(SlackReplyTarget { user: user.to_string(), url }.encode());
     if key.len() > 300 || key.contains(|c: char| !c.is_ascii_graphic()) {
         return Err(InvalidPayload::new("the event's id is too long, or is not printable ASCII"));

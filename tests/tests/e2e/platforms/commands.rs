@@ -1,5 +1,6 @@
 //! Tests the ways to enter a command: in a thread, in a direct message and with completion.
 
+use super::slack_sockets::InboxLock;
 use super::{over_connections, start_environment, text_option};
 use serde_json::{Value, json};
 use tests::environment::{Environment, EnvironmentOptions, STRANGER};
@@ -31,6 +32,33 @@ async fn a_discord_thread_does_not_bypass_the_commands_of_its_channel() {
     for late in direct_answers(&env, STRANGER, &link).await {
         assert!(late.contains("The code is not valid"), "the thread has seen the code: {late}");
     }
+}
+
+#[tokio::test]
+async fn a_command_that_is_stored_late_gets_a_warning_and_then_its_answer() {
+    let mut options = over_connections();
+    // Allow for a busy machine.
+    options.discord_rules.respond *= 3;
+    let env = start_environment(options).await;
+    let (ann, ops) = (discord::account("ann"), discord::channel_id("ops"));
+    let (slack_ann, slack_ops) = (slack::account("ann"), slack::channel_id("ops"));
+    let discord_shows =
+        |text: &str| env.discord().seen_by(&ann, &ops).iter().any(|seen| seen.content.read().contains(text));
+
+    let inbox = InboxLock::acquire(&env).await;
+    tokio::join!(
+        env.discord().command(&ann, &ops, "petrel", json!([text_option("command", "whoami")])),
+        env.slack().command(&slack_ann, &slack_ops, "whoami"),
+    );
+    assert!(discord_shows("may or may not have arrived"), "{}", env.logs());
+    inbox.release().await;
+
+    wait::until_true("both answers", || {
+        let in_slack = env.slack().seen_by(&slack_ann, &slack_ops);
+        discord_shows("You are ann")
+            && in_slack.iter().any(|seen| seen.content.read().contains("You are ann"))
+    })
+    .await;
 }
 
 #[tokio::test]

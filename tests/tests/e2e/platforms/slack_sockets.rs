@@ -64,13 +64,13 @@ fn spawn_command(slack: Slack) -> JoinHandle<Outcome> {
 }
 
 /// A lock that keeps Petrel from storing commands, and so from acknowledging them.
-struct InboxLock {
+pub struct InboxLock {
     database: PgPool,
     transaction: Transaction<'static, Postgres>,
 }
 
 impl InboxLock {
-    async fn acquire(env: &Environment) -> InboxLock {
+    pub async fn acquire(env: &Environment) -> InboxLock {
         // Connect with Petrel's own database role, because other roles cannot see its statements.
         let url = env.owner_url.replace("petrel_owner@", "petrel@");
         let database = PgPool::connect(&url).await.expect("the database");
@@ -92,7 +92,7 @@ impl InboxLock {
         .await;
     }
 
-    async fn release(self) {
+    pub async fn release(self) {
         self.transaction.rollback().await.expect("the end of the lock");
     }
 }
