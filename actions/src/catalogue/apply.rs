@@ -152,6 +152,9 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         loss::warn(object, before, after, &mut blast);
         add_rollout_impact(&context, change, &mut blast, &mut verify).await?;
     }
+    if changes.iter().any(|change| change.creates() && change.object.kind == "Job") {
+        blast.notes.push("Petrel does not wait for new Jobs, and does not check their results".into());
+    }
     steps.extend(unblock(&verify.conditions));
     undo.reverse();
     let new = changes.iter().filter(|change| change.creates()).count();

@@ -1,15 +1,14 @@
 //! `delete-pod` deletes one pod. Its controller creates another one.
 
-use super::prelude::*;
+use super::delete_pod_impact::PodOwner;
 use super::workload::{budgets, short_lived_volumes};
-use crate::cluster::{Cluster, ClusterError, JOBS, WriteMode};
+use super::{prelude::*, quota};
+use crate::cluster::{Cluster, ClusterError, JOBS, QUOTAS, WriteMode};
 use crate::json::{has_condition, items};
 use crate::objects::{controller, diff_removed, is_live, pods_controlled_by, pods_of, text};
 
 /// Seconds until the new pod must be ready, without the grace period of the old one.
 const WITHIN_S: u32 = 300;
-/// Limits the size of a plan. Verification waits for any further pods that are not ready.
-const MAX_UNREADY_PODS: usize = 500;
 
 pub struct DeletePod;
 
@@ -22,7 +21,7 @@ const DEFINITION: Definition = Definition {
     risk: Risk::Medium,
     rights: &[
         (&[Get, Delete], &[PODS]),
-        (&[List], &[PODS, REPLICA_SETS, DISRUPTION_BUDGETS]),
+        (&[List], &[PODS, REPLICA_SETS, DISRUPTION_BUDGETS, QUOTAS]),
         (&[Get], &[DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, REPLICA_SETS, JOBS]),
     ],
 };
@@ -53,61 +52,60 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             text(pod, "/spec/nodeName")
         )));
     }
-    let mut blast = BlastRadius { pods: 1, total_pods: 1, ..BlastRadius::default() };
-    budgets(&subject.cluster, subject.reference.namespace.as_deref())
-        .await?
-        .add_to_blast(std::slice::from_ref(pod), &mut blast);
-    let mut conditions = vec![Condition::Gone { object: subject.reference.clone() }];
-    let mut risk = Risk::Medium;
+    subject.cluster.delete(&subject.reference, None, WriteMode::DryRun).await?;
+    let grace = pod["spec"]["terminationGracePeriodSeconds"].as_u64().unwrap_or(30).min(3600) as u32;
+    let gone = Condition::Gone { object: subject.reference.clone() };
     // The notes name the pod, because a runbook shows the notes of all its steps in one list.
     let name = subject.kind_and_name();
+    let mut plan = Plan {
+        steps: vec![Step::Delete { object: subject.reference.clone(), grace_period_seconds: None }],
+        diff: diff_removed(&shown_fields(pod)),
+        blast: BlastRadius { pods: is_live(pod).into(), total_pods: 1, ..BlastRadius::default() },
+        risk: Risk::Medium,
+        verify: Verify { conditions: vec![gone], within_s: WITHIN_S + grace },
+        // Always plan again before the deletion, because the impact depends on the other pods.
+        resource_version: String::new(),
+        ..subject.blank_plan(&context, format!("delete {name}"))
+    };
+    let budgets = budgets(&subject.cluster, subject.reference.namespace.as_deref()).await?;
+    budgets.add_to_blast(std::slice::from_ref(pod), &mut plan.blast);
+    if has_condition(pod, "Ready") {
+        plan.blast.outage_warnings = budgets.warnings(std::slice::from_ref(pod));
+    }
     match owner(&subject).await? {
-        Some(workload) => {
-            let pods = count_pods(&subject, &workload, &mut blast).await?;
-            if is_job(&workload) && is_live(pod) {
-                risk = warn_about_job(&subject, &workload, &mut blast).await?;
-            }
-            conditions.extend(replacement_conditions(&subject, workload, pods, &mut blast).await);
-        }
+        Some(workload) => plan_replacement(&subject, workload, &mut plan).await?,
         None => {
-            blast.notes.push(format!("{name} has no controller, so nothing replaces it"));
-            risk = Risk::High;
+            plan.blast.warn_of_outage(format!("{name} has no controller, so nothing replaces it"));
+            plan.risk = Risk::High;
         }
     }
     for kind in short_lived_volumes(pod) {
-        blast.notes.push(format!("the data in the pod's {kind} volumes is lost"));
+        plan.blast.notes.push(format!("the data in the pod's {kind} volumes is lost"));
     }
-    subject.cluster.delete(&subject.reference, None, WriteMode::DryRun).await?;
-    let grace = pod["spec"]["terminationGracePeriodSeconds"].as_u64().unwrap_or(30).min(3600) as u32;
-    let summary = format!("delete {}", subject.kind_and_name());
-    Ok(Plan {
-        steps: vec![Step::Delete { object: subject.reference.clone(), grace_period_seconds: None }],
-        diff: diff_removed(&shown_fields(pod)),
-        blast,
-        risk,
-        verify: Verify { conditions, within_s: WITHIN_S + grace },
-        ..subject.blank_plan(&context, summary)
-    })
+    Ok(plan)
 }
 
-/// Returns the conditions that verify the pod's replacement. `pods` are the controller's current
-/// pods, or `None` if Petrel cannot read them.
-async fn replacement_conditions(
-    subject: &LiveTarget,
-    workload: ObjectRef,
-    pods: Option<Vec<Value>>,
-    blast: &mut BlastRadius,
-) -> Vec<Condition> {
-    // The controllers of pods that run to completion, such as Jobs, do not always replace them.
-    let is_task = matches!(subject.object["spec"]["restartPolicy"].as_str(), Some("Never" | "OnFailure"));
-    let Some(pods) = pods.filter(|_| !is_task) else {
+/// Adds the warnings about the pod's replacement to the plan, and the conditions that verify it.
+async fn plan_replacement(subject: &LiveTarget, workload: ObjectRef, plan: &mut Plan) -> Result<()> {
+    let pod = &subject.object;
+    let owner = count_pods(subject, &workload, &mut plan.blast).await?;
+    if is_job(&workload) && is_live(pod) {
+        plan.risk = warn_about_job(subject, &workload, &mut plan.blast).await?;
+    }
+    let Some(owner) = owner.filter(|_| expects_replacement(pod, &workload)) else {
         let ObjectRef { kind, name, .. } = workload;
-        blast.notes.push(format!("Petrel does not check whether {kind} {name} replaces a deleted pod"));
-        return Vec::new();
+        plan.blast.notes.push(format!("Petrel does not check whether {kind} {name} replaces a deleted pod"));
+        return Ok(());
     };
-    warn_about_unready_pods(&subject.object, &workload, &pods, blast);
+    let quota_warnings = quota::replacement_warnings(&subject.cluster, pod).await;
+    for warning in owner.outage_warnings(pod).into_iter().chain(quota_warnings) {
+        plan.blast.warn_of_outage(warning);
+        plan.risk = Risk::High;
+    }
+    owner.add_notes(pod, &mut plan.blast);
     if !has_known_spec(&workload) {
-        return vec![Condition::OwnsPods { owner: workload, count: pods.len() as u32 }];
+        plan.verify.conditions.push(Condition::OwnsPods { owner: workload, count: owner.pods.len() as u32 });
+        return Ok(());
     }
     if WORKLOADS.contains(&workload.kind.as_str()) {
         // Send an empty patch as a dry run, so that the cluster warns if it would refuse the
@@ -115,22 +113,18 @@ async fn replacement_conditions(
         // workload.
         let _ = subject.cluster.try_patch(&workload, PatchKind::Merge, &json!({})).await;
     }
+    plan.verify.within_s += owner.object["spec"]["minReadySeconds"].as_u64().unwrap_or(0).min(3600) as u32;
+    plan.verify.conditions.push(Condition::PodReplaced { object: workload.clone() });
     // Without a readiness probe, the new pod is ready until it crashes.
-    vec![Condition::PodReplaced { object: workload.clone() }, Condition::NotCrashLooping { object: workload }]
+    plan.verify.conditions.push(Condition::NotCrashLooping { object: workload });
+    Ok(())
 }
 
-/// Records the pods that are already not ready, if there are any besides the deleted one.
-fn warn_about_unready_pods(deleted: &Value, workload: &ObjectRef, pods: &[Value], blast: &mut BlastRadius) {
-    let uid = |pod: &Value| text(pod, "/metadata/uid");
-    let unready: Vec<String> = pods.iter().filter(|pod| !has_condition(pod, "Ready")).map(uid).collect();
-    if unready.iter().any(|one| *one != uid(deleted)) {
-        let ObjectRef { kind, name, .. } = workload;
-        let (ready, all) = (pods.len() - unready.len(), pods.len());
-        blast.notes.push(format!(
-            "{kind} {name} has only {ready} of {all} pods ready; Petrel does not wait for the others"
-        ));
-        blast.unready_pods = unready.into_iter().take(MAX_UNREADY_PODS).collect();
-    }
+/// Controllers do not always replace a pod that runs to completion, such as that of a Job. An
+/// operator may already have replaced a pod that has ended.
+fn expects_replacement(pod: &Value, controller: &ObjectRef) -> bool {
+    let is_task = matches!(pod["spec"]["restartPolicy"].as_str(), Some("Never" | "OnFailure"));
+    !is_task && (is_live(pod) || has_known_spec(controller))
 }
 
 /// Returns true for the built-in workloads and ReplicaSets. Operators can use the same kind names.
@@ -222,16 +216,16 @@ fn retries_left(job: &Value) -> Option<u64> {
     Some(job["spec"]["backoffLimit"].as_u64()?.saturating_sub(failures))
 }
 
-/// Returns the workload's pods, and adds their number to the blast radius. Returns `None` if the
+/// Reads the workload, and adds its number of pods to the blast radius. Returns `None` if the
 /// workload no longer exists, or if Petrel lacks a right.
 async fn count_pods(
     subject: &LiveTarget,
     workload: &ObjectRef,
     blast: &mut BlastRadius,
-) -> Result<Option<Vec<Value>>, ClusterError> {
+) -> Result<Option<PodOwner>, ClusterError> {
     let ObjectRef { kind, name, .. } = workload;
-    let mut pods = match list_pods(&subject.cluster, workload).await {
-        Ok(pods) => pods,
+    let owner = match read_owner(&subject.cluster, workload).await {
+        Ok(owner) => owner,
         Err(ClusterError::NotFound { .. }) => {
             blast.notes.push(format!("{kind} {name} no longer exists"));
             return Ok(None);
@@ -242,20 +236,22 @@ async fn count_pods(
         }
         Err(error) => return Err(error),
     };
-    pods.retain(|pod| pod["metadata"]["deletionTimestamp"].is_null());
-    blast.total_pods = pods.len().max(1) as u32;
-    if pods.len() == 1 && is_live(&subject.object) {
-        blast.notes.push(format!("{} is the only pod of {kind} {name}", subject.kind_and_name()));
+    blast.total_pods = owner.pods.len().max(1) as u32;
+    if owner.pods.len() == 1 && is_live(&subject.object) {
+        blast.warn_of_outage(format!("{} is the only pod of {kind} {name}", subject.kind_and_name()));
     }
-    Ok(Some(pods))
+    Ok(Some(owner))
 }
 
-async fn list_pods(cluster: &Cluster, workload: &ObjectRef) -> Result<Vec<Value>, ClusterError> {
-    if has_known_spec(workload) || is_job(workload) {
-        pods_of(cluster, workload, &cluster.get(workload).await?).await
+async fn read_owner(cluster: &Cluster, workload: &ObjectRef) -> Result<PodOwner, ClusterError> {
+    let (mut pods, object) = if has_known_spec(workload) || is_job(workload) {
+        let object = cluster.get(workload).await?;
+        (pods_of(cluster, workload, &object).await?, object)
     } else {
-        pods_controlled_by(cluster, workload).await
-    }
+        (pods_controlled_by(cluster, workload).await?, Value::Null)
+    };
+    pods.retain(|pod| pod["metadata"]["deletionTimestamp"].is_null());
+    Ok(PodOwner { reference: workload.clone(), object, pods })
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ pub(crate) mod change;
 mod config_set;
 mod definition;
 mod delete_pod;
+mod delete_pod_impact;
 mod draft;
 mod drain;
 mod drill;

@@ -15,6 +15,29 @@ pub async fn shortages(cluster: &Cluster, workload: &Value, pod_spec: &Value, ad
     quotas_of(cluster, workload).await.iter().filter_map(|quota| shortage(quota, pod_spec, added)).collect()
 }
 
+/// Returns a warning for each quota that is already exceeded, and so refuses to replace a pod.
+pub async fn replacement_warnings(cluster: &Cluster, pod: &Value) -> Vec<String> {
+    let quotas = quotas_of(cluster, pod).await;
+    let warning = |quota: &Value| {
+        format!("quota {} is exceeded, so Kubernetes may refuse the new pod", text(quota, "/metadata/name"))
+    };
+    quotas.iter().filter(|quota| is_exceeded(quota, &pod["spec"])).map(warning).collect()
+}
+
+/// Returns true if a resource that the pod uses is above its limit in the quota.
+fn is_exceeded(quota: &Value, pod_spec: &Value) -> bool {
+    let mut limits = quota["status"]["hard"].as_object().into_iter().flatten();
+    !has_scopes(quota)
+        && limits.any(|(name, hard)| {
+            usage(pod_spec, name, 1).is_some() && amount(&quota["status"]["used"][name]) > amount(hard)
+        })
+}
+
+/// A quota with scopes counts only some pods, so it may not apply to the new ones.
+fn has_scopes(quota: &Value) -> bool {
+    quota["spec"]["scopes"].is_array() || quota["spec"]["scopeSelector"].is_object()
+}
+
 async fn quotas_of(cluster: &Cluster, workload: &Value) -> Vec<Value> {
     let namespace = workload["metadata"]["namespace"].as_str();
     cluster.list("v1", "ResourceQuota", namespace, None, None, MAX_QUOTAS).await.unwrap_or_default()
@@ -83,8 +106,7 @@ fn describe_shortage(
     adjective: &str,
     need: impl Fn(&str) -> Option<i128>,
 ) -> Option<String> {
-    // A quota with scopes counts only some pods, so it may not apply to the new ones.
-    if quota["spec"]["scopes"].is_array() || quota["spec"]["scopeSelector"].is_object() {
+    if has_scopes(quota) {
         return None;
     }
     let room_in = |name: &str| {
@@ -102,6 +124,13 @@ fn describe_shortage(
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_full_quota_allows_a_replacement_but_an_exceeded_one_does_not() {
+        let quota = |used: &str| json!({"status": {"hard": {"pods": "2"}, "used": {"pods": used}}});
+        assert!(!is_exceeded(&quota("2"), &json!({})));
+        assert!(is_exceeded(&quota("3"), &json!({})));
+    }
 
     #[test]
     fn a_quota_without_room_is_named_with_its_scarcest_resource() {

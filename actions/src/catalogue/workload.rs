@@ -296,13 +296,18 @@ impl DisruptionBudgets {
     pub fn add_to_blast(&self, pods: &[Value], blast: &mut BlastRadius) {
         blast.notes.extend(self.0.unknown.clone());
         for (name, allowed) in self.of(pods) {
-            if allowed == 0 {
-                blast.notes.push(format!(
-                    "disruption budget {name} allows no disruption now, but this action ignores budgets"
-                ));
-            }
             blast.budgets.push(format!("{name} ({allowed} more)"));
         }
+        blast.notes.extend(self.warnings(pods));
+    }
+
+    /// Returns a warning for each budget of these pods that allows no disruption.
+    pub fn warnings(&self, pods: &[Value]) -> Vec<String> {
+        let spent = self.of(pods).filter(|(_, allowed)| *allowed == 0);
+        let warning = |(name, _): (String, u64)| {
+            format!("disruption budget {name} allows no disruption now, but this action ignores budgets")
+        };
+        spent.map(warning).collect()
     }
 
     /// Adds a note about budgets that block evictions.

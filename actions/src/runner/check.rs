@@ -4,7 +4,7 @@
 use super::attempt::{Attempt, is_transient};
 use super::condition::{self, ConditionState, object_of};
 use super::deadline::RolloutWork;
-use super::effect::RolloutControls;
+use super::effect::{RolloutControls, is_terminating};
 use super::halt::FirstControls;
 use super::pods::Sightings;
 use super::replacement::{ExpectedPods, is_one_of};
@@ -273,7 +273,7 @@ impl<'a> Verifier<'a> {
         self.attempt.why_halted(object, seen, &self.first_controls).map(Interference::Halted)
     }
 
-    /// Checks the pods for each condition `NotCrashLooping`. If all other conditions hold, the pods
+    /// Checks the pods for `NotCrashLooping` and `OwnsPods`. If all other conditions hold, the pods
     /// must also keep running for the configured time.
     async fn check_pods(
         &mut self,
@@ -286,14 +286,39 @@ impl<'a> Verifier<'a> {
             Some(self.attempt.runner.config.stable_for).filter(|time| all_hold && !time.is_zero());
         let mut worst = ConditionVerdict::new(ConditionState::Holds);
         for condition in self.conditions {
-            let Condition::NotCrashLooping { object } = condition else { continue };
-            if let Some(Ok(Some(workload))) = objects.get(object)
-                && condition::evaluate(condition, Some(workload), None) == ConditionState::Holds
-            {
-                worst = worst.worse(self.check_newest_pods(object, workload, stable_for, elapsed).await);
-            }
+            let verdict = match condition {
+                Condition::OwnsPods { owner, .. } => {
+                    match pods_controlled_by(&self.attempt.cluster, owner).await {
+                        Ok(pods) => self.check_after_deletion(&pods, stable_for, elapsed),
+                        Err(error) => ConditionVerdict::cannot_list("pods", &error),
+                    }
+                }
+                Condition::NotCrashLooping { object } => match objects.get(object) {
+                    Some(Ok(Some(workload)))
+                        if condition::evaluate(condition, Some(workload), None) == ConditionState::Holds =>
+                    {
+                        self.check_newest_pods(object, workload, stable_for, elapsed).await
+                    }
+                    _ => continue,
+                },
+                _ => continue,
+            };
+            worst = worst.worse(verdict);
         }
         worst
+    }
+
+    /// Checks the pods of all revisions, because the replacement of a pod can have an old one.
+    fn check_after_deletion(
+        &mut self,
+        pods: &[Value],
+        stable_for: Option<Duration>,
+        elapsed: Duration,
+    ) -> ConditionVerdict {
+        let unready = self.unready_pods();
+        let pods: Vec<&Value> =
+            pods.iter().filter(|pod| !is_terminating(pod) && !is_one_of(pod, unready)).collect();
+        self.check_containers(&pods, stable_for, elapsed)
     }
 
     /// Checks the pods of the newest revision. With `stable_for`, they must also keep running.
@@ -308,6 +333,9 @@ impl<'a> Verifier<'a> {
             Ok(all_pods) => all_pods,
             Err(error) => return ConditionVerdict::cannot_list("pods", &error),
         };
+        if self.conditions.contains(&Condition::PodReplaced { object: object.clone() }) {
+            return self.check_after_deletion(&all_pods, stable_for, elapsed);
+        }
         if stable_for.is_none() && !all_pods.iter().any(in_trouble) {
             return ConditionVerdict::new(ConditionState::Holds);
         }
@@ -315,14 +343,20 @@ impl<'a> Verifier<'a> {
             Ok(replica_sets) => replica_sets,
             Err(error) => return ConditionVerdict::cannot_list("replica sets", &error),
         };
-        let mut newest = pods::of_newest_revision(&object.kind, workload, &all_pods, &replica_sets);
-        if self.conditions.contains(&Condition::PodReplaced { object: object.clone() }) {
-            newest.retain(|pod| !is_one_of(pod, self.unready_pods()));
-        }
+        let newest = pods::of_newest_revision(&object.kind, workload, &all_pods, &replica_sets);
+        self.check_containers(&newest, stable_for, elapsed)
+    }
+
+    fn check_containers(
+        &mut self,
+        checked: &[&Value],
+        stable_for: Option<Duration>,
+        elapsed: Duration,
+    ) -> ConditionVerdict {
         let now = (Timestamp::now(), elapsed);
-        let mut state = pods::not_crash_looping(&newest, &mut self.sightings, now);
+        let mut state = pods::not_crash_looping(checked, &mut self.sightings, now);
         if let Some(time) = stable_for {
-            state = state.worse(pods::stable(&newest, &mut self.sightings, time, now));
+            state = state.worse(pods::stable(checked, &mut self.sightings, time, now));
         }
         ConditionVerdict::new(state)
     }

@@ -242,6 +242,8 @@ pub(super) fn classify(
     };
     match step {
         Step::Delete { .. } if intent.is_replaced_by(seen) || is_terminating(seen) => Ours,
+        // Somebody replaced the planned object before this step began.
+        Step::Delete { object, .. } if object.uid.is_some() && object.uid.as_deref() != uid(seen) => Ours,
         Step::Delete { .. } => NotYet,
         Step::Patch { .. } | Step::Subresource { .. } if intent.is_replaced_by(seen) => Overtaken,
         Step::Patch { .. } | Step::Create { .. } if has_key(seen, &intent.key) => Ours,

@@ -27,6 +27,13 @@ fn after(seconds: i64) -> Timestamp {
 }
 
 #[test]
+fn a_deletion_is_done_if_the_object_was_replaced_before_the_step_began() {
+    let replacement = seen("u2", "9", None, None);
+    let intent = Intent::new("k".into(), Some(&replacement));
+    assert_eq!(classify(&delete(), &intent, Some(&replacement), after(0), after(1)), ChangeEvidence::Ours);
+}
+
+#[test]
 fn intents_and_outcomes_keep_their_stored_keys() {
     let stored = json!({
         "key": "k", "uid": "u1", "resourceVersion": "7", "generation": 2, "spec": "hash", "isBare": true,

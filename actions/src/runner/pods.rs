@@ -169,7 +169,6 @@ pub(super) fn of_newest_revision<'a>(
             let Some(revision) = newest.and_then(label) else { return Vec::new() };
             live(pods, uid(workload)).filter(|pod| label(pod).as_ref() == Some(&revision)).collect()
         }
-        "ReplicaSet" => live(pods, uid(workload)).collect(),
         _ => Vec::new(),
     }
 }

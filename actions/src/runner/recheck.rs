@@ -183,6 +183,7 @@ impl Attempt<'_> {
         let (new_plan, warnings) = crate::cluster::with_warnings(action.plan(context)).await;
         let mut new_plan = new_plan?;
         if !has_new_approval_reason(plan, &new_plan)
+            && new_plan.blast.outage_warnings.iter().all(|warning| plan.blast.notes.contains(warning))
             && new_plan.has_digest(&request.digest, self.runner.ledger.keys())
         {
             return Ok(Recheck::Holds(seen));

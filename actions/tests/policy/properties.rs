@@ -114,6 +114,17 @@ fn compile(rules: &[(usize, usize, usize)], rest: &str) -> Policy {
     Policy::parse("p", &format!("{PEOPLE}\n{rest}\n{rules}")).unwrap()
 }
 
+/// Random policies rarely contain this pair of rules, so the property test can miss it.
+#[test]
+fn a_refusal_that_depends_on_the_plan_does_not_apply_before_planning() {
+    let index = |condition: &str| CONDITIONS.iter().position(|one| *one == condition).unwrap();
+    let (restart, allow, refuse) = (0, 0, 1);
+    let rules = [(restart, index("plan.risk == \"high\""), refuse), (restart, index("true"), allow)];
+    let case = Case::new("console:ann", "restart");
+    assert!(case.refused_with_every_plan(&compile(&rules, "")).is_none());
+    assert!(case.refused_with_every_plan(&compile(&rules[..1], "")).is_some());
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 

@@ -1,7 +1,7 @@
 //! `delete-pod` succeeds when the replacement of the pod is ready, whatever its controller is.
 
-use super::environment::{CLUSTER, Environment, deployment, eventually};
-use ledger::RequestState;
+use super::environment::{CLUSTER, Environment, NAMESPACE, deployment, eventually};
+use ledger::{RequestState, Risk};
 use practice::PracticeConfig;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -61,4 +61,46 @@ async fn an_operator_must_replace_the_deleted_pod_but_not_repair_others() {
     let metadata = &deployment("web", 2, "")["metadata"];
     let owner = env.practice.apply(json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata}));
     waits_only_for_the_replacement(&env, &owner).await;
+}
+
+#[tokio::test]
+async fn a_crashing_replacement_fails_whatever_its_revision_or_controller() {
+    let env = without_controllers("runner_delete_crash").await;
+    let _runner = env.runner("w1").await;
+    // This StatefulSet has no status, so none of its pods counts as the newest revision.
+    let web = deployment("web", 1, "shop/app:1");
+    let spec = json!({"replicas": 1, "serviceName": "web", "selector": web["spec"]["selector"], "template": web["spec"]["template"]});
+    let set =
+        json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": web["metadata"], "spec": spec});
+    let operator = json!({"apiVersion": "v1", "kind": "Secret", "metadata": web["metadata"]});
+    for (name, owner) in [("a", set), ("b", operator)] {
+        let owner = env.practice.apply(owner);
+        add_pod(&env, name, "shop/app:1", &owner).await;
+        let id = env.ask(&format!("delete-pod pod/{name}")).await;
+        env.until(id, &[RequestState::Verifying]).await;
+        add_pod(&env, &format!("{name}-new"), "shop/app:crash", &owner).await;
+        let note = env.ends(id, RequestState::Failed).await;
+        assert!(note.contains("CrashLoopBackOff"), "{note}");
+    }
+}
+
+#[tokio::test]
+async fn the_policy_decides_again_if_the_pod_has_become_the_last_ready_one() {
+    let env = without_controllers("runner_delete_last").await;
+    let mut set = deployment("web", 2, "shop/app:1");
+    set["kind"] = json!("ReplicaSet");
+    let set = env.practice.apply(set);
+    add_pod(&env, "web-a", "shop/app:1", &set).await;
+    add_pod(&env, "web-b", "shop/app:1", &set).await;
+    let id = env.ask("delete-pod pod/web-a").await;
+    env.practice.delete("v1", "Pod", Some(NAMESPACE), "web-b");
+    let _runner = env.runner("w1").await;
+    eventually("a new plan", || async { env.view(id).await.request.revision == 2 }).await;
+    let plan = env.view(id).await.request.plan;
+    assert_eq!(plan.risk, Risk::High);
+    assert!(
+        plan.blast.notes.iter().any(|note| note.contains("the last ready pod")),
+        "{:?}",
+        plan.blast.notes
+    );
 }

@@ -3,6 +3,7 @@
 use crate::catalogue::PlanError;
 use crate::catalogue::definition::is_selector;
 use crate::cluster::Cluster;
+use crate::json::has_condition;
 use crate::objects::text;
 use crate::query::selector;
 use futures::future::try_join_all;
@@ -29,6 +30,10 @@ pub(crate) async fn select_objects(cluster: &Cluster, target: &ObjectRef) -> Res
     }
     objects.sort_by_key(|object| text(object, "/metadata/name"));
     objects.dedup_by_key(|object| text(object, "/metadata/name"));
+    if kind == "Pod" {
+        // Broken pods come first, so that the ready ones serve for as long as possible.
+        objects.sort_by_key(|pod| has_condition(pod, "Ready"));
+    }
     Ok(objects)
 }
 
