@@ -229,8 +229,15 @@ async fn a_model_finds_a_cause_and_asks_others_for_a_change_in_the_name_of_its_p
     assert_eq!(requester.value, "ann, asked through the model acme/small-1");
     let vote = async |person: &str| {
         let (request, actor) = (request.subject.unwrap().as_request(), actor(person));
-        let ballot =
-            Ballot { request, actor, verdict: Verdict::Approve, digest: None, reason: None, typed: None };
+        let ballot = Ballot {
+            request,
+            actor,
+            verdict: Verdict::Approve,
+            digest: None,
+            reason: None,
+            typed: None,
+            passkey_for: None,
+        };
         env.app.gate.vote(&ballot, Timestamp::now()).await.unwrap()
     };
     assert_eq!(vote("ann").await, DecisionOutcome::Refused(Refusal::OwnRequest));

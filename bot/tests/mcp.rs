@@ -81,7 +81,15 @@ impl Agent {
 
     async fn vote(&self, who: &str, verdict: Verdict, request: RequestId) -> DecisionOutcome {
         let reason = Some("not during the sale".into());
-        let ballot = Ballot { request, actor: actor(who), verdict, digest: None, reason, typed: None };
+        let ballot = Ballot {
+            request,
+            actor: actor(who),
+            verdict,
+            digest: None,
+            reason,
+            typed: None,
+            passkey_for: None,
+        };
         self.env.app.gate.vote(&ballot, Timestamp::now()).await.unwrap()
     }
 }
@@ -120,6 +128,7 @@ async fn an_agent_asks_and_only_another_person_approves() {
         digest: None,
         reason: None,
         typed: None,
+        passkey_for: None,
     };
     let refused = agent.env.app.gate.vote(&by_agent, Timestamp::now()).await.unwrap();
     assert!(matches!(refused, DecisionOutcome::Refused(Refusal::Policy { .. })), "{refused:?}");

@@ -132,7 +132,15 @@ async fn an_operation_is_a_request_of_the_person_who_created_it() {
     assert_eq!((request.ask.person.0.as_str(), request.ask.why.as_deref()), ("ann", Some("sale")));
 
     let (actor, verdict) = (actor("bob"), Verdict::Approve);
-    let ballot = Ballot { request: request.id, actor, verdict, digest: None, reason: None, typed: None };
+    let ballot = Ballot {
+        request: request.id,
+        actor,
+        verdict,
+        digest: None,
+        reason: None,
+        typed: None,
+        passkey_for: None,
+    };
     let voted = cluster.0.app.gate.vote(&ballot, Timestamp::now()).await.unwrap();
     assert!(matches!(voted, DecisionOutcome::Accepted(_)), "{voted:?}");
     let done = cluster.reaches("more", "succeeded").await;

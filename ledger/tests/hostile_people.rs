@@ -110,7 +110,7 @@ async fn where_policy_wants_a_passkey_only_a_confirmation_of_the_same_plan_count
     let mistyped = Vote { typed: Some("wrong".into()), ..vote(&request, "bob") };
     let bob = Vote { typed: Some(request.plan.target.cluster.clone()), ..vote(&request, "bob") };
     let confirm = async |vote: &Vote, digest: Digest| {
-        ledger.vote_with_passkey(request.id, vote, &Start::immediately(), Some(digest)).await.unwrap()
+        ledger.vote(request.id, vote, &Start::immediately(), Some(digest)).await.unwrap()
     };
     assert_eq!(confirm(&bob, Digest([0; 32])).await, DecisionOutcome::Refused(Refusal::Passkey));
     let refused = confirm(&mistyped, request.digest).await;

@@ -22,7 +22,7 @@ async fn simultaneous_requests_and_votes_do_not_exceed_a_limit() {
     }
     let start = Start::WithinLimits(limits.to_vec());
     let votes = waiting.iter().map(async |request| {
-        match ledger.vote(request.id, &vote(request, "bob"), &start).await.unwrap() {
+        match ledger.vote(request.id, &vote(request, "bob"), &start, None).await.unwrap() {
             DecisionOutcome::Accepted(request) => {
                 assert_eq!(request.state, RequestState::Approved);
                 Ok(())
@@ -125,7 +125,7 @@ async fn only_approved_requests_count_for_limits() {
     let waiting = request("checkout", needs(2));
     let stored = ledger.submit(&waiting, &plan("checkout"), &none, &RequestOrigin::Other).await.unwrap();
     assert_eq!(stored, StoreOutcome::New);
-    let cast = async |vote: Vote| match ledger.vote(waiting.id, &vote, &start).await.unwrap() {
+    let cast = async |vote: Vote| match ledger.vote(waiting.id, &vote, &start, None).await.unwrap() {
         DecisionOutcome::Accepted(request) => Some(request.state),
         DecisionOutcome::Refused(Refusal::CapReached { .. }) => None,
         DecisionOutcome::Refused(refusal) => panic!("{refusal}"),

@@ -47,7 +47,7 @@ async fn a_run_that_asks_is_free_again_after_the_first_answer_to_this_question()
     assert_eq!(ledger.claim_runs("w2", LEASE, 9, at(4)).await.unwrap(), []);
 
     let answer = async |given: &GivenChoice, seen: &RunQuestion| {
-        ledger.answer(request.id, given, Some(seen.digest())).await.unwrap()
+        ledger.answer(request.id, given, Some(seen.digest()), None).await.unwrap()
     };
     let retry = given("bob", RunChoice::Retry);
     assert_eq!(answer(&retry, &question(2)).await, DecisionOutcome::Refused(Refusal::Answered));
@@ -76,14 +76,11 @@ async fn if_the_approval_needed_a_passkey_so_do_approving_the_rest_and_skipping(
         let request = submitted(&ledger, name, guarded.clone()).await;
         let (bob, asked) = (given("bob", choice), RunQuestion { asks, ..question(3) });
         let plan = Some(request.digest);
-        ledger
-            .vote_with_passkey(request.id, &vote(&request, "bob"), &Start::immediately(), plan)
-            .await
-            .unwrap();
+        ledger.vote(request.id, &vote(&request, "bob"), &Start::immediately(), plan).await.unwrap();
         pause(&ledger, &claimed(&ledger, "w1", LEASE).await, &asked).await;
-        let refused = ledger.answer_with_passkey(request.id, &bob, None, plan).await.unwrap();
+        let refused = ledger.answer(request.id, &bob, None, plan).await.unwrap();
         assert_eq!(refused, DecisionOutcome::Refused(Refusal::Passkey), "he has confirmed only the plan");
-        let outcome = ledger.answer_with_passkey(request.id, &bob, None, Some(asked.digest())).await;
+        let outcome = ledger.answer(request.id, &bob, None, Some(asked.digest())).await;
         assert!(matches!(outcome.unwrap(), DecisionOutcome::Accepted(_)));
     }
 }
@@ -115,7 +112,7 @@ async fn a_typed_answer_that_is_older_than_the_question_does_not_count() {
     let (request, _) = asking(&ledger).await;
     let typed_at = async |second| {
         let answer = GivenChoice { at: at(second), ..given("bob", RunChoice::Retry) };
-        ledger.answer(request.id, &answer, None).await.unwrap()
+        ledger.answer(request.id, &answer, None, None).await.unwrap()
     };
     assert_eq!(typed_at(2).await, DecisionOutcome::Refused(Refusal::Answered));
     assert!(matches!(typed_at(4).await, DecisionOutcome::Accepted(_)));
@@ -140,7 +137,7 @@ async fn an_answer_does_not_continue_a_run_that_leaves_its_target_meanwhile() {
         let (ledger, id) = (ledger.clone(), request.id);
         async move {
             let given = given("bob", RunChoice::Retry);
-            ledger.answer(id, &given, Some(question(3).digest())).await.unwrap()
+            ledger.answer(id, &given, Some(question(3).digest()), None).await.unwrap()
         }
     });
     eventually("the answer to wait for the run", async || {
@@ -202,7 +199,7 @@ async fn a_forged_question_is_not_shown_and_has_no_answer() {
         .await
         .unwrap();
     assert_eq!(asked().await, None);
-    let answer = ledger.answer(request.id, &given("bob", RunChoice::Retry), None).await.unwrap();
+    let answer = ledger.answer(request.id, &given("bob", RunChoice::Retry), None, None).await.unwrap();
     assert!(matches!(answer, DecisionOutcome::Refused(_)), "{answer:?}");
 }
 
@@ -239,7 +236,7 @@ async fn a_run_that_left_its_target_comes_before_new_requests_once_a_person_cont
     };
     assert_eq!(next().await, urgent.id);
     let new = submitted(&ledger, "checkout", allow()).await;
-    let answer = ledger.answer(paused.id, &given("ann", RunChoice::Retry), None).await.unwrap();
+    let answer = ledger.answer(paused.id, &given("ann", RunChoice::Retry), None, None).await.unwrap();
     assert!(matches!(answer, DecisionOutcome::Accepted(_)), "{answer:?}");
     assert_eq!(next().await, paused.id);
     assert_eq!(next().await, new.id);

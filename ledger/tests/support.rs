@@ -86,7 +86,7 @@ pub async fn store(ledger: &Ledger, request: &Request, plan: &Plan) -> StoreOutc
 
 /// Votes when there is no freeze and no limit.
 pub async fn cast(ledger: &Ledger, request: RequestId, vote: &Vote) -> Result<Request, Refusal> {
-    match ledger.vote(request, vote, &Start::immediately()).await.unwrap() {
+    match ledger.vote(request, vote, &Start::immediately(), None).await.unwrap() {
         DecisionOutcome::Accepted(request) => Ok(request),
         DecisionOutcome::Refused(refusal) => Err(refusal),
     }

@@ -11,7 +11,7 @@ fn until(second: i64) -> Wait {
 pub async fn frozen(ledger: &Ledger) -> Request {
     let request = submitted(ledger, "checkout", needs(1)).await;
     let start = Start::After(until(10_000));
-    match ledger.vote(request.id, &vote(&request, "bob"), &start).await.unwrap() {
+    match ledger.vote(request.id, &vote(&request, "bob"), &start, None).await.unwrap() {
         DecisionOutcome::Accepted(request) => request,
         other => panic!("{other:?}"),
     }

@@ -21,12 +21,14 @@ pub struct RunAnswer<'a> {
     /// `None` means the current question, for typed commands.
     pub question: Option<Digest>,
     pub why: Option<&'a str>,
+    /// The digest that the person has just confirmed with a passkey.
+    pub passkey_for: Option<Digest>,
 }
 
 impl<'a> RunAnswer<'a> {
     /// Returns an answer to the current question, without a reason.
     pub fn new(request: RequestId, actor: &'a Actor, choice: RunChoice) -> Self {
-        RunAnswer { request, actor, choice, question: None, why: None }
+        RunAnswer { request, actor, choice, question: None, why: None, passkey_for: None }
     }
 }
 
@@ -37,23 +39,12 @@ impl Gate {
         answer: RunAnswer<'_>,
         now: Timestamp,
     ) -> Result<DecisionOutcome, LedgerError> {
-        self.answer_with_passkey(answer, None, now).await
-    }
-
-    /// Like [`Gate::answer`]. `confirmed` is the digest that the person has just confirmed with a
-    /// passkey.
-    pub async fn answer_with_passkey(
-        &self,
-        answer: RunAnswer<'_>,
-        confirmed: Option<Digest>,
-        now: Timestamp,
-    ) -> Result<DecisionOutcome, LedgerError> {
         let RunAnswer { request, actor, choice, why, .. } = answer;
         if let Some(refusal) = refuse_long_text(why) {
             return Ok(DecisionOutcome::Refused(refusal));
         }
         let why = why.map(hide_typed);
-        let outcome = self.try_answer(RunAnswer { why: why.as_deref(), ..answer }, confirmed, now).await?;
+        let outcome = self.try_answer(RunAnswer { why: why.as_deref(), ..answer }, now).await?;
         if let DecisionOutcome::Refused(refusal) = &outcome {
             let body = json!({ "choice": choice, "why": why, "refusal": refusal });
             self.record_refusal_if_request_exists(entry_kind::ANSWER_REFUSED, actor, request, body, now)
@@ -65,10 +56,9 @@ impl Gate {
     async fn try_answer(
         &self,
         answer: RunAnswer<'_>,
-        confirmed: Option<Digest>,
         now: Timestamp,
     ) -> Result<DecisionOutcome, LedgerError> {
-        let RunAnswer { request, actor, choice, question, why } = answer;
+        let RunAnswer { request, actor, choice, question, why, passkey_for } = answer;
         let reason = why.map(String::from);
         let policy = self.policy.current();
         let Some(who) = identity::who(&policy, &self.ledger, actor).await? else {
@@ -91,7 +81,7 @@ impl Gate {
             groups.extend(policy.stands_in_for(&who, requester, &quorum.groups, quorum.votes));
         }
         let given = GivenChoice { person: who.person, actor: actor.clone(), groups, choice, reason, at: now };
-        self.ledger.answer_with_passkey(request, &given, question, confirmed).await
+        self.ledger.answer(request, &given, question, passkey_for).await
     }
 
     /// Checks whether a person may give this answer.

@@ -25,32 +25,20 @@ pub struct Ballot {
     pub reason: Option<String>,
     /// The confirmation that the voter typed, if the rule asks for one.
     pub typed: Option<String>,
+    /// The digest that the person has just confirmed with a passkey.
+    pub passkey_for: Option<Digest>,
 }
 
 impl Gate {
     /// Counts a vote in one transaction, with the request's row locked. If the request is running
     /// and asks for approval of the next steps, the vote answers that question.
     pub async fn vote(&self, ballot: &Ballot, now: Timestamp) -> Result<DecisionOutcome, LedgerError> {
-        self.vote_with_passkey(ballot, None, now).await
-    }
-
-    /// Like [`Gate::vote`]. `confirmed` is the digest that the voter has just confirmed with a
-    /// passkey.
-    pub async fn vote_with_passkey(
-        &self,
-        ballot: &Ballot,
-        confirmed: Option<Digest>,
-        now: Timestamp,
-    ) -> Result<DecisionOutcome, LedgerError> {
         let texts = [ballot.reason.as_deref(), ballot.typed.as_deref()];
         if let Some(refusal) = texts.into_iter().find_map(refuse_long_text) {
             return Ok(DecisionOutcome::Refused(refusal));
         }
         let span = debug_span!("vote", petrel.verdict = ballot.verdict.as_str());
-        let outcome = self
-            .vote_on_plan(ballot, confirmed, now)
-            .instrument(trace::part_of(ballot.request, span))
-            .await?;
+        let outcome = self.vote_on_plan(ballot, now).instrument(trace::part_of(ballot.request, span)).await?;
         if matches!(outcome, DecisionOutcome::Refused(Refusal::TooLate { .. }))
             && self.ledger.view(ballot.request).await?.is_some_and(|view| asks_approval(&view))
         {
@@ -90,12 +78,7 @@ impl Gate {
     }
 
     /// Stores a vote on a request that has not started.
-    async fn vote_on_plan(
-        &self,
-        ballot: &Ballot,
-        confirmed: Option<Digest>,
-        now: Timestamp,
-    ) -> Result<DecisionOutcome, LedgerError> {
+    async fn vote_on_plan(&self, ballot: &Ballot, now: Timestamp) -> Result<DecisionOutcome, LedgerError> {
         let refused = |refusal| Ok(DecisionOutcome::Refused(refusal));
         let policy = self.policy.current();
         let Some(voter) = identity::who(&policy, &self.ledger, &ballot.actor).await? else {
@@ -124,8 +107,7 @@ impl Gate {
             _ => Ok(Start::immediately()),
         };
         match start {
-            Ok(start) => match self.ledger.vote_with_passkey(ballot.request, &vote, &start, confirmed).await?
-            {
+            Ok(start) => match self.ledger.vote(ballot.request, &vote, &start, ballot.passkey_for).await? {
                 DecisionOutcome::Refused(Refusal::NotEntitled { groups }) => {
                     refused(policy.not_entitled(&vote.person, groups))
                 }
@@ -149,7 +131,7 @@ impl Gate {
             return Ok(DecisionOutcome::Refused(Refusal::PlanChanged));
         };
         let (request, actor, why) = (ballot.request, &ballot.actor, ballot.reason.as_deref());
-        self.answer(RunAnswer { request, actor, choice, question, why }, now).await
+        self.answer(RunAnswer { request, actor, choice, question, why, passkey_for: None }, now).await
     }
 }
 

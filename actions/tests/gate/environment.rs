@@ -171,6 +171,7 @@ pub fn ballot(request: &Request, actor: &str, verdict: Verdict) -> Ballot {
         digest: Some(request.digest.to_string()),
         reason: None,
         typed: None,
+        passkey_for: None,
     }
 }
 

@@ -41,6 +41,7 @@ fn click(id: RequestId, verdict: Verdict, question: &RunQuestion) -> Ballot {
         digest: Some(question.digest().to_string()),
         reason: Some("not now".into()),
         typed: None,
+        passkey_for: None,
     }
 }
 

@@ -20,6 +20,7 @@ pub async fn handle_vote(app: &App, caller: &Caller, command: &OwnLine, verdict:
         digest: None,
         reason: command.why(),
         typed: command.text("typed").map(String::from),
+        passkey_for: None,
     };
     Ok(vote(app, &ballot, caller.now).await?)
 }
@@ -72,7 +73,7 @@ pub async fn answer(
     why: Option<&str>,
     now: Timestamp,
 ) -> Result<Reply, LedgerError> {
-    let given = RunAnswer { request, actor, choice, question: seen, why };
+    let given = RunAnswer { request, actor, choice, question: seen, why, passkey_for: None };
     Ok(match app.gate.answer(given, now).await? {
         DecisionOutcome::Accepted(request) => Reply::Request(Box::new(request)),
         DecisionOutcome::Refused(refusal) => {

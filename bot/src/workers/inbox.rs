@@ -341,7 +341,7 @@ async fn reply(app: &App, inbound: &ClaimedEvent) -> Result<Reply, LedgerError> 
     let vote = async |verdict| {
         let (actor, digest) = (actor.clone(), Some(digest.clone()));
         let (reason, typed) = (reason.clone(), typed.clone());
-        vote(app, &Ballot { request, actor, verdict, digest, reason, typed }, now).await
+        vote(app, &Ballot { request, actor, verdict, digest, reason, typed, passkey_for: None }, now).await
     };
     let answered = async |choice| match digest.parse() {
         Ok(seen) => answer(app, actor, request, choice, Some(seen), reason.as_deref(), now).await,

@@ -283,23 +283,13 @@ impl Ledger {
     /// Stores a person's answer to the question of a run. Once enough people have answered, a
     /// worker continues the run. `seen` identifies the question that the person saw. `None` means
     /// the current one.
+    /// `passkey_for` is the digest that the person has just confirmed with a passkey.
     pub async fn answer(
         &self,
         id: RequestId,
         given: &GivenChoice,
         seen: Option<Digest>,
-    ) -> Result<DecisionOutcome> {
-        self.answer_with_passkey(id, given, seen, None).await
-    }
-
-    /// Like [`Ledger::answer`]. `confirmed` is the digest that the person has just confirmed with a
-    /// passkey.
-    pub async fn answer_with_passkey(
-        &self,
-        id: RequestId,
-        given: &GivenChoice,
-        seen: Option<Digest>,
-        confirmed: Option<Digest>,
+        passkey_for: Option<Digest>,
     ) -> Result<DecisionOutcome> {
         let db_error = sql("answer a run's question");
         let refused = |refusal| Ok(DecisionOutcome::Refused(refusal));
@@ -321,7 +311,7 @@ impl Ledger {
         if answers.iter().any(|earlier| earlier.person == given.person || earlier.actor == given.actor) {
             return refused(Refusal::VotedAlready);
         }
-        if asked.needs_passkey(&request.decision) == Some(given.choice) && confirmed != Some(digest) {
+        if asked.needs_passkey(&request.decision) == Some(given.choice) && passkey_for != Some(digest) {
             return refused(Refusal::Passkey);
         }
         self.insert_answer(&mut tx, id, &digest, given).await?;

@@ -29,18 +29,14 @@ pub enum DecisionOutcome {
 impl Ledger {
     /// Stores a vote if [`Request::vote`] accepts it. If the vote approves the request, queues its
     /// run. `start` says whether the run must wait.
-    pub async fn vote(&self, id: RequestId, vote: &Vote, start: &Start) -> Result<DecisionOutcome> {
-        self.vote_with_passkey(id, vote, start, None).await
-    }
-
-    /// Like [`Ledger::vote`]. `confirmed` is the digest that the voter has just confirmed with a
-    /// passkey. The confirmation is not stored, so no later vote can use it.
-    pub async fn vote_with_passkey(
+    /// `passkey_for` is the digest that the voter has just confirmed with a passkey. Petrel does
+    /// not store that confirmation, so no later vote can use it.
+    pub async fn vote(
         &self,
         id: RequestId,
         vote: &Vote,
         start: &Start,
-        confirmed: Option<Digest>,
+        passkey_for: Option<Digest>,
     ) -> Result<DecisionOutcome> {
         let db_error = sql("vote");
         let mut tx = self.begin().await.map_err(db_error)?;
@@ -57,7 +53,7 @@ impl Ledger {
             Ok(request) => request,
             Err(refusal) => return Ok(DecisionOutcome::Refused(refusal)),
         };
-        if needs_passkey && confirmed != Some(vote.digest) {
+        if needs_passkey && passkey_for != Some(vote.digest) {
             return Ok(DecisionOutcome::Refused(Refusal::Passkey));
         }
         let (request, wait) = match decide_start(&mut tx, &request, start, vote.at).await? {

@@ -13,8 +13,8 @@ use serde_json::Value;
 /// Maximum number of objects that Petrel reads for one target.
 const MAX_OBJECTS: u32 = 5_000;
 
-/// Reads the target's objects, sorted by name. The target's name is a list of names or a label
-/// selector. Fails if a named object does not exist, or if there are no objects.
+/// Reads the target's objects, sorted by name, and pods first by readiness. The target's name is a
+/// list of names or a label selector. Fails if a named object does not exist, or if there is none.
 pub(crate) async fn select_objects(cluster: &Cluster, target: &ObjectRef) -> Result<Vec<Value>, PlanError> {
     let ObjectRef { api_version, kind, namespace, name, .. } = target;
     let mut objects = if is_selector(name) {

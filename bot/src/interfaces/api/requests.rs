@@ -157,7 +157,7 @@ pub(super) async fn vote(
     let Json(body) = body?;
     let request = named(&app, &actor, &id).await?;
     let VoteBody { verdict, reason, typed, digest } = body;
-    let ballot = Ballot { request, actor, verdict: verdict.into(), digest, reason, typed };
+    let ballot = Ballot { request, actor, verdict: verdict.into(), digest, reason, typed, passkey_for: None };
     let now = Timestamp::now();
     let voted = app.gate.vote(&ballot, now).await?;
     decided(&app, &ballot.actor, request, voted, now).await
@@ -183,8 +183,14 @@ pub(super) async fn answer(
     let request = named(&app, &actor, &id).await?;
     let seen = digest.map(|text| text.parse().map_err(|_| Refusal::Answered)).transpose()?;
     let now = Timestamp::now();
-    let given =
-        RunAnswer { request, actor: &actor, choice: choice.into(), question: seen, why: reason.as_deref() };
+    let given = RunAnswer {
+        request,
+        actor: &actor,
+        choice: choice.into(),
+        question: seen,
+        why: reason.as_deref(),
+        passkey_for: None,
+    };
     let answered = app.gate.answer(given, now).await?;
     decided(&app, &actor, request, answered, now).await
 }

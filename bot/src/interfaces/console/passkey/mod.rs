@@ -267,8 +267,15 @@ pub(super) async fn approve(
     let keeps_access = app.may_read(&viewer.who(), &crate::access::guard::Guard::request(&view.request), now);
     let outcome = if let Some((_, choice)) = protected(&view) {
         let why = form.reason.as_deref().filter(|why| !why.trim().is_empty());
-        let answer = RunAnswer { request, actor: &viewer.actor, choice, question: Some(digest), why };
-        app.gate.answer_with_passkey(answer, Some(digest), now).await?
+        let answer = RunAnswer {
+            request,
+            actor: &viewer.actor,
+            choice,
+            question: Some(digest),
+            why,
+            passkey_for: Some(digest),
+        };
+        app.gate.answer(answer, now).await?
     } else {
         let ballot = Ballot {
             request,
@@ -277,8 +284,9 @@ pub(super) async fn approve(
             digest: Some(form.digest),
             reason: None,
             typed: form.typed,
+            passkey_for: Some(digest),
         };
-        app.gate.vote_with_passkey(&ballot, Some(digest), now).await?
+        app.gate.vote(&ballot, now).await?
     };
     match outcome {
         DecisionOutcome::Refused(refusal) => {
