@@ -8,6 +8,7 @@ use crate::{
     snapshots::Snapshots,
 };
 use actions::{cluster::Clusters, gate::Gate, policy::PolicyHandle};
+use arc_swap::ArcSwapOption;
 use heal::{Healer, Rooms, SCRIPTS_AT_ONCE, rules::RulesHandle};
 use jiff::Timestamp;
 use ledger::{Ledger, Rates};
@@ -25,6 +26,8 @@ pub struct App {
     /// Checks, records and queues every change to a cluster.
     pub gate: Gate,
     pub config: Arc<Config>,
+    /// Why the last reload of the clusters failed. Empty if it succeeded.
+    pub config_error: Arc<ArcSwapOption<String>>,
     /// The unique name of this process: `host-pid-random`.
     pub worker: String,
     /// Rate limits for each webhook intake, API token, agent and cluster user.
@@ -70,6 +73,7 @@ impl App {
             healer,
             gate,
             config: Arc::new(config),
+            config_error: Arc::default(),
             worker,
             rates: Arc::default(),
             metrics,
@@ -78,6 +82,15 @@ impl App {
             on_call: Arc::default(),
             stop,
         }
+    }
+
+    /// Returns each kind of file that Petrel reloads, with the error of its last reload.
+    pub fn reload_errors(&self) -> [(&'static str, Option<Arc<String>>); 3] {
+        [
+            ("policy", self.policy.reload_error()),
+            ("rules", self.healer.rules.reload_error()),
+            ("configuration", self.config_error.load_full()),
+        ]
     }
 
     /// Returns the labels of a cluster, or none if the configuration no longer contains the

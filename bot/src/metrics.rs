@@ -157,7 +157,7 @@ impl Default for Metrics {
             refused_files: add(
                 process,
                 "refused_files",
-                "Whether the changed policy or rules have errors, so that their old version stays in force",
+                "Whether a changed configuration, policy or rule file has errors, so that its old version stays",
             ),
             panics: add(process, "panics", "Panics that interrupted a task"),
             database_up: add(process, "database_up", "Whether the database answers and is not read-only"),
@@ -271,6 +271,10 @@ struct DatabaseGauges {
     /// Its exported name is `petrel_unhandled_events`.
     unhandled_inbox_messages: Gauge,
     waiting_events: Gauge,
+    late_cards: Gauge,
+    late_commands: Gauge,
+    late_events: Gauge,
+    late_runs: Gauge,
     open_incidents: Gauge,
     blocked_rules: Gauge,
     storms: Gauge,
@@ -305,6 +309,22 @@ impl DatabaseGauges {
                 "Typed lines and clicks that wait to be handled",
             ),
             waiting_events: add(registry, "waiting_events", "Events that wait to be assigned to incidents"),
+            late_cards: add(registry, "late_cards", "Cards that have been due or failing for over a minute"),
+            late_commands: add(
+                registry,
+                "late_commands",
+                "Commands and clicks that have waited for over a minute",
+            ),
+            late_events: add(
+                registry,
+                "late_events",
+                "Events from intakes that have waited for over a minute",
+            ),
+            late_runs: add(
+                registry,
+                "late_runs",
+                "Runs that were queued over a minute ago and wait for a worker",
+            ),
             open_incidents: add(registry, "open_incidents", "Open incidents"),
             blocked_rules: add(registry, "blocked_rules", "Blocked rules; a person must unblock them"),
             storms: add(registry, "storms", "Clusters with an alert storm"),
@@ -335,6 +355,10 @@ impl DatabaseGauges {
         self.given_up_cards.set(gauge_value(gauges.given_up_cards));
         self.unhandled_inbox_messages.set(gauge_value(gauges.unhandled_inbox_messages));
         self.waiting_events.set(gauge_value(gauges.waiting_events));
+        self.late_cards.set(gauge_value(gauges.late_cards));
+        self.late_commands.set(gauge_value(gauges.late_commands));
+        self.late_events.set(gauge_value(gauges.late_events));
+        self.late_runs.set(gauge_value(gauges.late_runs));
         self.open_incidents.set(gauge_value(gauges.open_incidents));
         self.blocked_rules.set(gauge_value(gauges.blocked_rules));
         self.storms.set(gauge_value(gauges.storms));
@@ -454,7 +478,7 @@ impl Metrics {
         self.unreadable_schedules.get_or_create(&[]).set(count);
     }
 
-    /// Records whether the changed policy or rule file has errors. `file` is `policy` or `rules`.
+    /// Records whether a changed file has errors. `file` is `configuration`, `policy` or `rules`.
     pub fn set_refused_file(&self, file: &'static str, is_refused: bool) {
         self.refused_files.get_or_create(&FileLabels { file }).set(is_refused.into());
     }

@@ -87,10 +87,31 @@ tests:
   - name: the last value of a deleted pod raises no alert
     interval: 1m
     input_series:
-      - {series: 'petrel_undelivered_cards{pod="old"}', values: 1 stale}
-      - {series: 'petrel_undelivered_cards{pod="new"}', values: 0x20}
+      - {series: 'petrel_late_cards{pod="old"}', values: 1 stale}
+      - {series: 'petrel_late_cards{pod="new"}', values: 0x20}
     alert_rule_test:
       - {alertname: PetrelCardsNotDelivered, eval_time: 8m, exp_alerts: []}
+
+  - name: busy queues raise an alert only if items are late
+    interval: 1m
+    input_series:
+      - {series: 'petrel_undelivered_cards', values: 3x40}
+      - {series: 'petrel_unhandled_events', values: 3x40}
+      - {series: 'petrel_waiting_events', values: 3x40}
+      - {series: 'petrel_runs{state="queued"}', values: 3x40}
+      - {series: petrel_late_cards, values: 0x20 2x20}
+    alert_rule_test:
+      - {alertname: PetrelCommandsWait, eval_time: 20m}
+      - {alertname: PetrelAlertsWait, eval_time: 20m}
+      - {alertname: PetrelRunsWait, eval_time: 20m}
+      - {alertname: PetrelCardsNotDelivered, eval_time: 20m}
+      - alertname: PetrelCardsNotDelivered
+        eval_time: 38m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: Messages do not reach a chat
+              description: "2 cards wait. A chat platform is down or refuses them. petrel_delivery_failures_total names the platform."
 
   - name: the disk of the database is full for a moment
     interval: 1m

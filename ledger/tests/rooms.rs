@@ -181,6 +181,7 @@ async fn a_delivery_is_given_up_after_failing_for_too_long() {
         (1, 1),
         "the delivery to the request's own room is still due"
     );
+    assert_eq!(gauges.late_cards, 0, "this delivery has waited only for a moment");
 }
 
 #[tokio::test]

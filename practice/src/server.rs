@@ -126,8 +126,10 @@ async fn handle(cluster: Arc<Cluster>, mut request: Request<Incoming>) -> io::Re
     };
     let user = match cluster.tokens.user(authorization).or_else(of_account) {
         Ok(user) => user,
-        // Everybody may read the server's version, also without a token.
-        Err(_) if path == ["version"] => return Ok(answer(Answer::Json(200, crate::discovery::version()))),
+        // Everybody may read the server's version, but an invalid token gets a 401.
+        Err(_) if path == ["version"] && authorization.is_none() => {
+            return Ok(answer(Answer::Json(200, crate::discovery::version())));
+        }
         Err(failure) => return Ok(refusal(&failure)),
     };
     let user = match impersonation::apply(&cluster.lock().store, user, &parts.headers) {

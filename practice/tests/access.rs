@@ -20,6 +20,7 @@ async fn a_call_without_a_valid_token_is_refused() {
     let maps: Api<ConfigMap> = Api::namespaced(client(&forged).await, "default");
     let status = refusal(maps.list(&ListParams::default()).await);
     assert_eq!((status.code, status.reason.as_str()), (401, "Unauthorized"));
+    assert_eq!(refusal(client(&forged).await.apiserver_version().await).code, 401);
 }
 
 #[tokio::test]

@@ -45,13 +45,13 @@ impl Clusters {
 }
 
 impl Cluster {
-    /// Returns true if the API server responds. This is cheaper than `health`.
+    /// Returns true if the API server responds and accepts the token. Cheaper than `health`.
     pub async fn answers(&self) -> bool {
         self.version().await.is_ok()
     }
     /// Returns the rights that `watch = true` needs and Petrel lacks.
     /// Asks the cluster instead of the watcher, which may run on another replica.
-    /// Returns no rights if the cluster does not answer.
+    /// Returns no rights if the cluster does not answer or refuses the token. `answers` finds both.
     pub async fn missing_watch_rights(&self) -> Vec<Right> {
         if !self.is_watched() {
             return Vec::new();

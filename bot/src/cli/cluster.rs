@@ -152,6 +152,8 @@ impl AddArgs {
                  use a kubeconfig with another address"
             );
         }
+        // Check after saving. Otherwise nobody could add the first of two missing clusters.
+        registry.check().await?;
         report_rights(name, &credentials, &needed).await
     }
 
@@ -195,6 +197,7 @@ impl Remove {
         let (name, location) = (&self.name, &self.location);
         let admin = self.context.as_ref().map(|context| location.connection(name, context)).transpose()?;
         let registry = location.registry()?;
+        registry.ensure_unused(name).await?;
         ensure!(
             registry.forget(name).await?,
             "cluster {name} was not added with `petrel cluster add`, so nothing was changed. \
@@ -206,7 +209,11 @@ impl Remove {
              petrel-read petrel-change petrel-impersonate",
             context = self.context.as_deref().unwrap_or("CONTEXT")
         );
-        println!("Petrel no longer uses {name}");
+        // An unrelated error in the configuration must not keep the account's token valid.
+        let checked = registry.check().await;
+        if checked.is_ok() {
+            println!("Petrel no longer uses {name}");
+        }
         println!(
             "warning: Petrel can no longer undo running changes, temporary changes and drills in {name}; \
              if there are any, undo them by hand"
@@ -217,12 +224,12 @@ impl Remove {
                 println!(
                     "kept the account petrel/petrel with its roles and its token, because {other} uses it"
                 );
-                return Ok(());
+                return checked;
             }
             account::disable(&admin).await.with_context(failed)?;
             println!("deleted the roles and the token of the account petrel/petrel with context {context}");
         }
-        Ok(())
+        checked
     }
 }
 
@@ -287,6 +294,23 @@ mod tests {
         };
         let why = Remove { name: "us".into(), context: None, location }.run().await.unwrap_err().to_string();
         assert!(why.contains("-n petrel delete --ignore-not-found secret petrel-token\n"), "{why}");
+    }
+
+    #[tokio::test]
+    async fn a_cluster_that_the_configuration_names_is_not_removed() {
+        let folder = tempfile::tempdir().unwrap();
+        let (config, entry) = (folder.path().join("petrel.toml"), folder.path().join("us.cluster.toml"));
+        std::fs::write(&config, "[[intake]]\nclusters = ['us']").unwrap();
+        std::fs::write(&entry, "[[cluster]]\nname = 'us'").unwrap();
+        let location = ConfigLocation {
+            kubeconfig: PathBuf::new(),
+            helm: None,
+            namespace: "petrel".into(),
+            release: "petrel".into(),
+            configured: ConfigArgs { config },
+        };
+        let why = Remove { name: "us".into(), context: None, location }.run().await.unwrap_err().to_string();
+        assert!(why.contains("still names us in [[intake]] clusters") && entry.exists(), "{why}");
     }
 
     #[test]

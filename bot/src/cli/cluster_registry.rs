@@ -1,6 +1,6 @@
 //! Stores the clusters that `petrel cluster add` has registered.
 
-use crate::config::{CLUSTER_FILE, Config};
+use crate::config::{CLUSTER_FILE, Config, check_clusters, cluster_references};
 use actions::account;
 use actions::cluster::ClusterConfig;
 use actions::policy::{Policy, PolicyHandle};
@@ -39,6 +39,56 @@ impl RegistrationStore {
         }
     }
 
+    /// Fails if `petrel.toml` needs the registration of this cluster.
+    pub async fn ensure_unused(&self, name: &str) -> Result<()> {
+        let config = self.config_text().await?;
+        let references = cluster_references(&config).into_iter().filter(|(_, cluster)| cluster == name);
+        let mut settings: Vec<String> = references.map(|(setting, _)| setting).collect();
+        settings.dedup();
+        ensure!(
+            settings.is_empty() || has_cluster(&config, name),
+            "petrel.toml still names {name} in {}, so nothing was changed. \
+             Remove the name there (with Helm: from the chart values), then repeat this command. \
+             To end Petrel's access at once, run this in that cluster:\n  \
+             kubectl -n petrel delete secret petrel-token",
+            settings.join(", ")
+        );
+        Ok(())
+    }
+
+    /// Fails if Petrel would refuse the stored clusters. Needs none of Petrel's secrets.
+    pub async fn check(&self) -> Result<()> {
+        let mut added = Vec::new();
+        for file in self.file_names().await? {
+            if file.ends_with(CLUSTER_FILE) {
+                let text = self.read(&file).await?;
+                added.push((file, text));
+            }
+        }
+        let config = self.config_text().await?;
+        check_clusters(&config, &added).context(
+            "the change is saved, but Petrel keeps its old clusters and cannot restart \
+             until you correct this error",
+        )
+    }
+
+    /// Returns `petrel.toml`, or an empty text if it does not exist.
+    async fn config_text(&self) -> Result<String> {
+        match self {
+            RegistrationStore::Folder(folder) => read_or_empty(&folder.config),
+            RegistrationStore::Helm(helm) => helm.config_file("petrel.toml").await,
+        }
+    }
+
+    async fn file_names(&self) -> Result<Vec<String>> {
+        Ok(match self {
+            RegistrationStore::Folder(folder) => folder.file_names()?,
+            RegistrationStore::Helm(helm) => {
+                account::secret_keys(&helm.cluster, &helm.namespace, &helm.secret()).await?
+            }
+        })
+    }
+
     pub async fn policy(&self) -> Result<Arc<Policy>> {
         Ok(match self {
             RegistrationStore::Folder(folder) => {
@@ -63,12 +113,7 @@ impl RegistrationStore {
     /// Returns a registered name that signs in with the token of Petrel's account in this cluster.
     pub async fn user_of(&self, admin: &ClusterConfig) -> Result<Option<String>> {
         let token = account::token(admin).await?;
-        let files: Vec<String> = match self {
-            RegistrationStore::Folder(folder) => folder.file_names()?,
-            RegistrationStore::Helm(helm) => {
-                account::secret_keys(&helm.cluster, &helm.namespace, &helm.secret()).await?
-            }
-        };
+        let files = self.file_names().await?;
         for name in files.iter().filter_map(|file| file.strip_suffix(CLUSTER_FILE)) {
             if !token.is_empty() && self.read(&ClusterFiles::of(name).credentials).await?.contains(&token) {
                 return Ok(Some(name.into()));
@@ -130,11 +175,7 @@ impl ConfigFolder {
     }
 
     fn read(&self, file: &str) -> Result<String> {
-        let file = self.path(file);
-        match fs::read_to_string(&file) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
-            text => text.with_context(|| format!("cannot read {}", file.display())),
-        }
+        read_or_empty(&self.path(file))
     }
 
     /// Replaces a file atomically. Only the owner can read it, because it may contain credentials.
@@ -173,6 +214,13 @@ impl ConfigFolder {
             fs::remove_file(&file).with_context(|| format!("cannot delete {}", file.display()))?;
         }
         Ok(true)
+    }
+}
+
+fn read_or_empty(file: &Path) -> Result<String> {
+    match fs::read_to_string(file) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
+        text => text.with_context(|| format!("cannot read {}", file.display())),
     }
 }
 

@@ -241,6 +241,14 @@ impl RawConfig {
         self
     }
 
+    /// Validates the clusters and returns their names, without reading secret files.
+    pub(super) fn into_cluster_names(self) -> Result<Vec<String>, String> {
+        let base = Path::new("");
+        let clusters = resolve_clusters(self.clusters, base)?;
+        resolve_external_metrics(self.external_metrics, &clusters, base)?;
+        Ok(clusters.into_iter().map(|cluster| cluster.name).collect())
+    }
+
     pub(super) fn apply_env_overrides(&mut self, env: &dyn Fn(&str) -> Option<String>) {
         if let Some(listen) = env("PETREL_SERVER__LISTEN") {
             self.server.listen = Some(listen);

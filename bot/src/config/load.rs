@@ -105,19 +105,13 @@ fn resolve<T>(
     resolve(raw, base).map_err(|message| ConfigError::Invalid { file: file.to_path_buf(), message })
 }
 
-fn syntax(file: &Path, text: &str, error: &toml::de::Error) -> ConfigError {
+pub(super) fn syntax(file: &Path, text: &str, error: &toml::de::Error) -> ConfigError {
     let (line, column) = line_and_column(text, error.span().map_or(0, |span| span.start));
     ConfigError::Syntax { file: file.to_path_buf(), line, column, message: error.message().to_string() }
 }
 
 /// Reads the clusters in the files `*.cluster.toml` beside the configuration, ordered by file name.
 fn added_clusters(config: &Path) -> Result<Vec<ClusterConfig>, ConfigError> {
-    #[derive(Deserialize)]
-    #[serde(deny_unknown_fields)]
-    struct Added {
-        #[serde(rename = "cluster")]
-        clusters: Vec<ClusterConfig>,
-    }
     let folder = config.parent().unwrap_or(Path::new(""));
     let listed = if folder == Path::new("") { Path::new(".") } else { folder };
     // Ignore an unreadable folder. Reading `petrel.toml` then fails too, with a better error.
@@ -128,11 +122,20 @@ fn added_clusters(config: &Path) -> Result<Vec<ClusterConfig>, ConfigError> {
     let mut clusters = Vec::new();
     for name in names {
         let file = folder.join(name);
-        let text = read(&file)?;
-        let added: Added = toml::from_str(&text).map_err(|error| syntax(&file, &text, &error))?;
-        clusters.extend(added.clusters);
+        clusters.extend(parse_added(&file, &read(&file)?)?);
     }
     Ok(clusters)
+}
+
+pub(super) fn parse_added(file: &Path, text: &str) -> Result<Vec<ClusterConfig>, ConfigError> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Added {
+        #[serde(rename = "cluster")]
+        clusters: Vec<ClusterConfig>,
+    }
+    let added: Added = toml::from_str(text).map_err(|error| syntax(file, text, &error))?;
+    Ok(added.clusters)
 }
 
 #[cfg(test)]

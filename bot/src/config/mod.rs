@@ -5,6 +5,7 @@
 
 mod approvals;
 pub mod call;
+mod cluster_names;
 mod company;
 mod cost;
 mod database;
@@ -29,6 +30,7 @@ mod value;
 mod watch;
 
 pub use approvals::Callbacks;
+pub use cluster_names::{check_clusters, cluster_references};
 pub use company::{AgentLimits, AiAgent, AuditStream, ComplianceCheck, Oidc};
 pub use cost::Prices;
 pub use external::{ExternalMetrics, TlsFiles};

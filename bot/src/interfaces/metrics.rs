@@ -55,8 +55,9 @@ async fn metrics(State(app): State<App>, headers: HeaderMap) -> Result<Response,
         let detail = "Send the token of [metrics] in petrel.toml as `Authorization: Bearer`.";
         return Err(ApiProblem::new(StatusCode::UNAUTHORIZED, "No valid token", detail));
     }
-    app.metrics.set_refused_file("policy", app.policy.reload_error().is_some());
-    app.metrics.set_refused_file("rules", app.healer.rules.reload_error().is_some());
+    for (file, error) in app.reload_errors() {
+        app.metrics.set_refused_file(file, error.is_some());
+    }
     let text = match tokio::time::timeout(DATABASE_PATIENCE, read_database(&app)).await {
         Ok(Ok(gauges)) => app.metrics.text(&gauges),
         Ok(Err(error)) => {

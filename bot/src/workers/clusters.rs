@@ -5,7 +5,7 @@ use crate::{app::App, config::Config};
 use actions::cluster::Cluster;
 use futures::future::join_all;
 use ledger::Ticker;
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 /// Interval between reads of the files. Petrel polls, because a mounted Secret sends no change
 /// events.
@@ -13,7 +13,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// Interval between checks whether each cluster responds.
 const ASK_EVERY: Duration = Duration::from_secs(30);
 
-/// Updates the registry of clusters from the files. Ignores files with errors.
+/// Updates the registry of clusters from the files. Keeps the clusters if a file has errors.
 pub async fn work(app: App) {
     let mut ticker = Ticker::new(LOOK_EVERY, &app.stop);
     let mut logged = None;
@@ -35,6 +35,7 @@ pub async fn work(app: App) {
         if let Some(error) = error.as_ref().filter(|_| error != logged) {
             tracing::warn!(error, "cannot reload the configuration; keeping the current clusters");
         }
+        app.config_error.store(error.clone().map(Arc::new));
         logged = error;
     }
 }

@@ -1,5 +1,5 @@
-//! Tells people that a changed policy or rule file has errors. Petrel continues to use the old
-//! version, so the errors have no other visible effect.
+//! Tells people that a changed configuration, policy or rule file has errors. Petrel continues to
+//! use the old version, so the errors have no other visible effect.
 
 use super::outbox::NEWS;
 use crate::app::App;
@@ -17,11 +17,11 @@ pub async fn work(app: App) {
     let mut ticker = Ticker::new(LOOK_EVERY, &app.stop);
     let mut before: Vec<(&str, Arc<String>)> = Vec::new();
     while ticker.next().await {
-        let files = [("policy", app.policy.reload_error()), ("rules", app.healer.rules.reload_error())];
+        let files = app.reload_errors();
         let refused: Vec<_> = files.into_iter().filter_map(|(what, why)| Some((what, why?))).collect();
         for (what, why) in refused.iter().filter(|file| before.contains(file)) {
             if let Err(error) = tell(&app, what, why).await {
-                tracing::warn!(%error, what, "cannot notify people about errors in the policy or rules; trying again");
+                tracing::warn!(%error, what, "cannot notify people about errors in a file; trying again");
             }
         }
         before = refused;

@@ -70,9 +70,10 @@ groups:
           summary: A drill or a temporary change stays after its end
           description: "Petrel cannot undo {{ $value }} changes, and keeps trying. `requests --state running --state verifying` lists them, and their cards say why."
 
+      # A busy queue is never empty, so these alerts count only items that have waited over a minute.
       # `max` comes first. Otherwise the last value of a deleted pod would count for the whole time.
       - alert: PetrelCommandsWait
-        expr: min_over_time(max(petrel_unhandled_events)[5m:30s]) > 0
+        expr: min_over_time(max(petrel_late_commands)[5m:30s]) > 0
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -80,7 +81,7 @@ groups:
           description: "{{ $value }} commands and clicks have been waiting for minutes. Look at Petrel's log for errors of the database."
 
       - alert: PetrelRunsWait
-        expr: min_over_time(max(petrel_runs{state="queued"})[5m:30s]) > 0
+        expr: min_over_time(max(petrel_late_runs)[5m:30s]) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -97,7 +98,7 @@ groups:
           description: "No replica has a WebSocket connection to this chat, so Petrel misses commands and clicks. Petrel's log says why. The console still works."
 
       - alert: PetrelCardsNotDelivered
-        expr: min_over_time(max(petrel_undelivered_cards)[10m:30s]) > 0
+        expr: min_over_time(max(petrel_late_cards)[10m:30s]) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -138,7 +139,7 @@ groups:
           description: "Reason: {{ $labels.outcome }}. If the messages come from your sender, its alerts open no incidents. Petrel's log has details."
 
       - alert: PetrelAlertsWait
-        expr: min_over_time(max(petrel_waiting_events)[5m:30s]) > 0
+        expr: min_over_time(max(petrel_late_events)[5m:30s]) > 0
         for: 5m
         labels: {severity: critical}
         annotations:

@@ -22,6 +22,14 @@ pub struct Gauges {
     pub unhandled_inbox_messages: u64,
     /// Number of events from intakes that have not been applied to incidents yet.
     pub waiting_events: u64,
+    /// Number of cards that have been due or failing for over a minute.
+    pub late_cards: u64,
+    /// Number of commands and clicks that have waited for over a minute.
+    pub late_commands: u64,
+    /// Number of events from intakes that have waited for over a minute.
+    pub late_events: u64,
+    /// Number of runs that were queued over a minute ago and wait for a worker.
+    pub late_runs: u64,
     pub open_incidents: u64,
     /// Number of healing rules that are blocked until a person unblocks them.
     pub blocked_rules: u64,
@@ -55,6 +63,13 @@ impl Ledger {
                     and given_up_at > failing_since) as "given_up_cards!",
                 (select count(*) from inbox where handled_at is null) as "unhandled_events!",
                 (select count(*) from event_waiting) as "waiting_events!",
+                (select count(*) from delivery where shown < wanted and given_up_at is null
+                    and least(failing_since, due_at) < now() - interval '1 minute') as "late_cards!",
+                (select count(*) from inbox where handled_at is null
+                    and at < now() - interval '1 minute') as "late_commands!",
+                (select count(*) from event_waiting where at < now() - interval '1 minute') as "late_events!",
+                (select count(*) from run where started_at is null and ended_at is null and waits_for is null
+                    and queued_at < now() - interval '1 minute') as "late_runs!",
                 (select count(*) from incident where ended_at is null) as "open_incidents!",
                 (select count(*) from brake where blocked_at is not null) as "blocked_rules!",
                 (select count(*) from storm where rages) as "storms!",
@@ -78,6 +93,10 @@ impl Ledger {
             given_up_cards: counts.given_up_cards as u64,
             unhandled_inbox_messages: counts.unhandled_events as u64,
             waiting_events: counts.waiting_events as u64,
+            late_cards: counts.late_cards as u64,
+            late_commands: counts.late_commands as u64,
+            late_events: counts.late_events as u64,
+            late_runs: counts.late_runs as u64,
             open_incidents: counts.open_incidents as u64,
             blocked_rules: counts.blocked_rules as u64,
             storms: counts.storms as u64,

@@ -137,6 +137,7 @@ async fn an_account_that_may_only_read_keeps_its_rights_until_somebody_changes_t
     let policy = "[[person]]\nname = 'ann'\nidentities = ['console:ann']\n";
     std::fs::write(folder.path().join("policy.toml"), policy).expect("the policy");
     add(&["third", "--context", "other", "--impersonate", "--config", config], &cluster.kubeconfig).await;
+    std::fs::write(config, "").expect("a config that names no cluster");
 
     // All names of a cluster share one account, which stays until the last name is removed.
     for (name, expected) in
