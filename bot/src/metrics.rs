@@ -146,7 +146,7 @@ impl Default for Metrics {
             unwatchable_clusters: add(
                 process,
                 "unwatchable_clusters",
-                "Watched clusters in which Petrel may not list or watch pods, nodes or events",
+                "Watched clusters whose watches fail, stall or lack rights",
             ),
             unreadable_schedules: add(
                 process,

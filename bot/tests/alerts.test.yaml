@@ -154,8 +154,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations:
-              summary: Petrel lacks the rights to watch a cluster
-              description: "In 1 watched clusters, Petrel may not list or watch pods, nodes or events, so it misses problems there. `petrel check` names the cluster and the rights."
+              summary: Petrel cannot watch a cluster
+              description: "In 1 watched clusters, watches fail, stall or lack rights, so Petrel misses problems there. Petrel's log names the cluster, and `petrel check` names missing rights."
       - alertname: PetrelCheckpointsNotWritten
         eval_time: 15m
         exp_alerts:

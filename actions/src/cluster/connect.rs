@@ -20,8 +20,9 @@ use tokio::time::timeout;
 /// Seconds after which an API server ends a watch, and the watcher starts the next one.
 /// Keep this short: Petrel detects a dead connection only when a watch does not end in time.
 pub(crate) const WATCH_S: u32 = 60;
-/// Timeout for data on a watcher's connection.
-const SILENCE: Duration = Duration::from_secs(WATCH_S as u64 + 10);
+/// Timeout for data on a watcher's connection. Even a quiet watch ends after [`WATCH_S`].
+/// Keep the margin below 5 seconds. After that, `kube` reconnects without reporting an error.
+const SILENCE: Duration = Duration::from_secs(WATCH_S as u64 + 4);
 /// A credentials plugin may take this many times as long as a call.
 const PLUGIN_TAKES: u32 = 6;
 

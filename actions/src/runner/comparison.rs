@@ -166,6 +166,9 @@ impl Attempt<'_> {
             if self.only_replicas_changed(step, &outcome, seen) {
                 outcome.generation = effect::generation(seen);
             }
+            if effect::patches_own_content(self.runner.ledger.keys(), &key, step, &outcome, seen) {
+                outcome.resource_version = effect::resource_version(seen).map(String::from);
+            }
             effect::unchanged_since(&outcome, &key, Some(seen))
         };
         if is_unchanged { ObjectComparison::AsLeftByRun } else { ObjectComparison::ChangedByOthers }

@@ -12,7 +12,7 @@ use crate::json::items;
 use crate::objects::{STEP_ANNOTATION, WORKLOADS, revision_number};
 use crate::shorten::truncate_error;
 use jiff::Timestamp;
-use ledger::{PatchKind, Step, StepRecord};
+use ledger::{Keys, PatchKind, Step, StepRecord};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -25,6 +25,9 @@ pub(super) use crate::objects::step_key;
 const ASSUMED_LIFETIME_S: i64 = 600;
 /// The same for a Job of a CronJob. A CronJob can run every minute, and keep only its newest Job.
 const SCHEDULED_JOB_LIFETIME_S: i64 = 60;
+
+/// The label of the signature in [`StepOutcome::content_signature`].
+const CONTENT: &str = "content without metadata";
 
 /// The record that the runner stores before it sends a change: the step's key and the object's
 /// previous state.
@@ -123,6 +126,9 @@ pub(super) struct StepOutcome {
     /// A signature of the spec without the number of replicas.
     #[serde(rename = "unscaled", skip_serializing_if = "Option::is_none")]
     pub unscaled_signature: Option<String>,
+    /// See [`sign_content`]. `None` in outcomes of earlier versions of Petrel.
+    #[serde(rename = "content", skip_serializing_if = "Option::is_none")]
+    pub content_signature: Option<String>,
     /// Signatures of the values that the API server stored instead of those in the patch. `None` if
     /// the stored values are unknown, as in outcomes of earlier versions of Petrel.
     #[serde(rename = "mutated", skip_serializing_if = "Option::is_none")]
@@ -396,7 +402,7 @@ pub(super) fn unchanged_since(outcome: &StepOutcome, key: &str, seen: Option<&Va
     let Some(seen) = seen else { return false };
     // Outcomes that earlier versions of Petrel have stored contain no hash of the spec.
     let is_same_spec = outcome.spec_hash.is_none() || outcome.spec_hash == spec_hash(seen);
-    // A ConfigMap has neither a generation nor a spec, so only its resourceVersion shows a change.
+    // A ConfigMap has neither a generation nor a spec, so compare its resourceVersion.
     let needs_same_version = outcome.generation.is_none() && seen.get("spec").is_none();
     has_key(seen, key)
         && !outcome.is_overwritten
@@ -404,6 +410,39 @@ pub(super) fn unchanged_since(outcome: &StepOutcome, key: &str, seen: Option<&Va
         && outcome.generation == generation(seen)
         && is_same_spec
         && (!needs_same_version || has_version(seen, outcome.resource_version.as_deref()))
+}
+
+/// Returns an object without metadata and status. Returns `None` if it has a generation or a spec.
+fn content(seen: &Value) -> Option<Value> {
+    if generation(seen).is_some() || seen.get("spec").is_some() {
+        return None;
+    }
+    let mut fields = seen.as_object()?.clone();
+    fields.remove("metadata");
+    fields.remove("status");
+    Some(Value::Object(fields))
+}
+
+/// Signs the content of a kind such as ConfigMap, Secret or Role. The signature includes the step's
+/// key, so that nobody can confirm a guessed secret with another request.
+pub(super) fn sign_content(keys: &Keys, key: &str, seen: &Value) -> Option<String> {
+    content(seen).map(|content| keys.sign(CONTENT, &(key, content)))
+}
+
+/// Returns true if the object has the content in `outcome`, and `step` leaves its metadata alone.
+/// The step then overwrites nobody's change, even if the resourceVersion has changed.
+pub(super) fn patches_own_content(
+    keys: &Keys,
+    key: &str,
+    step: &Step,
+    outcome: &StepOutcome,
+    seen: &Value,
+) -> bool {
+    let keeps_metadata = matches!(step, Step::Patch { kind: PatchKind::Merge | PatchKind::Strategic, body, .. }
+        if body.get("metadata").is_none());
+    let signed = outcome.content_signature.as_deref().zip(content(seen));
+    keeps_metadata
+        && signed.is_some_and(|(signature, content)| keys.verify(CONTENT, &(key, content), signature))
 }
 
 /// Returns the spec of a workload without the number of replicas, which autoscalers change.

@@ -313,6 +313,21 @@ fn the_version_tells_whether_anybody_changed_a_config_map() {
 }
 
 #[test]
+fn a_new_label_does_not_prevent_the_undo_of_data() {
+    let keys = ledger::private::test_keys();
+    let map = |team: &str, value: &str| json!({"metadata": {"labels": {"team": team}}, "data": {"A": value}});
+    let content_signature = sign_content(&keys, "k", &map("a", "2"));
+    let outcome = StepOutcome { content_signature, ..StepOutcome::default() };
+    let allows = |body: Value, seen: Value| {
+        let undo = Step::Patch { object: object(), kind: PatchKind::Merge, body };
+        patches_own_content(&keys, "k", &undo, &outcome, &seen)
+    };
+    assert!(allows(json!({"data": {"A": "1"}}), map("b", "2")));
+    assert!(!allows(json!({"data": {"A": "1"}}), map("a", "3")));
+    assert!(!allows(map("old", "1"), map("b", "2")), "the undo would overwrite the label");
+}
+
+#[test]
 fn an_edit_between_a_write_and_its_late_read_is_not_undone() {
     for field in ["data", "spec"] {
         let step = Step::Patch {

@@ -294,6 +294,7 @@ impl Attempt<'_> {
             StepCall::SendChange => StepOutcome::done(&context.intent, seen, Timestamp::now()),
         };
         let Some(seen) = seen else { return outcome };
+        outcome.content_signature = effect::sign_content(keys, &context.intent.key, seen);
         // Sign the spec only if the object was read before anybody else changed it.
         let is_same_generation = effect::generation(seen) == outcome.generation;
         if is_same_generation {

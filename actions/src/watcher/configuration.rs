@@ -6,7 +6,8 @@ use crate::objects::{STEP_ANNOTATION, controller, masked, request_of_key, text};
 use crate::secret::{HIDDEN, find, hide};
 use jiff::Timestamp;
 use ledger::{
-    Keys, SECRET_HASH_DIGITS, SECRET_HASH_PREFIX, SECRET_KEY_DIGITS, SeenConfiguration, variant_with_same_key,
+    Keys, RequestId, SECRET_HASH_DIGITS, SECRET_HASH_PREFIX, SECRET_KEY_DIGITS, SeenConfiguration,
+    variant_with_same_key,
 };
 use serde_json::{Value, json};
 
@@ -87,12 +88,8 @@ pub(super) fn seen(
     is_new_step: bool,
 ) -> SeenConfiguration {
     let changes = items(&object["metadata"]["managedFields"]);
-    let time = |entry: &Value| text(entry, "/time").parse::<Timestamp>().ok();
-    let is_autoscaler = |entry: &Value| entry["manager"] == AUTOSCALER && entry["subresource"] == "scale";
     let is_ours = |entry: &Value| entry["manager"] == FIELD_MANAGER;
-    let configured = changes.clone().filter(|entry| {
-        entry["subresource"] != "status" && !is_autoscaler(entry) && (is_new_step || !is_ours(entry))
-    });
+    let configured = changes.clone().filter(|entry| configures(entry) && (is_new_step || !is_ours(entry)));
     // Times only have whole seconds. If two are equal, Petrel's own change counts as the last one.
     let last = configured.max_by_key(|entry| (time(entry), is_ours(entry)));
     let manager = last.map(|entry| text(entry, "/manager")).unwrap_or_default();
@@ -109,6 +106,27 @@ pub(super) fn seen(
         manager,
         request,
     }
+}
+
+/// Returns the request in the object's annotation, unless somebody may have written the object
+/// since the request was created. A watcher that has missed a run needs this, because Petrel
+/// removes its own field manager at the end of the run.
+pub(super) fn missed_request(object: &Value) -> Option<RequestId> {
+    let request = request_of_key(object["metadata"]["annotations"][STEP_ANNOTATION].as_str()?)?;
+    let created_s = i64::try_from(request.0.get_timestamp()?.to_unix().0).ok()?;
+    let is_older = |entry: &Value| time(entry).is_some_and(|at| at.as_second() < created_s);
+    let entries = object["metadata"]["managedFields"].as_array()?;
+    entries.iter().all(|entry| !configures(entry) || is_older(entry)).then_some(request)
+}
+
+/// Returns false for the entries in `managedFields` of the status and of an autoscaler.
+fn configures(entry: &Value) -> bool {
+    let is_autoscaler = entry["manager"] == AUTOSCALER && entry["subresource"] == "scale";
+    entry["subresource"] != "status" && !is_autoscaler
+}
+
+fn time(entry: &Value) -> Option<Timestamp> {
+    text(entry, "/time").parse().ok()
 }
 
 fn plain(object: &Value) -> Value {

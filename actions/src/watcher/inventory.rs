@@ -84,7 +84,11 @@ impl Inventory {
         let configuration =
             plain.map(|_| configuration::seen(&self.cluster, object, &self.keys, now, is_new_step));
         let is_new = |one: &SeenConfiguration| configurations.last().is_none_or(|last| last.doc != one.doc);
-        if let Some(configuration) = configuration.filter(is_new) {
+        if let Some(mut configuration) = configuration.filter(is_new) {
+            // A watch delivers every change. Only a list can skip the one with Petrel's manager.
+            if is_new_step && configuration.request.is_none() && self.unlisted.contains_key(kind) {
+                configuration.request = configuration::missed_request(object);
+            }
             self.pending_bytes += configuration.doc.to_string().len() * (1 + configuration.other_docs.len());
             configurations.push(configuration);
         }
@@ -193,5 +197,22 @@ mod tests {
         let configurations = inventory.take().seen.remove(0).configurations;
         let levels: Vec<&Value> = configurations.iter().map(|one| &one.doc["spec"]["level"]).collect();
         assert_eq!(levels, ["info", "debug", "info"]);
+    }
+
+    #[test]
+    fn a_list_attributes_a_missed_change_unless_somebody_wrote_later() {
+        let request = RequestId::new();
+        let author = |time: Option<&str>| {
+            let mut inventory = Inventory::resume("prod-eu", test_keys(), Vec::new());
+            let metadata = json!({"name": "a", "uid": Uuid::nil(),
+                "managedFields": [{"manager": "kubectl", "time": time}],
+                "annotations": {STEP_ANNOTATION: format!("{request}/1/act/0")}});
+            inventory.begin_list("Deployment");
+            inventory.see("Deployment", &json!({"metadata": metadata, "spec": {}}), Timestamp::MAX);
+            inventory.take().seen.remove(0).configurations.remove(0).request
+        };
+        assert_eq!(author(Some("2020-01-01T00:00:00Z")), Some(request));
+        assert_eq!(author(Some("2999-01-01T00:00:00Z")), None);
+        assert_eq!(author(None), None);
     }
 }

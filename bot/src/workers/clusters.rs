@@ -4,6 +4,7 @@
 use crate::{app::App, config::Config};
 use actions::cluster::Cluster;
 use futures::future::join_all;
+use jiff::{SignedDuration, Timestamp};
 use ledger::Ticker;
 use std::{sync::Arc, time::Duration};
 
@@ -12,6 +13,8 @@ use std::{sync::Arc, time::Duration};
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// Interval between checks whether each cluster responds.
 const ASK_EVERY: Duration = Duration::from_secs(30);
+/// An inventory of this age shows that the watches of its cluster fail or stall.
+const STALE_AFTER: SignedDuration = SignedDuration::from_mins(2);
 
 /// Updates the registry of clusters from the files. Keeps the clusters if a file has errors.
 pub async fn work(app: App) {
@@ -53,6 +56,14 @@ pub async fn count_unreachable(app: App) {
         app.metrics.set_unreachable_clusters(answers.iter().filter(|answers| !**answers).count());
         let asked = join_all(clusters.iter().map(Cluster::missing_watch_rights));
         let Some(missing) = app.stop.run_until_cancelled(asked).await else { return };
-        app.metrics.set_unwatchable_clusters(missing.iter().filter(|rights| !rights.is_empty()).count());
+        let Some(watched) = app.stop.run_until_cancelled(app.ledger.watched_clusters()).await else { return };
+        // Other alerts cover a database or a cluster that does not answer.
+        let mut stale = watched.unwrap_or_default();
+        stale.retain(|one| Timestamp::now().duration_since(one.at) > STALE_AFTER);
+        let unwatchable = clusters.iter().zip(answers).zip(missing).filter(|((cluster, answers), rights)| {
+            let is_stale = cluster.is_watched() && stale.iter().any(|one| one.cluster == cluster.name());
+            !rights.is_empty() || (*answers && is_stale)
+        });
+        app.metrics.set_unwatchable_clusters(unwatchable.count());
     }
 }

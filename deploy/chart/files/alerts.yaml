@@ -193,8 +193,8 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Petrel lacks the rights to watch a cluster
-          description: "In {{ $value }} watched clusters, Petrel may not list or watch pods, nodes or events, so it misses problems there. `petrel check` names the cluster and the rights."
+          summary: Petrel cannot watch a cluster
+          description: "In {{ $value }} watched clusters, watches fail, stall or lack rights, so Petrel misses problems there. Petrel's log names the cluster, and `petrel check` names missing rights."
 
       - alert: PetrelFileRefused
         expr: max by (file) (petrel_refused_files) > 0

@@ -9,6 +9,9 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
+/// Petrel's name in `managedFields`.
+const OWN_MANAGER: &str = "petrel";
+
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct KnownObject {
     pub cluster: String,
@@ -202,6 +205,10 @@ pub(crate) fn new_versions(
         }
         let step = open_steps.iter().position(|request| Some(*request) == configuration.request);
         configuration.request = step.map(|at| open_steps.swap_remove(at));
+        // If the watcher has missed the run, Petrel's entry in `managedFields` is already gone.
+        if configuration.request.is_some() && configuration.manager != OWN_MANAGER {
+            (configuration.at, configuration.manager) = (seen.object.changed_at, OWN_MANAGER.to_string());
+        }
         // If the entry in `managedFields` is older than the stored version, it describes an earlier
         // change. The author of this change is then unknown.
         if configuration.at < stored.at && configuration.request.is_none() {
