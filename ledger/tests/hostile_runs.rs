@@ -221,3 +221,55 @@ async fn verification_names_requests_that_ended_only_in_the_database() {
         .push(Fault::Unexplained { request: id, what: "its state is denied, but nobody denied it".into() });
     assert_eq!(verify(&ledger).await.faults, expected);
 }
+
+/// Returns what `audit verify` says about one request.
+async fn faults_of(ledger: &Ledger, id: RequestId) -> Vec<String> {
+    let about_it = |fault| match fault {
+        Fault::Unexplained { request, what } if request == id => Some(what),
+        _ => None,
+    };
+    verify(ledger).await.faults.into_iter().filter_map(about_it).collect()
+}
+
+#[tokio::test]
+async fn verification_compares_runs_with_their_approvals_and_with_the_log() {
+    let (ledger, pool) = fresh_with_sql("hostileauditruns").await;
+    let honest = submitted(&ledger, "honest", allow()).await.id;
+    ledger.claim_runs("w", LEASE, 1, at(1)).await.unwrap();
+    assert_eq!(verify(&ledger).await.faults, []);
+
+    let forged = submitted(&ledger, "forged", needs(1)).await.id;
+    let (unlogged, invented) = (RequestId::new(), RequestId::new());
+    let forgery = format!(
+        r#"insert into run (id, request, revision, target, phase, queued_at, start_by, approval)
+           select '{unlogged}', id, 1, target, 'act', now(), expires_at, '' from request where id = '{forged}';
+           update run set started_at = now(), attempt = 1 where id = '{unlogged}';
+           insert into entry (at, kind, actor, request, body)
+           values (now(), 'run.claimed', 'runner:w', '{honest}', '{{"run": "{invented}"}}')"#
+    );
+    write(&pool, &forgery).await;
+    assert_eq!(
+        faults_of(&ledger, forged).await,
+        [
+            format!("nobody approved its run {unlogged}"),
+            format!("the start of its run {unlogged} is not in the audit log")
+        ]
+    );
+    assert_eq!(
+        faults_of(&ledger, honest).await,
+        [format!("the audit log has the start of a run {invented}, but no such run exists")]
+    );
+}
+
+#[tokio::test]
+async fn verification_names_a_signed_vote_that_the_log_lacks() {
+    let (ledger, owner_url) = fresh("hostileauditvote").await;
+    let request = submitted(&ledger, "web", needs(2)).await;
+    cast(&ledger, request.id, &vote(&request, "bob")).await.unwrap();
+    // Only the owner of the database can remove an entry.
+    let removal = "alter table entry disable trigger user; delete from entry where kind = 'vote.approved';
+                   alter table entry enable trigger user";
+    write(&owner(&owner_url).await, removal).await;
+    let expected = "\"vote.approved by console:bob for plan 1\" is not in the audit log";
+    assert_eq!(faults_of(&ledger, request.id).await, [expected]);
+}

@@ -24,6 +24,11 @@ impl RoomId {
     pub fn local_id(&self) -> &str {
         self.0.split_once(':').map_or("", |(_, room)| room)
     }
+
+    /// The id of a Slack channel, without its workspace.
+    pub fn slack_channel(&self) -> Option<&str> {
+        Some(self.0.strip_prefix("slack:")?.split_once(':')?.1)
+    }
 }
 
 impl fmt::Display for RoomId {

@@ -29,6 +29,7 @@ struct ApprovedRun {
     revision: u32,
     approval: String,
     start_by: Option<Timestamp>,
+    started_at: Option<Timestamp>,
     verified_signature: Option<String>,
 }
 
@@ -126,6 +127,8 @@ impl Ledger {
                 (select count(*) from answer a where a.request = r.id) as "answer_count!",
                 (select coalesce(json_agg(a), '[]')::text from answer a where a.request = r.id) as "answers!",
                 (select coalesce(json_agg(u), '[]')::text from run u where u.request = r.id) as "runs!",
+                array(select distinct coalesce(substring(e.body::text from '"run" ?: ?"([0-9a-f-]{36})"'), 'without an id')
+                    from entry e where e.request = r.id and e.kind = 'run.claimed' limit 1000) as "claimed_runs!",
                 (select count(*) from run u join step s on s.run = u.id where u.request = r.id) as "step_count!",
                 (select coalesce(json_agg(s), '[]')::text from run u join step s on s.run = u.id where u.request = r.id) as "steps!",
                 (select case when coalesce(max(bytes), 0) <= $1::bigint
@@ -165,6 +168,7 @@ impl Ledger {
             compare_decisions(&votes, &answers, &entries, &mut fault);
             let runs: Vec<ApprovedRun> = self.parse_rows_or_ignore("run", &row.runs);
             self.check_runs(&request, &runs, &votes, &mut fault);
+            compare_starts(&runs, &row.claimed_runs, &mut fault);
             let steps: Vec<StepRow> = self.parse_rows_or_ignore("step", &row.steps);
             let unsigned = self.unsigned_results(&request, &steps, row.step_count);
             if request.created_at < signed_since {
@@ -256,6 +260,17 @@ fn compare_decisions(
     }
     for missing in decisions {
         fault(format!("\"{missing}\" is not in the audit log"));
+    }
+}
+
+/// Compares the runs of a request with the ids of the runs that workers claimed according to the
+/// log.
+fn compare_starts(runs: &[ApprovedRun], claimed: &[String], mut fault: impl FnMut(String)) {
+    for run in runs.iter().filter(|run| run.started_at.is_some() && !claimed.contains(&run.id.to_string())) {
+        fault(format!("the start of its run {} is not in the audit log", run.id));
+    }
+    for id in claimed.iter().filter(|id| !runs.iter().any(|run| run.id.to_string() == **id)) {
+        fault(format!("the audit log has the start of a run {id}, but no such run exists"));
     }
 }
 
