@@ -49,9 +49,18 @@ pub async fn reasons(cluster: &Cluster, namespace: Option<&str>, kind: &str, nam
 
 /// Returns the newest warnings about an object and the objects it owns, oldest first.
 /// Includes only warnings since `since`, and each reason once per object.
-/// The last lines name the kinds of owned objects that Petrel may not list.
+/// The last lines say what Petrel may not list.
 pub(crate) async fn warnings(cluster: &Cluster, about: &ObjectRef, since: Timestamp) -> Vec<String> {
-    let found = warnings_about(cluster, about).await.map_err(log_omitted_evidence).unwrap_or_default();
+    let found = match warnings_about(cluster, about).await {
+        Ok(found) => found,
+        Err(ClusterError::Forbidden { message }) => {
+            return vec![shorten::truncate_chars(&format!("its events are unknown: {message}"), WIDE)];
+        }
+        Err(error) => {
+            log_omitted_evidence(error);
+            return Vec::new();
+        }
+    };
     let (mut said, mut lines) = (HashSet::new(), Vec::new());
     let is_new = |event: &&Value| {
         let seen = event_time(event).as_str().and_then(|time| time.parse::<Timestamp>().ok());

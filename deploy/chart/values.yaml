@@ -40,6 +40,13 @@ policy: |
   within = "1h"
 
   [[rule]]
+  name = "only people on call handle incidents in production"
+  action = ["take", "silence", "unblock"]
+  when = 'cluster.production && !("oncall" in actor.groups)'
+  decide = "refuse"
+  message = "In production, only people on call can do this."
+
+  [[rule]]
   name = "people on call can use break-glass"
   action = "break-glass"
   when = '"oncall" in actor.groups'

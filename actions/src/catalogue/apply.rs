@@ -2,7 +2,7 @@
 
 use super::object_change::{
     CONCURRENT_CALLS, MIN_VERIFY_S, ObjectChange, POWERFUL, add_rollout_impact, hidden_command_warning,
-    label, new_privileges, scales_to_zero,
+    label, new_autoscaler_warnings, new_privileges, scales_to_zero, without_trial_values,
 };
 use super::{change::undo_patch, draft::unblock, loss, manifest, prelude::*, temporary};
 use crate::cluster::{
@@ -141,11 +141,12 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             undo.push(Step::Delete { object: object.clone(), grace_period_seconds: None });
             diff_new(after)
         } else {
+            let shown = without_trial_values(change, &body);
             steps.push(Step::Patch { object: object.clone(), kind: PatchKind::Apply, body });
             let back = undo_patch(&configured(after), &configured(before));
             prior.insert(named.clone(), back.clone());
             undo.push(Step::Patch { object: object.clone(), kind: PatchKind::Merge, body: back });
-            diff(before, after)
+            diff(before, &shown)
         };
         diffs.push_str(&format!("@@ {named} @@\n"));
         lines.lines().skip(2).for_each(|line| diffs.extend([line, "\n"]));
@@ -157,6 +158,9 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     }
     steps.extend(unblock(&verify.conditions));
     undo.reverse();
+    // Restore settings before workloads. Otherwise the restored pods start with the new settings.
+    undo.sort_by_key(|step| !restores_settings(step));
+    blast.notes.extend(new_autoscaler_warnings(&changes));
     let new = changes.iter().filter(|change| change.creates()).count();
     let warnings: Vec<String> = changes
         .iter()
@@ -199,6 +203,10 @@ async fn ensure_none_is_being_applied(context: &PlanContext<'_>) -> Result<()> {
         ))),
         None => Ok(()),
     }
+}
+
+fn restores_settings(step: &Step) -> bool {
+    matches!(step, Step::Patch { object, .. } if ["ConfigMap", "Secret"].contains(&object.kind.as_str()))
 }
 
 fn is_high_risk(change: &ObjectChange) -> bool {
@@ -251,6 +259,12 @@ async fn dry_run(
         let change = ObjectChange { object, before: Value::Null, after: body.clone() };
         return Ok(Some(FileObject { change, body }));
     };
+    if before["metadata"]["deletionTimestamp"].is_string() {
+        let ObjectRef { kind, name, .. } = object;
+        return Err(PlanError::Invalid(format!(
+            "{kind} {name} is being deleted; apply the file again when it is gone"
+        )));
+    }
     object.uid = Some(text(&before, "/metadata/uid"));
     let mut trial = body.clone();
     trial["metadata"]["resourceVersion"] = before["metadata"]["resourceVersion"].clone();

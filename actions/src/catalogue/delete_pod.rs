@@ -97,7 +97,7 @@ async fn plan_replacement(subject: &LiveTarget, workload: ObjectRef, plan: &mut 
         plan.blast.notes.push(format!("Petrel does not check whether {kind} {name} replaces a deleted pod"));
         return Ok(());
     };
-    let quota_warnings = quota::replacement_warnings(&subject.cluster, pod).await;
+    let quota_warnings = quota::replacement_warnings(&subject.cluster, pod, &mut plan.blast).await;
     for warning in owner.outage_warnings(pod).into_iter().chain(quota_warnings) {
         plan.blast.warn_of_outage(warning);
         plan.risk = Risk::High;

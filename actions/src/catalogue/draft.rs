@@ -57,7 +57,7 @@ impl Draft {
         subject.add_rollout_notes(&mut blast);
         if draft.after["spec"]["template"] != *subject.template() {
             quota::warn_of_surge(&subject.cluster, &draft.after, &mut blast).await;
-            quota::warn_of_growth(&subject.cluster, &subject.object, &draft.after, &mut blast).await;
+            quota::warn_of_new_size(&subject.cluster, &subject.object, &draft.after, &mut blast).await;
         }
         let (conditions, within_s) =
             (subject.rollout_conditions(Vec::new()), subject.rollout_within_s(blast.total_pods));

@@ -63,7 +63,15 @@ impl Action for External {
                 return Err(format!("{name}: the text seems to contain a secret; remove the secret").into());
             }
         }
-        Ok(())
+        // A command line separates labels by commas, so a value such as a branch name could add
+        // labels for which the policy needs fewer approvers.
+        let mut labels = parameters["labels"].as_object().into_iter().flatten();
+        match labels.find(|(name, value)| name.contains(',') || value.to_string().contains(',')) {
+            Some((name, _)) => {
+                Err(format!("the label {} cannot contain a comma", name.escape_debug()).into())
+            }
+            None => Ok(()),
+        }
     }
 
     fn plan<'a>(&'a self, context: PlanContext<'a>) -> BoxFuture<'a, Result<Plan>> {
@@ -97,5 +105,22 @@ pub fn shorten_approval_timeout(plan: &MaskedPlan, decision: &mut Decision) {
     let within = plan.parameters["within_s"].as_u64().filter(|_| plan.action == action_name::EXTERNAL);
     if let (Decision::Needs { quorum, .. }, Some(within)) = (decision, within) {
         quorum.within_s = quorum.within_s.min(u32::try_from(within).unwrap_or(u32::MAX));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_label_cannot_add_another() {
+        let action: &'static dyn Action = &External;
+        for (name, value, is_valid) in
+            [("ref", "a=b", true), ("ref", "x,hotfix=1", false), ("hotfix,ref", "x", false)]
+        {
+            let given = json!({"title": "Release", "labels": {name: value}});
+            let read = action.read("shop", given.as_object().unwrap());
+            assert_eq!(read.is_ok(), is_valid, "{name}={value}: {read:?}");
+        }
     }
 }

@@ -9,9 +9,13 @@ const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
 const DEFAULT_CLASS_ANNOTATIONS: [&str; 2] =
     ["storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class"];
 
-/// Returns a condition for each new claim that Kubernetes binds without a pod. Returns no
-/// conditions if the cluster forbids listing StorageClasses, because any claim may wait for a pod.
-pub async fn claim_conditions(cluster: &Cluster, changes: &[ObjectChange]) -> Result<Vec<Condition>> {
+/// Returns a condition for each new claim that Kubernetes binds without a pod. Adds a note
+/// instead if the cluster forbids listing StorageClasses, because any claim may wait for a pod.
+pub async fn claim_conditions(
+    cluster: &Cluster,
+    changes: &[ObjectChange],
+    blast: &mut BlastRadius,
+) -> Result<Vec<Condition>> {
     let created =
         |kind: &'static str| changes.iter().filter(move |one| one.object.kind == kind && one.creates());
     let claims: Vec<&ObjectChange> = created("PersistentVolumeClaim").collect();
@@ -20,7 +24,10 @@ pub async fn claim_conditions(cluster: &Cluster, changes: &[ObjectChange]) -> Re
     }
     let listed = cluster.list("storage.k8s.io/v1", "StorageClass", None, None, None, u32::MAX).await;
     let mut classes = match listed {
-        Err(ClusterError::Forbidden { .. }) => return Ok(Vec::new()),
+        Err(ClusterError::Forbidden { message }) => {
+            blast.notes.push(format!("Petrel does not check whether the new claims get a volume: {message}"));
+            return Ok(Vec::new());
+        }
         listed => listed?,
     };
     classes.extend(created("StorageClass").map(|class| class.after.clone()));

@@ -92,7 +92,7 @@ pub async fn compare(
     let mut blast = BlastRadius::default();
     let mut verify = Verify { conditions: Vec::new(), within_s: MIN_VERIFY_S };
     add_impact(context, &changes, &hooks, &mut blast, &mut verify).await?;
-    verify.conditions.extend(claim_conditions(context.cluster, &changes).await?);
+    verify.conditions.extend(claim_conditions(context.cluster, &changes, &mut blast).await?);
     warn_of_undo(namespace, command, &undo_changes, &mut blast);
     // The dry runs are over. Their warnings can quote a manifest, as their errors can.
     hide_in_warnings(&copies);

@@ -1,7 +1,9 @@
 //! Describes a change of a Helm release to approvers: differences, pods and warnings.
 
 use super::helm_predict::{CRD_KIND, HookObject};
-use super::object_change::{ObjectChange, POWERFUL, add_pods, add_rollout_impact, label, new_privileges};
+use super::object_change::{
+    ObjectChange, POWERFUL, add_pods, add_rollout_impact, label, new_autoscaler_warnings, new_privileges,
+};
 use super::prelude::*;
 use crate::objects::{Secrets, diff, diff_removed, diff_with_copies};
 use ledger::PodChange;
@@ -97,6 +99,7 @@ pub async fn add_impact(
             add_workload_impact(context, change, blast, verify).await?;
         }
     }
+    blast.notes.extend(new_autoscaler_warnings(changes));
     blast.facts.push((BlastRadius::OBJECTS.into(), count_by_effect(changes)));
     warn_of_hooks(namespace, hooks, blast);
     Ok(())

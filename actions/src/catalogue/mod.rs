@@ -30,6 +30,7 @@ mod helm_undo;
 mod hpa;
 mod hpa_facts;
 mod inject_delay;
+mod limit_range;
 mod manifest;
 mod object_change;
 mod parameter;

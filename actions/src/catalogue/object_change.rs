@@ -2,6 +2,7 @@
 //! `apply`, the Helm actions and other actions share this module.
 
 use super::prelude::*;
+use crate::json::items;
 use crate::objects::{hides_command, node_access, service_accounts, text};
 use ledger::PodChange;
 
@@ -70,6 +71,45 @@ pub(super) fn hidden_command_warning(object: &ObjectRef, before: &Value, after: 
     (hides_command(before) && hides_command(after)).then(|| {
         format!("{kind} {name} has a hidden value that may be a command; check that the change cannot run it")
     })
+}
+
+/// Returns a warning for each new autoscaler of an existing workload.
+pub(super) fn new_autoscaler_warnings(changes: &[ObjectChange]) -> Vec<String> {
+    let new = || changes.iter().filter(|change| change.creates());
+    let warning = |hpa: &ObjectChange| {
+        let scaled = &hpa.after["spec"]["scaleTargetRef"];
+        let (kind, name) = (text(scaled, "/kind"), text(scaled, "/name"));
+        let exists = !new().any(|change| change.object.kind == kind && change.object.name == name);
+        exists.then(|| format!("after an undo, {kind} {name} keeps the replicas that its new HPA has set"))
+    };
+    new().filter(|change| change.object.kind == "HorizontalPodAutoscaler").filter_map(warning).collect()
+}
+
+/// Returns the object after a change, without the ports and addresses that only the dry run has
+/// assigned to a Service. The real change gets other ones. `manifest` is what people asked for.
+pub(super) fn without_trial_values(change: &ObjectChange, manifest: &Value) -> Value {
+    let mut after = change.after.clone();
+    let Some(spec) = after["spec"].as_object_mut().filter(|_| change.object.kind == "Service") else {
+        return change.after.clone();
+    };
+    let known = [&change.before["spec"], &manifest["spec"]];
+    for (field, source) in [
+        ("healthCheckNodePort", "healthCheckNodePort"),
+        ("clusterIP", "clusterIP"),
+        ("clusterIPs", "clusterIP"),
+    ] {
+        if known.iter().all(|spec| spec[field].is_null() && spec[source].is_null()) {
+            spec.remove(field);
+        }
+    }
+    let is_known = |port: &Value| {
+        known.iter().flat_map(|spec| items(&spec["ports"])).any(|one| one["nodePort"] == *port)
+    };
+    let ports = spec.get_mut("ports").and_then(Value::as_array_mut).into_iter().flatten();
+    for port in ports.filter_map(Value::as_object_mut) {
+        port.retain(|field, value| field != "nodePort" || is_known(value));
+    }
+    after
 }
 
 /// Returns warnings about powers that pods get through a change.
@@ -161,7 +201,7 @@ pub(super) async fn add_rollout_impact(
         let mut own = subject.blast().await?;
         subject.add_rollout_notes(&mut own);
         super::quota::warn_of_surge(context.cluster, after, &mut own).await;
-        super::quota::warn_of_growth(context.cluster, before, after, &mut own).await;
+        super::quota::warn_of_new_size(context.cluster, before, after, &mut own).await;
         pods = own.total_pods;
         add_pods(blast, PodChange::Replaced, own.pods, own.total_pods);
         add_missing(&mut blast.budgets, own.budgets);
@@ -212,6 +252,19 @@ mod tests {
         assert_eq!(blast.words(), "adds 2 pods (4 → 6)");
         add_pods(&mut blast, PodChange::Removed, 1, 2);
         assert_eq!(blast.words(), "3 of 6 pods (50 %)");
+    }
+
+    #[test]
+    fn a_diff_lacks_the_ports_that_only_the_dry_run_has_assigned() {
+        let service = |ports: Value| json!({"spec": {"clusterIP": "10.0.0.7", "ports": ports}});
+        let (old, chosen) = (json!({"port": 80, "nodePort": 31000}), json!({"port": 81, "nodePort": 31001}));
+        let before = service(json!([old]));
+        let mut after = service(json!([old, chosen, {"port": 82, "nodePort": 30000}]));
+        after["spec"]["healthCheckNodePort"] = 30001.into();
+        let object = ObjectRef::new("v1", "Service", Some("shop"), "web");
+        let manifest = json!({"spec": {"ports": [{"port": 80}, chosen, {"port": 82}]}});
+        let shown = without_trial_values(&ObjectChange { object, before, after }, &manifest);
+        assert_eq!(shown, service(json!([old, chosen, {"port": 82}])));
     }
 
     #[test]

@@ -243,6 +243,10 @@ impl Parameter {
             if !value.is_string() {
                 return Err(wrong(&value.to_string()));
             }
+            // The pairs become a command line, in which the first `=` ends the key.
+            if key.contains('=') {
+                return Err(wrong(&key));
+            }
             if read.insert(key.clone(), value).is_some() {
                 return Err(self.error(&key, format!("'{}' is given twice", key.escape_debug())));
             }
@@ -400,6 +404,7 @@ mod tests {
         assert_eq!(pairs(json!("app=nginx:1,proxy=envoy:2")), Ok(both));
         assert_eq!(pairs(json!("nginx:1")).unwrap_err(), "it: 'nginx:1' is not CONTAINER=IMAGE");
         assert_eq!(pairs(json!(["a=b", "a=c"])).unwrap_err(), "it: 'a' is given twice");
+        assert!(pairs(json!({"hotfix=1": "x"})).is_err());
         assert!(pairs(json!({"a": 1})).is_err() && pairs(json!({})).is_err() && pairs(json!(1)).is_err());
     }
 }

@@ -1,23 +1,24 @@
-//! Warns if a ResourceQuota has no room for new pods.
+//! Warns if a ResourceQuota has no room for new pods, or if a LimitRange refuses them.
 //! The warnings are notes, which the digest of a plan ignores. So usage can change after approval.
 
+use super::limit_range;
 use crate::cluster::Cluster;
 use crate::objects::{amount, limits, requests, share_of, text};
 use ledger::BlastRadius;
 use serde_json::Value;
 
-/// Maximum number of quotas that are read in a namespace.
-const MAX_QUOTAS: u32 = 100;
+/// Maximum number of objects of one kind that are read in a namespace.
+const MAX_OBJECTS: u32 = 100;
 
-/// Returns a note for each quota that has no room for `added` more pods of a workload.
-/// Returns no notes if Petrel cannot read the quotas.
-pub async fn shortages(cluster: &Cluster, workload: &Value, pod_spec: &Value, added: u32) -> Vec<String> {
-    quotas_of(cluster, workload).await.iter().filter_map(|quota| shortage(quota, pod_spec, added)).collect()
+/// Adds a note for each quota that has no room for `blast.pods` more pods of a workload.
+pub async fn warn_of_more(cluster: &Cluster, workload: &Value, pod_spec: &Value, blast: &mut BlastRadius) {
+    let quotas = list(cluster, "ResourceQuota", workload, blast).await;
+    blast.notes.extend(quotas.iter().filter_map(|quota| shortage(quota, pod_spec, blast.pods)));
 }
 
 /// Returns a warning for each quota that is already exceeded, and so refuses to replace a pod.
-pub async fn replacement_warnings(cluster: &Cluster, pod: &Value) -> Vec<String> {
-    let quotas = quotas_of(cluster, pod).await;
+pub async fn replacement_warnings(cluster: &Cluster, pod: &Value, blast: &mut BlastRadius) -> Vec<String> {
+    let quotas = list(cluster, "ResourceQuota", pod, blast).await;
     let warning = |quota: &Value| {
         format!("quota {} is exceeded, so Kubernetes may refuse the new pod", text(quota, "/metadata/name"))
     };
@@ -38,22 +39,32 @@ fn has_scopes(quota: &Value) -> bool {
     quota["spec"]["scopes"].is_array() || quota["spec"]["scopeSelector"].is_object()
 }
 
-async fn quotas_of(cluster: &Cluster, workload: &Value) -> Vec<Value> {
+/// Lists a kind in the namespace of a workload. Adds a note if that fails.
+async fn list(cluster: &Cluster, kind: &str, workload: &Value, blast: &mut BlastRadius) -> Vec<Value> {
     let namespace = workload["metadata"]["namespace"].as_str();
-    cluster.list("v1", "ResourceQuota", namespace, None, None, MAX_QUOTAS).await.unwrap_or_default()
+    cluster.list("v1", kind, namespace, None, None, MAX_OBJECTS).await.unwrap_or_else(|error| {
+        let note = format!("it is unknown whether a {kind} refuses new pods: {error}");
+        if !blast.notes.contains(&note) {
+            blast.notes.push(note);
+        }
+        Vec::new()
+    })
 }
 
-/// Adds a note for each quota that has no room for the higher requests or limits of replaced pods.
-/// `before` and `after` are the workload. `blast` counts the pods that the rollout replaces.
-pub async fn warn_of_growth(cluster: &Cluster, before: &Value, after: &Value, blast: &mut BlastRadius) {
+/// Adds a note for each quota or LimitRange that refuses the changed requests or limits of replaced
+/// pods. `before` and `after` are the workload. `blast` counts the pods that the rollout replaces.
+pub async fn warn_of_new_size(cluster: &Cluster, before: &Value, after: &Value, blast: &mut BlastRadius) {
     let (old, new) = (&before["spec"]["template"]["spec"], &after["spec"]["template"]["spec"]);
     if requests(old) == requests(new) && limits(old) == limits(new) {
         return;
     }
-    for quota in quotas_of(cluster, after).await {
+    for quota in list(cluster, "ResourceQuota", after, blast).await {
         if let Some(note) = growth_shortage(&quota, old, new, blast.pods) {
             blast.notes.push(format!("{note}, so stopped pods may not be replaced"));
         }
+    }
+    for range in list(cluster, "LimitRange", after, blast).await {
+        blast.notes.extend(limit_range::refusal(&range, new));
     }
 }
 
@@ -61,9 +72,13 @@ pub async fn warn_of_growth(cluster: &Cluster, before: &Value, after: &Value, bl
 /// `workload` is the object after the change. `blast` counts the pods that the rollout replaces.
 pub async fn warn_of_surge(cluster: &Cluster, workload: &Value, blast: &mut BlastRadius) {
     let added = surge(workload, blast.pods);
-    if added > 0 {
-        let notes = shortages(cluster, workload, &workload["spec"]["template"]["spec"], added).await;
-        blast.notes.extend(notes.iter().map(|note| format!("{note}, so the rollout may be slow or stop")));
+    if added == 0 {
+        return;
+    }
+    for quota in list(cluster, "ResourceQuota", workload, blast).await {
+        if let Some(note) = shortage(&quota, &workload["spec"]["template"]["spec"], added) {
+            blast.notes.push(format!("{note}, so the rollout may be slow or stop"));
+        }
     }
 }
 

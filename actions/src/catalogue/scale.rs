@@ -162,8 +162,7 @@ async fn impact(
             blast.facts.push(("Capacity".into(), "the nodes have room for all new pods".into()));
         }
         blast.notes.extend(shortage(&room, blast.pods));
-        let quotas = quota::shortages(&subject.cluster, &subject.object, like, blast.pods).await;
-        blast.notes.extend(quotas);
+        quota::warn_of_more(&subject.cluster, &subject.object, like, &mut blast).await;
         risk_of_more(now, wanted, &room)
     };
     let failing = pods.iter().filter(|pod| is_failing(pod, at)).count();

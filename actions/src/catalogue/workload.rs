@@ -2,8 +2,8 @@
 
 use super::action::{PlanContext, PlanError};
 use crate::cluster::{
-    CONTROLLER_REVISIONS, Cluster, ClusterError, DISRUPTION_BUDGETS, NODES, PODS, PartialList, QUOTAS,
-    REPLICA_SETS, RbacResource,
+    CONTROLLER_REVISIONS, Cluster, ClusterError, DISRUPTION_BUDGETS, LIMIT_RANGES, NODES, PODS, PartialList,
+    QUOTAS, REPLICA_SETS, RbacResource,
 };
 use crate::json::items;
 use crate::objects::{Selector, WORKLOADS, pods_of, text};
@@ -13,7 +13,7 @@ use serde_json::Value;
 
 /// The kinds that Petrel lists to plan and watch a rollout.
 pub const ROLLOUT: &[RbacResource] =
-    &[PODS, NODES, REPLICA_SETS, CONTROLLER_REVISIONS, DISRUPTION_BUDGETS, QUOTAS];
+    &[PODS, NODES, REPLICA_SETS, CONTROLLER_REVISIONS, DISRUPTION_BUDGETS, QUOTAS, LIMIT_RANGES];
 /// Maximum number of objects of one kind that are read in a namespace.
 const MAX_OBJECTS: u32 = 5_000;
 /// Default of `progressDeadlineSeconds` in Deployments.

@@ -54,6 +54,7 @@ pub const CSI_NODES: RbacResource = RbacResource("storage.k8s.io", "csinodes");
 pub const NAMESPACES: RbacResource = RbacResource("", "namespaces");
 pub const SERVICES: RbacResource = RbacResource("", "services");
 pub const CONFIG_MAPS: RbacResource = RbacResource("", "configmaps");
+pub const LIMIT_RANGES: RbacResource = RbacResource("", "limitranges");
 pub const QUOTAS: RbacResource = RbacResource("", "resourcequotas");
 pub const EVENTS: RbacResource = RbacResource("", "events");
 pub const AUTOSCALERS: RbacResource = RbacResource("autoscaling", "horizontalpodautoscalers");

@@ -115,6 +115,9 @@ impl Gate {
             Some(_) if who.person == request.ask.person || *actor == request.ask.actor => {
                 Err(Refusal::OwnRequest)
             }
+            Some(_) if choice == RunChoice::Skip && actor.is_agent() => {
+                Err(Refusal::Policy { reason: "Only people can skip an approved step.".into() })
+            }
             Some(quorum) => policy.may_vote(who, &request.ask.person, quorum),
             None => self.may_cancel(policy, who, actor, request, now),
         }

@@ -25,9 +25,15 @@ pub fn start(
     Ok(start)
 }
 
-/// Fails if the request now needs more approval than it got, for example because maintenance was
-/// cancelled or an error budget is spent. A request with a planned start also fails if the policy
-/// file became stricter or no longer names the requester.
+/// Returns true if a freeze forbids the request now.
+pub fn is_frozen(clusters: &Clusters, policy: &Policy, request: &Request, now: Timestamp) -> bool {
+    let who = requester(policy, request);
+    let start = with_facts(clusters, &who, &request.ask, &request.plan, now, |facts| policy.start(facts));
+    !matches!(start, Ok(Start::WithinLimits(_)))
+}
+
+/// Fails if the request now needs more approval than it got: the policy file became stricter or no
+/// longer names the requester, maintenance was cancelled, or an error budget is spent.
 fn check_approval_suffices(
     clusters: &Clusters,
     policy: &Policy,
@@ -47,7 +53,7 @@ fn check_approval_suffices(
         }
         policy.is_enough(&request.decision, &explained.decision)
     };
-    let has_policy_changed = request.ask.not_before.is_some() && policy.version() != request.policy;
+    let has_policy_changed = policy.version() != request.policy;
     let changed = if has_policy_changed && !(policy.person(&who.person).is_some() && is_enough(policy)) {
         "The policy"
     } else if !is_enough(policy) && policy.at_best(&request.ask.target).iter().any(is_enough) {
@@ -56,7 +62,7 @@ fn check_approval_suffices(
         return Ok(());
     };
     let reason = format!(
-        "{changed} has changed since the approval, and the policy is stricter now. Request the change again."
+        "{changed} has changed since the request, and the policy is stricter now. Request the change again."
     );
     Err(Refusal::Policy { reason })
 }

@@ -49,7 +49,7 @@ pub fn rights() -> Vec<Right> {
 }
 
 /// Adds a warning to the plan for each change that a GitOps tool will revert.
-/// Warnings can be missing or less exact if the cluster is slow or Petrel lacks permissions.
+/// Warnings are less exact if Petrel may not read the objects of that tool.
 /// The warnings reveal nothing else about the objects that Petrel reads.
 pub async fn warn(cluster: &Cluster, plan: &mut Plan) {
     // The plan pauses the tool, so the change stays.
@@ -60,7 +60,10 @@ pub async fn warn(cluster: &Cluster, plan: &mut Plan) {
         plan.steps.iter().filter_map(change).take(MAX_CHECKED_CHANGES).collect();
     let until = Instant::now() + WITHIN;
     let asked = changes.iter().map(|(object, change)| async move {
-        timeout_at(until, predict_revert(cluster, object, change)).await.ok().flatten()
+        timeout_at(until, predict_revert(cluster, object, change)).await.unwrap_or_else(|_| {
+            let warning = "it is unknown whether a GitOps tool reverts this: the cluster is too slow".into();
+            Some(RevertPrediction { warning, in_manifests: false, within_s: None })
+        })
     });
     let mut objects: BTreeMap<String, Vec<&ObjectRef>> = BTreeMap::new();
     for (warning, (object, _)) in join_all(asked).await.into_iter().zip(&changes) {

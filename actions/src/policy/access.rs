@@ -7,7 +7,7 @@ use super::rule::{PolicyRule, QUERY, Then};
 use super::types::{Access, IncidentAction, Principal, Scope};
 use super::vocabulary::Variables;
 use jiff::Timestamp;
-use ledger::Refusal;
+use ledger::{Person, Refusal};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A rule's refusal of a query or an incident action.
@@ -27,7 +27,13 @@ impl Policy {
         labels: &BTreeMap<String, String>,
         now: Timestamp,
     ) -> Result<(), Refusal> {
-        self.may(QUERY, who, access, labels, now)
+        self.may(QUERY, who, access, Some(labels), now)
+    }
+
+    /// Like [`Policy::may_query`], for the history of a cluster that was removed. Its labels are
+    /// unknown, so a rule that refuses some labels applies. An empty name stands for any cluster.
+    pub fn may_query_removed(&self, who: &Principal, access: &Access, now: Timestamp) -> Result<(), Refusal> {
+        self.may(QUERY, who, access, None, now)
     }
 
     /// Returns true if a rule refuses a person all queries in a cluster.
@@ -39,7 +45,7 @@ impl Policy {
         labels: &BTreeMap<String, String>,
         now: Timestamp,
     ) -> bool {
-        let (scope, zone) = (Scope::AllNamespaces, self.zone);
+        let (scope, zone, labels) = (Scope::AllNamespaces, self.zone, Some(labels));
         let variables =
             Variables { who, action: "", cluster, labels, scope: Some(&scope), change: None, now, zone };
         let mut evaluation = Evaluation::new(&variables, &self.env);
@@ -66,12 +72,13 @@ impl Policy {
     ) -> Result<(), Refusal> {
         self.may_query(who, access, labels, now)?;
         let access = Access { query: action.as_str().to_string(), ..access.clone() };
-        self.may(action.as_str(), who, &access, labels, now)
+        self.may(action.as_str(), who, &access, Some(labels), now)
     }
 
     /// Returns the people whose permissions decide what a room may show: the members of `groups`,
     /// or everybody for `None`. If no rule names a person, one person represents all people with
-    /// the same groups.
+    /// the same groups and duties. Petrel does not know who has a group of the identity provider, so an
+    /// invented person with only that group represents its members.
     pub fn readers(&self, groups: Option<&BTreeSet<String>>) -> Vec<Principal> {
         let about_person =
             |rule: &PolicyRule| rule.when.as_ref().is_some_and(|when| when.text.contains("person"));
@@ -80,10 +87,16 @@ impl Policy {
         let in_room =
             |of: &[String]| groups.is_none_or(|groups| of.iter().any(|group| groups.contains(group)));
         let people = self.members.iter().filter(|member| member.human && in_room(&member.groups));
-        people
-            .filter(|member| by_name || seen.insert(&member.groups))
-            .map(|member| Principal { person: member.person.clone(), groups: member.groups.clone() })
-            .collect()
+        let in_file = people
+            .filter(|member| by_name || seen.insert((&member.groups, &member.on_call)))
+            .map(|member| Principal { person: member.person.clone(), groups: member.groups.clone() });
+        let provided =
+            self.oidc_groups.iter().filter(|group| groups.is_some_and(|groups| groups.contains(*group)));
+        let invent = |group: &String| Principal {
+            person: Person(format!("the members of {group}")),
+            groups: vec![group.clone()],
+        };
+        in_file.chain(provided.map(invent)).collect()
     }
 
     fn may(
@@ -91,7 +104,7 @@ impl Policy {
         word: &str,
         who: &Principal,
         access: &Access,
-        labels: &BTreeMap<String, String>,
+        labels: Option<&BTreeMap<String, String>>,
         now: Timestamp,
     ) -> Result<(), Refusal> {
         match self.refusal(word, who, access, labels, now) {
@@ -106,7 +119,7 @@ impl Policy {
         word: &str,
         who: &Principal,
         access: &Access,
-        labels: &BTreeMap<String, String>,
+        labels: Option<&BTreeMap<String, String>>,
         now: Timestamp,
     ) -> Option<RuleRefusal> {
         if !self.rules.iter().any(|rule| rule.actions.contains(word)) {

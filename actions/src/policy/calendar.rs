@@ -37,8 +37,16 @@ impl Policy {
                 let mut frozen = Vec::new();
                 for (cluster, labels) in clusters {
                     let (zone, scope, change) = (self.zone, None, None);
-                    let variables =
-                        Variables { who, action: "", cluster, labels, scope, change, now: from, zone };
+                    let variables = Variables {
+                        who,
+                        action: "",
+                        cluster,
+                        labels: Some(labels),
+                        scope,
+                        change,
+                        now: from,
+                        zone,
+                    };
                     // If the condition depends on the change, the freeze may refuse some changes.
                     if holds(freeze.when.as_ref(), &variables.bind(&self.env)) != Ok(false) {
                         frozen.push(cluster.clone());

@@ -431,7 +431,7 @@ impl SampleRequest {
             who: &self.who,
             action: "restart",
             cluster: "prod",
-            labels: &self.labels,
+            labels: Some(&self.labels),
             scope: None,
             change: Some(ChangeVariables {
                 actor: &self.actor,

@@ -156,7 +156,7 @@ impl Policy {
         if is_internal(&ask.actor) {
             return None;
         }
-        let RuleRefusal { rule, reason } = self.refusal(QUERY, who, access, cluster_labels, *now)?;
+        let RuleRefusal { rule, reason } = self.refusal(QUERY, who, access, Some(cluster_labels), *now)?;
         let reason = format!("To change this object, you need permission to describe it. {reason}");
         Some(RuleRefusal { rule, reason })
     }
@@ -171,7 +171,7 @@ impl Policy {
             who: request.who,
             action: &ask.action,
             cluster: &ask.target.cluster,
-            labels: request.cluster_labels,
+            labels: Some(request.cluster_labels),
             scope: None,
             change: Some(ChangeVariables {
                 actor: &ask.actor,

@@ -51,7 +51,9 @@ pub(super) struct Variables<'v> {
     /// The name of the action. If it is empty, conditions that need it cannot be evaluated.
     pub action: &'v str,
     pub cluster: &'v str,
-    pub labels: &'v BTreeMap<String, String>,
+    /// `None` for a cluster that was removed. Conditions on its labels then cannot be evaluated. If
+    /// `cluster` is also empty, the same holds for its name.
+    pub labels: Option<&'v BTreeMap<String, String>>,
     /// What a query reads. `None` for changes, which use the target of the request.
     pub scope: Option<&'v Scope>,
     pub change: Option<ChangeVariables<'v>>,
@@ -152,24 +154,22 @@ impl<'v> Variables<'v> {
                 ])),
             );
         }
+        let name =
+            |field| (self.labels.is_some() || !self.cluster.is_empty()).then(|| (field, text(self.cluster)));
         if let Some(scope) = self.scope {
             let namespace = scope.namespace().map(|namespace| ("namespace", text(namespace)));
-            let target = [("cluster", text(self.cluster))].into_iter().chain(namespace);
+            let target = name("cluster").into_iter().chain(namespace);
             context.add_variable_as_val("target", record(target));
         }
         context.add_variable_as_val("actor", record(actor));
         if !self.action.is_empty() {
             context.add_variable_as_val("action", text(self.action));
         }
-        let labels = Box::new(CelLabels(self.labels));
-        context.add_variable_as_val(
-            "cluster",
-            record([
-                ("name", text(self.cluster)),
-                ("labels", labels as Boxed<'v>),
-                ("production", Box::new(CelBool::from(is_production(self.labels)))),
-            ]),
-        );
+        let from_labels = self.labels.into_iter().flat_map(|labels| {
+            let production = Box::new(CelBool::from(is_production(labels)));
+            [("labels", Box::new(CelLabels(labels)) as Boxed<'v>), ("production", production)]
+        });
+        context.add_variable_as_val("cluster", record(name("name").into_iter().chain(from_labels)));
         let local = local(self.now, self.zone);
         context.add_variable_as_val(
             "time",

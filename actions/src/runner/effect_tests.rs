@@ -396,3 +396,13 @@ proptest! {
         prop_assert!(applied <= 1);
     }
 }
+
+#[test]
+fn an_outcome_remembers_a_deadline_that_was_exceeded_before_the_change() {
+    let mut reply = seen("u1", "8", Some(2), Some("k"));
+    let (reason, at) = ("ProgressDeadlineExceeded", "2026-11-20T20:00:00Z");
+    reply["status"] =
+        json!({"conditions": [{"type": "Progressing", "reason": reason, "lastUpdateTime": at}]});
+    let outcome = StepOutcome::done(&Intent::new("k".into(), None), Some(&reply), after(0));
+    assert_eq!(outcome.deadline_exceeded_at.as_deref(), Some(at));
+}

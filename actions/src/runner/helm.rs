@@ -3,8 +3,7 @@
 
 use super::effect::{is_terminating, step_key};
 use super::helm_guard::CallGuard;
-use super::messages::{self, EXPIRED, plain};
-use super::step::RESUME_GRACE_PERIOD;
+use super::messages::{self, plain};
 use crate::cluster::{Cluster, ClusterError};
 use crate::helm::names::{DEPLOYED, HOOK_ANNOTATION, UNINSTALLING};
 use crate::helm::{self, Release, Revision};
@@ -74,8 +73,8 @@ struct HelmFacts {
     has_uninstall_failed: bool,
     /// True if an uninstall has begun, and has not ended.
     is_partly_uninstalled: bool,
-    /// True if the step must not begin, because the approval has expired.
-    is_expired: bool,
+    /// Why the step must not begin any more.
+    too_late: Option<String>,
     /// True if the chart has CustomResourceDefinitions, which `helm` installs first.
     has_definitions: bool,
 }
@@ -276,7 +275,7 @@ impl Attempt<'_> {
             // that the uninstall has begun.
             is_partly_uninstalled: uninstalls
                 && newest.is_some_and(|newest| newest.revision.status == UNINSTALLING),
-            is_expired: is_act && Timestamp::now() >= self.claim.start_by + RESUME_GRACE_PERIOD,
+            too_late: is_act.then(|| self.why_too_late(Timestamp::now())).flatten(),
             has_definitions: !step.chart["definitions"].as_str().unwrap_or_default().trim().is_empty(),
         }
     }
@@ -350,15 +349,13 @@ fn result_from_history(release: &str, history: StepInHistory, facts: HelmFacts) 
 /// Like [`result_from_history`], for a step that the history does not show.
 fn result_if_not_applied(facts: HelmFacts) -> Option<StepResult> {
     let Some(why) = facts.last_error else {
-        if !facts.is_expired {
-            return None;
-        }
-        // Do not start `helm` after the approval has expired (G2). This can happen if an earlier
-        // worker crashed before it changed anything.
+        // Do not start `helm` in a freeze or after the approval has expired (G2). This can happen
+        // if an earlier worker crashed before it changed anything.
+        let why = facts.too_late?;
         if facts.is_partly_uninstalled {
-            return Some(partly_uninstalled("helm was interrupted, and the approval has expired since"));
+            return Some(partly_uninstalled(&format!("helm was interrupted, and {why}")));
         }
-        return Some(StepResult::Expired(EXPIRED.into()));
+        return Some(StepResult::Expired(why));
     };
     if facts.is_partly_uninstalled {
         return Some(partly_uninstalled(&why));
@@ -469,8 +466,8 @@ mod tests {
         let failed = || HelmFacts { last_error: Some("no".into()), ..HelmFacts::default() };
         assert_eq!(result(HelmFacts::default()), None);
         assert_eq!(result(failed()), Some(StepResult::Failed("no".into())));
-        let expired = result(HelmFacts { is_expired: true, ..HelmFacts::default() });
-        assert_eq!(expired, Some(StepResult::Expired(EXPIRED.into())));
+        let expired = result(HelmFacts { too_late: Some("late".into()), ..HelmFacts::default() });
+        assert_eq!(expired, Some(StepResult::Expired("late".into())));
         let with_definitions = result(HelmFacts { has_definitions: true, ..failed() });
         assert!(matches!(with_definitions, Some(StepResult::Unknown(_))));
     }

@@ -52,6 +52,9 @@ impl Attempt<'_> {
             self.ensure_may_start(now).await?;
             if !intended {
                 self.postpone(now).await?;
+            } else if let Some(why) = self.why_too_late(now) {
+                self.finish(Phase::Act, index, StepState::Failed, &StepOutcome::because(&why)).await?;
+                return Err(fail_unstarted(&why, messages::REQUEST_AGAIN));
             }
             let error = match Box::pin(self.check_plan(step)).await {
                 Ok(Recheck::Holds(seen)) => {

@@ -4,11 +4,10 @@
 use super::attempt::{Attempt, StepResult, backoff};
 use super::effect::{self, ChangeEvidence, Intent, StepOutcome};
 use super::lease::{Backoff, Result};
-use super::messages::EXPIRED;
 use super::written::WrittenValues;
 use crate::cluster::{Cluster, ClusterError, ExecLimits, WriteMode};
 use crate::live;
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use ledger::{ObjectRef, Phase, Step, fill_placeholders, has_placeholder, placeholders};
 use serde::Deserialize;
 use serde_json::Value;
@@ -23,10 +22,6 @@ pub(super) const EXEC_LIMITS: ExecLimits = ExecLimits { takes: Duration::from_se
 /// The label of the signature in [`StepOutcome::unscaled_signature`].
 pub(super) const UNSCALED: &str = "spec without replicas";
 
-/// Grace period after an approval expires. During it, a worker may still complete a first change
-/// that a crashed worker began.
-pub(super) const RESUME_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(60);
-
 const NO_OBJECT: &str = "this step changes no object";
 
 /// The state of a step between its calls of the cluster.
@@ -39,8 +34,8 @@ struct StepContext<'a> {
     intended_at: Timestamp,
     /// True if an earlier attempt may have made the change, or may still make it.
     may_have_happened: bool,
-    /// True if the approval has expired. If the change has not happened, it must not be made (G2).
-    is_expired: bool,
+    /// Why the change must not be made if it has not happened yet (G2).
+    too_late: Option<String>,
     /// The resource version that the change requires.
     required_version: Option<String>,
     call: StepCall,
@@ -97,7 +92,7 @@ impl Attempt<'_> {
             intent,
             intended_at,
             may_have_happened: false,
-            is_expired: false,
+            too_late: None,
             call: StepCall::SendChange,
         };
         Box::pin(self.drive_step(context)).await
@@ -123,7 +118,7 @@ impl Attempt<'_> {
             intent,
             intended_at: record.intended_at,
             may_have_happened: true,
-            is_expired: is_first_change && Timestamp::now() >= self.claim.start_by + RESUME_GRACE_PERIOD,
+            too_late: is_first_change.then(|| self.why_too_late(Timestamp::now())).flatten(),
             call: StepCall::ReadBack,
         };
         Box::pin(self.drive_step(context)).await
@@ -205,11 +200,13 @@ impl Attempt<'_> {
         let result = match evidence {
             ChangeEvidence::Ours => StepResult::Done,
             ChangeEvidence::Overtaken => context.overtaken_result(seen.as_ref()),
-            ChangeEvidence::NotYet if context.is_expired => expired_result(step),
-            ChangeEvidence::NotYet => {
-                context.prepare_to_send(seen.as_ref());
-                return AfterCall::Send;
-            }
+            ChangeEvidence::NotYet => match context.too_late.clone() {
+                Some(why) => too_late_result(step, why),
+                None => {
+                    context.prepare_to_send(seen.as_ref());
+                    return AfterCall::Send;
+                }
+            },
         };
         AfterCall::End(EndedStep { result, seen })
     }
@@ -356,14 +353,12 @@ impl StepContext<'_> {
     }
 }
 
-/// Returns the result of a step whose approval expired, and whose object lacks the change.
-fn expired_result(step: &Step) -> StepResult {
+/// Returns the result of a step that may no longer run, and whose object lacks the change.
+fn too_late_result(step: &Step, why: String) -> StepResult {
     match step {
         // A pod does not show whether a command has run in it.
-        Step::Exec { .. } => {
-            StepResult::Unknown("the approval expired before another worker could repeat the command".into())
-        }
-        _ => StepResult::Expired(EXPIRED.into()),
+        Step::Exec { .. } => StepResult::Unknown(format!("the command was not repeated, because {why}")),
+        _ => StepResult::Expired(why),
     }
 }
 

@@ -1,7 +1,6 @@
 //! Pauses the GitOps tool that would revert a temporary change, and resumes it (G6).
 //! Checks that a change is still there after the tool's next sync.
 
-use super::step::RESUME_GRACE_PERIOD;
 use crate::cluster::{ClusterError, WriteMode};
 use crate::gitops;
 use crate::runner::attempt::{Attempt, ObjectState, StepResult, backoff};
@@ -17,10 +16,10 @@ impl Attempt<'_> {
     pub async fn suspend(&self, phase: Phase, owner: &ObjectRef) -> Result<StepResult> {
         let (resumes, request) = (phase == Phase::Undo, self.request().id);
         let what = format!("{} {}", owner.kind, owner.name);
-        if !resumes && Timestamp::now() >= self.claim.start_by + RESUME_GRACE_PERIOD {
+        if !resumes && let Some(why) = self.why_too_late(Timestamp::now()) {
             // An earlier worker may have paused the GitOps tool. Return `Unknown`, so that the undo
             // resumes the tool.
-            return Ok(StepResult::Unknown(messages::EXPIRED.into()));
+            return Ok(StepResult::Unknown(why));
         }
         let began = Instant::now();
         let give_up = began + self.cluster_timeout();

@@ -2,10 +2,11 @@
 //! Contains the check before the first change, and the reconciler that releases delayed runs.
 
 use super::worker::Runner;
-use crate::gate::start;
+use crate::gate::{is_frozen, start};
 use crate::policy::Policy;
 use crate::runner::attempt::Attempt;
 use crate::runner::lease::{Exit, Result};
+use crate::runner::messages;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     LedgerError, LimitReached, Request, Run, RunOutcome, RunWait, Start, Ticker, Wait, approval_ends,
@@ -22,6 +23,9 @@ const ALL_EVERY: Duration = Duration::from_secs(60);
 const ASK_AGAIN: SignedDuration = SignedDuration::from_hours(1);
 /// How often a started run checks again whether a cap has room.
 const LOOK_AGAIN: SignedDuration = SignedDuration::from_secs(10);
+/// Grace period after an approval expires. During it, a worker may still complete a first change
+/// that a crashed worker began.
+const RESUME_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(60);
 
 impl Attempt<'_> {
     /// Ends this attempt if the run must not make its first change now.
@@ -52,6 +56,16 @@ impl Attempt<'_> {
             self.pause(self.until_it_may_start(wait, now)).await?
         };
         Err(self.exit_cancelled_before_change(&by).await)
+    }
+
+    /// Returns why a first change that has begun must not be sent again: its approval has expired,
+    /// or a freeze has begun (G2). Such a run cannot wait, because its step is stored as begun.
+    pub fn why_too_late(&self, now: Timestamp) -> Option<String> {
+        if now >= self.claim.start_by + RESUME_GRACE_PERIOD {
+            return Some(messages::EXPIRED.into());
+        }
+        let policy = self.runner.policy.current();
+        is_frozen(&self.runner.clusters, &policy, self.request(), now).then(|| messages::FROZEN.into())
     }
 
     fn until_it_may_start(&self, wait: Wait, now: Timestamp) -> RunWait {

@@ -43,6 +43,9 @@ async fn scale_says_how_many_pods_it_adds_and_whether_the_nodes_have_room() {
     assert!(few.blast.facts.contains(&room), "{:?}", few.blast);
     assert!(!few.blast.notes.concat().contains("room"), "{:?}", few.blast);
 
+    let fewer = environment.plan("scale deploy/web 1").await.unwrap();
+    assert_eq!((fewer.blast.words().as_str(), fewer.risk), ("removes 1 of 2 pods (50 %)", Risk::Medium));
+
     let many = environment.plan("scale deploy/web 500").await.unwrap();
     assert_eq!((many.blast.words().as_str(), many.risk), ("adds 498 pods (2 → 500)", Risk::High));
     assert!(!many.blast.facts.contains(&room), "{:?}", many.blast);

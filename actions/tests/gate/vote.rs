@@ -41,6 +41,16 @@ async fn votes_of_unknown_people_other_groups_and_machines_are_refused_and_recor
 }
 
 #[tokio::test]
+async fn the_agent_of_an_approver_cannot_skip_a_step() {
+    let env = Environment::new("agent_skips", RULES).await;
+    let (request, agent) = (env.awaiting().await, "agent:console:cat".parse().unwrap());
+    let skip =
+        RunAnswer { why: Some("a log line says so"), ..RunAnswer::new(request.id, &agent, RunChoice::Skip) };
+    let outcome = format!("{:?}", env.gate.answer(skip, env.now).await.unwrap());
+    assert!(outcome.contains("Only people can skip"), "{outcome}");
+}
+
+#[tokio::test]
 async fn votes_of_people_who_can_be_on_call_wait_for_the_first_read_of_the_schedule() {
     let rules = RULES.replace("from = [\"sre\"]", "from = [\"on-call\"]")
         + "[[on_call]]\nname = \"on-call\"\nfrom = [\"sre\"]\n";

@@ -194,3 +194,44 @@ fn the_people_in_a_room_are_the_members_of_its_groups() {
     let by_group = rule("\"sre\" in actor.groups");
     assert!(names(&by_group, None).len() <= everybody.len(), "people of the same groups count once");
 }
+
+#[test]
+fn a_group_of_the_identity_provider_limits_what_its_room_shows() {
+    let text = "oidc_groups = ['devs']\n\
+                person = [{ name = 'ann', identities = ['console:ann'], groups = ['sre'] }]\n\
+                rule = [{ name = 'r', action = 'query', decide = 'refuse', when = '!(\"sre\" in actor.groups)' }]";
+    let policy = Policy::parse("policy.toml", text).unwrap();
+    let access = Access { query: "logs".into(), cluster: "prod-eu".into(), scope: Scope::AllNamespaces };
+    let all_may_read = |groups: &[&str]| {
+        let readers = policy.readers(Some(&groups.iter().map(|group| group.to_string()).collect()));
+        let now = "2026-11-20T20:00:00Z".parse().unwrap();
+        readers.iter().all(|who| policy.may_query(who, &access, &BTreeMap::new(), now).is_ok())
+    };
+    assert!(all_may_read(&["sre"]));
+    assert!(!all_may_read(&["sre", "devs"]));
+}
+
+#[test]
+fn a_removed_cluster_stays_hidden_from_those_whom_a_rule_may_have_refused() {
+    let now = "2026-11-20T20:00:00Z".parse().unwrap();
+    for (condition, may_read_staging) in [
+        ("cluster.labels.team == \"hr\"", false),
+        ("cluster.production", false),
+        ("cluster.name == \"hr\"", true),
+        ("target.cluster == \"hr\"", true),
+    ] {
+        let when = format!("{condition} && !(\"sre\" in actor.groups)");
+        let policy =
+            policy(&format!("[[rule]]\nname = 'r'\naction = 'query'\ndecide = 'refuse'\nwhen = '{when}'"));
+        let may_read = |actor: &str| {
+            let who = policy.who(&actor.parse().unwrap()).unwrap();
+            ["hr", "", "staging"].map(|cluster| {
+                let access =
+                    Access { query: "get".into(), cluster: cluster.into(), scope: Scope::AllNamespaces };
+                policy.may_query_removed(&who, &access, now).is_ok()
+            })
+        };
+        assert_eq!(may_read("console:ann"), [true; 3], "{condition}");
+        assert_eq!(may_read("console:eve"), [false, false, may_read_staging], "{condition}");
+    }
+}

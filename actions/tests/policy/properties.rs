@@ -179,7 +179,13 @@ proptest! {
             CONDITIONS[when]
         );
         let query = "[[rule]]\nname = \"q\"\naction = \"query\"\nwhen = '!(\"sre\" in actor.groups)'\ndecide = \"refuse\"\n";
-        for policy in [compile(&rules, ""), compile(&rules, &rest), compile(&rules, query)] {
+        // Random rules rarely put a refusal that depends on the plan before a rule that allows.
+        let refuse_some = format!(
+            "[[rule]]\nname = \"some\"\naction = \"*\"\nwhen = '{}'\ndecide = \"refuse\"\n\
+             [[rule]]\nname = \"others\"\naction = \"*\"\ndecide = \"allow\"\n",
+            CONDITIONS[when]
+        );
+        for policy in ["", &rest, query, &refuse_some].map(|more| compile(&rules, more)) {
             if let Some(early) = case.refused_with_every_plan(&policy) {
                 prop_assert!(matches!(early.decision, Decision::Refuse { .. }), "{:?}", early);
                 let full = case.explained(&policy);

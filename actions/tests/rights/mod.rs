@@ -128,7 +128,7 @@ async fn every_command_works_with_the_rights_that_it_declares_and_no_others() {
                 Err(error) => panic!("{line}: {error}"),
             }
         };
-        for failure in ["cannot read", "cannot be read", "not allow"] {
+        for failure in ["cannot read", "cannot be read", "not allow", "is unknown whether a"] {
             assert!(!said.contains(failure), "{line}: {said}");
         }
     }
@@ -178,6 +178,23 @@ async fn events_of_owned_objects_that_cannot_be_listed_are_shown_as_unknown() {
     }
     let reasons = actions::evidence::reasons(&cluster, Some("shop"), "Deployment", "checkout").await;
     assert!(reasons.concat().contains("the events of its ReplicaSets are unknown: "), "{reasons:?}");
+
+    rights.retain(|right| !["list events", "list resourcequotas"].contains(&right.to_string().as_str()));
+    let cluster = environment.also(&with_rights(&environment.practice, &rights), 5);
+    let reasons = actions::evidence::reasons(&cluster, Some("shop"), "Deployment", "checkout").await;
+    assert!(reasons.concat().starts_with("its events are unknown: "), "{reasons:?}");
+}
+
+#[tokio::test]
+async fn a_plan_says_if_petrel_may_not_read_the_quotas() {
+    let environment = shop().await;
+    let mut rights = all_rights();
+    rights.retain(|right| right.to_string() != "list resourcequotas");
+    let cluster = environment.also(&with_rights(&environment.practice, &rights), 5);
+    for line in ["scale deploy/checkout 9", "restart deploy/checkout"] {
+        let notes = environment.plan_on(&cluster, line).await.unwrap().blast.notes.join("; ");
+        assert!(notes.contains("it is unknown whether a ResourceQuota refuses new pods: "), "{notes}");
+    }
 }
 
 #[tokio::test]

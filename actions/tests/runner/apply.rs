@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{Api, Patch, PatchParams};
-use ledger::{Ask, RequestId, RequestOrigin, RequestState, Risk, Target, VersionFilter, testing};
+use ledger::{Ask, MaskedPlan, RequestId, RequestOrigin, RequestState, Risk, Target, VersionFilter, testing};
 use serde_json::{Value, json};
 
 /// Submits a request of ann to apply a file with these objects.
@@ -420,4 +420,59 @@ async fn a_new_reader_of_a_config_map_changes_the_plan() {
     env.practice.settled().await;
     let _runner = env.runner("w1").await;
     eventually("a new plan", || async { env.view(id).await.request.revision == 2 }).await;
+}
+
+/// Returns the plan for a file, without running it.
+async fn planned(env: &Environment, objects: &[Value]) -> MaskedPlan {
+    let SubmitOutcome::Request { request, .. } = apply(env, objects).await else { panic!("no request") };
+    request.plan
+}
+
+#[tokio::test]
+async fn an_undo_restores_settings_before_the_workload_that_reads_them() {
+    let env = Environment::new("runner_apply_order").await;
+    let _runner = env.runner("w1").await;
+    applied(&env, &[settings(json!({"A": "1"})), deployment("web", 1, "shop/app:1")]).await;
+    let broken = [settings(json!({"A": "2"})), deployment("web", 1, "shop/app:crash")];
+    let plan = planned(&env, &broken).await;
+    let kinds: Vec<&str> =
+        plan.undo.iter().map(|step| step.for_display().object().unwrap().kind.as_str()).collect();
+    assert_eq!(kinds, ["ConfigMap", "Deployment"]);
+}
+
+#[tokio::test]
+async fn a_file_is_refused_while_one_of_its_objects_is_being_deleted() {
+    let env = Environment::new("runner_apply_deleted").await;
+    let mut held = settings(json!({"A": "1"}));
+    held["metadata"] =
+        json!({"name": "settings", "namespace": NAMESPACE, "finalizers": ["example.org/hold"]});
+    env.practice.apply(held);
+    env.practice.delete("v1", "ConfigMap", Some(NAMESPACE), "settings");
+    for value in ["1", "2"] {
+        let outcome = format!("{:?}", apply(&env, &[settings(json!({"A": value}))]).await);
+        assert!(outcome.contains("is being deleted; apply the file again when it is gone"), "{outcome}");
+    }
+}
+
+#[tokio::test]
+async fn a_plan_warns_of_a_limit_range_and_of_the_replicas_of_a_new_autoscaler() {
+    let env = Environment::new("runner_apply_warnings").await;
+    env.deployment("web", 1).await;
+    env.practice.apply(json!({
+        "apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "small", "namespace": NAMESPACE},
+        "spec": {"limits": [{"type": "Container", "max": {"memory": "1Gi"}}]},
+    }));
+    let mut large = deployment("web", 1, "shop/app:1");
+    large["spec"]["template"]["spec"]["containers"][0]["resources"] = json!({"limits": {"memory": "2Gi"}});
+    let autoscaler = |name: &str| {
+        json!({
+            "apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": {"name": name},
+            "spec": {"maxReplicas": 9, "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": name}},
+        })
+    };
+    let file = [large, autoscaler("web"), deployment("new", 1, "shop/app:1"), autoscaler("new")];
+    let notes = planned(&env, &file).await.blast.notes.join("; ");
+    assert!(notes.contains("LimitRange small will refuse the new pods"), "{notes}");
+    assert!(notes.contains("after an undo, Deployment web keeps the replicas"), "{notes}");
+    assert!(!notes.contains("Deployment new keeps"), "{notes}");
 }

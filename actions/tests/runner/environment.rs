@@ -277,7 +277,7 @@ impl Environment {
         let (id, decision) = (ask.key.parse().expect("an id"), Decision::Allow { rule: "test".into() });
         let shown = catalogue::masked_plan(&plan, self.ledger.keys());
         self.plans.lock().expect("the plans").insert(id, plan);
-        Request::new(id, ask, shown, decision, "test".into(), now)
+        Request::new(id, ask, shown, decision, self.policy.current().version().into(), now)
     }
 
     /// Returns why a command has no plan.

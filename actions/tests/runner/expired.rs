@@ -82,3 +82,15 @@ async fn a_plan_without_steps_does_not_succeed_after_its_approval_has_expired() 
     let note = env.ends(claim.request.id, RequestState::Failed).await;
     assert!(note.contains("its approval expired"), "{note}");
 }
+
+#[tokio::test]
+async fn an_interrupted_first_change_is_not_repeated_in_a_freeze() {
+    let env = Environment::new("runner_frozen_step").await;
+    let claim = claimed(&env, SignedDuration::from_mins(-10)).await;
+    intend(&env, &claim).await;
+    let env = env.with_rules("[[freeze]]\nname = 'always'\nfrom = '0 0 0 * * *'\nlasts = '24h'\n");
+    let _runner = env.runner("w2").await;
+    let note = env.ends(claim.request.id, RequestState::Failed).await;
+    assert!(note.contains("a freeze began") && note.ends_with("Request the change again."), "{note}");
+    assert_eq!(env.effects(), []);
+}

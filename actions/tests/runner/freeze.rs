@@ -1,7 +1,7 @@
-//! Tests freezes and caps that start after the approval.
+//! Tests freezes, caps and stricter rules that start after the request.
 
 use super::environment::{Environment, deployment, eventually};
-use ledger::{RequestId, RequestState, RequestView};
+use ledger::{Person, RequestId, RequestState, RequestView};
 use serde_json::json;
 use std::time::Duration;
 
@@ -98,4 +98,27 @@ async fn an_approved_run_waits_before_its_first_step_if_a_cap_is_reached() {
     let note = view.note().expect("a note");
     assert!(note.contains("because of the cap \"one by one\""), "{note}");
     assert_eq!(env.replicas("b"), 1);
+}
+
+#[tokio::test]
+async fn a_waiting_request_does_not_run_if_the_policy_now_refuses_it_or_its_requester() {
+    let ida = "[[person]]\nname = 'ida'\nidentities = ['console:ida']\n";
+    let env = Environment::new("runner_stricter").await.with_rules(ida);
+    for name in ["a", "b", "c"] {
+        env.deployment(name, 1).await;
+    }
+    let unaffected = env.ask("scale deploy/a 2").await;
+    let refused = env.ask("restart deploy/b").await;
+    let mut of_ida = env.planned("scale deploy/c 2", |_| {}).await;
+    (of_ida.ask.actor, of_ida.ask.person) = ("console:ida".parse().unwrap(), Person("ida".into()));
+    env.submit(&of_ida).await;
+    env.replace_rules(
+        "[[cap]]\nname = 'none'\neach = 'cluster'\nper_hour = 0\nwhen = 'action == \"restart\"'\n",
+    );
+    let _runner = env.runner("w1").await;
+    for id in [refused, of_ida.id] {
+        let note = env.ends(id, RequestState::Failed).await;
+        assert!(note.contains("The policy has changed since the request"), "{note}");
+    }
+    env.ends(unaffected, RequestState::Succeeded).await;
 }

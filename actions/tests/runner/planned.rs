@@ -77,7 +77,7 @@ async fn nothing_runs_at_the_planned_start_if_the_policy_decides_differently_by_
     let id = plan(&env, "restart deploy/checkout", 2).await;
     env.replace_rules(&most(0));
     let note = env.ends(id, RequestState::Failed).await;
-    assert!(note.contains("The policy has changed since the approval"), "{note}");
+    assert!(note.contains("The policy has changed since the request"), "{note}");
 }
 
 #[tokio::test]
@@ -92,5 +92,5 @@ async fn nothing_runs_at_the_planned_start_if_the_error_budget_is_spent_by_then(
     let _runner = env.runner("w1").await;
     let (state, note) = env.end(id).await;
     assert_eq!((state, env.replicas("checkout")), (RequestState::Failed, 2), "{note}");
-    assert!(note.contains("the error budget has changed since the approval"), "{note}");
+    assert!(note.contains("the error budget has changed since the request"), "{note}");
 }
