@@ -31,6 +31,7 @@ person = [
     { name = "bob", identities = ["console:bob"], groups = ["sre"] },
     { name = "joe", identities = ["console:joe"], groups = ["developers"] },
     { name = "eve", identities = ["console:eve"], groups = ["guests"] },
+    { name = "ida", identities = ["console:ida"], groups = ["interns"] },
 ]
 machine = [
     { name = "healer", identities = ["alert:*", "api:robot"], groups = ["machines"] },
@@ -40,6 +41,8 @@ rule = [
       when = '"guests" in actor.groups && target.namespace == "shop"' },
     { name = "developers silence nothing", action = ["silence", "unblock"], decide = "refuse",
       when = '"developers" in actor.groups', message = "Ask someone of sre." },
+    { name = "interns take nothing over", action = "take", decide = "refuse",
+      when = '"interns" in actor.groups', message = "Ask someone of sre." },
     { name = "healing at once", action = "*", decide = "allow" },
 ]
 "#;

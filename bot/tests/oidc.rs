@@ -10,7 +10,7 @@ use axum::{
     http::{Request, StatusCode},
 };
 use bot::{app::App, serve};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use ledger::{EntryFilter, Session, testing::PATIENCE};
 use reqwest::{Client, Response};
 use sha2::{Digest, Sha256};
@@ -140,6 +140,22 @@ async fn people_sign_in_with_the_identity_provider_and_get_their_groups_until_th
     let page =
         ann.get(format!("{}/policy", company.base)).header("accept", "text/html").send().await.unwrap();
     assert!(page.url().path().starts_with("/sign-in"), "{}", page.url());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sign_ins_of_people_whom_the_policy_does_not_know_make_one_log_entry_per_hour() {
+    let Some(company) = Company::new("oidc_strangers").await else { return };
+    for name in ["mallory", "trudy", "mallory"] {
+        company.sign_in(name).await;
+    }
+    let filter = EntryFilter { kind: Some("sign_in.".into()), limit: 50, ..EntryFilter::default() };
+    let ledger = &company.app.ledger;
+    assert_eq!(ledger.entries(&filter).await.unwrap(), []);
+    ledger.record_unknown_identities(Timestamp::now() + SignedDuration::from_hours(1)).await.unwrap();
+    let entries = ledger.entries(&filter).await.unwrap();
+    assert_eq!(entries.len(), 1);
+    assert_eq!(entries[0].body["count"], 3);
+    assert_eq!(entries[0].body["first"]["identity"], "oidc:corp:mallory");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

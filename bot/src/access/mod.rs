@@ -36,7 +36,11 @@ pub struct VisibleClusters {
 
 impl App {
     pub fn may_query(&self, who: &Principal, access: &Access, now: Timestamp) -> Result<(), Refusal> {
-        self.policy.current().may_query(who, access, &self.labels(&access.cluster), now)
+        let policy = self.policy.current();
+        match self.clusters.get(&access.cluster) {
+            Ok(cluster) => policy.may_query(who, access, cluster.labels(), now),
+            Err(_) => policy.may_query_removed(who, access, now),
+        }
     }
 
     /// Whether `who` may read a guarded card, line or picture. Its log lines and fixes can need the
@@ -50,16 +54,12 @@ impl App {
                 && (!guard.everything || self.may_read_everything(who, now)))
     }
 
-    /// Whether `who` may read the requests and incidents of every cluster.
+    /// Whether `who` may read the requests and incidents of a cluster with any name and labels.
+    /// The configured clusters are not enough, because the history of a removed cluster stays.
     pub fn may_read_everything(&self, who: &Principal, now: Timestamp) -> bool {
-        let may_query_all = |cluster: &str, query: &str| {
-            let access = Access { query: query.into(), cluster: cluster.into(), scope: Scope::AllNamespaces };
-            self.may_query(who, &access, now).is_ok()
-        };
-        let clusters = self.clusters.all();
-        clusters.iter().all(|cluster| {
-            may_query_all(cluster.name(), permission::DESCRIBE)
-                && may_query_all(cluster.name(), permission::EVENTS)
+        [permission::DESCRIBE, permission::EVENTS].into_iter().all(|query| {
+            let access = Access { query: query.into(), cluster: String::new(), scope: Scope::AllNamespaces };
+            self.policy.current().may_query_removed(who, &access, now).is_ok()
         })
     }
 

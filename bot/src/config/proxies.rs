@@ -11,7 +11,7 @@ pub struct TrustedProxies(Vec<IpNet>);
 impl TrustedProxies {
     /// Parses addresses (`10.0.0.7`) and networks (`10.0.0.0/8`). The error is the first invalid
     /// text.
-    pub(super) fn parse(texts: Vec<String>) -> Result<TrustedProxies, String> {
+    pub(crate) fn parse(texts: Vec<String>) -> Result<TrustedProxies, String> {
         let parse = |text: String| match text.parse::<IpAddr>() {
             Ok(address) => Ok(IpNet::from(address)),
             Err(_) => text.parse().map_err(|_| text),

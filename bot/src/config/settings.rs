@@ -169,8 +169,14 @@ impl RunnerSettings {
 }
 
 impl Config {
+    /// Returns the settings of a room. Workspaces can share a Slack channel, and then each names it
+    /// with its own id. The settings apply to all of them.
     pub fn room(&self, id: &RoomId) -> Option<&Room> {
-        self.rooms.iter().find(|room| room.id == *id)
+        let shared = || {
+            let channel = id.slack_channel()?;
+            self.rooms.iter().find(|room| room.id.slack_channel() == Some(channel))
+        };
+        self.rooms.iter().find(|room| room.id == *id).or_else(shared)
     }
 
     pub fn console_rooms(&self) -> impl Iterator<Item = &Room> {

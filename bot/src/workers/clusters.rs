@@ -48,12 +48,23 @@ pub async fn work(app: App) {
 pub async fn count_unreachable(app: App) {
     let mut ticker = Ticker::new(ASK_EVERY, &app.stop);
     ticker.wait(ASK_EVERY);
+    let mut logged: Vec<String> = Vec::new();
     while ticker.next().await {
         let clusters = app.clusters.all();
         let asked = join_all(clusters.iter().map(Cluster::answers));
         // Stop waiting for a slow cluster when Petrel stops.
         let Some(answers) = app.stop.run_until_cancelled(asked).await else { return };
-        app.metrics.set_unreachable_clusters(answers.iter().filter(|answers| !**answers).count());
+        let silent = clusters.iter().zip(&answers).filter(|(_, answers)| !**answers);
+        let unreachable: Vec<String> = silent.map(|(cluster, _)| cluster.name().into()).collect();
+        app.metrics.set_unreachable_clusters(unreachable.len());
+        // The metric names no clusters, so the log does.
+        for cluster in unreachable.iter().filter(|cluster| !logged.contains(cluster)) {
+            tracing::warn!(cluster, "the cluster does not answer");
+        }
+        for cluster in logged.iter().filter(|cluster| !unreachable.contains(cluster)) {
+            tracing::info!(cluster, "the cluster answers again, or was removed");
+        }
+        logged = unreachable;
         let asked = join_all(clusters.iter().map(Cluster::missing_watch_rights));
         let Some(missing) = app.stop.run_until_cancelled(asked).await else { return };
         let Some(watched) = app.stop.run_until_cancelled(app.ledger.watched_clusters()).await else { return };

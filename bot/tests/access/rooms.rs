@@ -44,6 +44,18 @@ async fn a_chat_room_shows_only_what_all_its_members_may_read() {
     check_conversation_with_unknown_reader(&production).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_history_of_a_removed_cluster_stays_hidden() {
+    let Production { env, request, .. } = Production::new("access_removed").await;
+    env.app.clusters.replace(Vec::new());
+    for (person, may_read) in [("ann", true), ("eve", false)] {
+        let browser = sign_in(&env, person).await;
+        for path in ["/audit".to_string(), format!("/requests/{}", request.id)] {
+            assert_eq!(browser.get(&path).await.text.contains(MARKER), may_read, "{person}: {path}");
+        }
+    }
+}
+
 async fn check_answers(Production { env, platform, .. }: &Production) {
     let private_answer_in =
         async |room: &str| env.event("slack:T1:UANN", room, typed("get deploy -n shop -c prod-eu")).await;
@@ -51,6 +63,7 @@ async fn check_answers(Production { env, platform, .. }: &Production) {
     assert!(private.table.is_some() && private.footer.unwrap().contains("Only visible to you"));
     assert_eq!(private_answer_in(SRE).await, None, "all of its people may read it");
     platform.until(SRE, "the answer", |cards| cards.iter().any(|card| card.table.is_some())).await;
+    assert_eq!(private_answer_in("slack:T2:CSRE").await, None, "another workspace shares this channel");
     assert_eq!(private_answer_in(DIRECT_WITH_ANN).await, None, "nobody else is in a direct conversation");
 }
 

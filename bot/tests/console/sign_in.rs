@@ -51,6 +51,7 @@ async fn wrong_tokens_are_refused_logged_and_limited() {
     let entries = console.app.ledger.entries(&filter).await.unwrap();
     assert_eq!(entries.len(), 1);
     assert_eq!(entries[0].body["count"], 10);
+    assert_eq!(entries[0].body["address"], "0.0.0.0", "the address of a test without sockets");
     assert!(
         entries.iter().all(|entry| !entry.body.to_string().contains("secret-guess")),
         "the audit log contains a token"
@@ -199,6 +200,10 @@ async fn a_sign_in_link_asks_before_it_replaces_a_session() {
     let proof = asked.text.split("name=\"instead\" value=\"").nth(1).unwrap().split('"').next().unwrap();
     let forged = ann.post("/sign-in", &[("instead", &proof.replacen("bob", "eve", 1))], "text/html").await;
     assert_eq!(forged.status, StatusCode::FORBIDDEN);
+    for other in [console.signed_out(), console.sign_in("eve").await] {
+        let copied = other.post("/sign-in", &[("instead", proof)], "text/html").await;
+        assert_eq!(copied.status, StatusCode::FORBIDDEN, "the confirmation belongs to ann's session");
+    }
     let answered = ann.post("/sign-in", &[("instead", proof), ("to", "/requests")], "text/html").await;
     assert_eq!((answered.status, answered.location.as_str()), (StatusCode::SEE_OTHER, "/requests"));
     let cookie = answered.cookie.split(';').next().unwrap().to_string();

@@ -51,6 +51,7 @@ async fn policy_decides_who_may_take_over_silence_and_unblock_an_incident() {
     let refused = Reply::Refused(Refusal::Policy { reason: "Ask someone of sre.".into() });
     assert_eq!(sim.intervene(&joe, silence(60)).await, refused);
     assert_eq!(sim.unblock(&joe).await, refused);
+    assert_eq!(sim.intervene(&actor("ida"), TakeOver).await, refused);
     assert_eq!(sim.open_incident().await, before);
     sim.intervene(&joe, TakeOver).await;
     assert_eq!(sim.open_incident().await.taken.unwrap().0, "joe");

@@ -102,6 +102,15 @@ fn readers(config: &Config, policy: &Policy, report: &CheckReport) {
                 "nobody in the policy file belongs to the room's groups, so the room shows no answers",
                 "correct `groups`, or add people to these groups",
             );
+            continue;
+        }
+        let is_empty = |group: &&String| policy.readers(Some(&[(*group).clone()].into())).is_empty();
+        for group in room.groups.iter().flatten().filter(is_empty) {
+            report.warn(
+                &what,
+                &format!("nobody in the policy file belongs to the group {group}, so it does not limit what the room shows"),
+                "correct `groups`, or add people to this group",
+            );
         }
         // Skip the console, which checks the permissions of each reader.
         for cluster in config.clusters.iter().filter(|_| room.id.platform() != "console") {

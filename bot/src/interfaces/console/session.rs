@@ -183,16 +183,18 @@ pub async fn end(app: &App, holder: &SessionUser) -> Result<String, LedgerError>
     Ok(cookie(app, "", 0))
 }
 
-/// Returns a short-lived proof that somebody has entered the token of this person.
-pub fn sign_switch_proof(app: &App, person: &str, now: Timestamp) -> Option<String> {
-    let token = token_of(app, person)?;
-    Some(CookieContent::new(person, now, QUESTION_LASTS).sign(token, Purpose::Instead))
+/// Returns a short-lived proof that somebody has entered the token of this person. It is valid only
+/// in the `current` session, and only once, because using it ends that session.
+pub fn sign_switch_proof(app: &App, current: &SessionUser, person: &str, now: Timestamp) -> Option<String> {
+    let content =
+        CookieContent { nonce: current.csrf.clone(), ..CookieContent::new(person, now, QUESTION_LASTS) };
+    Some(content.sign(token_of(app, person)?, Purpose::Instead))
 }
 
 /// Returns the person of a proof from [`sign_switch_proof`].
-pub fn verify_switch_proof(app: &App, proof: &str, now: Timestamp) -> Option<String> {
-    let verified = CookieContent::verify(proof, Purpose::Instead, now, |person| token_of(app, person));
-    verified.map(|(session, _)| session.person)
+pub fn verify_switch_proof(app: &App, current: &SessionUser, proof: &str, now: Timestamp) -> Option<String> {
+    let (content, _) = CookieContent::verify(proof, Purpose::Instead, now, |person| token_of(app, person))?;
+    (content.nonce == current.csrf).then_some(content.person)
 }
 
 fn token_of<'a>(app: &'a App, person: &str) -> Option<&'a SecretString> {

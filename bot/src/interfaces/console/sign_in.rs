@@ -21,7 +21,7 @@ use axum::{
     response::{IntoResponse, Redirect, Response},
 };
 use jiff::Timestamp;
-use ledger::entry_kind;
+use ledger::{Actor, LedgerError, entry_kind};
 use maud::{Markup, html};
 use serde::Deserialize;
 use serde_json::json;
@@ -233,24 +233,16 @@ pub(super) async fn submit(
         return Ok(too_many_failures(&app, to));
     }
     let now = Timestamp::now();
-    let from = json!({ "address": client.to_string() });
+    let current = current.ok();
     let person = match &form.instead {
-        Some(proof) => session::verify_switch_proof(&app, proof, now),
+        Some(proof) => {
+            current.as_ref().and_then(|current| session::verify_switch_proof(&app, current, proof, now))
+        }
         None => session::person_of(&app, form.token.trim()).map(String::from),
     };
     let Some(person) = person else {
-        let network = network(client);
-        failures.add(network, Instant::now());
-        let address = network.to_string();
-        app.ledger
-            .record_unknown_identity_refusal(
-                entry_kind::SIGN_IN_REFUSED,
-                "console:unknown",
-                Some(&address),
-                &from,
-                now,
-            )
-            .await?;
+        failures.add(network(client), Instant::now());
+        count_refusal(&app, client, None, now).await?;
         let why = match form.instead {
             Some(_) => "The confirmation has expired. Sign in again.",
             None => "This token is not valid. Check that you copied all of it.",
@@ -258,10 +250,10 @@ pub(super) async fn submit(
         return Ok((StatusCode::FORBIDDEN, draw(to, provider(&app), Some(why))).into_response());
     };
     let actor = format!("console:{person}");
-    if let Ok(current) = current {
+    if let Some(current) = current {
         if form.instead.is_none()
             && current.actor.as_str() != actor
-            && let Some(proof) = session::sign_switch_proof(&app, &person, now)
+            && let Some(proof) = session::sign_switch_proof(&app, &current, &person, now)
         {
             return Ok(ask_instead(current.name(), &person, &proof, to).into_response());
         }
@@ -269,8 +261,25 @@ pub(super) async fn submit(
         session::end(&app, &current).await?;
     }
     let cookie = session::begin(&app, &person, now).await?;
+    let from = json!({ "address": client.to_string() });
     app.ledger.record(entry_kind::SIGN_IN_ACCEPTED, &actor, None, &from, now).await?;
     Ok(([(header::SET_COOKIE, cookie)], Redirect::to(to)).into_response())
+}
+
+/// Counts a failed sign-in. The audit log gets one entry per network and hour. `identity` is a
+/// person whom the identity provider knows, and the policy does not.
+pub(super) async fn count_refusal(
+    app: &App,
+    client: IpAddr,
+    identity: Option<&Actor>,
+    now: Timestamp,
+) -> Result<(), LedgerError> {
+    let mut attempt = json!({ "address": client.to_string() });
+    if let Some(identity) = identity {
+        attempt["identity"] = identity.as_str().into();
+    }
+    let (kind, network) = (entry_kind::SIGN_IN_REFUSED, network(client).to_string());
+    app.ledger.record_unknown_identity_refusal(kind, "console:unknown", Some(&network), &attempt, now).await
 }
 
 #[derive(Deserialize)]

@@ -10,6 +10,8 @@ use tokio::net::TcpSocket;
 use tokio::sync::mpsc;
 
 const WITHIN: Duration = Duration::from_secs(20);
+/// The last byte of the address of a trusted proxy.
+const PROXY: u8 = 250;
 const HEALTH: &str = "GET /healthz HTTP/1.1\r\nhost: petrel\r\nconnection: close\r\n\r\n";
 
 struct Served {
@@ -54,7 +56,8 @@ async fn start(timeouts: Timeouts, limits: ConnectionLimits) -> Served {
         .route("/live", get(live));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (address, stop) = (listener.local_addr().unwrap(), CancellationToken::new());
-    let rules = ServerLimits { timeouts, limits, ..ServerLimits::default() };
+    let proxies = TrustedProxies::parse(vec![format!("127.0.0.{PROXY}")]).unwrap();
+    let rules = ServerLimits { timeouts, limits, proxies };
     let ended = tokio::spawn(serve(listener, rules, router, stop.clone()));
     Served { address, stop, ended, left, busy }
 }
@@ -229,6 +232,25 @@ async fn idle_connections_from_many_addresses_do_not_stop_health_checks_and_live
     assert!(served.is_healthy().await);
     live.read_exact(&mut vec![0; 1 << 20]).await.unwrap();
     assert!(served.left.try_recv().is_err(), "the live page was closed");
+}
+
+#[tokio::test]
+async fn only_a_trusted_proxy_keeps_more_connections_than_the_limit_of_an_address() {
+    let served = start(Timeouts::default(), ConnectionLimits { total: 40, per_network: 2 }).await;
+    for (client, expected) in [(PROXY, 6), (2, 2)] {
+        let mut idle = Vec::new();
+        for _ in 0..6 {
+            idle.push(served.connect(client, "").await);
+        }
+        // The server accepts connections in order, so it has seen all of them after this check.
+        assert!(served.is_healthy().await);
+        let mut answered = 0;
+        for mut stream in idle {
+            let _ = stream.write_all(HEALTH.as_bytes()).await;
+            answered += usize::from(read(stream).await.ends_with("ok"));
+        }
+        assert_eq!(answered, expected, "127.0.0.{client}");
+    }
 }
 
 #[tokio::test]

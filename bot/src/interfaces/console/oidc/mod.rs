@@ -31,6 +31,7 @@ use axum::{
     response::{AppendHeaders, IntoResponse, Redirect, Response},
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use futures::TryFutureExt;
 use jiff::Timestamp;
 use ledger::{Actor, entry_kind};
 use provider::{Exchange, Provider};
@@ -88,7 +89,10 @@ impl SignInAttempt {
 
 /// Returns the identity provider's metadata from the cache, or fetches it.
 async fn discover(oidc: &Oidc, known: &ProviderCache) -> Result<Provider, String> {
-    let provider = known.get((), FRESH, PATIENCE, Provider::discover(oidc.issuer.clone())).await;
+    // Log here, so that anonymous visits write at most one line per `FRESH`.
+    let read = Provider::discover(oidc.issuer.clone())
+        .inspect_err(|why| tracing::warn!(why, "cannot read the description of the identity provider"));
+    let provider = known.get((), FRESH, PATIENCE, read).await;
     provider.unwrap_or_else(|| Err("the provider does not answer".into()))
 }
 
@@ -100,10 +104,7 @@ pub(super) async fn begin(
 ) -> Result<Response, ErrorPage> {
     let oidc = app.config.oidc.clone().ok_or(NONE)?;
     let to = safe_redirect_path(query.to.as_deref());
-    let provider = match discover(&oidc, &all).await {
-        Ok(provider) => provider,
-        Err(why) => return Ok(failed(&app, to, &why)),
-    };
+    let Ok(provider) = discover(&oidc, &all).await else { return Ok(failed(&oidc, to)) };
     let attempt = SignInAttempt { secret: hex::encode(rand::random::<[u8; 32]>()), to: to.into() };
     let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(attempt.derive("verifier")));
     let query = address::query([
@@ -193,15 +194,25 @@ pub(super) async fn handle_callback(
     });
     let (actor, groups) = match person {
         Ok(person) => person,
-        Err(why) => return Ok(failed(&app, &attempt.to, &why)),
+        Err(why) => {
+            tracing::warn!(provider = oidc.name, why, "cannot sign in with the identity provider");
+            return Ok(failed(&oidc, &attempt.to));
+        }
     };
-    running.succeed();
     if let Ok(current) = current {
         // End the old session now, because the browser replaces its cookie.
         session::end(&app, &current).await?;
     }
-    let from = json!({ "address": client.to_string(), "groups": groups });
-    app.ledger.record(entry_kind::SIGN_IN_ACCEPTED, actor.as_str(), None, &from, now).await?;
+    if app.gate.who(&actor).await?.is_some() {
+        running.succeed();
+        let from = json!({ "address": client.to_string(), "groups": groups });
+        app.ledger.record(entry_kind::SIGN_IN_ACCEPTED, actor.as_str(), None, &from, now).await?;
+    } else {
+        // Anybody may have an account at the provider. Their session only lets them see their
+        // identity and enter a link code, so this sign-in counts as failed.
+        drop(running);
+        sign_in::count_refusal(&app, client, Some(&actor), now).await?;
+    }
     let cookie = session::begin_oidc(&app, actor, groups, now).await?;
     let cookies = AppendHeaders([(SET_COOKIE, cookie), (SET_COOKIE, SignInAttempt::cookie(&app, "", 0))]);
     Ok((cookies, layout::hop(&attempt.to)).into_response())
@@ -209,11 +220,9 @@ pub(super) async fn handle_callback(
 
 /// Reports a failure. Only the log contains the reason, which may name internal URLs of the
 /// company.
-fn failed(app: &App, to: &str, why: &str) -> Response {
-    let name = app.config.oidc.as_ref().map(|oidc| oidc.name.as_str());
-    tracing::warn!(provider = name, why, "cannot sign in with the identity provider");
+fn failed(oidc: &Oidc, to: &str) -> Response {
     let text = "Signing in did not work. Try again, or ask an administrator: Petrel's log has the reason.";
-    (StatusCode::BAD_GATEWAY, sign_in::draw(to, name, Some(text))).into_response()
+    (StatusCode::BAD_GATEWAY, sign_in::draw(to, Some(&oidc.name), Some(text))).into_response()
 }
 
 /// Returns the identity of a person who signed in, normally from the OIDC claim `sub`. If the
@@ -221,8 +230,7 @@ fn failed(app: &App, to: &str, why: &str) -> Response {
 fn identity(app: &App, provider: &str, claims: &Map<String, Value>) -> Option<Actor> {
     let text = |name: &str| claims.get(name).and_then(Value::as_str);
     let subject: Actor = format!("oidc:{provider}:{}", text("sub")?).parse().ok()?;
-    // Some providers send the string "true" instead of a boolean.
-    let is_verified = claims.get("email_verified").is_some_and(|it| *it == true || *it == "true");
+    let is_verified = claims.get("email_verified").is_some_and(is_true);
     let email = text("email").filter(|_| is_verified);
     // Convert only ASCII letters to lower case. Unicode rules would turn the Kelvin sign into `k`,
     // and so produce another person's address.
@@ -232,18 +240,26 @@ fn identity(app: &App, provider: &str, claims: &Map<String, Value>) -> Option<Ac
     Some(email.filter(|email| !is_named(&subject) && is_named(email)).unwrap_or(subject))
 }
 
+/// Reads a boolean claim. Some providers send it as a string.
+fn is_true(claim: &Value) -> bool {
+    *claim == true || *claim == "true"
+}
+
 /// Reads the groups claim, which is a list or a single group. Fails unless Petrel can store all
 /// groups, because a missing group could bypass a rule that refuses its members.
 fn groups(claims: &Map<String, Value>, claim: &str) -> Result<Vec<String>, String> {
-    let groups: Vec<&str> = match claims.get(claim) {
-        Some(Value::Array(groups)) => groups.iter().filter_map(Value::as_str).collect(),
-        Some(Value::String(group)) => vec![group.as_str()],
-        // Entra ID sends only a reference if a person has too many groups.
-        None if claims.get("_claim_names").is_some_and(|names| names.get(claim).is_some()) => {
-            return Err(format!("the provider sent a reference instead of the claim `{claim}`"));
-        }
-        _ => Vec::new(),
+    let groups: Option<Vec<&str>> = match claims.get(claim) {
+        None | Some(Value::Null) => Some(Vec::new()),
+        Some(Value::Array(groups)) => groups.iter().map(Value::as_str).collect(),
+        Some(group) => group.as_str().map(|group| vec![group]),
     };
+    let groups = groups.ok_or_else(|| format!("the claim `{claim}` is not a list of names"))?;
+    // Entra ID sends only a reference, or only `hasgroups`, if a person has too many groups.
+    let has_reference = claims.get("_claim_names").is_some_and(|names| names.get(claim).is_some())
+        || (claim == "groups" && claims.get("hasgroups").is_some_and(is_true));
+    if groups.is_empty() && has_reference {
+        return Err(format!("the provider sent a reference instead of the claim `{claim}`"));
+    }
     if groups.len() > MAX_GROUPS {
         return Err(format!("the claim `{claim}` has more than {MAX_GROUPS} groups"));
     }
@@ -264,7 +280,17 @@ mod tests {
         assert_eq!(read(json!({"groups": all})).unwrap().len(), MAX_GROUPS);
         all.push("contractors");
         assert!(read(json!({"groups": all})).is_err());
-        assert!(read(json!({"groups": "s\0re"})).is_err());
-        assert!(read(json!({"_claim_names": {"groups": "src1"}})).is_err());
+        assert_eq!(read(json!({"groups": null})), Ok(Vec::new()));
+        for unreadable in [
+            json!({"groups": "s\0re"}),
+            json!({"groups": ["sre", {"name": "contractors"}]}),
+            json!({"groups": {"contractors": true}}),
+            json!({"groups": [7]}),
+            json!({"hasgroups": true}),
+            json!({"_claim_names": {"groups": "src1"}}),
+            json!({"_claim_names": {"groups": "src1"}, "groups": []}),
+        ] {
+            assert!(read(unreadable.clone()).is_err(), "{unreadable}");
+        }
     }
 }

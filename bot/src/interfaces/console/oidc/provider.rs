@@ -94,6 +94,7 @@ impl Provider {
             RequiredClaims { issuer: &self.issuer, client_id: &oidc.client_id, nonce: exchange.nonce };
         let claims = verify(&tokens.id_token, &keys, &expected, now);
         let mut claims = claims.map_err(|why| format!("invalid ID token: {why}"))?;
+        claims.retain(|_, value| !value.is_null());
         let is_complete =
             ["email", oidc.groups_claim.as_str()].into_iter().all(|name| claims.contains_key(name));
         if let (Some(address), Some(token), false) =
