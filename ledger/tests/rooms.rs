@@ -374,3 +374,21 @@ async fn a_direct_message_with_an_invalid_recipient_does_not_count_as_a_room() {
     let shown = ledger.shown_in(waits.id.0).await.unwrap();
     assert_eq!(shown, [CardDestination { room: RoomId("console:ops".into()), only_for: None }]);
 }
+
+#[tokio::test]
+async fn new_cards_keep_their_order_after_an_outage() {
+    let (ledger, _) = fresh("card_order").await;
+    for key in ["first", "second", "third"] {
+        ledger.post(key, &room_id("A"), None, &json!(key)).await.unwrap();
+    }
+    let failed = claim(&ledger, DeliveryLimits::of(9)).await;
+    // Older cards have failed more often, so they wait longer.
+    for (delivery, wait_ms) in failed.iter().zip([900, 300, 0]) {
+        ledger.record_failed_delivery(delivery, "503", Duration::from_millis(wait_ms), LONG).await.unwrap();
+    }
+    let mut retried = Vec::new();
+    while retried.len() < failed.len() {
+        retried.extend(rested(&ledger, DeliveryLimits::of(9)).await.iter().map(|delivery| delivery.card));
+    }
+    assert_eq!(retried, failed.iter().map(|delivery| delivery.card).collect::<Vec<_>>());
+}

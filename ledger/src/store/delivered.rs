@@ -113,8 +113,16 @@ impl Ledger {
         patience: Duration,
     ) -> Result<bool> {
         let query = sqlx::query_scalar!(
-            r#"/* outbox.undelivered */ update delivery
-             set error = $4, worker = null, due_at = clock_timestamp() + make_interval(secs => $5),
+            r#"/* outbox.undelivered */ update delivery d
+             set error = $4, worker = null,
+                 -- Retry a new card after the older new cards of its room, to keep their order in an
+                 -- outage. Wait for one attempt only, so that a card that always fails blocks no other.
+                 due_at = greatest(clock_timestamp() + make_interval(secs => $5), (
+                     select max(older.due_at) + interval '1 microsecond' from delivery older
+                     where d.message is null and older.platform = d.platform and older.place = d.place
+                       and older.card < d.card and older.message is null and older.failing_since is not null
+                       and older.shown < older.wanted and older.given_up_at is null
+                       and older.due_at < now() + interval '2 minutes')),
                  failing_since = coalesce(failing_since, now()),
                  given_up_at = case when coalesce(failing_since, now()) <= now() - make_interval(secs => $6)
                      then now() end
