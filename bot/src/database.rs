@@ -24,7 +24,8 @@ pub struct OpenDatabase {
 impl OpenDatabase {
     /// Closes the connections. Stops the private Postgres server if this process started it.
     pub async fn close(self) -> Result<()> {
-        self.ledger.close().await;
+        // Do not wait for a database that does not answer. The process ends its connections anyway.
+        let _ = tokio::time::timeout(Duration::from_secs(5), self.ledger.close()).await;
         match self.private {
             Some(private) => private.stop().await.context("cannot stop the private Postgres"),
             None => Ok(()),

@@ -204,6 +204,7 @@ pub struct ChatMetrics {
     pub delivery_duration: Histogram,
     delivery_failures: Family<PlatformLabels, Counter>,
     connected: Family<PlatformLabels, Gauge>,
+    pub slack_refused: Counter,
 }
 
 impl ChatMetrics {
@@ -218,6 +219,11 @@ impl ChatMetrics {
                 process,
                 "delivery_failures",
                 "Failed attempts to deliver a card, by platform",
+            ),
+            slack_refused: add(
+                process,
+                "slack_refused",
+                "HTTP requests with Slack's headers, but a wrong signature or time",
             ),
             connected: add(
                 process,
@@ -567,6 +573,7 @@ mod tests {
             "petrel_unreachable_clusters{} 1",
             "petrel_unwatchable_clusters{} 2",
             "petrel_checkpoint_failures_total 0",
+            "petrel_slack_refused_total 0",
             "petrel_disk_full_errors_total 0",
             "\ninspection_success_total{host=\"prod-eu\",check_type=\"nodes\"} 1",
             "\ninspection_duration_seconds{host=\"prod-eu\",check_type=\"nodes\"} 0.5",

@@ -162,7 +162,7 @@ tests:
           - exp_labels: {severity: warning}
             exp_annotations:
               summary: Petrel cannot write checkpoints of the audit log
-              description: "Without checkpoints, nobody would notice if the newest entries were deleted. Look at the volume of [audit] checkpoint_dir. Petrel's log says why writing fails."
+              description: "Without checkpoints, nobody would notice if the newest entries were deleted. Petrel's log says why writing fails. If the database works, look at the volume of [audit] checkpoint_dir."
 
   - name: a restart of Petrel does not reset the alert about a cluster, and an answer ends it at once
     interval: 1m
@@ -224,6 +224,20 @@ tests:
             exp_annotations:
               summary: Petrel has no connection to slack
               description: No replica has a WebSocket connection to this chat, so Petrel misses commands and clicks. Petrel's log says why. The console still works.
+
+  - name: several wrong signatures of Slack raise an alert, and one does not
+    interval: 1m
+    input_series:
+      - {series: petrel_slack_refused_total, values: 0x9 1x9 4x9}
+    alert_rule_test:
+      - {alertname: PetrelRefusesSlack, eval_time: 15m}
+      - alertname: PetrelRefusesSlack
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: Requests from Slack have wrong signatures
+              description: "Petrel refuses commands and clicks from Slack if its signing secret or its clock is wrong. Petrel's log says which. If Slack works, somebody else sends these requests."
 
   - name: the first refusal of an intake and a later one raise an alert, and a gap in the data does not
     interval: 1m

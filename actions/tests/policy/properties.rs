@@ -185,7 +185,8 @@ proptest! {
              [[rule]]\nname = \"others\"\naction = \"*\"\ndecide = \"allow\"\n",
             CONDITIONS[when]
         );
-        for policy in ["", &rest, query, &refuse_some].map(|more| compile(&rules, more)) {
+        let random = ["", &rest, query].map(|more| compile(&rules, more));
+        for policy in random.into_iter().chain([compile(&[], &refuse_some)]) {
             if let Some(early) = case.refused_with_every_plan(&policy) {
                 prop_assert!(matches!(early.decision, Decision::Refuse { .. }), "{:?}", early);
                 let full = case.explained(&policy);

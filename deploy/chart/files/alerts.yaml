@@ -97,6 +97,13 @@ groups:
           summary: "Petrel has no connection to {{ $labels.platform }}"
           description: "No replica has a WebSocket connection to this chat, so Petrel misses commands and clicks. Petrel's log says why. The console still works."
 
+      - alert: PetrelRefusesSlack
+        expr: sum(increase(petrel_slack_refused_total[30m])) > 2
+        labels: {severity: warning}
+        annotations:
+          summary: Requests from Slack have wrong signatures
+          description: "Petrel refuses commands and clicks from Slack if its signing secret or its clock is wrong. Petrel's log says which. If Slack works, somebody else sends these requests."
+
       - alert: PetrelCardsNotDelivered
         expr: min_over_time(max(petrel_late_cards)[10m:30s]) > 0
         for: 5m
@@ -218,7 +225,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Petrel cannot write checkpoints of the audit log
-          description: "Without checkpoints, nobody would notice if the newest entries were deleted. Look at the volume of [audit] checkpoint_dir. Petrel's log says why writing fails."
+          description: "Without checkpoints, nobody would notice if the newest entries were deleted. Petrel's log says why writing fails. If the database works, look at the volume of [audit] checkpoint_dir."
 
       # Each replica counts only its own checkpoints, and only one replica needs to write them.
       - alert: PetrelCheckpointOverdue

@@ -50,6 +50,10 @@ async fn receive(State(context): State<SlackEndpoint>, headers: HeaderMap, body:
     let secret = context.secret.expose_secret().as_bytes();
     let now = Timestamp::now().as_second();
     if let Err(why) = signature::verify(secret, header(SIGNATURE), header(TIMESTAMP), &body, now) {
+        // Do not count scanners, which send no headers of Slack.
+        if !matches!(why, signature::SignatureError::Malformed) {
+            context.receiver.app.metrics.chat.slack_refused.inc();
+        }
         // Anybody can send such requests, so log at most one per minute.
         if context.warned_in_minute.swap(now / 60, Relaxed) != now / 60 {
             tracing::warn!(%why, "refused a request that Slack did not sign");
