@@ -225,10 +225,10 @@ tests:
               summary: Petrel has no connection to slack
               description: No replica has a WebSocket connection to this chat, so Petrel misses commands and clicks. Petrel's log says why. The console still works.
 
-  - name: several wrong signatures of Slack raise an alert, and one does not
+  - name: three wrong signatures of Slack raise an alert, and two do not
     interval: 1m
     input_series:
-      - {series: petrel_slack_refused_total, values: 0x9 1x9 4x9}
+      - {series: petrel_slack_refused_total, values: 0x9 2x9 3x9}
     alert_rule_test:
       - {alertname: PetrelRefusesSlack, eval_time: 15m}
       - alertname: PetrelRefusesSlack

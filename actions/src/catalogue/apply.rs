@@ -2,7 +2,7 @@
 
 use super::object_change::{
     CONCURRENT_CALLS, MIN_VERIFY_S, ObjectChange, POWERFUL, add_rollout_impact, hidden_command_warning,
-    label, new_autoscaler_warnings, new_privileges, scales_to_zero, without_trial_values,
+    label, new_autoscaler_warnings, new_privileges, scales_to_zero, without_dry_run_values,
 };
 use super::{change::undo_patch, draft::unblock, loss, manifest, prelude::*, temporary};
 use crate::cluster::{
@@ -141,7 +141,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
             undo.push(Step::Delete { object: object.clone(), grace_period_seconds: None });
             diff_new(after)
         } else {
-            let shown = without_trial_values(change, &body);
+            let shown = without_dry_run_values(change, &body);
             steps.push(Step::Patch { object: object.clone(), kind: PatchKind::Apply, body });
             let back = undo_patch(&configured(after), &configured(before));
             prior.insert(named.clone(), back.clone());

@@ -13,6 +13,8 @@ pub(super) const CONCURRENT_CALLS: usize = 10;
 pub(super) const MIN_VERIFY_S: u32 = 300;
 /// The warning for a change that scales a workload to zero.
 pub(super) const NO_REPLICA: &str = "no replica is left, so requests to the workload fail";
+/// Stands in a diff for a value that the cluster chooses when Petrel makes the change.
+const ASSIGNED: &str = "(assigned by Kubernetes)";
 /// Kinds that grant rights or affect the objects of other teams.
 pub(super) const POWERFUL: [&str; 14] = [
     "Role",
@@ -80,34 +82,39 @@ pub(super) fn new_autoscaler_warnings(changes: &[ObjectChange]) -> Vec<String> {
         let scaled = &hpa.after["spec"]["scaleTargetRef"];
         let (kind, name) = (text(scaled, "/kind"), text(scaled, "/name"));
         let exists = !new().any(|change| change.object.kind == kind && change.object.name == name);
-        exists.then(|| format!("after an undo, {kind} {name} keeps the replicas that its new HPA has set"))
+        exists.then(|| {
+            format!("an undo deletes the HPA {}, but keeps the replicas that it has set", hpa.object.name)
+        })
     };
     new().filter(|change| change.object.kind == "HorizontalPodAutoscaler").filter_map(warning).collect()
 }
 
-/// Returns the object after a change, without the ports and addresses that only the dry run has
-/// assigned to a Service. The real change gets other ones. `manifest` is what people asked for.
-pub(super) fn without_trial_values(change: &ObjectChange, manifest: &Value) -> Value {
+/// Returns the object after a change, with [`ASSIGNED`] instead of the ports and addresses that only
+/// the dry run has given a Service. The real change gets others. `manifest` is what people asked for.
+pub(super) fn without_dry_run_values(change: &ObjectChange, manifest: &Value) -> Value {
     let mut after = change.after.clone();
-    let Some(spec) = after["spec"].as_object_mut().filter(|_| change.object.kind == "Service") else {
-        return change.after.clone();
-    };
+    let Some(spec) = after.get_mut("spec").filter(|_| change.object.kind == "Service") else { return after };
     let known = [&change.before["spec"], &manifest["spec"]];
-    for (field, source) in [
-        ("healthCheckNodePort", "healthCheckNodePort"),
-        ("clusterIP", "clusterIP"),
-        ("clusterIPs", "clusterIP"),
-    ] {
-        if known.iter().all(|spec| spec[field].is_null() && spec[source].is_null()) {
-            spec.remove(field);
+    // A group's fields are assigned together.
+    for fields in [&["healthCheckNodePort"][..], &["clusterIP", "clusterIPs"]] {
+        let is_chosen = fields.iter().any(|field| known.iter().any(|spec| !spec[field].is_null()));
+        for field in fields {
+            if let Some(value) = spec.get_mut(field).filter(|_| !is_chosen) {
+                *value = ASSIGNED.into();
+            }
         }
     }
-    let is_known = |port: &Value| {
-        known.iter().flat_map(|spec| items(&spec["ports"])).any(|one| one["nodePort"] == *port)
-    };
+    // Compare numbers, not JSON values: Kubernetes reads `30022.0` as `30022`.
+    let chosen: Vec<f64> = known
+        .iter()
+        .flat_map(|spec| items(&spec["ports"]))
+        .filter_map(|port| port["nodePort"].as_f64())
+        .collect();
     let ports = spec.get_mut("ports").and_then(Value::as_array_mut).into_iter().flatten();
-    for port in ports.filter_map(Value::as_object_mut) {
-        port.retain(|field, value| field != "nodePort" || is_known(value));
+    for port in ports.filter_map(|port| port.get_mut("nodePort")) {
+        if port.as_f64().is_some_and(|port| !chosen.contains(&port)) {
+            *port = ASSIGNED.into();
+        }
     }
     after
 }
@@ -262,9 +269,12 @@ mod tests {
         let mut after = service(json!([old, chosen, {"port": 82, "nodePort": 30000}]));
         after["spec"]["healthCheckNodePort"] = 30001.into();
         let object = ObjectRef::new("v1", "Service", Some("shop"), "web");
-        let manifest = json!({"spec": {"ports": [{"port": 80}, chosen, {"port": 82}]}});
-        let shown = without_trial_values(&ObjectChange { object, before, after }, &manifest);
-        assert_eq!(shown, service(json!([old, chosen, {"port": 82}])));
+        let manifest =
+            json!({"spec": {"ports": [{"port": 80}, {"port": 81, "nodePort": 31001.0}, {"port": 82}]}});
+        let shown = without_dry_run_values(&ObjectChange { object, before, after }, &manifest);
+        let mut expected = service(json!([old, chosen, {"port": 82, "nodePort": ASSIGNED}]));
+        expected["spec"]["healthCheckNodePort"] = ASSIGNED.into();
+        assert_eq!(shown, expected);
     }
 
     #[test]

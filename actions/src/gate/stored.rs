@@ -25,13 +25,6 @@ pub fn start(
     Ok(start)
 }
 
-/// Returns true if a freeze forbids the request now.
-pub fn is_frozen(clusters: &Clusters, policy: &Policy, request: &Request, now: Timestamp) -> bool {
-    let who = requester(policy, request);
-    let start = with_facts(clusters, &who, &request.ask, &request.plan, now, |facts| policy.start(facts));
-    !matches!(start, Ok(Start::WithinLimits(_)))
-}
-
 /// Fails if the request now needs more approval than it got: the policy file became stricter or no
 /// longer names the requester, maintenance was cancelled, or an error budget is spent.
 fn check_approval_suffices(
@@ -53,17 +46,17 @@ fn check_approval_suffices(
         }
         policy.is_enough(&request.decision, &explained.decision)
     };
-    let has_policy_changed = policy.version() != request.policy;
-    let changed = if has_policy_changed && !(policy.person(&who.person).is_some() && is_enough(policy)) {
-        "The policy"
+    let has_policy_changed = policy.is_newer_than(request, now);
+    let why = if has_policy_changed && policy.person(&who.person).is_none() {
+        "The policy no longer names the requester"
+    } else if has_policy_changed && !is_enough(policy) {
+        "The policy has become stricter since the request"
     } else if !is_enough(policy) && policy.at_best(&request.ask.target).iter().any(is_enough) {
-        "The maintenance or the error budget"
+        "The maintenance or the error budget has changed since the request, so the policy is stricter"
     } else {
         return Ok(());
     };
-    let reason = format!(
-        "{changed} has changed since the request, and the policy is stricter now. Request the change again."
-    );
+    let reason = format!("{why}. Request the change again.");
     Err(Refusal::Policy { reason })
 }
 

@@ -7,7 +7,7 @@ use super::rule::{PolicyRule, QUERY, Then};
 use super::types::{Access, IncidentAction, Principal, Scope};
 use super::vocabulary::Variables;
 use jiff::Timestamp;
-use ledger::{Person, Refusal};
+use ledger::Refusal;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A rule's refusal of a query or an incident action.
@@ -31,9 +31,16 @@ impl Policy {
     }
 
     /// Like [`Policy::may_query`], for the history of a cluster that was removed. Its labels are
-    /// unknown, so a rule that refuses some labels applies. An empty name stands for any cluster.
+    /// unknown, so a rule that refuses some labels applies.
     pub fn may_query_removed(&self, who: &Principal, access: &Access, now: Timestamp) -> Result<(), Refusal> {
         self.may(QUERY, who, access, None, now)
+    }
+
+    /// Returns true if a person may run a query in all namespaces of a cluster with any name and
+    /// labels.
+    pub fn may_query_everywhere(&self, who: &Principal, query: &str, now: Timestamp) -> bool {
+        let access = Access { query: query.into(), cluster: String::new(), scope: Scope::AllNamespaces };
+        self.may(QUERY, who, &access, None, now).is_ok()
     }
 
     /// Returns true if a rule refuses a person all queries in a cluster.
@@ -76,27 +83,27 @@ impl Policy {
     }
 
     /// Returns the people whose permissions decide what a room may show: the members of `groups`,
-    /// or everybody for `None`. If no rule names a person, one person represents all people with
-    /// the same groups and duties. Petrel does not know who has a group of the identity provider, so an
-    /// invented person with only that group represents its members.
+    /// or everybody for `None`. Petrel does not know who has a group of the identity provider, so
+    /// everybody counts as its member. If no rule names a person, one person represents all people
+    /// with the same groups and on-call schedules.
     pub fn readers(&self, groups: Option<&BTreeSet<String>>) -> Vec<Principal> {
         let about_person =
             |rule: &PolicyRule| rule.when.as_ref().is_some_and(|when| when.text.contains("person"));
         let by_name = self.rules.iter().any(|rule| rule.actions.contains(QUERY) && about_person(rule));
-        let mut seen = BTreeSet::new();
-        let in_room =
-            |of: &[String]| groups.is_none_or(|groups| of.iter().any(|group| groups.contains(group)));
-        let people = self.members.iter().filter(|member| member.human && in_room(&member.groups));
-        let in_file = people
-            .filter(|member| by_name || seen.insert((&member.groups, &member.on_call)))
-            .map(|member| Principal { person: member.person.clone(), groups: member.groups.clone() });
-        let provided =
-            self.oidc_groups.iter().filter(|group| groups.is_some_and(|groups| groups.contains(*group)));
-        let invent = |group: &String| Principal {
-            person: Person(format!("the members of {group}")),
-            groups: vec![group.clone()],
-        };
-        in_file.chain(provided.map(invent)).collect()
+        let (mut readers, mut seen) = (Vec::new(), BTreeSet::new());
+        for member in self.members.iter().filter(|member| member.human) {
+            if !by_name && !seen.insert((&member.groups, &member.on_call)) {
+                continue;
+            }
+            let who = || Principal { person: member.person.clone(), groups: member.groups.clone() };
+            if groups.is_none_or(|groups| member.groups.iter().any(|group| groups.contains(group))) {
+                readers.push(who());
+            } else {
+                let provided = groups.into_iter().flat_map(|groups| groups.intersection(&self.oidc_groups));
+                readers.extend(provided.map(|group| self.with_oidc_groups(who(), vec![group.clone()])));
+            }
+        }
+        readers
     }
 
     fn may(

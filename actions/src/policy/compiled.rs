@@ -5,16 +5,21 @@ use super::rule::{BREAK_GLASS, Cap, PolicyRule, QUERY, Then};
 use super::types::{Access, ErrorBudgets, PolicyError, Principal};
 use crate::cluster::KubernetesUser;
 use cel::Env;
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use ledger::incident::{Matcher, Silence};
-use ledger::{Actor, MaskedPlan, Person, Refusal, Target};
+use ledger::{Actor, MaskedPlan, Person, Refusal, Request, Target};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use uuid::Uuid;
 
+/// How long Kubernetes can take to bring a changed ConfigMap to all pods.
+const ROLLOUT_OF_A_FILE: SignedDuration = SignedDuration::from_mins(2);
+
 #[derive(Clone)]
 pub struct Policy {
     pub(super) version: String,
+    /// When this replica first read this version.
+    pub(super) read_at: Timestamp,
     pub(super) contact: Option<String>,
     pub(super) zone: chrono_tz::Tz,
     pub(super) members: Vec<Member>,
@@ -72,6 +77,13 @@ impl Policy {
     /// Returns the first 12 hexadecimal digits of the policy file's SHA-256.
     pub fn version(&self) -> &str {
         &self.version
+    }
+
+    /// Returns true if this policy has replaced the one that decided about a request. Replicas get
+    /// a new file at different times, so a young request can come from a newer policy.
+    pub(crate) fn is_newer_than(&self, request: &Request, now: Timestamp) -> bool {
+        let may_be_older = self.read_at < request.created_at && now < request.created_at + ROLLOUT_OF_A_FILE;
+        self.version != request.policy && !may_be_older
     }
 
     /// Returns warnings about suspicious conditions, empty groups, and rules that lack approvers.

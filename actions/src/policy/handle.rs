@@ -93,10 +93,12 @@ impl PolicyHandle {
         let on_call = self.lock();
         let policy = read(file);
         self.inner.refused.store(policy.as_ref().err().map(|error| Arc::new(error.to_string())));
-        let policy = policy?;
+        let mut policy = policy?;
         let is_new = policy.version() != self.current().version();
         if is_new {
             log_warnings(&policy);
+        } else {
+            policy.read_at = self.current().read_at;
         }
         // Replace the policy even if the file is the same, because `*` includes new runbooks.
         let (budgets, maintenance) = (self.current().budgets.clone(), self.current().maintenance.clone());

@@ -91,6 +91,7 @@ fn read(source: &PolicyText<'_>, actions: &[&str], queries: &[&str]) -> Result<P
     let (env, warnings, contact) = (reader.env, reader.warnings.into_inner(), file.contact);
     Ok(Policy {
         version,
+        read_at: jiff::Timestamp::now(),
         contact,
         zone,
         members,

@@ -267,15 +267,18 @@ impl Attempt<'_> {
             helm::sanitize_error(why, &Secrets::of(values.into_iter().flatten()))
         });
         let uninstalls = is_uninstall(step.arguments);
-        let is_act = step.phase == Phase::Act;
+        let (is_act, now) = (step.phase == Phase::Act, Timestamp::now());
+        // `helm uninstall` creates no revision, so only the status of the newest revision shows
+        // that the uninstall has begun.
+        let is_partly_uninstalled =
+            uninstalls && newest.is_some_and(|newest| newest.revision.status == UNINSTALLING);
+        // An uninstall that has begun continues in a freeze, like every run after its first change.
+        let can_stop = is_act && (!is_partly_uninstalled || self.is_grace_period_over(now));
         HelmFacts {
             last_error,
             has_uninstall_failed: uninstalls && is_act && matches!(exit, Some(HelmExit::Failed(_))),
-            // `helm uninstall` creates no revision, so only the status of the newest revision shows
-            // that the uninstall has begun.
-            is_partly_uninstalled: uninstalls
-                && newest.is_some_and(|newest| newest.revision.status == UNINSTALLING),
-            too_late: is_act.then(|| self.why_too_late(Timestamp::now())).flatten(),
+            is_partly_uninstalled,
+            too_late: can_stop.then(|| self.why_too_late(now)).flatten(),
             has_definitions: !step.chart["definitions"].as_str().unwrap_or_default().trim().is_empty(),
         }
     }
@@ -353,7 +356,7 @@ fn result_if_not_applied(facts: HelmFacts) -> Option<StepResult> {
         // if an earlier worker crashed before it changed anything.
         let why = facts.too_late?;
         if facts.is_partly_uninstalled {
-            return Some(partly_uninstalled(&format!("helm was interrupted, and {why}")));
+            return Some(partly_uninstalled("helm was interrupted, and the approval has expired since"));
         }
         return Some(StepResult::Expired(why));
     };

@@ -12,7 +12,6 @@ use ledger::{
 pub(super) const TIME_IS_OVER: &str = "the time of the temporary change is over";
 /// The reason for not making the first change after the approval has expired.
 pub(super) const EXPIRED: &str = "its approval expired before the change was made";
-pub(super) const FROZEN: &str = "a freeze began before the change was made";
 pub(super) const REQUEST_AGAIN: &str = "Request the change again.";
 pub(super) const CORRECT_AND_REQUEST_AGAIN: &str = "Correct that, and request the change again.";
 /// The start of a command that people paste. It fails until they replace the placeholder, so it

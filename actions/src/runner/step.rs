@@ -4,6 +4,7 @@
 use super::attempt::{Attempt, StepResult, backoff};
 use super::effect::{self, ChangeEvidence, Intent, StepOutcome};
 use super::lease::{Backoff, Result};
+use super::waiting::RESUME_GRACE_PERIOD;
 use super::written::WrittenValues;
 use crate::cluster::{Cluster, ClusterError, ExecLimits, WriteMode};
 use crate::live;
@@ -109,6 +110,8 @@ impl Attempt<'_> {
         };
         tracing::info!(step = index, "an earlier worker began this step; checking whether it took effect");
         let is_first_change = phase == Phase::Act && !self.has_tried_a_change(Some(index));
+        let now = Timestamp::now();
+        let has_settled = now >= record.intended_at + RESUME_GRACE_PERIOD || self.is_grace_period_over(now);
         let context = StepContext {
             phase,
             index,
@@ -118,7 +121,7 @@ impl Attempt<'_> {
             intent,
             intended_at: record.intended_at,
             may_have_happened: true,
-            too_late: is_first_change.then(|| self.why_too_late(Timestamp::now())).flatten(),
+            too_late: (is_first_change && has_settled).then(|| self.why_too_late(now)).flatten(),
             call: StepCall::ReadBack,
         };
         Box::pin(self.drive_step(context)).await

@@ -2,7 +2,7 @@
 //! Contains the check before the first change, and the reconciler that releases delayed runs.
 
 use super::worker::Runner;
-use crate::gate::{is_frozen, start};
+use crate::gate::start;
 use crate::policy::Policy;
 use crate::runner::attempt::Attempt;
 use crate::runner::lease::{Exit, Result};
@@ -23,9 +23,9 @@ const ALL_EVERY: Duration = Duration::from_secs(60);
 const ASK_AGAIN: SignedDuration = SignedDuration::from_hours(1);
 /// How often a started run checks again whether a cap has room.
 const LOOK_AGAIN: SignedDuration = SignedDuration::from_secs(10);
-/// Grace period after an approval expires. During it, a worker may still complete a first change
-/// that a crashed worker began.
-const RESUME_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(60);
+/// How long a worker still completes a first change that a crashed worker began, after the approval
+/// has expired or after the change was sent. The cluster can still apply the earlier call meanwhile.
+pub(super) const RESUME_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(60);
 
 impl Attempt<'_> {
     /// Ends this attempt if the run must not make its first change now.
@@ -58,14 +58,20 @@ impl Attempt<'_> {
         Err(self.exit_cancelled_before_change(&by).await)
     }
 
-    /// Returns why a first change that has begun must not be sent again: its approval has expired,
-    /// or a freeze has begun (G2). Such a run cannot wait, because its step is stored as begun.
+    /// Returns why a first change that has begun must not be sent again (G2). Such a run cannot
+    /// wait for the end of a freeze, because its step is stored as begun.
     pub fn why_too_late(&self, now: Timestamp) -> Option<String> {
-        if now >= self.claim.start_by + RESUME_GRACE_PERIOD {
-            return Some(messages::EXPIRED.into());
-        }
-        let policy = self.runner.policy.current();
-        is_frozen(&self.runner.clusters, &policy, self.request(), now).then(|| messages::FROZEN.into())
+        let why = match start(&self.runner.clusters, &self.runner.policy.current(), self.request(), now) {
+            _ if self.is_grace_period_over(now) => messages::EXPIRED,
+            Ok(Start::WithinLimits(_)) => return None,
+            Ok(Start::After(_)) => "a freeze began before the change was made",
+            Err(_) => "the policy became stricter before the change was made",
+        };
+        Some(why.into())
+    }
+
+    pub fn is_grace_period_over(&self, now: Timestamp) -> bool {
+        now >= self.claim.start_by + RESUME_GRACE_PERIOD
     }
 
     fn until_it_may_start(&self, wait: Wait, now: Timestamp) -> RunWait {

@@ -198,8 +198,9 @@ fn the_people_in_a_room_are_the_members_of_its_groups() {
 #[test]
 fn a_group_of_the_identity_provider_limits_what_its_room_shows() {
     let text = "oidc_groups = ['devs']\n\
-                person = [{ name = 'ann', identities = ['console:ann'], groups = ['sre'] }]\n\
-                rule = [{ name = 'r', action = 'query', decide = 'refuse', when = '!(\"sre\" in actor.groups)' }]";
+                person = [{ name = 'ann', identities = ['console:ann'], groups = ['sre'] },\n\
+                          { name = 'eve', identities = ['console:eve'], groups = ['guests'] }]\n\
+                rule = [{ name = 'r', action = 'query', decide = 'refuse', when = '\"guests\" in actor.groups' }]";
     let policy = Policy::parse("policy.toml", text).unwrap();
     let access = Access { query: "logs".into(), cluster: "prod-eu".into(), scope: Scope::AllNamespaces };
     let all_may_read = |groups: &[&str]| {
@@ -208,7 +209,7 @@ fn a_group_of_the_identity_provider_limits_what_its_room_shows() {
         readers.iter().all(|who| policy.may_query(who, &access, &BTreeMap::new(), now).is_ok())
     };
     assert!(all_may_read(&["sre"]));
-    assert!(!all_may_read(&["sre", "devs"]));
+    assert!(!all_may_read(&["sre", "devs"]) && !all_may_read(&["devs"]), "eve may be in devs");
 }
 
 #[test]
@@ -225,11 +226,12 @@ fn a_removed_cluster_stays_hidden_from_those_whom_a_rule_may_have_refused() {
             policy(&format!("[[rule]]\nname = 'r'\naction = 'query'\ndecide = 'refuse'\nwhen = '{when}'"));
         let may_read = |actor: &str| {
             let who = policy.who(&actor.parse().unwrap()).unwrap();
-            ["hr", "", "staging"].map(|cluster| {
+            let [hr, staging] = ["hr", "staging"].map(|cluster| {
                 let access =
                     Access { query: "get".into(), cluster: cluster.into(), scope: Scope::AllNamespaces };
                 policy.may_query_removed(&who, &access, now).is_ok()
-            })
+            });
+            [hr, policy.may_query_everywhere(&who, "get", now), staging]
         };
         assert_eq!(may_read("console:ann"), [true; 3], "{condition}");
         assert_eq!(may_read("console:eve"), [false, false, may_read_staging], "{condition}");

@@ -473,6 +473,6 @@ async fn a_plan_warns_of_a_limit_range_and_of_the_replicas_of_a_new_autoscaler()
     let file = [large, autoscaler("web"), deployment("new", 1, "shop/app:1"), autoscaler("new")];
     let notes = planned(&env, &file).await.blast.notes.join("; ");
     assert!(notes.contains("LimitRange small will refuse the new pods"), "{notes}");
-    assert!(notes.contains("after an undo, Deployment web keeps the replicas"), "{notes}");
-    assert!(!notes.contains("Deployment new keeps"), "{notes}");
+    assert!(notes.contains("an undo deletes the HPA web, but keeps the replicas"), "{notes}");
+    assert!(!notes.contains("the HPA new"), "{notes}");
 }

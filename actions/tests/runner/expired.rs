@@ -24,12 +24,16 @@ async fn claimed_with(env: &Environment, ago: SignedDuration, tweak: impl FnOnce
 
 /// Records the first step as intended, as if the worker had crashed just before making the change.
 async fn intend(env: &Environment, claim: &Claim) {
+    intend_at(env, claim, Timestamp::now()).await;
+}
+
+async fn intend_at(env: &Environment, claim: &Claim, at: Timestamp) {
     let metadata = &env.get("Deployment", "checkout").expect("the deployment")["metadata"];
     let intent = json!({
         "key": format!("{}/1/act/0", claim.request.id), "uid": metadata["uid"],
         "resourceVersion": metadata["resourceVersion"], "generation": metadata["generation"],
     });
-    env.ledger.intend_step(&claim.fence, Phase::Act, 0, &intent, Timestamp::now()).await.expect("an intent");
+    env.ledger.intend_step(&claim.fence, Phase::Act, 0, &intent, at).await.expect("an intent");
 }
 
 #[tokio::test]
@@ -84,13 +88,26 @@ async fn a_plan_without_steps_does_not_succeed_after_its_approval_has_expired() 
 }
 
 #[tokio::test]
-async fn an_interrupted_first_change_is_not_repeated_in_a_freeze() {
-    let env = Environment::new("runner_frozen_step").await;
-    let claim = claimed(&env, SignedDuration::from_mins(-10)).await;
-    intend(&env, &claim).await;
-    let env = env.with_rules("[[freeze]]\nname = 'always'\nfrom = '0 0 0 * * *'\nlasts = '24h'\n");
-    let _runner = env.runner("w2").await;
-    let note = env.ends(claim.request.id, RequestState::Failed).await;
-    assert!(note.contains("a freeze began") && note.ends_with("Request the change again."), "{note}");
-    assert_eq!(env.effects(), []);
+async fn an_interrupted_first_change_is_not_repeated_in_a_freeze_or_under_a_stricter_policy() {
+    for (name, rules, why) in [
+        (
+            "runner_frozen_step",
+            "[[freeze]]\nname = 'f'\nfrom = '0 0 0 * * *'\nlasts = '24h'\n",
+            "a freeze began",
+        ),
+        (
+            "runner_refused_step",
+            "[[cap]]\nname = 'c'\neach = 'cluster'\nper_hour = 0\n",
+            "the policy became stricter",
+        ),
+    ] {
+        let env = Environment::new(name).await;
+        let claim = claimed(&env, SignedDuration::from_mins(-10)).await;
+        intend_at(&env, &claim, Timestamp::now() - SignedDuration::from_mins(2)).await;
+        let env = env.with_rules(rules);
+        let _runner = env.runner("w2").await;
+        let note = env.ends(claim.request.id, RequestState::Failed).await;
+        assert!(note.contains(why) && note.ends_with("Request the change again."), "{note}");
+        assert_eq!(env.effects(), []);
+    }
 }

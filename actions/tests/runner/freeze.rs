@@ -116,9 +116,21 @@ async fn a_waiting_request_does_not_run_if_the_policy_now_refuses_it_or_its_requ
         "[[cap]]\nname = 'none'\neach = 'cluster'\nper_hour = 0\nwhen = 'action == \"restart\"'\n",
     );
     let _runner = env.runner("w1").await;
-    for id in [refused, of_ida.id] {
+    for (id, why) in [(refused, "has become stricter"), (of_ida.id, "no longer names the requester")] {
         let note = env.ends(id, RequestState::Failed).await;
-        assert!(note.contains("The policy has changed since the request"), "{note}");
+        assert!(note.contains(why), "{note}");
     }
     env.ends(unaffected, RequestState::Succeeded).await;
+}
+
+#[tokio::test]
+async fn a_replica_that_lacks_a_new_policy_file_runs_a_request_that_the_file_allows() {
+    let env = Environment::new("runner_older_policy").await;
+    env.deployment("a", 1).await;
+    let mut request = env.planned("scale deploy/a 2", |_| {}).await;
+    (request.ask.actor, request.ask.person) = ("console:ida".parse().unwrap(), Person("ida".into()));
+    request.policy = "with ida".into();
+    env.submit(&request).await;
+    let _runner = env.runner("w1").await;
+    env.ends(request.id, RequestState::Succeeded).await;
 }

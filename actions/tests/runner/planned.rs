@@ -77,7 +77,7 @@ async fn nothing_runs_at_the_planned_start_if_the_policy_decides_differently_by_
     let id = plan(&env, "restart deploy/checkout", 2).await;
     env.replace_rules(&most(0));
     let note = env.ends(id, RequestState::Failed).await;
-    assert!(note.contains("The policy has changed since the request"), "{note}");
+    assert!(note.contains("The policy has become stricter"), "{note}");
 }
 
 #[tokio::test]

@@ -19,7 +19,7 @@ use crate::app::App;
 use actions::{
     cluster::{Cluster, Health},
     identity,
-    policy::{Access, Policy, Principal, Scope},
+    policy::{Access, Policy, Principal},
 };
 use futures::future::join_all;
 use jiff::Timestamp;
@@ -57,10 +57,10 @@ impl App {
     /// Whether `who` may read the requests and incidents of a cluster with any name and labels.
     /// The configured clusters are not enough, because the history of a removed cluster stays.
     pub fn may_read_everything(&self, who: &Principal, now: Timestamp) -> bool {
-        [permission::DESCRIBE, permission::EVENTS].into_iter().all(|query| {
-            let access = Access { query: query.into(), cluster: String::new(), scope: Scope::AllNamespaces };
-            self.policy.current().may_query_removed(who, &access, now).is_ok()
-        })
+        let policy = self.policy.current();
+        [permission::DESCRIBE, permission::EVENTS]
+            .iter()
+            .all(|query| policy.may_query_everywhere(who, query, now))
     }
 
     /// Whether everybody in a chat room may read a guarded text. The readers are the members of the

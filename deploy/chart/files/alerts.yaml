@@ -98,7 +98,7 @@ groups:
           description: "No replica has a WebSocket connection to this chat, so Petrel misses commands and clicks. Petrel's log says why. The console still works."
 
       - alert: PetrelRefusesSlack
-        expr: sum(increase(petrel_slack_refused_total[30m])) > 2
+        expr: sum(increase(petrel_slack_refused_total[30m])) > 2.5
         labels: {severity: warning}
         annotations:
           summary: Requests from Slack have wrong signatures

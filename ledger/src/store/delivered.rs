@@ -116,7 +116,8 @@ impl Ledger {
             r#"/* outbox.undelivered */ update delivery d
              set error = $4, worker = null,
                  -- Retry a new card after the older new cards of its room, to keep their order in an
-                 -- outage. Wait for one attempt only, so that a card that always fails blocks no other.
+                 -- outage. Wait only for their next attempt, and at most two minutes, so that a card
+                 -- that always fails blocks no other.
                  due_at = greatest(clock_timestamp() + make_interval(secs => $5), (
                      select max(older.due_at) + interval '1 microsecond' from delivery older
                      where d.message is null and older.platform = d.platform and older.place = d.place

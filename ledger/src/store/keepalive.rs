@@ -28,7 +28,6 @@ const PROBE_EVERY: Duration = Duration::from_secs(5);
 /// How long an answer may take before the relay asks the server why.
 const LATE_AFTER: Duration = Duration::from_secs(10);
 const RETRY: Duration = Duration::from_millis(200);
-const TOO_MANY_CONNECTIONS: &str = "53300";
 
 pub(super) struct Relay {
     listener: UnixListener,
@@ -82,8 +81,8 @@ impl Relay {
 }
 
 impl Server {
-    /// Returns when a connection has waited for an answer that will not come. `asked_at` is the
-    /// time of the client's last data, or `None` if the server has answered since.
+    /// Waits until a connection is stuck. `asked_at` is the time of the client's last data, or
+    /// `None` if the server has answered since.
     async fn until_stuck(&self, asked_at: &std::sync::Mutex<Option<Instant>>) {
         let read = || *asked_at.lock().unwrap_or_else(PoisonError::into_inner);
         loop {
@@ -115,15 +114,12 @@ impl Server {
                    and query_start < now() - make_interval(secs => $1))",
             );
             let is_working = query.bind(half.as_secs_f64() / 2.0).fetch_one(&mut connection).await?;
-            connection.close().await?;
-            Ok(is_working)
+            let _ = connection.close().await;
+            Ok::<bool, sqlx::Error>(is_working)
         };
-        let is_working = match timeout(self.late_after, ask).await {
-            Ok(Ok(is_working)) => is_working,
-            // A server that refuses one more connection is busy, not stuck.
-            Ok(Err(sqlx::Error::Database(error))) => error.code().as_deref() == Some(TOO_MANY_CONNECTIONS),
-            Ok(Err(_)) | Err(_) => false,
-        };
+        // An error, such as "too many connections", says nothing about the statement. So keep
+        // waiting, and ask again later. A server that does not answer at all is stuck.
+        let is_working = timeout(self.late_after, ask).await.is_ok_and(|answer| answer.unwrap_or(true));
         *last_check = Some((Instant::now(), is_working));
         is_working
     }

@@ -184,7 +184,7 @@ pub async fn end(app: &App, holder: &SessionUser) -> Result<String, LedgerError>
 }
 
 /// Returns a short-lived proof that somebody has entered the token of this person. It is valid only
-/// in the `current` session, and only once, because using it ends that session.
+/// in the `current` session, which ends when the proof is used.
 pub fn sign_switch_proof(app: &App, current: &SessionUser, person: &str, now: Timestamp) -> Option<String> {
     let content =
         CookieContent { nonce: current.csrf.clone(), ..CookieContent::new(person, now, QUESTION_LASTS) };
