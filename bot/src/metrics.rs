@@ -160,7 +160,7 @@ impl Default for Metrics {
                 "Whether a changed configuration, policy or rule file has errors, so that its old version stays",
             ),
             panics: add(process, "panics", "Panics that interrupted a task"),
-            database_up: add(process, "database_up", "Whether the database answers and is not read-only"),
+            database_up: add(process, "database_up", "Whether the database answers and can write"),
             disk_full_errors: add(
                 process,
                 "disk_full_errors",

@@ -59,7 +59,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:
-              summary: Petrel's database does not answer or is read-only
+              summary: Petrel's database does not answer or cannot write
               description: No replica can write to the database, so people cannot approve changes and Petrel heals nothing. Petrel's log says why. Petrel continues when the database is back.
       - {alertname: PetrelDown, eval_time: 10m}
       - alertname: PetrelDown

@@ -3,7 +3,7 @@
 use crate::support::{NOW, connect, fresh, owner};
 use ledger::private::{PrivateError, PrivatePostgres};
 use ledger::testing::eventually;
-use ledger::{ConnectSettings, EntryFilter, Ledger};
+use ledger::{ConnectSettings, EntryFilter, Ledger, LedgerError};
 use sqlx::AssertSqlSafe;
 
 async fn ping(server: &PrivatePostgres) -> String {
@@ -22,6 +22,28 @@ async fn the_server_starts_again_on_the_same_directory() {
 
     let server = PrivatePostgres::start(dir.path()).await.unwrap();
     ping(&server).await;
+    server.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_server_that_waits_for_a_lost_standby_is_not_healthy() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = PrivatePostgres::start(dir.path()).await.unwrap();
+    let ledger = connect(server.url()).await;
+    let superuser = owner(&server.owner_url().replace("petrel_owner@", "postgres@")).await;
+    for statement in ["alter system set synchronous_standby_names = 'gone'", "select pg_reload_conf()"] {
+        sqlx::raw_sql(statement).execute(&superuser).await.unwrap();
+    }
+    let writes = async {
+        loop {
+            ledger.record("test.written", "test", None, &serde_json::json!({}), NOW).await.unwrap();
+        }
+    };
+    let is_stuck = async || matches!(ledger.ping().await, Err(LedgerError::StuckCommits));
+    tokio::select! {
+        () = writes => {}
+        () = eventually("stuck commits", is_stuck) => {}
+    }
     server.stop().await.unwrap();
 }
 

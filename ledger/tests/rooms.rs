@@ -382,12 +382,13 @@ async fn new_cards_keep_their_order_after_an_outage() {
         ledger.post(key, &room_id("A"), None, &json!(key)).await.unwrap();
     }
     let failed = claim(&ledger, DeliveryLimits::of(9)).await;
-    // Older cards have failed more often, so they wait longer.
-    for (delivery, wait_ms) in failed.iter().zip([900, 300, 0]) {
+    // Each card has failed a different number of times, and so has its own delay.
+    for (delivery, wait_ms) in failed.iter().zip([2_000, 600_000, 0]) {
         ledger.record_failed_delivery(delivery, "503", Duration::from_millis(wait_ms), LONG).await.unwrap();
     }
     let mut retried = Vec::new();
-    while retried.len() < failed.len() {
+    let give_up = std::time::Instant::now() + testing::PATIENCE;
+    while retried.len() < failed.len() && std::time::Instant::now() < give_up {
         retried.extend(rested(&ledger, DeliveryLimits::of(9)).await.iter().map(|delivery| delivery.card));
     }
     assert_eq!(retried, failed.iter().map(|delivery| delivery.card).collect::<Vec<_>>());

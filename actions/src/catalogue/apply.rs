@@ -205,7 +205,8 @@ async fn ensure_none_is_being_applied(context: &PlanContext<'_>) -> Result<()> {
     }
 }
 
-fn restores_settings(step: &Step) -> bool {
+/// Returns true if an undo step restores a ConfigMap or a Secret.
+pub(crate) fn restores_settings(step: &Step) -> bool {
     matches!(step, Step::Patch { object, .. } if ["ConfigMap", "Secret"].contains(&object.kind.as_str()))
 }
 

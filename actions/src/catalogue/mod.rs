@@ -59,6 +59,7 @@ use ledger::{BlastRadius, Keys, MaskedPlan, MaskedPlanWithDigest, Plan, Risk, ch
 use serde_json::Value;
 
 pub use action::{Action, PlanContext, PlanError, Result};
+pub(crate) use apply::restores_settings;
 pub use definition::{Definition, Targets, quote};
 pub(crate) use external::shorten_approval_timeout;
 pub use parameter::{Kind, Parameter, ParameterPosition};

@@ -204,6 +204,11 @@ pub(super) async fn add_rollout_impact(
     verify.conditions.extend(subject.rollout_conditions(Vec::new()));
     let mut pods = subject.replicas();
     let has_new_template = !change.creates() && before["spec"]["template"] != after["spec"]["template"];
+    if change.creates() {
+        // A manifest of Helm can lack its namespace.
+        let placed = json!({"metadata": {"namespace": reference.namespace}, "spec": after["spec"]});
+        super::quota::warn_of_limit_ranges(context.cluster, &placed, blast).await;
+    }
     if has_new_template {
         let mut own = subject.blast().await?;
         subject.add_rollout_notes(&mut own);

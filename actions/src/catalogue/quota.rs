@@ -63,8 +63,13 @@ pub async fn warn_of_new_size(cluster: &Cluster, before: &Value, after: &Value, 
             blast.notes.push(format!("{note}, so stopped pods may not be replaced"));
         }
     }
-    for range in list(cluster, "LimitRange", after, blast).await {
-        blast.notes.extend(limit_range::refusal(&range, new));
+    warn_of_limit_ranges(cluster, after, blast).await;
+}
+
+/// Adds a note for each LimitRange that refuses the pods of a workload.
+pub async fn warn_of_limit_ranges(cluster: &Cluster, workload: &Value, blast: &mut BlastRadius) {
+    for range in list(cluster, "LimitRange", workload, blast).await {
+        blast.notes.extend(limit_range::refusal(&range, &workload["spec"]["template"]["spec"]));
     }
 }
 

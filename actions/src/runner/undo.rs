@@ -8,6 +8,7 @@ use super::lease::Result;
 use super::report::NotUndoneReport;
 use super::undo_step::{UndoStart, UndoStepResult};
 use super::{effect, messages};
+use crate::catalogue::restores_settings;
 use crate::gitops;
 use crate::objects::WORKLOADS;
 use jiff::{SignedDuration, Timestamp};
@@ -85,7 +86,8 @@ impl Attempt<'_> {
         if results.obstacles.is_empty() && has_reached_goal {
             return self.verify_undo(&context, &results).await;
         }
-        let kept = results.kept();
+        let mut kept = results.kept();
+        kept.extend(results.restored_settings_warning().filter(|_| self.applies_file()));
         results.obstacles.extend(kept);
         let outcome = self.incomplete_undo_outcome(&context.reason, &results);
         self.escalate_if_pods_keep_change(outcome, results).await
@@ -289,15 +291,23 @@ impl UndoResults {
     }
 
     /// Returns true if a step deletes an object that a remaining one may need. Each object needs its
-    /// namespace, and a workload may need any object of its file. Workloads are undone first.
+    /// namespace, and a workload may need any object of its file. Workloads are undone before
+    /// other objects are deleted.
     fn deletes_needed_object(&self, step: &Step) -> bool {
         let Step::Delete { object, .. } = step else { return false };
         self.remaining.iter().any(|remaining| {
-            let kind = remaining.kind.as_str();
-            WORKLOADS.contains(&kind)
-                || OTHER_WORKLOADS.contains(&kind)
+            runs_pods(remaining)
                 || (object.kind == "Namespace" && remaining.namespace.as_ref() == Some(&object.name))
         })
+    }
+
+    /// Returns a warning if settings were restored, but a changed workload remains. Its next pods
+    /// may need a key that no longer exists.
+    fn restored_settings_warning(&self) -> Option<String> {
+        let workload = self.remaining.iter().find(|object| runs_pods(object))?;
+        let settings = self.done.iter().find(|step| restores_settings(step))?;
+        let ObjectRef { kind, name, .. } = workload;
+        Some(format!("Check that {kind} {name} works with the restored {}", object_name(settings)))
     }
 
     /// Returns the sentences that name the new objects that Petrel keeps on purpose.
@@ -311,6 +321,10 @@ impl UndoResults {
     fn with_kept(&self, note: String) -> String {
         self.kept().into_iter().fold(note, |note, kept| format!("{}. {kept}", note.trim_end_matches('.')))
     }
+}
+
+fn runs_pods(object: &ObjectRef) -> bool {
+    WORKLOADS.contains(&object.kind.as_str()) || OTHER_WORKLOADS.contains(&object.kind.as_str())
 }
 
 /// Returns the outcome of a run whose change stays in pods.

@@ -470,9 +470,24 @@ async fn a_plan_warns_of_a_limit_range_and_of_the_replicas_of_a_new_autoscaler()
             "spec": {"maxReplicas": 9, "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": name}},
         })
     };
-    let file = [large, autoscaler("web"), deployment("new", 1, "shop/app:1"), autoscaler("new")];
+    let mut new = deployment("new", 1, "shop/app:1");
+    new["spec"]["template"]["spec"] = large["spec"]["template"]["spec"].clone();
+    let file = [large, autoscaler("web"), new, autoscaler("new")];
     let notes = planned(&env, &file).await.blast.notes.join("; ");
-    assert!(notes.contains("LimitRange small will refuse the new pods"), "{notes}");
+    assert_eq!(notes.matches("LimitRange small will refuse the new pods").count(), 2, "{notes}");
     assert!(notes.contains("an undo deletes the HPA web, but keeps the replicas"), "{notes}");
     assert!(!notes.contains("the HPA new"), "{notes}");
+}
+
+#[tokio::test]
+async fn an_undo_warns_if_a_workload_stays_and_its_settings_are_restored() {
+    let env = Environment::new("runner_apply_stays").await;
+    let _runner = env.runner("w1").await;
+    applied(&env, &[settings(json!({"A": "1"})), deployment("web", 1, "shop/app:1")]).await;
+    let id = verifying(&env, &[settings(json!({"A": "1", "B": "2"})), deployment("web", 1, "crash")]).await;
+    let mut repaired = env.get("Deployment", "web").expect("it");
+    repaired["spec"]["template"]["spec"]["containers"][0]["image"] = json!("shop/app:3");
+    env.practice.apply(repaired);
+    let note = env.ends(id, RequestState::Failed).await;
+    assert!(note.contains("Check that Deployment web works with the restored ConfigMap settings"), "{note}");
 }

@@ -34,7 +34,7 @@ pub async fn serve(app: App, listener: TcpListener) {
 }
 
 async fn read_database(app: &App) -> Result<Gauges, LedgerError> {
-    // A read-only database counts as down.
+    // A database that cannot write counts as down.
     app.ledger.ping().await?;
     if let Some(stream) = &app.config.audit_stream {
         app.metrics.audit.stream_delay.set(app.ledger.audit_delay_s(&stream.to.url).await?);

@@ -50,7 +50,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: Petrel's database does not answer or is read-only
+          summary: Petrel's database does not answer or cannot write
           description: No replica can write to the database, so people cannot approve changes and Petrel heals nothing. Petrel's log says why. Petrel continues when the database is back.
 
       # A database with a full disk still answers, so it does not count as down.

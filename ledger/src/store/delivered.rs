@@ -115,15 +115,16 @@ impl Ledger {
         let query = sqlx::query_scalar!(
             r#"/* outbox.undelivered */ update delivery d
              set error = $4, worker = null,
-                 -- Retry a new card after the older new cards of its room, to keep their order in an
-                 -- outage. Wait only for their next attempt, and at most two minutes, so that a card
+                 -- Retry a new card right after the older new cards of its room, to keep their order in
+                 -- an outage. Wait only for their next attempt, and at most two minutes, so that a card
                  -- that always fails blocks no other.
-                 due_at = greatest(clock_timestamp() + make_interval(secs => $5), (
-                     select max(older.due_at) + interval '1 microsecond' from delivery older
-                     where d.message is null and older.platform = d.platform and older.place = d.place
-                       and older.card < d.card and older.message is null and older.failing_since is not null
-                       and older.shown < older.wanted and older.given_up_at is null
-                       and older.due_at < now() + interval '2 minutes')),
+                 due_at = coalesce(
+                     (select max(older.due_at) + interval '1 microsecond' from delivery older
+                      where d.message is null and older.platform = d.platform and older.place = d.place
+                        and older.card < d.card and older.message is null and older.failing_since is not null
+                        and older.shown < older.wanted and older.given_up_at is null
+                        and older.due_at between now() and now() + interval '2 minutes'),
+                     clock_timestamp() + make_interval(secs => $5)),
                  failing_since = coalesce(failing_since, now()),
                  given_up_at = case when coalesce(failing_since, now()) <= now() - make_interval(secs => $6)
                      then now() end

@@ -49,6 +49,8 @@ pub enum LedgerError {
     Schema { found: i64, needed: i64 },
     #[error("the database is read-only: it is a standby, or default_transaction_read_only is on")]
     ReadOnly,
+    #[error("commits have waited for more than 10 s for a synchronous standby or for the disk")]
+    StuckCommits,
     /// See [`crate::Ledger::check_keys`].
     #[error(
         "the key file does not belong to this database: the database has signed rows, but no key in the file signed \

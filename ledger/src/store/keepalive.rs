@@ -110,8 +110,9 @@ impl Server {
             let query = sqlx::query_scalar(
                 "select exists (select from pg_stat_activity
                  where application_name = current_setting('application_name') and pid <> pg_backend_pid()
-                   and state = 'active' and wait_event_type is distinct from 'Client'
-                   and query_start < now() - make_interval(secs => $1))",
+                   -- Without track_activities, the state is 'disabled' and the server cannot tell.
+                   and (state = 'disabled' or state = 'active' and wait_event_type is distinct from 'Client'
+                       and query_start < now() - make_interval(secs => $1)))",
             );
             let is_working = query.bind(half.as_secs_f64() / 2.0).fetch_one(&mut connection).await?;
             let _ = connection.close().await;
@@ -189,14 +190,16 @@ mod tests {
     use tokio_util::sync::CancellationToken;
 
     #[tokio::test]
-    async fn the_server_soon_ends_a_session_with_unacknowledged_data() {
+    async fn the_server_soon_ends_a_session_that_is_idle_or_has_unacknowledged_data() {
         let (url, _) = test_database("user_timeout").await.unwrap();
         let ledger =
             Ledger::connect(&ConnectSettings { url, connections: 2, keys: test_keys() }).await.unwrap();
         // Read `reset_val`, because `show tcp_user_timeout` always returns 0 on a Unix socket.
-        let query = "select reset_val from pg_settings where name = 'tcp_user_timeout'";
-        let timeout: String = sqlx::query_scalar(query).fetch_one(&ledger.pool).await.unwrap();
-        assert_eq!(timeout, "30000");
+        for (name, expected) in [("tcp_user_timeout", "30000"), ("idle_session_timeout", "120000")] {
+            let query = sqlx::query_scalar("select reset_val from pg_settings where name = $1").bind(name);
+            let timeout: String = query.fetch_one(&ledger.pool).await.unwrap();
+            assert_eq!(timeout, expected);
+        }
     }
 
     /// Connects through a relay and a TCP proxy. Cancelling the returned token freezes this

@@ -1,13 +1,18 @@
 //! Sends and receives wake-ups between processes. `notify.rs` explains the transport.
 
 use crate::{Ledger, Result, Wake, sql};
-use sqlx::postgres::PgListener;
+use sqlx::postgres::{PgListener, PgNotification};
+use sqlx::{Executor, Row};
 use std::time::Duration;
 use tokio::sync::broadcast;
 use tokio::task::JoinHandle;
+use tokio::time::{Instant, timeout_at};
 
 /// Delay before reconnecting.
 const RETRY: Duration = Duration::from_millis(500);
+/// How often the connection sends a statement. Only a missing answer shows that a server is frozen,
+/// and the server ends sessions that send nothing.
+const PING_EVERY: Duration = Duration::from_secs(10);
 
 /// Receives wake-ups from other processes until it is dropped. Reconnects automatically.
 pub struct WakeListener {
@@ -39,10 +44,21 @@ impl Ledger {
         let failed = sql("listen for changes");
         let mut listener = PgListener::connect_with(&self.pool).await.map_err(&failed)?;
         listener.listen("petrel").await.map_err(&failed)?;
+        let mut process = Some(server_process(&mut listener).await.map_err(&failed)?);
         let waker = self.waker.clone();
         let task = tokio::spawn(async move {
+            let mut next_ping = Instant::now() + PING_EVERY;
             loop {
-                match listener.try_recv().await {
+                let Some(received) = receive_until(&mut listener, next_ping).await else {
+                    // Another server process means that the connection was replaced.
+                    let current = server_process(&mut listener).await.ok();
+                    if current != process {
+                        waker.apply_event(Wake::Lost);
+                    }
+                    (process, next_ping) = (current, Instant::now() + PING_EVERY);
+                    continue;
+                };
+                match received {
                     Ok(Some(note)) => {
                         let others = note.payload().split_once(' ').filter(|(name, _)| **name != *waker.name);
                         if let Some(wake) = others.and_then(|(_, payload)| Wake::parse(payload)) {
@@ -62,5 +78,43 @@ impl Ledger {
             }
         });
         Ok(WakeListener { task })
+    }
+}
+
+/// Waits for a notification. Returns `None` at the deadline, even if notifications keep arriving.
+async fn receive_until(
+    listener: &mut PgListener,
+    deadline: Instant,
+) -> Option<sqlx::Result<Option<PgNotification>>> {
+    if Instant::now() >= deadline {
+        return None;
+    }
+    timeout_at(deadline, listener.try_recv()).await.ok()
+}
+
+/// Returns the id of the server process behind the connection.
+async fn server_process(listener: &mut PgListener) -> sqlx::Result<i32> {
+    // Repeat `listen`, so that `pg_stat_activity` still shows the purpose of the connection.
+    listener.fetch_one("listen petrel; select pg_backend_pid()").await?.try_get(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::private::{test_database, test_keys};
+    use crate::testing::eventually;
+    use crate::{ConnectSettings, Ledger};
+
+    #[tokio::test]
+    async fn the_listening_connection_keeps_sending_statements() {
+        let (url, _) = test_database("listen_ping").await.unwrap();
+        let ledger =
+            Ledger::connect(&ConnectSettings { url, connections: 2, keys: test_keys() }).await.unwrap();
+        let _listening = ledger.listen().await.unwrap();
+        let pinged = "select exists (select from pg_stat_activity where datname = current_database()
+                      and query like 'listen%' and query_start > backend_start + interval '9 seconds')";
+        eventually("a ping", async || {
+            sqlx::query_scalar::<_, bool>(pinged).fetch_one(&ledger.pool).await.unwrap()
+        })
+        .await;
     }
 }

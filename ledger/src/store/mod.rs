@@ -187,17 +187,24 @@ impl Ledger {
         self.pool.close().await;
     }
 
-    /// Returns the server's version. Fails if the database does not answer or is read-only.
-    /// Writes nothing, so it does not notice a full disk: see [`disk_full_errors`].
+    /// Returns the server's version. Fails if the database does not answer, is read-only, or does
+    /// not finish commits. Writes nothing, so it does not notice a full disk: see
+    /// [`disk_full_errors`].
     pub async fn ping(&self) -> Result<String> {
         // Refer to a table, so that the check also fails if the schema is missing.
         let query = sqlx::query!(
             r#"select current_setting('server_version') as "version!",
-                 current_setting('transaction_read_only')::bool as "is_read_only!"
+                 current_setting('transaction_read_only')::bool as "is_read_only!",
+                 exists (select from pg_stat_activity where datname = current_database()
+                     and wait_event in ('SyncRep', 'WALWrite', 'WALSync')
+                     and query_start < now() - interval '10 seconds') as "has_stuck_commits!"
              where not exists (select from lease where false)"#
         );
         let server = query.fetch_one(&self.pool).await.map_err(sql("ping the database"))?;
-        if server.is_read_only { Err(LedgerError::ReadOnly) } else { Ok(server.version) }
+        if server.is_read_only {
+            return Err(LedgerError::ReadOnly);
+        }
+        if server.has_stuck_commits { Err(LedgerError::StuckCommits) } else { Ok(server.version) }
     }
 }
 
@@ -235,6 +242,9 @@ fn with_session_settings(options: PgConnectOptions) -> PgConnectOptions {
         .application_name(&format!("petrel-{}-{}", std::process::id(), Uuid::new_v4().simple()))
         // Release the locks of a replica that has disappeared.
         .options([("idle_in_transaction_session_timeout", "30s")])
+        // End sessions that a proxy keeps open after this process has given up on them. The pool
+        // replaces a connection that was idle for this long before it uses it.
+        .options([("idle_session_timeout", "2min")])
         // End the sessions of a replica whose machine has disappeared.
         .options([
             ("tcp_keepalives_idle", "15"),

@@ -15,6 +15,9 @@ pub async fn check(config: &Config, report: &mut CheckReport) {
     if let Err(error) = check_ledger(&database.ledger, report).await {
         let fix = match error {
             LedgerError::ReadOnly => "use the primary server in [database] url, and allow writes there",
+            LedgerError::StuckCommits => {
+                "check the server's disk, and the standbys in synchronous_standby_names"
+            }
             LedgerError::WrongKeys => {
                 "correct [database] key_file; `petrel serve` does not start with this file"
             }

@@ -18,7 +18,7 @@ pub fn while_starting() -> Router {
     Router::new().route("/healthz", get(alive)).fallback(not_ready)
 }
 
-/// Returns 200 if the database answers and is not read-only, and Petrel is not stopping.
+/// Returns 200 if Petrel can write to the database and is not stopping.
 pub(super) async fn ready(State(app): State<App>) -> (StatusCode, &'static str) {
     if app.stop.is_cancelled() {
         return (StatusCode::SERVICE_UNAVAILABLE, "stopping\n");
@@ -26,6 +26,9 @@ pub(super) async fn ready(State(app): State<App>) -> (StatusCode, &'static str) 
     match tokio::time::timeout(Duration::from_secs(2), app.ledger.ping()).await {
         Ok(Ok(_)) => (StatusCode::OK, "ready\n"),
         Ok(Err(LedgerError::ReadOnly)) => (StatusCode::SERVICE_UNAVAILABLE, "the database is read-only\n"),
+        Ok(Err(LedgerError::StuckCommits)) => {
+            (StatusCode::SERVICE_UNAVAILABLE, "the database finishes no commits\n")
+        }
         // Do not return the error, because it can name the database server and the role.
         _ => (StatusCode::SERVICE_UNAVAILABLE, "the database does not answer, or has no tables yet\n"),
     }
