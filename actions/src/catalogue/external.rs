@@ -63,15 +63,20 @@ impl Action for External {
                 return Err(format!("{name}: the text seems to contain a secret; remove the secret").into());
             }
         }
-        // A command line separates labels by commas, so a value such as a branch name could add
-        // labels for which the policy needs fewer approvers.
-        let mut labels = parameters["labels"].as_object().into_iter().flatten();
-        match labels.find(|(name, value)| name.contains(',') || value.to_string().contains(',')) {
-            Some((name, _)) => {
-                Err(format!("the label {} cannot contain a comma", name.escape_debug()).into())
+        for (name, value) in parameters["labels"].as_object().into_iter().flatten() {
+            let label = format!("{name}={}", value.as_str().unwrap_or_default());
+            if hide(&label) != label {
+                return Err("labels: a label seems to contain a secret; remove the secret"
+                    .to_string()
+                    .into());
             }
-            None => Ok(()),
+            // A command line separates labels by commas, so a value such as a branch name could add
+            // labels for which the policy needs fewer approvers.
+            if label.contains(',') {
+                return Err(format!("the label {} cannot contain a comma", name.escape_debug()).into());
+            }
         }
+        Ok(())
     }
 
     fn plan<'a>(&'a self, context: PlanContext<'a>) -> BoxFuture<'a, Result<Plan>> {
@@ -113,11 +118,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_label_cannot_add_another() {
+    fn a_label_contains_neither_another_label_nor_a_secret() {
         let action: &'static dyn Action = &External;
-        for (name, value, is_valid) in
-            [("ref", "a=b", true), ("ref", "x,hotfix=1", false), ("hotfix,ref", "x", false)]
-        {
+        for (name, value, is_valid) in [
+            ("ref", "a=b", true),
+            ("commit", "4f315e7a27b73b2a8614a446308b82a94f315e7a", true),
+            ("password", "hunter2xq", false),
+            ("ref", "x,hotfix=1", false),
+            ("hotfix,ref", "x", false),
+        ] {
             let given = json!({"title": "Release", "labels": {name: value}});
             let read = action.read("shop", given.as_object().unwrap());
             assert_eq!(read.is_ok(), is_valid, "{name}={value}: {read:?}");

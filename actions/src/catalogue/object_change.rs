@@ -104,15 +104,13 @@ pub(super) fn without_dry_run_values(change: &ObjectChange, manifest: &Value) ->
             }
         }
     }
-    // Compare numbers, not JSON values: Kubernetes reads `30022.0` as `30022`.
-    let chosen: Vec<f64> = known
-        .iter()
-        .flat_map(|spec| items(&spec["ports"]))
-        .filter_map(|port| port["nodePort"].as_f64())
-        .collect();
-    let ports = spec.get_mut("ports").and_then(Value::as_array_mut).into_iter().flatten();
-    for port in ports.filter_map(|port| port.get_mut("nodePort")) {
-        if port.as_f64().is_some_and(|port| !chosen.contains(&port)) {
+    // Show all ports if the manifest chooses any. Its numbers cannot be compared with the result,
+    // because Kubernetes also reads `30022.0` and `4294997318` as `30022`.
+    if items(&manifest["spec"]["ports"]).all(|port| port["nodePort"].is_null()) {
+        let is_old =
+            |port: &Value| items(&change.before["spec"]["ports"]).any(|old| old["nodePort"] == *port);
+        let ports = spec.get_mut("ports").and_then(Value::as_array_mut).into_iter().flatten();
+        for port in ports.filter_map(|port| port.get_mut("nodePort")).filter(|port| !is_old(port)) {
             *port = ASSIGNED.into();
         }
     }
@@ -268,18 +266,20 @@ mod tests {
 
     #[test]
     fn a_diff_lacks_the_ports_that_only_the_dry_run_has_assigned() {
-        let service = |ports: Value| json!({"spec": {"clusterIP": "10.0.0.7", "ports": ports}});
-        let (old, chosen) = (json!({"port": 80, "nodePort": 31000}), json!({"port": 81, "nodePort": 31001}));
-        let before = service(json!([old]));
-        let mut after = service(json!([old, chosen, {"port": 82, "nodePort": 30000}]));
-        after["spec"]["healthCheckNodePort"] = 30001.into();
+        let service = |node_port: Value| {
+            let ports = json!([{"port": 80, "nodePort": 31000}, {"port": 81, "nodePort": node_port}]);
+            json!({"spec": {"clusterIP": "10.0.0.7", "ports": ports}})
+        };
         let object = ObjectRef::new("v1", "Service", Some("shop"), "web");
-        let manifest =
-            json!({"spec": {"ports": [{"port": 80}, {"port": 81, "nodePort": 31001.0}, {"port": 82}]}});
-        let shown = without_dry_run_values(&ObjectChange { object, before, after }, &manifest);
-        let mut expected = service(json!([old, chosen, {"port": 82, "nodePort": ASSIGNED}]));
-        expected["spec"]["healthCheckNodePort"] = ASSIGNED.into();
-        assert_eq!(shown, expected);
+        let change = ObjectChange { object, before: service(Value::Null), after: service(json!(30022)) };
+        for (written, shown) in [
+            (Value::Null, json!(ASSIGNED)),
+            (json!(30022.0), json!(30022)),
+            (json!(4_294_997_318_u64), json!(30022)),
+        ] {
+            let manifest = json!({"spec": {"ports": [{"port": 80}, {"port": 81, "nodePort": written}]}});
+            assert_eq!(without_dry_run_values(&change, &manifest), service(shown));
+        }
     }
 
     #[test]

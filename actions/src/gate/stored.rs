@@ -26,7 +26,8 @@ pub fn start(
 }
 
 /// Fails if the request now needs more approval than it got: the policy file became stricter or no
-/// longer names the requester, maintenance was cancelled, or an error budget is spent.
+/// longer names the requester, the cluster has other labels, maintenance was cancelled, or an error
+/// budget is spent.
 fn check_approval_suffices(
     clusters: &Clusters,
     policy: &Policy,
@@ -47,10 +48,14 @@ fn check_approval_suffices(
         policy.is_enough(&request.decision, &explained.decision)
     };
     let has_policy_changed = policy.is_newer_than(request, now);
+    let labels = clusters.get(&request.ask.target.cluster).ok().zip(request.ask.cluster_labels.as_ref());
+    let has_other_labels = labels.is_some_and(|(cluster, earlier)| cluster.labels() != earlier);
     let why = if has_policy_changed && policy.person(&who.person).is_none() {
         "The policy no longer names the requester"
     } else if has_policy_changed && !is_enough(policy) {
         "The policy has become stricter since the request"
+    } else if has_other_labels && !is_enough(policy) {
+        "The labels of the cluster have changed since the request, so the policy is stricter"
     } else if !is_enough(policy) && policy.at_best(&request.ask.target).iter().any(is_enough) {
         "The maintenance or the error budget has changed since the request, so the policy is stricter"
     } else {

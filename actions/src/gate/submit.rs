@@ -122,6 +122,8 @@ impl Gate {
             return Err(Unplanned::refused(Refusal::Policy { reason: LOST_GROUPS.into() }));
         }
         ask.oidc_groups = policy.oidc_groups_of(&who);
+        ask.cluster_labels =
+            self.clusters.get(&ask.target.cluster).ok().map(|cluster| cluster.labels().clone());
         Ok(who)
     }
 

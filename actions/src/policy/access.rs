@@ -98,10 +98,9 @@ impl Policy {
             let who = || Principal { person: member.person.clone(), groups: member.groups.clone() };
             if groups.is_none_or(|groups| member.groups.iter().any(|group| groups.contains(group))) {
                 readers.push(who());
-            } else {
-                let provided = groups.into_iter().flat_map(|groups| groups.intersection(&self.oidc_groups));
-                readers.extend(provided.map(|group| self.with_oidc_groups(who(), vec![group.clone()])));
             }
+            let provided = groups.into_iter().flat_map(|groups| groups.intersection(&self.oidc_groups));
+            readers.extend(provided.map(|group| self.with_oidc_groups(who(), vec![group.clone()])));
         }
         readers
     }

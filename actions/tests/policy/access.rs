@@ -197,19 +197,23 @@ fn the_people_in_a_room_are_the_members_of_its_groups() {
 
 #[test]
 fn a_group_of_the_identity_provider_limits_what_its_room_shows() {
-    let text = "oidc_groups = ['devs']\n\
-                person = [{ name = 'ann', identities = ['console:ann'], groups = ['sre'] },\n\
-                          { name = 'eve', identities = ['console:eve'], groups = ['guests'] }]\n\
-                rule = [{ name = 'r', action = 'query', decide = 'refuse', when = '\"guests\" in actor.groups' }]";
-    let policy = Policy::parse("policy.toml", text).unwrap();
     let access = Access { query: "logs".into(), cluster: "prod-eu".into(), scope: Scope::AllNamespaces };
-    let all_may_read = |groups: &[&str]| {
-        let readers = policy.readers(Some(&groups.iter().map(|group| group.to_string()).collect()));
+    let all_may_read = |refused: &str, room: &[&str]| {
+        let text = format!(
+            r#"oidc_groups = ["devs"]
+            person = [{{ name = "ann", identities = ["console:ann"], groups = ["staff", "sre"] }},
+                      {{ name = "eve", identities = ["console:eve"], groups = ["staff", "guests"] }}]
+            rule = [{{ name = "r", action = "query", decide = "refuse", when = '"{refused}" in actor.groups' }}]"#
+        );
+        let policy = Policy::parse("policy.toml", &text).unwrap();
+        let readers = policy.readers(Some(&room.iter().map(|group| group.to_string()).collect()));
         let now = "2026-11-20T20:00:00Z".parse().unwrap();
         readers.iter().all(|who| policy.may_query(who, &access, &BTreeMap::new(), now).is_ok())
     };
-    assert!(all_may_read(&["sre"]));
-    assert!(!all_may_read(&["sre", "devs"]) && !all_may_read(&["devs"]), "eve may be in devs");
+    assert!(all_may_read("guests", &["sre"]) && all_may_read("devs", &["staff"]));
+    assert!(!all_may_read("guests", &["sre", "devs"]), "eve may be in devs");
+    assert!(!all_may_read("guests", &["devs"]));
+    assert!(!all_may_read("devs", &["staff", "devs"]));
 }
 
 #[test]

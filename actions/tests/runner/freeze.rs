@@ -1,7 +1,9 @@
 //! Tests freezes, caps and stricter rules that start after the request.
 
 use super::environment::{Environment, deployment, eventually};
-use ledger::{Person, RequestId, RequestState, RequestView};
+use actions::gate::SubmitOutcome;
+use jiff::Timestamp;
+use ledger::{Person, RequestId, RequestOrigin, RequestState, RequestView};
 use serde_json::json;
 use std::time::Duration;
 
@@ -133,4 +135,20 @@ async fn a_replica_that_lacks_a_new_policy_file_runs_a_request_that_the_file_all
     env.submit(&request).await;
     let _runner = env.runner("w1").await;
     env.ends(request.id, RequestState::Succeeded).await;
+}
+
+#[tokio::test]
+async fn a_waiting_request_does_not_run_if_its_cluster_has_become_production() {
+    let cap = "[[cap]]\nname = 'none'\neach = 'cluster'\nper_hour = 0\nwhen = 'cluster.production'\n";
+    let label = |value: &str| [("production".to_string(), value.to_string())].into();
+    let env = Environment::new("runner_relabelled").await.with_rules(cap);
+    let env = env.configured(|config| config.labels = label("false"));
+    env.deployment("a", 1).await;
+    let (ask, _) = env.plan_at("scale deploy/a 2", Timestamp::now()).await;
+    let submitted = env.gate().submit(ask, &RequestOrigin::Other, Timestamp::now()).await.unwrap();
+    let SubmitOutcome::Request { request, .. } = submitted else { panic!("{submitted:?}") };
+    let env = env.configured(|config| config.labels = label("true"));
+    let _runner = env.runner("w1").await;
+    let note = env.ends(request.id, RequestState::Failed).await;
+    assert!(note.contains("The labels of the cluster have changed"), "{note}");
 }

@@ -3,6 +3,7 @@
 use crate::{Actor, Person, RoomId, Target};
 use jiff::Timestamp;
 use serde_json::Value;
+use std::collections::BTreeMap;
 
 /// What somebody asked for, before planning.
 #[derive(Clone, Debug, PartialEq)]
@@ -15,6 +16,9 @@ pub struct Ask {
     /// The person's groups that come only from the identity provider. The request keeps a copy,
     /// because the person's session can end before the run starts. Never show these groups.
     pub oidc_groups: Vec<String>,
+    /// The labels of the cluster when the policy decided. `None` if an earlier version of Petrel
+    /// stored the request.
+    pub cluster_labels: Option<BTreeMap<String, String>>,
     /// The name of the healing rule that made the request. `None` also if an earlier version of
     /// Petrel stored the request.
     pub healing_rule: Option<String>,
@@ -61,6 +65,7 @@ impl Ask {
             key,
             person: Person(actor.to_string()),
             oidc_groups: Vec::new(),
+            cluster_labels: None,
             healing_rule: None,
             actor,
             room: None,

@@ -195,7 +195,9 @@ impl Ledger {
         let query = sqlx::query!(
             r#"select current_setting('server_version') as "version!",
                  current_setting('transaction_read_only')::bool as "is_read_only!",
-                 exists (select from pg_stat_activity where datname = current_database()
+                 -- One slow statement can be writing its log right now. A stuck disk stops several.
+                 (select count(*) filter (where wait_event = 'SyncRep') > 0 or count(*) > 1
+                  from pg_stat_activity where datname = current_database()
                      and wait_event in ('SyncRep', 'WALWrite', 'WALSync')
                      and query_start < now() - interval '10 seconds') as "has_stuck_commits!"
              where not exists (select from lease where false)"#

@@ -10,6 +10,7 @@ use crate::{
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use std::collections::BTreeMap;
 use uuid::Uuid;
 
 /// A row of the table `request`, for `row_to_json` and `json_populate_record`. It has a field for
@@ -71,6 +72,8 @@ struct StoredDecision {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     oidc_groups: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    cluster_labels: Option<BTreeMap<String, String>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     healing_rule: Option<String>,
 }
 
@@ -81,6 +84,7 @@ impl RequestRow {
         let decision = StoredDecision {
             decision: request.decision.clone(),
             oidc_groups: ask.oidc_groups.clone(),
+            cluster_labels: ask.cluster_labels.clone(),
             healing_rule: ask.healing_rule.clone(),
         };
         let mut row = RequestRow {
@@ -138,12 +142,14 @@ impl RequestRow {
     /// caller must check their signatures first.
     fn request(self) -> Result<Request> {
         let unreadable = |error: &dyn std::fmt::Display| corrupt("read a request", error);
-        let StoredDecision { decision, oidc_groups, healing_rule } = read(self.decision.get())?;
+        let StoredDecision { decision, oidc_groups, cluster_labels, healing_rule } =
+            read(self.decision.get())?;
         let ask = Ask {
             key: self.key,
             actor: self.actor.parse().map_err(|error: NotAnActor| unreadable(&error))?,
             person: Person(self.person),
             oidc_groups,
+            cluster_labels,
             healing_rule,
             room: self.room.map(RoomId),
             line: self.line,

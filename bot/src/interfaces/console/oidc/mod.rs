@@ -257,7 +257,7 @@ fn groups(claims: &Map<String, Value>, claim: &str) -> Result<Vec<String>, Strin
     // Entra ID sends only a reference, or only `hasgroups`, if a person has too many groups.
     let has_reference = claims.get("_claim_names").is_some_and(|names| names.get(claim).is_some())
         || (claim == "groups" && claims.get("hasgroups").is_some_and(is_true));
-    if groups.is_empty() && has_reference {
+    if has_reference {
         return Err(format!("the provider sent a reference instead of the claim `{claim}`"));
     }
     if groups.len() > MAX_GROUPS {
@@ -288,7 +288,7 @@ mod tests {
             json!({"groups": [7]}),
             json!({"hasgroups": true}),
             json!({"_claim_names": {"groups": "src1"}}),
-            json!({"_claim_names": {"groups": "src1"}, "groups": []}),
+            json!({"_claim_names": {"groups": "src1"}, "groups": ["sre"]}),
         ] {
             assert!(read(unreadable.clone()).is_err(), "{unreadable}");
         }
