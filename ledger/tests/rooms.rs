@@ -393,3 +393,14 @@ async fn new_cards_keep_their_order_after_an_outage() {
     }
     assert_eq!(retried, failed.iter().map(|delivery| delivery.card).collect::<Vec<_>>());
 }
+
+#[tokio::test]
+async fn a_card_that_waits_for_the_rate_limit_keeps_its_place() {
+    let (ledger, _) = fresh("card_paced").await;
+    for key in ["first", "second"] {
+        ledger.post(key, &room_id("A"), None, &json!(key)).await.unwrap();
+    }
+    let first = claim(&ledger, DeliveryLimits::of(1)).await.remove(0);
+    ledger.postpone_delivery(&first, LONG).await.unwrap();
+    assert_eq!(claim(&ledger, DeliveryLimits::of(1)).await[0].card, first.card);
+}

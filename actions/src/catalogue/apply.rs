@@ -205,9 +205,10 @@ async fn ensure_none_is_being_applied(context: &PlanContext<'_>) -> Result<()> {
     }
 }
 
-/// Returns true if an undo step restores a ConfigMap or a Secret.
+/// Returns true if an undo step restores an object that shapes new pods.
 pub(crate) fn restores_settings(step: &Step) -> bool {
-    matches!(step, Step::Patch { object, .. } if ["ConfigMap", "Secret"].contains(&object.kind.as_str()))
+    let kinds = ["ConfigMap", "Secret", "ServiceAccount", "LimitRange", "Namespace"];
+    matches!(step, Step::Patch { object, .. } if kinds.contains(&object.kind.as_str()))
 }
 
 fn is_high_risk(change: &ObjectChange) -> bool {

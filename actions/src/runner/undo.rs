@@ -10,7 +10,7 @@ use super::undo_step::{UndoStart, UndoStepResult};
 use super::{effect, messages};
 use crate::catalogue::restores_settings;
 use crate::gitops;
-use crate::objects::WORKLOADS;
+use crate::objects::{WORKLOADS, listed};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Condition, ObjectRef, Phase, RunFailure, RunOutcome, Step, StepState, UndoCause};
 
@@ -304,10 +304,15 @@ impl UndoResults {
     /// Returns a warning if settings were restored, but a changed workload remains. Its next pods
     /// may need a key that no longer exists.
     fn restored_settings_warning(&self) -> Option<String> {
-        let workload = self.remaining.iter().find(|object| runs_pods(object))?;
-        let settings = self.done.iter().find(|step| restores_settings(step))?;
-        let ObjectRef { kind, name, .. } = workload;
-        Some(format!("Check that {kind} {name} works with the restored {}", object_name(settings)))
+        let workloads = self.remaining.iter().filter(|object| runs_pods(object));
+        let workloads: Vec<String> =
+            workloads.map(|object| format!("{} {}", object.kind, object.name)).collect();
+        let settings: Vec<String> =
+            self.done.iter().filter(|step| restores_settings(step)).map(object_name).collect();
+        (!workloads.is_empty() && !settings.is_empty()).then(|| {
+            let (workloads, settings) = (listed(&workloads, " and "), listed(&settings, " and "));
+            format!("Check that {workloads} can run with the restored {settings}")
+        })
     }
 
     /// Returns the sentences that name the new objects that Petrel keeps on purpose.

@@ -489,5 +489,8 @@ async fn an_undo_warns_if_a_workload_stays_and_its_settings_are_restored() {
     repaired["spec"]["template"]["spec"]["containers"][0]["image"] = json!("shop/app:3");
     env.practice.apply(repaired);
     let note = env.ends(id, RequestState::Failed).await;
-    assert!(note.contains("Check that Deployment web works with the restored ConfigMap settings"), "{note}");
+    assert!(
+        note.contains("Check that Deployment web can run with the restored ConfigMap settings"),
+        "{note}"
+    );
 }

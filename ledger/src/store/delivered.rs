@@ -73,12 +73,17 @@ impl Ledger {
         query.execute(&self.pool).await.map(drop).map_err(sql("mark a card as not posted"))
     }
 
-    /// Delays a delivery by `wait`. This does not count as a failed attempt. Does nothing if the
+    /// Delays a delivery by `wait`. A new card stays ahead of the newer ones of its room, so the
+    /// caller must pause the room. This does not count as a failed attempt. Does nothing if the
     /// claim was lost.
     pub async fn postpone_delivery(&self, delivery: &Delivery, wait: Duration) -> Result<()> {
         let query = sqlx::query!(
-            "/* outbox.postponed */ update delivery set attempts = greatest(attempts - 1, 0), worker = null,
-                    due_at = clock_timestamp() + make_interval(secs => $4)
+            "/* outbox.postponed */ update delivery d set attempts = greatest(attempts - 1, 0), worker = null,
+                    due_at = least(clock_timestamp() + make_interval(secs => $4), (
+                        select min(newer.due_at) - interval '1 microsecond' from delivery newer
+                        where d.message is null and newer.platform = d.platform and newer.place = d.place
+                          and newer.card > d.card and newer.message is null
+                          and newer.shown < newer.wanted and newer.given_up_at is null))
              where card = $1 and place = $2 and token = $3",
             delivery.card.0,
             delivery.room.0,
