@@ -89,8 +89,9 @@ pub(super) fn new_autoscaler_warnings(changes: &[ObjectChange]) -> Vec<String> {
     new().filter(|change| change.object.kind == "HorizontalPodAutoscaler").filter_map(warning).collect()
 }
 
-/// Returns the object after a change, with [`ASSIGNED`] instead of the ports and addresses that only
-/// the dry run has given a Service. The real change gets others. `manifest` is what people asked for.
+/// Returns the object after a change, with [`ASSIGNED`] instead of the ports and addresses that
+/// only the dry run has given a Service. The real change gets others. `manifest` is the object as
+/// written in the file.
 pub(super) fn without_dry_run_values(change: &ObjectChange, manifest: &Value) -> Value {
     let mut after = change.after.clone();
     let Some(spec) = after.get_mut("spec").filter(|_| change.object.kind == "Service") else { return after };

@@ -156,7 +156,7 @@ pub(super) struct StepOutcome {
     /// The answer of a service, without secrets, if a later step needs it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub answer: Option<Value>,
-    /// True if the step failed because the approval had expired or a freeze had begun.
+    /// True if the step failed because the request could no longer start (G2).
     #[serde(skip_serializing_if = "Not::not")]
     pub is_expired: bool,
     /// True if people denied an approval.

@@ -24,7 +24,7 @@ const ASK_AGAIN: SignedDuration = SignedDuration::from_hours(1);
 /// How often a started run checks again whether a cap has room.
 const LOOK_AGAIN: SignedDuration = SignedDuration::from_secs(10);
 /// How long a worker still completes a first change that a crashed worker began, after the approval
-/// has expired or after the change was sent. The cluster can still apply the earlier call meanwhile.
+/// has expired or after the change was sent. Meanwhile, the earlier call can still arrive.
 pub(super) const RESUME_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(60);
 
 impl Attempt<'_> {
