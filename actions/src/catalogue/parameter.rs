@@ -285,6 +285,10 @@ impl Parameter {
         };
         match (self.place, &self.kind) {
             (ParameterPosition::Option, Kind::Switch) => vec![format!("--{}", self.name)],
+            // As a word of its own, this value would look like another option.
+            (ParameterPosition::Option, _) if word.starts_with('-') => {
+                vec![format!("--{}={word}", self.name)]
+            }
             (ParameterPosition::Option, _) => vec![format!("--{}", self.name), word],
             (
                 ParameterPosition::BeforeTarget | ParameterPosition::AfterTarget | ParameterPosition::File,
@@ -368,6 +372,13 @@ mod tests {
             .read(&value.into())
             .map(Option::unwrap_or_default)
             .map_err(String::from)
+    }
+
+    #[test]
+    fn a_value_that_begins_with_a_dash_is_joined_to_its_option() {
+        let written = |value: &str| Parameter::option("it", Kind::Text, "").written(&value.into());
+        assert_eq!(written("- 2 migrations"), ["--it=- 2 migrations"]);
+        assert_eq!(written("2 migrations"), ["--it", "2 migrations"]);
     }
 
     #[test]

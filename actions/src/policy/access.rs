@@ -68,18 +68,18 @@ impl Policy {
 
     /// Checks whether a person may act on an incident. The person must also be allowed to read the
     /// incident (`access`). The first matching rule for this action decides. If no rule matches,
-    /// the action is allowed.
+    /// the action is allowed. `labels` is `None` for a cluster that was removed.
     pub fn may_act_on_incident(
         &self,
         action: IncidentAction,
         who: &Principal,
         access: &Access,
-        labels: &BTreeMap<String, String>,
+        labels: Option<&BTreeMap<String, String>>,
         now: Timestamp,
     ) -> Result<(), Refusal> {
-        self.may_query(who, access, labels, now)?;
+        self.may(QUERY, who, access, labels, now)?;
         let access = Access { query: action.as_str().to_string(), ..access.clone() };
-        self.may(action.as_str(), who, &access, Some(labels), now)
+        self.may(action.as_str(), who, &access, labels, now)
     }
 
     /// Returns the people whose permissions decide what a room may show: the members of `groups`,

@@ -17,6 +17,9 @@ use std::sync::{Arc, LazyLock};
 
 /// Maximum nesting depth of a condition. It limits the stack that evaluation needs.
 const MAX_DEPTH: usize = 40;
+/// Variables that lack a field if Petrel does not know its value, such as the namespace of a query
+/// for all namespaces. A test for the field's presence would avoid the stricter outcome.
+const MAY_HAVE_UNKNOWN_FIELDS: [&str; 3] = ["cluster", "target", "plan"];
 /// Maximum length of a text from CEL in an error message.
 const MAX_LINE_CHARS: usize = 160;
 
@@ -166,6 +169,13 @@ impl<'a> ConditionChecker<'a> {
                     let message = "has() does not work for cluster labels; a missing label is \"\"";
                     return Err(self.error_at(node, message));
                 }
+                if select.test && MAY_HAVE_UNKNOWN_FIELDS.contains(&names[0]) {
+                    let message = format!(
+                        "has() does not work for {}; remove it, and compare the field directly",
+                        names[0]
+                    );
+                    return Err(self.error_at(node, message));
+                }
                 self.check_path(node, &names)
             }
             _ => self.walk(&select.operand),
@@ -180,6 +190,9 @@ impl<'a> ConditionChecker<'a> {
             let message = format!("there is no variable '{root}'{}", suggestion(root, &all));
             return Err(self.error_at(node, message));
         };
+        if fields.is_empty() && MAY_HAVE_UNKNOWN_FIELDS.contains(root) {
+            return Err(self.error_at(node, format!("name a field of {root}, such as {root}.{}", known[0])));
+        }
         if let Some(field) = fields.first().filter(|field| *root != "params" && !known.contains(field)) {
             let message = if known.is_empty() {
                 format!("{root} is a plain value and has no field '{field}'")

@@ -156,7 +156,7 @@ fn a_star_does_not_include_actions_on_incidents() {
         let who = policy.who(&actor.parse().unwrap()).unwrap();
         let scope = Scope::of(Some(namespace));
         let access = Access { query: "events".into(), cluster: "prod-eu".into(), scope };
-        policy.may_act_on_incident(action, &who, &access, &BTreeMap::new(), now).is_ok()
+        policy.may_act_on_incident(action, &who, &access, Some(&BTreeMap::new()), now).is_ok()
     };
     let all = [IncidentAction::Take, IncidentAction::Silence, IncidentAction::Unblock];
     let star = policy("[[rule]]\nname = \"r\"\naction = \"*\"\ndecide = \"refuse\"");
@@ -240,4 +240,32 @@ fn a_removed_cluster_stays_hidden_from_those_whom_a_rule_may_have_refused() {
         assert_eq!(may_read("console:ann"), [true; 3], "{condition}");
         assert_eq!(may_read("console:eve"), [false, false, may_read_staging], "{condition}");
     }
+}
+
+#[test]
+fn a_condition_cannot_test_for_a_field_that_may_be_unknown() {
+    for (guard, error) in [
+        ("has(target.namespace)", "has() does not work for target"),
+        ("has(cluster.production)", "has() does not work for cluster"),
+        ("\"namespace\" in target", "name a field of target"),
+    ] {
+        let when = format!("{guard} && target.namespace == \"shop\"");
+        let text = format!("rule = [{{ name = 'r', action = 'query', decide = 'refuse', when = '{when}' }}]");
+        let refused = Policy::parse("policy.toml", &text).err().expect(guard);
+        assert!(refused.message.contains(error), "{refused}");
+    }
+}
+
+#[test]
+fn a_rule_about_labels_still_protects_the_incidents_of_a_removed_cluster() {
+    let policy = policy(
+        "[[rule]]\nname = 'r'\naction = 'take'\ndecide = 'refuse'\nwhen = 'cluster.labels.region == \"eu\"'",
+    );
+    let who = policy.who(&"console:eve".parse().unwrap()).unwrap();
+    let (access, now) =
+        (Access::events("prod-eu", Scope::AllNamespaces), "2026-11-20T20:00:00Z".parse().unwrap());
+    let no_labels = BTreeMap::new();
+    let may_take =
+        |labels| policy.may_act_on_incident(IncidentAction::Take, &who, &access, labels, now).is_ok();
+    assert!(may_take(Some(&no_labels)) && !may_take(None));
 }

@@ -38,9 +38,10 @@ impl App {
         let policy = self.policy.current();
         let is_requester = guard.requester.as_ref() == Some(&who.person);
         let may_act = |action| {
-            guard.needs.first().is_none_or(|access| {
-                policy.may_act_on_incident(action, who, access, &self.labels(&access.cluster), now).is_ok()
-            })
+            guard
+                .needs
+                .first()
+                .is_none_or(|access| self.may_act_on_incident(action, who, access, now).is_ok())
         };
         // Petrel checks commands and links when people use them.
         let Some(action) = ButtonAction::named(button_id) else { return true };

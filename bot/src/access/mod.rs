@@ -19,7 +19,7 @@ use crate::app::App;
 use actions::{
     cluster::{Cluster, Health},
     identity,
-    policy::{Access, Policy, Principal},
+    policy::{Access, IncidentAction, Policy, Principal},
 };
 use futures::future::join_all;
 use jiff::Timestamp;
@@ -41,6 +41,23 @@ impl App {
             Ok(cluster) => policy.may_query(who, access, cluster.labels(), now),
             Err(_) => policy.may_query_removed(who, access, now),
         }
+    }
+
+    pub fn may_act_on_incident(
+        &self,
+        action: IncidentAction,
+        who: &Principal,
+        access: &Access,
+        now: Timestamp,
+    ) -> Result<(), Refusal> {
+        let cluster = self.clusters.get(&access.cluster).ok();
+        self.policy.current().may_act_on_incident(
+            action,
+            who,
+            access,
+            cluster.as_ref().map(Cluster::labels),
+            now,
+        )
     }
 
     /// Whether `who` may read a guarded card, line or picture. Its log lines and fixes can need the

@@ -66,12 +66,10 @@ impl App {
 
     /// Returns only the incidents: the unattended ones, and those that `who` has taken over.
     async fn incident_needs(&self, who: &Principal, now: Timestamp) -> Result<AttentionItems, LedgerError> {
-        let policy = self.policy.current();
         let silences = self.ledger.silences(now).await?;
         let may_take = |incident: &Incident| {
             let access = guard::incident(&incident.group);
-            let labels = self.labels(&access.cluster);
-            policy.may_act_on_incident(IncidentAction::Take, who, &access, &labels, now).is_ok()
+            self.may_act_on_incident(IncidentAction::Take, who, &access, now).is_ok()
         };
         let filter = IncidentFilter { open: true, limit: MAX_ITEMS, ..IncidentFilter::default() };
         let mut needs = AttentionItems::default();

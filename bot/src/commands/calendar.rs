@@ -59,12 +59,11 @@ pub async fn handle_maintenance(app: &App, caller: &Caller, command: &OwnLine) -
     policy.require_person(&caller.who.person)?;
     let scope = Scope::of(namespace.as_deref());
     let access = Access::events(&cluster, scope);
-    let labels = app.labels(&cluster);
-    policy.may_act_on_incident(IncidentAction::Silence, &caller.who, &access, &labels, caller.now)?;
+    app.may_act_on_incident(IncidentAction::Silence, &caller.who, &access, caller.now)?;
 
     let place = namespace.as_ref().map_or(cluster.clone(), |namespace| format!("{cluster}/{namespace}"));
     let card = Card {
-        cluster: Some(draw::badge(&cluster, &labels)),
+        cluster: Some(draw::badge(&cluster, &app.labels(&cluster))),
         guard: maintenance_access(&cluster, namespace.as_deref()).into(),
         ..Card::titled(Tone::Neutral, format!("Maintenance of {place}"))
     };

@@ -94,13 +94,7 @@ pub async fn accept_finding(app: &App, caller: &Caller, command: &OwnLine) -> Co
     policy.require_person(&caller.who.person)?;
     // Accepting a finding needs the same permission as silencing an incident.
     let needs = access(&cluster, &found);
-    policy.may_act_on_incident(
-        IncidentAction::Silence,
-        &caller.who,
-        &needs,
-        &app.labels(&cluster),
-        caller.now,
-    )?;
+    app.may_act_on_incident(IncidentAction::Silence, &caller.who, &needs, caller.now)?;
     let why = command.why().unwrap_or_default();
     let until = caller.now + lasts;
     let accepted = AcceptedFinding { finding: found.id, by: caller.who.person.clone(), why, until };

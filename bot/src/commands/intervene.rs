@@ -106,7 +106,7 @@ async fn authorize(
     if app.may_query(&who, &access, now).is_err() {
         return Ok(Allowed::No(Reply::private_error(no_such_incident())));
     }
-    Ok(match policy.may_act_on_incident(action, &who, &access, &app.labels(&access.cluster), now) {
+    Ok(match app.may_act_on_incident(action, &who, &access, now) {
         Ok(()) => Allowed::Yes(who, Box::new(group)),
         Err(refusal) => Allowed::No(Reply::Refused(refusal)),
     })
