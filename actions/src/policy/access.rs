@@ -36,8 +36,7 @@ impl Policy {
         self.may(QUERY, who, access, None, now)
     }
 
-    /// Returns true if a person may run a query in all namespaces of a cluster with any name and
-    /// labels.
+    /// Returns true if a person may run a query in every namespace of every possible cluster.
     pub fn may_query_everywhere(&self, who: &Principal, query: &str, now: Timestamp) -> bool {
         let access = Access { query: query.into(), cluster: String::new(), scope: Scope::AllNamespaces };
         self.may(QUERY, who, &access, None, now).is_ok()

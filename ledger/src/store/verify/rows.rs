@@ -263,8 +263,7 @@ fn compare_decisions(
     }
 }
 
-/// Compares the runs of a request with the ids of the runs that workers claimed according to the
-/// log.
+/// Compares the runs of a request with the run ids in its `run.claimed` log entries.
 fn compare_starts(runs: &[ApprovedRun], claimed: &[String], mut fault: impl FnMut(String)) {
     for run in runs.iter().filter(|run| run.started_at.is_some() && !claimed.contains(&run.id.to_string())) {
         fault(format!("the start of its run {} is not in the audit log", run.id));
