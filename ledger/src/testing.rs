@@ -150,6 +150,7 @@ pub fn ask(name: &str) -> Ask {
         line: format!("scale deploy/{name} 6 -n shop -c prod-eu"),
         parameters: json!({"replicas": 6}),
         why: Some("the sale".into()),
+        cluster_labels: Some(Default::default()),
         ..Ask::new(key, actor("ann"), "scale", target)
     }
 }

@@ -65,7 +65,13 @@ async fn the_encrypted_plan_is_deleted_when_it_can_neither_run_nor_be_undone() {
     with_secret(&ledger, "ended", allow()).await;
     let claim = claimed(&ledger, "w1", LEASE).await;
     let moved = Plan { diff: "another".into(), ..plan("ended") };
-    let anew = Replan { plan: &moved, masked: &masked_plan(&moved), decision: &allow(), policy: "p" };
+    let anew = Replan {
+        plan: &moved,
+        masked: &masked_plan(&moved),
+        decision: &allow(),
+        policy: "p",
+        cluster_labels: &Default::default(),
+    };
     ledger.replan(&claim.fence, anew, &[], at(3)).await.unwrap();
     assert_eq!(kept(&sql).await, 1, "only the plan of the new revision");
     let claim = claimed(&ledger, "w1", LEASE).await;
@@ -147,8 +153,13 @@ async fn the_encrypted_plan_of_an_earlier_revision_is_not_executed() {
     let earlier: Vec<u8> = query.fetch_one(&owner).await.unwrap();
     let claim = claimed(&ledger, "w1", LEASE).await;
     // Both revisions have the same plan, so the digest cannot reveal the swap.
-    let same =
-        Replan { plan: &claim.plan, masked: &masked_plan(&claim.plan), decision: &allow(), policy: "p" };
+    let same = Replan {
+        plan: &claim.plan,
+        masked: &masked_plan(&claim.plan),
+        decision: &allow(),
+        policy: "p",
+        cluster_labels: &Default::default(),
+    };
     ledger.replan(&claim.fence, same, &[], at(3)).await.unwrap();
     sqlx::query("update encrypted_plan set plan = $1").bind(earlier).execute(&owner).await.unwrap();
     assert_eq!(ledger.claim_runs("w1", LEASE, 9, at(4)).await.unwrap(), []);

@@ -129,7 +129,8 @@ async fn a_forged_cancellation_names_nobody() {
 
 #[tokio::test]
 async fn verification_names_forged_steps_and_successes_and_only_counts_old_ones() {
-    let (ledger, pool) = fresh_with_sql("hostileauditsteps").await;
+    let (ledger, owner_url) = fresh("hostileauditsteps").await;
+    let pool = owner(&owner_url).await;
     let made = async |name: &str, hours: i64| {
         let now = to_the_microsecond(Timestamp::now() + SignedDuration::from_hours(hours));
         let request =
@@ -155,6 +156,9 @@ async fn verification_names_forged_steps_and_successes_and_only_counts_old_ones(
          select id, 'act', 1, 'intended', '{}', now() from run",
     )
     .await;
+    let found = verify(&ledger).await;
+    assert_eq!((found.faults.len(), found.old_unsigned), (2, 0), "a new database has no old requests");
+    write(&pool, "update _sqlx_migrations set installed_on = '2020-01-01' where version = 1").await;
     let found = verify(&ledger).await;
     let what = "1 of its steps are not signed by Petrel".to_string();
     assert_eq!((found.faults, found.old_unsigned), (vec![Fault::Unexplained { request: new.id, what }], 1));

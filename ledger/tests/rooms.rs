@@ -340,7 +340,13 @@ async fn the_refusal_of_a_new_plan_is_news_for_those_who_approved_the_old_one() 
     let claim = ledger.claim_runs("w", LONG, 1, at(2)).await.unwrap().pop().unwrap();
     let anew = Plan { diff: "another".into(), ..plan("waits") };
     let refuse = Decision::refuse("night".into(), "Not at night.".into());
-    let replan = Replan { plan: &anew, masked: &masked_plan(&anew), decision: &refuse, policy: "p" };
+    let replan = Replan {
+        plan: &anew,
+        masked: &masked_plan(&anew),
+        decision: &refuse,
+        policy: "p",
+        cluster_labels: &Default::default(),
+    };
     ledger.replan(&claim.fence, replan, &[], at(3)).await.unwrap();
     assert!(notices(&ledger, &waits).await.contains(&(2, Notice::Result)));
 }

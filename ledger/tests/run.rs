@@ -320,7 +320,13 @@ async fn a_takeover_knows_the_steps_and_blocks_the_earlier_worker() {
     assert_fenced(ledger.begin_undo(old, UndoCause::Other, "no", at(4)).await);
     assert_fenced(ledger.store_progress(old, "no", at(99)).await);
     let new_plan = plan("checkout");
-    let replan = Replan { plan: &new_plan, masked: &masked_plan(&new_plan), decision: &allow(), policy: "p" };
+    let replan = Replan {
+        plan: &new_plan,
+        masked: &masked_plan(&new_plan),
+        decision: &allow(),
+        policy: "p",
+        cluster_labels: &Default::default(),
+    };
     assert_fenced(ledger.replan(old, replan, &[], at(4)).await);
     assert_fenced(ledger.end_run(old, &failed(), at(4)).await);
     assert_fenced(ledger.release_run(old).await);
@@ -400,7 +406,13 @@ async fn replan(
     decision: &Decision,
     now: Timestamp,
 ) -> ReplanOutcome {
-    let replan = Replan { plan, masked: &masked_plan(plan), decision, policy: "policy-2" };
+    let replan = Replan {
+        plan,
+        masked: &masked_plan(plan),
+        decision,
+        policy: "policy-2",
+        cluster_labels: &Default::default(),
+    };
     ledger.replan(&claim.fence, replan, &[], now).await.unwrap()
 }
 
@@ -450,7 +462,13 @@ async fn a_new_plan_runs_at_once_only_below_the_limits_and_does_not_count_itself
     let limit = |at_once| [ConcurrencyLimit { cap: "few".into(), each: ConcurrencyScope::Cluster, at_once }];
     let changed_plan = Plan { diff: "another".into(), ..plan("checkout") };
     let masked = masked_plan(&changed_plan);
-    let replan = Replan { plan: &changed_plan, masked: &masked, decision: &allow(), policy: "policy-2" };
+    let replan = Replan {
+        plan: &changed_plan,
+        masked: &masked,
+        decision: &allow(),
+        policy: "policy-2",
+        cluster_labels: &Default::default(),
+    };
     let replan_with_limit =
         async |at_once| ledger.replan(&claim.fence, replan, &limit(at_once), at(3)).await.unwrap();
     let ReplanOutcome::LimitReached(reached) = replan_with_limit(1).await else {

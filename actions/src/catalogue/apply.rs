@@ -159,7 +159,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     steps.extend(unblock(&verify.conditions));
     undo.reverse();
     // Restore settings before workloads. Otherwise the restored pods start with the new settings.
-    undo.sort_by_key(|step| !restores_settings(step));
+    undo.sort_by_key(|step| !restores_settings(step) && !deletes_limits(step));
     blast.notes.extend(new_autoscaler_warnings(&changes));
     let new = changes.iter().filter(|change| change.creates()).count();
     let warnings: Vec<String> = changes
@@ -209,6 +209,11 @@ async fn ensure_none_is_being_applied(context: &PlanContext<'_>) -> Result<()> {
 pub(crate) fn restores_settings(step: &Step) -> bool {
     let kinds = ["ConfigMap", "Secret", "ServiceAccount", "LimitRange", "Namespace"];
     matches!(step, Step::Patch { object, .. } if kinds.contains(&object.kind.as_str()))
+}
+
+/// Returns true if an undo step deletes a new object that could change or refuse restored pods.
+fn deletes_limits(step: &Step) -> bool {
+    matches!(step, Step::Delete { object, .. } if ["LimitRange", "ResourceQuota"].contains(&object.kind.as_str()))
 }
 
 fn is_high_risk(change: &ObjectChange) -> bool {

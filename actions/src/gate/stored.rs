@@ -48,11 +48,12 @@ fn check_approval_suffices(
         policy.is_enough(&request.decision, &explained.decision)
     };
     let has_policy_changed = policy.is_newer_than(request, now);
-    let labels = clusters.get(&request.ask.target.cluster).ok().zip(request.ask.cluster_labels.as_ref());
+    let earlier_labels = request.ask.cluster_labels.as_ref();
+    let labels = clusters.get(&request.ask.target.cluster).ok().zip(earlier_labels);
     let has_other_labels = labels.is_some_and(|(cluster, earlier)| cluster.labels() != earlier);
     let why = if has_policy_changed && policy.person(&who.person).is_none() {
         "The policy no longer names the requester"
-    } else if has_policy_changed && !is_enough(policy) {
+    } else if (has_policy_changed || earlier_labels.is_none()) && !is_enough(policy) {
         "The policy has become stricter since the request"
     } else if has_other_labels && !is_enough(policy) {
         "The labels of the cluster have changed since the request, so the policy is stricter"

@@ -249,7 +249,8 @@ impl Attempt<'_> {
             decision = Decision::refuse(gate::COMPLIANCE.into(), reason);
         }
         loop {
-            let replan = Replan { plan, masked: &masked, decision: &decision, policy: version };
+            let replan =
+                Replan { plan, masked: &masked, decision: &decision, policy: version, cluster_labels };
             let outcome = self.lease.write(|| ledger.replan(fence, replan, &limits, now)).await?;
             match outcome {
                 ReplanOutcome::Stored(_) => return Ok(()),

@@ -431,13 +431,20 @@ async fn planned(env: &Environment, objects: &[Value]) -> MaskedPlan {
 #[tokio::test]
 async fn an_undo_restores_settings_before_the_workload_that_reads_them() {
     let env = Environment::new("runner_apply_order").await;
+    // Use an administrator, because the generated roles cannot create LimitRanges.
+    env.admin();
+    let env = env.configured(|config| config.kubeconfig.as_mut().expect("a file").set_file_name("admin"));
     let _runner = env.runner("w1").await;
     applied(&env, &[settings(json!({"A": "1"})), deployment("web", 1, "shop/app:1")]).await;
-    let broken = [settings(json!({"A": "2"})), deployment("web", 1, "shop/app:crash")];
+    let limits = json!({
+        "apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "small"},
+        "spec": {"limits": [{"type": "Container", "default": {"memory": "8Mi"}}]},
+    });
+    let broken = [settings(json!({"A": "2"})), limits, deployment("web", 1, "shop/app:crash")];
     let plan = planned(&env, &broken).await;
     let kinds: Vec<&str> =
         plan.undo.iter().map(|step| step.for_display().object().unwrap().kind.as_str()).collect();
-    assert_eq!(kinds, ["ConfigMap", "Deployment"]);
+    assert_eq!(kinds, ["LimitRange", "ConfigMap", "Deployment"]);
 }
 
 #[tokio::test]

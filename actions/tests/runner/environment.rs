@@ -315,6 +315,7 @@ impl Environment {
             parameters,
             target,
             why: None,
+            cluster_labels: Some(self.cluster().labels().clone()),
             ..testing::ask("")
         };
         (ask, plan)

@@ -152,3 +152,28 @@ async fn a_waiting_request_does_not_run_if_its_cluster_has_become_production() {
     let note = env.ends(request.id, RequestState::Failed).await;
     assert!(note.contains("The labels of the cluster have changed"), "{note}");
 }
+
+#[tokio::test]
+async fn a_request_without_stored_labels_runs_only_if_its_approval_is_still_enough() {
+    let env = Environment::new("runner_no_labels").await;
+    env.deployment("a", 1).await;
+    let mut request = env.planned("set-image deploy/a app=shop/app:2", |_| {}).await;
+    request.ask.cluster_labels = None;
+    env.submit(&request).await;
+    let _runner = env.runner("w1").await;
+    let note = env.ends(request.id, RequestState::Failed).await;
+    assert!(note.contains("The policy has become stricter"), "{note}");
+}
+
+#[tokio::test]
+async fn a_new_plan_stores_the_labels_with_which_the_policy_decided() {
+    let env = Environment::new("runner_replan_labels").await;
+    env.deployment("a", 1).await;
+    let id = env.ask("scale deploy/a 6").await;
+    env.deployment("a", 4).await;
+    let env = env.configured(|config| config.labels = [("region".into(), "eu".into())].into());
+    let _runner = env.runner("w1").await;
+    env.ends(id, RequestState::Succeeded).await;
+    let request = env.view(id).await.request;
+    assert_eq!((request.revision, request.ask.cluster_labels), (2, Some(env.cluster().labels().clone())));
+}

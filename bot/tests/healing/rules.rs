@@ -2,6 +2,7 @@
 
 use super::{NO_SERVER, POLICY, Simulation, alert_labels, cluster_config, folder_with_rule, heal_config};
 use crate::environment::{self, Environment, Shop, actor};
+use axum::Router;
 use bot::commands::reply::Reply;
 use heal::react::people::Intervention;
 use jiff::Timestamp;
@@ -159,5 +160,23 @@ async fn a_rule_acts_as_its_own_alert_and_does_not_wait_for_the_end_of_its_tempo
     for kind in ["incident.proposed", "incident.helped"] {
         let filter = EntryFilter { kind: Some(kind.into()), limit: 1, ..EntryFilter::default() };
         assert_eq!(ledger.entries(&filter).await.unwrap()[0].actor, "alert:Sick", "{kind}");
+    }
+}
+
+#[tokio::test]
+async fn attempts_in_staging_do_not_use_up_the_limit_of_a_rule_for_production() {
+    let mut sim = Simulation::new("healing_limit_staging").await;
+    sim.rules = folder_with_rule(r#"on alert "Sick" { limit 1 per 1h per rule then [ restart(workload) ] }"#);
+    let server = environment::served(Router::new()).await;
+    let config = |name: &str| cluster_config(name, &server);
+    let staging = config("staging") + "labels = { production = \"false\" }\n";
+    sim.use_cluster(staging + &config("prod-eu") + &config("prod-us"));
+    for (cluster, expected) in [("staging", 1), ("prod-eu", 1), ("prod-us", 0)] {
+        let alert = json!({"status": "firing", "startsAt": sim.now, "labels": alert_labels(cluster)});
+        environment::report(&sim.app, json!([alert]), sim.now).await;
+        sim.reconcile().await;
+        let open = sim.app.ledger.incidents(true, 10).await.unwrap();
+        let (incident, _) = open.iter().find(|(one, _)| one.group.cluster() == Some(cluster)).unwrap();
+        assert_eq!(incident.healings.len(), expected, "{cluster}");
     }
 }

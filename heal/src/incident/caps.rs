@@ -16,7 +16,7 @@ pub struct Caps {
     pub namespace: usize,
     /// Maximum number of healings in one cluster, by all rules.
     pub cluster: usize,
-    /// Maximum number of healings by one rule, in all clusters.
+    /// Maximum number of healings by one rule, across clusters.
     pub rule: usize,
 }
 

@@ -9,10 +9,11 @@ use super::{condition, evidence, step};
 use crate::healer::Healer;
 use crate::language::ast::RuleCondition;
 use crate::rules::{ConditionResult, Rules, Truth};
+use actions::cluster::Clusters;
 use jiff::Timestamp;
 use ledger::event::Event;
-use ledger::incident::{Alert, Handling, Incident};
-use ledger::{IncidentId, RequestId, Result, Ticker, Wake, Wakeups};
+use ledger::incident::{Alert, Group, Handling, Incident};
+use ledger::{HealingState, IncidentId, RequestId, Result, Ticker, Wake, Wakeups};
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 use tokio::sync::broadcast::Receiver;
@@ -155,7 +156,8 @@ async fn try_rules(
     let (facts, titles) = evaluate_conditions(healer, &rules, &alerts, is_stopped, now).await?;
     let started = healer
         .ledger
-        .change_incident(id, &history_window(&rules, titles, now), now, |state| {
+        .change_incident(id, &history_window(&rules, titles, now), now, |mut state| {
+            keep_attempts_that_count(&healer.clusters, &mut state);
             let decider = Decider {
                 state: &state,
                 rules: &rules,
@@ -175,6 +177,20 @@ async fn try_rules(
         })
         .await?;
     Ok(started.flatten())
+}
+
+/// For an incident in production, removes the attempts outside production.
+/// Otherwise the alerts of a staging cluster could use up the limits of a rule.
+fn keep_attempts_that_count(clusters: &Clusters, state: &mut HealingState) {
+    let is_production = |group: &Group| {
+        group
+            .cluster()
+            .and_then(|name| clusters.get(name).ok())
+            .is_some_and(|cluster| cluster.is_production())
+    };
+    if is_production(&state.incident.group) {
+        state.attempts.retain(|attempt| is_production(&attempt.target));
+    }
 }
 
 /// Evaluates the conditions of all rules that match an alert.

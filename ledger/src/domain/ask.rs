@@ -16,8 +16,8 @@ pub struct Ask {
     /// The person's groups that come only from the identity provider. The request keeps a copy,
     /// because the person's session can end before the run starts. Never show these groups.
     pub oidc_groups: Vec<String>,
-    /// The labels of the cluster when the policy decided. `None` if an earlier version of Petrel
-    /// stored the request.
+    /// The labels of the cluster when the policy decided about the current plan. `None` if an
+    /// earlier version of Petrel stored that plan.
     pub cluster_labels: Option<BTreeMap<String, String>>,
     /// The name of the healing rule that made the request. `None` also if an earlier version of
     /// Petrel stored the request.

@@ -18,6 +18,7 @@ use crate::{
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use sqlx::PgConnection;
+use std::collections::BTreeMap;
 
 /// A new plan for a request, with the policy's decision.
 #[derive(Clone, Copy, Debug)]
@@ -28,6 +29,8 @@ pub struct Replan<'a> {
     pub decision: &'a Decision,
     /// The version of the policy file that decided about the plan.
     pub policy: &'a str,
+    /// The labels of the cluster when the policy decided.
+    pub cluster_labels: &'a BTreeMap<String, String>,
 }
 
 /// The result of [`Ledger::replan`].
@@ -181,7 +184,7 @@ impl Ledger {
     pub async fn replan(
         &self,
         fence: &Fence,
-        Replan { plan, masked, decision, policy }: Replan<'_>,
+        Replan { plan, masked, decision, policy, cluster_labels }: Replan<'_>,
         limits: &[ConcurrencyLimit],
         now: Timestamp,
     ) -> Result<ReplanOutcome> {
@@ -196,9 +199,10 @@ impl Ledger {
         }
         let old_digest = previous.digest;
         let had_approvers = matches!(previous.decision, Decision::Needs { .. });
-        let request = previous
+        let mut request = previous
             .replan(masked.clone(), decision.clone(), policy.into(), now)
             .map_err(|refusal| corrupt("store a new plan", refusal))?;
+        request.ask.cluster_labels = Some(cluster_labels.clone());
         if let Some(reached) = limit::lock_and_check(&mut tx, limits, &request).await? {
             return Ok(ReplanOutcome::LimitReached(reached));
         }

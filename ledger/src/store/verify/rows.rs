@@ -99,11 +99,14 @@ fn is_approved(request: &Request, votes: &[Vote]) -> bool {
 }
 
 /// Returns the time from which requests must have signed steps and successes. It is one day after
-/// migration 0165, which gives older replicas time to stop. An attacker with the serving role
-/// cannot change it.
+/// migration 0165, which gives older replicas time to stop. A database that was created together
+/// with that migration never had older replicas. The serving role cannot change these times.
 async fn signed_since(conn: &mut PgConnection) -> Result<Timestamp> {
     let query = sqlx::query_scalar(
-        "select installed_on + interval '1 day' from _sqlx_migrations where version = 165",
+        "select case when signing.installed_on < created.installed_on + interval '10 minutes' then 'epoch'
+                else signing.installed_on + interval '1 day' end
+         from _sqlx_migrations created, _sqlx_migrations signing
+         where created.version = 1 and signing.version = 165",
     );
     query.fetch_one(conn).await.map(timestamp).map_err(sql(COMPARE))
 }
