@@ -50,6 +50,25 @@ async fn the_code_of_a_mistyped_command_is_not_stored() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_code_in_an_ignored_message_becomes_invalid() {
+    let env = Environment::new("people_ignored").await;
+    let line = format!("people link {}", code(&env, "console:bob").await);
+    let (actor, room, now) = (NEW.parse().unwrap(), RoomId("discord:G1:C7".into()), Timestamp::now());
+    for _ in 0..20 {
+        env.app
+            .ledger
+            .record_unknown_identity_refusal("ask.rejected", NEW, None, &json!({}), now)
+            .await
+            .unwrap();
+    }
+    let event = ChatEvent::Line { text: line.clone() };
+    let arrival = Arrival { key: "k".into(), actor, room, event, reply_to: None, sent_at: None };
+    assert!(inbox::receive(&env.app, &arrival, now).await.unwrap().is_none());
+    let stolen = types(&env, "discord:G1:666", &line).await;
+    assert!(stolen.contains("The code is not valid"), "{stolen}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_linked_identity_is_the_same_person_and_has_no_second_vote() {
     let env = Environment::new("people_link").await;
     let stranger = types(&env, NEW, "whoami").await;
@@ -355,4 +374,23 @@ async fn a_copy_of_the_confirmation_of_a_new_passkey_adds_no_other_one() {
         let page = bob.post("/passkeys", &fields, "text/html").await;
         assert_eq!(page.status.is_redirection(), is_added, "{}", page.text);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_linked_identity_cannot_add_the_first_passkey() {
+    let config = "[server]\npublic_url = \"http://localhost\"\n[[room]]\nid = \"console:ops\"\n\
+        [console]\nperson = [{ person = \"eve\", token_env = \"eve\" }]\n";
+    let app = app(ledger("people_linked_passkey").await, config, SEVERAL_CHATS);
+    let (actor, now) = ("console:bob".parse().unwrap(), Timestamp::now());
+    let offer = LinkOffer { person: Person("bob".into()), actor, room: None, key: "k".into() };
+    app.ledger.offer_link(&offer, &[1; 32], SignedDuration::from_mins(1), now).await.unwrap();
+    app.ledger.redeem_link(&[1; 32], &"console:eve".parse().unwrap(), now).await.unwrap();
+
+    let thief = Browser::sign_in(serve::router(app), "eve").await;
+    let csrf = thief.csrf().await;
+    let new = ["new_id", "new_client_data", "new_authenticator", "new_key"];
+    let names = new.into_iter().chain(["id", "client_data", "authenticator", "signature"]);
+    let fields: Vec<_> = names.map(|name| (name, "")).chain([("csrf", csrf.as_str())]).collect();
+    let page = thief.post("/passkeys", &fields, "text/html").await;
+    assert!(page.text.contains("add console:eve to the policy file"), "{}", page.text);
 }

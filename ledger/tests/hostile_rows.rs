@@ -430,6 +430,29 @@ async fn large_entries_are_read_in_small_pages_or_without_their_bodies() {
 }
 
 #[tokio::test]
+async fn a_huge_vote_or_a_failed_check_hides_no_other_fault() {
+    let (ledger, owner_url) = fresh("rowshugevote").await;
+    let sql = owner(&owner_url).await;
+    let mut expected = Vec::new();
+    for (name, bytes, what) in [
+        ("huge", 1 << 27, "its rows are too large to compare"),
+        ("small", 1, "1 of its votes and answers are not signed by Petrel"),
+    ] {
+        let request = submitted(&ledger, name, needs(1)).await.id;
+        let vote = format!(
+            "insert into vote (request, revision, person, actor, groups, verdict, digest, reason, at, signature)
+             select id, revision, 'eve', 'console:eve', '{{}}', 'approve', digest, repeat('x', {bytes}), now(), 'x:y'
+             from request where id = '{request}'"
+        );
+        write(&sql, &vote).await;
+        expected.push(Fault::Unexplained { request, what: what.into() });
+    }
+    write(&sql, "alter table passkey rename to unreadable").await;
+    let found = ledger.verify(&[], &[], |_, _| {}).await.unwrap();
+    assert_eq!((found.faults, found.unfinished.len()), (expected, 1));
+}
+
+#[tokio::test]
 async fn a_truncated_log_is_found_if_a_receiver_has_more() {
     let (ledger, owner_url) = fresh("rowscut").await;
     for _ in 0..2 {

@@ -26,7 +26,9 @@ pub async fn record(ledger: &Ledger, count: usize) {
 }
 
 pub async fn verify(ledger: &Ledger) -> AuditResult {
-    ledger.verify(&[], &[], |_, _| {}).await.unwrap()
+    let found = ledger.verify(&[], &[], |_, _| {}).await.unwrap();
+    assert_eq!(found.unfinished, [""; 0]);
+    found
 }
 
 fn assert_sound(found: &AuditResult, entries: u64) {

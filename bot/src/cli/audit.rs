@@ -79,7 +79,7 @@ impl VerifyAuditArgs {
         database.close().await?;
         let found = found?;
         report(&found, &checkpoints, !keys.is_empty());
-        Ok(if found.faults_total == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+        Ok(if found.is_intact() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 
     fn trusted(&self, config: &Config) -> Result<(Vec<Checkpoint>, Vec<String>)> {
@@ -127,8 +127,16 @@ fn report(found: &AuditResult, checkpoints: &[Checkpoint], keyed: bool) {
             found.old_unsigned
         );
     }
-    if found.faults_total == 0 {
+    for error in &found.unfinished {
+        println!("NOT CHECKED: {}", visible::line(error));
+    }
+    if !found.unfinished.is_empty() {
+        println!("Try again. If the error stays, see \"A leaked database password\" in docs/OPERATIONS.md.");
+    }
+    if found.is_intact() {
         println!("no changes found");
+    }
+    if found.faults_total == 0 {
         return;
     }
     for fault in &found.faults {

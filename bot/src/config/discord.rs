@@ -1,6 +1,7 @@
 //! `[discord]`: the Discord application and how Petrel connects to it.
 
 use super::secret::Sources;
+use actions::outside::is_loopback;
 use ed25519_dalek::VerifyingKey;
 use secrecy::SecretString;
 use serde::Deserialize;
@@ -82,12 +83,13 @@ fn key(text: &str) -> Result<VerifyingKey, String> {
 fn api_url(given: Option<String>) -> Result<String, String> {
     let Some(given) = given else { return Ok("https://discord.com/api/v10".into()) };
     let url = given.trim_end_matches('/');
-    let host =
-        url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")).filter(|host| !host.is_empty());
-    match host {
+    let local = url.strip_prefix("http://").filter(|_| is_loopback(url));
+    match url.strip_prefix("https://").or(local).filter(|host| !host.is_empty()) {
         Some(host) if host.contains('/') => Ok(url.to_string()),
         Some(_) => Ok(format!("{url}/api/v10")),
-        None => Err(format!("[discord] api_url = \"{given}\" must begin with http:// or https://")),
+        None => Err(format!(
+            "[discord] api_url = \"{given}\" must begin with https://; http:// is only for this machine"
+        )),
     }
 }
 
@@ -115,7 +117,8 @@ mod tests {
             |text: &str| read(&format!("application_id = \"1\"\ntoken_env = \"TOKEN\"\n{text}")).unwrap_err();
         assert!(wrong("public_key = \"00\"").contains("64 hex digits"));
         assert!(wrong("guilds = [\"a b\"]").contains("\"a b\" is not an id"));
-        assert!(wrong("api_url = \"discord.com\"").contains("http://"));
+        assert!(wrong("api_url = \"discord.com\"").contains("https://"));
+        assert!(wrong("api_url = \"http://discord.com\"").contains("https://"));
         assert!(read("application_id = \"1\"").unwrap_err().contains("token_file or token_env"));
     }
 

@@ -1,6 +1,6 @@
 //! Handles typed commands and clicks exactly once, even if a process dies in between (G11).
 //!
-//! An interface stores the event (`Ledger::receive`), acknowledges it and calls [`handle`] or
+//! An interface stores the event with [`receive`], acknowledges it and calls [`handle`] or
 //! [`spawn`]. [`work`] takes over the events of processes that died.
 
 use crate::{
@@ -22,8 +22,8 @@ use actions::gate::Ballot;
 use heal::react::people::Intervention;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Actor, ChatEvent, ClaimedEvent, LedgerError, Refusal, Request, RequestId, RequestState, RunChoice,
-    SubjectId, Ticker, Verdict,
+    Actor, Arrival, ChatEvent, ClaimedEvent, LedgerError, Refusal, Request, RequestId, RequestState,
+    RunChoice, SubjectId, Ticker, Verdict,
 };
 use serde_json::json;
 use std::time::Duration;
@@ -55,7 +55,26 @@ pub enum InboxOutcome {
     Private(Card),
 }
 
-/// Handles an event that `Ledger::receive` has returned. Can wait for slow clusters, so interfaces
+/// Stores an event, and claims it for this process. Returns `None` for a duplicate, or if an
+/// unknown identity has sent too many events.
+pub async fn receive(
+    app: &App,
+    arrival: &Arrival,
+    now: Timestamp,
+) -> Result<Option<ClaimedEvent>, LedgerError> {
+    let claimed = app.ledger.receive(arrival, &app.worker, LEASE, now).await?;
+    // Others can read the link code in a message that Petrel ignores.
+    if let ChatEvent::Line { text } | ChatEvent::Files { text, .. } = &arrival.event
+        && claimed.is_none()
+        && app.ledger.is_ignored(&arrival.actor)
+        && people::may_contain_code(text)
+    {
+        people::invalidate_all_codes(app, &arrival.actor, text, now).await?;
+    }
+    Ok(claimed)
+}
+
+/// Handles an event that [`receive`] has returned. Can wait for slow clusters, so interfaces
 /// that must acknowledge an event within seconds call [`spawn`].
 pub async fn handle(app: &App, inbound: &ClaimedEvent) -> InboxOutcome {
     let outcome = begin(app, inbound).await;

@@ -68,14 +68,19 @@ impl Ledger {
         }
         progress(total, total);
         let mut found = walk.finish();
-        self.compare_rows(&snapshots, &mut found).await?;
+        // A huge forged row can make a statement fail. That must not hide the other faults.
+        if let Err(error) = self.compare_rows(&snapshots, &mut found).await {
+            found.unfinished.push(error.to_string());
+        }
         // Collect the ignored rows of this verification separately.
         let reader = Ledger { ignored: Arc::default(), ..self.clone() };
         let mut conn = snapshots.join().await?;
-        reader.check_signatures(&mut conn).await?;
         let sent = reader.furthest_audit_position(&mut conn).await?;
         if sent > found.seq {
             found.add(Fault::CutTail { ends: found.seq, signed: sent });
+        }
+        if let Err(error) = reader.check_signatures(&mut conn).await {
+            found.unfinished.push(error.to_string());
         }
         for (row, why) in reader.ignored_rows() {
             found.add(Fault::Forged { what: format!("{row}: {why}") });

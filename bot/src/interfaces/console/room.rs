@@ -184,7 +184,7 @@ async fn receive(
     check_rate(app, viewer, text)?;
     let (key, actor, room, event) = (key.to_string(), viewer.actor.clone(), room.clone(), event.clone());
     let arrival = Arrival { key, actor, room, event, reply_to: None, sent_at: None };
-    Ok(app.ledger.receive(&arrival, &app.worker, inbox::LEASE, now).await?)
+    Ok(inbox::receive(app, &arrival, now).await?)
 }
 
 /// Handles an event. Returns the private answer, if there is one.

@@ -122,7 +122,12 @@ async fn connection(
                     gateway.session_start_limit.reset_after,
                 ));
             }
-            Ok(gateway) => gateway.url,
+            Ok(gateway) => match trusted(&gateway.url, discord.api.base()) {
+                Some(url) => url,
+                None => {
+                    return Disconnect::Unreachable(format!("{} is no secure URL of Discord", gateway.url));
+                }
+            },
             Err(error) => return Disconnect::Unreachable(error.to_string()),
         },
     };
@@ -279,7 +284,7 @@ fn identify(token: &str) -> Value {
     } })
 }
 
-/// Checks the URL for resuming, which will receive the bot's token. Returns it only if it is an
+/// Checks the URL of a gateway, which will receive the bot's token. Returns it only if it is an
 /// encrypted URL of Discord, or on the host of the configured API.
 fn trusted(url: &str, api: &str) -> Option<String> {
     let (url, api) = (Url::parse(url).ok()?, Url::parse(api).ok()?);

@@ -17,7 +17,7 @@ use ledger::{Arrival, ClaimedEvent, GatewaySession, Lease};
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 /// The lease that the listening replica holds.
 const LEASE: &str = "discord.gateway";
@@ -37,6 +37,10 @@ const STORE_EVERY: Duration = Duration::from_millis(500);
 /// How long Petrel tries to store a message.
 const RETRY_FOR: Duration = Duration::from_secs(5 * 60);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
+
+/// Limits how many messages this process stores at the same time. Otherwise a burst of messages
+/// would take all connections to the database.
+static STORING: Semaphore = Semaphore::const_new(4);
 
 /// Listens to the gateway whenever this replica holds the lease. Resumes the session of the
 /// previous holder.
@@ -267,7 +271,10 @@ async fn respond(discord: &Discord, id: &str, token: &str, response: &Value) -> 
 async fn on_message(discord: &Discord, written: UserMessage) {
     let (app, started) = (&discord.app, Instant::now());
     loop {
-        let error = match store_message(discord, &written).await {
+        let permit = STORING.acquire().await;
+        let stored = store_message(discord, &written).await;
+        drop(permit);
+        let error = match stored {
             Ok(Some(inbound)) => return inbox::spawn(app, inbound),
             Ok(None) => return,
             Err(error) => error,
@@ -335,7 +342,7 @@ async fn store_message(discord: &Discord, written: &UserMessage) -> anyhow::Resu
     let event = files::event(text.clone(), written.files.clone());
     let sent_at = snowflake::created_at(id);
     let arrival = Arrival { key, actor, room, event, reply_to: None, sent_at };
-    Ok(app.ledger.receive(&arrival, &app.worker, inbox::LEASE, Timestamp::now()).await?)
+    Ok(inbox::receive(app, &arrival, Timestamp::now()).await?)
 }
 
 #[cfg(test)]

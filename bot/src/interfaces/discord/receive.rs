@@ -178,7 +178,7 @@ async fn process(
     let reply_to = Some(DiscordReplyTarget { acknowledged, token }.encode());
     let sent_at = snowflake::created_at(&id);
     let arrival = Arrival { key: format!("discord:{id}"), actor, room, event, reply_to, sent_at };
-    Ok(match app.ledger.receive(&arrival, &app.worker, inbox::LEASE, now).await? {
+    Ok(match inbox::receive(app, &arrival, now).await? {
         None => InteractionOutcome {
             is_repeated: true,
             ..InteractionOutcome::only(repeated(acknowledged, &address))

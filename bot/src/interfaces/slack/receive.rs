@@ -190,9 +190,12 @@ impl Receiver {
 }
 
 async fn store_and_handle(app: App, arrival: Arrival) -> IsStored {
-    match app.ledger.receive(&arrival, &app.worker, inbox::LEASE, Timestamp::now()).await {
+    match inbox::receive(&app, &arrival, Timestamp::now()).await {
         Ok(Some(inbound)) => inbox::spawn(&app, inbound),
-        Ok(None) => tracing::info!(inbox.key = arrival.key, "ignored an event that Slack has repeated"),
+        Ok(None) => tracing::info!(
+            inbox.key = arrival.key,
+            "ignored an event: Slack has repeated it, or a stranger sends too many"
+        ),
         Err(error) => {
             tracing::warn!(inbox.key = arrival.key, %error, "cannot store an event from Slack");
             return IsStored::No;

@@ -58,11 +58,18 @@ pub struct AuditResult {
     pub faults_total: u64,
     /// The first faults, at most [`AuditResult::MAX_LISTED`].
     pub faults: Vec<Fault>,
+    /// The errors of checks that could not finish. These checks may have missed faults.
+    pub unfinished: Vec<String>,
 }
 
 impl AuditResult {
     /// Maximum length of the lists `unsealed` and `faults`.
     pub const MAX_LISTED: usize = 1_000;
+
+    /// Whether all checks have finished without a fault.
+    pub fn is_intact(&self) -> bool {
+        self.faults_total == 0 && self.unfinished.is_empty()
+    }
 
     pub(super) fn add(&mut self, fault: Fault) {
         self.faults_total += 1;

@@ -16,11 +16,15 @@ use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use sqlx::PgConnection;
+use uuid::Uuid;
 
 const COMPARE: &str = "compare requests with the audit log";
 /// Maximum total size of one request's audit entries about votes and states. Only forged entries
 /// reach it.
 const MAX_ENTRIES_BYTES: i64 = 16 << 20;
+/// Maximum total size of a request with its votes, answers, runs and steps. Only forged rows reach
+/// it. Their JSON can be six times as large, and Postgres refuses values above 1 GB.
+const MAX_ROWS_BYTES: i64 = 128 << 20;
 
 /// A run, and the signed approval that it needs to start.
 #[derive(Deserialize)]
@@ -111,6 +115,26 @@ async fn signed_since(conn: &mut PgConnection) -> Result<Timestamp> {
     query.fetch_one(conn).await.map(timestamp).map_err(sql(COMPARE))
 }
 
+/// Adds a fault for each request whose rows are too large to compare. Returns their ids.
+async fn find_oversized_requests(conn: &mut PgConnection, found: &mut AuditResult) -> Result<Vec<Uuid>> {
+    let query = sqlx::query_scalar!(
+        r#"select request as "request!" from (
+               select id as request, octet_length(r::text) as bytes from request r
+               union all select request, octet_length(v::text) from vote v
+               union all select request, octet_length(a::text) from answer a
+               union all select request, octet_length(u::text) from run u
+               union all select u.request, octet_length(s::text) from run u join step s on s.run = u.id) sizes
+           group by request having sum(bytes) > $1::bigint"#,
+        MAX_ROWS_BYTES
+    );
+    let ids = query.fetch_all(conn).await.map_err(sql(COMPARE))?;
+    for id in &ids {
+        let what = "its rows are too large to compare".into();
+        found.add(Fault::Unexplained { request: RequestId(*id), what });
+    }
+    Ok(ids)
+}
+
 impl Ledger {
     /// Adds a fault for each request whose signature is invalid or whose state does not match the
     /// log. Does the same for votes, answers, runs and steps.
@@ -122,6 +146,7 @@ impl Ledger {
     ) -> Result<()> {
         let mut conn = snapshots.join().await?;
         let signed_since = signed_since(&mut conn).await?;
+        let oversized = find_oversized_requests(&mut conn, found).await?;
         let mut too_old = 0;
         let mut requests = sqlx::query!(
             r#"select r.id, row_to_json(r)::text as "request!",
@@ -141,8 +166,9 @@ impl Ledger {
                         where e.request = r.id
                             and (e.kind in ('vote.approved', 'vote.denied', 'run.answered', 'request.expired', 'request.forged')
                                 or (e.kind ~ '^(request|vote|run)[.]' and position('"state"' in e.body::text) > 0))) sized) as "entries?"
-               from request r order by r.id"#,
-            MAX_ENTRIES_BYTES
+               from request r where r.id <> all ($2) order by r.id"#,
+            MAX_ENTRIES_BYTES,
+            &oversized
         )
         .fetch(&mut conn);
         while let Some(row) = requests.try_next().await.map_err(sql(COMPARE))? {

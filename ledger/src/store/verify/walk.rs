@@ -95,6 +95,7 @@ impl ChainVerifier {
                 unsealed_total: 0,
                 unsealed: Vec::new(),
                 old_unsigned: 0,
+                unfinished: Vec::new(),
                 faults_total: 0,
                 faults: Vec::new(),
             },

@@ -181,10 +181,7 @@ async fn verify(server: &PrivatePostgres) -> Result<()> {
         let begun = Instant::now();
         let found = ledger.verify(&[], &[], |_, _| {}).await?;
         rates.push(VERIFIED as f64 / begun.elapsed().as_secs_f64());
-        ensure!(
-            found.entries == VERIFIED && found.faults_total == 0 && found.unsealed_total == 0,
-            "{found:?}"
-        );
+        ensure!(found.entries == VERIFIED && found.is_intact() && found.unsealed_total == 0, "{found:?}");
     }
     row("verify 1,000,000 entries", format!("{:.0} /s", median(&mut rates)), ">= 300000 /s");
     Ok(())

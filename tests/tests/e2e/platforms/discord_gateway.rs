@@ -2,6 +2,7 @@
 //!
 //! A client identifies once per session, so `identifies()` counts the sessions.
 
+use super::slack_sockets::InboxLock;
 use super::{assert_answers, over_connections, start_environment, text_option};
 use serde_json::json;
 use std::time::Duration;
@@ -33,6 +34,20 @@ async fn after_a_kill_discords_session_is_resumed_and_missed_commands_run_once()
     let calls = env.discord().calls();
     let registrations = calls.iter().filter(|call| call.name.starts_with("PUT /applications"));
     assert_eq!(registrations.count(), 1, "all replicas together registered the commands once");
+}
+
+#[tokio::test]
+async fn a_burst_of_messages_takes_only_four_connections_to_the_database() {
+    let env = start_environment(over_connections()).await;
+    let (discord, lock) = (env.discord(), InboxLock::acquire(&env).await);
+    for _ in 0..20 {
+        discord.mention(&account("ann"), &channel_id("ops"), "whoami").await;
+    }
+    lock.wait_for_blocked_commands(4).await;
+    // Give the other messages time to take a connection, too.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    lock.wait_for_blocked_commands(4).await;
+    lock.release().await;
 }
 
 async fn assert_a_missed_command_runs_once(env: &mut Environment) {

@@ -79,7 +79,7 @@ impl InboxLock {
         InboxLock { database, transaction }
     }
 
-    async fn wait_for_blocked_commands(&self, expected: i64) {
+    pub async fn wait_for_blocked_commands(&self, expected: i64) {
         const COUNT_BLOCKED: &str = "
             select count(*) from pg_stat_activity
             where datname = current_database()
