@@ -8,7 +8,7 @@ use super::{change::undo_patch, draft::unblock, loss, manifest, prelude::*, temp
 use crate::cluster::{
     CONFIG_MAPS, CRON_JOBS, ClusterError, JOBS, RbacResource, SERVICES, WriteMode, normalize_target,
 };
-use crate::objects::{configured, diff, diff_new, listed, node_access, text};
+use crate::objects::{configured, diff, diff_new, listed, node_access, text, would_adopt};
 use crate::policy::{Access, Scope};
 use futures::future::try_join_all;
 use ledger::{Flow, Target, UndoWhen};
@@ -159,14 +159,17 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     steps.extend(unblock(&verify.conditions));
     undo.reverse();
     // Restore settings before workloads. Otherwise the restored pods start with the new settings.
-    undo.sort_by_key(|step| !restores_settings(step) && !deletes_limits(step));
+    undo.sort_by_key(|step| !restores_settings(step));
     blast.notes.extend(new_autoscaler_warnings(&changes));
     let new = changes.iter().filter(|change| change.creates()).count();
-    let warnings: Vec<String> = changes
+    let mut warnings: Vec<String> = changes
         .iter()
         .filter(|change| !change.creates())
         .filter_map(|change| hidden_command_warning(&change.object, &change.before, &change.after))
         .collect();
+    for change in &changes {
+        warnings.extend(adoption_warning(&context, change).await?);
+    }
     let is_high = blast.approval_reason.is_some() || !warnings.is_empty() || changes.iter().any(is_high_risk);
     let risk = if is_high { Risk::High } else { Risk::Medium };
     blast.notes.extend(changes.iter().flat_map(new_privileges).chain(warnings));
@@ -205,15 +208,30 @@ async fn ensure_none_is_being_applied(context: &PlanContext<'_>) -> Result<()> {
     }
 }
 
-/// Returns true if an undo step restores an object that shapes new pods.
+/// Returns true if an undo step restores an object that shapes new pods, or deletes new limits.
 pub(crate) fn restores_settings(step: &Step) -> bool {
-    let kinds = ["ConfigMap", "Secret", "ServiceAccount", "LimitRange", "Namespace"];
-    matches!(step, Step::Patch { object, .. } if kinds.contains(&object.kind.as_str()))
+    let kinds: &[&str] = match step {
+        Step::Patch { .. } => &["ConfigMap", "Secret", "ServiceAccount", "LimitRange", "Namespace"],
+        _ => &["LimitRange", "ResourceQuota"],
+    };
+    step.object().is_some_and(|object| kinds.contains(&object.kind.as_str()))
 }
 
-/// Returns true if an undo step deletes a new object that could change or refuse restored pods.
-fn deletes_limits(step: &Step) -> bool {
-    matches!(step, Step::Delete { object, .. } if ["LimitRange", "ResourceQuota"].contains(&object.kind.as_str()))
+/// Returns a warning if a new workload would adopt existing pods. The undo keeps such a workload.
+async fn adoption_warning(context: &PlanContext<'_>, change: &ObjectChange) -> Result<Option<String>> {
+    if !change.creates() || !WORKLOADS.contains(&change.object.kind.as_str()) {
+        return Ok(None);
+    }
+    let name = label(&change.object, Some(&context.target.name));
+    match would_adopt(context.cluster, &change.after).await {
+        Ok(adopts) => Ok(adopts.then(|| {
+            format!("{name} takes over existing pods or revisions. It can replace these pods, and Petrel cannot undo that")
+        })),
+        Err(ClusterError::Forbidden { .. }) => {
+            Ok(Some(format!("Petrel may not check whether {name} takes over existing pods")))
+        }
+        Err(error) => Err(error.into()),
+    }
 }
 
 fn is_high_risk(change: &ObjectChange) -> bool {

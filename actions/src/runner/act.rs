@@ -1,6 +1,7 @@
 //! Executes the steps of a plan from top to bottom.
 //! The stored record of each step decides what happens, so another worker can continue.
 
+use super::comparison::object_name;
 use super::effect::ChangeEvidence;
 use super::for_each::{item_failed, may_fail};
 use super::question::DECISION_TIMEOUT;
@@ -196,6 +197,10 @@ impl Attempt<'_> {
                     return Ok(StepResult::Cancelled(by));
                 }
                 if let Some(why) = why_unusable(step, seen.as_ref()) {
+                    return self.give_up(index, why).await;
+                }
+                if seen.as_ref().is_some_and(|seen| self.overwrites_newer_value(step, seen)) {
+                    let why = format!("somebody has changed {} since the run began", object_name(step));
                     return self.give_up(index, why).await;
                 }
                 seen

@@ -1,16 +1,17 @@
 //! Compares an object with the state in which this run left it, to detect changes by others (G7).
 
-use super::attempt::{Attempt, ObjectState};
+use super::attempt::{Attempt, ObjectState, backoff};
 use super::condition::{self, ConditionState, LastWrites};
 use super::effect::{self, Intent, StepOutcome};
 use super::lease::Result;
 use super::step::UNSCALED;
 use super::written::WrittenValues;
 use crate::gitops;
-use crate::objects::WORKLOADS;
+use crate::objects::{WORKLOADS, has_adopted};
 use jiff::Timestamp;
 use ledger::{Condition, ObjectRef, PatchKind, Phase, Step, StepRecord, StepState};
 use serde_json::{Value, json};
+use tokio::time::Instant;
 
 /// Whether an undo step may restore its object.
 pub(super) enum RestoreCheck {
@@ -20,7 +21,7 @@ pub(super) enum RestoreCheck {
     /// Somebody else has already done what the undo step does.
     Restored,
     NotChangedByRun,
-    /// The undo step would delete a bound volume or volume claim, which may contain data.
+    /// The undo step would delete an object that may contain data, such as a bound volume.
     MayHaveData,
     /// The object must not be restored, for this reason.
     Changed(String),
@@ -70,11 +71,42 @@ impl Attempt<'_> {
         }
         Ok(match self.compare_with_run(undo, object, &seen) {
             ObjectComparison::NotChangedByRun => RestoreCheck::NotChangedByRun,
-            // Only `apply` keeps bound volumes. Runbooks can create claims for temporary use.
-            _ if self.applies_file() && deletes_bound_volume(undo, &seen) => RestoreCheck::MayHaveData,
+            // Only `apply` keeps such objects. Runbooks can create them for temporary use.
+            _ if self.applies_file() && may_delete_data(undo, &seen) => RestoreCheck::MayHaveData,
+            ObjectComparison::AsLeftByRun
+                if self.applies_file() && matches!(undo, Step::Delete { .. }) && is_workload(object) =>
+            {
+                Box::pin(self.check_new_workload(&name, seen)).await?
+            }
             ObjectComparison::AsLeftByRun => RestoreCheck::AsLeftByRun(seen),
             ObjectComparison::ChangedByOthers => changed_by_others(&name),
         })
+    }
+
+    /// Checks that the deletion of a new workload would not stop pods that it has adopted.
+    async fn check_new_workload(&self, name: &str, seen: Value) -> Result<RestoreCheck> {
+        let (began, mut backoff) = (Instant::now(), backoff());
+        loop {
+            let why = match has_adopted(&self.cluster, &seen).await {
+                Ok(false) => return Ok(RestoreCheck::AsLeftByRun(seen)),
+                Ok(true) => format!("{name} has taken over existing pods, and its deletion would stop them"),
+                Err(error) if self.may_retry(&error, began) && began.elapsed() < self.cluster_timeout() => {
+                    self.lease.pause(backoff.next()).await?;
+                    continue;
+                }
+                Err(error) => format!("{name} may have taken over existing pods ({error})"),
+            };
+            return Ok(RestoreCheck::Stuck(why));
+        }
+    }
+
+    /// Returns true if `step` applies a manifest over a value that somebody has changed since the
+    /// plan was checked. The undo would then restore an outdated value.
+    pub fn overwrites_newer_value(&self, step: &Step, seen: &Value) -> bool {
+        let Step::Patch { object, kind: PatchKind::Apply, .. } = step else { return false };
+        let undo = self.plan().undo.iter().find(|undo| undo.object().is_some_and(|one| one.is_same(object)));
+        let old = undo.filter(|_| self.applies_file()).and_then(|undo| WrittenValues::of(undo, seen));
+        WrittenValues::of(step, seen).zip(old).is_some_and(|(new, old)| new.differ_from_both(&old))
     }
 
     /// Checks whether a temporary change may be undone. Compares only the values that Petrel wrote,
@@ -308,10 +340,12 @@ fn is_workload(object: &ObjectRef) -> bool {
     WORKLOADS.contains(&object.kind.as_str())
 }
 
-/// Returns true if a step deletes a volume claim that has a volume, or a volume that has a claim.
-fn deletes_bound_volume(step: &Step, seen: &Value) -> bool {
+/// Returns true if a step deletes a volume claim that has a volume, a volume that has a claim, or an
+/// object whose deletion also deletes the objects of others.
+fn may_delete_data(step: &Step, seen: &Value) -> bool {
     let Step::Delete { object, .. } = step else { return false };
     match object.kind.as_str() {
+        "Namespace" | "CustomResourceDefinition" => true,
         "PersistentVolumeClaim" => seen["spec"]["volumeName"].is_string(),
         "PersistentVolume" => seen["spec"]["claimRef"]["uid"].is_string(),
         _ => false,

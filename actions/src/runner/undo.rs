@@ -43,7 +43,7 @@ struct UndoResults {
     remaining: Vec<ObjectRef>,
     /// The names of new objects that Petrel keeps, because a remaining object may need them.
     kept_as_needed: Vec<String>,
-    /// The names of new volumes and volume claims that Petrel keeps, because they may contain data.
+    /// The names of new objects that Petrel keeps, because they may contain data.
     kept_for_data: Vec<String>,
     /// The steps that people must decide about.
     undecided: Vec<UnresolvedRunStep>,
@@ -290,19 +290,14 @@ impl UndoResults {
         }
     }
 
-    /// Returns true if a step deletes an object that a remaining one may need. Each object needs its
-    /// namespace, and a workload may need any object of its file. Workloads are undone before
-    /// other objects are deleted.
+    /// Returns true if a step deletes an object that a remaining one may need. A workload may
+    /// need any object of its file, so workloads are undone before most other objects are deleted.
     fn deletes_needed_object(&self, step: &Step) -> bool {
-        let Step::Delete { object, .. } = step else { return false };
-        self.remaining.iter().any(|remaining| {
-            runs_pods(remaining)
-                || (object.kind == "Namespace" && remaining.namespace.as_ref() == Some(&object.name))
-        })
+        matches!(step, Step::Delete { .. }) && self.remaining.iter().any(runs_pods)
     }
 
     /// Returns a warning if settings were restored, but a changed workload remains. Its next pods
-    /// may need a key that no longer exists.
+    /// may need a key or a default that no longer exists.
     fn restored_settings_warning(&self) -> Option<String> {
         let workloads = self.remaining.iter().filter(|object| runs_pods(object));
         let workloads: Vec<String> =
@@ -311,13 +306,13 @@ impl UndoResults {
             self.done.iter().filter(|step| restores_settings(step)).map(object_name).collect();
         (!workloads.is_empty() && !settings.is_empty()).then(|| {
             let (workloads, settings) = (listed(&workloads, " and "), listed(&settings, " and "));
-            format!("Check that {workloads} can run with the restored {settings}")
+            format!("Check that {workloads} can still run after the undo of {settings}")
         })
     }
 
     /// Returns the sentences that name the new objects that Petrel keeps on purpose.
     fn kept(&self) -> Vec<String> {
-        let data = messages::kept(&self.kept_for_data, "because deleting a bound volume can lose data");
+        let data = messages::kept(&self.kept_for_data, "because a deletion could lose data");
         let needed = messages::kept(&self.kept_as_needed, "which the remaining objects may need");
         data.into_iter().chain(needed).collect()
     }
@@ -355,22 +350,4 @@ fn rollout_conditions(undone: &[Step]) -> Vec<Condition> {
             [Condition::RolloutComplete { object: object.clone() }, Condition::NotCrashLooping { object }]
         })
         .collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn delete(kind: &str, namespace: Option<&str>, name: &str) -> Step {
-        Step::Delete { object: ObjectRef::new("v1", kind, namespace, name), grace_period_seconds: None }
-    }
-
-    #[test]
-    fn the_namespace_of_a_kept_volume_claim_is_not_deleted() {
-        let mut results = UndoResults::default();
-        results.add(0, &delete("PersistentVolumeClaim", Some("shop"), "data"), UndoStepResult::MayHaveData);
-        assert!(results.deletes_needed_object(&delete("Namespace", None, "shop")));
-        assert!(!results.deletes_needed_object(&delete("Namespace", None, "tools")));
-        assert!(!results.deletes_needed_object(&delete("ConfigMap", Some("shop"), "settings")));
-    }
 }

@@ -18,7 +18,7 @@ pub(super) enum UndoStepResult {
     Needless(String),
     /// There is nothing to restore, because the object no longer exists.
     Gone,
-    /// Petrel keeps the new volume or volume claim, because it may contain data.
+    /// Petrel keeps the new object, because it may contain data.
     MayHaveData,
     Refused(String),
     /// Somebody else has changed the object since.

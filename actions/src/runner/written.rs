@@ -84,9 +84,17 @@ impl WrittenValues {
 
     /// Returns true if the object still has a value of this patch that `undo` would change.
     pub fn remain_in_part(&self, undo: &WrittenValues) -> bool {
-        self.0.iter().filter(|field| field.is_same).any(|ours| {
-            undo.different().any(|old| is_within(&ours.path, &old.path) || is_within(&old.path, &ours.path))
-        })
+        self.0.iter().filter(|field| field.is_same).any(|ours| undo.differ_at(&ours.path))
+    }
+
+    /// Returns true if a field of the object has neither the value of this patch nor that of `undo`.
+    pub fn differ_from_both(&self, undo: &WrittenValues) -> bool {
+        self.different().any(|ours| undo.differ_at(&ours.path))
+    }
+
+    /// Returns true if a value at, above or below `path` differs from the patch.
+    fn differ_at(&self, path: &str) -> bool {
+        self.different().any(|field| is_within(path, &field.path) || is_within(&field.path, path))
     }
 
     fn different(&self) -> impl Iterator<Item = &WrittenField> {

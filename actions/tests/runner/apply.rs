@@ -10,7 +10,7 @@ use ledger::{Ask, MaskedPlan, RequestId, RequestOrigin, RequestState, Risk, Targ
 use serde_json::{Value, json};
 
 /// Submits a request of ann to apply a file with these objects.
-async fn apply(env: &Environment, objects: &[Value]) -> SubmitOutcome {
+pub async fn apply(env: &Environment, objects: &[Value]) -> SubmitOutcome {
     let file = objects.iter().map(Value::to_string).collect::<Vec<_>>().join("\n---\n");
     let ask = Ask {
         room: None,
@@ -24,24 +24,24 @@ async fn apply(env: &Environment, objects: &[Value]) -> SubmitOutcome {
     env.gate().submit(ask, &RequestOrigin::Other, Timestamp::now()).await.expect("an answer")
 }
 
-async fn applied(env: &Environment, objects: &[Value]) -> (RequestId, RequestState, String) {
+pub async fn applied(env: &Environment, objects: &[Value]) -> (RequestId, RequestState, String) {
     let SubmitOutcome::Request { request, .. } = apply(env, objects).await else { panic!("no request") };
     let (state, note) = env.end(request.id).await;
     (request.id, state, note)
 }
 
 /// Applies a file whose pods do not become ready at once, and waits for the verification.
-async fn verifying(env: &Environment, objects: &[Value]) -> RequestId {
+pub async fn verifying(env: &Environment, objects: &[Value]) -> RequestId {
     let SubmitOutcome::Request { request, .. } = apply(env, objects).await else { panic!("no request") };
     env.until(request.id, &[RequestState::Verifying]).await;
     request.id
 }
 
-fn settings(data: Value) -> Value {
+pub fn settings(data: Value) -> Value {
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "settings"}, "data": data})
 }
 
-fn data(env: &Environment) -> Option<Value> {
+pub fn data(env: &Environment) -> Option<Value> {
     Some(env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "settings")?["data"].clone())
 }
 
@@ -265,55 +265,6 @@ async fn another_image_in_a_cron_job_is_a_high_risk() {
 }
 
 #[tokio::test]
-async fn if_a_rollout_fails_new_objects_are_deleted_and_others_are_restored() {
-    let env = Environment::new("runner_apply_undo").await;
-    env.deployment("checkout", 1).await;
-    let _runner = env.runner("w1").await;
-    let objects = [settings(json!({"LOG_LEVEL": "info"})), deployment("checkout", 1, "crash")];
-    let (_, state, note) = applied(&env, &objects).await;
-    assert_eq!(state, RequestState::RolledBack, "{note}");
-    assert_eq!((data(&env), env.image("checkout").as_str()), (None, "shop/app:1"));
-}
-
-#[tokio::test]
-async fn a_file_fails_if_somebody_repairs_its_workload_and_its_new_objects_stay() {
-    let env = Environment::new("runner_apply_repaired").await;
-    env.deployment("checkout", 1).await;
-    let _runner = env.runner("w1").await;
-    // The first file changes a Deployment, and the second one creates one.
-    for name in ["checkout", "web"] {
-        let objects = [settings(json!({"LOG_LEVEL": "info"})), deployment(name, 1, "crash")];
-        let id = verifying(&env, &objects).await;
-        let mut repaired = env.get("Deployment", name).expect("it");
-        repaired["spec"]["template"]["spec"]["containers"][0]["image"] = json!("shop/app:1");
-        env.practice.apply(repaired);
-        let note = env.ends(id, RequestState::Failed).await;
-        assert!(note.contains("Petrel kept ConfigMap settings"), "{note}");
-        assert_eq!(env.image(name), "shop/app:1");
-        assert!(env.practice.delete("v1", "ConfigMap", Some(NAMESPACE), "settings"));
-    }
-}
-
-#[tokio::test]
-async fn an_undo_deletes_a_new_workload_that_was_autoscaled_and_keeps_a_bound_claim() {
-    let env = Environment::new("runner_apply_controllers").await;
-    let _runner = env.runner("w1").await;
-    let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
-    let kind = "PersistentVolumeClaim";
-    let claim = json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": "data"}, "spec": spec});
-    let id = verifying(&env, &[claim, deployment("web", 1, "crash")]).await;
-    let deployments: Api<Deployment> = Api::namespaced(env.client().await, NAMESPACE);
-    let scale = Patch::Merge(json!({"spec": {"replicas": 2}}));
-    let autoscaler =
-        PatchParams { field_manager: Some("kube-controller-manager".into()), ..PatchParams::default() };
-    deployments.patch_scale("web", &autoscaler, &scale).await.expect("scaled");
-    let note = env.ends(id, RequestState::RolledBack).await;
-    assert!(note.contains("Undone. Petrel kept PersistentVolumeClaim data, because"), "{note}");
-    assert_eq!(env.get("Deployment", "web"), None);
-    assert!(env.practice.get("v1", kind, Some(NAMESPACE), "data").is_some());
-}
-
-#[tokio::test]
 async fn a_file_that_the_cluster_refuses_changes_nothing() {
     let env = Environment::new("runner_apply_refused").await;
     let mut wrong = deployment("web", 1, "shop/app:1");
@@ -423,28 +374,9 @@ async fn a_new_reader_of_a_config_map_changes_the_plan() {
 }
 
 /// Returns the plan for a file, without running it.
-async fn planned(env: &Environment, objects: &[Value]) -> MaskedPlan {
+pub async fn planned(env: &Environment, objects: &[Value]) -> MaskedPlan {
     let SubmitOutcome::Request { request, .. } = apply(env, objects).await else { panic!("no request") };
     request.plan
-}
-
-#[tokio::test]
-async fn an_undo_restores_settings_before_the_workload_that_reads_them() {
-    let env = Environment::new("runner_apply_order").await;
-    // Use an administrator, because the generated roles cannot create LimitRanges.
-    env.admin();
-    let env = env.configured(|config| config.kubeconfig.as_mut().expect("a file").set_file_name("admin"));
-    let _runner = env.runner("w1").await;
-    applied(&env, &[settings(json!({"A": "1"})), deployment("web", 1, "shop/app:1")]).await;
-    let limits = json!({
-        "apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "small"},
-        "spec": {"limits": [{"type": "Container", "default": {"memory": "8Mi"}}]},
-    });
-    let broken = [settings(json!({"A": "2"})), limits, deployment("web", 1, "shop/app:crash")];
-    let plan = planned(&env, &broken).await;
-    let kinds: Vec<&str> =
-        plan.undo.iter().map(|step| step.for_display().object().unwrap().kind.as_str()).collect();
-    assert_eq!(kinds, ["LimitRange", "ConfigMap", "Deployment"]);
 }
 
 #[tokio::test]
@@ -484,20 +416,4 @@ async fn a_plan_warns_of_a_limit_range_and_of_the_replicas_of_a_new_autoscaler()
     assert_eq!(notes.matches("LimitRange small will refuse the new pods").count(), 2, "{notes}");
     assert!(notes.contains("an undo deletes the HPA web, but keeps the replicas"), "{notes}");
     assert!(!notes.contains("the HPA new"), "{notes}");
-}
-
-#[tokio::test]
-async fn an_undo_warns_if_a_workload_stays_and_its_settings_are_restored() {
-    let env = Environment::new("runner_apply_stays").await;
-    let _runner = env.runner("w1").await;
-    applied(&env, &[settings(json!({"A": "1"})), deployment("web", 1, "shop/app:1")]).await;
-    let id = verifying(&env, &[settings(json!({"A": "1", "B": "2"})), deployment("web", 1, "crash")]).await;
-    let mut repaired = env.get("Deployment", "web").expect("it");
-    repaired["spec"]["template"]["spec"]["containers"][0]["image"] = json!("shop/app:3");
-    env.practice.apply(repaired);
-    let note = env.ends(id, RequestState::Failed).await;
-    assert!(
-        note.contains("Check that Deployment web can run with the restored ConfigMap settings"),
-        "{note}"
-    );
 }

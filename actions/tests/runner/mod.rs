@@ -3,6 +3,7 @@
 
 mod act;
 mod apply;
+mod apply_undo;
 mod approvals;
 mod cancel;
 mod chart_sources;

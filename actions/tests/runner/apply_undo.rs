@@ -1,0 +1,154 @@
+//! Tests the undo of `apply`.
+
+use super::apply::{applied, apply, data, planned, settings, verifying};
+use super::environment::{Environment, NAMESPACE, deployment, eventually};
+use actions::gate::SubmitOutcome;
+use k8s_openapi::api::apps::v1::Deployment;
+use kube::api::{Api, Patch, PatchParams};
+use ledger::{RequestState, Risk};
+use serde_json::json;
+use std::time::Duration;
+
+/// Makes Petrel an administrator, because the generated roles can create only common kinds.
+async fn with_all_rights(name: &str) -> Environment {
+    let env = Environment::new(name).await;
+    env.admin();
+    env.configured(|config| config.kubeconfig.as_mut().expect("a file").set_file_name("admin"))
+}
+
+#[tokio::test]
+async fn if_a_rollout_fails_new_objects_are_deleted_and_others_are_restored() {
+    let env = Environment::new("runner_apply_undo").await;
+    env.deployment("checkout", 1).await;
+    let _runner = env.runner("w1").await;
+    let objects = [settings(json!({"LOG_LEVEL": "info"})), deployment("checkout", 1, "crash")];
+    let (_, state, note) = applied(&env, &objects).await;
+    assert_eq!(state, RequestState::RolledBack, "{note}");
+    assert_eq!((data(&env), env.image("checkout").as_str()), (None, "shop/app:1"));
+}
+
+#[tokio::test]
+async fn a_file_fails_if_somebody_repairs_its_workload_and_its_new_objects_stay() {
+    let env = Environment::new("runner_apply_repaired").await;
+    env.deployment("checkout", 1).await;
+    let _runner = env.runner("w1").await;
+    // The first file changes a Deployment, and the second one creates one.
+    for name in ["checkout", "web"] {
+        let objects = [settings(json!({"LOG_LEVEL": "info"})), deployment(name, 1, "crash")];
+        let id = verifying(&env, &objects).await;
+        let mut repaired = env.get("Deployment", name).expect("it");
+        repaired["spec"]["template"]["spec"]["containers"][0]["image"] = json!("shop/app:1");
+        env.practice.apply(repaired);
+        let note = env.ends(id, RequestState::Failed).await;
+        assert!(note.contains("Petrel kept ConfigMap settings"), "{note}");
+        assert_eq!(env.image(name), "shop/app:1");
+        assert!(env.practice.delete("v1", "ConfigMap", Some(NAMESPACE), "settings"));
+    }
+}
+
+#[tokio::test]
+async fn an_undo_deletes_a_new_workload_that_was_autoscaled_and_keeps_a_bound_claim() {
+    let env = Environment::new("runner_apply_controllers").await;
+    let _runner = env.runner("w1").await;
+    let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    let kind = "PersistentVolumeClaim";
+    let claim = json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": "data"}, "spec": spec});
+    let id = verifying(&env, &[claim, deployment("web", 1, "crash")]).await;
+    let deployments: Api<Deployment> = Api::namespaced(env.client().await, NAMESPACE);
+    let scale = Patch::Merge(json!({"spec": {"replicas": 2}}));
+    let autoscaler =
+        PatchParams { field_manager: Some("kube-controller-manager".into()), ..PatchParams::default() };
+    deployments.patch_scale("web", &autoscaler, &scale).await.expect("scaled");
+    let note = env.ends(id, RequestState::RolledBack).await;
+    assert!(note.contains("Undone. Petrel kept PersistentVolumeClaim data, because"), "{note}");
+    assert_eq!(env.get("Deployment", "web"), None);
+    assert!(env.practice.get("v1", kind, Some(NAMESPACE), "data").is_some());
+}
+
+#[tokio::test]
+async fn an_undo_restores_settings_before_the_workload_that_reads_them() {
+    let env = with_all_rights("runner_apply_order").await;
+    let _runner = env.runner("w1").await;
+    applied(&env, &[settings(json!({"A": "1"})), deployment("web", 1, "shop/app:1")]).await;
+    let limits = json!({
+        "apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "small"},
+        "spec": {"limits": [{"type": "Container", "default": {"memory": "8Mi"}}]},
+    });
+    let broken = [settings(json!({"A": "2"})), limits, deployment("web", 1, "shop/app:crash")];
+    let plan = planned(&env, &broken).await;
+    let kinds: Vec<&str> =
+        plan.undo.iter().map(|step| step.for_display().object().unwrap().kind.as_str()).collect();
+    assert_eq!(kinds, ["LimitRange", "ConfigMap", "Deployment"]);
+}
+
+#[tokio::test]
+async fn an_undo_warns_if_a_workload_stays_and_its_settings_are_restored() {
+    let env = Environment::new("runner_apply_stays").await;
+    let _runner = env.runner("w1").await;
+    applied(&env, &[settings(json!({"A": "1"})), deployment("web", 1, "shop/app:1")]).await;
+    let id = verifying(&env, &[settings(json!({"A": "1", "B": "2"})), deployment("web", 1, "crash")]).await;
+    let mut repaired = env.get("Deployment", "web").expect("it");
+    repaired["spec"]["template"]["spec"]["containers"][0]["image"] = json!("shop/app:3");
+    env.practice.apply(repaired);
+    let note = env.ends(id, RequestState::Failed).await;
+    assert!(
+        note.contains("Check that Deployment web can still run after the undo of ConfigMap settings"),
+        "{note}"
+    );
+}
+
+#[tokio::test]
+async fn an_undo_keeps_a_new_namespace() {
+    let env = with_all_rights("runner_apply_namespace").await;
+    let _runner = env.runner("w1").await;
+    let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "new"}});
+    let (_, state, note) = applied(&env, &[namespace, deployment("web", 1, "crash")]).await;
+    assert_eq!(state, RequestState::RolledBack, "{note}");
+    assert!(note.contains("Petrel kept Namespace new, because a deletion could lose data"), "{note}");
+    let kept = env.practice.get("v1", "Namespace", None, "new").expect("the namespace");
+    assert!(kept["metadata"]["deletionTimestamp"].is_null());
+}
+
+#[tokio::test]
+async fn an_undo_keeps_a_new_workload_that_has_adopted_older_pods() {
+    let env = Environment::new("runner_apply_adopted").await;
+    let _runner = env.runner("w1").await;
+    let mut orphan = deployment("web", 1, "shop/app:1");
+    (orphan["kind"], orphan["metadata"]["name"]) = (json!("ReplicaSet"), json!("web-old"));
+    env.practice.apply(orphan);
+    // Creation times have whole seconds, and Petrel ignores a difference of one.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    // Delay the run, so that the test can adopt the ReplicaSet before the undo.
+    env.practice.faults().latency(Duration::from_millis(100));
+    let id = verifying(&env, &[deployment("web", 1, "crash")]).await;
+    let uid = env.get("Deployment", "web").expect("it")["metadata"]["uid"].take();
+    let mut adopted = env.get("ReplicaSet", "web-old").expect("it");
+    adopted["metadata"]["ownerReferences"] = json!([{"apiVersion": "apps/v1", "kind": "Deployment", "name": "web", "uid": uid, "controller": true}]);
+    env.practice.apply(adopted);
+    env.practice.faults().clear();
+
+    let note = env.ends(id, RequestState::Unknown).await;
+    assert!(note.contains("Deployment web has taken over existing pods"), "{note}");
+    assert!(env.get("Deployment", "web").is_some());
+    let plan = env.view(id).await.request.plan;
+    assert!(plan.blast.notes.iter().any(|note| note.contains("takes over existing pods")), "{plan:?}");
+    assert_eq!(plan.risk, Risk::High);
+}
+
+#[tokio::test]
+async fn a_later_object_of_a_file_does_not_overwrite_a_newer_value() {
+    let env = Environment::new("runner_apply_hotfix").await;
+    env.deployment("web", 1).await;
+    let objects = [settings(json!({"A": "1"})), deployment("web", 1, "shop/app:2")];
+    let SubmitOutcome::Request { request, .. } = apply(&env, &objects).await else { panic!("no request") };
+    // Delay the run, so that the test can change the Deployment between the two steps.
+    env.practice.faults().latency(Duration::from_millis(500));
+    let _runner = env.runner("w1").await;
+    eventually("the first step", || async { data(&env).is_some() }).await;
+    env.practice.apply(deployment("web", 1, "shop/app:9"));
+    env.practice.faults().clear();
+
+    let note = env.ends(request.id, RequestState::RolledBack).await;
+    assert!(note.contains("somebody has changed Deployment web since the run began"), "{note}");
+    assert_eq!((data(&env), env.image("web").as_str()), (None, "shop/app:9"));
+}
