@@ -6,13 +6,11 @@ use super::messages;
 use super::worker::Runner;
 use crate::cluster::{Cluster, ClusterError};
 use crate::{catalogue, identity};
-use jiff::{SignedDuration, Timestamp};
-use ledger::{
-    Actor, Claim, Phase, Plan, Request, RunOutcome, Step, StepRecord, StepState, UndoCause, UndoWhen,
-    action_name,
-};
+use jiff::SignedDuration;
+use ledger::{Actor, Claim, Plan, Request, RunOutcome, Step, StepRecord, UndoCause, UndoWhen, action_name};
 use serde_json::Value;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -39,6 +37,8 @@ pub(super) struct Attempt<'a> {
     /// True if verification gave up because the cluster did not respond. The change may be good, so
     /// the undo does not wait for the cluster to return.
     pub has_lost_cluster: AtomicBool,
+    /// When a call last failed with a transient error, for example in an outage.
+    pub last_transient_error: Mutex<Option<Instant>>,
     /// True while the run has stored Kubernetes warnings, from this worker or an earlier one.
     pub has_warnings: AtomicBool,
 }
@@ -106,18 +106,15 @@ impl<'a> Attempt<'a> {
     /// A token rotation can cause such refusals.
     pub fn may_retry(&self, error: &ClusterError, began: Instant) -> bool {
         let is_refusal = matches!(error, ClusterError::Forbidden { .. } | ClusterError::Invalid { .. });
-        // Include the time that earlier workers spent on the undo step. Otherwise each restart
-        // would delay the report that the undo has failed.
-        let waited = began.elapsed().max(self.pending_undo_step_age().unwrap_or_default());
-        is_transient(error)
-            || (is_refusal && self.must_undo() && waited < self.runner.config.retry_refused_undo)
-    }
-
-    /// Returns the time since the start of the undo step that has not ended, if there is one.
-    fn pending_undo_step_age(&self) -> Option<Duration> {
-        let mut undo_records = self.records.iter().filter(|record| record.phase == Phase::Undo);
-        let pending = undo_records.find(|record| record.state == StepState::Intended)?;
-        Timestamp::now().duration_since(pending.intended_at).try_into().ok()
+        let mut last_transient_error =
+            self.last_transient_error.lock().unwrap_or_else(PoisonError::into_inner);
+        if is_transient(error) {
+            *last_transient_error = Some(Instant::now());
+            return true;
+        }
+        // Do not count the time of an outage. An API server refuses calls right after its start.
+        let refused_since = last_transient_error.map_or(began, |at| at.max(began));
+        is_refusal && self.must_undo() && refused_since.elapsed() < self.runner.config.retry_refused_undo
     }
 
     /// Returns a cluster client with the requester's permissions, for planning and making changes.

@@ -44,6 +44,7 @@ pub(super) async fn execute(runner: &Runner, lease: &RunLease, claim: &Claim) ->
                     records,
                     is_undoing: false,
                     has_lost_cluster,
+                    last_transient_error: Default::default(),
                     has_warnings: AtomicBool::new(claim.run.warnings.is_some()),
                 };
                 match attempt.execute().await {

@@ -121,6 +121,9 @@ impl Runner {
                 tracing::warn!(%error, "cannot cancel waiting requests for the same change");
             }
             match exit {
+                Exit::Ended(ended) if ended.state() == ledger::RequestState::Unknown => {
+                    tracing::error!(duration_ms, ?ended, "the run ended, and somebody must check its target");
+                }
                 Exit::Ended(ended) => tracing::info!(duration_ms, ?ended, "the run ended"),
                 Exit::Postponed => tracing::info!(duration_ms, "the run waits"),
                 Exit::Replanned => tracing::info!(duration_ms, "the cluster has changed; the request has a new plan"),

@@ -221,6 +221,7 @@ async fn dispatch(app: &App, caller: &Caller, command: &OwnLine) -> Result<Reply
         OwnCommand::Why => why::investigate(app, caller, command).await,
         OwnCommand::Take => incidents::take(app, caller, command).await,
         OwnCommand::Silence => incidents::silence(app, caller, command).await,
+        OwnCommand::Resolve => incidents::resolve(app, caller, command).await,
         OwnCommand::Maintenance => calendar::handle_maintenance(app, caller, command).await,
         OwnCommand::Unblock => incidents::unblock(app, caller, command).await,
         OwnCommand::Stats => stats::show(app, caller, command).await,

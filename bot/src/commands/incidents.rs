@@ -1,4 +1,4 @@
-//! The commands about incidents: `incidents`, `incident <ID>`, `take`, `silence` and `unblock`.
+//! The commands about incidents, such as `incidents`, `take`, `silence` and `unblock`.
 
 use super::grammar::OwnLine;
 use super::intervene::{self, intervene, no_such_incident};
@@ -73,7 +73,7 @@ fn row(
 }
 
 pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
-    let id = resolve_id(app, caller, command).await?;
+    let id = find_id(app, caller, command).await?;
     let card = cards::incident::incident(app, id, true, caller.now).await?;
     Ok(match card.and_then(|card| app.card_for_person(&caller.who, card, caller.now)) {
         Some(card) => Reply::public(card),
@@ -84,7 +84,7 @@ pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
 pub async fn take(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     let back = command.matches.get_flag("back");
     let intervention = if back { Intervention::HandBack } else { Intervention::TakeOver };
-    let id = resolve_id(app, caller, command).await?;
+    let id = find_id(app, caller, command).await?;
     Ok(intervene(app, &caller.actor, id, &intervention, caller.now).await?)
 }
 
@@ -92,7 +92,7 @@ pub async fn silence(app: &App, caller: &Caller, command: &OwnLine) -> CommandRe
     let lasts = command.matches.get_one::<SignedDuration>("lasts").copied();
     let lasts = lasts.unwrap_or(SignedDuration::from_hours(1));
     let why = command.why().unwrap_or_default();
-    let id = resolve_id(app, caller, command).await?;
+    let id = find_id(app, caller, command).await?;
     let intervention = match command.matches.get_flag("end") {
         true => Intervention::EndSilence,
         false => Intervention::Silence { lasts, why },
@@ -100,14 +100,20 @@ pub async fn silence(app: &App, caller: &Caller, command: &OwnLine) -> CommandRe
     Ok(intervene(app, &caller.actor, id, &intervention, caller.now).await?)
 }
 
+pub async fn resolve(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
+    let intervention = Intervention::Resolve { why: command.why().unwrap_or_default() };
+    let id = find_id(app, caller, command).await?;
+    Ok(intervene(app, &caller.actor, id, &intervention, caller.now).await?)
+}
+
 pub async fn unblock(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
-    let id = resolve_id(app, caller, command).await?;
+    let id = find_id(app, caller, command).await?;
     Ok(intervene::unblock(app, &caller.actor, id, command.text("rule"), caller.now).await?)
 }
 
 /// Finds the incident with the id `<ID>`. Stops with a card if the id is ambiguous, or if the
 /// caller may read no such incident.
-pub(super) async fn resolve_id(app: &App, caller: &Caller, command: &OwnLine) -> Result<IncidentId, Stop> {
+pub(super) async fn find_id(app: &App, caller: &Caller, command: &OwnLine) -> Result<IncidentId, Stop> {
     let text = command.text("id").unwrap_or_default();
     let candidates = match text.parse::<IncidentId>() {
         Ok(id) => vec![id],

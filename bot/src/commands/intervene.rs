@@ -1,4 +1,4 @@
-//! Handles `take`, `silence` and `unblock`, typed or clicked.
+//! Handles `take`, `silence`, `resolve` and `unblock`, typed or clicked.
 
 use crate::access::guard;
 use crate::app::App;
@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use ledger::incident::Group;
 use ledger::{Actor, IncidentId, LedgerError};
 
-/// Takes an incident over, hands it back, silences it, or ends its silence.
+/// Takes an incident over, hands it back, silences it, ends its silence, or resolves it.
 pub async fn intervene(
     app: &App,
     actor: &Actor,
@@ -20,7 +20,9 @@ pub async fn intervene(
 ) -> Result<Reply, LedgerError> {
     let action = match intervention {
         Intervention::TakeOver | Intervention::HandBack => IncidentAction::Take,
-        Intervention::Silence { .. } | Intervention::EndSilence => IncidentAction::Silence,
+        Intervention::Silence { .. } | Intervention::EndSilence | Intervention::Resolve { .. } => {
+            IncidentAction::Silence
+        }
     };
     let who = match authorize(app, actor, id, action, now).await? {
         Allowed::Yes(who, _) => who,
@@ -51,6 +53,11 @@ fn confirmation_text(intervention: &Intervention, id: IncidentId) -> String {
         Intervention::HandBack => format!("You handed back incident {id}. Rules handle it again."),
         Intervention::Silence { lasts, .. } => format!("Incident {id} is silenced for {lasts:#}."),
         Intervention::EndSilence => format!("Incident {id} is no longer silenced."),
+        Intervention::Resolve { .. } => {
+            format!(
+                "You resolved the reported alerts of incident {id}. They return if their sender reports them again."
+            )
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 //! `workers::investigate`.
 
 use super::grammar::OwnLine;
-use super::incidents::resolve_id;
+use super::incidents::find_id;
 use super::people::identities;
 use super::reply::{Caller, CommandResult, Reply};
 use crate::app::App;
@@ -13,7 +13,7 @@ use ledger::{Investigation, Refusal};
 const PER_HOUR: u32 = 10;
 
 pub async fn investigate(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
-    let incident = resolve_id(app, caller, command).await?;
+    let incident = find_id(app, caller, command).await?;
     let link = Some(format!("/incidents/{incident}"));
     let Some(model) = &app.config.investigate else {
         let text = "To use this command, an administrator must add the section [investigate] to petrel.toml. \

@@ -3,6 +3,8 @@
 use super::{Simulation, alert_labels};
 use crate::environment::{self, actor};
 use bot::commands::{intervene::no_such_incident, reply::Reply};
+use heal::intake::{AllowedClusters, Deduplicate, IntakeContext, alertmanager, lost_end, store_events};
+use heal::react::assign_events::EventAssigner;
 use heal::react::people::Intervention::{self, HandBack, TakeOver};
 use jiff::SignedDuration;
 use ledger::{Actor, Refusal, incident::End};
@@ -127,4 +129,52 @@ async fn a_rule_acts_when_the_silence_ends() {
     let rule = ledger.rule_figures(since).await.unwrap().remove(0);
     assert_eq!((rule.begun, rule.healed, rule.ineffective, rule.rolled_back), (1, 0, 1, 0));
     assert_eq!(ledger.incident_figures(since).await.unwrap(), [("itself".to_string(), 1)]);
+}
+
+/// Reports the same firing alert through the intake, which drops repetitions.
+async fn repeat_alert(sim: &Simulation) {
+    let alert =
+        json!({"status": "firing", "labels": alert_labels("dead"), "startsAt": "2026-03-01T11:59:00Z"});
+    let body = json!({"version": "4", "alerts": [alert]}).to_string();
+    let context = IntakeContext { scope: AllowedClusters::Any(None), received: sim.now };
+    let batch = alertmanager::read(body.as_bytes(), context).unwrap();
+    store_events(&sim.app.healer, "test", Deduplicate::ByContent, batch, sim.now).await.unwrap();
+}
+
+/// Applies the waiting events, and returns the number of firing alerts.
+async fn firing(sim: &Simulation) -> usize {
+    EventAssigner::default().next_batch(&sim.app.healer, || sim.now).await.unwrap();
+    sim.app.ledger.firing_alerts(None).await.unwrap().len()
+}
+
+#[tokio::test]
+async fn an_alert_expires_if_its_sender_stops_repeating_it() {
+    let mut sim = Simulation::new("healing_expired").await;
+    for (hours, expected) in [(25, 1), (25, 1), (27, 0), (1, 1)] {
+        repeat_alert(&sim).await;
+        assert_eq!(firing(&sim).await, 1);
+        sim.advance_minutes(hours * 60);
+        lost_end::end_expired(&sim.app.healer, sim.now).await.unwrap();
+        assert_eq!(firing(&sim).await, expected, "after {hours} hours");
+    }
+}
+
+#[tokio::test]
+async fn a_person_resolves_an_incident_until_its_alert_is_repeated() {
+    let mut sim = Simulation::new("healing_resolved").await;
+    repeat_alert(&sim).await;
+    assert_eq!(firing(&sim).await, 1);
+    let id = sim.open_incident().await.id;
+    let line = format!("resolve {id} --why over");
+    sim.expect_reply("joe", &line, "Ask someone of sre.").await;
+    sim.expect_reply("bob", &line, "You resolved").await;
+    assert_eq!(firing(&sim).await, 0);
+    assert!(sim.reconciled_incident().await.0.end.is_some());
+
+    sim.advance_minutes(240);
+    repeat_alert(&sim).await;
+    assert_eq!(firing(&sim).await, 1);
+    assert_eq!(sim.reconcile_and_count_healings().await, 1);
+    let line = format!("resolve {} --why over", sim.open_incident().await.id);
+    sim.expect_reply("bob", &line, "a rule is handling the incident").await;
 }

@@ -14,6 +14,7 @@ mod counter;
 mod fields;
 pub mod kubernetes;
 mod labels;
+pub mod lost_end;
 pub mod messages;
 pub mod otlp;
 pub mod patrol;

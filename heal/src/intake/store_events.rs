@@ -5,7 +5,7 @@ use super::counter::EventLabels;
 use crate::healer::Healer;
 use actions::secret::{HIDDEN, hide, is_secret_name};
 use jiff::Timestamp;
-use ledger::event::Event;
+use ledger::event::{Event, EventState, Origin};
 use ledger::{LedgerError, NewEvent};
 use patrol::escaped::without_colours;
 use serde_json::json;
@@ -25,7 +25,8 @@ pub struct StoredEvents {
 pub enum Deduplicate {
     /// Events with the same id are repetitions.
     ById,
-    /// Events are repetitions only if their ids and all other fields are equal.
+    /// Events are repetitions only if their ids and all other fields are equal. Petrel still stores
+    /// a firing alert once per hour, to know that its sender has not forgotten it.
     ByContent,
 }
 
@@ -98,6 +99,10 @@ fn prepare_for_storage(intake: &str, deduplicate: Deduplicate, event: Event, now
     if deduplicate == Deduplicate::ByContent {
         // `json!` sorts the keys of objects, so equal events have the same text.
         hash.update(json!(event).to_string());
+        let hours = now.duration_since(event.started).as_hours();
+        if event.origin == Origin::Alert && event.state == EventState::Firing && hours > 0 {
+            hash.update(hours.to_be_bytes());
+        }
     }
     // Limit the times only after hashing them, so that a repeated event has the same key.
     event.started = event.started.min(now);

@@ -40,6 +40,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(2);
 /// and a task that closes the problems of clusters that are no longer watched.
 pub fn start(healer: &Healer, tasks: &TaskTracker) {
     tasks.spawn(supervise(healer.clone(), unwatched::work));
+    tasks.spawn(supervise(healer.clone(), super::lost_end::work));
     let state = (healer.clone(), tasks.clone());
     tasks.spawn(supervise(state, |(healer, tasks)| follow_registry(healer, tasks)));
 }

@@ -2,6 +2,7 @@
 
 use super::since::history_window;
 use crate::healer::Healer;
+use crate::intake::lost_end;
 use jiff::{SignedDuration, Timestamp};
 use ledger::incident::{Group, HealingResult, IncidentRefusal, Matcher, Silence};
 use ledger::{Actor, HealingChange, HealingEntry, HealingState, IncidentId, Person, Result, entry_kind};
@@ -21,6 +22,8 @@ pub enum Intervention {
     Silence { lasts: SignedDuration, why: String },
     /// The person ends all silences of the incident's target.
     EndSilence,
+    /// The person ends the alerts of the incident, because their sender has not reported the end.
+    Resolve { why: String },
 }
 
 /// The result of an [`Intervention`].
@@ -39,6 +42,13 @@ pub async fn intervene(
     intervention: &Intervention,
     now: Timestamp,
 ) -> Result<InterventionOutcome> {
+    let mut to_end = Vec::new();
+    if matches!(intervention, Intervention::Resolve { .. }) {
+        to_end = lost_end::reported_by_others(healer, id).await?;
+        if to_end.is_empty() {
+            return Ok(InterventionOutcome::Refused(IncidentRefusal::NothingToResolve));
+        }
+    }
     let none = history_window(&healer.rules.current(), Vec::new(), now);
     let done = healer
         .ledger
@@ -47,6 +57,9 @@ pub async fn intervene(
             Err(refusal) => (None, InterventionOutcome::Refused(refusal)),
         })
         .await?;
+    if done == Some(InterventionOutcome::Done) {
+        lost_end::end(healer, to_end, now).await?;
+    }
     Ok(done.unwrap_or(InterventionOutcome::NotFound))
 }
 
@@ -81,6 +94,14 @@ fn apply(
             }
             (incident, entry(entry_kind::INCIDENT_SILENCE_ENDED, by_person), ends)
         }
+        // The rule would take the end of the alerts for its own success (G8).
+        Intervention::Resolve { .. } if handling.execution.is_some() => {
+            return Err(IncidentRefusal::RuleIsRunning);
+        }
+        Intervention::Resolve { why } => {
+            let body = json!({ "incident": id, "person": person, "why": why });
+            (incident, entry(entry_kind::INCIDENT_RESOLVED, body), vec![])
+        }
     };
     // A rule that was denied or stopped may ask again after a hand-back.
     let last = incident.healings.last().and_then(|healing| healing.result);
@@ -92,6 +113,7 @@ fn apply(
         Intervention::HandBack => "handed it back".into(),
         Intervention::Silence { lasts, .. } => format!("silenced it for {lasts:#}"),
         Intervention::EndSilence => "ended the silence".into(),
+        Intervention::Resolve { .. } => "resolved its alerts".into(),
     };
     handling.interventions.drain(..handling.interventions.len().saturating_sub(MAX_INTERVENTIONS - 1));
     handling.interventions.push((now, format!("{person} {did}")));

@@ -17,6 +17,7 @@ pub const INCIDENT_NOT_DONE: &str = "incident.not_done";
 pub const INCIDENT_NOT_HELPED: &str = "incident.not_helped";
 pub const INCIDENT_OPENED: &str = "incident.opened";
 pub const INCIDENT_PROPOSED: &str = "incident.proposed";
+pub const INCIDENT_RESOLVED: &str = "incident.resolved";
 pub const INCIDENT_SILENCE_ENDED: &str = "incident.silence_ended";
 pub const INCIDENT_SILENCED: &str = "incident.silenced";
 pub const INCIDENT_TAKEN: &str = "incident.taken";

@@ -28,7 +28,7 @@ impl RunOutcome {
     }
 
     /// Returns the state in which the request ends.
-    pub(super) fn state(&self) -> RequestState {
+    pub fn state(&self) -> RequestState {
         match self {
             RunOutcome::Succeeded | RunOutcome::SucceededExcept(_) => RequestState::Succeeded,
             RunOutcome::Failed(_) => RequestState::Failed,

@@ -374,6 +374,15 @@ pub(super) const SILENCE: OwnDefinition = OwnDefinition {
     ..HEAL
 };
 
+pub(super) const RESOLVE: OwnDefinition = OwnDefinition {
+    name: "resolve",
+    about: "End the alerts of an incident if Petrel has missed their end",
+    arguments: || vec![incident_id(), why().required(true)],
+    example: "resolve 1f3c9a2b --why \"it ended during a silence in Alertmanager\"",
+    is_private: true,
+    ..HEAL
+};
+
 pub(super) const MAINTENANCE: OwnDefinition = OwnDefinition {
     name: "maintenance",
     about: "Pause healing and paging for a cluster or a namespace, now or later",

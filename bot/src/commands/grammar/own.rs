@@ -54,6 +54,7 @@ commands! {
     Why => WHY,
     Take => TAKE,
     Silence => SILENCE,
+    Resolve => RESOLVE,
     Maintenance => MAINTENANCE,
     Unblock => UNBLOCK,
     Stats => STATS,

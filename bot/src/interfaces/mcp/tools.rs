@@ -123,6 +123,7 @@ mod tests {
             "undo",
             "take",
             "silence",
+            "resolve",
             "maintenance",
             "unblock",
             "people",

@@ -34,6 +34,10 @@ pub struct Alert {
     /// Number of received events, including repetitions.
     #[serde(rename = "told")]
     pub reports: u64,
+    /// When Petrel last received an event about the alert. `None` if an earlier version of Petrel
+    /// stored the alert.
+    #[serde(default)]
+    pub reported_at: Option<Timestamp>,
     /// Whether the state changes often. A flapping alert counts as active, whatever the last event
     /// says.
     pub flapping: bool,
@@ -73,6 +77,7 @@ impl Alert {
             since: event.started,
             until: event.ended,
             reports: 1,
+            reported_at: Some(now),
             flapping: false,
             turns: if firing { vec![now] } else { Vec::new() },
             incident: None,
@@ -88,6 +93,7 @@ impl Alert {
     /// Applies an event. Events may arrive twice, late, and in the wrong order.
     pub fn apply_event(mut self, event: &Event, now: Timestamp) -> (Alert, AlertChange) {
         self.reports = self.reports.saturating_add(1);
+        self.reported_at = Some(now);
         match event.state {
             // Ignore a late copy of an event about an episode that has ended.
             EventState::Firing if !self.firing && self.until.is_some_and(|until| event.started < until) => {

@@ -17,4 +17,10 @@ pub enum IncidentRefusal {
     NotSilenced,
     #[error("the rule is not blocked for this target")]
     NotBlocked,
+    #[error(
+        "no alert of another system fires in this incident; Petrel ends the alerts of its own checks by itself"
+    )]
+    NothingToResolve,
+    #[error("a rule is handling the incident; cancel its request, or wait until the rule has ended")]
+    RuleIsRunning,
 }

@@ -179,6 +179,18 @@ impl Ledger {
             .collect())
     }
 
+    /// Returns all firing alerts of an incident, or of all incidents, each with its last event.
+    pub async fn firing_alerts(&self, incident: Option<IncidentId>) -> Result<Vec<(Alert, Event)>> {
+        let query = sqlx::query_scalar!(
+            r#"select row_to_json(alert)::text as "alert!" from trouble as alert
+               where going_on and ($1::uuid is null or incident = $1)"#,
+            incident.map(|id| id.0)
+        );
+        let rows = query.fetch_all(&self.pool).await.map_err(sql("read alerts"))?;
+        let alerts = rows.iter().filter_map(|row| self.with_event(&self.parse_or_ignore("alert", row)?));
+        Ok(alerts.filter(|(alert, _)| alert.firing).collect())
+    }
+
     /// Returns an alert with its last event, if both have valid signatures.
     pub(super) fn with_event(&self, row: &AlertRow) -> Option<(Alert, Event)> {
         Some((row.alert(self)?, row.event(self)?))

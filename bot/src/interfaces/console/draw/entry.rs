@@ -55,6 +55,7 @@ pub fn sentence(entry: &Entry, title: Option<&str>) -> Option<String> {
         entry_kind::INCIDENT_TAKEN => format!("{who} took over an incident."),
         entry_kind::INCIDENT_GIVEN_BACK => format!("{who} handed back an incident."),
         entry_kind::INCIDENT_SILENCED => format!("{who} set a silence."),
+        entry_kind::INCIDENT_RESOLVED => format!("{who} resolved the alerts of an incident."),
         entry_kind::INCIDENT_SILENCE_ENDED => format!("{who} ended a silence."),
         entry_kind::RULE_BLOCKED => "Petrel blocked a healing rule.".into(),
         entry_kind::RULE_UNBLOCKED => format!("{who} unblocked a healing rule."),

@@ -1,0 +1,61 @@
+//! Ends alerts whose end Petrel has never received. Otherwise their incident stays open for ever,
+//! and new alerts of its target join it without a page.
+//!
+//! Alertmanager reports no end while it silences an alert. A restore of the database loses ends too.
+
+use super::kubernetes::watcher_event;
+use crate::healer::Healer;
+use jiff::{SignedDuration, Timestamp};
+use ledger::event::{Event, EventState, Origin};
+use ledger::incident::Alert;
+use ledger::{IncidentId, NewEvent, Result, Ticker};
+use std::time::Duration;
+
+/// An alert of Alertmanager or Grafana expires if its sender does not repeat it within this time.
+/// The time allows a `repeat_interval` of one day.
+const EXPIRES_AFTER: SignedDuration = SignedDuration::from_hours(26);
+const CHECK_INTERVAL: Duration = Duration::from_secs(600);
+/// Prefixes of the sources that Petrel checks itself. They always report the end of an alert, but
+/// never repeat its beginning.
+const OWN_SOURCES: [&str; 4] = ["kubernetes/", "inspection/", "objectives/", "otlp/"];
+
+/// Ends expired alerts until the process stops.
+pub async fn work(healer: Healer) {
+    let mut ticker = Ticker::new(CHECK_INTERVAL, &healer.stop);
+    while ticker.next().await {
+        if let Err(error) = end_expired(&healer, Timestamp::now()).await {
+            tracing::warn!(%error, "cannot check for expired alerts; trying again");
+        }
+    }
+}
+
+/// Ends the alerts that Alertmanager or Grafana no longer repeat.
+pub async fn end_expired(healer: &Healer, now: Timestamp) -> Result<()> {
+    let mut alerts = healer.ledger.firing_alerts(None).await?;
+    let is_old = |at: Timestamp| now.duration_since(at) > EXPIRES_AFTER;
+    alerts.retain(|(alert, _)| alert.origin == Origin::Alert && alert.reported_at.is_some_and(is_old));
+    let count = end(healer, alerts, now).await?;
+    if count > 0 {
+        tracing::info!(count, "ended alerts that their sender has not repeated for {EXPIRES_AFTER:#}");
+    }
+    Ok(())
+}
+
+/// Returns the firing alerts of an incident that other systems have reported.
+pub async fn reported_by_others(healer: &Healer, id: IncidentId) -> Result<Vec<(Alert, Event)>> {
+    let mut alerts = healer.ledger.firing_alerts(Some(id)).await?;
+    alerts.retain(|(_, event)| !OWN_SOURCES.iter().any(|prefix| event.source.starts_with(prefix)));
+    Ok(alerts)
+}
+
+/// Stores an event that ends each alert. Returns the number of new events.
+/// The events have no end time, so the next report of an alert that still fires begins it again.
+pub async fn end(healer: &Healer, alerts: Vec<(Alert, Event)>, now: Timestamp) -> Result<u64> {
+    let resolved = |(alert, event): (Alert, Event)| {
+        // Replicas that end the same alert at the same time compute the same id.
+        let id = format!("{}/lost/{}/{}", alert.fingerprint, alert.since, alert.reports);
+        watcher_event(Event { id, state: EventState::Resolved, ended: None, ..event })
+    };
+    let events: Vec<NewEvent> = alerts.into_iter().map(resolved).collect();
+    if events.is_empty() { Ok(0) } else { healer.ledger.receive_events("petrel", &events, now).await }
+}
