@@ -447,9 +447,9 @@ async fn a_huge_vote_or_a_failed_check_hides_no_other_fault() {
         write(&sql, &vote).await;
         expected.push(Fault::Unexplained { request, what: what.into() });
     }
-    write(&sql, "alter table passkey rename to unreadable").await;
+    write(&sql, "alter table passkey rename to unreadable; alter table silence rename to lost").await;
     let found = ledger.verify(&[], &[], |_, _| {}).await.unwrap();
-    assert_eq!((found.faults, found.unfinished.len()), (expected, 1));
+    assert_eq!((found.faults, found.unfinished.len()), (expected, 2));
 }
 
 #[tokio::test]

@@ -13,6 +13,7 @@ pub struct Faults {
     fail_next: AtomicU32,
     fail_code: AtomicU16,
     fail_share_ppm: AtomicU32,
+    spare_reads: AtomicBool,
     drop_answers: AtomicU32,
     drop_watches: watch::Sender<u64>,
     expire_watches: watch::Sender<u64>,
@@ -63,6 +64,7 @@ impl Default for Faults {
             fail_next: AtomicU32::new(0),
             fail_code: AtomicU16::new(500),
             fail_share_ppm: AtomicU32::new(0),
+            spare_reads: AtomicBool::new(false),
             drop_answers: AtomicU32::new(0),
             drop_watches: watch::Sender::new(0),
             expire_watches: watch::Sender::new(0),
@@ -86,6 +88,10 @@ impl Faults {
     pub fn fail_share(&self, share: f64, code: u16) {
         self.fail_code.store(code, SeqCst);
         self.fail_share_ppm.store((share.clamp(0.0, 1.0) * 1e6) as u32, SeqCst);
+    }
+    /// Limits the failures of `fail_next` and `fail_share` to mutating calls.
+    pub fn spare_reads(&self, on: bool) {
+        self.spare_reads.store(on, SeqCst);
     }
     /// The next `n` mutating calls take effect, but their connection breaks before the answer.
     pub fn drop_answers(&self, n: u32) {
@@ -112,6 +118,7 @@ impl Faults {
         self.latency(Duration::ZERO);
         self.fail_next(0, 500);
         self.fail_share(0.0, 500);
+        self.spare_reads(false);
         self.drop_answers(0);
         self.watches_gone(false);
         self.refuse(false);
@@ -145,13 +152,14 @@ impl Faults {
     }
 
     /// Waits for the simulated latency, then decides whether the call fails.
-    pub(crate) async fn meet(&self) -> Fate {
+    pub(crate) async fn meet(&self, is_read: bool) -> Fate {
         let latency = self.latency_us.load(SeqCst);
         if latency > 0 {
             tokio::time::sleep(Duration::from_micros(latency)).await;
         }
         let unlucky = rand::random::<f64>() * 1e6 < f64::from(self.fail_share_ppm.load(SeqCst));
-        if take_one(&self.fail_next) || unlucky {
+        let is_spared = is_read && self.spare_reads.load(SeqCst);
+        if !is_spared && (take_one(&self.fail_next) || unlucky) {
             Fate::Fail(self.fail_code.load(SeqCst))
         } else {
             Fate::Handle

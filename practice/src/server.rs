@@ -113,7 +113,7 @@ async fn handle(cluster: Arc<Cluster>, mut request: Request<Incoming>) -> io::Re
         Some("healthz" | "livez" | "readyz") => return Ok(answer(Answer::Text("ok".into()))),
         _ => {}
     }
-    if let Fate::Fail(code) = cluster.faults.meet().await {
+    if let Fate::Fail(code) = cluster.faults.meet(parts.method.is_safe()).await {
         return Ok(refusal(&Failure::fault(code)));
     }
     let text = |name: header::HeaderName| header_text(&parts.headers, &name);

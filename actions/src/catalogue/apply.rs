@@ -133,12 +133,16 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let (mut steps, mut undo, mut prior, mut diffs) = (Vec::new(), Vec::new(), Map::new(), String::new());
     let (mut blast, mut verify) =
         (BlastRadius::default(), Verify { conditions: Vec::new(), within_s: MIN_VERIFY_S });
+    let mut warnings = Vec::new();
     for (change, body) in changes.iter().zip(bodies) {
         let ObjectChange { object, before, after } = change;
         let named = label(object, Some(&context.target.name));
         let lines = if change.creates() {
             steps.push(Step::Create { object: object.clone(), body });
-            undo.push(Step::Delete { object: object.clone(), grace_period_seconds: None });
+            match adoption_warning(&context, change).await? {
+                Some(warning) => warnings.push(warning),
+                None => undo.push(Step::Delete { object: object.clone(), grace_period_seconds: None }),
+            }
             diff_new(after)
         } else {
             let shown = without_dry_run_values(change, &body);
@@ -162,14 +166,10 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     undo.sort_by_key(|step| !restores_settings(step));
     blast.notes.extend(new_autoscaler_warnings(&changes));
     let new = changes.iter().filter(|change| change.creates()).count();
-    let mut warnings: Vec<String> = changes
-        .iter()
-        .filter(|change| !change.creates())
-        .filter_map(|change| hidden_command_warning(&change.object, &change.before, &change.after))
-        .collect();
-    for change in &changes {
-        warnings.extend(adoption_warning(&context, change).await?);
-    }
+    let patched = changes.iter().filter(|change| !change.creates());
+    warnings.extend(
+        patched.filter_map(|change| hidden_command_warning(&change.object, &change.before, &change.after)),
+    );
     let is_high = blast.approval_reason.is_some() || !warnings.is_empty() || changes.iter().any(is_high_risk);
     let risk = if is_high { Risk::High } else { Risk::Medium };
     blast.notes.extend(changes.iter().flat_map(new_privileges).chain(warnings));
@@ -217,19 +217,20 @@ pub(crate) fn restores_settings(step: &Step) -> bool {
     step.object().is_some_and(|object| kinds.contains(&object.kind.as_str()))
 }
 
-/// Returns a warning if a new workload would adopt existing pods. The undo keeps such a workload.
+/// Returns a warning if a new workload may adopt existing pods.
+/// Such a workload gets no undo step, because its deletion would stop these pods.
 async fn adoption_warning(context: &PlanContext<'_>, change: &ObjectChange) -> Result<Option<String>> {
-    if !change.creates() || !WORKLOADS.contains(&change.object.kind.as_str()) {
+    if !WORKLOADS.contains(&change.object.kind.as_str()) {
         return Ok(None);
     }
     let name = label(&change.object, Some(&context.target.name));
     match would_adopt(context.cluster, &change.after).await {
         Ok(adopts) => Ok(adopts.then(|| {
-            format!("{name} takes over existing pods or revisions. It can replace these pods, and Petrel cannot undo that")
+            format!("{name} takes over existing pods. It can replace them, and Petrel cannot undo that")
         })),
-        Err(ClusterError::Forbidden { .. }) => {
-            Ok(Some(format!("Petrel may not check whether {name} takes over existing pods")))
-        }
+        Err(ClusterError::Forbidden { .. }) => Ok(Some(format!(
+            "Petrel may not check whether {name} takes over existing pods, so an undo keeps it"
+        ))),
         Err(error) => Err(error.into()),
     }
 }

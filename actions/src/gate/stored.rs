@@ -53,12 +53,14 @@ fn check_approval_suffices(
     let has_other_labels = labels.is_some_and(|(cluster, earlier)| cluster.labels() != earlier);
     let why = if has_policy_changed && policy.person(&who.person).is_none() {
         "The policy no longer names the requester"
-    } else if (has_policy_changed || earlier_labels.is_none()) && !is_enough(policy) {
+    } else if has_policy_changed && !is_enough(policy) {
         "The policy has become stricter since the request"
     } else if has_other_labels && !is_enough(policy) {
         "The labels of the cluster have changed since the request, so the policy is stricter"
     } else if !is_enough(policy) && policy.at_best(&request.ask.target).iter().any(is_enough) {
         "The maintenance or the error budget has changed since the request, so the policy is stricter"
+    } else if earlier_labels.is_none() && !is_enough(policy) {
+        "The request now needs more approval than it has"
     } else {
         return Ok(());
     };

@@ -40,7 +40,7 @@ pub(crate) use pods::{
     pods_of, pods_to_move, pods_with, quantity, requests, service_accounts, share_of, text,
 };
 pub(crate) use redact::redact;
-pub(crate) use revisions::{PodRevision, canonical, has_adopted, revision_number, revisions, would_adopt};
+pub(crate) use revisions::{PodRevision, canonical, revision_number, revisions, would_adopt};
 pub(crate) use secrets::Secrets;
 pub(crate) use selector::{Requirement, Selector};
 pub(crate) use trouble::{container_statuses, in_trouble, trouble};

@@ -4,7 +4,7 @@
 use super::pods::{MAX_PODS, controller, pod_selector, text};
 use super::selector::Selector;
 use crate::cluster::{Cluster, ClusterError};
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use serde_json::Value;
 
 /// A label that the Deployment controller adds to pods, but not to the template of the Deployment.
@@ -85,33 +85,17 @@ pub async fn revisions(cluster: &Cluster, workload: &Value) -> Result<Vec<PodRev
     Ok(revisions)
 }
 
-/// Returns true if a new workload would adopt pods or revisions without a controller.
-/// `kubectl delete --cascade=orphan` leaves such objects behind.
+/// Returns true if a new workload would take over existing pods, directly or with their ReplicaSet.
+/// `kubectl delete --cascade=orphan` leaves such pods behind.
 pub async fn would_adopt(cluster: &Cluster, manifest: &Value) -> Result<bool, ClusterError> {
-    Ok(selected_by(cluster, manifest).await?.iter().any(|object| controller(object).is_none()))
-}
-
-/// Returns true if a workload controls pods or revisions that are older than the workload.
-pub async fn has_adopted(cluster: &Cluster, workload: &Value) -> Result<bool, ClusterError> {
-    let created =
-        |object| text(object, "/metadata/creationTimestamp").parse::<Timestamp>().unwrap_or_default();
-    // Allow one second, because the clocks of API servers differ.
-    let is_older = |object| created(workload).duration_since(created(object)) > SignedDuration::from_secs(1);
-    let is_owned =
-        |object| controller(object).is_some_and(|owner| owner["uid"] == workload["metadata"]["uid"]);
-    let selected = selected_by(cluster, workload).await?;
-    Ok(selected.iter().any(|object| is_owned(object) && is_older(object)))
-}
-
-/// Returns the metadata of the objects that match a workload's selector, and that it can control.
-async fn selected_by(cluster: &Cluster, workload: &Value) -> Result<Vec<Value>, ClusterError> {
-    let Some(selector) = pod_selector(workload) else { return Ok(Vec::new()) };
-    let namespace = workload["metadata"]["namespace"].as_str();
+    let Some(selector) = pod_selector(manifest) else { return Ok(false) };
+    let namespace = manifest["metadata"]["namespace"].as_str();
     let list = |version, kind| cluster.list_metadata(version, kind, namespace, &selector, MAX_PODS);
-    if workload["kind"] == "Deployment" {
-        return list("apps/v1", "ReplicaSet").await;
+    let mut selected = list("v1", "Pod").await?;
+    if manifest["kind"] == "Deployment" && !selected.is_empty() {
+        selected.extend(list("apps/v1", "ReplicaSet").await?);
     }
-    Ok([list("v1", "Pod").await?, list("apps/v1", "ControllerRevision").await?].concat())
+    Ok(selected.iter().any(|object| controller(object).is_none()))
 }
 
 /// Returns the template without the fields that controllers add to their copies.

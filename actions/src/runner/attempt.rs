@@ -103,18 +103,22 @@ impl<'a> Attempt<'a> {
 
     /// Returns true if a call that has been failing since `began` should be retried. The undo of a
     /// temporary change or a drill also retries calls that the cluster refused, for a limited time.
-    /// A token rotation can cause such refusals.
+    /// A token rotation can cause such refusals. Each transient error restarts that time.
     pub fn may_retry(&self, error: &ClusterError, began: Instant) -> bool {
         let is_refusal = matches!(error, ClusterError::Forbidden { .. } | ClusterError::Invalid { .. });
-        let mut last_transient_error =
-            self.last_transient_error.lock().unwrap_or_else(PoisonError::into_inner);
         if is_transient(error) {
-            *last_transient_error = Some(Instant::now());
+            self.record_transient_error();
             return true;
         }
-        // Do not count the time of an outage. An API server refuses calls right after its start.
+        let last_transient_error = *self.last_transient_error.lock().unwrap_or_else(PoisonError::into_inner);
+        // An API server refuses calls right after its start, so an outage must not use up the time.
         let refused_since = last_transient_error.map_or(began, |at| at.max(began));
         is_refusal && self.must_undo() && refused_since.elapsed() < self.runner.config.retry_refused_undo
+    }
+
+    /// Restarts the time for which [`Attempt::may_retry`] retries refused calls.
+    pub fn record_transient_error(&self) {
+        *self.last_transient_error.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 
     /// Returns a cluster client with the requester's permissions, for planning and making changes.

@@ -1,17 +1,16 @@
 //! Compares an object with the state in which this run left it, to detect changes by others (G7).
 
-use super::attempt::{Attempt, ObjectState, backoff};
+use super::attempt::{Attempt, ObjectState};
 use super::condition::{self, ConditionState, LastWrites};
 use super::effect::{self, Intent, StepOutcome};
 use super::lease::Result;
 use super::step::UNSCALED;
 use super::written::WrittenValues;
 use crate::gitops;
-use crate::objects::{WORKLOADS, has_adopted};
+use crate::objects::WORKLOADS;
 use jiff::Timestamp;
 use ledger::{Condition, ObjectRef, PatchKind, Phase, Step, StepRecord, StepState};
 use serde_json::{Value, json};
-use tokio::time::Instant;
 
 /// Whether an undo step may restore its object.
 pub(super) enum RestoreCheck {
@@ -73,31 +72,9 @@ impl Attempt<'_> {
             ObjectComparison::NotChangedByRun => RestoreCheck::NotChangedByRun,
             // Only `apply` keeps such objects. Runbooks can create them for temporary use.
             _ if self.applies_file() && may_delete_data(undo, &seen) => RestoreCheck::MayHaveData,
-            ObjectComparison::AsLeftByRun
-                if self.applies_file() && matches!(undo, Step::Delete { .. }) && is_workload(object) =>
-            {
-                Box::pin(self.check_new_workload(&name, seen)).await?
-            }
             ObjectComparison::AsLeftByRun => RestoreCheck::AsLeftByRun(seen),
             ObjectComparison::ChangedByOthers => changed_by_others(&name),
         })
-    }
-
-    /// Checks that the deletion of a new workload would not stop pods that it has adopted.
-    async fn check_new_workload(&self, name: &str, seen: Value) -> Result<RestoreCheck> {
-        let (began, mut backoff) = (Instant::now(), backoff());
-        loop {
-            let why = match has_adopted(&self.cluster, &seen).await {
-                Ok(false) => return Ok(RestoreCheck::AsLeftByRun(seen)),
-                Ok(true) => format!("{name} has taken over existing pods, and its deletion would stop them"),
-                Err(error) if self.may_retry(&error, began) && began.elapsed() < self.cluster_timeout() => {
-                    self.lease.pause(backoff.next()).await?;
-                    continue;
-                }
-                Err(error) => format!("{name} may have taken over existing pods ({error})"),
-            };
-            return Ok(RestoreCheck::Stuck(why));
-        }
     }
 
     /// Returns true if `step` applies a manifest over a value that somebody has changed since the
@@ -341,11 +318,12 @@ fn is_workload(object: &ObjectRef) -> bool {
 }
 
 /// Returns true if a step deletes a volume claim that has a volume, a volume that has a claim, or an
-/// object whose deletion also deletes the objects of others.
+/// object whose deletion also deletes claims or the objects of others.
 fn may_delete_data(step: &Step, seen: &Value) -> bool {
     let Step::Delete { object, .. } = step else { return false };
     match object.kind.as_str() {
         "Namespace" | "CustomResourceDefinition" => true,
+        "StatefulSet" => seen["spec"]["persistentVolumeClaimRetentionPolicy"]["whenDeleted"] == "Delete",
         "PersistentVolumeClaim" => seen["spec"]["volumeName"].is_string(),
         "PersistentVolume" => seen["spec"]["claimRef"]["uid"].is_string(),
         _ => false,

@@ -116,8 +116,14 @@ pub(super) fn manual_undo_advice(plan: &Plan, records: &[StepRecord]) -> String 
 
 /// Returns how to delete the objects that the run has left, or `None` if there are none.
 fn how_to_remove(plan: &Plan, records: &[StepRecord]) -> Option<String> {
+    // Do not suggest a deletion that the undo of `apply` may have avoided to protect data.
+    let kinds =
+        ["Namespace", "CustomResourceDefinition", "StatefulSet", "PersistentVolumeClaim", "PersistentVolume"];
+    let is_safe = |object: &&ObjectRef| {
+        plan.action != ledger::action_name::APPLY || !kinds.contains(&object.kind.as_str())
+    };
     let commands: Vec<String> =
-        left_behind(plan, records).take(MAX_LISTED_CHANGES).map(delete_command).collect();
+        left_behind(plan, records).filter(is_safe).take(MAX_LISTED_CHANGES).map(delete_command).collect();
     (!commands.is_empty()).then(|| {
         format!("To remove what this run created in {}, type {}.", plan.target.cluster, commands.join(", "))
     })

@@ -228,6 +228,7 @@ impl Attempt<'_> {
             Ok(seen) => AfterCall::End(EndedStep { result: StepResult::Done, seen }),
             // The change may have arrived, although its answer did not.
             Err(error @ ClusterError::Unreachable { .. }) => {
+                self.record_transient_error();
                 context.may_have_happened = true;
                 context.call = StepCall::ReadBack;
                 AfterCall::Retry(error)

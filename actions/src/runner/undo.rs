@@ -100,6 +100,10 @@ impl Attempt<'_> {
         let (ledger, request) = (&self.runner.ledger, self.request().id);
         let is_merged = self.is_temporary() && self.lease.write(|| ledger.is_merged(request)).await?;
         let mut start = UndoStart::new(reason, self.claim.run.phase);
+        for (index, step) in self.adopting_steps() {
+            let why = format!("the deletion of {} could stop pods that existed before", object_name(step));
+            results.add(index, step, UndoStepResult::Failed(why));
+        }
         for index in plan.undoable(&self.records) {
             let step = &plan.undo[index];
             if is_merged && step.object().is_some() {
@@ -118,6 +122,13 @@ impl Attempt<'_> {
             results.obstacles.push(self.ask_to_overwrite(index, why).await?);
         }
         Ok(())
+    }
+
+    /// Returns the steps of `apply` that may have created a workload that has no undo step.
+    fn adopting_steps(&self) -> Vec<(u32, &Step)> {
+        let has_undo = |object: &ObjectRef| self.plan().undo.iter().any(|undo| undo.object() == Some(object));
+        let adopts = |step: &Step| matches!(step, Step::Create { object, .. } if !has_undo(object) && self.changes_of(object).next().is_some());
+        (0..).zip(&self.plan().steps).filter(|(_, step)| self.applies_file() && adopts(step)).collect()
     }
 
     /// Returns the outcome `Unknown` if Petrel cannot tell whether the change is in effect.

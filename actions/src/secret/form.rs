@@ -123,7 +123,8 @@ static PAIRS: LazyLock<Regex> = LazyLock::new(|| {
         r#"(?:<NAME|(?-u:\b)(?:key|name)=["']NAME["'])>(?:[ \t\r\n]*(<!\[CDATA\[)|())"#,
         r#"(?-u:\b)(?:key|name)=["']NAME["'][ \t\r\n]+value=["']([^"']+)"#,
         // A function call with a name and a value, as in PHP: `define('DB_PASSWORD', 'abc')`.
-        r#"\([ \t]*["']NAME["'],[ \t]*["']([^"']+)"#,
+        // Python prints HTTP headers in the same form, as bytes: `(b'x-api-key', b'abc')`.
+        r#"\([ \t]*b?["']NAME["'],[ \t]*b?["']([^"']+)"#,
     ];
     regex(&forms.join("|").replace("NAME", r"([A-Za-z0-9_.-]+)"))
 });

@@ -279,10 +279,12 @@ fn without_scheme(value: &str) -> &str {
 const MAX_WRAPPER_BYTES: usize = 128;
 
 /// Matches the code that can precede a string literal, up to its opening quote (group 1). Examples
-/// are `b'`, `r#"`, `Some(Secret("`, `String::from("` and `Password(value='`.
+/// are `b'`, `r#"`, `Some(Secret("`, `String::from("`, `[]string{"` and `Password(value='`.
 static WRAPPER: LazyLock<Regex> = LazyLock::new(|| {
     let name = r"(?:new )?[A-Z][A-Za-z]*(?:(?:::|\.)[a-z]+)?|\[\]byte";
-    regex(&format!(r#"^(?:(?:{name})[(\[](?:value=)?)*(?:[bBfrRu]{{1,2}}#*|[@LN])?(\\*["'])"#))
+    regex(&format!(
+        r#"^(?:\[\]string\{{)?(?:(?:{name})[(\[](?:value=)?)*(?:[bBfrRu]{{1,2}}#*|[@LN])?(\\*["'])"#
+    ))
 });
 
 /// Removes a prefix that matches [`WRAPPER`], so that the value begins with its opening quote.

@@ -65,6 +65,8 @@ fn only_secrets_are_hidden_in_text() {
         ),
         ("<password>hunter2</password>", "<password>(hidden)</password>"),
         ("<add key=\"ApiToken\" value=\"hunter2\"/>", "<add key=\"ApiToken\" value=\"(hidden)\"/>"),
+        ("[(b'x-api-key', b'hunter2')]", "[(b'x-api-key', b'(hidden)')]"),
+        (r#"Header{"X-Api-Key":[]string{"hunter2"}}"#, r#"Header{"X-Api-Key":[]string{"(hidden)"}}"#),
         ("define('DB_PASSWORD', 'hunter2');", "define('DB_PASSWORD', '(hidden)');"),
         ("ENV DB_PASSWORD hunter2", "ENV DB_PASSWORD (hidden)"),
         ("proxy_set_header X-Api-Key hunter2;", "proxy_set_header X-Api-Key (hidden);"),

@@ -3,7 +3,7 @@
 use super::apply::{applied, apply, data, planned, settings, verifying};
 use super::environment::{Environment, NAMESPACE, deployment, eventually};
 use actions::gate::SubmitOutcome;
-use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::{apps::v1::Deployment, core::v1::Pod};
 use kube::api::{Api, Patch, PatchParams};
 use ledger::{RequestState, Risk};
 use serde_json::json;
@@ -116,23 +116,31 @@ async fn an_undo_keeps_a_new_workload_that_has_adopted_older_pods() {
     let mut orphan = deployment("web", 1, "shop/app:1");
     (orphan["kind"], orphan["metadata"]["name"]) = (json!("ReplicaSet"), json!("web-old"));
     env.practice.apply(orphan);
-    // Creation times have whole seconds, and Petrel ignores a difference of one.
-    tokio::time::sleep(Duration::from_secs(2)).await;
-    // Delay the run, so that the test can adopt the ReplicaSet before the undo.
-    env.practice.faults().latency(Duration::from_millis(100));
-    let id = verifying(&env, &[deployment("web", 1, "crash")]).await;
-    let uid = env.get("Deployment", "web").expect("it")["metadata"]["uid"].take();
-    let mut adopted = env.get("ReplicaSet", "web-old").expect("it");
-    adopted["metadata"]["ownerReferences"] = json!([{"apiVersion": "apps/v1", "kind": "Deployment", "name": "web", "uid": uid, "controller": true}]);
-    env.practice.apply(adopted);
-    env.practice.faults().clear();
+    let pods: Api<Pod> = Api::namespaced(env.client().await, NAMESPACE);
+    let has_pod = async || !pods.list(&Default::default()).await.expect("pods").items.is_empty();
+    eventually("the pod of the ReplicaSet", has_pod).await;
 
-    let note = env.ends(id, RequestState::Unknown).await;
-    assert!(note.contains("Deployment web has taken over existing pods"), "{note}");
-    assert!(env.get("Deployment", "web").is_some());
+    let (id, state, note) =
+        applied(&env, &[settings(json!({"A": "1"})), deployment("web", 1, "crash")]).await;
+    assert_eq!(state, RequestState::Unknown, "{note}");
+    assert!(note.contains("the deletion of Deployment web could stop pods that existed before"), "{note}");
+    assert!(!note.contains("delete deployment"), "{note}");
+    assert!(env.get("Deployment", "web").is_some() && data(&env).is_some());
     let plan = env.view(id).await.request.plan;
     assert!(plan.blast.notes.iter().any(|note| note.contains("takes over existing pods")), "{plan:?}");
     assert_eq!(plan.risk, Risk::High);
+}
+
+#[tokio::test]
+async fn an_undo_keeps_a_new_stateful_set_that_would_delete_its_claims() {
+    let env = Environment::new("runner_apply_claims").await;
+    let _runner = env.runner("w1").await;
+    let mut set = deployment("db", 1, "crash");
+    set["kind"] = json!("StatefulSet");
+    set["spec"]["persistentVolumeClaimRetentionPolicy"] = json!({"whenDeleted": "Delete"});
+    let (_, _, note) = applied(&env, &[set]).await;
+    assert!(note.contains("Petrel kept StatefulSet db") && !note.contains("delete statefulset"), "{note}");
+    assert!(env.get("StatefulSet", "db").is_some());
 }
 
 #[tokio::test]

@@ -162,7 +162,7 @@ async fn a_request_without_stored_labels_runs_only_if_its_approval_is_still_enou
     env.submit(&request).await;
     let _runner = env.runner("w1").await;
     let note = env.ends(request.id, RequestState::Failed).await;
-    assert!(note.contains("The policy has become stricter"), "{note}");
+    assert!(note.contains("needs more approval than it has"), "{note}");
 }
 
 #[tokio::test]

@@ -71,15 +71,18 @@ async fn a_temporary_change_outlasts_a_brief_refusal_and_calls_people_after_a_lo
 async fn the_undo_of_a_temporary_change_outlasts_a_refusal_after_a_long_outage() {
     let env = environment("steps_temporary_outage").await;
     let _runner = env.runner("w1").await;
-    let id = env.ask("scale deploy/checkout 3 --for 1h").await;
-    paused(&env, id).await;
-    env.practice.faults().fail_next(u32::MAX, 429);
-    env.cancel(id).await;
-    // In tests, the runner retries a refused undo for five seconds.
-    tokio::time::sleep(std::time::Duration::from_secs(7)).await;
-    env.practice.faults().fail_next(1, 403);
-    env.ends(id, RequestState::Succeeded).await;
-    assert_eq!(env.replicas("checkout"), 2);
+    for do_reads_work in [false, true] {
+        let id = env.ask("scale deploy/checkout 3 --for 1h").await;
+        paused(&env, id).await;
+        env.practice.faults().spare_reads(do_reads_work);
+        env.practice.faults().fail_next(u32::MAX, if do_reads_work { 503 } else { 429 });
+        env.cancel(id).await;
+        // In tests, the runner retries a refused undo for five seconds.
+        tokio::time::sleep(std::time::Duration::from_secs(7)).await;
+        env.practice.faults().fail_next(1, 403);
+        env.ends(id, RequestState::Succeeded).await;
+        assert_eq!(env.replicas("checkout"), 2);
+    }
 }
 
 #[tokio::test]

@@ -55,7 +55,7 @@ fn confirmation_text(intervention: &Intervention, id: IncidentId) -> String {
         Intervention::EndSilence => format!("Incident {id} is no longer silenced."),
         Intervention::Resolve { .. } => {
             format!(
-                "You resolved the reported alerts of incident {id}. They return if their sender reports them again."
+                "You resolved the external alerts of incident {id}. Alerts that still fire can return with a later report."
             )
         }
     }

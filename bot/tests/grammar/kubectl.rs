@@ -99,7 +99,7 @@ fn habits_from_other_tools_get_advice() {
         ("kubectl exec -it web -- sh", "Petrel opens no shell"),
         ("get pods -n shop | grep pay", "Petrel has no pipes"),
         ("@bob please look", "Petrel reads only commands"),
-        ("resolve 90704eaa", "An incident ends by itself"),
+        ("close 90704eaa", "An incident ends by itself"),
         ("Close 90704eaa", "`silence ID`"),
         ("delete deploy checkout", "Petrel has no general `delete`"),
         ("status", "`clusters` shows"),

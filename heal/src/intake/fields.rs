@@ -1,5 +1,6 @@
 //! Sanitises the texts in received events, and limits their size.
 
+use actions::secret::hide;
 use ledger::event::Evidence;
 use std::collections::BTreeMap;
 
@@ -11,11 +12,13 @@ pub const LONGEST_VALUE: usize = 4096;
 /// Maximum length of the name of an event, label or object, in bytes.
 pub const LONGEST_NAME: usize = 256;
 
-/// Truncates a text to this number of bytes, without splitting a character.
+/// Truncates a text to this number of bytes, without splitting a character. First hides the secrets
+/// of such a text, because nobody could recognise the first half of one later (G12).
 pub(super) fn truncate_bytes(text: &str, longest: usize) -> String {
     if text.len() <= longest {
         return text.to_string();
     }
+    let text = hide(&text[..text.floor_char_boundary(longest + LONGEST_VALUE)]);
     format!("{}…", &text[..text.floor_char_boundary(longest.saturating_sub('…'.len_utf8()))])
 }
 
@@ -61,4 +64,15 @@ pub(super) fn link(title: &str, address: &str) -> Option<Evidence> {
         && address.len() <= LONGEST_VALUE
         && !address.contains(|c: char| c.is_whitespace() || c.is_control());
     good.then(|| Evidence { title: title.into(), text: address.into(), link: true })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_truncated_text_keeps_no_part_of_a_secret() {
+        let short = truncate_bytes("cannot reach postgres://app:hunter2hunter2@db/shop", 40);
+        assert!(short.starts_with("cannot reach") && !short.contains("hunter"), "{short}");
+    }
 }

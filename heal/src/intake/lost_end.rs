@@ -9,20 +9,26 @@ use jiff::{SignedDuration, Timestamp};
 use ledger::event::{Event, EventState, Origin};
 use ledger::incident::Alert;
 use ledger::{IncidentId, NewEvent, Result, Ticker};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// An alert of Alertmanager or Grafana expires if its sender does not repeat it within this time.
 /// The time allows a `repeat_interval` of one day.
 const EXPIRES_AFTER: SignedDuration = SignedDuration::from_hours(26);
 const CHECK_INTERVAL: Duration = Duration::from_secs(600);
-/// Prefixes of the sources that Petrel checks itself. They always report the end of an alert, but
-/// never repeat its beginning.
+/// No alert expires this soon after a start, so that senders can repeat what Petrel has missed.
+const GRACE_PERIOD: Duration = Duration::from_secs(1800);
+/// The sources that Petrel checks itself, each followed by a cluster's name. They always report the
+/// end of an alert, but never repeat its beginning.
 const OWN_SOURCES: [&str; 4] = ["kubernetes/", "inspection/", "objectives/", "otlp/"];
 
 /// Ends expired alerts until the process stops.
 pub async fn work(healer: Healer) {
     let mut ticker = Ticker::new(CHECK_INTERVAL, &healer.stop);
+    let started = Instant::now();
     while ticker.next().await {
+        if started.elapsed() < GRACE_PERIOD {
+            continue;
+        }
         if let Err(error) = end_expired(&healer, Timestamp::now()).await {
             tracing::warn!(%error, "cannot check for expired alerts; trying again");
         }
@@ -31,12 +37,17 @@ pub async fn work(healer: Healer) {
 
 /// Ends the alerts that Alertmanager or Grafana no longer repeat.
 pub async fn end_expired(healer: &Healer, now: Timestamp) -> Result<()> {
-    let mut alerts = healer.ledger.firing_alerts(None).await?;
     let is_old = |at: Timestamp| now.duration_since(at) > EXPIRES_AFTER;
-    alerts.retain(|(alert, _)| alert.origin == Origin::Alert && alert.reported_at.is_some_and(is_old));
-    let count = end(healer, alerts, now).await?;
-    if count > 0 {
-        tracing::info!(count, "ended alerts that their sender has not repeated for {EXPIRES_AFTER:#}");
+    for (alert, event) in healer.ledger.firing_alerts(None).await? {
+        let is_expired = alert.origin == Origin::Alert && alert.reported_at.is_some_and(is_old);
+        let Some(id) = alert.incident.filter(|_| is_expired) else { continue };
+        // A running rule would take the end of the alert for its own success (G8).
+        if healer.ledger.incident(id).await?.is_some_and(|(_, handling)| handling.execution.is_some()) {
+            continue;
+        }
+        if end(healer, vec![(alert, event)], now).await? > 0 {
+            tracing::warn!(incident.id = %id, "ended an alert that its sender has not repeated for {EXPIRES_AFTER:#}");
+        }
     }
     Ok(())
 }
@@ -44,12 +55,17 @@ pub async fn end_expired(healer: &Healer, now: Timestamp) -> Result<()> {
 /// Returns the firing alerts of an incident that other systems have reported.
 pub async fn reported_by_others(healer: &Healer, id: IncidentId) -> Result<Vec<(Alert, Event)>> {
     let mut alerts = healer.ledger.firing_alerts(Some(id)).await?;
-    alerts.retain(|(_, event)| !OWN_SOURCES.iter().any(|prefix| event.source.starts_with(prefix)));
+    alerts.retain(|(_, event)| !is_own(event));
     Ok(alerts)
 }
 
+fn is_own(event: &Event) -> bool {
+    let cluster = event.subject.cluster.as_deref();
+    cluster.is_some() && OWN_SOURCES.iter().any(|prefix| event.source.strip_prefix(prefix) == cluster)
+}
+
 /// Stores an event that ends each alert. Returns the number of new events.
-/// The events have no end time, so the next report of an alert that still fires begins it again.
+/// The events have no end time, so an alert that still fires can begin again.
 pub async fn end(healer: &Healer, alerts: Vec<(Alert, Event)>, now: Timestamp) -> Result<u64> {
     let resolved = |(alert, event): (Alert, Event)| {
         // Replicas that end the same alert at the same time compute the same id.

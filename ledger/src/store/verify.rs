@@ -12,7 +12,6 @@ pub use found::{AuditResult, Fault};
 
 use crate::{Checkpoint, Ledger, Result};
 use read::{RowReader, SharedSnapshot};
-use sqlx::PgConnection;
 use std::sync::Arc;
 use walk::{ChainVerifier, Claimed};
 
@@ -68,20 +67,17 @@ impl Ledger {
         }
         progress(total, total);
         let mut found = walk.finish();
-        // A huge forged row can make a statement fail. That must not hide the other faults.
-        if let Err(error) = self.compare_rows(&snapshots, &mut found).await {
-            found.unfinished.push(error.to_string());
-        }
+        // A huge forged row can make a check fail. That must not hide the faults of other checks.
+        let mut results = vec![self.compare_rows(&snapshots, &mut found).await];
         // Collect the ignored rows of this verification separately.
         let reader = Ledger { ignored: Arc::default(), ..self.clone() };
-        let mut conn = snapshots.join().await?;
-        let sent = reader.furthest_audit_position(&mut conn).await?;
-        if sent > found.seq {
-            found.add(Fault::CutTail { ends: found.seq, signed: sent });
+        results.extend(reader.check_signatures(&snapshots).await?);
+        match reader.furthest_audit_position(&mut snapshots.join().await?).await {
+            Ok(sent) if sent > found.seq => found.add(Fault::CutTail { ends: found.seq, signed: sent }),
+            result => results.push(result.map(drop)),
         }
-        if let Err(error) = reader.check_signatures(&mut conn).await {
-            found.unfinished.push(error.to_string());
-        }
+        found.unfinished =
+            results.into_iter().filter_map(Result::err).map(|error| error.to_string()).collect();
         for (row, why) in reader.ignored_rows() {
             found.add(Fault::Forged { what: format!("{row}: {why}") });
         }
@@ -89,15 +85,17 @@ impl Ledger {
     }
 
     /// Checks the signatures of rows about people and healing. `compare_rows` checks requests.
-    async fn check_signatures(&self, conn: &mut PgConnection) -> Result<()> {
-        self.check_links(conn).await?;
-        self.check_passkeys(conn).await?;
-        self.check_sessions(conn).await?;
-        self.check_messages(conn).await?;
-        self.check_rooms(conn).await?;
-        self.check_accepted_findings(conn).await?;
-        self.check_accepted_versions(conn).await?;
-        self.check_waiting_events(conn).await?;
-        self.check_healing(conn).await
+    /// Each check has its own connection, because an error ends the transaction.
+    async fn check_signatures(&self, snapshots: &SharedSnapshot) -> Result<Vec<Result<()>>> {
+        let links = self.check_links(&mut snapshots.join().await?).await;
+        let passkeys = self.check_passkeys(&mut snapshots.join().await?).await;
+        let sessions = self.check_sessions(&mut snapshots.join().await?).await;
+        let messages = self.check_messages(&mut snapshots.join().await?).await;
+        let rooms = self.check_rooms(&mut snapshots.join().await?).await;
+        let findings = self.check_accepted_findings(&mut snapshots.join().await?).await;
+        let versions = self.check_accepted_versions(&mut snapshots.join().await?).await;
+        let events = self.check_waiting_events(&mut snapshots.join().await?).await;
+        let healing = self.check_healing(&mut snapshots.join().await?).await;
+        Ok(vec![links, passkeys, sessions, messages, rooms, findings, versions, events, healing])
     }
 }

@@ -260,7 +260,7 @@ pub fn advice(words: &[Word]) -> Option<CommandHint> {
     let mut texts = after_kubectl(words).unwrap_or(words).iter().map(|word| word.text.as_str());
     let (first, second) = (texts.next()?.to_ascii_lowercase(), texts.next().unwrap_or_default());
     match first.as_str() {
-        "resolve" | "close" => Some(CommandHint {
+        "close" => Some(CommandHint {
             title: Some("An incident ends by itself when its alerts have resolved"),
             hint: "`take ID` tells others that you handle it, and `silence ID` mutes it for a while.",
         }),

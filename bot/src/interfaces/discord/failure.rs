@@ -19,10 +19,10 @@ pub(super) fn undelivered(failed: &Failed, attempts: u32) -> DeliveryError {
     let delay = FIRST_DELAY.saturating_mul(1 << attempts.min(6)).min(LONGEST_DELAY);
     match failed {
         Failed::Limited(wait) => DeliveryError::paced(*wait),
-        // Keep retrying for a day, so that an operator has time to replace the bot's token.
-        Failed::Token(wait) => DeliveryError { after: Some(*wait), ..DeliveryError::later(failed) },
-        Failed::Refused { status: 401, webhook: false, .. } => {
-            DeliveryError { after: Some(delay), ..DeliveryError::later(failed) }
+        // Keep retrying for a day, so that an operator has time to replace the bot's token. Use a
+        // short delay, because it outlasts the restart with the new token.
+        Failed::Token(_) | Failed::Refused { status: 401, webhook: false, .. } => {
+            DeliveryError { after: Some(FIRST_DELAY), ..DeliveryError::later(failed) }
         }
         Failed::Refused { status: 401, .. } => {
             DeliveryError { after: Some(delay), ..DeliveryError::blocked(failed) }
@@ -74,8 +74,8 @@ mod tests {
             let (what, message) = ("edit a message", String::new());
             Failed::Refused { what, status, code, webhook: false, message }
         };
-        for failed in [refused(401, 0), Failed::Token(FIRST_DELAY)] {
-            let undelivered = undelivered(&failed, 0);
+        for failed in [refused(401, 0), Failed::Token(LONGEST_DELAY)] {
+            let undelivered = undelivered(&failed, 9);
             assert_eq!((undelivered.kind, undelivered.after), (FailureKind::Later, Some(FIRST_DELAY)));
         }
         assert_eq!(undelivered(&refused(403, FOREIGN_MESSAGE), 0).kind, FailureKind::Gone);

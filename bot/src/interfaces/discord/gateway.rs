@@ -125,7 +125,10 @@ async fn connection(
             Ok(gateway) => match trusted(&gateway.url, discord.api.base()) {
                 Some(url) => url,
                 None => {
-                    return Disconnect::Unreachable(format!("{} is no secure URL of Discord", gateway.url));
+                    return Disconnect::Unreachable(format!(
+                        "refused {}: it is not a wss:// URL of Discord or of the configured API",
+                        gateway.url
+                    ));
                 }
             },
             Err(error) => return Disconnect::Unreachable(error.to_string()),

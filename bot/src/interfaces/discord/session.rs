@@ -148,6 +148,12 @@ impl SessionState {
             _ if is_fine => self.session_failures = 0,
             _ => self.session_failures += 1,
         }
+        // Discord answers again after an outage, so the backoff starts again.
+        if matches!(ended, Disconnect::Invalid { resumable: false })
+            && std::mem::take(&mut self.unreachable) > 0
+        {
+            self.failures = 1;
+        }
         let gone = match ended {
             Disconnect::Invalid { resumable } => !resumable,
             Disconnect::Closed(Some(code)) => {
@@ -271,6 +277,16 @@ mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn a_session_that_has_expired_in_an_outage_is_replaced_within_seconds() {
+        let mut session = begun();
+        for _ in 0..20 {
+            session.on_disconnect(&Disconnect::Unreachable("no route".into()), AT_ONCE, 0.5);
+        }
+        let next = session.on_disconnect(&Disconnect::Invalid { resumable: false }, AT_ONCE, 0.5);
+        assert_eq!(next, Reconnect::Again(Duration::from_secs(3)));
     }
 
     #[test]

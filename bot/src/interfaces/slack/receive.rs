@@ -194,7 +194,7 @@ async fn store_and_handle(app: App, arrival: Arrival) -> IsStored {
         Ok(Some(inbound)) => inbox::spawn(&app, inbound),
         Ok(None) => tracing::info!(
             inbox.key = arrival.key,
-            "ignored an event: Slack has repeated it, or a stranger sends too many"
+            "ignored an event: it is a duplicate, or its unknown sender exceeded the rate limit"
         ),
         Err(error) => {
             tracing::warn!(inbox.key = arrival.key, %error, "cannot store an event from Slack");

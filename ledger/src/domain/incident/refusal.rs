@@ -17,9 +17,7 @@ pub enum IncidentRefusal {
     NotSilenced,
     #[error("the rule is not blocked for this target")]
     NotBlocked,
-    #[error(
-        "no alert of another system fires in this incident; Petrel ends the alerts of its own checks by itself"
-    )]
+    #[error("this incident has no firing external alerts; Petrel ends its own alerts automatically")]
     NothingToResolve,
     #[error("a rule is handling the incident; cancel its request, or wait until the rule has ended")]
     RuleIsRunning,

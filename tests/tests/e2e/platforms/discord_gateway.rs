@@ -38,7 +38,10 @@ async fn after_a_kill_discords_session_is_resumed_and_missed_commands_run_once()
 
 #[tokio::test]
 async fn a_burst_of_messages_takes_only_four_connections_to_the_database() {
-    let env = start_environment(over_connections()).await;
+    // Replicas with the usual leases have eight connections.
+    let env =
+        Environment::without_replicas(over_connections()).await.and_then(Environment::with_usual_leases);
+    let env = env.expect("an environment").start_replicas(1).await.expect("a replica");
     let (discord, lock) = (env.discord(), InboxLock::acquire(&env).await);
     for _ in 0..20 {
         discord.mention(&account("ann"), &channel_id("ops"), "whoami").await;
