@@ -317,8 +317,8 @@ fn is_workload(object: &ObjectRef) -> bool {
     WORKLOADS.contains(&object.kind.as_str())
 }
 
-/// Returns true if a step deletes a volume claim that has a volume, a volume that has a claim, or an
-/// object whose deletion also deletes claims or the objects of others.
+/// Returns true if a step deletes a bound volume or volume claim. Also returns true for an object
+/// whose deletion removes claims, or the objects of others.
 fn may_delete_data(step: &Step, seen: &Value) -> bool {
     let Step::Delete { object, .. } = step else { return false };
     match object.kind.as_str() {

@@ -87,7 +87,7 @@ impl WrittenValues {
         self.0.iter().filter(|field| field.is_same).any(|ours| undo.differ_at(&ours.path))
     }
 
-    /// Returns true if a field of the object has neither the value of this patch nor that of `undo`.
+    /// Returns true if a field has neither the value of this patch nor that of `undo`.
     pub fn differ_from_both(&self, undo: &WrittenValues) -> bool {
         self.different().any(|ours| undo.differ_at(&ours.path))
     }

@@ -1,7 +1,7 @@
 //! Ends alerts whose end Petrel has never received. Otherwise their incident stays open for ever,
 //! and new alerts of its target join it without a page.
 //!
-//! Alertmanager reports no end while it silences an alert. A restore of the database loses ends too.
+//! Alertmanager reports no end while it silences an alert. Restoring a backup loses ends too.
 
 use super::kubernetes::watcher_event;
 use crate::healer::Healer;
