@@ -224,7 +224,7 @@ async fn adoption_warning(context: &PlanContext<'_>, change: &ObjectChange) -> R
         return Ok(None);
     }
     let name = label(&change.object, Some(&context.target.name));
-    match would_adopt(context.cluster, &change.after).await {
+    match would_adopt(context.cluster, &change.object, &change.after).await {
         Ok(adopts) => Ok(adopts.then(|| {
             format!("{name} takes over existing pods. It can replace them, and Petrel cannot undo that")
         })),

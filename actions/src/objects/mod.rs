@@ -1,5 +1,6 @@
 //! Functions about Kubernetes objects, which actions and queries share.
 
+mod adoption;
 mod age;
 mod annotations;
 mod diff;
@@ -23,6 +24,7 @@ pub use mask::masked;
 pub use target::{KindAndName, WORKLOADS, accept, parse_target};
 pub(crate) use target::{listed, split_target};
 
+pub(crate) use adoption::{has_adopted, would_adopt};
 pub(crate) use age::age;
 pub use age::duration;
 pub(crate) use annotations::{RESTARTED_AT, STEP_ANNOTATION, is_undo_key, request_of_key, step_key};
@@ -40,7 +42,7 @@ pub(crate) use pods::{
     pods_of, pods_to_move, pods_with, quantity, requests, service_accounts, share_of, text,
 };
 pub(crate) use redact::redact;
-pub(crate) use revisions::{PodRevision, canonical, revision_number, revisions, would_adopt};
+pub(crate) use revisions::{PodRevision, canonical, revision_number, revisions};
 pub(crate) use secrets::Secrets;
 pub(crate) use selector::{Requirement, Selector};
 pub(crate) use trouble::{container_statuses, in_trouble, trouble};

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const MAX_PODS: u32 = 5_000;
 const MAX_NAME_BYTES: usize = 253;
 /// A field selector that omits ended pods. Thousands of evicted pods could otherwise fill a list.
-const NOT_ENDED: &str = "status.phase!=Succeeded,status.phase!=Failed";
+pub(super) const NOT_ENDED: &str = "status.phase!=Succeeded,status.phase!=Failed";
 
 /// Returns the pods of a workload, without completed and failed pods.
 pub async fn pods_of(cluster: &Cluster, workload: &ObjectRef, object: &Value) -> Result<Vec<Value>> {

@@ -1,14 +1,14 @@
 //! Reads the earlier pod templates of a workload.
 //! Kubernetes stores them as ReplicaSets, or as ControllerRevisions for other workloads.
 
-use super::pods::{MAX_PODS, controller, pod_selector, text};
+use super::pods::{controller, text};
 use super::selector::Selector;
 use crate::cluster::{Cluster, ClusterError};
 use jiff::Timestamp;
 use serde_json::Value;
 
 /// A label that the Deployment controller adds to pods, but not to the template of the Deployment.
-const HASH_LABEL: &str = "pod-template-hash";
+pub(super) const HASH_LABEL: &str = "pod-template-hash";
 /// Annotation with the earlier revision numbers of a reused ReplicaSet, such as `1,3`.
 const EARLIER_NUMBERS: &str = "deployment.kubernetes.io/revision-history";
 const MAX_REVISIONS: u32 = 500;
@@ -83,19 +83,6 @@ pub async fn revisions(cluster: &Cluster, workload: &Value) -> Result<Vec<PodRev
         .collect();
     revisions.sort_by_key(|revision| revision.number);
     Ok(revisions)
-}
-
-/// Returns true if a new workload would take over existing pods, directly or with their ReplicaSet.
-/// `kubectl delete --cascade=orphan` leaves such pods behind.
-pub async fn would_adopt(cluster: &Cluster, manifest: &Value) -> Result<bool, ClusterError> {
-    let Some(selector) = pod_selector(manifest) else { return Ok(false) };
-    let namespace = manifest["metadata"]["namespace"].as_str();
-    let list = |version, kind| cluster.list_metadata(version, kind, namespace, &selector, MAX_PODS);
-    let mut selected = list("v1", "Pod").await?;
-    if manifest["kind"] == "Deployment" && !selected.is_empty() {
-        selected.extend(list("apps/v1", "ReplicaSet").await?);
-    }
-    Ok(selected.iter().any(|object| controller(object).is_none()))
 }
 
 /// Returns the template without the fields that controllers add to their copies.

@@ -103,7 +103,7 @@ impl Attempt<'_> {
     /// undo, or `None` to continue with the next step. An `Err` ends or pauses the run.
     async fn handle_failure(&mut self, index: u32, result: StepResult) -> Result<Option<UndoReason>> {
         let plan = self.plan();
-        let can_undo = !plan.undoable(&self.records).is_empty();
+        let can_undo = !plan.undoable(&self.records).is_empty() || !self.adopting_steps().is_empty();
         let undoes_automatically = can_undo && plan.flow.undo != UndoWhen::Asked;
         let cancelled_by = match &result {
             StepResult::Cancelled(by) => Some(by.clone()),

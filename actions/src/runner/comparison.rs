@@ -1,16 +1,17 @@
 //! Compares an object with the state in which this run left it, to detect changes by others (G7).
 
-use super::attempt::{Attempt, ObjectState};
+use super::attempt::{Attempt, ObjectState, backoff};
 use super::condition::{self, ConditionState, LastWrites};
 use super::effect::{self, Intent, StepOutcome};
 use super::lease::Result;
 use super::step::UNSCALED;
 use super::written::WrittenValues;
 use crate::gitops;
-use crate::objects::WORKLOADS;
+use crate::objects::{WORKLOADS, has_adopted};
 use jiff::Timestamp;
 use ledger::{Condition, ObjectRef, PatchKind, Phase, Step, StepRecord, StepState};
 use serde_json::{Value, json};
+use tokio::time::Instant;
 
 /// Whether an undo step may restore its object.
 pub(super) enum RestoreCheck {
@@ -72,9 +73,31 @@ impl Attempt<'_> {
             ObjectComparison::NotChangedByRun => RestoreCheck::NotChangedByRun,
             // Only `apply` keeps such objects. Runbooks can create them for temporary use.
             _ if self.applies_file() && may_delete_data(undo, &seen) => RestoreCheck::MayHaveData,
+            ObjectComparison::AsLeftByRun
+                if self.applies_file() && matches!(undo, Step::Delete { .. }) && is_workload(object) =>
+            {
+                Box::pin(self.check_new_workload(object, seen)).await?
+            }
             ObjectComparison::AsLeftByRun => RestoreCheck::AsLeftByRun(seen),
             ObjectComparison::ChangedByOthers => changed_by_others(&name),
         })
+    }
+
+    /// Checks that a new workload has adopted no pods that its plan did not foresee.
+    async fn check_new_workload(&self, object: &ObjectRef, seen: Value) -> Result<RestoreCheck> {
+        let (began, mut backoff) = (Instant::now(), backoff());
+        loop {
+            let why = match has_adopted(&self.cluster, object, &seen).await {
+                Ok(false) => return Ok(RestoreCheck::AsLeftByRun(seen)),
+                Ok(true) => why_adopting_workload_stays(object),
+                Err(error) if self.may_retry(&error, began) && began.elapsed() < self.cluster_timeout() => {
+                    self.lease.pause(backoff.next()).await?;
+                    continue;
+                }
+                Err(error) => format!("{} ({error})", why_adopting_workload_stays(object)),
+            };
+            return Ok(RestoreCheck::Stuck(why));
+        }
     }
 
     /// Returns true if `step` applies a manifest over a value that somebody has changed since the
@@ -286,6 +309,10 @@ impl Attempt<'_> {
         let exceeded = newest.and_then(|record| StepOutcome::of(record)?.deadline_exceeded_at);
         Some(LastWrites { ago_s: now.duration_since(self.last_change()?).as_secs(), exceeded })
     }
+}
+
+pub(super) fn why_adopting_workload_stays(ObjectRef { kind, name, .. }: &ObjectRef) -> String {
+    format!("the deletion of {kind} {name} could stop pods that existed before")
 }
 
 fn changed_by_others(name: &str) -> RestoreCheck {

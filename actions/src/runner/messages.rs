@@ -105,7 +105,11 @@ pub(super) fn chosen(what: &str, given: &GivenChoice) -> String {
 pub(super) fn manual_undo_advice(plan: &Plan, records: &[StepRecord]) -> String {
     let remove = how_to_remove(plan, records);
     let Some(prior) = prior_state(plan) else {
-        return remove.unwrap_or_else(|| "The previous state was not recorded.".to_string());
+        let advice = match plan.action == ledger::action_name::APPLY {
+            true => "Check the new objects of the file by hand.",
+            false => "The previous state was not recorded.",
+        };
+        return remove.unwrap_or_else(|| advice.to_string());
     };
     if let Some(command) = undo_command(plan) {
         return format!("To undo this by hand in {}, run {command}.", plan.target.cluster);
@@ -116,14 +120,12 @@ pub(super) fn manual_undo_advice(plan: &Plan, records: &[StepRecord]) -> String 
 
 /// Returns how to delete the objects that the run has left, or `None` if there are none.
 fn how_to_remove(plan: &Plan, records: &[StepRecord]) -> Option<String> {
-    // Do not suggest a deletion that the undo of `apply` may have avoided to protect data.
-    let kinds =
-        ["Namespace", "CustomResourceDefinition", "StatefulSet", "PersistentVolumeClaim", "PersistentVolume"];
-    let is_safe = |object: &&ObjectRef| {
-        plan.action != ledger::action_name::APPLY || !kinds.contains(&object.kind.as_str())
-    };
+    // The undo of `apply` keeps objects on purpose, to protect data and running pods.
+    if plan.action == ledger::action_name::APPLY {
+        return None;
+    }
     let commands: Vec<String> =
-        left_behind(plan, records).filter(is_safe).take(MAX_LISTED_CHANGES).map(delete_command).collect();
+        left_behind(plan, records).take(MAX_LISTED_CHANGES).map(delete_command).collect();
     (!commands.is_empty()).then(|| {
         format!("To remove what this run created in {}, type {}.", plan.target.cluster, commands.join(", "))
     })

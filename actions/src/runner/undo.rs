@@ -2,7 +2,7 @@
 //! The module `undo_step` executes a single undo step.
 
 use super::attempt::{Attempt, UndoReason};
-use super::comparison::object_name;
+use super::comparison::{object_name, why_adopting_workload_stays};
 use super::condition::{OnCancel, VerifyOutcome};
 use super::lease::Result;
 use super::report::NotUndoneReport;
@@ -101,7 +101,7 @@ impl Attempt<'_> {
         let is_merged = self.is_temporary() && self.lease.write(|| ledger.is_merged(request)).await?;
         let mut start = UndoStart::new(reason, self.claim.run.phase);
         for (index, step) in self.adopting_steps() {
-            let why = format!("the deletion of {} could stop pods that existed before", object_name(step));
+            let why = step.object().map(why_adopting_workload_stays).unwrap_or_default();
             results.add(index, step, UndoStepResult::Failed(why));
         }
         for index in plan.undoable(&self.records) {
@@ -125,7 +125,7 @@ impl Attempt<'_> {
     }
 
     /// Returns the steps of `apply` that may have created a workload that has no undo step.
-    fn adopting_steps(&self) -> Vec<(u32, &Step)> {
+    pub fn adopting_steps(&self) -> Vec<(u32, &Step)> {
         let has_undo = |object: &ObjectRef| self.plan().undo.iter().any(|undo| undo.object() == Some(object));
         let adopts = |step: &Step| matches!(step, Step::Create { object, .. } if !has_undo(object) && self.changes_of(object).next().is_some());
         (0..).zip(&self.plan().steps).filter(|(_, step)| self.applies_file() && adopts(step)).collect()
@@ -304,7 +304,9 @@ impl UndoResults {
     /// Returns true if a step deletes an object that a remaining one may need. A workload may
     /// need any object of its file, so workloads are undone before most other objects are deleted.
     fn deletes_needed_object(&self, step: &Step) -> bool {
-        matches!(step, Step::Delete { .. }) && self.remaining.iter().any(runs_pods)
+        matches!(step, Step::Delete { .. })
+            && !restores_settings(step)
+            && self.remaining.iter().any(runs_pods)
     }
 
     /// Returns a warning if settings were restored, but a changed workload remains. Its next pods

@@ -111,7 +111,7 @@ async fn an_undo_keeps_a_new_namespace() {
 
 #[tokio::test]
 async fn an_undo_keeps_a_new_workload_that_has_adopted_older_pods() {
-    let env = Environment::new("runner_apply_adopted").await;
+    let env = with_all_rights("runner_apply_adopted").await;
     let _runner = env.runner("w1").await;
     let mut orphan = deployment("web", 1, "shop/app:1");
     (orphan["kind"], orphan["metadata"]["name"]) = (json!("ReplicaSet"), json!("web-old"));
@@ -120,15 +120,49 @@ async fn an_undo_keeps_a_new_workload_that_has_adopted_older_pods() {
     let has_pod = async || !pods.list(&Default::default()).await.expect("pods").items.is_empty();
     eventually("the pod of the ReplicaSet", has_pod).await;
 
+    let spec = json!({"hard": {"pods": "9"}});
+    let quota =
+        json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "few"}, "spec": spec});
     let (id, state, note) =
-        applied(&env, &[settings(json!({"A": "1"})), deployment("web", 1, "crash")]).await;
+        applied(&env, &[settings(json!({"A": "1"})), quota, deployment("web", 1, "crash")]).await;
+    assert_eq!(env.practice.get("v1", "ResourceQuota", Some(NAMESPACE), "few"), None, "{note}");
     assert_eq!(state, RequestState::Unknown, "{note}");
     assert!(note.contains("the deletion of Deployment web could stop pods that existed before"), "{note}");
-    assert!(!note.contains("delete deployment"), "{note}");
+    assert!(!note.contains("kubectl"), "{note}");
     assert!(env.get("Deployment", "web").is_some() && data(&env).is_some());
     let plan = env.view(id).await.request.plan;
     assert!(plan.blast.notes.iter().any(|note| note.contains("takes over existing pods")), "{plan:?}");
     assert_eq!(plan.risk, Risk::High);
+}
+
+#[tokio::test]
+async fn an_undo_keeps_a_workload_that_has_adopted_pods_during_the_run() {
+    let env = Environment::new("runner_apply_adopted_late").await;
+    let _runner = env.runner("w1").await;
+    // The plan ignores this pod, because no Deployment adopts a pod without a template hash.
+    let template = deployment("web", 1, "shop/app:1")["spec"]["template"].take();
+    let metadata = json!({"name": "debug", "namespace": NAMESPACE, "labels": {"app": "web"}});
+    env.practice
+        .apply(json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": template["spec"]}));
+    let mut old = deployment("old", 1, "shop/app:1");
+    old["kind"] = json!("ReplicaSet");
+    env.practice.apply(old);
+    // Creation times have whole seconds, and Petrel ignores a difference of one.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    // Delay the run, so that the test can adopt the ReplicaSet before the undo.
+    env.practice.faults().latency(Duration::from_millis(100));
+    let id = verifying(&env, &[deployment("web", 1, "crash")]).await;
+    let uid = env.get("Deployment", "web").expect("it")["metadata"]["uid"].take();
+    let owner =
+        json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "web", "uid": uid, "controller": true});
+    let mut old = env.get("ReplicaSet", "old").expect("it");
+    (old["metadata"]["labels"], old["metadata"]["ownerReferences"]) = (json!({"app": "web"}), json!([owner]));
+    env.practice.apply(old);
+    env.practice.faults().clear();
+
+    let note = env.ends(id, RequestState::Unknown).await;
+    assert!(note.contains("could stop pods that existed before"), "{note}");
+    assert_eq!(env.view(id).await.request.plan.undo.len(), 1, "the plan expected no adoption");
 }
 
 #[tokio::test]
