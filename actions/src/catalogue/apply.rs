@@ -154,7 +154,10 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         };
         diffs.push_str(&format!("@@ {named} @@\n"));
         lines.lines().skip(2).for_each(|line| diffs.extend([line, "\n"]));
-        loss::warn(object, before, after, &mut blast);
+        // An undo keeps new objects whose deletion would lose data.
+        if !change.creates() {
+            loss::warn(object, before, after, &mut blast);
+        }
         add_rollout_impact(&context, change, &mut blast, &mut verify).await?;
     }
     if changes.iter().any(|change| change.creates() && change.object.kind == "Job") {

@@ -62,6 +62,7 @@ pub use action::{Action, PlanContext, PlanError, Result};
 pub(crate) use apply::restores_settings;
 pub use definition::{Definition, Targets, quote};
 pub(crate) use external::shorten_approval_timeout;
+pub(crate) use object_change::label;
 pub use parameter::{Kind, Parameter, ParameterPosition};
 pub use previous_release::is_release_newer;
 pub(crate) use support::chosen::{count_fact, select_objects};

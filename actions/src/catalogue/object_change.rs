@@ -34,7 +34,7 @@ pub(super) const POWERFUL: [&str; 14] = [
 ];
 
 /// Returns a label for the diff: `ConfigMap web`, or `ConfigMap prod/web` for other namespaces.
-pub(super) fn label(object: &ObjectRef, namespace: Option<&str>) -> String {
+pub(crate) fn label(object: &ObjectRef, namespace: Option<&str>) -> String {
     match object.namespace.as_deref().filter(|own| Some(*own) != namespace) {
         Some(other) => format!("{} {other}/{}", object.kind, object.name),
         None => format!("{} {}", object.kind, object.name),

@@ -8,7 +8,7 @@ use super::secret::MaskedValue;
 use super::value::require_value;
 use crate::catalogue::{Definition, Kind, PlanContext, PlanError, Result, loss};
 use crate::cluster::{ClusterError, WriteMode};
-use crate::objects::{controller, diff_new, text, to_approve};
+use crate::objects::{WORKLOADS, controller, diff_new, text, to_approve, would_adopt};
 use crate::{catalogue, host};
 use ledger::{
     BlastRadius, Condition, Formula, ObjectRef, Plan, Read, Step, Target, UndoWhen, has_placeholder, readable,
@@ -193,6 +193,7 @@ impl Planner<'_> {
                 Err(error) => return Err(error.into()),
             }
         }
+        self.check_adopts_nothing(&object, &body).await?;
         self.expect_new(&object, &body)?;
         if let Some(name) = binds {
             let known = json!({"metadata": {"name": object.name, "namespace": object.namespace}});
@@ -203,6 +204,18 @@ impl Planner<'_> {
             undo: Undo::Steps(vec![Step::Delete { object: object.clone(), grace_period_seconds: None }]),
             ..PlannedStep::new(Step::Create { object, body })
         })
+    }
+
+    /// Fails if a new workload would take over existing pods, because an undo would stop them.
+    async fn check_adopts_nothing(&self, object: &ObjectRef, body: &Value) -> Result<()> {
+        let ObjectRef { kind, name, .. } = object;
+        let can_check = WORKLOADS.contains(&kind.as_str()) && !has_placeholder(&body["spec"]["selector"]);
+        if can_check && would_adopt(self.scope.context.cluster, object, body).await? {
+            return invalid(format!(
+                "the new {kind} {name} would take over existing pods; change its selector, or use `apply`"
+            ));
+        }
+        Ok(())
     }
 
     /// Returns a name for a new object, derived from the request's id.

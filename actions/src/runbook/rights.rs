@@ -4,6 +4,7 @@ use super::{Precondition, Runbook, Statement};
 use crate::catalogue::built_in;
 use crate::cluster::Verb::{Create, Delete, Get, List, Patch};
 use crate::cluster::{BuiltInKind, KINDS, POD_EXEC, RbacResource, Right, Verb};
+use crate::objects::WORKLOADS;
 use kube::core::{ApiResource, GroupVersionKind};
 use ledger::Formula;
 use serde_json::Value;
@@ -163,6 +164,11 @@ impl RunbookRights {
             ("create", [Formula::Value(Value::String(kind)), ..]) => {
                 // Add `delete`, because undo deletes the new object.
                 self.add(kind, &[Get, Create, Delete]);
+                // Petrel checks whether a new workload takes over existing pods.
+                if built_in_kind(kind).is_some_and(|known| WORKLOADS.contains(&known.kind)) {
+                    self.add("Pod", &[List]);
+                    self.add("ReplicaSet", &[List]);
+                }
                 if let Some(name) = binds {
                     self.kinds.insert(name.to_string(), kind.clone());
                 }

@@ -71,16 +71,33 @@ impl Attempt<'_> {
         }
         Ok(match self.compare_with_run(undo, object, &seen) {
             ObjectComparison::NotChangedByRun => RestoreCheck::NotChangedByRun,
-            // Only `apply` keeps such objects. Runbooks can create them for temporary use.
-            _ if self.applies_file() && may_delete_data(undo, &seen) => RestoreCheck::MayHaveData,
-            ObjectComparison::AsLeftByRun
-                if self.applies_file() && matches!(undo, Step::Delete { .. }) && is_workload(object) =>
-            {
+            _ if self.keeps_for_data(undo, &seen) => match seen["metadata"]["deletionTimestamp"] {
+                Value::Null => RestoreCheck::MayHaveData,
+                // The object is already being deleted, for example by the runbook's cleanup.
+                _ => RestoreCheck::Restored,
+            },
+            ObjectComparison::AsLeftByRun if matches!(undo, Step::Delete { .. }) && is_workload(object) => {
                 Box::pin(self.check_new_workload(object, seen)).await?
             }
             ObjectComparison::AsLeftByRun => RestoreCheck::AsLeftByRun(seen),
             ObjectComparison::ChangedByOthers => changed_by_others(&name),
         })
+    }
+
+    /// Returns true if an undo step must not delete its object, because that could lose data.
+    fn keeps_for_data(&self, step: &Step, seen: &Value) -> bool {
+        let Step::Delete { object, .. } = step else { return false };
+        match object.kind.as_str() {
+            // A temporary change must remove everything that it has created (G6).
+            _ if self.is_temporary() => false,
+            "Namespace" | "CustomResourceDefinition" => true,
+            "StatefulSet" => seen["spec"]["persistentVolumeClaimRetentionPolicy"]["whenDeleted"] == "Delete",
+            // Runbooks create claims and volumes for their own use, for example for a snapshot.
+            _ if !self.applies_file() => false,
+            "PersistentVolumeClaim" => seen["spec"]["volumeName"].is_string(),
+            "PersistentVolume" => seen["spec"]["claimRef"]["uid"].is_string(),
+            _ => false,
+        }
     }
 
     /// Checks that a new workload has adopted no pods that its plan did not foresee.
@@ -342,19 +359,6 @@ fn is_subresource(step: &Step) -> bool {
 
 fn is_workload(object: &ObjectRef) -> bool {
     WORKLOADS.contains(&object.kind.as_str())
-}
-
-/// Returns true if a step deletes a bound volume or volume claim. Also returns true for an object
-/// whose deletion removes claims, or the objects of others.
-fn may_delete_data(step: &Step, seen: &Value) -> bool {
-    let Step::Delete { object, .. } = step else { return false };
-    match object.kind.as_str() {
-        "Namespace" | "CustomResourceDefinition" => true,
-        "StatefulSet" => seen["spec"]["persistentVolumeClaimRetentionPolicy"]["whenDeleted"] == "Delete",
-        "PersistentVolumeClaim" => seen["spec"]["volumeName"].is_string(),
-        "PersistentVolume" => seen["spec"]["claimRef"]["uid"].is_string(),
-        _ => false,
-    }
 }
 
 /// Returns the kind and the name of a step's object, such as `Deployment checkout`.

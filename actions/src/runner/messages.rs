@@ -1,8 +1,9 @@
 //! Messages about the end of a run. They say what was done, what was not, and what to do next.
 
 use super::report::NotUndoneReport;
+use crate::catalogue::label;
 use crate::objects::{STEP_ANNOTATION, listed, masked};
-use crate::shorten::truncate_error;
+use crate::shorten::{truncate_chars, truncate_error};
 use crate::words;
 use ledger::{
     GivenChoice, ObjectRef, PatchKind, Phase, Plan, Step, StepRecord, StepState, Target, UndoCause, api_group,
@@ -104,7 +105,7 @@ pub(super) fn chosen(what: &str, given: &GivenChoice) -> String {
 /// Returns how to restore the previous state by hand.
 pub(super) fn manual_undo_advice(plan: &Plan, records: &[StepRecord]) -> String {
     let remove = how_to_remove(plan, records);
-    let Some(prior) = prior_state(plan) else {
+    let Some(prior) = prior_state(plan, records) else {
         let advice = match plan.action == ledger::action_name::APPLY {
             true => "Check the new objects of the file by hand.",
             false => "The previous state was not recorded.",
@@ -132,10 +133,27 @@ fn how_to_remove(plan: &Plan, records: &[StepRecord]) -> Option<String> {
 }
 
 /// Returns the previous state for a message, or `None` if the plan has not recorded it.
-fn prior_state(plan: &Plan) -> Option<String> {
-    let empty = plan.prior.is_null() || plan.prior.as_object().is_some_and(|fields| fields.is_empty());
+/// For `apply`, leaves out the objects that the run has not changed, or has already restored.
+fn prior_state(plan: &Plan, records: &[StepRecord]) -> Option<String> {
     // The message goes to chats and to the audit log, so it must not contain secrets.
-    (!empty).then(|| plain(&masked(&plan.prior).to_string()).chars().take(MAX_PRIOR_CHARS).collect())
+    let mut prior = masked(&plan.prior);
+    if let Some(objects) = prior.as_object_mut().filter(|_| plan.action == ledger::action_name::APPLY) {
+        let changed = not_restored(plan, records).map(|object| label(object, Some(&plan.target.name)));
+        let changed: Vec<String> = changed.collect();
+        objects.retain(|name, _| changed.contains(name));
+    }
+    let is_empty = prior.is_null() || prior.as_object().is_some_and(|fields| fields.is_empty());
+    (!is_empty).then(|| truncate_chars(&plain(&prior.to_string()), MAX_PRIOR_CHARS))
+}
+
+/// Returns the objects that the run has changed, and whose undo step is not done.
+fn not_restored<'a>(plan: &'a Plan, records: &'a [StepRecord]) -> impl Iterator<Item = &'a ObjectRef> {
+    let is_done = |index: usize| {
+        let done = (Phase::Undo, index, StepState::Done);
+        records.iter().any(|record| (record.phase, record.index as usize, record.state) == done)
+    };
+    let open = plan.undoable(records).into_iter().filter(move |index| !is_done(*index));
+    open.filter_map(|index| plan.undo[index].object())
 }
 
 /// Returns the `kubectl` command that restores the previous state, in backticks. Returns `None` if
@@ -325,8 +343,9 @@ pub(super) fn changed_by_others(
     reasons: &[String],
 ) -> String {
     let remove = how_to_remove(plan, records).map(|remove| format!(" {remove}")).unwrap_or_default();
-    let prior =
-        prior_state(plan).map(|prior| format!(" The previous state was: {prior}")).unwrap_or_default();
+    let prior = prior_state(plan, records)
+        .map(|prior| format!(" The previous state was: {prior}"))
+        .unwrap_or_default();
     let advice = format!(
         "Check what is left of this request with `{}`. \
          An undo by hand can discard the later change.{remove}{prior}",

@@ -319,7 +319,7 @@ impl UndoResults {
             self.done.iter().filter(|step| restores_settings(step)).map(object_name).collect();
         (!workloads.is_empty() && !settings.is_empty()).then(|| {
             let (workloads, settings) = (listed(&workloads, " and "), listed(&settings, " and "));
-            format!("Check that {workloads} can still run after the undo of {settings}")
+            format!("Petrel restored {settings}, so check that {workloads} can still run")
         })
     }
 

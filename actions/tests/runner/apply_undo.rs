@@ -92,9 +92,10 @@ async fn an_undo_warns_if_a_workload_stays_and_its_settings_are_restored() {
     env.practice.apply(repaired);
     let note = env.ends(id, RequestState::Failed).await;
     assert!(
-        note.contains("Check that Deployment web can still run after the undo of ConfigMap settings"),
+        note.contains("Petrel restored ConfigMap settings, so check that Deployment web can still run"),
         "{note}"
     );
+    assert!(note.contains(r#"The previous state was: {"Deployment web":"#), "{note}");
 }
 
 #[tokio::test]
@@ -172,7 +173,11 @@ async fn an_undo_keeps_a_new_stateful_set_that_would_delete_its_claims() {
     let mut set = deployment("db", 1, "crash");
     set["kind"] = json!("StatefulSet");
     set["spec"]["persistentVolumeClaimRetentionPolicy"] = json!({"whenDeleted": "Delete"});
-    let (_, _, note) = applied(&env, &[set]).await;
+    let storage = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    set["spec"]["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": storage}]);
+    let (id, _, note) = applied(&env, &[set]).await;
+    let warnings = env.view(id).await.request.plan.blast.notes;
+    assert!(!warnings.iter().any(|warning| warning.contains("after an undo")), "{warnings:?}");
     assert!(note.contains("Petrel kept StatefulSet db") && !note.contains("delete statefulset"), "{note}");
     assert!(env.get("StatefulSet", "db").is_some());
 }

@@ -64,6 +64,38 @@ async fn a_runbook_that_reads_the_live_state_is_planned_only_once() {
 }
 
 #[tokio::test]
+async fn an_undo_keeps_a_new_namespace_and_deletes_a_new_workload() {
+    let namespace = json!({"metadata": {"name": "new"}});
+    let steps = vec![
+        step("create", [value("Namespace"), value(namespace)]),
+        step("create", [value("Deployment"), value(deployment("web", 1, "shop/app:1"))]),
+        wait(1, op(now("it.status.readyReplicas"), Equal, value(5))),
+    ];
+    let runbook = Runbook { undo_on_failure: true, ..runbook("set-up", "Deployment", steps) };
+    let (env, _file) = environment("runbook_namespace", runbook).await;
+    env.deployment("checkout", 1).await;
+    let id = env.ask("set-up deploy/checkout").await;
+    let _runner = env.runner("w1").await;
+    let note = env.ends(id, RequestState::RolledBack).await;
+    assert!(note.contains("Petrel kept Namespace new"), "{note}");
+    let kept = env.practice.get("v1", "Namespace", None, "new").expect("the namespace");
+    assert!(kept["metadata"]["deletionTimestamp"].is_null());
+    assert_eq!(env.get("Deployment", "web"), None);
+}
+
+#[tokio::test]
+async fn a_runbook_cannot_create_a_workload_that_takes_over_existing_pods() {
+    let steps = vec![step("create", [value("Deployment"), value(deployment("web", 1, "shop/app:2"))])];
+    let (env, _file) = environment("runbook_adoption", runbook("adopt", "Deployment", steps)).await;
+    let mut orphan = deployment("web", 1, "shop/app:1");
+    (orphan["kind"], orphan["metadata"]["name"]) = (json!("ReplicaSet"), json!("web-old"));
+    env.practice.apply(orphan);
+    env.deployment("checkout", 1).await;
+    let refusal = env.refused("adopt deploy/checkout").await;
+    assert!(refusal.contains("the new Deployment web would take over existing pods"), "{refusal}");
+}
+
+#[tokio::test]
 async fn a_cleanup_never_makes_the_first_change() {
     let steps = vec![
         Statement::OnStop(None, vec![set("it.spec.replicas", value(0))]),
