@@ -106,6 +106,13 @@ fn mask_fields(fields: &mut Map<String, Value>, replace: Replacer<'_>) {
     }
 }
 
+/// Returns the fields of a JSON object that are secret because of its other fields, such as the
+/// `data` next to `kind: Secret`.
+pub fn secret_by_structure(fields: &Map<String, Value>) -> impl Iterator<Item = &'static str> + use<> {
+    let data = describes_kubernetes_secret(fields).then_some(["data", "stringData", "body"]);
+    data.into_iter().flatten().chain(value_is_secret(fields).then_some("value"))
+}
+
 /// Returns true if the fields belong to a Kubernetes Secret, or to a step that patches one.
 /// In a step, the kind of the patched object is in the field `object` next to the patch.
 fn describes_kubernetes_secret(fields: &Map<String, Value>) -> bool {

@@ -20,7 +20,7 @@ mod yaml;
 pub use image::is_image;
 pub(crate) use image::redact_image;
 pub(crate) use mask::keep_secret_names;
-pub use mask::masked;
+pub use mask::{masked, secret_by_structure};
 pub use target::{KindAndName, WORKLOADS, accept, parse_target};
 pub(crate) use target::{listed, split_target};
 

@@ -12,7 +12,7 @@ use super::{
     fields::{LONGEST_NAME, bounded, evidence, trace, truncate_bytes},
     labels,
 };
-use actions::json;
+use actions::{json, objects::secret_by_structure, secret::HIDDEN};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use jiff::Timestamp;
 use ledger::event::{Event, EventState, Fingerprint, Origin, Severity};
@@ -156,9 +156,10 @@ fn check_version(attributes: &BTreeMap<String, String>) -> Result<(), ReadError>
 
 /// Returns the labels and annotations of an event.
 fn texts_of(
-    data: Value,
+    mut data: Value,
     attributes: &BTreeMap<String, String>,
 ) -> (BTreeMap<String, String>, BTreeMap<String, String>) {
+    hide_by_structure(&mut data);
     let mut labels: BTreeMap<String, String> = BTreeMap::new();
     let mut annotations = BTreeMap::new();
     if let Value::Object(fields) = data {
@@ -176,6 +177,17 @@ fn texts_of(
     let extensions = attributes.iter().filter(|(name, _)| !KNOWN.contains(&name.as_str()));
     labels.extend(extensions.map(|(name, value)| (name.clone(), value.clone())));
     (labels, annotations)
+}
+
+/// Hides the secrets that only the structure of the data shows. Labels no longer have that structure.
+fn hide_by_structure(data: &mut Value) {
+    let Value::Object(fields) = data else { return };
+    for name in secret_by_structure(fields) {
+        if let Some(secret) = fields.get_mut(name) {
+            *secret = HIDDEN.into();
+        }
+    }
+    fields.values_mut().for_each(hide_by_structure);
 }
 
 fn shape(why: String) -> ReadError {

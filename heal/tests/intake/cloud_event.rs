@@ -23,6 +23,20 @@ fn a_structured_event_is_read_with_all_its_fields() {
 }
 
 #[test]
+fn secrets_that_only_the_structure_of_the_data_shows_are_hidden() {
+    let data = json!({
+        "resource": {"kind": "Secret", "metadata": {"name": "db"}, "stringData": {"url": "hunter2"}},
+        "variable": {"name": "DB_PASSWORD", "value": "hunter2"},
+        "metric": {"name": "used", "value": 97},
+    });
+    let event =
+        read(json!({"specversion": "1.0", "id": "1", "source": "/d", "type": "changed", "data": data}));
+    assert!(!format!("{event:?}").contains("hunter2"), "{event:?}");
+    assert_eq!(event.labels["resource.metadata.name"], "db");
+    assert_eq!(event.labels["metric.value"], "97");
+}
+
+#[test]
 fn binary_and_structured_events_are_equal() {
     let body = json!({"node": "worker-7", "used": 97});
     let whole = read(json!({

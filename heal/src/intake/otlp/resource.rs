@@ -7,7 +7,7 @@ use crate::intake::{
     fields::{LONGEST_NAME, MAX_LABELS, truncate_bytes},
     labels,
 };
-use actions::objects::WORKLOADS;
+use actions::{objects::WORKLOADS, secret::hide};
 use jiff::Timestamp;
 use ledger::event::{Subject, Workload};
 use ledger::{InventoryFilter, Ledger, LedgerError};
@@ -128,8 +128,9 @@ pub(super) fn source(labels: &BTreeMap<String, String>, subject: Subject) -> Log
         source.insert("kind".into(), workload.kind);
     }
     let others = [
-        ("workload", label("service")),
-        ("release", label("service.version")),
+        // Senders choose these two texts freely, and Petrel stores them.
+        ("workload", label("service").as_deref().map(hide)),
+        ("release", label("service.version").as_deref().map(hide)),
         ("namespace", subject.namespace),
         ("container", label("container")),
     ];
@@ -175,4 +176,17 @@ pub(super) fn text(value: Value) -> String {
 /// Converts a time in nanoseconds. Returns `None` if the sender did not set it.
 pub(super) fn time(unix_nano: u64) -> Option<Timestamp> {
     Timestamp::from_nanosecond(i128::from(unix_nano)).ok().filter(|_| unix_nano > 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_and_version_of_a_service_keep_no_secrets() {
+        let labels = [("service", "postgres://app:hunter2@db"), ("service.version", "token=hunter2")];
+        let labels = labels.map(|(name, value)| (name.to_string(), value.to_string())).into();
+        let source = format!("{:?}", source(&labels, Subject::default()));
+        assert!(source.contains("postgres://app") && !source.contains("hunter2"), "{source}");
+    }
 }
