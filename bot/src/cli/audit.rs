@@ -282,6 +282,13 @@ mod tests {
             assert_eq!(verify().await, format!("{:?}", ExitCode::SUCCESS), "{name}");
         }
 
+        // Another replica can still have the old file.
+        write("audit.key", old.clone());
+        let refusal = sign(&configured()).await.unwrap_err();
+        assert!(format!("{refusal:#}").contains("has a newer signing key"), "{refusal:#}");
+        write("audit.key", format!("{new}\n{old}\n"));
+        assert_eq!(verify().await, format!("{:?}", ExitCode::SUCCESS));
+
         for name in ["petrel.key", "audit.key"] {
             write(name, new.clone());
             assert_ne!(verify().await, format!("{:?}", ExitCode::SUCCESS), "{name} needs the old key, too");

@@ -2,7 +2,7 @@
 //! cannot change.
 
 use crate::{config::Audit, metrics::Metrics};
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use ed25519_dalek::SigningKey;
 use jiff::Timestamp;
 use ledger::{Checkpoint, Ledger, LedgerError, Ticker};
@@ -103,19 +103,22 @@ pub fn test_write(folder: &Path) -> std::io::Result<()> {
 }
 
 /// Records a change of the signing key in the audit log. After this entry, `petrel audit verify`
-/// accepts no checkpoints of the old key.
+/// accepts no checkpoints of the old key. So this fails if `key` has already been replaced, which
+/// happens when replicas get a new key file at different times.
 async fn record_new_key(ledger: &Ledger, key: &str, folder: &Path, now: Timestamp) -> Result<()> {
     let files = fs::read_dir(folder).into_iter().flatten().flatten().map(|file| file.path());
-    // The name of a checkpoint file begins with its position in the log, so the newest file sorts
-    // last.
-    let newest = files.filter(|file| file.extension().is_some_and(|extension| extension == "json")).max();
-    let before = newest.and_then(|file| read_one(&file).ok()).map(|checkpoint| checkpoint.key);
-    if before.as_ref().is_some_and(|before| before != key) {
-        ledger
-            .record("checkpoint.key", "petrel", None, &json!({ "key": key, "before": before }), now)
-            .await?;
-        ledger.seal().await?;
-    }
+    let mut files: Vec<PathBuf> =
+        files.filter(|file| file.extension().is_some_and(|extension| extension == "json")).collect();
+    // The name of a checkpoint file begins with its position in the log.
+    files.sort();
+    let mut keys = files.iter().rev().filter_map(|file| read_one(file).ok()).map(|checkpoint| checkpoint.key);
+    let Some(before) = keys.next().filter(|newest| newest != key) else { return Ok(()) };
+    ensure!(
+        !keys.any(|older| older == key),
+        "the newest checkpoint has a newer signing key; put that key, or a new one, in the first line of the key file"
+    );
+    ledger.record("checkpoint.key", "petrel", None, &json!({ "key": key, "before": before }), now).await?;
+    ledger.seal().await?;
     Ok(())
 }
 
