@@ -154,6 +154,37 @@ async fn page_and_resolve(database: &str, path: &str, forged_key: Option<&str>) 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn people_are_paged_again_if_an_alert_begins_long_after_the_last_page() {
+    let (address, heard) = server("").await;
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("pager"), format!("{address}/page")).unwrap();
+    let config = format!(
+        "[[cluster]]\nname = \"dead\"\nserver = \"http://127.0.0.1:9\"\ntimeout_s = 1\n\
+         [call]\nincidents_after = \"0s\"\nwebhook_file = \"{}/pager\"\n",
+        folder.path().display()
+    );
+    let app = app(ledger("call_again").await, &config, POLICY);
+    let ago = |minutes| Timestamp::now() - SignedDuration::from_mins(minutes);
+    let mut keys = Vec::new();
+    // Each alert begins twice, without an end. Only `checkout` begins again after an old page.
+    for (name, paged, began_again) in [("checkout", 60, 5), ("cart", 60, 90), ("search", 10, 5)] {
+        report_about(&app, name, "firing", ago(120)).await;
+        let open = app.ledger.incidents(true, 9).await.unwrap();
+        let id = open.iter().find(|(one, _)| one.group.to_string().ends_with(name)).unwrap().0.id;
+        let key = format!("petrel-incident-{id}");
+        app.ledger.begin_page(id, &key).await.unwrap();
+        app.ledger.record_page(id, &key, &json!({}), ago(paged)).await.unwrap();
+        report_about(&app, name, "firing", ago(began_again)).await;
+        keys.push(key);
+    }
+    tokio::spawn(call::work(app.clone()));
+    eventually("all calls", async || app.ledger.due_calls().await.unwrap().is_empty()).await;
+    let paged: Vec<Value> = heard.lock().unwrap().iter().map(|page| page["key"].clone()).collect();
+    assert_eq!(paged, keys[..1]);
+    app.stop.cancel();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_recovery_is_reported_if_the_problem_has_returned() {
     let config = "[[cluster]]\nname = \"dead\"\nserver = \"http://127.0.0.1:9\"\ntimeout_s = 1\n\
         [[room]]\nid = \"console:alerts\"\nnotices = [\"incidents\"]\n";

@@ -50,6 +50,15 @@ async fn the_code_of_a_mistyped_command_is_not_stored() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_code_becomes_invalid_even_after_many_words_that_look_like_codes() {
+    let env = Environment::new("people_many_words").await;
+    let code = code(&env, "console:bob").await;
+    types(&env, NEW, &format!("{}{}", "organisation ".repeat(50), code.replace('-', ""))).await;
+    let stolen = types(&env, "discord:G1:666", &format!("people link {code}")).await;
+    assert!(stolen.contains("The code is not valid"), "{stolen}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_code_in_an_ignored_message_becomes_invalid() {
     let env = Environment::new("people_ignored").await;
     let line = format!("people link {}", code(&env, "console:bob").await);

@@ -102,7 +102,7 @@ async fn expired_replaced_and_blocked_codes_are_refused() {
     offered(&ledger, 2).await;
     offered(&ledger, 3).await;
     assert_eq!(redeem(2, "U2", 1).await, RedeemOutcome::Wrong, "a newer code has replaced this one");
-    ledger.invalidate_link_code(&[3; 32], &actor("bob"), at(1)).await.unwrap();
+    ledger.invalidate_link_codes(&[[9; 32], [3; 32]], &actor("bob"), at(1)).await.unwrap();
     assert_eq!(redeem(3, "U3", 2).await, RedeemOutcome::Wrong, "another person has seen the code");
     assert_eq!(ledger.links(&ann()).await.unwrap(), []);
     offered(&ledger, 4).await;

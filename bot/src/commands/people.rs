@@ -22,8 +22,8 @@ use std::collections::BTreeSet;
 
 /// How long a code is valid.
 const LASTS: SignedDuration = SignedDuration::from_mins(10);
-/// Maximum number of link codes to invalidate for one command. Each needs a database statement.
-const MAX_SPOILT: usize = 10;
+/// Maximum number of link codes to invalidate for one command. No chat message has room for more.
+const MAX_INVALIDATED: usize = 10_000;
 /// Crockford's base 32 alphabet without similar letters. A code of 12 letters has 60 random bits.
 const LETTERS: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 
@@ -80,12 +80,8 @@ pub async fn invalidate_codes(
     now: Timestamp,
 ) -> Result<(), LedgerError> {
     let redeemed = typed_code(line).map(hash);
-    let hashes = possible_codes(line).into_iter().map(|code| hash(&code));
-    let hashes: Vec<CodeHash> = hashes.filter(|hash| Some(*hash) != redeemed).take(MAX_SPOILT).collect();
-    for hash in &hashes {
-        app.ledger.invalidate_link_code(hash, actor, now).await?;
-    }
-    Ok(())
+    let hashes: Vec<CodeHash> = possible_hashes(line).filter(|hash| Some(*hash) != redeemed).collect();
+    app.ledger.invalidate_link_codes(&hashes, actor, now).await
 }
 
 /// Like [`invalidate_codes`] for a command that does not run, and so redeems no code.
@@ -95,10 +91,12 @@ pub async fn invalidate_all_codes(
     line: &str,
     now: Timestamp,
 ) -> Result<(), LedgerError> {
-    if let Some(code) = typed_code(line) {
-        app.ledger.invalidate_link_code(&hash(code), actor, now).await?;
-    }
-    invalidate_codes(app, actor, line, now).await
+    let hashes: Vec<CodeHash> = possible_hashes(line).chain(typed_code(line).map(hash)).collect();
+    app.ledger.invalidate_link_codes(&hashes, actor, now).await
+}
+
+fn possible_hashes(line: &str) -> impl Iterator<Item = CodeHash> {
+    possible_codes(line).into_iter().take(MAX_INVALIDATED).map(|code| hash(&code))
 }
 
 /// Whether a message that is no command may contain a code. Plain words, such as "what does this",
@@ -138,7 +136,7 @@ pub async fn redeem(app: &App, actor: &Actor, code: &str) -> Result<Reply, Ledge
         Reply::private_error(Card { text, ..Card::titled(Tone::Bad, "This identity was not linked") })
     };
     if !is_in_chat(actor) {
-        app.ledger.invalidate_link_code(&hash, actor, Timestamp::now()).await?;
+        app.ledger.invalidate_link_codes(&[hash], actor, Timestamp::now()).await?;
         return Ok(wrong("Only identities of a chat can be linked. Add this one to the policy file."));
     }
     // Do not use the time of the message, because a replayed message would revive an expired code.
@@ -153,7 +151,7 @@ pub async fn redeem(app: &App, actor: &Actor, code: &str) -> Result<Reply, Ledge
         }
         RedeemOutcome::TooMany => {
             // Others may have read the code. The answer is the same for right and wrong codes.
-            app.ledger.invalidate_link_code(&hash, actor, Timestamp::now()).await?;
+            app.ledger.invalidate_link_codes(&[hash], actor, Timestamp::now()).await?;
             return Ok(wrong("Too many wrong codes; try again in an hour, with a new code."));
         }
         RedeemOutcome::Known(person) => {
@@ -283,7 +281,7 @@ async fn handle_code_from_known_identity(
     let title = format!("Petrel already knows you as {}", caller.who.person);
     if app.policy.current().who(&caller.actor).is_some() {
         // Invalidate the code, because other people may have read it in this room.
-        app.ledger.invalidate_link_code(&hash, &caller.actor, caller.now).await?;
+        app.ledger.invalidate_link_codes(&[hash], &caller.actor, caller.now).await?;
         let text = "Type the code in the chat where Petrel does not know you yet. This code is no longer valid; `people \
                     link` shows a new one.";
         return Ok(Reply::private_error(Card { text: Some(text.into()), ..Card::titled(Tone::Bad, title) }));
@@ -292,7 +290,7 @@ async fn handle_code_from_known_identity(
     match app.ledger.redeem_link(&hash, &caller.actor, Timestamp::now()).await? {
         RedeemOutcome::Linked(_) => Ok(Reply::private(Card::titled(Tone::Good, title))),
         RedeemOutcome::Known(_) | RedeemOutcome::Wrong | RedeemOutcome::TooMany => {
-            app.ledger.invalidate_link_code(&hash, &caller.actor, caller.now).await?;
+            app.ledger.invalidate_link_codes(&[hash], &caller.actor, caller.now).await?;
             let text = Some("`people unlink` removes an identity, from any of your chats.".into());
             Ok(Reply::private_error(Card { text, ..Card::titled(Tone::Bad, title) }))
         }

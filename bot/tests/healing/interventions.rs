@@ -167,6 +167,7 @@ async fn a_person_resolves_an_incident_until_its_alert_is_repeated() {
     let id = sim.open_incident().await.id;
     let line = format!("resolve {id} --why over");
     sim.expect_reply("joe", &line, "Ask someone of sre.").await;
+    sim.expect_reply("bob", &format!("resolve {id} --why \" \""), "reason is empty").await;
     sim.expect_reply("bob", &line, "You resolved").await;
     assert_eq!(firing(&sim).await, 0);
     assert!(sim.reconciled_incident().await.0.end.is_some());

@@ -1,5 +1,4 @@
-//! Ends alerts whose end Petrel has never received. Otherwise their incident stays open for ever,
-//! and new alerts of its target join it without a page.
+//! Ends alerts whose end Petrel has never received. Otherwise their incident stays open for ever.
 //!
 //! Alertmanager reports no end while it silences an alert. Restoring a backup loses ends too.
 
@@ -45,18 +44,18 @@ pub async fn end_expired(healer: &Healer, now: Timestamp) -> Result<()> {
         if healer.ledger.incident(id).await?.is_some_and(|(_, handling)| handling.execution.is_some()) {
             continue;
         }
-        if end(healer, vec![(alert, event)], now).await? > 0 {
+        if healer.ledger.receive_events("petrel", &[end_event(&alert, event)], now).await? > 0 {
             tracing::warn!(incident.id = %id, "ended an alert that its sender has not repeated for {EXPIRES_AFTER:#}");
         }
     }
     Ok(())
 }
 
-/// Returns the firing alerts of an incident that other systems have reported.
-pub async fn reported_by_others(healer: &Healer, id: IncidentId) -> Result<Vec<(Alert, Event)>> {
-    let mut alerts = healer.ledger.firing_alerts(Some(id)).await?;
-    alerts.retain(|(_, event)| !is_own(event));
-    Ok(alerts)
+/// Returns an end for each firing alert of an incident that another system has reported.
+pub async fn ends_of_external_alerts(healer: &Healer, id: IncidentId) -> Result<Vec<NewEvent>> {
+    let alerts = healer.ledger.firing_alerts(Some(id)).await?;
+    let external = alerts.into_iter().filter(|(_, event)| !is_own(event));
+    Ok(external.map(|(alert, event)| end_event(&alert, event)).collect())
 }
 
 fn is_own(event: &Event) -> bool {
@@ -64,14 +63,10 @@ fn is_own(event: &Event) -> bool {
     cluster.is_some() && OWN_SOURCES.iter().any(|prefix| event.source.strip_prefix(prefix) == cluster)
 }
 
-/// Stores an event that ends each alert. Returns the number of new events.
-/// The events have no end time, so an alert that still fires can begin again.
-pub async fn end(healer: &Healer, alerts: Vec<(Alert, Event)>, now: Timestamp) -> Result<u64> {
-    let resolved = |(alert, event): (Alert, Event)| {
-        // Replicas that end the same alert at the same time compute the same id.
-        let id = format!("{}/lost/{}/{}", alert.fingerprint, alert.since, alert.reports);
-        watcher_event(Event { id, state: EventState::Resolved, ended: None, ..event })
-    };
-    let events: Vec<NewEvent> = alerts.into_iter().map(resolved).collect();
-    if events.is_empty() { Ok(0) } else { healer.ledger.receive_events("petrel", &events, now).await }
+/// Returns an event that ends the alert. It has no end time, so an alert that still fires can begin
+/// again.
+fn end_event(alert: &Alert, last: Event) -> NewEvent {
+    // Replicas that end the same alert at the same time compute the same id.
+    let id = format!("{}/lost/{}/{}", alert.fingerprint, alert.since, alert.reports);
+    watcher_event(Event { id, state: EventState::Resolved, ended: None, ..last })
 }

@@ -42,10 +42,10 @@ pub async fn intervene(
     intervention: &Intervention,
     now: Timestamp,
 ) -> Result<InterventionOutcome> {
-    let mut to_end = Vec::new();
+    let mut events = Vec::new();
     if matches!(intervention, Intervention::Resolve { .. }) {
-        to_end = lost_end::reported_by_others(healer, id).await?;
-        if to_end.is_empty() {
+        events = lost_end::ends_of_external_alerts(healer, id).await?;
+        if events.is_empty() {
             return Ok(InterventionOutcome::Refused(IncidentRefusal::NothingToResolve));
         }
     }
@@ -53,13 +53,10 @@ pub async fn intervene(
     let done = healer
         .ledger
         .change_incident(id, &none, now, |state| match apply(state, actor, person, intervention, now) {
-            Ok(change) => (Some(change), InterventionOutcome::Done),
+            Ok(change) => (Some(HealingChange { events, ..change }), InterventionOutcome::Done),
             Err(refusal) => (None, InterventionOutcome::Refused(refusal)),
         })
         .await?;
-    if done == Some(InterventionOutcome::Done) {
-        lost_end::end(healer, to_end, now).await?;
-    }
     Ok(done.unwrap_or(InterventionOutcome::NotFound))
 }
 

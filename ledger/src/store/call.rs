@@ -2,7 +2,7 @@
 //! incident as due with each change. One worker at a time handles due incidents.
 
 use super::entry_body::body_text;
-use crate::store::time::utc;
+use crate::store::time::{timestamp, utc};
 use crate::{IncidentId, Ledger, Result, sql};
 use chrono::{DateTime, Utc};
 use jiff::Timestamp;
@@ -13,6 +13,8 @@ pub struct DueCall {
     pub incident: IncidentId,
     /// The key of the page in the paging service, if people were paged.
     pub page: Option<String>,
+    /// When the paging service last accepted the page. `None` if an earlier version sent it.
+    pub paged_at: Option<Timestamp>,
     /// The key that Petrel stored just before it sent a page. The paging service may not have
     /// received the page; only `page` confirms the delivery.
     pub sent: Option<String>,
@@ -23,12 +25,18 @@ impl Ledger {
     /// Lists up to 100 incidents that are due, oldest first.
     pub async fn due_calls(&self) -> Result<Vec<DueCall>> {
         let query = sqlx::query!(
-            "/* call.due */ select incident, page, sent, due_at from incident_call where due_at <= now() order by due_at limit 100"
+            "/* call.due */ select incident, page, paged_at, sent, due_at from incident_call
+             where due_at <= now() order by due_at limit 100"
         );
         let rows = query.fetch_all(&self.pool).await.map_err(sql("find incidents to call people about"))?;
-        let due =
-            |incident, page, sent, due_at| DueCall { incident: IncidentId(incident), page, sent, due_at };
-        Ok(rows.into_iter().map(|row| due(row.incident, row.page, row.sent, row.due_at)).collect())
+        let due = rows.into_iter().map(|row| DueCall {
+            incident: IncidentId(row.incident),
+            page: row.page,
+            paged_at: row.paged_at.map(timestamp),
+            sent: row.sent,
+            due_at: row.due_at,
+        });
+        Ok(due.collect())
     }
 
     /// Sets when to check the incident again; `None` means never. Does nothing if the incident has
@@ -72,7 +80,7 @@ impl Ledger {
     ) -> Result<()> {
         let query = sqlx::query!(
             "/* call.paged */ with paged as (
-                 update incident_call set page = $2 where incident = $1 and page is null returning incident
+                 update incident_call set page = $2, paged_at = $3 where incident = $1 returning incident
              )
              insert into entry (at, kind, actor, body) select $3, 'incident.paged', 'petrel', $4::text::json from paged",
             incident.0,

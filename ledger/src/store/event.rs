@@ -90,7 +90,7 @@ impl Ledger {
         Ok(new)
     }
 
-    async fn insert_events(
+    pub(in crate::store) async fn insert_events(
         &self,
         connection: &mut PgConnection,
         intake: &str,

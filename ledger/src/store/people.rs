@@ -288,18 +288,27 @@ impl Ledger {
         self.is_signed("code", format_args!("for {}", row.person), &row.signed(), &row.signature)
     }
 
-    /// Invalidates a code that was typed without linking anybody, because others may have seen it.
-    pub async fn invalidate_link_code(&self, code: &CodeHash, actor: &Actor, now: Timestamp) -> Result<()> {
+    /// Invalidates codes that were typed without linking anybody, because others may have seen them.
+    pub async fn invalidate_link_codes(
+        &self,
+        codes: &[CodeHash],
+        actor: &Actor,
+        now: Timestamp,
+    ) -> Result<()> {
+        if codes.is_empty() {
+            return Ok(());
+        }
+        let codes: Vec<&[u8]> = codes.iter().map(|code| &code[..]).collect();
         let query = sqlx::query!(
             "/* people.spoil */ with spoilt as (
-                 update link_offer set used_by = $2, used_at = $3 where code = $1 and used_at is null returning person)
+                 update link_offer set used_by = $2, used_at = $3 where code = any ($1) and used_at is null returning person)
              insert into entry (at, kind, actor, body)
              select $3, 'people.refused', $2, json_build_object('because', 'exposed', 'offered_to', person) from spoilt",
-            &code[..],
+            &codes as _,
             actor.as_str(),
             utc(now)
         );
-        query.execute(&self.pool).await.map(drop).map_err(sql("invalidate a code"))
+        query.execute(&self.pool).await.map(drop).map_err(sql("invalidate link codes"))
     }
 
     /// Removes a linked identity from a person. Returns `false` if it was not linked to this

@@ -54,6 +54,11 @@ pub fn why() -> Arg {
     option(WHY, "REASON", "The reason; shown to approvers and kept in the audit log")
 }
 
+/// Checks a reason that must not be empty.
+pub fn reason(text: &str) -> Result<String, &'static str> {
+    if text.trim().is_empty() { Err("the reason is empty") } else { Ok(text.into()) }
+}
+
 /// Checks the name of a namespace, which is an RFC 1123 label.
 pub fn label(text: &str) -> Result<String, String> {
     let inner = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';

@@ -1,8 +1,8 @@
 //! Name, help text, arguments and example of each command that Petrel answers itself.
 
 use super::arguments::{
-    CLUSTER, NAMESPACE, anywhere, at, duration, id, incident_id, label, release_name, request_id, requests,
-    target, why,
+    CLUSTER, NAMESPACE, anywhere, at, duration, id, incident_id, label, reason, release_name, request_id,
+    requests, target, why,
 };
 use actions::query::{flag, option};
 use clap::{Arg, ArgAction, value_parser};
@@ -146,7 +146,7 @@ pub(super) const INSPECT_ACCEPT: OwnDefinition = OwnDefinition {
         vec![
             id().help("The id of the finding, as in the console"),
             duration_or("90d").help("How long, such as 30d; at most a year"),
-            why().required(true),
+            why().value_parser(reason).required(true),
         ]
     },
     example: "inspect accept 1f3c9a2b 30d --why \"replaced in January\"",
@@ -377,7 +377,7 @@ pub(super) const SILENCE: OwnDefinition = OwnDefinition {
 pub(super) const RESOLVE: OwnDefinition = OwnDefinition {
     name: "resolve",
     about: "End the alerts of an incident if Petrel has missed their end",
-    arguments: || vec![incident_id(), why().required(true)],
+    arguments: || vec![incident_id(), why().value_parser(reason).required(true)],
     example: "resolve 1f3c9a2b --why \"it ended during a silence in Alertmanager\"",
     is_private: true,
     ..HEAL
@@ -393,7 +393,7 @@ pub(super) const MAINTENANCE: OwnDefinition = OwnDefinition {
             option(CLUSTER, "CLUSTER", "The cluster").short('c').required(true),
             at("Begin later"),
             flag("end", "End the maintenance now, or cancel it if it has not begun"),
-            why().required_unless_present("end"),
+            why().value_parser(reason).required_unless_present("end"),
         ]
     },
     example: "maintenance 2h --at \"Sun 02:00\" -c prod-eu --why \"database upgrade\"",

@@ -1,4 +1,5 @@
 //! Pages people about an incident if no rule can fix it, or if nobody reacts to a critical one.
+//! Repeats the page if another alert begins later, because people may have closed the first page.
 //! When an incident ends, resolves its page and posts the result in its rooms.
 
 use super::pager::{Pager, PagerMessage};
@@ -9,6 +10,7 @@ use crate::{
     workers::notice::tell_rooms,
 };
 use jiff::{SignedDuration, Timestamp};
+use ledger::event::Severity;
 use ledger::incident::{End, Handling, Incident, Silence, Storm, Task};
 use ledger::{DueCall, IncidentFilter, IncidentId, LedgerError, RequestState, RequestView, Run};
 use serde_json::json;
@@ -18,10 +20,21 @@ const RETRY: SignedDuration = SignedDuration::from_secs(30);
 /// Delay before checking an incident again if nobody has to be paged about it. The delay can be
 /// long, because every change of the incident triggers a check.
 const IDLE: SignedDuration = SignedDuration::from_hours(24);
+/// Minimum time between two pages about one incident.
+const PAGE_INTERVAL: SignedDuration = SignedDuration::from_mins(30);
+/// Delay before checking an incident again after its page. An alert can begin again without a
+/// change of its incident.
+const AFTER_PAGE: SignedDuration = SignedDuration::from_mins(5);
 /// How long Petrel tries to resolve a page that the paging service may never have accepted.
 const UNCERTAIN: SignedDuration = SignedDuration::from_hours(1);
 /// The highest severity.
 const CRITICAL: u8 = 5;
+
+/// The alerts of an incident that no page has covered yet.
+struct UnpagedAlerts {
+    since: Timestamp,
+    severity: Severity,
+}
 
 pub async fn call(app: &App, pager: Option<&Pager>, now: Timestamp) -> Result<(), LedgerError> {
     let due = app.ledger.due_calls().await?;
@@ -61,15 +74,39 @@ async fn page_if_needed(
         tell_result(app, &incident).await?;
         return Ok((!is_resolved).then_some(RETRY));
     }
-    let Some(pager) = pager.filter(|_| due.page.is_none()) else { return Ok(Some(IDLE)) };
-    let Some((why, wait)) = needs_page(app, &incident, &handling, now).await? else { return Ok(Some(IDLE)) };
+    let Some(pager) = pager else { return Ok(Some(IDLE)) };
+    let idle = Some(if due.page.is_some() { AFTER_PAGE } else { IDLE });
+    let Some(alerts) = unpaged_alerts(app, due, &incident, now).await? else { return Ok(idle) };
+    let Some((why, wait)) = needs_page(app, &incident, &handling, &alerts, now).await? else {
+        return Ok(idle);
+    };
     if wait > SignedDuration::ZERO {
         return Ok(Some(wait));
     }
     if is_silenced(&handling, silences, now) {
         return Ok(Some(RETRY));
     }
-    Ok(Some(if page(app, pager, due, &incident, &why, now).await? { IDLE } else { RETRY }))
+    Ok(Some(if page(app, pager, due, &incident, &why, now).await? { AFTER_PAGE } else { RETRY }))
+}
+
+/// Returns `None` if the last page is recent, or if no firing alert has begun since that page.
+async fn unpaged_alerts(
+    app: &App,
+    due: &DueCall,
+    incident: &Incident,
+    now: Timestamp,
+) -> Result<Option<UnpagedAlerts>, LedgerError> {
+    if due.page.is_none() {
+        return Ok(Some(UnpagedAlerts { since: incident.times.detected, severity: incident.severity }));
+    }
+    let Some(paged_at) = due.paged_at.filter(|at| now.duration_since(*at) >= PAGE_INTERVAL) else {
+        return Ok(None);
+    };
+    let alerts = app.ledger.firing_alerts(Some(incident.id)).await?;
+    let newer = alerts.iter().map(|(alert, _)| alert).filter(|alert| alert.since > paged_at);
+    let since = newer.clone().map(|alert| alert.since).min();
+    let severity = newer.map(|alert| alert.severity).max();
+    Ok(since.zip(severity).map(|(since, severity)| UnpagedAlerts { since, severity }))
 }
 
 /// Removes forged deduplication keys for the paging service. Stored keys are not signed, so an
@@ -97,6 +134,7 @@ async fn needs_page(
     app: &App,
     incident: &Incident,
     handling: &Handling,
+    alerts: &UnpagedAlerts,
     now: Timestamp,
 ) -> Result<Option<(String, SignedDuration)>, LedgerError> {
     if incident.attended_by().is_some() || incident.active == 0 {
@@ -121,11 +159,11 @@ async fn needs_page(
         Some(_) => true,
         None => false,
     };
-    if is_running || u8::from(incident.severity) < CRITICAL {
+    if is_running || u8::from(alerts.severity) < CRITICAL {
         return Ok(None);
     }
     let patience = SignedDuration::try_from(app.config.call.incidents_after).unwrap_or(SignedDuration::MAX);
-    let waited = now.duration_since(incident.times.detected);
+    let waited = now.duration_since(alerts.since);
     let why = format!("nobody has reacted for {}", draw::length(patience.as_secs()));
     Ok(Some((why, patience.saturating_sub(waited))))
 }

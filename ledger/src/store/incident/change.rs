@@ -78,8 +78,15 @@ impl Ledger {
         let (change, outcome) = decide(state);
         if let Some(change) = change {
             write_change(&mut tx, &self.keys, incident, &breakers, &change, now).await?;
+            let has_events = !change.events.is_empty();
+            if has_events {
+                self.insert_events(&mut tx, "petrel", &change.events, now).await?;
+            }
             tx.commit().await.map_err(db_error)?;
             self.wake(Wake::Card);
+            if has_events {
+                self.wake(Wake::Event);
+            }
             if change.due_at <= now {
                 self.wake(Wake::Incident);
             }

@@ -6,7 +6,7 @@ use super::{HealingEntry, document, record_all, signed};
 use crate::incident::{CircuitBreaker, Handling, HealingAttempt, HealingResult, Incident, Silence};
 use crate::store::outbox::{FixedCard, post_card};
 use crate::store::time::utc;
-use crate::{Keys, Ledger, RequestId, RequestState, Result, RoomId, Wake, sql};
+use crate::{Keys, Ledger, NewEvent, RequestId, RequestState, Result, RoomId, Wake, sql};
 use jiff::Timestamp;
 use serde_json::Value;
 use sqlx::PgConnection;
@@ -29,6 +29,8 @@ pub struct HealingChange {
     /// New silences, and earlier silences that this change ends.
     pub silences: Vec<Silence>,
     pub entries: Vec<HealingEntry>,
+    /// Events that Petrel reports itself, such as the ends of alerts that a person has resolved.
+    pub events: Vec<NewEvent>,
     /// Messages for chat rooms: idempotency key, room and content.
     pub messages: Vec<(String, RoomId, Value)>,
 }
@@ -45,6 +47,7 @@ impl HealingChange {
             ended: None,
             silences: Vec::new(),
             entries: Vec::new(),
+            events: Vec::new(),
             messages: Vec::new(),
         }
     }
