@@ -12,6 +12,7 @@ mod facts;
 mod feed;
 mod inventory;
 mod problem;
+mod silence;
 mod tracker;
 
 pub use configuration::comparable_configuration;
@@ -33,6 +34,7 @@ use kube::runtime::watcher;
 use ledger::{ClusterEvent, Keys, KnownDigest, SeenObject, SeenObjects};
 use problem::{ObjectKey, ObjectKind};
 use serde_json::{Value, json};
+use silence::restart_if_silent;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use tracker::Tracker;
@@ -66,6 +68,10 @@ const RETRY: Duration = Duration::from_millis(500);
 /// Pages of ConfigMaps are smaller, because each ConfigMap can have a megabyte.
 const PAGE: u32 = 500;
 const PAGE_OF_CONFIG_MAPS: u32 = 50;
+/// A watch lists its objects again after this long without a change. The short time applies to the
+/// kinds that show problems. Other kinds change rarely, and their lists can be large.
+const SHORT_SILENCE: Duration = Duration::from_mins(10);
+const LONG_SILENCE: Duration = Duration::from_hours(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum WatchedKind {
@@ -161,7 +167,10 @@ impl Watcher {
             let api: Api<DynamicObject> = Api::all_with(client.clone(), &resource);
             let page = if kind.kind == "ConfigMap" { PAGE_OF_CONFIG_MAPS } else { PAGE };
             let config = watcher::Config::default().page_size(page).timeout(WATCH_S);
-            with_backoff(watcher(api, config).boxed()).map(move |message| (watched, message)).boxed()
+            let shows_problems = matches!(kind.kind, "Pod" | "Node" | "Event");
+            let max_silence = if shows_problems { SHORT_SILENCE } else { LONG_SILENCE };
+            let start = move || watcher(api.clone(), config.clone()).boxed();
+            with_backoff(restart_if_silent(start, max_silence)).map(move |message| (watched, message)).boxed()
         };
         let (pods, others): (Vec<_>, Vec<_>) = kinds().partition(|kind| kind.kind == "Pod");
         let pods =
