@@ -8,7 +8,7 @@ use super::{change::undo_patch, draft::unblock, loss, manifest, prelude::*, temp
 use crate::cluster::{
     CONFIG_MAPS, CRON_JOBS, ClusterError, JOBS, RbacResource, SERVICES, WriteMode, normalize_target,
 };
-use crate::objects::{configured, diff, diff_new, listed, node_access, text, would_adopt};
+use crate::objects::{can_adopt, configured, diff, diff_new, listed, node_access, text, would_adopt};
 use crate::policy::{Access, Scope};
 use futures::future::try_join_all;
 use ledger::{Flow, Target, UndoWhen};
@@ -223,7 +223,7 @@ pub(crate) fn restores_settings(step: &Step) -> bool {
 /// Returns a warning if a new workload may adopt existing pods.
 /// Such a workload gets no undo step, because its deletion would stop these pods.
 async fn adoption_warning(context: &PlanContext<'_>, change: &ObjectChange) -> Result<Option<String>> {
-    if !WORKLOADS.contains(&change.object.kind.as_str()) {
+    if !can_adopt(&change.object.kind) {
         return Ok(None);
     }
     let name = label(&change.object, Some(&context.target.name));

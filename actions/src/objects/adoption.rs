@@ -3,10 +3,16 @@
 
 use super::pods::{MAX_PODS, NOT_ENDED, controller, pod_selector, pods_of, text};
 use super::revisions::HASH_LABEL;
+use super::target::WORKLOADS;
 use crate::cluster::{Cluster, Result};
 use jiff::{SignedDuration, Timestamp};
 use ledger::ObjectRef;
 use serde_json::Value;
+
+/// Returns true if Petrel checks whether new objects of this kind adopt pods.
+pub fn can_adopt(kind: &str) -> bool {
+    WORKLOADS.contains(&kind) || kind == "ReplicaSet"
+}
 
 /// Returns true if a new workload would take over pods, directly or with their ReplicaSet.
 pub async fn would_adopt(cluster: &Cluster, workload: &ObjectRef, manifest: &Value) -> Result<bool> {

@@ -24,7 +24,7 @@ pub use mask::{masked, secret_by_structure};
 pub use target::{KindAndName, WORKLOADS, accept, parse_target};
 pub(crate) use target::{listed, split_target};
 
-pub(crate) use adoption::{has_adopted, would_adopt};
+pub(crate) use adoption::{can_adopt, has_adopted, would_adopt};
 pub(crate) use age::age;
 pub use age::duration;
 pub(crate) use annotations::{RESTARTED_AT, STEP_ANNOTATION, is_undo_key, request_of_key, step_key};

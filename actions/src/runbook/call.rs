@@ -8,7 +8,7 @@ use super::secret::MaskedValue;
 use super::value::require_value;
 use crate::catalogue::{Definition, Kind, PlanContext, PlanError, Result, loss};
 use crate::cluster::{ClusterError, WriteMode};
-use crate::objects::{WORKLOADS, controller, diff_new, text, to_approve, would_adopt};
+use crate::objects::{can_adopt, controller, diff_new, text, to_approve, would_adopt};
 use crate::{catalogue, host};
 use ledger::{
     BlastRadius, Condition, Formula, ObjectRef, Plan, Read, Step, Target, UndoWhen, has_placeholder, readable,
@@ -194,6 +194,10 @@ impl Planner<'_> {
             }
         }
         self.check_adopts_nothing(&object, &body).await?;
+        // Only the undo of a temporary change deletes new objects that may contain data.
+        if self.runbook.lasts.is_some() {
+            loss::warn(&object, &Value::Null, &body, &mut self.blast);
+        }
         self.expect_new(&object, &body)?;
         if let Some(name) = binds {
             let known = json!({"metadata": {"name": object.name, "namespace": object.namespace}});
@@ -209,7 +213,7 @@ impl Planner<'_> {
     /// Fails if a new workload would take over existing pods, because an undo would stop them.
     async fn check_adopts_nothing(&self, object: &ObjectRef, body: &Value) -> Result<()> {
         let ObjectRef { kind, name, .. } = object;
-        let can_check = WORKLOADS.contains(&kind.as_str()) && !has_placeholder(&body["spec"]["selector"]);
+        let can_check = can_adopt(kind) && !has_placeholder(&body["spec"]["selector"]);
         if can_check && would_adopt(self.scope.context.cluster, object, body).await? {
             return invalid(format!(
                 "the new {kind} {name} would take over existing pods; change its selector, or use `apply`"

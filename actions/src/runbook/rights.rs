@@ -4,7 +4,7 @@ use super::{Precondition, Runbook, Statement};
 use crate::catalogue::built_in;
 use crate::cluster::Verb::{Create, Delete, Get, List, Patch};
 use crate::cluster::{BuiltInKind, KINDS, POD_EXEC, RbacResource, Right, Verb};
-use crate::objects::WORKLOADS;
+use crate::objects::can_adopt;
 use kube::core::{ApiResource, GroupVersionKind};
 use ledger::Formula;
 use serde_json::Value;
@@ -165,7 +165,7 @@ impl RunbookRights {
                 // Add `delete`, because undo deletes the new object.
                 self.add(kind, &[Get, Create, Delete]);
                 // Petrel checks whether a new workload takes over existing pods.
-                if built_in_kind(kind).is_some_and(|known| WORKLOADS.contains(&known.kind)) {
+                if built_in_kind(kind).is_some_and(|known| can_adopt(known.kind)) {
                     self.add("Pod", &[List]);
                     self.add("ReplicaSet", &[List]);
                 }

@@ -203,6 +203,9 @@ impl Attempt<'_> {
                     let why = format!("somebody has changed {} since the run began", object_name(step));
                     return self.give_up(index, why).await;
                 }
+                if let Some(why) = Box::pin(self.unplanned_adoption(step)).await {
+                    return self.give_up(index, why).await;
+                }
                 seen
             };
             intended = true;

@@ -7,7 +7,7 @@ use super::lease::Result;
 use super::step::UNSCALED;
 use super::written::WrittenValues;
 use crate::gitops;
-use crate::objects::{WORKLOADS, has_adopted};
+use crate::objects::{WORKLOADS, can_adopt, has_adopted, would_adopt};
 use jiff::Timestamp;
 use ledger::{Condition, ObjectRef, PatchKind, Phase, Step, StepRecord, StepState};
 use serde_json::{Value, json};
@@ -76,7 +76,9 @@ impl Attempt<'_> {
                 // The object is already being deleted, for example by the runbook's cleanup.
                 _ => RestoreCheck::Restored,
             },
-            ObjectComparison::AsLeftByRun if matches!(undo, Step::Delete { .. }) && is_workload(object) => {
+            ObjectComparison::AsLeftByRun
+                if matches!(undo, Step::Delete { .. }) && can_adopt(&object.kind) =>
+            {
                 Box::pin(self.check_new_workload(object, seen)).await?
             }
             ObjectComparison::AsLeftByRun => RestoreCheck::AsLeftByRun(seen),
@@ -115,6 +117,16 @@ impl Attempt<'_> {
             };
             return Ok(RestoreCheck::Stuck(why));
         }
+    }
+
+    /// Returns why a step must not create its workload: pods have appeared that it would take over,
+    /// and its undo would stop them. Ignores errors, because the undo checks again.
+    pub async fn unplanned_adoption(&self, step: &Step) -> Option<String> {
+        let Step::Create { object, body } = step else { return None };
+        let has_undo = self.plan().undo.iter().any(|undo| undo.object() == Some(object));
+        let adopts =
+            has_undo && can_adopt(&object.kind) && would_adopt(&self.cluster, object, body).await.ok()?;
+        adopts.then(|| format!("{} would take over pods that appeared during the run", object_name(step)))
     }
 
     /// Returns true if `step` applies a manifest over a value that somebody has changed since the

@@ -2,11 +2,12 @@
 
 use super::report::NotUndoneReport;
 use crate::catalogue::label;
-use crate::objects::{STEP_ANNOTATION, listed, masked};
+use crate::objects::{STEP_ANNOTATION, can_adopt, listed, masked};
 use crate::shorten::{truncate_chars, truncate_error};
 use crate::words;
 use ledger::{
-    GivenChoice, ObjectRef, PatchKind, Phase, Plan, Step, StepRecord, StepState, Target, UndoCause, api_group,
+    GivenChoice, ObjectRef, PatchKind, Phase, Plan, Step, StepRecord, StepState, Target, UndoCause, UndoWhen,
+    api_group,
 };
 
 /// The reason to undo a temporary change at its planned end.
@@ -15,6 +16,7 @@ pub(super) const TIME_IS_OVER: &str = "the time of the temporary change is over"
 pub(super) const EXPIRED: &str = "its approval expired before the change was made";
 pub(super) const REQUEST_AGAIN: &str = "Request the change again.";
 pub(super) const CORRECT_AND_REQUEST_AGAIN: &str = "Correct that, and request the change again.";
+const NOTHING_DONE: &str = "nothing was done";
 /// The start of a command that people paste. It fails until they replace the placeholder, so it
 /// cannot change the cluster of their current context by mistake.
 const KUBECTL: &str = "kubectl --context YOUR_CONTEXT";
@@ -49,7 +51,7 @@ fn list_changes(steps: &[Step], target: &Target, phase: Phase, records: &[StepRe
     let (done, unknown) = (count(StepState::Done), count(StepState::Unknown));
     let is_draining = has_unfinished_drain(steps, phase, records);
     if done + unknown == 0 && !is_draining {
-        return "nothing was done".to_string();
+        return NOTHING_DONE.to_string();
     }
     if changes.len() > MAX_LISTED_CHANGES {
         let unknown = if unknown > 0 { format!("; {unknown} may have been done") } else { String::new() };
@@ -106,8 +108,8 @@ pub(super) fn chosen(what: &str, given: &GivenChoice) -> String {
 pub(super) fn manual_undo_advice(plan: &Plan, records: &[StepRecord]) -> String {
     let remove = how_to_remove(plan, records);
     let Some(prior) = prior_state(plan, records) else {
-        let advice = match plan.action == ledger::action_name::APPLY {
-            true => "Check the new objects of the file by hand.",
+        let advice = match may_keep_objects(plan) {
+            true => "Check the new objects by hand.",
             false => "The previous state was not recorded.",
         };
         return remove.unwrap_or_else(|| advice.to_string());
@@ -119,10 +121,18 @@ pub(super) fn manual_undo_advice(plan: &Plan, records: &[StepRecord]) -> String 
     format!("{remove}To undo this by hand, restore the previous state: {prior}")
 }
 
+/// Returns true if the undo may keep new objects on purpose, to protect data and running pods.
+fn may_keep_objects(plan: &Plan) -> bool {
+    let is_protected =
+        |kind: &str| can_adopt(kind) || matches!(kind, "Namespace" | "CustomResourceDefinition");
+    let creates_one = |step: &Step| matches!(step, Step::Create { object, .. } if is_protected(&object.kind));
+    plan.action == ledger::action_name::APPLY
+        || plan.flow.undo != UndoWhen::Always && plan.steps.iter().any(creates_one)
+}
+
 /// Returns how to delete the objects that the run has left, or `None` if there are none.
 fn how_to_remove(plan: &Plan, records: &[StepRecord]) -> Option<String> {
-    // The undo of `apply` keeps objects on purpose, to protect data and running pods.
-    if plan.action == ledger::action_name::APPLY {
+    if may_keep_objects(plan) {
         return None;
     }
     let commands: Vec<String> =
@@ -231,6 +241,9 @@ pub(super) fn cancelled_before(by: &str) -> String {
 
 pub(super) fn cancelled_between(by: &str, plan: &Plan, records: &[StepRecord]) -> String {
     let changes = changes_made(plan, records);
+    if changes == NOTHING_DONE {
+        return cancelled_before(by);
+    }
     format!("cancelled by {by}: {changes}. {}", manual_undo_advice(plan, records))
 }
 
@@ -349,7 +362,7 @@ pub(super) fn changed_by_others(
     let advice = format!(
         "Check what is left of this request with `{}`. \
          An undo by hand can discard the later change.{remove}{prior}",
-        describe_last_object(plan)
+        describe_command(&plan.target, not_restored(plan, records).next().or_else(|| last_object(plan)))
     );
     let report = NotUndoneReport {
         cause: plain(because),
@@ -423,7 +436,11 @@ pub(super) fn undone_in_part(
 pub(super) fn rolled_back(plan: &Plan, cause: UndoCause, because: &str, problem: Option<String>) -> String {
     let because = plain(because);
     let warning = problem.map_or_else(String::new, |problem| {
-        format!(", but there is a problem: {}. Check with `{}`", plain(&problem), describe_last_object(plan))
+        format!(
+            ", but there is a problem: {}. Check with `{}`",
+            plain(&problem),
+            describe_command(&plan.target, last_object(plan))
+        )
     });
     if !plan.is_drill() {
         return format!("{because}. Undone{warning}");
@@ -449,10 +466,8 @@ pub(super) fn unfinished_hooks(note: &str, hooks: &[String]) -> String {
     )
 }
 
-/// Returns the command that shows the last object of a plan, or its target if it has no object.
-fn describe_last_object(plan: &Plan) -> String {
-    let object = plan.undo.iter().rev().chain(plan.steps.iter().rev()).find_map(Step::object);
-    describe_command(&plan.target, object)
+fn last_object(plan: &Plan) -> Option<&ObjectRef> {
+    plan.undo.iter().rev().chain(plan.steps.iter().rev()).find_map(Step::object)
 }
 
 #[cfg(test)]

@@ -4,7 +4,6 @@
 use super::attempt::{Attempt, StepResult, backoff};
 use super::effect::{self, ChangeEvidence, Intent, StepOutcome};
 use super::lease::{Backoff, Result};
-use super::waiting::RESUME_GRACE_PERIOD;
 use super::written::WrittenValues;
 use crate::cluster::{Cluster, ClusterError, ExecLimits, WriteMode};
 use crate::live;
@@ -109,9 +108,6 @@ impl Attempt<'_> {
             return Ok(StepResult::Unknown("Petrel cannot read its record of how the step began".into()));
         };
         tracing::info!(step = index, "an earlier worker began this step; checking whether it took effect");
-        let is_first_change = phase == Phase::Act && !self.has_tried_a_change(Some(index));
-        let now = Timestamp::now();
-        let has_settled = now >= record.intended_at + RESUME_GRACE_PERIOD || self.is_grace_period_over(now);
         let context = StepContext {
             phase,
             index,
@@ -121,7 +117,7 @@ impl Attempt<'_> {
             intent,
             intended_at: record.intended_at,
             may_have_happened: true,
-            too_late: (is_first_change && has_settled).then(|| self.why_too_late(now)).flatten(),
+            too_late: self.why_not_repeated(phase, index, record.intended_at),
             call: StepCall::ReadBack,
         };
         Box::pin(self.drive_step(context)).await

@@ -17,7 +17,7 @@ use ledger::{Condition, ObjectRef, Phase, RunFailure, RunOutcome, Step, StepStat
 /// How long to wait until a resumed GitOps tool has synced.
 const SYNC_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
 /// The kinds that run pods, apart from [`WORKLOADS`].
-const OTHER_WORKLOADS: [&str; 3] = ["Job", "CronJob", "Pod"];
+const OTHER_WORKLOADS: [&str; 4] = ["ReplicaSet", "Job", "CronJob", "Pod"];
 
 /// The circumstances in which an undo begins.
 struct UndoContext {
@@ -63,8 +63,8 @@ struct UnresolvedRunStep {
 
 impl Attempt<'_> {
     /// Undoes the changes of this run, and returns the outcome of the run.
-    /// If one undo step is not possible, the others still run. The undo of `apply` skips steps that
-    /// would delete an object that a remaining object may need.
+    /// If one undo step is not possible, the others still run. Unless the change is temporary, the
+    /// undo skips steps that would delete an object that a remaining object may need.
     #[tracing::instrument(level = "debug", skip_all)]
     pub async fn undo(&mut self, reason: UndoReason) -> Result<RunOutcome> {
         let context = UndoContext {
@@ -87,7 +87,7 @@ impl Attempt<'_> {
             return self.verify_undo(&context, &results).await;
         }
         let mut kept = results.kept();
-        kept.extend(results.restored_settings_warning().filter(|_| self.applies_file()));
+        kept.extend(results.restored_settings_warning().filter(|_| !self.is_temporary()));
         results.obstacles.extend(kept);
         let outcome = self.incomplete_undo_outcome(&context.reason, &results);
         self.escalate_if_pods_keep_change(outcome, results).await
@@ -111,7 +111,7 @@ impl Attempt<'_> {
                 continue;
             }
             let has_begun = self.record(Phase::Undo, index as u32).is_some();
-            if self.applies_file() && !has_begun && results.deletes_needed_object(step) {
+            if !self.is_temporary() && !has_begun && results.deletes_needed_object(step) {
                 results.kept_as_needed.push(object_name(step));
                 continue;
             }

@@ -9,7 +9,7 @@ use crate::runner::lease::{Exit, Result};
 use crate::runner::messages;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    LedgerError, LimitReached, Request, Run, RunOutcome, RunWait, Start, Ticker, Wait, approval_ends,
+    LedgerError, LimitReached, Phase, Request, Run, RunOutcome, RunWait, Start, Ticker, Wait, approval_ends,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ const ASK_AGAIN: SignedDuration = SignedDuration::from_hours(1);
 const LOOK_AGAIN: SignedDuration = SignedDuration::from_secs(10);
 /// How long a worker still completes a first change that a crashed worker began, after the approval
 /// has expired or after the change was sent. Meanwhile, the earlier call can still arrive.
-pub(super) const RESUME_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(60);
+const RESUME_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(60);
 
 impl Attempt<'_> {
     /// Ends this attempt if the run must not make its first change now.
@@ -56,6 +56,20 @@ impl Attempt<'_> {
             self.pause(self.until_it_may_start(wait, now)).await?
         };
         Err(self.exit_cancelled_before_change(&by).await)
+    }
+
+    /// Returns why a change that an earlier worker began at `begun_at` must not be sent again (G2).
+    /// Returns `None` while the earlier call can still arrive.
+    pub fn why_not_repeated(&self, phase: Phase, index: u32, begun_at: Timestamp) -> Option<String> {
+        let now = Timestamp::now();
+        let is_first_change = !self.has_tried_a_change(Some(index));
+        let has_settled =
+            now >= begun_at + RESUME_GRACE_PERIOD || is_first_change && self.is_grace_period_over(now);
+        if phase != Phase::Act || !has_settled {
+            return None;
+        }
+        let cancelled = self.lease.cancelled().map(|_| "somebody has cancelled the run".to_string());
+        cancelled.or_else(|| self.why_too_late(now).filter(|_| is_first_change))
     }
 
     /// Returns why a first change that has begun must not be sent again (G2). Such a run cannot

@@ -3,7 +3,9 @@
 
 use super::environment::Environment;
 use jiff::{SignedDuration, Timestamp};
-use ledger::{APPROVAL_LASTS_S, Claim, MaskedPlanWithDigest, Phase, Plan, Request, RequestState};
+use ledger::{
+    APPROVAL_LASTS_S, Claim, Formula, MaskedPlanWithDigest, Phase, Plan, Request, RequestState, Step,
+};
 use serde_json::json;
 use std::time::Duration;
 
@@ -59,6 +61,31 @@ async fn an_interrupted_first_change_is_not_repeated_long_after_its_approval_has
     let (state, note) = env.end(claim.request.id).await;
     assert_eq!(state, RequestState::Failed);
     assert!(note.contains("its approval expired") && note.ends_with("Request the change again."), "{note}");
+    assert_eq!(env.effects(), []);
+}
+
+#[tokio::test]
+async fn an_interrupted_call_of_a_service_is_not_repeated_long_after_its_approval_has_expired() {
+    let env = Environment::new("runner_expired_call").await;
+    let address = Formula::Value("es/_cluster/settings".into());
+    let call = Step::Http { method: "PUT".into(), address, body: json!({}), answer: None };
+    let claim = claimed_with(&env, SignedDuration::from_mins(2), |plan| plan.steps.insert(0, call)).await;
+    intend(&env, &claim).await;
+    let _runner = env.runner("w2").await;
+    let note = env.ends(claim.request.id, RequestState::Unknown).await;
+    assert!(note.contains("the call was not repeated, because its approval expired"), "{note}");
+    assert_eq!(env.effects(), []);
+}
+
+#[tokio::test]
+async fn an_interrupted_change_is_not_repeated_after_a_cancellation() {
+    let env = Environment::new("runner_cancelled_step").await;
+    let claim = claimed(&env, SignedDuration::from_mins(-10)).await;
+    intend_at(&env, &claim, Timestamp::now() - SignedDuration::from_mins(2)).await;
+    env.cancel(claim.request.id).await;
+    let _runner = env.runner("w2").await;
+    let note = env.ends(claim.request.id, RequestState::Cancelled).await;
+    assert!(note.contains("nothing was done") && !note.contains("by hand"), "{note}");
     assert_eq!(env.effects(), []);
 }
 

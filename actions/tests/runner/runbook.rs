@@ -1,6 +1,6 @@
 //! Tests runbooks, from the command to the end of the run.
 
-use super::environment::{Environment, NAMESPACE, deployment};
+use super::environment::{Environment, NAMESPACE, deployment, eventually};
 use crate::{environment::with_rights, runbook::write::*};
 use actions::{
     catalogue::load_runbooks,
@@ -110,4 +110,59 @@ async fn a_cleanup_never_makes_the_first_change() {
     env.cancel(id).await;
     env.ends(id, RequestState::Cancelled).await;
     assert_eq!(env.replicas("checkout"), 2);
+}
+
+#[tokio::test]
+async fn a_temporary_change_cannot_create_a_stateful_set_that_deletes_its_claims() {
+    let mut set = deployment("db", 1, "shop/app:1");
+    let storage = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    set["spec"]["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": storage}]);
+    set["spec"]["persistentVolumeClaimRetentionPolicy"] = json!({"whenDeleted": "Delete"});
+    let steps = vec![step("create", [value("StatefulSet"), value(set)])];
+    let runbook = Runbook { lasts: Some(value(60)), ..runbook("add-db", "Deployment", steps) };
+    let (env, _file) = environment("runbook_claims", runbook).await;
+    env.deployment("checkout", 1).await;
+    let refusal = env.refused("add-db deploy/checkout").await;
+    assert!(refusal.contains("this change cannot be temporary"), "{refusal}");
+}
+
+#[tokio::test]
+async fn an_undo_keeps_the_settings_of_a_workload_that_it_keeps() {
+    let mut set = deployment("db", 1, "shop/app:1");
+    set["spec"]["persistentVolumeClaimRetentionPolicy"] = json!({"whenDeleted": "Delete"});
+    let steps = vec![
+        step("create", [value("ConfigMap"), value(json!({"metadata": {"name": "settings"}}))]),
+        step("create", [value("StatefulSet"), value(set)]),
+        wait(1, op(now("it.status.readyReplicas"), Equal, value(5))),
+    ];
+    let runbook = Runbook { undo_on_failure: true, ..runbook("set-up-db", "Deployment", steps) };
+    let (env, _file) = environment("runbook_needed", runbook).await;
+    env.deployment("checkout", 1).await;
+    let id = env.ask("set-up-db deploy/checkout").await;
+    let _runner = env.runner("w1").await;
+    let note = env.ends(id, RequestState::Failed).await;
+    assert!(note.contains("Petrel kept ConfigMap settings") && !note.contains("kubectl"), "{note}");
+    assert!(env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "settings").is_some());
+}
+
+#[tokio::test]
+async fn a_run_creates_no_workload_if_pods_for_it_have_appeared_meanwhile() {
+    let steps = vec![
+        set("it.spec.replicas", value(2)),
+        wait(60, op(now("it.spec.replicas"), Equal, value(3))),
+        step("create", [value("Deployment"), value(deployment("web", 1, "shop/app:2"))]),
+    ];
+    let (env, _file) = environment("runbook_late_pods", runbook("add-web", "Deployment", steps)).await;
+    env.deployment("checkout", 1).await;
+    let id = env.ask("add-web deploy/checkout").await;
+    let _runner = env.runner("w1").await;
+    eventually("the first step", || async { env.replicas("checkout") == 2 }).await;
+    let mut orphan = deployment("web", 1, "shop/app:1");
+    (orphan["kind"], orphan["metadata"]["name"]) = (json!("ReplicaSet"), json!("web-old"));
+    env.practice.apply(orphan);
+    env.deployment("checkout", 3).await;
+
+    let question = format!("{:?}", super::plans::asked(&env, id).await);
+    assert!(question.contains("would take over pods that appeared during the run"), "{question}");
+    assert_eq!(env.get("Deployment", "web"), None);
 }
