@@ -183,7 +183,8 @@ fn texts_of(
 fn hide_by_structure(data: &mut Value) {
     let Value::Object(fields) = data else { return };
     for name in secret_by_structure(fields) {
-        if let Some(secret) = fields.get_mut(name) {
+        // Keep numbers, because rules compare measured values such as that of `llm_tokens`.
+        if let Some(secret) = fields.get_mut(name).filter(|value| !value.is_number() && !value.is_boolean()) {
             *secret = HIDDEN.into();
         }
     }

@@ -1,6 +1,6 @@
 //! Sanitises the texts in received events, and limits their size.
 
-use actions::secret::hide;
+use actions::secret::{hide, is_secret_name};
 use ledger::event::Evidence;
 use std::collections::BTreeMap;
 
@@ -50,7 +50,7 @@ pub(super) fn evidence(annotations: &BTreeMap<String, String>) -> Vec<Evidence> 
         let text = annotations.get(*name).filter(|text| !text.trim().is_empty())?;
         Some(Evidence { title: (*name).into(), text: text.clone(), link: false })
     });
-    let links = annotations.iter().filter_map(|(name, text)| {
+    let links = annotations.iter().filter(|(name, _)| !is_secret_name(name)).filter_map(|(name, text)| {
         let title = name.trim_end_matches("_url").trim_end_matches("URL");
         link(title, text)
     });
@@ -69,6 +69,14 @@ pub(super) fn link(title: &str, address: &str) -> Option<Evidence> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_annotation_with_a_secret_name_is_no_link() {
+        let annotations =
+            [("webhook_secret", "https://chat.example/x"), ("runbook_url", "https://wiki.example")];
+        let links = evidence(&annotations.map(|(name, text)| (name.into(), text.into())).into());
+        assert_eq!(links.iter().map(|link| link.title.as_str()).collect::<Vec<_>>(), ["runbook"]);
+    }
 
     #[test]
     fn a_truncated_text_keeps_no_part_of_a_secret() {

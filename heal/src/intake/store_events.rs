@@ -60,9 +60,11 @@ pub async fn store_events(
     Ok(StoredEvents { new, known, refused: batch.refused })
 }
 
-/// Labels of kube-state-metrics whose names look like secrets, but whose values are harmless:
-/// the key of a taint, and the name of a Secret.
-const HARMLESS_LABELS: [&str; 2] = ["key", "secret"];
+/// Returns true for labels of kube-state-metrics whose names look like secrets, but whose values are
+/// harmless: the key of a taint, and the name of a Secret. CloudEvents do not come from there.
+fn is_harmless(label: &str, origin: Origin) -> bool {
+    label == "key" || label == "secret" && origin != Origin::Event
+}
 
 /// Hides secrets and removes terminal colours before Petrel stores, logs or shows an event.
 /// The fingerprint does not change, because it was computed from the original labels.
@@ -71,7 +73,7 @@ fn without_secrets(mut event: Event) -> Event {
         *text = hide(text);
     }
     for (name, text) in event.labels.iter_mut().chain(&mut event.annotations) {
-        let is_secret = is_secret_name(name) && !HARMLESS_LABELS.contains(&name.as_str());
+        let is_secret = is_secret_name(name) && !is_harmless(name, event.origin);
         *text = if is_secret { HIDDEN.into() } else { hide(text) };
     }
     for evidence in &mut event.evidence {
@@ -113,7 +115,7 @@ fn prepare_for_storage(intake: &str, deduplicate: Deduplicate, event: Event, now
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::intake::{AllowedClusters, IntakeContext, alertmanager};
+    use crate::intake::{AllowedClusters, IntakeContext, alertmanager, cloud_event};
 
     #[test]
     fn stored_texts_have_no_colours() {
@@ -127,6 +129,15 @@ mod tests {
         let context = IntakeContext { scope: AllowedClusters::Any(None), received };
         let event = alertmanager::read(body.as_bytes(), context).unwrap().events.remove(0);
         assert_eq!(without_secrets(event).annotations["summary"], "password=(hidden)");
+    }
+
+    #[test]
+    fn the_field_secret_of_a_cloud_event_is_hidden() {
+        let data = json!({"secret": "hunter2"});
+        let body = json!({"specversion": "1.0", "id": "1", "source": "/d", "type": "t", "data": data});
+        let context = IntakeContext { scope: AllowedClusters::Any(None), received: Timestamp::UNIX_EPOCH };
+        let event = cloud_event::structured(body.to_string().as_bytes(), context).unwrap().events.remove(0);
+        assert_eq!(without_secrets(event).labels["secret"], HIDDEN);
     }
 
     #[test]

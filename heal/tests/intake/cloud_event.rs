@@ -27,7 +27,7 @@ fn secrets_that_only_the_structure_of_the_data_shows_are_hidden() {
     let data = json!({
         "resource": {"kind": "Secret", "metadata": {"name": "db"}, "stringData": {"url": "hunter2"}},
         "variable": {"name": "DB_PASSWORD", "value": "hunter2"},
-        "metric": {"name": "used", "value": 97},
+        "metric": {"name": "llm_tokens", "value": 97},
     });
     let event =
         read(json!({"specversion": "1.0", "id": "1", "source": "/d", "type": "changed", "data": data}));

@@ -7,7 +7,10 @@ use crate::intake::{
     fields::{LONGEST_NAME, MAX_LABELS, truncate_bytes},
     labels,
 };
-use actions::{objects::WORKLOADS, secret::hide};
+use actions::{
+    objects::WORKLOADS,
+    secret::{HIDDEN, hide, is_secret_name},
+};
 use jiff::Timestamp;
 use ledger::event::{Subject, Workload};
 use ledger::{InventoryFilter, Ledger, LedgerError};
@@ -128,9 +131,8 @@ pub(super) fn source(labels: &BTreeMap<String, String>, subject: Subject) -> Log
         source.insert("kind".into(), workload.kind);
     }
     let others = [
-        // Senders choose these two texts freely, and Petrel stores them.
-        ("workload", label("service").as_deref().map(hide)),
-        ("release", label("service.version").as_deref().map(hide)),
+        ("workload", label("service")),
+        ("release", label("service.version")),
         ("namespace", subject.namespace),
         ("container", label("container")),
     ];
@@ -143,6 +145,10 @@ pub(super) fn source(labels: &BTreeMap<String, String>, subject: Subject) -> Log
     source.extend(
         labels.iter().filter_map(|(name, value)| Some((format!("labels.{}", of_pod(name)?), value.clone()))),
     );
+    // Senders choose these texts freely, and Petrel stores them.
+    for (name, value) in &mut source {
+        *value = if is_secret_name(name) { HIDDEN.into() } else { hide(value) };
+    }
     source
 }
 
@@ -183,8 +189,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_name_and_version_of_a_service_keep_no_secrets() {
-        let labels = [("service", "postgres://app:hunter2@db"), ("service.version", "token=hunter2")];
+    fn the_source_of_a_log_keeps_no_secrets() {
+        let labels = [
+            ("service", "postgres://app:hunter2@db"),
+            ("container", "token=hunter2"),
+            ("k8s.pod.labels.api-token", "hunter2"),
+        ];
         let labels = labels.map(|(name, value)| (name.to_string(), value.to_string())).into();
         let source = format!("{:?}", source(&labels, Subject::default()));
         assert!(source.contains("postgres://app") && !source.contains("hunter2"), "{source}");
