@@ -13,7 +13,7 @@ use heal::react::{
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Actor, Ask, CardDestination, CardSubject, Decision, Delivery, DeliveryLimits, Person, Quorum, Request,
-    RequestId, RequestOrigin, RoomId,
+    RequestId, RequestOrigin, RoomId, StormChange, StormState,
     testing::{self, eventually},
 };
 use serde_json::{Value, json};
@@ -154,7 +154,7 @@ async fn page_and_resolve(database: &str, path: &str, forged_key: Option<&str>) 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn people_are_paged_again_if_an_alert_begins_long_after_the_last_page() {
+async fn people_are_paged_again_if_a_critical_alert_arrives_after_the_last_page() {
     let (address, heard) = server("").await;
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("pager"), format!("{address}/page")).unwrap();
@@ -166,21 +166,68 @@ async fn people_are_paged_again_if_an_alert_begins_long_after_the_last_page() {
     let app = app(ledger("call_again").await, &config, POLICY);
     let ago = |minutes| Timestamp::now() - SignedDuration::from_mins(minutes);
     let mut keys = Vec::new();
-    // Each alert begins twice, without an end. Only `checkout` begins again after an old page.
-    for (name, paged, began_again) in [("checkout", 60, 5), ("cart", 60, 90), ("search", 10, 5)] {
-        report_about(&app, name, "firing", ago(120)).await;
+    // `checkout` begins again without an end. `web` gets an old alert that its sender has delayed.
+    // `cart` only repeats its alert, `mail` gets a warning, and the page of `search` is recent.
+    for (name, paged, alert, began) in [
+        ("checkout", 60, "Sick", 5),
+        ("web", 60, "Down", 90),
+        ("cart", 60, "Sick", 120),
+        ("mail", 60, "Slow", 5),
+        ("search", 10, "Down", 5),
+    ] {
+        let report = async |alert: &str, began: Timestamp, received: Timestamp| {
+            let severity = if alert == "Slow" { "warning" } else { "critical" };
+            let labels = json!({
+                "alertname": alert, "severity": severity, "namespace": "shop", "deployment": name, "cluster": "dead",
+            });
+            let alerts = json!([{"status": "firing", "startsAt": began, "labels": labels}]);
+            environment::report(&app, alerts, received).await;
+        };
+        report("Sick", ago(120), ago(120)).await;
         let open = app.ledger.incidents(true, 9).await.unwrap();
         let id = open.iter().find(|(one, _)| one.group.to_string().ends_with(name)).unwrap().0.id;
         let key = format!("petrel-incident-{id}");
         app.ledger.begin_page(id, &key).await.unwrap();
         app.ledger.record_page(id, &key, &json!({}), ago(paged)).await.unwrap();
-        report_about(&app, name, "firing", ago(began_again)).await;
+        report(alert, ago(began), ago(0)).await;
         keys.push(key);
     }
     tokio::spawn(call::work(app.clone()));
     eventually("all calls", async || app.ledger.due_calls().await.unwrap().is_empty()).await;
     let paged: Vec<Value> = heard.lock().unwrap().iter().map(|page| page["key"].clone()).collect();
-    assert_eq!(paged, keys[..1]);
+    assert_eq!(paged, keys[..2]);
+    app.stop.cancel();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_page_about_an_alert_storm_is_reported_once() {
+    let (address, _) = server("").await;
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("pager"), format!("{address}/lost")).unwrap();
+    let config = format!(
+        "[[cluster]]\nname = \"dead\"\nserver = \"http://127.0.0.1:9\"\ntimeout_s = 1\n\
+         [[room]]\nid = \"console:alerts\"\nnotices = [\"incidents\"]\n\
+         [call]\nincidents_after = \"0s\"\nwebhook_file = \"{}/pager\"\n",
+        folder.path().display()
+    );
+    let app = app(ledger("call_storm").await, &config, POLICY);
+    let began = Timestamp::now() - SignedDuration::from_mins(1);
+    for number in 0..25 {
+        report_about(&app, &format!("app-{number}"), "firing", began).await;
+    }
+    let now = Timestamp::now();
+    let begin = |state: StormState| {
+        (Some(StormChange { storm: state.storm.update(state.load, now).0, entry: None }), ())
+    };
+    app.ledger.change_storm("dead", now, begin).await.unwrap();
+    tokio::spawn(call::work(app.clone()));
+    eventually("all calls", async || app.ledger.due_calls().await.unwrap().is_empty()).await;
+    let sent =
+        app.ledger.claim_deliveries("console", "w", Duration::ZERO, &DeliveryLimits::of(99)).await.unwrap();
+    let says = "Alert storm in dead: paging failed";
+    let is_warning =
+        |one: &&Delivery| matches!(&one.subject, CardSubject::Fixed(card) if card.to_string().contains(says));
+    assert_eq!(sent.iter().filter(is_warning).count(), 1);
     app.stop.cancel();
 }
 

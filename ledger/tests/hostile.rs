@@ -127,6 +127,20 @@ async fn a_forged_click_is_never_handled() {
 }
 
 #[tokio::test]
+async fn verification_reports_votes_in_the_log_that_have_no_request() {
+    let (ledger, pool) = fresh_with_sql("hostilenorequest").await;
+    write(
+        &pool,
+        "insert into entry (at, kind, actor, request, body)
+         values (now(), 'vote.approved', 'console:bob', gen_random_uuid(), '{}'),
+                (now(), 'vote.approved', 'console:bob', null, '{}')",
+    )
+    .await;
+    ledger.seal().await.unwrap();
+    assert_eq!(ledger.verify(&[], &[], |_, _| {}).await.unwrap().faults_total, 2);
+}
+
+#[tokio::test]
 async fn a_handled_event_cannot_be_replayed() {
     let (ledger, pool) = fresh_with_sql("hostilereplay").await;
     let arrival = |key: &str| typed(key, "bob", "restart deploy/web");

@@ -76,7 +76,8 @@ pub async fn write(
     now: Timestamp,
 ) -> Result<Option<(Checkpoint, PathBuf)>> {
     let (key, folder) = (signing_key(&audit.signing_key_file)?, &audit.checkpoint_dir);
-    record_new_key(ledger, &public_key(&key), folder, now).await?;
+    ensure_key_is_current(audit)?;
+    record_new_key(ledger, &public_key(&key), audit, now).await?;
     let checkpoint = ledger.checkpoint(&key, now).await?;
     let Some(checkpoint) = checkpoint.filter(|checkpoint| checkpoint.seq > after) else { return Ok(None) };
     let file = folder.join(format!("{:012}-{}.json", checkpoint.seq, now.strftime("%Y%m%dT%H%M%SZ")));
@@ -103,23 +104,39 @@ pub fn test_write(folder: &Path) -> std::io::Result<()> {
 }
 
 /// Records a change of the signing key in the audit log. After this entry, `petrel audit verify`
-/// accepts no checkpoints of the old key. So this fails if `key` has already been replaced, which
-/// happens when replicas get a new key file at different times.
-async fn record_new_key(ledger: &Ledger, key: &str, folder: &Path, now: Timestamp) -> Result<()> {
+/// accepts no checkpoints of the old key.
+async fn record_new_key(ledger: &Ledger, key: &str, audit: &Audit, now: Timestamp) -> Result<()> {
+    if let Some(before) = used_keys(&audit.checkpoint_dir).next().filter(|newest| newest != key) {
+        ledger
+            .record("checkpoint.key", "petrel", None, &json!({ "key": key, "before": before }), now)
+            .await?;
+        ledger.seal().await?;
+    }
+    Ok(())
+}
+
+/// Fails if another replica has already replaced the signing key with one that the key file lacks.
+/// That happens when replicas get a new key file at different times.
+pub fn ensure_key_is_current(audit: &Audit) -> Result<()> {
+    let mut used = used_keys(&audit.checkpoint_dir);
+    let Some(newest) = used.next().filter(|_| audit.signing_key_file.exists()) else { return Ok(()) };
+    let known = public_keys(&audit.signing_key_file)?;
+    ensure!(
+        known.contains(&newest) || !used.any(|older| older == known[0]),
+        "the newest checkpoint has a newer signing key, which is not in {}",
+        audit.signing_key_file.display()
+    );
+    Ok(())
+}
+
+/// Returns the public key of each readable checkpoint in a folder, newest first.
+fn used_keys(folder: &Path) -> impl Iterator<Item = String> {
     let files = fs::read_dir(folder).into_iter().flatten().flatten().map(|file| file.path());
     let mut files: Vec<PathBuf> =
         files.filter(|file| file.extension().is_some_and(|extension| extension == "json")).collect();
     // The name of a checkpoint file begins with its position in the log.
     files.sort();
-    let mut keys = files.iter().rev().filter_map(|file| read_one(file).ok()).map(|checkpoint| checkpoint.key);
-    let Some(before) = keys.next().filter(|newest| newest != key) else { return Ok(()) };
-    ensure!(
-        !keys.any(|older| older == key),
-        "the newest checkpoint has a newer signing key; put that key, or a new one, in the first line of the key file"
-    );
-    ledger.record("checkpoint.key", "petrel", None, &json!({ "key": key, "before": before }), now).await?;
-    ledger.seal().await?;
-    Ok(())
+    files.into_iter().rev().filter_map(|file| read_one(&file).ok()).map(|checkpoint| checkpoint.key)
 }
 
 /// Returns all checkpoints in a folder, oldest first. Fails if a file is corrupt, because the

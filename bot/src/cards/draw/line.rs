@@ -7,7 +7,7 @@ use super::{
     title::title,
 };
 use crate::{
-    access::guard::Guard,
+    access::guard::{self, Guard},
     cards::{
         card::{Card, Tone, UnreadSummary},
         visible::without_backticks,
@@ -18,6 +18,8 @@ use ledger::incident::{End, Incident};
 use ledger::request_note::{self, NoteParts};
 use ledger::{Request, RequestState, RequestView};
 use std::collections::BTreeMap;
+
+const NOT_PAGED: &str = "paging failed. Petrel keeps trying; call the person on call yourself";
 
 pub fn result(view: &RequestView, labels: &BTreeMap<String, String>) -> Card {
     let request = &view.request;
@@ -111,12 +113,19 @@ pub fn recovery(
 
 /// Says that the paging service has not accepted the page about an incident.
 pub fn not_paged(incident: &Incident, labels: &BTreeMap<String, String>) -> Card {
-    let says = "paging failed. Petrel keeps trying; call the person on call yourself";
     Card {
         cluster: incident.group.cluster().map(|cluster| badge(cluster, labels)),
         link: Some(format!("/incidents/{}", incident.id)),
         guard: Guard::incident(&incident.group),
-        ..Card::titled(Tone::Urgent, format!("{}: {says}", incident.group.place()))
+        ..Card::titled(Tone::Urgent, format!("{}: {NOT_PAGED}", incident.group.place()))
+    }
+}
+
+pub fn storm_not_paged(cluster: &str, labels: &BTreeMap<String, String>) -> Card {
+    Card {
+        cluster: Some(badge(cluster, labels)),
+        guard: guard::cluster(cluster).into(),
+        ..Card::titled(Tone::Urgent, format!("Alert storm in {cluster}: {NOT_PAGED}"))
     }
 }
 

@@ -148,6 +148,9 @@ pub(super) fn sentence(view: &RequestView, past_time: bool) -> Option<String> {
         },
         RequestState::Cancelled => note,
         RequestState::Failed => format!("{note}Check the target before you try again."),
+        RequestState::RolledBack if note.contains("Petrel kept ") => {
+            format!("{note}Everything else was restored.")
+        }
         RequestState::RolledBack => format!("{note}The previous state was restored."),
         RequestState::Unknown if is_not_undone(request) => {
             format!("Petrel could not undo this change. {note}Check {} now.", request.plan.target)

@@ -35,6 +35,9 @@ pub async fn check(config: &Config, report: &mut CheckReport) {
                 "check the owner, the permissions and the free space of this folder",
             ),
         }
+        if let Err(error) = checkpoint::ensure_key_is_current(audit) {
+            report.error("checkpoints", &explain(&error), "give all replicas the same, current key file");
+        }
     } else {
         report.warn(
             "audit log",

@@ -231,6 +231,9 @@ async fn call(
     let answer = client.post(url).bearer_auth(token.expose_secret()).form(form).send().await;
     let answer = answer.map_err(|error| error_chain(&error.without_url()))?;
     let status = answer.status();
+    if status.is_server_error() || status == reqwest::StatusCode::TOO_MANY_REQUESTS {
+        return Err(format!("HTTP {status}"));
+    }
     let scopes =
         answer.headers().get("x-oauth-scopes").and_then(|value| value.to_str().ok()).unwrap_or_default();
     let scopes =

@@ -1,5 +1,5 @@
 //! Pages people about an incident if no rule can fix it, or if nobody reacts to a critical one.
-//! Repeats the page if another alert begins later, because people may have closed the first page.
+//! Repeats the page for a new critical alert, because people may have closed the first page.
 //! When an incident ends, resolves its page and posts the result in its rooms.
 
 use super::pager::{Pager, PagerMessage};
@@ -7,10 +7,10 @@ use crate::{
     access::{Guard, guard, needs::is_silenced},
     app::App,
     cards::draw,
-    workers::notice::tell_rooms,
+    config::Notice,
+    workers::{notice::tell_rooms, outbox::NEWS},
 };
 use jiff::{SignedDuration, Timestamp};
-use ledger::event::Severity;
 use ledger::incident::{End, Handling, Incident, Silence, Storm, Task};
 use ledger::{DueCall, IncidentFilter, IncidentId, LedgerError, RequestState, RequestView, Run};
 use serde_json::json;
@@ -27,14 +27,10 @@ const PAGE_INTERVAL: SignedDuration = SignedDuration::from_mins(30);
 const AFTER_PAGE: SignedDuration = SignedDuration::from_mins(5);
 /// How long Petrel tries to resolve a page that the paging service may never have accepted.
 const UNCERTAIN: SignedDuration = SignedDuration::from_hours(1);
+/// The start of the key that all pages of an alert storm share.
+const STORM_KEY: &str = "petrel-storm-";
 /// The highest severity.
 const CRITICAL: u8 = 5;
-
-/// The alerts of an incident that no page has covered yet.
-struct UnpagedAlerts {
-    since: Timestamp,
-    severity: Severity,
-}
 
 pub async fn call(app: &App, pager: Option<&Pager>, now: Timestamp) -> Result<(), LedgerError> {
     let due = app.ledger.due_calls().await?;
@@ -76,8 +72,8 @@ async fn page_if_needed(
     }
     let Some(pager) = pager else { return Ok(Some(IDLE)) };
     let idle = Some(if due.page.is_some() { AFTER_PAGE } else { IDLE });
-    let Some(alerts) = unpaged_alerts(app, due, &incident, now).await? else { return Ok(idle) };
-    let Some((why, wait)) = needs_page(app, &incident, &handling, &alerts, now).await? else {
+    let Some(since) = unpaged_since(app, due, &incident, now).await? else { return Ok(idle) };
+    let Some((why, wait)) = needs_page(app, &incident, &handling, since, now).await? else {
         return Ok(idle);
     };
     if wait > SignedDuration::ZERO {
@@ -89,24 +85,24 @@ async fn page_if_needed(
     Ok(Some(if page(app, pager, due, &incident, &why, now).await? { AFTER_PAGE } else { RETRY }))
 }
 
-/// Returns `None` if the last page is recent, or if no firing alert has begun since that page.
-async fn unpaged_alerts(
+/// Returns since when the incident has a problem that no page has covered. After a page, only a new
+/// critical alert counts, and only if that page is not recent.
+async fn unpaged_since(
     app: &App,
     due: &DueCall,
     incident: &Incident,
     now: Timestamp,
-) -> Result<Option<UnpagedAlerts>, LedgerError> {
+) -> Result<Option<Timestamp>, LedgerError> {
     if due.page.is_none() {
-        return Ok(Some(UnpagedAlerts { since: incident.times.detected, severity: incident.severity }));
+        return Ok(Some(incident.times.detected));
     }
-    let Some(paged_at) = due.paged_at.filter(|at| now.duration_since(*at) >= PAGE_INTERVAL) else {
+    let paged_at = due.paged_at.unwrap_or(incident.times.detected);
+    if now.duration_since(paged_at) < PAGE_INTERVAL {
         return Ok(None);
-    };
+    }
     let alerts = app.ledger.firing_alerts(Some(incident.id)).await?;
-    let newer = alerts.iter().map(|(alert, _)| alert).filter(|alert| alert.since > paged_at);
-    let since = newer.clone().map(|alert| alert.since).min();
-    let severity = newer.map(|alert| alert.severity).max();
-    Ok(since.zip(severity).map(|(since, severity)| UnpagedAlerts { since, severity }))
+    let critical = alerts.iter().filter(|(alert, _)| u8::from(alert.severity) >= CRITICAL);
+    Ok(critical.filter_map(|(alert, _)| alert.known_since()).filter(|since| *since > paged_at).min())
 }
 
 /// Removes forged deduplication keys for the paging service. Stored keys are not signed, so an
@@ -123,7 +119,7 @@ fn without_forged_keys(due: &DueCall, cluster: &str) -> DueCall {
 
 /// Whether [`page`] can have made this key for the incident.
 fn is_own_key(key: &str, incident: IncidentId, cluster: &str) -> bool {
-    let storm = format!("petrel-storm-{cluster}-");
+    let storm = format!("{STORM_KEY}{cluster}-");
     key == format!("petrel-incident-{incident}")
         || key.strip_prefix(storm.as_str()).is_some_and(|since| since.parse::<u64>().is_ok())
 }
@@ -134,7 +130,7 @@ async fn needs_page(
     app: &App,
     incident: &Incident,
     handling: &Handling,
-    alerts: &UnpagedAlerts,
+    since: Timestamp,
     now: Timestamp,
 ) -> Result<Option<(String, SignedDuration)>, LedgerError> {
     if incident.attended_by().is_some() || incident.active == 0 {
@@ -159,11 +155,11 @@ async fn needs_page(
         Some(_) => true,
         None => false,
     };
-    if is_running || u8::from(alerts.severity) < CRITICAL {
+    if is_running || u8::from(incident.severity) < CRITICAL {
         return Ok(None);
     }
     let patience = SignedDuration::try_from(app.config.call.incidents_after).unwrap_or(SignedDuration::MAX);
-    let waited = now.duration_since(alerts.since);
+    let waited = now.duration_since(since);
     let why = format!("nobody has reacted for {}", draw::length(patience.as_secs()));
     Ok(Some((why, patience.saturating_sub(waited))))
 }
@@ -188,7 +184,7 @@ async fn page(
         // Reuse the key of an earlier attempt, so that the service does not page people twice.
         (Some(key), _) => key.clone(),
         // Send a single page for all incidents of an alert storm.
-        (None, Storm::Rages { since, .. }) => format!("petrel-storm-{cluster}-{}", since.as_second()),
+        (None, Storm::Rages { since, .. }) => format!("{STORM_KEY}{cluster}-{}", since.as_second()),
         (None, Storm::Calm) => format!("petrel-incident-{}", due.incident),
     };
     let page = PagerMessage {
@@ -199,14 +195,29 @@ async fn page(
     };
     app.ledger.begin_page(due.incident, &key).await?;
     if !succeeded(app, due, pager.page(&page).await) {
-        let line = draw::json(&draw::not_paged(incident, &app.labels(cluster)));
-        tell_rooms(app, incident.id.0, &format!("{}:not-paged", incident.id), &line).await?;
+        tell_not_paged(app, incident, &key).await?;
         return Ok(false);
     }
     let entry = json!({ "incident": due.incident, "because": why, "key": key });
     app.ledger.record_page(due.incident, &key, &entry, now).await?;
     tracing::info!(incident.id = %due.incident, why, "paged people");
     Ok(true)
+}
+
+/// Tells the rooms once that a page has failed.
+async fn tell_not_paged(app: &App, incident: &Incident, key: &str) -> Result<(), LedgerError> {
+    let cluster = incident.group.cluster().unwrap_or_default();
+    let labels = app.labels(cluster);
+    if !key.starts_with(STORM_KEY) {
+        let line = draw::json(&draw::not_paged(incident, &labels));
+        return tell_rooms(app, incident.id.0, &format!("{}:not-paged", incident.id), &line).await;
+    }
+    // The incidents of a storm have no cards, and so no rooms.
+    let line = draw::json(&draw::storm_not_paged(cluster, &labels));
+    for room in app.config.rooms_for_notice(Notice::Incidents, cluster) {
+        app.ledger.post(&format!("{NEWS}{key}:not-paged:{room}"), room, None, &line).await?;
+    }
+    Ok(())
 }
 
 /// Returns whether a call of the paging service succeeded. Logs and counts a failure.

@@ -90,6 +90,15 @@ impl Alert {
         self.firing || self.flapping
     }
 
+    /// When Petrel received the beginning of a firing alert, which can be long after `since`.
+    /// Repetitions do not change this time. Returns `None` for an alert that has stopped flapping.
+    pub fn known_since(&self) -> Option<Timestamp> {
+        // A later start time from Alertmanager or Grafana means that the alert has begun again.
+        // Other senders give each repetition a new time.
+        let begun_again = (self.origin == Origin::Alert).then_some(self.since);
+        self.turns.last().copied().max(begun_again)
+    }
+
     /// Applies an event. Events may arrive twice, late, and in the wrong order.
     pub fn apply_event(mut self, event: &Event, now: Timestamp) -> (Alert, AlertChange) {
         self.reports = self.reports.saturating_add(1);

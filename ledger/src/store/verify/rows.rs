@@ -209,7 +209,8 @@ impl Ledger {
         }
         drop(requests);
         found.old_unsigned = too_old;
-        find_deleted_requests(&mut conn, found).await
+        find_deleted_requests(&mut conn, found).await?;
+        find_decisions_without_request(&mut conn, found).await
     }
 
     /// Calls `fault` for each run of the current plan that has no valid approval, and for each run
@@ -314,6 +315,19 @@ fn compare_state(request: &Request, votes: &[VoteRow], entries: &[Recorded], mut
     if request.state == RequestState::Denied && !votes.iter().any(denies) {
         fault("its state is denied, but nobody denied it".into());
     }
+}
+
+/// Adds a fault for each vote or answer in the audit log whose request does not exist.
+async fn find_decisions_without_request(conn: &mut PgConnection, found: &mut AuditResult) -> Result<()> {
+    let mut entries = sqlx::query_scalar!(
+        "select id from entry e where kind in ('vote.approved', 'vote.denied', 'run.answered')
+             and not exists (select from request r where r.id = e.request) order by id"
+    )
+    .fetch(conn);
+    while let Some(id) = entries.try_next().await.map_err(sql(COMPARE))? {
+        found.add(Fault::Forged { what: format!("entry {id} is a vote or an answer for no known request") });
+    }
+    Ok(())
 }
 
 /// Adds a fault for each request that is in the audit log, but has no row.
