@@ -194,7 +194,7 @@ impl Planner<'_> {
             }
         }
         self.check_adopts_nothing(&object, &body).await?;
-        // Only the undo of a temporary change deletes new objects that may contain data.
+        // Only the undo of a temporary change deletes a new StatefulSet with its claims.
         if self.runbook.lasts.is_some() {
             loss::warn(&object, &Value::Null, &body, &mut self.blast);
         }
@@ -213,8 +213,14 @@ impl Planner<'_> {
     /// Fails if a new workload would take over existing pods, because an undo would stop them.
     async fn check_adopts_nothing(&self, object: &ObjectRef, body: &Value) -> Result<()> {
         let ObjectRef { kind, name, .. } = object;
-        let can_check = can_adopt(kind) && !has_placeholder(&body["spec"]["selector"]);
-        if can_check && would_adopt(self.scope.context.cluster, object, body).await? {
+        if !can_adopt(kind) {
+            return Ok(());
+        }
+        let selector = &body["spec"]["selector"];
+        if selector.is_null() || has_placeholder(selector) {
+            return invalid(format!("create({kind}): the selector must be known when planning"));
+        }
+        if would_adopt(self.scope.context.cluster, object, body).await? {
             return invalid(format!(
                 "the new {kind} {name} would take over existing pods; change its selector, or use `apply`"
             ));

@@ -2,7 +2,7 @@
 
 use super::change;
 use super::change::FieldChange;
-use crate::objects::duration;
+use crate::objects::{can_adopt, duration};
 use crate::words::whole_step;
 use ledger::{Condition, Item, ObjectRef, Step, Target};
 use serde_json::{Map, Value, json};
@@ -148,6 +148,7 @@ fn undo(planned: &[PlannedStep]) -> Result<Vec<Step>, String> {
                 }
             }
         }
+        let start = steps.len();
         for way in ways.into_iter().rev() {
             match way {
                 Undo::Nothing => {}
@@ -161,9 +162,20 @@ fn undo(planned: &[PlannedStep]) -> Result<Vec<Step>, String> {
                 }
             }
         }
+        delete_workloads_first(&mut steps[start..]);
     }
     if steps.iter().all(|step| matches!(step, Step::NoUndo)) {
         steps.clear();
     }
     Ok(steps)
+}
+
+/// Moves other deletions behind those of new workloads. If an undo keeps a workload, it can then
+/// keep what the workload may need.
+fn delete_workloads_first(undo: &mut [Step]) {
+    let deletes_workload =
+        |step: &Step| matches!(step, Step::Delete { object, .. } if can_adopt(&object.kind));
+    if let Some(last) = undo.iter().rposition(deletes_workload) {
+        undo[..=last].sort_by_key(|step| matches!(step, Step::Delete { .. }) && !deletes_workload(step));
+    }
 }

@@ -115,7 +115,7 @@ impl Attempt<'_> {
                 false => Err(self.cancelled_between(&by).await),
             };
         }
-        if may_fail(&plan.flow, &self.records, index) {
+        if !matches!(result, StepResult::Expired(_)) && may_fail(&plan.flow, &self.records, index) {
             return Ok(None);
         }
         let (StepResult::Failed(why)
@@ -148,8 +148,7 @@ impl Attempt<'_> {
             StepResult::Denied(_) => can_undo.then(|| QuestionKind::Denied { why: redact(why) }),
             // Offer a retry only if the run has already changed something. Otherwise people can
             // simply make a new request.
-            _ => messages::has_changed(&self.plan().steps, &self.records)
-                .then(|| QuestionKind::Failure { why: redact(why) }),
+            _ => self.has_changed().then(|| QuestionKind::Failure { why: redact(why) }),
         }
     }
 
@@ -195,6 +194,15 @@ impl Attempt<'_> {
                 };
                 if let Some(by) = self.lease.cancelled() {
                     return Ok(StepResult::Cancelled(by));
+                }
+                // A `for each` can tolerate the failure of the first change. The run may continue in
+                // a freeze only after a change has succeeded (G2).
+                if step.is_change()
+                    && !self.has_changed()
+                    && let Some(why) = self.why_too_late(Timestamp::now())
+                {
+                    self.end_untried(index, StepState::Failed, &why).await?;
+                    return Ok(StepResult::Expired(why));
                 }
                 if let Some(why) = why_unusable(step, seen.as_ref()) {
                     return self.give_up(index, why).await;

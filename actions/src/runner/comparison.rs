@@ -64,26 +64,29 @@ impl Attempt<'_> {
         {
             return Ok(RestoreCheck::Restored);
         }
-        if self.is_temporary()
-            && let Some(check) = self.check_temporary_change(undo, object, &seen)
-        {
-            return Ok(check);
+        let temporary = self.is_temporary().then(|| self.check_temporary_change(undo, object, &seen));
+        match temporary.flatten().unwrap_or_else(|| self.check_change(undo, object, seen)) {
+            RestoreCheck::AsLeftByRun(seen)
+                if matches!(undo, Step::Delete { .. }) && can_adopt(&object.kind) =>
+            {
+                Box::pin(self.check_new_workload(object, seen)).await
+            }
+            check => Ok(check),
         }
-        Ok(match self.compare_with_run(undo, object, &seen) {
+    }
+
+    /// Checks whether a change may be undone, by comparing its whole object.
+    fn check_change(&self, undo: &Step, object: &ObjectRef, seen: Value) -> RestoreCheck {
+        match self.compare_with_run(undo, object, &seen) {
             ObjectComparison::NotChangedByRun => RestoreCheck::NotChangedByRun,
             _ if self.keeps_for_data(undo, &seen) => match seen["metadata"]["deletionTimestamp"] {
                 Value::Null => RestoreCheck::MayHaveData,
                 // The object is already being deleted, for example by the runbook's cleanup.
                 _ => RestoreCheck::Restored,
             },
-            ObjectComparison::AsLeftByRun
-                if matches!(undo, Step::Delete { .. }) && can_adopt(&object.kind) =>
-            {
-                Box::pin(self.check_new_workload(object, seen)).await?
-            }
             ObjectComparison::AsLeftByRun => RestoreCheck::AsLeftByRun(seen),
-            ObjectComparison::ChangedByOthers => changed_by_others(&name),
-        })
+            ObjectComparison::ChangedByOthers => changed_by_others(&object_name(undo)),
+        }
     }
 
     /// Returns true if an undo step must not delete its object, because that could lose data.

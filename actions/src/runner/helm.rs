@@ -274,11 +274,13 @@ impl Attempt<'_> {
             uninstalls && newest.is_some_and(|newest| newest.revision.status == UNINSTALLING);
         // An uninstall that has begun continues in a freeze, like every run after its first change.
         let can_stop = is_act && (!is_partly_uninstalled || self.is_grace_period_over(now));
+        let not_repeated = self.why_not_repeated(step.phase, step.index).filter(|_| !is_partly_uninstalled);
+        let too_late = can_stop.then(|| self.why_too_late(now)).flatten().or(not_repeated);
         HelmFacts {
             last_error,
             has_uninstall_failed: uninstalls && is_act && matches!(exit, Some(HelmExit::Failed(_))),
             is_partly_uninstalled,
-            too_late: can_stop.then(|| self.why_too_late(now)).flatten(),
+            too_late,
             has_definitions: !step.chart["definitions"].as_str().unwrap_or_default().trim().is_empty(),
         }
     }

@@ -5,6 +5,7 @@ use crate::catalogue::label;
 use crate::objects::{STEP_ANNOTATION, can_adopt, listed, masked};
 use crate::shorten::{truncate_chars, truncate_error};
 use crate::words;
+use ledger::request_note::KEPT;
 use ledger::{
     GivenChoice, ObjectRef, PatchKind, Phase, Plan, Step, StepRecord, StepState, Target, UndoCause, UndoWhen,
     api_group,
@@ -133,7 +134,11 @@ fn may_keep_objects(plan: &Plan) -> bool {
 /// Returns how to delete the objects that the run has left, or `None` if there are none.
 fn how_to_remove(plan: &Plan, records: &[StepRecord]) -> Option<String> {
     if may_keep_objects(plan) {
-        return None;
+        let name = |object: &ObjectRef| format!("{} {}", object.kind, object.name);
+        let names: Vec<String> = left_behind(plan, records).take(MAX_LISTED_CHANGES).map(name).collect();
+        let names = plain(&listed(&names, " and "));
+        return (!names.is_empty())
+            .then(|| format!("This run created {names}. Delete only what nothing else needs."));
     }
     let commands: Vec<String> =
         left_behind(plan, records).take(MAX_LISTED_CHANGES).map(delete_command).collect();
@@ -264,10 +269,10 @@ pub(super) fn step_failed(
     advice: &str,
 ) -> String {
     let why = why.trim_end_matches('.');
-    if !has_changed(&plan.steps, records) && !has_unfinished_drain(&plan.steps, Phase::Act, records) {
+    let changes = changes_made(plan, records);
+    if changes == NOTHING_DONE {
         return nothing_done(why, advice);
     }
-    let changes = changes_made(plan, records);
     format!("step {} failed: {}. {changes}. {}", index + 1, plain(why), manual_undo_advice(plan, records))
 }
 
@@ -345,15 +350,16 @@ pub(super) fn not_undone(plan: &Plan, records: &[StepRecord], because: &str, rea
     report.to_string()
 }
 
-/// Returns the message for an undo that stopped at a later change by somebody else. `done` is the
-/// number of undo steps that were done. The message has no patch command, because that command
-/// would discard the later change.
+/// Returns the message for an undo that stopped because somebody else has changed the object
+/// `changed`. `done` is the number of undo steps that were done. The message has no patch command,
+/// because that command would discard the later change.
 pub(super) fn changed_by_others(
     plan: &Plan,
     records: &[StepRecord],
     because: &str,
     done: usize,
     reasons: &[String],
+    changed: Option<&ObjectRef>,
 ) -> String {
     let remove = how_to_remove(plan, records).map(|remove| format!(" {remove}")).unwrap_or_default();
     let prior = prior_state(plan, records)
@@ -362,7 +368,7 @@ pub(super) fn changed_by_others(
     let advice = format!(
         "Check what is left of this request with `{}`. \
          An undo by hand can discard the later change.{remove}{prior}",
-        describe_command(&plan.target, not_restored(plan, records).next().or_else(|| last_object(plan)))
+        describe_command(&plan.target, changed.or_else(|| last_object(plan)))
     );
     let report = NotUndoneReport {
         cause: plain(because),
@@ -383,7 +389,7 @@ pub(super) fn kept(names: &[String], why: &str) -> Option<String> {
     if names.len() > MAX_LISTED_CHANGES {
         shown.push(format!("{} more", names.len() - MAX_LISTED_CHANGES));
     }
-    (!names.is_empty()).then(|| format!("Petrel kept {}, {why}", listed(&shown, " and ")))
+    (!names.is_empty()).then(|| format!("{KEPT}{}, {why}", listed(&shown, " and ")))
 }
 
 /// Returns the message for a run whose objects were deleted.

@@ -132,10 +132,7 @@ impl<'a> Attempt<'a> {
         if may_have_happened && !can_repeat {
             return Ok((StepResult::Unknown(LEFT_OVER.into()), None));
         }
-        if may_have_happened
-            && let Some(record) = self.record(phase, index)
-            && let Some(why) = self.why_not_repeated(phase, index, record.intended_at)
-        {
+        if may_have_happened && let Some(why) = self.why_not_repeated(phase, index) {
             return Ok((StepResult::Unknown(format!("the call was not repeated, because {why}")), None));
         }
         let (Ok(method), Ok(Value::String(address))) =

@@ -53,7 +53,8 @@ impl Attempt<'_> {
             if !intended {
                 self.postpone(now).await?;
             } else if let Some(why) = self.why_too_late(now) {
-                self.finish(Phase::Act, index, StepState::Failed, &StepOutcome::because(&why)).await?;
+                let outcome = StepOutcome { is_expired: true, ..StepOutcome::because(&why) };
+                self.finish(Phase::Act, index, StepState::Failed, &outcome).await?;
                 return Err(fail_unstarted(&why, messages::REQUEST_AGAIN));
             }
             let error = match Box::pin(self.check_plan(step)).await {

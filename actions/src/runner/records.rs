@@ -104,12 +104,20 @@ impl Attempt<'_> {
             // A failed step without a stored intent has changed nothing, because it failed in the
             // checks before the first change (G2, G3).
             let has_intent = record.intent.as_object().is_some_and(|intent| !intent.is_empty());
+            // An expired step has changed nothing either: Petrel has read its object back.
+            let is_expired = StepOutcome::of(record).is_some_and(|outcome| outcome.is_expired);
             record.phase == Phase::Act
+                && !is_expired
                 && Some(record.index) != except
                 && record.state != StepState::Skipped
                 && (record.state != StepState::Failed || has_intent)
                 && self.plan().steps.get(record.index as usize).is_some_and(Step::is_change)
         })
+    }
+
+    /// Returns true if a change of this run has succeeded.
+    pub fn has_changed(&self) -> bool {
+        super::messages::has_changed(&self.plan().steps, &self.records)
     }
 
     /// Returns when this run last changed the cluster, by this machine's clock.

@@ -117,7 +117,7 @@ impl Attempt<'_> {
             intent,
             intended_at: record.intended_at,
             may_have_happened: true,
-            too_late: self.why_not_repeated(phase, index, record.intended_at),
+            too_late: self.why_not_repeated(phase, index),
             call: StepCall::ReadBack,
         };
         Box::pin(self.drive_step(context)).await

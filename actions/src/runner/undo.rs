@@ -157,8 +157,8 @@ impl Attempt<'_> {
             return RunOutcome::Failed(messages::gone(cause, why_needless));
         }
         let reasons = if obstacles.is_empty() { why_needless } else { obstacles };
-        let note = if !overwritten.is_empty() {
-            messages::changed_by_others(plan, &self.records, cause, done.len(), reasons)
+        let note = if let Some(step) = overwritten.first() {
+            messages::changed_by_others(plan, &self.records, cause, done.len(), reasons, step.object())
         } else if done.is_empty() {
             messages::not_undone(plan, &self.records, cause, reasons)
         } else {

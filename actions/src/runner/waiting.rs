@@ -58,14 +58,14 @@ impl Attempt<'_> {
         Err(self.exit_cancelled_before_change(&by).await)
     }
 
-    /// Returns why a change that an earlier worker began at `begun_at` must not be sent again (G2).
-    /// Returns `None` while the earlier call can still arrive.
-    pub fn why_not_repeated(&self, phase: Phase, index: u32, begun_at: Timestamp) -> Option<String> {
-        let now = Timestamp::now();
-        let is_first_change = !self.has_tried_a_change(Some(index));
+    /// Returns why a change that an earlier worker began must not be sent again (G2). Returns `None`
+    /// while the earlier call can still arrive, unless a first change has expired.
+    pub fn why_not_repeated(&self, phase: Phase, index: u32) -> Option<String> {
+        let (now, begun_at) = (Timestamp::now(), self.record(phase, index)?.intended_at);
+        let is_first_change = !self.has_changed();
         let has_settled =
             now >= begun_at + RESUME_GRACE_PERIOD || is_first_change && self.is_grace_period_over(now);
-        if phase != Phase::Act || !has_settled {
+        if phase != Phase::Act || !self.is_left_over(phase, index) || !has_settled {
             return None;
         }
         let cancelled = self.lease.cancelled().map(|_| "somebody has cancelled the run".to_string());

@@ -10,9 +10,9 @@ mod configuration;
 mod detect;
 mod facts;
 mod feed;
+mod idle;
 mod inventory;
 mod problem;
-mod silence;
 mod tracker;
 
 pub use configuration::comparable_configuration;
@@ -26,6 +26,7 @@ use crate::{cluster::*, objects::controller, owner};
 use backoff::{MAX_PAUSE, is_refused, proves_success, with_backoff};
 use futures::stream::BoxStream;
 use futures::{StreamExt, stream};
+use idle::restart_if_idle;
 use inventory::Inventory;
 use jiff::Timestamp;
 use kube::Api;
@@ -34,7 +35,6 @@ use kube::runtime::watcher;
 use ledger::{ClusterEvent, Keys, KnownDigest, SeenObject, SeenObjects};
 use problem::{ObjectKey, ObjectKind};
 use serde_json::{Value, json};
-use silence::restart_if_silent;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use tracker::Tracker;
@@ -70,8 +70,8 @@ const PAGE: u32 = 500;
 const PAGE_OF_CONFIG_MAPS: u32 = 50;
 /// A watch lists its objects again after this long without a change. The short time applies to the
 /// kinds that show problems. Other kinds change rarely, and their lists can be large.
-const SHORT_SILENCE: Duration = Duration::from_mins(10);
-const LONG_SILENCE: Duration = Duration::from_hours(1);
+const SHORT_IDLE_TIMEOUT: Duration = Duration::from_mins(10);
+const LONG_IDLE_TIMEOUT: Duration = Duration::from_hours(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum WatchedKind {
@@ -168,9 +168,9 @@ impl Watcher {
             let page = if kind.kind == "ConfigMap" { PAGE_OF_CONFIG_MAPS } else { PAGE };
             let config = watcher::Config::default().page_size(page).timeout(WATCH_S);
             let shows_problems = matches!(kind.kind, "Pod" | "Node" | "Event");
-            let max_silence = if shows_problems { SHORT_SILENCE } else { LONG_SILENCE };
+            let idle_timeout = if shows_problems { SHORT_IDLE_TIMEOUT } else { LONG_IDLE_TIMEOUT };
             let start = move || watcher(api.clone(), config.clone()).boxed();
-            with_backoff(restart_if_silent(start, max_silence)).map(move |message| (watched, message)).boxed()
+            with_backoff(restart_if_idle(start, idle_timeout)).map(move |message| (watched, message)).boxed()
         };
         let (pods, others): (Vec<_>, Vec<_>) = kinds().partition(|kind| kind.kind == "Pod");
         let pods =

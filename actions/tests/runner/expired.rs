@@ -4,7 +4,8 @@
 use super::environment::Environment;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    APPROVAL_LASTS_S, Claim, Formula, MaskedPlanWithDigest, Phase, Plan, Request, RequestState, Step,
+    APPROVAL_LASTS_S, Claim, Formula, Item, MaskedPlanWithDigest, Phase, Plan, Request, RequestState, Step,
+    StepEnding, StepState,
 };
 use serde_json::json;
 use std::time::Duration;
@@ -26,16 +27,16 @@ async fn claimed_with(env: &Environment, ago: SignedDuration, tweak: impl FnOnce
 
 /// Records the first step as intended, as if the worker had crashed just before making the change.
 async fn intend(env: &Environment, claim: &Claim) {
-    intend_at(env, claim, Timestamp::now()).await;
+    intend_at(env, claim, 0, Timestamp::now()).await;
 }
 
-async fn intend_at(env: &Environment, claim: &Claim, at: Timestamp) {
+async fn intend_at(env: &Environment, claim: &Claim, index: u32, at: Timestamp) {
     let metadata = &env.get("Deployment", "checkout").expect("the deployment")["metadata"];
     let intent = json!({
-        "key": format!("{}/1/act/0", claim.request.id), "uid": metadata["uid"],
+        "key": format!("{}/1/act/{index}", claim.request.id), "uid": metadata["uid"],
         "resourceVersion": metadata["resourceVersion"], "generation": metadata["generation"],
     });
-    env.ledger.intend_step(&claim.fence, Phase::Act, 0, &intent, at).await.expect("an intent");
+    env.ledger.intend_step(&claim.fence, Phase::Act, index, &intent, at).await.expect("an intent");
 }
 
 #[tokio::test]
@@ -78,10 +79,51 @@ async fn an_interrupted_call_of_a_service_is_not_repeated_long_after_its_approva
 }
 
 #[tokio::test]
+async fn a_loop_that_tolerates_failures_does_not_continue_after_its_first_change_has_expired() {
+    for (name, begins_with_call) in [("runner_expired_loop", false), ("runner_expired_loop_call", true)] {
+        let env = Environment::new(name).await;
+        let as_loop = |plan: &mut Plan| {
+            let address = Formula::Value("es/_flush".into());
+            let call = Step::Http { method: "POST".into(), address, body: json!({}), answer: None };
+            let scale = plan.steps[0].clone();
+            plan.steps = vec![if begins_with_call { call } else { scale.clone() }, scale];
+            plan.flow.items = [0, 1].map(|step| Item { name: step.to_string(), steps: vec![step] }).into();
+            plan.flow.may_fail = 1;
+        };
+        let claim = claimed_with(&env, SignedDuration::from_mins(2), as_loop).await;
+        intend(&env, &claim).await;
+        let _runner = env.runner("w2").await;
+        let note = env.ends(claim.request.id, RequestState::Failed).await;
+        assert!(note.contains("its approval expired"), "{note}");
+        assert_eq!(note.contains("may have been done"), begins_with_call, "{note}");
+        assert_eq!(env.effects(), []);
+    }
+}
+
+#[tokio::test]
+async fn a_cleanup_changes_nothing_after_the_first_change_has_expired() {
+    let env = Environment::new("runner_expired_cleanup").await;
+    let with_cleanup = |plan: &mut Plan| {
+        let scale = plan.steps[0].clone();
+        plan.steps = vec![Step::OnStop { when: None, steps: vec![scale.clone()] }, scale];
+    };
+    let claim = claimed_with(&env, SignedDuration::from_mins(2), with_cleanup).await;
+    let (fence, at) = (&claim.fence, Timestamp::now());
+    env.ledger.intend_step(fence, Phase::Act, 0, &json!({"key": ""}), at).await.expect("an intent");
+    let ending = StepEnding { state: StepState::Done, outcome: &json!({}), at };
+    env.ledger.finish_step(fence, Phase::Act, 0, ending).await.expect("an end");
+    intend_at(&env, &claim, 1, at).await;
+    let _runner = env.runner("w2").await;
+    let note = env.ends(claim.request.id, RequestState::Failed).await;
+    assert!(note.contains("its approval expired"), "{note}");
+    assert_eq!(env.effects(), []);
+}
+
+#[tokio::test]
 async fn an_interrupted_change_is_not_repeated_after_a_cancellation() {
     let env = Environment::new("runner_cancelled_step").await;
     let claim = claimed(&env, SignedDuration::from_mins(-10)).await;
-    intend_at(&env, &claim, Timestamp::now() - SignedDuration::from_mins(2)).await;
+    intend_at(&env, &claim, 0, Timestamp::now() - SignedDuration::from_mins(2)).await;
     env.cancel(claim.request.id).await;
     let _runner = env.runner("w2").await;
     let note = env.ends(claim.request.id, RequestState::Cancelled).await;
@@ -130,7 +172,7 @@ async fn an_interrupted_first_change_is_not_repeated_in_a_freeze_or_under_a_stri
     ] {
         let env = Environment::new(name).await;
         let claim = claimed(&env, SignedDuration::from_mins(-10)).await;
-        intend_at(&env, &claim, Timestamp::now() - SignedDuration::from_mins(2)).await;
+        intend_at(&env, &claim, 0, Timestamp::now() - SignedDuration::from_mins(2)).await;
         let env = env.with_rules(rules);
         let _runner = env.runner("w2").await;
         let note = env.ends(claim.request.id, RequestState::Failed).await;

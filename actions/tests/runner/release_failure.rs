@@ -3,9 +3,10 @@
 use super::environment::{NAMESPACE, broken_webhook, eventually};
 use super::release::{HOOK, Helm, LEVEL, WORKLOAD};
 use actions::helm::Revision;
+use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::api::{Api, Patch, PatchParams};
-use ledger::{Condition, ObjectRef, Plan, RequestState};
+use ledger::{Condition, ObjectRef, Phase, Plan, RequestState};
 use serde_json::json;
 use std::time::Duration;
 
@@ -91,6 +92,22 @@ async fn a_change_that_a_crash_interrupts_is_taken_back() {
     assert!(note.contains("helm was interrupted"), "{note}");
     assert_eq!(helm.env.image("web"), "shop/app:1");
     assert_eq!(helm.history().await[0].status, "deployed");
+}
+
+#[tokio::test]
+async fn a_cancelled_change_does_not_start_helm_after_a_crash() {
+    let Some(helm) = Helm::new("release_cancelled_crash").await else { return };
+    let chart = helm.upload("1.0.0", WORKLOAD).await;
+    let id = helm.env.ask(&format!("helm-install web {chart}")).await;
+    let (ledger, now) = (&helm.env.ledger, Timestamp::now());
+    let claim = ledger.claim_runs("dead", Duration::ZERO, 1, now).await.unwrap().remove(0);
+    let begun_at = now - Duration::from_mins(2);
+    ledger.intend_step(&claim.fence, Phase::Act, 0, &json!({"key": ""}), begun_at).await.unwrap();
+    helm.env.cancel(id).await;
+    let _runner = helm.env.runner("w2").await;
+    let note = helm.env.ends(id, RequestState::Cancelled).await;
+    assert!(note.contains("nothing was done"), "{note}");
+    assert_eq!(helm.env.get("Deployment", "web"), None);
 }
 
 #[tokio::test]

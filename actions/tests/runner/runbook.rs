@@ -8,6 +8,7 @@ use actions::{
 };
 use ledger::{FormulaOperation::*, RequestState};
 use serde_json::{Value, json};
+use std::time::Duration;
 
 /// Creates an environment with exactly the permissions that the runbook declares.
 async fn environment(name: &str, runbook: Runbook) -> (Environment, tempfile::NamedTempFile) {
@@ -131,8 +132,8 @@ async fn an_undo_keeps_the_settings_of_a_workload_that_it_keeps() {
     let mut set = deployment("db", 1, "shop/app:1");
     set["spec"]["persistentVolumeClaimRetentionPolicy"] = json!({"whenDeleted": "Delete"});
     let steps = vec![
-        step("create", [value("ConfigMap"), value(json!({"metadata": {"name": "settings"}}))]),
         step("create", [value("StatefulSet"), value(set)]),
+        step("create", [value("ConfigMap"), value(json!({"metadata": {"name": "settings"}}))]),
         wait(1, op(now("it.status.readyReplicas"), Equal, value(5))),
     ];
     let runbook = Runbook { undo_on_failure: true, ..runbook("set-up-db", "Deployment", steps) };
@@ -165,4 +166,30 @@ async fn a_run_creates_no_workload_if_pods_for_it_have_appeared_meanwhile() {
     let question = format!("{:?}", super::plans::asked(&env, id).await);
     assert!(question.contains("would take over pods that appeared during the run"), "{question}");
     assert_eq!(env.get("Deployment", "web"), None);
+}
+
+#[tokio::test]
+async fn the_end_of_a_temporary_change_keeps_a_workload_that_has_adopted_older_pods() {
+    let steps = vec![step("create", [value("Deployment"), value(deployment("web", 1, "shop/app:1"))])];
+    let runbook = Runbook { lasts: Some(value(3600)), ..runbook("add-for-now", "Deployment", steps) };
+    let (env, _file) = environment("runbook_temporary_adoption", runbook).await;
+    let mut old = deployment("old", 1, "shop/app:1");
+    old["kind"] = json!("ReplicaSet");
+    env.practice.apply(old);
+    env.deployment("checkout", 1).await;
+    // Creation times have whole seconds, and Petrel ignores a difference of one.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    let id = env.ask("add-for-now deploy/checkout").await;
+    let _runner = env.runner("w1").await;
+    super::plans::paused(&env, id).await;
+    let uid = env.get("Deployment", "web").expect("it")["metadata"]["uid"].take();
+    let owner =
+        json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "web", "uid": uid, "controller": true});
+    let mut old = env.get("ReplicaSet", "old").expect("it");
+    (old["metadata"]["labels"], old["metadata"]["ownerReferences"]) = (json!({"app": "web"}), json!([owner]));
+    env.practice.apply(old);
+    env.cancel(id).await;
+
+    let note = env.ends(id, RequestState::Unknown).await;
+    assert!(note.contains("could stop pods that existed before"), "{note}");
 }

@@ -4,6 +4,8 @@
 
 use super::request_state::RequestState;
 
+/// The start of the sentence that names the new objects that an undo has not deleted.
+pub const KEPT: &str = "Petrel kept ";
 const REASON_SEPARATOR: &str = ": ";
 
 #[derive(Debug, PartialEq, Eq)]

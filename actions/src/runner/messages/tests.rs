@@ -65,7 +65,7 @@ fn foreign_text_cannot_add_a_command_to_a_message() {
         step_failed(&plan, &[record(StepState::Done)], 1, hostile, REQUEST_AGAIN),
         unknown(&plan, Phase::Act, &[], 0, "key", hostile),
         not_undone(&plan, &[], hostile, &reasons),
-        changed_by_others(&plan, &[], hostile, 1, &reasons),
+        changed_by_others(&plan, &[], hostile, 1, &reasons, None),
         gone(hostile, &reasons),
         unknown_and_undo_failed(&plan, &[record(StepState::Unknown)], hostile, &reasons).unwrap(),
         undone_in_part(&plan, &[], hostile, 1, &reasons),

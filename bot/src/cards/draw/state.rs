@@ -6,7 +6,9 @@ use actions::{runner::main_reasons, shorten::truncate_chars};
 use jiff::Timestamp;
 use ledger::{
     Actor, Decision, QuestionKind, Quorum, Request, RequestState, RequestView, RunFailure, RunQuestion,
-    Tally, Verdict, request_note::without_console, tally,
+    Tally, Verdict,
+    request_note::{KEPT, without_console},
+    tally,
 };
 
 /// Maximum length of each reason on the card of a failed verification, in characters.
@@ -148,7 +150,7 @@ pub(super) fn sentence(view: &RequestView, past_time: bool) -> Option<String> {
         },
         RequestState::Cancelled => note,
         RequestState::Failed => format!("{note}Check the target before you try again."),
-        RequestState::RolledBack if note.contains("Petrel kept ") => {
+        RequestState::RolledBack if note.contains(KEPT) => {
             format!("{note}Everything else was restored.")
         }
         RequestState::RolledBack => format!("{note}The previous state was restored."),
