@@ -164,7 +164,8 @@ async fn people_are_paged_again_if_a_critical_alert_arrives_after_the_last_page(
         folder.path().display()
     );
     let app = app(ledger("call_again").await, &config, POLICY);
-    let ago = |minutes| Timestamp::now() - SignedDuration::from_mins(minutes);
+    let now = Timestamp::now();
+    let ago = |minutes| now - SignedDuration::from_mins(minutes);
     let mut keys = Vec::new();
     // `checkout` begins again without an end. `web` gets an old alert that its sender has delayed.
     // `cart` only repeats its alert, `mail` gets a warning, and the page of `search` is recent.

@@ -1,5 +1,6 @@
 //! Tests with a real PostgreSQL server and a new database for each test.
 
+mod alert;
 mod chat;
 mod cluster_event;
 mod encrypted_plan;

@@ -68,5 +68,5 @@ fn is_own(event: &Event) -> bool {
 fn end_event(alert: &Alert, last: Event) -> NewEvent {
     // Replicas that end the same alert at the same time compute the same id.
     let id = format!("{}/lost/{}/{}", alert.fingerprint, alert.since, alert.reports);
-    watcher_event(Event { id, state: EventState::Resolved, ended: None, ..last })
+    watcher_event(Event { id, state: EventState::Resolved, severity: alert.severity, ended: None, ..last })
 }

@@ -61,7 +61,7 @@ pub async fn store_events(
 }
 
 /// Returns true for labels of kube-state-metrics whose names look like secrets, but whose values are
-/// harmless: the key of a taint, and the name of a Secret. CloudEvents do not come from there.
+/// harmless: the key of a taint, and the name of a Secret. Other events can have a real `secret`.
 fn is_harmless(label: &str, origin: Origin) -> bool {
     label == "key" || label == "secret" && origin != Origin::Event
 }
@@ -72,8 +72,10 @@ fn without_secrets(mut event: Event) -> Event {
     for text in [&mut event.id, &mut event.source, &mut event.name] {
         *text = hide(text);
     }
-    for (name, text) in event.labels.iter_mut().chain(&mut event.annotations) {
-        let is_secret = is_secret_name(name) && !is_harmless(name, event.origin);
+    let labels = event.labels.iter_mut().map(|(name, text)| (name, text, is_harmless(name, event.origin)));
+    let annotations = event.annotations.iter_mut().map(|(name, text)| (name, text, false));
+    for (name, text, is_harmless) in labels.chain(annotations) {
+        let is_secret = is_secret_name(name) && !is_harmless;
         *text = if is_secret { HIDDEN.into() } else { hide(text) };
     }
     for evidence in &mut event.evidence {

@@ -13,7 +13,8 @@ pub struct DueCall {
     pub incident: IncidentId,
     /// The key of the page in the paging service, if people were paged.
     pub page: Option<String>,
-    /// When the paging service last accepted the page. `None` if an earlier version sent it.
+    /// When the paging service last accepted the page. `None` before the first page, or if a
+    /// replica of an earlier version sent it during an upgrade.
     pub paged_at: Option<Timestamp>,
     /// The key that Petrel stored just before it sent a page. The paging service may not have
     /// received the page; only `page` confirms the delivery.

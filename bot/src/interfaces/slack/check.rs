@@ -232,7 +232,7 @@ async fn call(
     let answer = answer.map_err(|error| error_chain(&error.without_url()))?;
     let status = answer.status();
     if status.is_server_error() || status == reqwest::StatusCode::TOO_MANY_REQUESTS {
-        return Err(format!("HTTP {status}"));
+        return Err(format!("HTTP {status}; try again later"));
     }
     let scopes =
         answer.headers().get("x-oauth-scopes").and_then(|value| value.to_str().ok()).unwrap_or_default();

@@ -11,6 +11,7 @@ use crate::{
     workers::{notice::tell_rooms, outbox::NEWS},
 };
 use jiff::{SignedDuration, Timestamp};
+use ledger::event::Severity;
 use ledger::incident::{End, Handling, Incident, Silence, Storm, Task};
 use ledger::{DueCall, IncidentFilter, IncidentId, LedgerError, RequestState, RequestView, Run};
 use serde_json::json;
@@ -24,13 +25,11 @@ const IDLE: SignedDuration = SignedDuration::from_hours(24);
 const PAGE_INTERVAL: SignedDuration = SignedDuration::from_mins(30);
 /// Delay before checking an incident again after its page. An alert can begin again without a
 /// change of its incident.
-const AFTER_PAGE: SignedDuration = SignedDuration::from_mins(5);
+const RECHECK_AFTER_PAGE: SignedDuration = SignedDuration::from_mins(5);
 /// How long Petrel tries to resolve a page that the paging service may never have accepted.
 const UNCERTAIN: SignedDuration = SignedDuration::from_hours(1);
 /// The start of the key that all pages of an alert storm share.
 const STORM_KEY: &str = "petrel-storm-";
-/// The highest severity.
-const CRITICAL: u8 = 5;
 
 pub async fn call(app: &App, pager: Option<&Pager>, now: Timestamp) -> Result<(), LedgerError> {
     let due = app.ledger.due_calls().await?;
@@ -71,7 +70,7 @@ async fn page_if_needed(
         return Ok((!is_resolved).then_some(RETRY));
     }
     let Some(pager) = pager else { return Ok(Some(IDLE)) };
-    let idle = Some(if due.page.is_some() { AFTER_PAGE } else { IDLE });
+    let idle = Some(if due.page.is_some() { RECHECK_AFTER_PAGE } else { IDLE });
     let Some(since) = unpaged_since(app, due, &incident, now).await? else { return Ok(idle) };
     let Some((why, wait)) = needs_page(app, &incident, &handling, since, now).await? else {
         return Ok(idle);
@@ -82,7 +81,7 @@ async fn page_if_needed(
     if is_silenced(&handling, silences, now) {
         return Ok(Some(RETRY));
     }
-    Ok(Some(if page(app, pager, due, &incident, &why, now).await? { AFTER_PAGE } else { RETRY }))
+    Ok(Some(if page(app, pager, due, &incident, &why, now).await? { RECHECK_AFTER_PAGE } else { RETRY }))
 }
 
 /// Returns since when the incident has a problem that no page has covered. After a page, only a new
@@ -101,8 +100,7 @@ async fn unpaged_since(
         return Ok(None);
     }
     let alerts = app.ledger.firing_alerts(Some(incident.id)).await?;
-    let critical = alerts.iter().filter(|(alert, _)| u8::from(alert.severity) >= CRITICAL);
-    Ok(critical.filter_map(|(alert, _)| alert.known_since()).filter(|since| *since > paged_at).min())
+    Ok(alerts.iter().filter_map(|(alert, _)| alert.critical_since).filter(|since| *since > paged_at).min())
 }
 
 /// Removes forged deduplication keys for the paging service. Stored keys are not signed, so an
@@ -155,7 +153,7 @@ async fn needs_page(
         Some(_) => true,
         None => false,
     };
-    if is_running || u8::from(incident.severity) < CRITICAL {
+    if is_running || incident.severity < Severity::CRITICAL {
         return Ok(None);
     }
     let patience = SignedDuration::try_from(app.config.call.incidents_after).unwrap_or(SignedDuration::MAX);
@@ -195,7 +193,7 @@ async fn page(
     };
     app.ledger.begin_page(due.incident, &key).await?;
     if !succeeded(app, due, pager.page(&page).await) {
-        tell_not_paged(app, incident, &key).await?;
+        tell_not_paged(app, due, incident, &key).await?;
         return Ok(false);
     }
     let entry = json!({ "incident": due.incident, "because": why, "key": key });
@@ -204,18 +202,22 @@ async fn page(
     Ok(true)
 }
 
-/// Tells the rooms once that a page has failed.
-async fn tell_not_paged(app: &App, incident: &Incident, key: &str) -> Result<(), LedgerError> {
+/// Tells the rooms that a page has failed, once for all its attempts.
+async fn tell_not_paged(app: &App, due: &DueCall, incident: &Incident, key: &str) -> Result<(), LedgerError> {
     let cluster = incident.group.cluster().unwrap_or_default();
-    let labels = app.labels(cluster);
-    if !key.starts_with(STORM_KEY) {
-        let line = draw::json(&draw::not_paged(incident, &labels));
-        return tell_rooms(app, incident.id.0, &format!("{}:not-paged", incident.id), &line).await;
+    let (labels, is_of_storm) = (app.labels(cluster), key.starts_with(STORM_KEY));
+    let (about, line) = match due.paged_at {
+        None if is_of_storm => (key.to_string(), draw::storm_not_paged(cluster, &labels)),
+        None => (incident.id.to_string(), draw::not_paged(incident, &labels)),
+        Some(last) => (format!("{}:{}", incident.id, last.as_second()), draw::not_paged(incident, &labels)),
+    };
+    let (news, line) = (format!("{about}:not-paged"), draw::json(&line));
+    if !is_of_storm {
+        return tell_rooms(app, incident.id.0, &news, &line).await;
     }
     // The incidents of a storm have no cards, and so no rooms.
-    let line = draw::json(&draw::storm_not_paged(cluster, &labels));
     for room in app.config.rooms_for_notice(Notice::Incidents, cluster) {
-        app.ledger.post(&format!("{NEWS}{key}:not-paged:{room}"), room, None, &line).await?;
+        app.ledger.post(&format!("{NEWS}{news}:{room}"), room, None, &line).await?;
     }
     Ok(())
 }

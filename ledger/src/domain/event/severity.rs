@@ -12,6 +12,7 @@ impl Severity {
     pub const INFORMATION: Severity = Severity(1);
     /// The severity of warnings, and of events that report none.
     pub const WARNING: Severity = Severity(3);
+    pub const CRITICAL: Severity = Severity(5);
 
     pub fn new(severity: u8) -> Option<Severity> {
         (1..=5).contains(&severity).then_some(Severity(severity))

@@ -4,7 +4,10 @@ use crate::IncidentId;
 use crate::event::{Event, EventState, Fingerprint, Origin, Severity, Subject};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
+use std::cmp::Ordering;
 
+/// If Alertmanager or Grafana report an alert as firing this long after its end, it still fires.
+const MAX_DELAY: SignedDuration = SignedDuration::from_hours(1);
 /// An alert is flapping if it changes between firing and resolved this many times within
 /// [`WINDOW`].
 const FLAP_THRESHOLD: usize = 6;
@@ -24,6 +27,10 @@ pub struct Alert {
     pub subject: Subject,
     /// The highest severity of this episode.
     pub severity: Severity,
+    /// The highest severity since the alert last began to fire. Unlike `severity`, it starts anew
+    /// while the alert flaps. `None` if an earlier version of Petrel stored the alert.
+    #[serde(default)]
+    pub firing_severity: Option<Severity>,
     /// The state that the sender reported last.
     pub firing: bool,
     /// When the alert last began to fire.
@@ -38,6 +45,10 @@ pub struct Alert {
     /// stored the alert.
     #[serde(default)]
     pub reported_at: Option<Timestamp>,
+    /// When Petrel received the first critical event of this episode, which can be long after
+    /// `since`. `None` if there was none, or if an earlier version of Petrel received it.
+    #[serde(default)]
+    pub critical_since: Option<Timestamp>,
     /// Whether the state changes often. A flapping alert counts as active, whatever the last event
     /// says.
     pub flapping: bool,
@@ -73,11 +84,13 @@ impl Alert {
             name: event.name.clone(),
             subject: event.subject.clone(),
             severity: event.severity,
+            firing_severity: Some(event.severity),
             firing,
             since: event.started,
             until: event.ended,
             reports: 1,
             reported_at: Some(now),
+            critical_since: (event.severity == Severity::CRITICAL).then_some(now),
             flapping: false,
             turns: if firing { vec![now] } else { Vec::new() },
             incident: None,
@@ -90,27 +103,21 @@ impl Alert {
         self.firing || self.flapping
     }
 
-    /// When Petrel received the beginning of a firing alert, which can be long after `since`.
-    /// Repetitions do not change this time. Returns `None` for an alert that has stopped flapping.
-    pub fn known_since(&self) -> Option<Timestamp> {
-        // A later start time from Alertmanager or Grafana means that the alert has begun again.
-        // Other senders give each repetition a new time.
-        let begun_again = (self.origin == Origin::Alert).then_some(self.since);
-        self.turns.last().copied().max(begun_again)
-    }
-
     /// Applies an event. Events may arrive twice, late, and in the wrong order.
     pub fn apply_event(mut self, event: &Event, now: Timestamp) -> (Alert, AlertChange) {
         self.reports = self.reports.saturating_add(1);
         self.reported_at = Some(now);
         match event.state {
-            // Ignore a late copy of an event about an episode that has ended.
-            EventState::Firing if !self.firing && self.until.is_some_and(|until| event.started < until) => {
-                (self, AlertChange::Stale)
-            }
+            EventState::Firing if self.is_late_copy(event, now) => (self, AlertChange::Stale),
             EventState::Firing if self.firing => {
                 let worse = event.severity > self.severity;
+                // Only Alertmanager and Grafana keep the start time when they repeat an alert.
+                let has_begun_again = self.origin == Origin::Alert && event.started > self.since;
+                if event.severity == Severity::CRITICAL && (worse || has_begun_again) {
+                    self.critical_since = Some(now);
+                }
                 self.severity = self.severity.max(event.severity);
+                self.firing_severity = self.firing_severity.max(Some(event.severity));
                 // Keep the latest start time. The alert may have ended and begun again without an
                 // event about its end.
                 self.since = self.since.max(event.started);
@@ -118,12 +125,19 @@ impl Alert {
             }
             EventState::Firing => {
                 let was_active = self.is_active();
+                let if_critical = (event.severity == Severity::CRITICAL).then_some(now);
+                self.critical_since = self.critical_since.filter(|_| was_active).or(if_critical);
                 self.firing = true;
+                self.firing_severity = Some(event.severity);
                 self.since = event.started;
                 self.severity = if was_active { self.severity.max(event.severity) } else { event.severity };
                 self.record_transition(now, if was_active { AlertChange::Again } else { AlertChange::Began })
             }
             EventState::Resolved if !self.firing => (self, AlertChange::Stale),
+            // The end of a warning does not end the critical alert of the same name.
+            EventState::Resolved if self.compare_severity(event) == Some(Ordering::Less) => {
+                (self, AlertChange::Stale)
+            }
             // Ignore a late event that ends an earlier episode.
             EventState::Resolved if event.ended.is_some_and(|ended| ended < self.since) => {
                 (self, AlertChange::Stale)
@@ -134,6 +148,23 @@ impl Alert {
                 self.record_transition(now, AlertChange::Over)
             }
         }
+    }
+
+    /// Whether a firing event belongs to an episode that has ended.
+    fn is_late_copy(&self, event: &Event, now: Timestamp) -> bool {
+        let Some(until) = self.until.filter(|until| !self.firing && event.started < *until) else {
+            return false;
+        };
+        // Another rule or another replica of Prometheus can still fire under the same fingerprint.
+        let is_repetition = self.origin == Origin::Alert && now.duration_since(until) > MAX_DELAY;
+        !is_repetition && self.compare_severity(event) != Some(Ordering::Greater)
+    }
+
+    /// Compares the severity of an event with `firing_severity`. Only for Alertmanager and Grafana,
+    /// which report the beginning and the end of each severity separately.
+    fn compare_severity(&self, event: &Event) -> Option<Ordering> {
+        let firing = self.firing_severity.filter(|_| self.origin == Origin::Alert)?;
+        Some(event.severity.cmp(&firing))
     }
 
     /// Records that the alert began or ended, and detects flapping. Returns `change`.
