@@ -26,10 +26,15 @@ fn a_warning_and_a_critical_alert_of_the_same_name_end_separately() {
     let fires = |severity| Event { origin: Origin::Alert, severity, started: at(0), ..firing("web") };
     let ends = |severity| Event { state: EventState::Resolved, ended: Some(at(30)), ..fires(severity) };
     let (warning, critical) = (Severity::WARNING, Severity::CRITICAL);
+    let begins_late = Event { started: at(35), ..fires(warning) };
     for (events, last_at, is_firing) in [
+        ([fires(critical), begins_late.clone(), ends(critical)], 60, false),
+        ([begins_late, fires(critical), ends(critical)], 60, false),
         ([fires(critical), ends(warning), fires(warning)], 60, true),
         ([ends(warning), ends(warning), fires(critical)], 60, true),
         ([fires(critical), ends(warning), ends(critical)], 60, false),
+        ([ends(critical), ends(warning), fires(critical)], 60, false),
+        ([ends(warning), ends(critical), fires(critical)], 60, false),
         ([fires(critical), ends(critical), fires(warning)], 60, false),
         ([fires(critical), ends(critical), fires(warning)], 4 * 3600, true),
     ] {

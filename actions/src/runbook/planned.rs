@@ -170,12 +170,30 @@ fn undo(planned: &[PlannedStep]) -> Result<Vec<Step>, String> {
     Ok(steps)
 }
 
-/// Moves other deletions behind those of new workloads. If an undo keeps a workload, it can then
-/// keep what the workload may need.
+/// Moves the deletions of objects that pods use behind those of new workloads. If an undo keeps a
+/// workload, it can then keep these objects too. All other steps keep their order: for example, a
+/// new quota could refuse a later undo step.
 fn delete_workloads_first(undo: &mut [Step]) {
-    let deletes_workload =
-        |step: &Step| matches!(step, Step::Delete { object, .. } if can_adopt(&object.kind));
-    if let Some(last) = undo.iter().rposition(deletes_workload) {
-        undo[..=last].sort_by_key(|step| matches!(step, Step::Delete { .. }) && !deletes_workload(step));
+    const USED_BY_PODS: [&str; 5] =
+        ["ConfigMap", "Secret", "Service", "ServiceAccount", "PersistentVolumeClaim"];
+    fn deleted_kind(step: &Step) -> &str {
+        if let Step::Delete { object, .. } = step { &object.kind } else { "" }
+    }
+    if let Some(last) = undo.iter().rposition(|step| can_adopt(deleted_kind(step))) {
+        undo[..=last].sort_by_key(|step| USED_BY_PODS.contains(&deleted_kind(step)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_objects_that_pods_use_wait_for_the_deletion_of_a_workload() {
+        let delete =
+            |kind| Step::Delete { object: ObjectRef::new("v1", kind, None, "x"), grace_period_seconds: None };
+        let mut undo = ["ConfigMap", "ResourceQuota", "Deployment", "Secret"].map(delete);
+        delete_workloads_first(&mut undo);
+        assert_eq!(undo, ["ResourceQuota", "Deployment", "ConfigMap", "Secret"].map(delete));
     }
 }

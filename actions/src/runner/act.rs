@@ -195,12 +195,7 @@ impl Attempt<'_> {
                 if let Some(by) = self.lease.cancelled() {
                     return Ok(StepResult::Cancelled(by));
                 }
-                // A `for each` can tolerate the failure of the first change. The run may continue in
-                // a freeze only after a change has succeeded (G2).
-                if step.is_change()
-                    && !self.has_changed()
-                    && let Some(why) = self.why_too_late(Timestamp::now())
-                {
+                if let Some(why) = self.why_too_late_for(step) {
                     self.end_untried(index, StepState::Failed, &why).await?;
                     return Ok(StepResult::Expired(why));
                 }

@@ -360,7 +360,10 @@ fn result_if_not_applied(facts: HelmFacts) -> Option<StepResult> {
         if facts.is_partly_uninstalled {
             return Some(partly_uninstalled("helm was interrupted, and the approval has expired since"));
         }
-        return Some(StepResult::Expired(why));
+        return Some(match facts.has_definitions {
+            true => StepResult::Unknown(why + DEFINITIONS_NOTE),
+            false => StepResult::Expired(why),
+        });
     };
     if facts.is_partly_uninstalled {
         return Some(partly_uninstalled(&why));
@@ -473,6 +476,8 @@ mod tests {
         assert_eq!(result(failed()), Some(StepResult::Failed("no".into())));
         let expired = result(HelmFacts { too_late: Some("late".into()), ..HelmFacts::default() });
         assert_eq!(expired, Some(StepResult::Expired("late".into())));
+        let late = HelmFacts { too_late: Some("late".into()), has_definitions: true, ..HelmFacts::default() };
+        assert!(matches!(result(late), Some(StepResult::Unknown(_))));
         let with_definitions = result(HelmFacts { has_definitions: true, ..failed() });
         assert!(matches!(with_definitions, Some(StepResult::Unknown(_))));
     }

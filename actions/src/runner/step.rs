@@ -197,7 +197,7 @@ impl Attempt<'_> {
         let evidence =
             effect::classify(step, &context.intent, seen.as_ref(), context.intended_at, Timestamp::now());
         let result = match evidence {
-            ChangeEvidence::Ours => StepResult::Done,
+            ChangeEvidence::Ours => self.result_if_applied(context),
             ChangeEvidence::Overtaken => context.overtaken_result(seen.as_ref()),
             ChangeEvidence::NotYet => match context.too_late.clone() {
                 Some(why) => too_late_result(step, why),
@@ -208,6 +208,20 @@ impl Attempt<'_> {
             },
         };
         AfterCall::End(EndedStep { result, seen })
+    }
+
+    /// Returns the result of a step whose object shows the change. A deletion and a change of a
+    /// subresource leave no step key, so somebody else may have made them. That must not let an
+    /// expired or frozen run continue with further changes (G2).
+    fn result_if_applied(&self, context: &StepContext<'_>) -> StepResult {
+        let has_no_key = matches!(context.step, Step::Delete { .. } | Step::Subresource { .. });
+        let has_more = self.plan().steps.iter().skip(context.index as usize + 1).any(Step::is_change);
+        match &context.too_late {
+            Some(why) if has_no_key && has_more && !self.has_changed() => {
+                StepResult::Unknown(format!("somebody else may have done it. The run stops, because {why}"))
+            }
+            _ => StepResult::Done,
+        }
     }
 
     /// Sends the change once. Only the steps of the plan use the requester's permissions.

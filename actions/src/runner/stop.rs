@@ -9,7 +9,7 @@ use crate::runner::lease::Result;
 use crate::runner::messages;
 use crate::{live as state, words};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Condition, Formula, Phase, RunOutcome, Step, StepState};
+use ledger::{Condition, Formula, Phase, RunOutcome, Step, StepRecord, StepState};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use tokio::time::Instant;
@@ -45,6 +45,14 @@ impl Attempt<'_> {
     /// must then check the remaining cleanup. After a crash, another worker continues.
     pub async fn clean_up(&mut self) -> Result<Option<String>> {
         let has_tried_a_change = self.has_tried_a_change(None);
+        // A crash has interrupted the first change, which may never have arrived. So the cleanup
+        // could be the run's only effect.
+        let is_interrupted = |record: &StepRecord| {
+            (record.phase, record.state) == (Phase::Act, StepState::Intended)
+                && self.step_of(record).is_change()
+        };
+        let must_check = !self.has_changed() && self.claim.steps.iter().any(is_interrupted);
+        let too_late = must_check.then(|| self.why_too_late(Timestamp::now())).flatten();
         for (when, mut steps) in self.plan().on_stop(&self.records) {
             // If the run has changed nothing, skip the cleanup's changes: no freeze, expiry or plan
             // check would protect them (G2, G3). Also skip its waits, which depend on these
@@ -54,6 +62,9 @@ impl Attempt<'_> {
             }
             if steps.is_empty() {
                 continue;
+            }
+            if let Some(why) = too_late.as_ref().filter(|_| steps.iter().any(|(_, step)| step.is_change())) {
+                return Ok(Some(format!("Petrel skipped the cleanup, because {why}")));
             }
             let is_new = steps.iter().all(|(index, _)| self.record(Phase::Stop, *index).is_none());
             if let Some(when) = when.filter(|_| is_new) {

@@ -9,7 +9,8 @@ use crate::runner::lease::{Exit, Result};
 use crate::runner::messages;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    LedgerError, LimitReached, Phase, Request, Run, RunOutcome, RunWait, Start, Ticker, Wait, approval_ends,
+    LedgerError, LimitReached, Phase, Request, Run, RunOutcome, RunWait, Start, Step, Ticker, Wait,
+    approval_ends,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,8 +59,8 @@ impl Attempt<'_> {
         Err(self.exit_cancelled_before_change(&by).await)
     }
 
-    /// Returns why a change that an earlier worker began must not be sent again (G2). Returns `None`
-    /// while the earlier call can still arrive, unless a first change has expired.
+    /// Returns why a change that an earlier worker began must not be sent again (G2). Returns
+    /// `None` while the earlier call can still arrive, unless a first change has expired.
     pub fn why_not_repeated(&self, phase: Phase, index: u32) -> Option<String> {
         let (now, begun_at) = (Timestamp::now(), self.record(phase, index)?.intended_at);
         let is_first_change = !self.has_changed();
@@ -70,6 +71,15 @@ impl Attempt<'_> {
         }
         let cancelled = self.lease.cancelled().map(|_| "somebody has cancelled the run".to_string());
         cancelled.or_else(|| self.why_too_late(now).filter(|_| is_first_change))
+    }
+
+    /// Returns why a run must not begin a step, if none of its changes has succeeded yet (G2). That
+    /// happens after waits, and if a `for each` has tolerated the failure of the first change.
+    pub fn why_too_late_for(&self, step: &Step) -> Option<String> {
+        let now = Timestamp::now();
+        // Other steps may run in a freeze, but not after the expiry: a wait extends the approval.
+        let must_check = !self.has_changed() && (step.is_change() || self.is_grace_period_over(now));
+        must_check.then(|| self.why_too_late(now)).flatten()
     }
 
     /// Returns why a first change that has begun must not be sent again (G2). Such a run cannot

@@ -1,5 +1,5 @@
-//! Replaces a watch that delivers nothing. A broken watch does not always fail: after a restore of etcd,
-//! the API server accepts a resource version from the future, and then sends nothing.
+//! Replaces a watch that delivers nothing. A broken watch does not always fail: after a restore of
+//! etcd, the API server accepts a resource version from the future, and then sends nothing.
 
 use futures::stream::BoxStream;
 use futures::{StreamExt, stream};

@@ -4,8 +4,8 @@
 use super::environment::Environment;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    APPROVAL_LASTS_S, Claim, Formula, Item, MaskedPlanWithDigest, Phase, Plan, Request, RequestState, Step,
-    StepEnding, StepState,
+    APPROVAL_LASTS_S, Claim, Condition, Formula, Item, MaskedPlanWithDigest, ObjectRef, Phase, Plan, Request,
+    RequestState, Step, StepEnding, StepState,
 };
 use serde_json::json;
 use std::time::Duration;
@@ -100,21 +100,56 @@ async fn a_loop_that_tolerates_failures_does_not_continue_after_its_first_change
     }
 }
 
+async fn complete_first_step(env: &Environment, claim: &Claim) {
+    intend(env, claim).await;
+    let ending = StepEnding { state: StepState::Done, outcome: &json!({}), at: Timestamp::now() };
+    env.ledger.finish_step(&claim.fence, Phase::Act, 0, ending).await.expect("an end");
+}
+
 #[tokio::test]
 async fn a_cleanup_changes_nothing_after_the_first_change_has_expired() {
-    let env = Environment::new("runner_expired_cleanup").await;
-    let with_cleanup = |plan: &mut Plan| {
-        let scale = plan.steps[0].clone();
-        plan.steps = vec![Step::OnStop { when: None, steps: vec![scale.clone()] }, scale];
+    for (name, is_call) in [("runner_expired_cleanup", false), ("runner_expired_cleanup_call", true)] {
+        let env = Environment::new(name).await;
+        let with_cleanup = |plan: &mut Plan| {
+            let address = Formula::Value("es/_flush".into());
+            let call = Step::Http { method: "POST".into(), address, body: json!({}), answer: None };
+            let scale = plan.steps[0].clone();
+            let cleanup = Step::OnStop { when: None, steps: vec![scale.clone()] };
+            plan.steps = vec![cleanup, if is_call { call } else { scale }];
+        };
+        let claim = claimed_with(&env, SignedDuration::from_mins(2), with_cleanup).await;
+        complete_first_step(&env, &claim).await;
+        intend_at(&env, &claim, 1, Timestamp::now()).await;
+        let _runner = env.runner("w2").await;
+        let (_, note) = env.end(claim.request.id).await;
+        assert!(note.contains("its approval expired"), "{note}");
+        assert_eq!(env.effects(), []);
+    }
+}
+
+#[tokio::test]
+async fn a_later_wait_does_not_revive_an_expired_approval() {
+    let env = Environment::new("runner_expired_wait").await;
+    let with_wait = |plan: &mut Plan| {
+        let pause = Condition::Live { until: None, fails: None, show: None };
+        plan.steps.splice(..0, [Step::NoUndo, Step::Wait { conditions: vec![pause], within_s: 3600 }]);
     };
-    let claim = claimed_with(&env, SignedDuration::from_mins(2), with_cleanup).await;
-    let (fence, at) = (&claim.fence, Timestamp::now());
-    env.ledger.intend_step(fence, Phase::Act, 0, &json!({"key": ""}), at).await.expect("an intent");
-    let ending = StepEnding { state: StepState::Done, outcome: &json!({}), at };
-    env.ledger.finish_step(fence, Phase::Act, 0, ending).await.expect("an end");
-    intend_at(&env, &claim, 1, at).await;
+    let claim = claimed_with(&env, SignedDuration::from_mins(2), with_wait).await;
+    complete_first_step(&env, &claim).await;
     let _runner = env.runner("w2").await;
     let note = env.ends(claim.request.id, RequestState::Failed).await;
+    assert!(note.contains("its approval expired"), "{note}");
+}
+
+#[tokio::test]
+async fn an_expired_run_does_not_continue_because_the_object_of_its_first_deletion_is_gone() {
+    let env = Environment::new("runner_expired_delete").await;
+    let object = ObjectRef::new("v1", "Pod", Some("shop"), "gone");
+    let delete = Step::Delete { object, grace_period_seconds: None };
+    let claim = claimed_with(&env, SignedDuration::from_mins(2), |plan| plan.steps.insert(0, delete)).await;
+    intend(&env, &claim).await;
+    let _runner = env.runner("w2").await;
+    let note = env.ends(claim.request.id, RequestState::Unknown).await;
     assert!(note.contains("its approval expired"), "{note}");
     assert_eq!(env.effects(), []);
 }

@@ -170,24 +170,27 @@ async fn a_run_creates_no_workload_if_pods_for_it_have_appeared_meanwhile() {
 
 #[tokio::test]
 async fn the_end_of_a_temporary_change_keeps_a_workload_that_has_adopted_older_pods() {
-    let steps = vec![step("create", [value("Deployment"), value(deployment("web", 1, "shop/app:1"))])];
+    let set = deployment("web", 1, "shop/app:1");
+    let spec = set["spec"]["template"]["spec"].clone();
+    let steps = vec![step("create", [value("ReplicaSet"), value(set)])];
     let runbook = Runbook { lasts: Some(value(3600)), ..runbook("add-for-now", "Deployment", steps) };
     let (env, _file) = environment("runbook_temporary_adoption", runbook).await;
-    let mut old = deployment("old", 1, "shop/app:1");
-    old["kind"] = json!("ReplicaSet");
-    env.practice.apply(old);
+    let metadata = json!({"name": "old", "namespace": NAMESPACE});
+    env.practice.apply(json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}));
     env.deployment("checkout", 1).await;
     // Creation times have whole seconds, and Petrel ignores a difference of one.
     tokio::time::sleep(Duration::from_secs(2)).await;
     let id = env.ask("add-for-now deploy/checkout").await;
     let _runner = env.runner("w1").await;
     super::plans::paused(&env, id).await;
-    let uid = env.get("Deployment", "web").expect("it")["metadata"]["uid"].take();
+    let uid = env.get("ReplicaSet", "web").expect("it")["metadata"]["uid"].take();
     let owner =
-        json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "web", "uid": uid, "controller": true});
-    let mut old = env.get("ReplicaSet", "old").expect("it");
+        json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web", "uid": uid, "controller": true});
+    let mut old = env.practice.get("v1", "Pod", Some(NAMESPACE), "old").expect("the pod");
     (old["metadata"]["labels"], old["metadata"]["ownerReferences"]) = (json!({"app": "web"}), json!([owner]));
     env.practice.apply(old);
+    // The ReplicaSet now has too many pods, and removes its newest one.
+    env.practice.settled().await;
     env.cancel(id).await;
 
     let note = env.ends(id, RequestState::Unknown).await;

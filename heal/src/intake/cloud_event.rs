@@ -179,7 +179,8 @@ fn texts_of(
     (labels, annotations)
 }
 
-/// Hides the secrets that only the structure of the data shows. Labels no longer have that structure.
+/// Hides the secrets that only the structure of the data shows. Labels no longer have that
+/// structure.
 fn hide_by_structure(data: &mut Value) {
     let Value::Object(fields) = data else { return };
     for name in secret_by_structure(fields) {

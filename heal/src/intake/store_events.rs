@@ -60,8 +60,9 @@ pub async fn store_events(
     Ok(StoredEvents { new, known, refused: batch.refused })
 }
 
-/// Returns true for labels of kube-state-metrics whose names look like secrets, but whose values are
-/// harmless: the key of a taint, and the name of a Secret. Other events can have a real `secret`.
+/// Returns true for labels of kube-state-metrics whose names look like secrets, but whose values
+/// are harmless: the key of a taint, and the name of a Secret. Other events can have a real
+/// `secret`.
 fn is_harmless(label: &str, origin: Origin) -> bool {
     label == "key" || label == "secret" && origin != Origin::Event
 }

@@ -288,7 +288,8 @@ impl Ledger {
         self.is_signed("code", format_args!("for {}", row.person), &row.signed(), &row.signature)
     }
 
-    /// Invalidates codes that were typed without linking anybody, because others may have seen them.
+    /// Invalidates codes that were typed without linking anybody, because others may have seen
+    /// them.
     pub async fn invalidate_link_codes(
         &self,
         codes: &[CodeHash],

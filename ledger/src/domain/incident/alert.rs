@@ -33,7 +33,7 @@ pub struct Alert {
     pub firing_severity: Option<Severity>,
     /// The state that the sender reported last.
     pub firing: bool,
-    /// When the alert last began to fire.
+    /// When the alert last began to fire with its highest severity.
     pub since: Timestamp,
     /// When the alert was last resolved, for recognising late events. If the sender reported no end
     /// time, this is the time when the alert last began to fire.
@@ -116,11 +116,15 @@ impl Alert {
                 if event.severity == Severity::CRITICAL && (worse || has_begun_again) {
                     self.critical_since = Some(now);
                 }
+                // Keep the latest start time of the highest severity, because only its end counts.
+                // The alert may have ended and begun again without an event about its end.
+                self.since = match self.compare_severity(event) {
+                    Some(Ordering::Less) => self.since,
+                    Some(Ordering::Greater) => event.started,
+                    Some(Ordering::Equal) | None => self.since.max(event.started),
+                };
                 self.severity = self.severity.max(event.severity);
                 self.firing_severity = self.firing_severity.max(Some(event.severity));
-                // Keep the latest start time. The alert may have ended and begun again without an
-                // event about its end.
-                self.since = self.since.max(event.started);
                 (self, if worse { AlertChange::Worse } else { AlertChange::Again })
             }
             EventState::Firing => {
@@ -133,7 +137,10 @@ impl Alert {
                 self.severity = if was_active { self.severity.max(event.severity) } else { event.severity };
                 self.record_transition(now, if was_active { AlertChange::Again } else { AlertChange::Began })
             }
-            EventState::Resolved if !self.firing => (self, AlertChange::Stale),
+            EventState::Resolved if !self.firing => {
+                self.firing_severity = self.firing_severity.max(Some(event.severity));
+                (self, AlertChange::Stale)
+            }
             // The end of a warning does not end the critical alert of the same name.
             EventState::Resolved if self.compare_severity(event) == Some(Ordering::Less) => {
                 (self, AlertChange::Stale)
@@ -144,6 +151,7 @@ impl Alert {
             }
             EventState::Resolved => {
                 self.firing = false;
+                self.firing_severity = self.firing_severity.max(Some(event.severity));
                 self.until = event.ended.or(Some(self.since));
                 self.record_transition(now, AlertChange::Over)
             }
