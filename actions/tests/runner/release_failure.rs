@@ -105,9 +105,9 @@ async fn a_cancelled_change_does_not_start_helm_after_a_crash() {
     ledger.intend_step(&claim.fence, Phase::Act, 0, &json!({"key": ""}), begun_at).await.unwrap();
     helm.env.cancel(id).await;
     let _runner = helm.env.runner("w2").await;
-    let note = helm.env.ends(id, RequestState::Cancelled).await;
-    assert!(note.contains("nothing was done"), "{note}");
-    assert_eq!(helm.env.get("Deployment", "web"), None);
+    // The dead worker may have installed the chart's definitions, so the run goes through its undo.
+    helm.env.ends(id, RequestState::RolledBack).await;
+    assert_eq!(helm.env.effects(), []);
 }
 
 #[tokio::test]

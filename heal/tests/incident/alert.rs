@@ -26,8 +26,8 @@ fn repeated_events_belong_to_the_same_alert() {
         (70, firing("A", "x", 0)),
         (130, severe(firing("A", "x", 0), 5)),
         (190, severe(firing("A", "x", 0), 4)),
-        (250, resolved("A", "x", 0, 240)),
-        (310, resolved("A", "x", 0, 240)),
+        (250, severe(resolved("A", "x", 0, 240), 5)),
+        (310, severe(resolved("A", "x", 0, 240), 4)),
     ]);
     assert_eq!(changes, [Began, Again, Worse, Again, Over, Stale]);
     assert_eq!((alert.reports, alert.severity.number(), alert.since), (6, 5, at(0)));

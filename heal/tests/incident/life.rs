@@ -6,7 +6,7 @@ use proptest::{collection::vec, prelude::*};
 
 /// Returns the incident after one of its alerts has ended.
 fn over(incident: Incident, alert: &Alert, ended: i64) -> Incident {
-    let event = resolved(&alert.name, "checkout", 0, ended);
+    let event = Event { severity: alert.severity, ..resolved(&alert.name, "checkout", 0, ended) };
     let (alert, change) = alert.clone().apply_event(&event, at(ended));
     assert_eq!(change, AlertChange::Over);
     let (_, incident) =
