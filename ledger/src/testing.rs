@@ -8,6 +8,7 @@ use crate::{
 };
 use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
+use sqlx::{AssertSqlSafe, Connection, PgConnection};
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
@@ -22,6 +23,41 @@ pub async fn fresh(name: &str) -> (Ledger, String) {
     // longer than running the statements of a test.
     let connect = ConnectSettings { url, connections: 3, keys: test_keys() };
     (Ledger::connect(&connect).await.expect("a connection"), owner_url)
+}
+
+/// Makes the database refuse a worker's writes for runs after its first transaction. The worker
+/// keeps retrying, so a test can kill it after exactly one write, however fast the machine is.
+pub async fn allow_one_write_per_worker(owner_url: &str) {
+    let trigger = "
+        create function refuse_second_write() returns trigger language plpgsql as $$ begin
+            if exists (select from entry where actor = new.actor and kind <> 'run.claimed'
+                       and xmin <> pg_current_xact_id()::xid) then
+                raise serialization_failure;
+            end if;
+            return new;
+        end $$;
+        create trigger one_write before insert on entry for each row
+        when (new.actor like 'runner:%' and new.kind <> 'run.claimed')
+        execute function refuse_second_write()";
+    execute_as_owner(owner_url, trigger.into()).await;
+}
+
+/// Deletes the seals after position `seq` with their entries, as a failover that loses commits does.
+pub async fn lose_entries_after(owner_url: &str, seq: i64) {
+    let statements = format!(
+        "alter table entry disable trigger user;
+         alter table seal disable trigger user;
+         delete from entry where id in (select unnest(entry_id) from seal where first_seq > {seq});
+         delete from seal where first_seq > {seq};
+         alter table entry enable trigger user;
+         alter table seal enable trigger user"
+    );
+    execute_as_owner(owner_url, statements).await;
+}
+
+async fn execute_as_owner(owner_url: &str, statements: String) {
+    let mut owner = PgConnection::connect(owner_url).await.expect("connect as the owner");
+    sqlx::raw_sql(AssertSqlSafe(statements)).execute(&mut owner).await.expect("valid statements");
 }
 
 /// Calls `look` until it returns `true`, `Some` or `Ok`. After a time limit, the test fails and

@@ -179,6 +179,7 @@ async fn a_run_that_dies_after_each_write_makes_each_change_once() {
         scale("stock", -1),
     ];
     let id = ask(&env, steps, Flow::default()).await;
+    ledger::testing::allow_one_write_per_worker(&env.owner_url).await;
     let (mut written, mut deaths) = (0, 0);
     loop {
         let runner = env.runner_with(&format!("w{deaths}"), Duration::from_millis(600)).await;
@@ -200,7 +201,7 @@ async fn a_run_that_dies_after_each_write_makes_each_change_once() {
             break;
         }
     }
-    assert!(deaths > 12, "{deaths}");
+    assert!(written > 12 && deaths >= written, "{deaths} deaths, {written} writes");
     let (state, note) = env.end(id).await;
     assert_eq!((state, all_replicas(&env)), (RequestState::RolledBack, [2, 2, 2]), "{note}");
     let expected = ["act/0", "act/2", "stop/1", "undo/1", "undo/2"].map(|step| format!("{id}/1/{step}"));
