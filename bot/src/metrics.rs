@@ -102,6 +102,7 @@ pub struct Metrics {
     refused_files: Family<FileLabels, Gauge>,
     panics: Counter,
     pub pager_failures: Counter,
+    pub compliance_failures: Counter,
 }
 
 /// Counts as one connection in `petrel_chat_connected` until it is dropped.
@@ -154,6 +155,11 @@ impl Default for Metrics {
                 "On-call lists whose schedule this replica could not read at its last attempt",
             ),
             pager_failures: add(process, "pager_failures", "Failed attempts to send or resolve a page"),
+            compliance_failures: add(
+                process,
+                "compliance_failures",
+                "Calls of the compliance service that got no valid answer",
+            ),
             refused_files: add(
                 process,
                 "refused_files",
@@ -239,6 +245,8 @@ pub struct AuditMetrics {
     pub checkpoint_failures: Counter,
     pub checkpoint_position: Gauge,
     pub checkpoint_overdue: Gauge<f64, AtomicU64>,
+    /// When this replica last noticed a loss of entries, as Unix time.
+    pub lost_at: Gauge,
     /// How long the oldest unsent audit log entry has been waiting.
     pub stream_delay: Gauge<f64, AtomicU64>,
 }
@@ -251,6 +259,11 @@ impl AuditMetrics {
                 process,
                 "checkpoint_position",
                 "Position in the audit log of the last checkpoint that this replica wrote",
+            ),
+            lost_at: add(
+                process,
+                "audit_loss_timestamp_seconds",
+                "When this replica last noticed that the audit log has lost entries, or 0",
             ),
             checkpoint_overdue: register_age(
                 database,

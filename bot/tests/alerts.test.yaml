@@ -143,6 +143,21 @@ tests:
               summary: New entries of the audit log get no checkpoint
               description: "No replica writes checkpoints, so nobody would notice if the newest entries were deleted. If Petrel's log shows no error, another database session may hold the row `checkpoint` of the table `lease`. In that case, change the database's passwords and end that session."
 
+  - name: a loss of audit entries is reported for an hour
+    interval: 1m
+    input_series:
+      - {series: petrel_audit_loss_timestamp_seconds, values: 0x4 300x70}
+    alert_rule_test:
+      - {alertname: PetrelAuditLogLostEntries, eval_time: 3m}
+      - alertname: PetrelAuditLogLostEntries
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: The audit log has lost entries
+              description: "The database has lost commits, for example in a failover, or somebody has deleted entries. Petrel may have forgotten changes and cancellations. Follow \"Lost entries\" in docs/AUDIT.md."
+      - {alertname: PetrelAuditLogLostEntries, eval_time: 70m}
+
   - name: Petrel has lost its rights in a cluster, and cannot write checkpoints
     interval: 1m
     input_series:

@@ -74,6 +74,27 @@ async fn every_entry_arrives_in_order_also_after_a_failure_and_a_crash() {
 }
 
 #[tokio::test]
+async fn the_receiver_gets_the_entries_that_replace_lost_ones() {
+    let siem = Siem::default();
+    let url = served(Router::new().route("/in", post(receive)).with_state(siem.clone())).await + "/in";
+    actions::cluster::install_tls();
+    let (ledger, owner_url) = ledger::testing::fresh("audit_failover").await;
+    let app = app(ledger, &format!("[audit_stream]\nurl = \"{url}\"\nsecret_env = \"SIEM\"\n"), "");
+    record(&app, 1).await;
+    record(&app, 2).await;
+    let worker = start(&app);
+    eventually("the position", async || app.ledger.audit_position(&url).await.unwrap() == 3).await;
+    assert_eq!(app.metrics.audit.lost_at.get(), 0);
+    ledger::testing::lose_entries_after(&owner_url, 1).await;
+    record(&app, 3).await;
+    let count = |seq| siem.0.lock().unwrap().1.iter().filter(|one| **one == seq).count();
+    eventually("the new entries", async || count(4) > 0).await;
+    assert!(count(2) > 1 && count(3) > 1 && app.metrics.audit.lost_at.get() > 0);
+    app.stop.cancel();
+    worker.await.unwrap();
+}
+
+#[tokio::test]
 async fn syslog_over_tls_is_complete_before_the_position_moves() {
     let _ = rustls::crypto::ring::default_provider().install_default();
     let made = rcgen::generate_simple_self_signed(["localhost".to_string()]).unwrap();

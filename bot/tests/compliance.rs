@@ -96,6 +96,7 @@ async fn the_compliance_check_refuses_plans_and_runs_and_fails_closed() {
     server.abort();
     let refused = restart(&strict, Timestamp::now()).await;
     assert!(refused.note.unwrap().contains("compliance service failed"), "fails closed");
+    assert_eq!(strict.policy.compliance_failures(), 1);
     let lenient = Compliance::new(&to, "secret", vec!["prod-eu".into()]).await.unwrap();
     let lenient = with(&app, app.policy.clone().with_compliance(lenient));
     assert_eq!(restart(&lenient, Timestamp::now()).await.state, RequestState::Approved);

@@ -7,12 +7,15 @@ use jiff::Timestamp;
 use ledger::{Ask, MaskedPlan, RequestId};
 use serde::Deserialize;
 use serde_json::json;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 #[derive(Clone)]
 pub struct Compliance {
     webhook: Webhook,
     /// Clusters in which plans pass if the service does not respond correctly.
     optional_in: Vec<String>,
+    failures: Arc<AtomicU64>,
 }
 
 #[derive(Deserialize)]
@@ -28,7 +31,11 @@ impl Compliance {
         secret: &str,
         optional_in: Vec<String>,
     ) -> Result<Compliance, String> {
-        Ok(Compliance { webhook: Webhook::new(to, secret).await?, optional_in })
+        Ok(Compliance { webhook: Webhook::new(to, secret).await?, optional_in, failures: Arc::default() })
+    }
+
+    pub(super) fn failures(&self) -> u64 {
+        self.failures.load(Relaxed)
     }
 
     /// Returns why the service refuses a plan, or `None` if it allows the plan.
@@ -47,6 +54,7 @@ impl Compliance {
         let answer = answer.and_then(|answer| {
             json::read::<ComplianceVerdict>(&answer).map_err(|error| format!("invalid response: {error}"))
         });
+        self.failures.fetch_add(answer.is_err().into(), Relaxed);
         let cluster = &plan.target.cluster;
         match answer {
             Ok(ComplianceVerdict { allow: true, .. }) => None,

@@ -77,6 +77,11 @@ impl PolicyHandle {
         self.compliance.as_ref()?.objection(request, ask, plan, now).await
     }
 
+    /// Returns how often the external service has given no valid answer.
+    pub fn compliance_failures(&self) -> u64 {
+        self.compliance.as_ref().map_or(0, Compliance::failures)
+    }
+
     pub fn current(&self) -> Arc<Policy> {
         self.inner.current.load_full()
     }

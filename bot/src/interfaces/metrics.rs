@@ -12,6 +12,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use ledger::{Gauges, LedgerError};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::net::TcpListener;
 
@@ -58,6 +59,7 @@ async fn metrics(State(app): State<App>, headers: HeaderMap) -> Result<Response,
     for (file, error) in app.reload_errors() {
         app.metrics.set_refused_file(file, error.is_some());
     }
+    app.metrics.compliance_failures.inner().store(app.policy.compliance_failures(), Relaxed);
     let text = match tokio::time::timeout(DATABASE_PATIENCE, read_database(&app)).await {
         Ok(Ok(gauges)) => app.metrics.text(&gauges),
         Ok(Err(error)) => {

@@ -4,11 +4,12 @@
 //! One replica does this. It stores its position only after the receiver has accepted a batch, so a
 //! crash can repeat entries but loses none.
 
+use super::audit_loss::report_if_lost;
 use crate::{app::App, config::AuditStream};
 use actions::{cluster::error_chain, webhook::Webhook};
 use hyper_rustls::ConfigBuilderExt;
 use jiff::Timestamp;
-use ledger::{SealedEntry, Ticker};
+use ledger::{Head, LedgerError, SealedEntry, Ticker};
 use reqwest::Url;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -60,10 +61,11 @@ async fn send_all(app: &App, stream: &AuditStream) {
                 // Send the last batch again. Syslog has no acknowledgements, so the receiver may
                 // have crashed before it stored that batch.
                 if stream.secret.is_none() {
-                    position = last_batch.or(position);
+                    position = last_batch.take().or(position);
                 }
                 ticker.wait((BATCH_INTERVAL * 2u32.pow(failures)).min(LONGEST_PAUSE));
                 failures = (failures + 1).min(6);
+                let position = position.as_ref().map(|head| head.seq);
                 tracing::warn!(why, position, "cannot send the audit log; trying again");
             }
         }
@@ -75,15 +77,10 @@ async fn send_all(app: &App, stream: &AuditStream) {
 async fn send_next(
     app: &App,
     stream: &AuditStream,
-    position: &mut Option<i64>,
-) -> Result<Option<i64>, String> {
+    position: &mut Option<Head>,
+) -> Result<Option<Head>, String> {
     let address = stream.to.url.as_str();
-    let after = match *position {
-        Some(position) => position,
-        None => app.ledger.audit_position(address).await.map_err(|error| error.to_string())?,
-    };
-    let mut batch =
-        app.ledger.sealed_after(after, MAX_ENTRY_BYTES).await.map_err(|error| error.to_string())?;
+    let (after, mut batch) = read_next(app, address, position).await.map_err(|error| error.to_string())?;
     let mut bytes = 0;
     let fits = batch.iter().take_while(|entry| {
         let is_first = bytes == 0;
@@ -97,9 +94,35 @@ async fn send_next(
     let receiver = AuditSink::new(stream).await?;
     let sent = tokio::time::timeout(WITHIN, receiver.send(&batch, &app.config.address("/"))).await;
     sent.map_err(|_| format!("the receiver took longer than {} s", WITHIN.as_secs()))??;
-    *position = Some(last.seq);
+    *position = Some(Head { seq: last.seq, hash: last.hash.clone() });
     app.ledger.store_audit_position(address, last.seq).await.map_err(|error| error.to_string())?;
     Ok(Some(after))
+}
+
+/// Returns the receiver's position and the entries after it. Moves the position back if the log
+/// has lost entries, so that the receiver gets those that replace them.
+async fn read_next(
+    app: &App,
+    address: &str,
+    position: &mut Option<Head>,
+) -> Result<(Head, Vec<SealedEntry>), LedgerError> {
+    let ledger = &app.ledger;
+    let head_at = async |seq| Ok(Head { seq, hash: ledger.hash_at(seq).await?.unwrap_or_default() });
+    let mut after = match position {
+        Some(head) => head.clone(),
+        None => head_at(ledger.audit_position(address).await?).await?,
+    };
+    loop {
+        *position = Some(after.clone());
+        // Read the entries first, so that the check also covers a failover during this read.
+        let entries = ledger.sealed_after(after.seq, MAX_ENTRY_BYTES).await?;
+        if !report_if_lost(ledger, &app.metrics, &after).await? {
+            return Ok((after, entries));
+        }
+        // A failover also takes back the stored position, unless Petrel has stored it afterwards.
+        let stored = ledger.audit_position(address).await?;
+        after = head_at(if stored < after.seq { stored } else { 0 }).await?;
+    }
 }
 
 impl AuditSink {
@@ -165,7 +188,7 @@ async fn deliver(mut stream: impl AsyncRead + AsyncWrite + Unpin, text: &str) ->
 }
 
 /// Formats an entry as a CloudEvent 1.0. Copies the hashed text of the entry without changes.
-fn cloud_event(SealedEntry { seq, at, kind, line }: &SealedEntry, source: &str) -> String {
+fn cloud_event(SealedEntry { seq, at, kind, line, .. }: &SealedEntry, source: &str) -> String {
     let time = at.map(|at| format!(r#""time":"{at}","#)).unwrap_or_default();
     // A forged kind can be long, or contain characters that CloudEvents forbid.
     let kind: String = kind.chars().filter(char::is_ascii_graphic).take(100).collect();
@@ -198,6 +221,7 @@ mod tests {
             seq: 7,
             at: Some(at),
             kind: "vote.approved".into(),
+            hash: String::new(),
             line: r#"{"seq":7,"said":"ä"}"#.into(),
         }
     }

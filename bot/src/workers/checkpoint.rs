@@ -1,11 +1,12 @@
 //! Writes signed checkpoints of the audit log. Store them in a folder that database administrators
 //! cannot change.
 
+use super::audit_loss::report_if_lost;
 use crate::{config::Audit, metrics::Metrics};
 use anyhow::{Context, Result, ensure};
 use ed25519_dalek::SigningKey;
 use jiff::Timestamp;
-use ledger::{Checkpoint, Ledger, LedgerError, Ticker};
+use ledger::{Checkpoint, Head, Ledger, LedgerError, Ticker};
 use serde_json::json;
 use std::fs;
 use std::io::Write;
@@ -131,12 +132,27 @@ pub fn ensure_key_is_current(audit: &Audit) -> Result<()> {
 
 /// Returns the public key of each readable checkpoint in a folder, newest first.
 fn used_keys(folder: &Path) -> impl Iterator<Item = String> {
+    let files = files_by_position(folder).into_iter().rev();
+    files.filter_map(|file| read_one(&file).ok()).map(|checkpoint| checkpoint.key)
+}
+
+/// Returns the end of the log according to the checkpoint that Petrel wrote last. After a loss of
+/// entries, another checkpoint can have a higher position.
+fn last_signed(folder: &Path) -> Option<Head> {
+    let mut files = files_by_position(folder);
+    // The name of a checkpoint file ends with its time.
+    files.sort_by_cached_key(|file| file.to_string_lossy().rsplit('-').next().map(String::from));
+    let Checkpoint { seq, hash, .. } = files.iter().rev().find_map(|file| read_one(file).ok())?;
+    Some(Head { seq, hash })
+}
+
+fn files_by_position(folder: &Path) -> Vec<PathBuf> {
     let files = fs::read_dir(folder).into_iter().flatten().flatten().map(|file| file.path());
     let mut files: Vec<PathBuf> =
         files.filter(|file| file.extension().is_some_and(|extension| extension == "json")).collect();
     // The name of a checkpoint file begins with its position in the log.
     files.sort();
-    files.into_iter().rev().filter_map(|file| read_one(&file).ok()).map(|checkpoint| checkpoint.key)
+    files
 }
 
 /// Returns all checkpoints in a folder, oldest first. Fails if a file is corrupt, because the
@@ -182,13 +198,24 @@ pub async fn overdue_s(ledger: &Ledger, audit: &Audit, metrics: &Metrics) -> Res
 }
 
 async fn write_regularly(ledger: &Ledger, audit: &Audit, metrics: &Metrics, stop: &CancellationToken) {
-    let mut last = 0;
+    // The position of this replica's last checkpoint, and the last signed end of the log.
+    let (mut last, mut signed) = (0, last_signed(&audit.checkpoint_dir));
     let mut ticker = Ticker::new(audit.every, stop);
     while ticker.next().await {
-        ticker.wait( match write(ledger, audit, last, Timestamp::now()).await {
-            Ok(Some((checkpoint, file))) => {
-                tracing::info!(seq = checkpoint.seq, file = %file.display(), "wrote a checkpoint of the audit log");
-                last = checkpoint.seq;
+        let written = async {
+            if let Some(head) = &signed
+                && report_if_lost(ledger, metrics, head).await?
+            {
+                (last, signed) = (0, None);
+                ledger.seal().await?;
+            }
+            write(ledger, audit, last, Timestamp::now()).await
+        };
+        let written = written.await;
+        ticker.wait(match written {
+            Ok(Some((Checkpoint { seq, hash, .. }, file))) => {
+                tracing::info!(seq, file = %file.display(), "wrote a checkpoint of the audit log");
+                (last, signed) = (seq, Some(Head { seq, hash }));
                 metrics.audit.checkpoint_position.set(last);
                 audit.every
             }
@@ -293,6 +320,31 @@ mod tests {
         };
         tokio::time::timeout(Duration::from_secs(20), counted).await.expect("a failure");
         writer.abort();
+    }
+
+    #[tokio::test]
+    async fn checkpoints_report_a_loss_of_entries_and_continue() {
+        let folder = tempfile::tempdir().unwrap();
+        let audit = Audit {
+            checkpoint_dir: folder.path().into(),
+            signing_key_file: folder.path().join("key"),
+            every: Duration::from_secs(3600),
+        };
+        // A second database with a shorter log stands for a standby that lacks commits.
+        for (name, entries, has_lost) in [("checkpoint_primary", 5, false), ("checkpoint_standby", 1, true)] {
+            let (ledger, _) = ledger::testing::fresh(name).await;
+            for _ in 0..entries {
+                ledger.record("test", "test:x", None, &json!({}), Timestamp::now()).await.unwrap();
+            }
+            ledger.seal().await.unwrap();
+            let (metrics, stop) = (Arc::new(Metrics::default()), CancellationToken::new());
+            let writer = tokio::spawn(work(ledger, audit.clone(), "replica".into(), metrics.clone(), stop));
+            let expected = entries + i64::from(has_lost);
+            let is_signed = async || metrics.audit.checkpoint_position.get() == expected;
+            ledger::testing::eventually("a checkpoint", is_signed).await;
+            assert_eq!(metrics.audit.lost_at.get() > 0, has_lost);
+            writer.abort();
+        }
     }
 
     #[test]

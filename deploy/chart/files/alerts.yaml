@@ -161,6 +161,13 @@ groups:
           summary: Petrel cannot page people
           description: "The paging service does not accept Petrel's events, so nobody may know about an incident. `incidents` lists them. Petrel's log says why paging fails."
 
+      - alert: PetrelComplianceServiceFails
+        expr: sum(increase(petrel_compliance_failures_total[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The compliance service gives no valid answers
+          description: "Petrel refuses all changes, including automatic fixes. In the clusters of `optional_in`, it skips the check instead. Petrel's log says why the calls fail."
+
       # After 5 minutes, Petrel stops using the last known people on call. `last_over_time` covers
       # the gap after a restart, in which a replica has no value for this gauge.
       - alert: PetrelCannotReadSchedule
@@ -243,6 +250,13 @@ groups:
         annotations:
           summary: The receiver of the audit log misses entries
           description: "The receiver has been waiting for the next entry for {{ $value | humanizeDuration }}. Petrel's log says why."
+
+      - alert: PetrelAuditLogLostEntries
+        expr: time() - max(petrel_audit_loss_timestamp_seconds > 0) < 3600
+        labels: {severity: critical}
+        annotations:
+          summary: The audit log has lost entries
+          description: "The database has lost commits, for example in a failover, or somebody has deleted entries. Petrel may have forgotten changes and cancellations. Follow \"Lost entries\" in docs/AUDIT.md."
 
       - alert: PetrelPanics
         expr: sum(increase(petrel_panics_total[15m])) > 0

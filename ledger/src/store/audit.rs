@@ -35,6 +35,8 @@ pub struct SealedEntry {
     /// The time of the entry, or `None` if the entry is missing in the database.
     pub at: Option<Timestamp>,
     pub kind: String,
+    /// The chain's hash at this position, in hex.
+    pub hash: String,
     /// The entry as JSON, with its hash.
     pub line: String,
 }
@@ -171,6 +173,12 @@ impl Ledger {
         }
     }
 
+    /// Returns the chain's hash at a position, or `None` if the log has no such position.
+    pub async fn hash_at(&self, seq: i64) -> Result<Option<String>> {
+        let entries = self.sealed_after(seq - 1, 0).await?;
+        Ok(entries.into_iter().find(|entry| entry.seq == seq).map(|entry| entry.hash))
+    }
+
     /// Returns the next sealed entries after a position, in order: at most 1,000, and about 2 MiB.
     /// If an entry exceeds `max_entry_bytes`, or its kind and actor exceed 1,000 bytes, omits the
     /// body and puts the size in `too_large`.
@@ -221,7 +229,7 @@ impl Ledger {
                 ),
                 _ => format!(r#"{{"seq":{seq},"id":{id},"missing":true,"hash":"{hash}"}}"#),
             };
-            SealedEntry { seq, at, kind: row.kind.unwrap_or_else(|| "missing".into()), line }
+            SealedEntry { seq, at, kind: row.kind.unwrap_or_else(|| "missing".into()), hash, line }
         });
         Ok(sealed.collect())
     }
