@@ -117,8 +117,16 @@ async fn one_person_cannot_send_commands_without_end() {
     console.app.rates.admit("console:ann", 1_000_000, 6_000, Instant::now());
     let csrf = ann.csrf().await;
     let form = [("csrf", csrf.as_str()), ("key", "k0123456789"), ("room", "ops"), ("text", "help")];
-    let page = ann.post("/say", &form, "application/json").await;
-    assert_eq!(page.status, StatusCode::TOO_MANY_REQUESTS, "{}", page.text);
+    let terminal = "0".repeat(64);
+    // Each of these forms writes to the audit log.
+    for (path, form) in [
+        ("/say", &form[..]),
+        ("/policy", &[("csrf", &csrf), ("command", "help")]),
+        ("/terminal", &[("csrf", &csrf), ("id", &terminal)]),
+    ] {
+        let page = ann.post(path, form, "application/json").await;
+        assert_eq!(page.status, StatusCode::TOO_MANY_REQUESTS, "{path}: {}", page.text);
+    }
 }
 
 #[tokio::test]

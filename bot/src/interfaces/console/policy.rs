@@ -3,6 +3,7 @@
 use super::draw::layout::{CurrentPage, page};
 use super::form::VerifiedForm;
 use super::problem::ErrorPage;
+use super::room::check_rate;
 use super::viewer::Viewer;
 use crate::app::App;
 use crate::cards::visible;
@@ -134,6 +135,7 @@ async fn answer(
     if asked.command.trim().is_empty() {
         return Ok(None);
     }
+    check_rate(app, viewer, &asked.command)?;
     let actor: Actor = chosen(asked, viewer)
         .parse()
         .map_err(|_| ErrorPage::Bad("This identity is not valid. Write one such as console:alice.".into()))?;

@@ -4,6 +4,7 @@
 use super::draw::{icon, layout};
 use super::form::VerifiedForm;
 use super::problem::ErrorPage;
+use super::room::check_rate;
 use super::viewer::Viewer;
 use crate::{app::App, cards::visible, interfaces::bearer};
 use axum::extract::{Query, State};
@@ -52,6 +53,7 @@ pub(super) async fn allow(
     State(app): State<App>,
     VerifiedForm(viewer, terminal): VerifiedForm<Terminal>,
 ) -> Result<Markup, ErrorPage> {
+    check_rate(&app, &viewer, "")?;
     let (code, now) = (terminal.code()?, Timestamp::now());
     let groups = app.ledger.session_groups(&viewer.actor, now).await?;
     let token = bearer::sign_in_proof(&app, &viewer.actor);

@@ -27,6 +27,9 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(20);
 /// For the rate limit, a message counts once for each block of this many bytes.
 const BYTES_PER_RATE_UNIT: usize = 1024;
 
+/// How many refusals of one intake and reason Petrel logs. Otherwise strangers could fill the log.
+const LOGGED_PER_MINUTE: u32 = 10;
+
 /// Why Petrel refuses a message.
 pub(super) struct WebhookRefusal {
     pub reason: WebhookRefusalReason,
@@ -69,8 +72,11 @@ impl WebhookRefusal {
 pub(super) fn refuse(app: &App, intake: &str, refused: WebhookRefusal) -> Response {
     let WebhookRefusal { reason, problem } = refused;
     app.metrics.count_refused_webhook(intake, reason);
-    // Hide secrets, because the detail can quote the message.
-    tracing::warn!(intake, reason = reason.as_str(), detail = hide(&problem.detail), "refused a webhook");
+    let kind = format!("refusal of {intake}: {}", reason.as_str());
+    if app.rates.admit(&kind, 1, LOGGED_PER_MINUTE, Instant::now()) {
+        // Hide secrets, because the detail can quote the message.
+        tracing::warn!(intake, reason = reason.as_str(), detail = hide(&problem.detail), "refused a webhook");
+    }
     let mut response = problem.into_response();
     if response.status() == StatusCode::TOO_MANY_REQUESTS {
         response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("10"));
