@@ -17,7 +17,7 @@ mod vote;
 pub use answer::RunAnswer;
 pub use explain::Explanation;
 pub use plan::PlanComparison;
-pub(crate) use stored::{may_read, start};
+pub(crate) use stored::{approval_covers, may_read, start};
 pub use vote::Ballot;
 
 use crate::cluster::Clusters;

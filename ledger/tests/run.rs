@@ -237,7 +237,11 @@ async fn submit_drain(ledger: &Ledger, target: &str, nodes: &[&str]) -> RequestI
     let node = |name: &str| ObjectRef::new("v1", "Node", None, name);
     let mut plan = plan("checkout");
     (plan.target.kind, plan.target.name, plan.target.namespace) = ("Node".into(), target.into(), None);
-    plan.steps = vec![Step::Drain { nodes: nodes.iter().map(|name| node(name)).collect(), within_s: 60 }];
+    plan.steps = vec![Step::Drain {
+        nodes: nodes.iter().map(|name| node(name)).collect(),
+        within_s: 60,
+        force: false,
+    }];
     let ask = Ask { target: plan.target.clone(), ..ask("checkout") };
     let request = Request::new(RequestId::new(), ask, masked_plan(&plan), allow(), "policy-1".into(), NOW);
     store(ledger, &request, &plan).await;

@@ -70,12 +70,12 @@ pub(super) async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let budgets = budgets(&subject.cluster, subject.reference.namespace.as_deref()).await?;
     budgets.add_to_blast(std::slice::from_ref(pod), &mut plan.blast);
     if has_condition(pod, "Ready") {
-        plan.blast.outage_warnings = budgets.warnings(std::slice::from_ref(pod));
+        plan.blast.serious_warnings = budgets.warnings(std::slice::from_ref(pod));
     }
     match owner(&subject).await? {
         Some(workload) => plan_replacement(&subject, workload, &mut plan).await?,
         None => {
-            plan.blast.warn_of_outage(format!("{name} has no controller, so nothing replaces it"));
+            plan.blast.add_serious_warning(format!("{name} has no controller, so nothing replaces it"));
             plan.risk = Risk::High;
         }
     }
@@ -99,7 +99,7 @@ async fn plan_replacement(subject: &LiveTarget, workload: ObjectRef, plan: &mut 
     };
     let quota_warnings = quota::replacement_warnings(&subject.cluster, pod, &mut plan.blast).await;
     for warning in owner.outage_warnings(pod).into_iter().chain(quota_warnings) {
-        plan.blast.warn_of_outage(warning);
+        plan.blast.add_serious_warning(warning);
         plan.risk = Risk::High;
     }
     owner.add_notes(pod, &mut plan.blast);
@@ -238,7 +238,7 @@ async fn count_pods(
     };
     blast.total_pods = owner.pods.len().max(1) as u32;
     if owner.pods.len() == 1 && is_live(&subject.object) {
-        blast.warn_of_outage(format!("{} is the only pod of {kind} {name}", subject.kind_and_name()));
+        blast.add_serious_warning(format!("{} is the only pod of {kind} {name}", subject.kind_and_name()));
     }
     Ok(Some(owner))
 }

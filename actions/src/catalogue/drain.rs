@@ -60,8 +60,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     blast.facts.push(count_fact("Node", nodes.len()));
     budgets(cluster, None).await?.add_eviction_note(&pods, &mut blast);
     blast.notes.extend(silent(&nodes, &pods));
-    let lost = lost(&pods);
-    if !lost.is_empty() && parameters["force"] != true {
+    let (lost, force) = (lost_in_drain(&pods), parameters["force"] == true);
+    if !lost.is_empty() && !force {
         return Err(PlanError::Invalid(format!("{}. Add --force to move them anyway", lost.join("; "))));
     }
     blast.notes.extend(lost);
@@ -93,6 +93,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     steps.push(Step::Drain {
         nodes: all.clone(),
         within_s: parameters["within_s"].as_u64().unwrap_or(3600) as u32,
+        force,
     });
     let opens = super::definition::quote(&format!("node/{}", target.name));
     blast.facts.push(("Afterwards".into(), format!("`uncordon {opens}` allows new pods again")));
@@ -115,7 +116,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
 
 /// Describes which data and pods are lost when a drain moves these pods.
 /// Names no pods, because some readers of the request may not see their namespaces (G13).
-fn lost(pods: &[Value]) -> Vec<String> {
+pub(crate) fn lost_in_drain(pods: &[Value]) -> Vec<String> {
     let alone = pods.iter().filter(|pod| controller(pod).is_none()).count();
     let emptied = pods.iter().filter(|pod| short_lived_volumes(pod).contains(&"emptyDir")).count();
     let mut lost = Vec::new();
@@ -180,13 +181,13 @@ mod tests {
         let pod = |name: &str| json!({"metadata": {"name": name}, "spec": {"volumes": [{"emptyDir": {}}]}});
         let pods = ["a", "b", "c"].map(pod);
         assert_eq!(
-            lost(&pods[..1]),
+            lost_in_drain(&pods[..1]),
             [
                 "1 pod has no controller, so nothing creates it again",
                 "the data in emptyDir volumes of 1 pod is lost"
             ]
         );
-        assert_eq!(lost(&pods)[0], "3 pods have no controller, so nothing creates them again");
-        assert!(lost(&[]).is_empty());
+        assert_eq!(lost_in_drain(&pods)[0], "3 pods have no controller, so nothing creates them again");
+        assert!(lost_in_drain(&[]).is_empty());
     }
 }

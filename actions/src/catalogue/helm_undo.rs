@@ -18,6 +18,7 @@ use crate::objects::{Secrets, configured, diff_with_copies, without_replicas};
 use futures::future::try_join_all;
 
 const AFTER_FAILURE: &str = "after a failure";
+const UNDO_DIFFERS: &str = "Petrel applies a stored revision that differs from the cluster; see the diff";
 
 /// The command that an undo takes back.
 #[derive(Clone, Copy)]
@@ -242,8 +243,7 @@ pub fn warn_of_undo(
     let first = blast.notes.len();
     let is_recreated = |change: &ObjectChange| command.deleted(&change.object).is_some();
     if !changes.iter().all(is_recreated) {
-        let warning = "Petrel applies a stored revision that differs from the cluster; see the diff";
-        blast.notes.push(warning.into());
+        blast.notes.push(UNDO_DIFFERS.into());
     }
     if changes.iter().any(is_recreated) {
         blast.notes.push("Petrel creates deleted objects again from a stored revision; see the diff".into());
@@ -259,6 +259,11 @@ pub fn warn_of_undo(
     for note in &mut blast.notes[first..] {
         *note = format!("{AFTER_FAILURE}: {note}");
     }
+}
+
+/// Returns true if the plan warns that its undo does not restore the previous state.
+pub fn helm_undo_differs(plan: &Plan) -> bool {
+    plan.blast.notes.contains(&format!("{AFTER_FAILURE}: {UNDO_DIFFERS}"))
 }
 
 #[cfg(test)]

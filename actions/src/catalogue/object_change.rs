@@ -217,6 +217,7 @@ pub(super) async fn add_rollout_impact(
         add_pods(blast, PodChange::Replaced, own.pods, own.total_pods);
         add_missing(&mut blast.budgets, own.budgets);
         add_missing(&mut blast.notes, own.notes);
+        add_missing(&mut blast.serious_warnings, own.serious_warnings);
     }
     let wanted = subject.replicas();
     let current = before["spec"]["replicas"].as_u64().map_or(wanted, |count| count as u32);

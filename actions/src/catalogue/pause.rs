@@ -92,7 +92,7 @@ async fn plan_resume(context: PlanContext<'_>) -> Result<Plan> {
                 pods(blast.pods)
             ),
         );
-        blast.notes.extend(subject.harm_of_rollout());
+        subject.warn_of_harm(&mut blast);
         super::quota::warn_of_surge(&subject.cluster, &subject.object, &mut blast).await;
     }
     let draft = Draft {

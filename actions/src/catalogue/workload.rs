@@ -179,7 +179,7 @@ impl LiveTarget {
             .as_u64()
             .filter(|partition| *partition > 0)
         {
-            blast.notes.push(format!(
+            blast.add_serious_warning(format!(
                 "rolling update partition {partition}: pods with a smaller ordinal do not change"
             ));
             blast.pods = blast.pods.saturating_sub(partition as u32);
@@ -206,26 +206,29 @@ impl LiveTarget {
             (blast.pods, blast.budgets) = (0, Vec::new());
         }
         if blast.pods > 0 {
-            blast.notes.extend(self.harm_of_rollout());
+            self.warn_of_harm(blast);
         }
     }
 
-    /// Returns warnings about the outage and the lost data when a rollout replaces the pods.
-    pub fn harm_of_rollout(&self) -> Vec<String> {
-        let (name, mut notes) = (self.kind_and_name(), Vec::new());
+    /// Warns of the outage and the lost data when a rollout replaces the pods.
+    pub fn warn_of_harm(&self, blast: &mut BlastRadius) {
+        let name = self.kind_and_name();
         if self.object["spec"]["strategy"]["type"] == "Recreate" {
-            notes.push(format!("{name} has the strategy Recreate: all pods stop before new ones start"));
+            blast.add_serious_warning(format!(
+                "{name} has the strategy Recreate: all pods stop before new ones start"
+            ));
         } else if self.reference.kind == "StatefulSet" && self.replicas() == 1 {
-            notes.push(format!("{name} has only one pod, which stops before the new one starts"));
+            blast.add_serious_warning(format!(
+                "{name} has only one pod, which stops before the new one starts"
+            ));
         }
         // Warn about lost data in short-lived volumes only for StatefulSets. Most Deployments keep
         // only scratch files there.
         for kind in
             short_lived_volumes(self.template()).iter().filter(|_| self.reference.kind == "StatefulSet")
         {
-            notes.push(format!("the data in the {kind} volumes of {name} is lost"));
+            blast.add_serious_warning(format!("the data in the {kind} volumes of {name} is lost"));
         }
-        notes
     }
 
     /// Returns the conditions that verify a change of the pod template. If the change starts no

@@ -3,7 +3,7 @@
 use crate::cluster::{Cluster, Clusters};
 use crate::policy::{Access, Facts, Obstacle, Policy, Principal, RequestFacts};
 use jiff::Timestamp;
-use ledger::{Activity, Ask, MaskedPlan, Refusal, Request, Start};
+use ledger::{Activity, Ask, Decision, MaskedPlan, Refusal, Request, Start};
 use std::collections::BTreeMap;
 
 /// Returns when a request may start if it is approved now.
@@ -35,17 +35,8 @@ fn check_approval_suffices(
     who: &Principal,
     now: Timestamp,
 ) -> Result<(), Refusal> {
-    let at = request.ask.not_before.unwrap_or(request.created_at);
     let is_enough = |policy: &Policy| {
-        let decide =
-            |at| with_facts(clusters, who, &request.ask, &request.plan, at, |facts| policy.decide(facts));
-        let mut explained = decide(at);
-        // A freeze at the requested start may have ended since. Ask the policy again for the
-        // current time.
-        if explained.obstacle == Some(Obstacle::Freeze) {
-            explained = decide(now);
-        }
-        policy.is_enough(&request.decision, &explained.decision)
+        policy.is_enough(&request.decision, &decide_again(clusters, policy, request, who, &request.plan, now))
     };
     let has_policy_changed = policy.is_newer_than(request, now);
     let earlier_labels = request.ask.cluster_labels.as_ref();
@@ -66,6 +57,46 @@ fn check_approval_suffices(
     };
     let reason = format!("{why}. Request the change again.");
     Err(Refusal::Policy { reason })
+}
+
+/// Returns true if a request's approval also covers `current`, which is the same change with its
+/// current impact. The policy must not demand more for it, and no other freeze or cap may apply.
+pub fn approval_covers(
+    clusters: &Clusters,
+    policy: &Policy,
+    request: &Request,
+    current: &MaskedPlan,
+    now: Timestamp,
+) -> bool {
+    let who = requester(policy, request);
+    let start = |plan| with_facts(clusters, &who, &request.ask, plan, now, |facts| policy.start(facts));
+    let has_new_obstacle = match (start(&request.plan), start(current)) {
+        (Ok(Start::WithinLimits(known)), Ok(Start::WithinLimits(limits))) => {
+            limits.iter().any(|limit| !known.contains(limit))
+        }
+        (known, start) => known != start,
+    };
+    let decide = |plan| decide_again(clusters, policy, request, &who, plan, now);
+    let decision = decide(current);
+    // If the impact makes no difference to the decision, `start` judges the request.
+    !has_new_obstacle && (policy.is_enough(&request.decision, &decision) || decision == decide(&request.plan))
+}
+
+/// Returns what the policy decides about a plan at the time for which the requester asked.
+fn decide_again(
+    clusters: &Clusters,
+    policy: &Policy,
+    request: &Request,
+    who: &Principal,
+    plan: &MaskedPlan,
+    now: Timestamp,
+) -> Decision {
+    let decide = |at| with_facts(clusters, who, &request.ask, plan, at, |facts| policy.decide(facts));
+    match decide(request.ask.not_before.unwrap_or(request.created_at)) {
+        // A freeze at the requested start may have ended since.
+        explained if explained.obstacle == Some(Obstacle::Freeze) => decide(now).decision,
+        explained => explained.decision,
+    }
 }
 
 /// Implements `PlanContext::may_read` for stored requests.

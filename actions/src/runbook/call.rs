@@ -347,13 +347,13 @@ impl Planner<'_> {
     /// Adds the blast radius of an action to that of the runbook, except for the counts of pods.
     fn merge_blast(&mut self, blast: BlastRadius) {
         self.blast.change = blast.change;
-        let BlastRadius { budgets, notes, was_failing, unready_pods, outage_warnings, .. } = blast;
+        let BlastRadius { budgets, notes, was_failing, unready_pods, serious_warnings, .. } = blast;
         self.blast.was_failing |= was_failing;
         // Add each item only once. Drains of several nodes return the same ones.
         for (all, more) in [
             (&mut self.blast.budgets, budgets),
             (&mut self.blast.notes, notes),
-            (&mut self.blast.outage_warnings, outage_warnings),
+            (&mut self.blast.serious_warnings, serious_warnings),
             (&mut self.blast.unready_pods, unready_pods),
         ] {
             let new: Vec<String> = more.into_iter().filter(|one| !all.contains(one)).collect();

@@ -54,7 +54,10 @@ impl PlannedStep {
     /// `no_undo`. Otherwise returns the next step unchanged.
     pub fn join(&mut self, next: PlannedStep) -> Option<PlannedStep> {
         match (&mut self.step, &next.step) {
-            (Step::Drain { nodes, within_s }, Step::Drain { nodes: more, within_s: longer }) => {
+            (
+                Step::Drain { nodes, within_s, force },
+                Step::Drain { nodes: more, within_s: longer, force: next_force },
+            ) if force == next_force => {
                 nodes.extend(more.iter().cloned());
                 *within_s = (*within_s).max(*longer);
             }

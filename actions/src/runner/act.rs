@@ -178,11 +178,10 @@ impl Attempt<'_> {
     async fn execute_step(&mut self, index: u32, step: &Step) -> Result<StepResult> {
         let retry_until = Instant::now() + self.cluster_timeout();
         let is_first_change = !self.has_tried_a_change(Some(index)) && (index == 0 || step.is_change());
-        let mut intended = false;
         let mut backoff = backoff();
         loop {
             let seen = if is_first_change {
-                Box::pin(self.recheck_before_step(index, step, intended)).await?
+                Box::pin(self.recheck_before_step(index, step)).await?
             } else {
                 if let Some(by) = self.lease.cancelled() {
                     return Ok(StepResult::Cancelled(by));
@@ -211,9 +210,15 @@ impl Attempt<'_> {
                 }
                 seen
             };
-            intended = true;
             if step.object().is_none() {
                 self.store_external_intent(Phase::Act, index).await?;
+                if step.is_change()
+                    && let Some(why) = self.why_not_sent(Phase::Act).await?
+                {
+                    let result = StepResult::Expired(why);
+                    self.store_result(Phase::Act, index, &result, StepOutcome::default()).await?;
+                    return Ok(result);
+                }
                 return Box::pin(self.resume(index, step)).await;
             }
             match self.start_step(Phase::Act, index, step, seen.as_ref()).await? {

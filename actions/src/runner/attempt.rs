@@ -32,6 +32,8 @@ pub(super) struct Attempt<'a> {
     pub cluster: Cluster,
     /// The stored records of the run's steps, including those that earlier workers wrote.
     pub records: Vec<StepRecord>,
+    /// The request with the impact that its plan had at the check before the first change.
+    pub with_current_impact: Option<Box<Request>>,
     /// True after the undo steps have begun.
     pub is_undoing: bool,
     /// True if verification gave up because the cluster did not respond. The change may be good, so
@@ -185,7 +187,7 @@ pub(super) enum StepResult {
     Done,
     /// The change has not happened and will not happen.
     Failed(String),
-    /// The change did not happen, because the approval expired first.
+    /// The change did not happen, because the run was cancelled, frozen or expired first (G2).
     Expired(String),
     /// The change did not happen, because somebody else changed the object first.
     Conflict(String),

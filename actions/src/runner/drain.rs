@@ -1,5 +1,6 @@
 //! Drains nodes: evicts their pods, as disruption budgets allow, until none is left.
 
+use crate::catalogue::lost_in_drain;
 use crate::cluster::{Cluster, ClusterError};
 use crate::json::items;
 use crate::objects::{pods_to_move, text};
@@ -18,39 +19,48 @@ const AT_ONCE: usize = 8;
 /// Maximum number of pending pods to read after a drain.
 const MAX_PENDING: u32 = 5_000;
 
+#[derive(Clone, Copy)]
+pub(super) struct DrainStep<'a> {
+    pub nodes: &'a [ObjectRef],
+    pub force: bool,
+    /// After this time, the drain counts the remaining pods but evicts none.
+    pub until: Timestamp,
+    /// When an earlier worker began this drain.
+    pub interrupted_since: Option<Timestamp>,
+}
+
+/// The result of one round of evictions.
+enum Round {
+    /// The numbers of remaining pods and of refused evictions. Contains no names (G13).
+    Evicted { left: u32, refused: u32 },
+    /// The drain must not continue, for this reason.
+    Blocked(String),
+}
+
 impl Attempt<'_> {
     /// Drains nodes.
     /// A drain can be repeated after a crash, because it evicts only the pods that are left.
-    /// After `until`, it counts the remaining pods but evicts none.
-    pub async fn drain(
-        &self,
-        cluster: &Cluster,
-        nodes: &[ObjectRef],
-        until: Timestamp,
-    ) -> Result<StepResult> {
+    pub async fn drain(&self, cluster: &Cluster, step: DrainStep<'_>) -> Result<StepResult> {
         let mut backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(5));
-        let mut shown = String::new();
-        let (mut first, mut is_first) = (BTreeSet::new(), true);
+        let (mut shown, mut first_pods, until) = (String::new(), None, step.until);
         let must_stop = || self.lease.ensure_active().is_err() || self.lease.cancelled().is_some();
         loop {
             let may_evict = Timestamp::now() < until;
-            let found = match schedulable(cluster, nodes, &must_stop).await {
-                Ok(None) => evict(cluster, nodes, &mut first, is_first, may_evict, &must_stop).await,
+            let found = match schedulable(cluster, step.nodes, &must_stop).await {
+                Ok(None) => evict(cluster, step, &mut first_pods, may_evict, &must_stop).await,
                 // Fail if a node is no longer cordoned. Evicted pods could return to it, and the
                 // drain would never end.
-                Ok(Some(name)) => {
-                    return Ok(StepResult::Failed(format!("node {name} is no longer cordoned")));
-                }
+                Ok(Some(name)) => Ok(Round::Blocked(format!("node {name} is no longer cordoned"))),
                 Err(error) => Err(error),
             };
             self.lease.ensure_active()?;
             if let Some(by) = self.lease.cancelled() {
                 return Ok(StepResult::Cancelled(by));
             }
-            is_first &= found.is_err();
             let line = match found {
-                Ok((0, _)) => return Ok(StepResult::Done),
-                Ok((left, refused)) => in_words(left, refused),
+                Ok(Round::Evicted { left: 0, .. }) => return Ok(StepResult::Done),
+                Ok(Round::Evicted { left, refused }) => in_words(left, refused),
+                Ok(Round::Blocked(why)) => return Ok(StepResult::Failed(why)),
                 Err(error) if is_transient(&error) => error.to_string(),
                 Err(error) => return Ok(StepResult::Failed(error.to_string())),
             };
@@ -75,14 +85,12 @@ impl Attempt<'_> {
             record.state == StepState::Done
                 && matches!(self.plan().step(record.phase, record.index), Some(Step::Drain { .. }))
         });
-        // Creation times have a resolution of one second.
-        let began = drains.map(|record| record.intended_at.as_second()).min()?;
+        let began = drains.map(|record| record.intended_at).min()?;
         let listed =
             self.cluster.list("v1", "Pod", None, None, Some("status.phase=Pending"), MAX_PENDING).await;
         let Ok(pods) = listed else { return Some("the new pods, which Petrel cannot read".into()) };
         let pending = pods.iter().filter(|pod| {
-            let created = text(pod, "/metadata/creationTimestamp").parse::<Timestamp>();
-            created.is_ok_and(|at| at.as_second() >= began)
+            is_created_since(pod, began)
                 && items(&pod["status"]["conditions"]).any(|one| one["reason"] == "Unschedulable")
         });
         let pending = match pending.count() {
@@ -116,41 +124,45 @@ async fn schedulable(
     Ok(None)
 }
 
-/// Evicts as many pods as the disruption budgets allow now. Returns the numbers of remaining pods
-/// and of refused evictions, but no names (G13). Stops early if `must_stop` returns true.
-/// Without `may_evict`, only counts the pods.
+/// Evicts as many pods as the disruption budgets allow now. Stops early if `must_stop` returns
+/// true. Without `may_evict`, only counts the pods.
 ///
-/// Pods that tolerate a cordon come back after an eviction. So later calls evict them only if the
-/// first call recorded their uids in `first`.
+/// Pods that tolerate a cordon come back after an eviction. So the drain evicts them only if the
+/// first round recorded their uids in `first_pods`.
 async fn evict(
     cluster: &Cluster,
-    nodes: &[ObjectRef],
-    first: &mut BTreeSet<String>,
-    is_first: bool,
+    step: DrainStep<'_>,
+    first_pods: &mut Option<BTreeSet<String>>,
     may_evict: bool,
     must_stop: &(dyn Fn() -> bool + Sync),
-) -> Result<(u32, u32), ClusterError> {
-    let (mut left, mut refused, mut trouble) = (0, 0, None);
+) -> Result<Round, ClusterError> {
+    let uid = |pod: &Value| text(pod, "/metadata/uid");
     let mut pods = Vec::new();
-    for node in nodes {
+    for node in step.nodes {
         if must_stop() {
             break;
         }
-        for pod in pods_to_move(cluster, &node.name).await? {
-            let uid = text(&pod, "/metadata/uid");
-            if is_first {
-                first.insert(uid.clone());
-            } else if !first.contains(&uid) && tolerates_cordon(&pod) {
-                continue;
-            }
-            left += 1;
-            if !may_evict || pod["metadata"]["deletionTimestamp"].is_string() {
-                continue;
-            }
-            let (namespace, name) = (text(&pod, "/metadata/namespace"), text(&pod, "/metadata/name"));
-            pods.push(ObjectRef { uid: Some(uid), ..ObjectRef::new("v1", "Pod", Some(&namespace), name) });
-        }
+        pods.extend(pods_to_move(cluster, &node.name).await?);
     }
+    let has_returned = |pod: &Value| step.interrupted_since.is_some_and(|at| is_created_since(pod, at));
+    let first_pods =
+        first_pods.get_or_insert_with(|| pods.iter().filter(|pod| !has_returned(pod)).map(uid).collect());
+    pods.retain(|pod| first_pods.contains(&uid(pod)) || !tolerates_cordon(pod));
+    let (left, mut refused, mut trouble) = (pods.len() as u32, 0, None);
+    pods.retain(|pod| may_evict && pod["metadata"]["deletionTimestamp"].is_null());
+    // Such pods can arrive after the plan, until their node is cordoned.
+    let lost = lost_in_drain(&pods);
+    if !step.force && !lost.is_empty() {
+        let lost = lost.join("; ");
+        return Ok(Round::Blocked(format!("new pods have arrived, and moving them needs --force: {lost}")));
+    }
+    let pods: Vec<ObjectRef> = pods
+        .iter()
+        .map(|pod| {
+            let (namespace, name) = (text(pod, "/metadata/namespace"), text(pod, "/metadata/name"));
+            ObjectRef { uid: Some(uid(pod)), ..ObjectRef::new("v1", "Pod", Some(&namespace), name) }
+        })
+        .collect();
     let evictions = stream::iter(pods)
         .map(|pod| async move { if must_stop() { Ok(()) } else { cluster.evict(&pod).await } });
     let mut evictions = evictions.buffer_unordered(AT_ONCE);
@@ -169,7 +181,13 @@ async fn evict(
             Err(error) => return Err(error),
         }
     }
-    trouble.map_or(Ok((left, refused)), Err)
+    trouble.map_or(Ok(Round::Evicted { left, refused }), Err)
+}
+
+/// Creation times have a resolution of one second, so the same second counts as later.
+fn is_created_since(pod: &Value, since: Timestamp) -> bool {
+    let created = text(pod, "/metadata/creationTimestamp").parse::<Timestamp>();
+    created.is_ok_and(|at| at.as_second() >= since.as_second())
 }
 
 /// Returns true if the scheduler can place the pod on a cordoned node.

@@ -8,6 +8,7 @@
 //! The plan fixes the names of created objects and the uids of deleted ones.
 
 use super::written::has_values;
+use crate::cluster::FIELD_MANAGER;
 use crate::json::items;
 use crate::objects::{STEP_ANNOTATION, WORKLOADS, revision_number};
 use crate::shorten::truncate_error;
@@ -456,6 +457,19 @@ pub(super) fn unscaled(seen: &Value) -> Option<Value> {
 pub(super) fn is_scaled(seen: &Value) -> bool {
     items(&seen["metadata"]["managedFields"])
         .any(|entry| entry["subresource"] == "scale" && entry["fieldsV1"]["f:spec"]["f:replicas"].is_object())
+}
+
+/// Returns true if others have only scaled a workload since Petrel's last write, and not to 0.
+/// The times of field managers have a resolution of one second, so the same second counts as later.
+pub(super) fn is_only_scaled_since_own_write(seen: &Value) -> bool {
+    let time = |entry: &Value| entry["time"].as_str()?.parse::<Timestamp>().ok();
+    let (own, others): (Vec<&Value>, Vec<&Value>) = items(&seen["metadata"]["managedFields"])
+        .filter(|entry| entry["subresource"].is_null() && entry["fieldsV1"]["f:spec"].is_object())
+        .partition(|entry| entry["manager"] == FIELD_MANAGER);
+    let Some(written_at) = own.into_iter().filter_map(time).max() else { return false };
+    is_scaled(seen)
+        && seen["spec"]["replicas"] != 0
+        && others.into_iter().all(|entry| time(entry).is_some_and(|at| at < written_at))
 }
 
 #[cfg(test)]

@@ -127,7 +127,7 @@ mod tests {
             body: json!({"spec": {"unschedulable": true}}),
         };
         let delete = |node: &ObjectRef| Step::Delete { object: node.clone(), grace_period_seconds: None };
-        let drain = Step::Drain { nodes: nodes.to_vec(), within_s: 60 };
+        let drain = Step::Drain { nodes: nodes.to_vec(), within_s: 60, force: false };
         let mut steps =
             vec![cordon(&nodes[0]), cordon(&nodes[1]), drain, delete(&nodes[0]), delete(&nodes[1])];
         let item = |index: u32| Item { name: format!("machine-{index}"), steps: vec![index, 2, index + 3] };

@@ -4,6 +4,7 @@
 use super::effect::{is_terminating, step_key};
 use super::helm_guard::CallGuard;
 use super::messages::{self, plain};
+use crate::catalogue::helm_undo_differs;
 use crate::cluster::{Cluster, ClusterError};
 use crate::helm::names::{DEPLOYED, HOOK_ANNOTATION, UNINSTALLING};
 use crate::helm::{self, Release, Revision};
@@ -18,6 +19,8 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 const DEFINITIONS_NOTE: &str = ". The CustomResourceDefinitions of the chart may remain";
+const STATE_DIFFERS: &str = "Petrel rolled the release back, but the stored revision differs from the earlier \
+                             state of the cluster. The diff shows how, under \"after a failure\". Check these objects.";
 
 /// The fields of a [`Step::Helm`], with the step's place in the run.
 pub(super) struct HelmStep<'a> {
@@ -75,7 +78,7 @@ struct HelmFacts {
     is_partly_uninstalled: bool,
     /// Why the step must not begin any more.
     too_late: Option<String>,
-    /// True if the chart has CustomResourceDefinitions, which `helm` installs first.
+    /// True if `helm` may have installed the chart's CustomResourceDefinitions, which it does first.
     has_definitions: bool,
 }
 
@@ -99,7 +102,7 @@ impl Attempt<'_> {
                 }
             };
             let history = self.step_in_history(&step, newest.as_ref());
-            let facts = self.helm_facts(&step, newest.as_ref(), exit.as_ref());
+            let facts = self.helm_facts(&step, newest.as_ref(), exit.as_ref()).await?;
             if let Some(result) = result_from_history(&step.release.name, history, facts) {
                 return Ok(result);
             }
@@ -144,7 +147,10 @@ impl Attempt<'_> {
             plain(&problems.join("; ")),
             release.name
         );
-        Ok((!problems.is_empty()).then_some(message))
+        if problems.is_empty() {
+            return Ok(helm_undo_differs(plan).then(|| STATE_DIFFERS.into()));
+        }
+        Ok(Some(message))
     }
 
     /// Adds unfinished hooks to the outcome of a Helm change that did not succeed. Their Jobs and
@@ -251,12 +257,12 @@ impl Attempt<'_> {
     }
 
     /// `exit` is `None` if this worker has not run `helm` yet.
-    fn helm_facts(
+    async fn helm_facts(
         &self,
         step: &HelmStep<'_>,
         newest: Option<&NewestRevision>,
         exit: Option<&HelmExit>,
-    ) -> HelmFacts {
+    ) -> Result<HelmFacts> {
         let last_error = exit.map(|exit| {
             let why = match exit {
                 HelmExit::Succeeded => "helm reported success, but the history does not show it",
@@ -273,16 +279,19 @@ impl Attempt<'_> {
         let is_partly_uninstalled =
             uninstalls && newest.is_some_and(|newest| newest.revision.status == UNINSTALLING);
         // An uninstall that has begun continues in a freeze, like every run after its first change.
-        let can_stop = is_act && (!is_partly_uninstalled || self.is_grace_period_over(now));
-        let not_repeated = self.why_not_repeated(step.phase, step.index).filter(|_| !is_partly_uninstalled);
-        let too_late = can_stop.then(|| self.why_too_late(now)).flatten().or(not_repeated);
-        HelmFacts {
+        let too_late = match is_partly_uninstalled {
+            true => (is_act && self.is_grace_period_over(now)).then(|| messages::EXPIRED.into()),
+            false => self.why_not_sent(step.phase).await?,
+        };
+        let has_started = exit.is_some() || self.is_left_over(step.phase, step.index);
+        let definitions = step.chart["definitions"].as_str().unwrap_or_default();
+        Ok(HelmFacts {
             last_error,
             has_uninstall_failed: uninstalls && is_act && matches!(exit, Some(HelmExit::Failed(_))),
             is_partly_uninstalled,
             too_late,
-            has_definitions: !step.chart["definitions"].as_str().unwrap_or_default().trim().is_empty(),
-        }
+            has_definitions: has_started && !definitions.trim().is_empty(),
+        })
     }
 
     /// Like [`find_in_history`], with the additional rules for undo steps.
@@ -354,8 +363,7 @@ fn result_from_history(release: &str, history: StepInHistory, facts: HelmFacts) 
 /// Like [`result_from_history`], for a step that the history does not show.
 fn result_if_not_applied(facts: HelmFacts) -> Option<StepResult> {
     let Some(why) = facts.last_error else {
-        // Do not start `helm` in a freeze or after the approval has expired (G2). This can happen
-        // if an earlier worker crashed before it changed anything.
+        // Do not start `helm` after a cancellation, in a freeze, or after the expiry (G2).
         let why = facts.too_late?;
         if facts.is_partly_uninstalled {
             return Some(partly_uninstalled("helm was interrupted, and the approval has expired since"));

@@ -138,6 +138,15 @@ impl RunLease {
         self.cancel.borrow().clone()
     }
 
+    /// Reads from the database who has cancelled the run. [`RunLease::cancelled`] can lag behind.
+    pub async fn read_cancellation(&self) -> Result<Option<Actor>> {
+        let cancel = self.write(|| self.ledger.heartbeat(&self.fence, self.lease)).await?;
+        if cancel.is_some() {
+            self.cancel.send_replace(cancel);
+        }
+        Ok(self.cancelled())
+    }
+
     /// Sleeps, and releases the concurrency permit so that another run can be active. Fails early
     /// if this process must stop.
     pub async fn pause(&self, wait: Duration) -> Result<()> {

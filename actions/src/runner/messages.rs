@@ -1,5 +1,6 @@
 //! Messages about the end of a run. They say what was done, what was not, and what to do next.
 
+use super::effect::StepOutcome;
 use super::report::NotUndoneReport;
 use crate::catalogue::label;
 use crate::objects::{STEP_ANNOTATION, can_adopt, listed, masked};
@@ -85,6 +86,7 @@ fn has_unfinished_drain(steps: &[Step], phase: Phase, records: &[StepRecord]) ->
     records.iter().any(|record| {
         record.phase == phase
             && matches!(record.state, StepState::Intended | StepState::Failed)
+            && !StepOutcome::of(record).is_some_and(|outcome| outcome.is_expired)
             && matches!(steps.get(record.index as usize), Some(Step::Drain { .. }))
     })
 }

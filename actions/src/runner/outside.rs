@@ -132,9 +132,6 @@ impl<'a> Attempt<'a> {
         if may_have_happened && !can_repeat {
             return Ok((StepResult::Unknown(LEFT_OVER.into()), None));
         }
-        if may_have_happened && let Some(why) = self.why_not_repeated(phase, index) {
-            return Ok((StepResult::Unknown(format!("the call was not repeated, because {why}")), None));
-        }
         let (Ok(method), Ok(Value::String(address))) =
             (method.parse::<Method>(), address.value(&LiveValues::new()))
         else {
@@ -146,8 +143,18 @@ impl<'a> Attempt<'a> {
         let give_up = Instant::now() + self.cluster_timeout();
         let mut backoff = backoff();
         loop {
+            let body = self.with_live_values(body).await;
+            if step.is_change()
+                && let Some(why) = self.why_not_sent(phase).await?
+            {
+                let result = match may_have_happened {
+                    true => StepResult::Unknown(format!("the call was not repeated, because {why}")),
+                    false => StepResult::Expired(why),
+                };
+                return Ok((result, None));
+            }
             self.lease.ensure_held()?;
-            let called = match self.with_live_values(body).await {
+            let called = match body {
                 Ok(body) => self.cluster.call_service(method.clone(), &address, &body).await,
                 Err(error) => Err(error),
             };
@@ -169,7 +176,7 @@ impl<'a> Attempt<'a> {
                 return Ok((result, None));
             }
             if phase == Phase::Act
-                && !may_have_happened
+                && !step.is_change()
                 && let Some(by) = self.lease.cancelled()
             {
                 return Ok((StepResult::Cancelled(by), None));

@@ -42,6 +42,7 @@ pub(super) async fn execute(runner: &Runner, lease: &RunLease, claim: &Claim) ->
                     claim,
                     cluster,
                     records,
+                    with_current_impact: None,
                     is_undoing: false,
                     has_lost_cluster,
                     last_transient_error: Default::default(),

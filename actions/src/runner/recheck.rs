@@ -3,20 +3,23 @@
 
 use crate::catalogue::{PlanContext, PlanError};
 use crate::policy::{Facts, RequestFacts, refused_by};
-use crate::runner::attempt::{Attempt, backoff, is_transient};
+use crate::runner::attempt::{Attempt, StepResult, backoff, is_transient};
 use crate::runner::effect::StepOutcome;
 use crate::runner::lease::{Exit, Result};
 use crate::runner::{effect, messages};
 use crate::{catalogue, gate, gitops, helm, identity};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Activity, Decision, Phase, Plan, Replan, ReplanOutcome, Request, RunOutcome, Step, StepState, Target,
+    Activity, BlastRadius, Decision, MaskedPlan, Phase, Plan, Replan, ReplanOutcome, Request, RunOutcome,
+    Step, StepState, Target,
 };
 use serde_json::Value;
 use tokio::time::Instant;
 
 /// How long an answer of the compliance service is valid.
 const COMPLIANCE_LASTS: SignedDuration = SignedDuration::from_mins(5);
+/// How long Petrel trusts the impact in a plan that needed no approval, if its object is unchanged.
+const IMPACT_LASTS: SignedDuration = SignedDuration::from_secs(30);
 
 /// The result of the check before the first change.
 enum Recheck {
@@ -33,40 +36,36 @@ impl Attempt<'_> {
     /// change (G2, G3). Returns the object of the step.
     ///
     /// Ends the run without a change if it can no longer start, for example after a cancellation or
-    /// an expired approval. `intended` is true if the run has already stored the step's intent.
+    /// an expired approval.
     #[tracing::instrument(level = "debug", name = "check plan", skip_all)]
-    pub async fn recheck_before_step(
-        &mut self,
-        index: u32,
-        step: &Step,
-        intended: bool,
-    ) -> Result<Option<Value>> {
-        if !intended {
-            self.ask_compliance().await?;
+    pub async fn recheck_before_step(&mut self, index: u32, step: &Step) -> Result<Option<Value>> {
+        let checked = self.recheck_until_known(index, step).await;
+        if let Err(Exit::Ended(_)) = checked {
+            self.abandon_step(index, "the run ended before the change was made").await?;
         }
+        checked
+    }
+
+    /// Repeats the check while the cluster does not answer.
+    async fn recheck_until_known(&mut self, index: u32, step: &Step) -> Result<Option<Value>> {
         let give_up = Instant::now() + self.cluster_timeout();
         let (mut backoff, mut has_waited) = (backoff(), false);
         loop {
             self.lease.ensure_active()?;
-            let now = Timestamp::now();
-            self.ensure_may_start(now).await?;
-            if !intended {
-                self.postpone(now).await?;
-            } else if let Some(why) = self.why_too_late(now) {
-                let outcome = StepOutcome { is_expired: true, ..StepOutcome::because(&why) };
-                self.finish(Phase::Act, index, StepState::Failed, &outcome).await?;
-                return Err(fail_unstarted(&why, messages::REQUEST_AGAIN));
-            }
+            self.ensure_may_change(index).await?;
             let error = match Box::pin(self.check_plan(step)).await {
                 Ok(Recheck::Holds(seen)) => {
                     if has_waited {
                         self.clear_progress().await?;
                     }
+                    self.ask_compliance().await?;
+                    // Check again, because planning and the compliance service can take long.
+                    self.ensure_may_change(index).await?;
                     return Ok(seen);
                 }
                 Ok(Recheck::Differs(plan)) => {
-                    let intended = intended.then_some(index);
-                    Box::pin(self.replan(&plan, intended, now)).await?;
+                    self.abandon_step(index, "someone else changed the target after the approval").await?;
+                    Box::pin(self.replan(&plan, Timestamp::now())).await?;
                     return Err(Exit::Replanned);
                 }
                 Ok(Recheck::UnknownAction) => {
@@ -101,21 +100,37 @@ impl Attempt<'_> {
 
     /// Checks expiry, freezes and caps for a plan without steps, whose result is its only effect.
     pub async fn recheck_before_result(&self) -> Result<()> {
-        let now = Timestamp::now();
-        self.ensure_may_start(now).await?;
         self.ask_compliance().await?;
-        self.postpone(now).await
+        self.lease.read_cancellation().await?;
+        self.ensure_may_change(0).await
     }
 
-    /// Ends the run if somebody has cancelled it, or if its approval has expired.
-    async fn ensure_may_start(&self, now: Timestamp) -> Result<()> {
+    /// Ends or postpones the run if it is cancelled, expired or frozen, or if a cap is full.
+    async fn ensure_may_change(&self, index: u32) -> Result<()> {
+        let now = Timestamp::now();
         if let Some(by) = self.lease.cancelled() {
             return Err(self.exit_cancelled_before_change(&by).await);
         }
         if now >= self.claim.start_by {
             return Err(fail_unstarted(messages::EXPIRED, messages::REQUEST_AGAIN));
         }
-        Ok(())
+        if !self.has_begun(index) {
+            return self.postpone(now).await;
+        }
+        self.why_too_late(now).map_or(Ok(()), |why| Err(fail_unstarted(&why, messages::REQUEST_AGAIN)))
+    }
+
+    /// Returns true if the run has stored the step's intent. Its change then had a conflict.
+    fn has_begun(&self, index: u32) -> bool {
+        self.record(Phase::Act, index).is_some_and(|record| record.state == StepState::Intended)
+    }
+
+    /// Stores that a begun step has changed nothing, so that the run skips its cleanup.
+    async fn abandon_step(&mut self, index: u32, why: &str) -> Result<()> {
+        if !self.has_begun(index) {
+            return Ok(());
+        }
+        self.store_result(Phase::Act, index, &StepResult::Expired(why.into()), StepOutcome::default()).await
     }
 
     /// Removes the progress line from the request's card.
@@ -131,10 +146,14 @@ impl Attempt<'_> {
     }
 
     /// Ends the run if the external compliance service refuses its plan now.
-    /// Does not ask again while the first answer is valid.
+    /// Does not ask again while the first answer is valid and the impact is the same.
     async fn ask_compliance(&self) -> Result<()> {
-        let (request, now) = (self.request(), Timestamp::now());
-        if now.duration_since(request.created_at) < COMPLIANCE_LASTS {
+        let (request, now) =
+            (self.with_current_impact.as_deref().unwrap_or(self.request()), Timestamp::now());
+        let impact = |plan: &MaskedPlan| (plan.risk, plan.blast.pods, plan.blast.total_pods);
+        if now.duration_since(request.created_at) < COMPLIANCE_LASTS
+            && impact(&request.plan) == impact(&self.request().plan)
+        {
             return Ok(());
         }
         match self.runner.policy.objection(request.id, &request.ask, &request.plan, now).await {
@@ -145,15 +164,18 @@ impl Attempt<'_> {
         }
     }
 
-    /// Checks whether the approved plan is still valid. The plan is valid if its object has not
-    /// changed at all. Otherwise this function plans again and compares the digests.
-    async fn check_plan(&self, step: &Step) -> Result<Recheck, PlanError> {
+    /// Plans again, and checks whether the approval covers the new plan. The impact can change even
+    /// if the step's object has not, for example if more pods read a ConfigMap.
+    async fn check_plan(&mut self, step: &Step) -> Result<Recheck, PlanError> {
         let (request, plan) = (self.request(), self.plan());
         let seen = match (step, step.object()) {
             (Step::Create { .. }, _) | (_, None) => None,
             (_, Some(object)) => Some(self.cluster.get(object).await?),
         };
-        if seen.as_ref().is_some_and(|seen| is_as_planned(plan, step, seen)) {
+        let is_unchanged = seen.as_ref().is_some_and(|seen| is_as_planned(plan, step, seen));
+        let is_fresh = matches!(request.decision, Decision::Allow { .. })
+            && Timestamp::now().duration_since(request.created_at) < IMPACT_LASTS;
+        if is_unchanged && is_fresh {
             return Ok(Recheck::Holds(seen));
         }
         // Do not render a chart again, because it can contain random values.
@@ -186,15 +208,21 @@ impl Attempt<'_> {
         };
         let (new_plan, warnings) = crate::cluster::with_warnings(action.plan(context)).await;
         let mut new_plan = new_plan?;
-        if !has_new_approval_reason(plan, &new_plan)
-            && new_plan.blast.outage_warnings.iter().all(|warning| plan.blast.notes.contains(warning))
-            && new_plan.has_digest(&request.digest, self.runner.ledger.keys())
+        let (clusters, keys) = (&self.runner.clusters, self.runner.ledger.keys());
+        if new_plan.has_digest(&request.digest, keys)
+            && !has_new_approval_reason(plan, &new_plan)
+            && !has_new_serious_warning(plan, &new_plan)
         {
-            return Ok(Recheck::Holds(seen));
+            let current = Request { plan: catalogue::masked_plan(&new_plan, keys).plan, ..request.clone() };
+            let policy = self.runner.policy.current();
+            if gate::approval_covers(clusters, &policy, request, &current.plan, Timestamp::now()) {
+                self.with_current_impact = Some(Box::new(current));
+                return Ok(Recheck::Holds(seen));
+            }
         }
         // Do not replace the plan of a rollback if its steps have changed. Another rollback may
         // have run first, and going back once more would restore the broken release.
-        if action.is_relative(&plan.parameters) && new_plan.steps != plan.steps {
+        if action.is_relative(&plan.parameters) && !is_unchanged && new_plan.steps != plan.steps {
             let Target { kind, name, .. } = &plan.target;
             return Err(PlanError::Nothing(format!(
                 "another rollback or release has already changed {kind} {name}"
@@ -206,13 +234,9 @@ impl Attempt<'_> {
     }
 
     /// Replaces a plan that became outdated before the run's first change, and asks people again
-    /// (G3). `intended` is the index of a step that the run has already begun.
-    async fn replan(&mut self, plan: &Plan, intended: Option<u32>, now: Timestamp) -> Result<()> {
+    /// (G3).
+    async fn replan(&self, plan: &Plan, now: Timestamp) -> Result<()> {
         let (ledger, fence, request) = (&self.runner.ledger, self.lease.fence(), self.request());
-        if let Some(index) = intended {
-            let outcome = StepOutcome::because("someone else changed the target after the approval");
-            self.finish(Phase::Act, index, StepState::Failed, &outcome).await?;
-        }
         // At a planned start, do not replace the plan. Nobody may be there to check it.
         if request.ask.not_before.is_some() {
             let why = "the cluster has changed since the approval, and the plan would be different now";
@@ -282,6 +306,12 @@ fn has_new_approval_reason(approved: &Plan, new_plan: &Plan) -> bool {
         Some(old_reason) => old_reason != reason && !approved.blast.notes.contains(reason),
         None => true,
     }
+}
+
+fn has_new_serious_warning(approved: &Plan, new_plan: &Plan) -> bool {
+    let BlastRadius { notes, serious_warnings, .. } = &approved.blast;
+    let is_known = |warning| notes.contains(warning) || serious_warnings.contains(warning);
+    !new_plan.blast.serious_warnings.iter().all(is_known)
 }
 
 /// Returns true if the object has not changed since the plan was made.

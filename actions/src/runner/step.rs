@@ -32,10 +32,9 @@ struct StepContext<'a> {
     object: &'a ObjectRef,
     intent: Intent,
     intended_at: Timestamp,
-    /// True if an earlier attempt may have made the change, or may still make it.
-    may_have_happened: bool,
-    /// Why the change must not be made if it has not happened yet (G2).
-    too_late: Option<String>,
+    /// When an attempt last sent the change and got no answer. That attempt may have made the
+    /// change, or may still make it.
+    unanswered_at: Option<Timestamp>,
     /// The resource version that the change requires.
     required_version: Option<String>,
     call: StepCall,
@@ -51,8 +50,10 @@ enum StepCall {
 /// What a step does after one call of the cluster.
 enum AfterCall {
     End(EndedStep),
-    /// Send the change at once, because the object does not contain it yet.
-    Send,
+    /// Make the next call at once.
+    Continue,
+    /// The change must not be sent again for this reason, but an earlier attempt can still arrive.
+    Wait(String),
     Retry(ClusterError),
 }
 
@@ -91,8 +92,7 @@ impl Attempt<'_> {
             required_version: intent.resource_version.clone(),
             intent,
             intended_at,
-            may_have_happened: false,
-            too_late: None,
+            unanswered_at: None,
             call: StepCall::SendChange,
         };
         Box::pin(self.drive_step(context)).await
@@ -116,8 +116,7 @@ impl Attempt<'_> {
             required_version: None,
             intent,
             intended_at: record.intended_at,
-            may_have_happened: true,
-            too_late: self.why_not_repeated(phase, index),
+            unanswered_at: Some(record.intended_at),
             call: StepCall::ReadBack,
         };
         Box::pin(self.drive_step(context)).await
@@ -154,7 +153,14 @@ impl Attempt<'_> {
             };
             let error = match self.call_once(context, &step, began).await? {
                 AfterCall::End(ended) => return Ok(ended),
-                AfterCall::Send => continue,
+                AfterCall::Continue => continue,
+                AfterCall::Wait(why) if Instant::now() >= give_up_at => {
+                    return Ok(context.give_up(format!("the change was not repeated, because {why}")));
+                }
+                AfterCall::Wait(_) => {
+                    self.lease.pause(backoff.next()).await?;
+                    continue;
+                }
                 AfterCall::Retry(error) => error,
             };
             if Instant::now() >= give_up_at {
@@ -177,51 +183,55 @@ impl Attempt<'_> {
         step: &Step,
         began: Instant,
     ) -> Result<AfterCall> {
-        match context.call {
-            StepCall::ReadBack => Ok(self.read_back(context, step, began).await),
-            StepCall::SendChange => {
-                self.lease.ensure_active()?;
-                Ok(self.send_change(context, step, began).await)
-            }
+        if context.call == StepCall::ReadBack {
+            return self.read_back(context, step, began).await;
         }
+        let obstacle = self.why_not_sent(context.phase).await?;
+        self.lease.ensure_active()?;
+        Ok(match obstacle {
+            None => self.send_change(context, step, began).await,
+            Some(_) if context.may_have_happened() => {
+                context.call = StepCall::ReadBack;
+                AfterCall::Continue
+            }
+            Some(why) => AfterCall::End(EndedStep { result: StepResult::Expired(why), seen: None }),
+        })
     }
 
     /// Reads the step's object once, to find out whether the change has happened.
-    async fn read_back(&self, context: &mut StepContext<'_>, step: &Step, began: Instant) -> AfterCall {
+    async fn read_back(
+        &self,
+        context: &mut StepContext<'_>,
+        step: &Step,
+        began: Instant,
+    ) -> Result<AfterCall> {
+        let has_settled = context.unanswered_at.is_none_or(|at| self.has_settled(at));
         let seen = match self.cluster.get(context.object).await {
             Ok(seen) => Some(seen),
             Err(ClusterError::NotFound { .. }) => None,
-            Err(error) if self.may_retry(&error, began) => return AfterCall::Retry(error),
-            Err(error) => return AfterCall::End(context.end_after_refusal(&error)),
+            Err(error) if self.may_retry(&error, began) => return Ok(AfterCall::Retry(error)),
+            Err(error) => return Ok(AfterCall::End(context.end_after_refusal(&error))),
         };
         let evidence =
             effect::classify(step, &context.intent, seen.as_ref(), context.intended_at, Timestamp::now());
+        // A deletion and a change of a subresource leave no step key.
+        let has_no_key = matches!(step, Step::Delete { .. } | Step::Subresource { .. });
         let result = match evidence {
-            ChangeEvidence::Ours => self.result_if_applied(context),
+            ChangeEvidence::Ours if has_no_key && context.phase == Phase::Act => {
+                self.result_without_proof(context.index)
+            }
+            ChangeEvidence::Ours => StepResult::Done,
             ChangeEvidence::Overtaken => context.overtaken_result(seen.as_ref()),
-            ChangeEvidence::NotYet => match context.too_late.clone() {
-                Some(why) => too_late_result(step, why),
+            ChangeEvidence::NotYet => match self.why_not_sent(context.phase).await? {
+                Some(why) if has_settled => too_late_result(step, why),
+                Some(why) => return Ok(AfterCall::Wait(why)),
                 None => {
                     context.prepare_to_send(seen.as_ref());
-                    return AfterCall::Send;
+                    return Ok(AfterCall::Continue);
                 }
             },
         };
-        AfterCall::End(EndedStep { result, seen })
-    }
-
-    /// Returns the result of a step whose object shows the change. A deletion and a change of a
-    /// subresource leave no step key, so somebody else may have made them. That must not let an
-    /// expired or frozen run continue with further changes (G2).
-    fn result_if_applied(&self, context: &StepContext<'_>) -> StepResult {
-        let has_no_key = matches!(context.step, Step::Delete { .. } | Step::Subresource { .. });
-        let has_more = self.plan().steps.iter().skip(context.index as usize + 1).any(Step::is_change);
-        match &context.too_late {
-            Some(why) if has_no_key && has_more && !self.has_changed() => {
-                StepResult::Unknown(format!("somebody else may have done it. The run stops, because {why}"))
-            }
-            _ => StepResult::Done,
-        }
+        Ok(AfterCall::End(EndedStep { result, seen }))
     }
 
     /// Sends the change once. Only the steps of the plan use the requester's permissions.
@@ -239,7 +249,7 @@ impl Attempt<'_> {
             // The change may have arrived, although its answer did not.
             Err(error @ ClusterError::Unreachable { .. }) => {
                 self.record_transient_error();
-                context.may_have_happened = true;
+                context.unanswered_at = Some(Timestamp::now());
                 context.call = StepCall::ReadBack;
                 AfterCall::Retry(error)
             }
@@ -306,9 +316,11 @@ impl Attempt<'_> {
         };
         let Some(seen) = seen else { return outcome };
         outcome.content_signature = effect::sign_content(keys, &context.intent.key, seen);
-        // Sign the spec only if the object was read before anybody else changed it.
+        // Sign the spec only if nobody else has changed it, except for the number of replicas.
         let is_same_generation = effect::generation(seen) == outcome.generation;
-        if is_same_generation {
+        let has_own_values =
+            || self.values_of(context.step, seen).is_some_and(|values| values.are_all_same());
+        if is_same_generation || effect::is_only_scaled_since_own_write(seen) && has_own_values() {
             outcome.unscaled_signature = effect::unscaled(seen).map(|spec| keys.sign(UNSCALED, &spec));
         }
         // If the object was read late, others may have written the values that differ from the
@@ -326,6 +338,10 @@ impl Attempt<'_> {
 }
 
 impl StepContext<'_> {
+    fn may_have_happened(&self) -> bool {
+        self.unanswered_at.is_some()
+    }
+
     /// Bases the next change on the object that was just read.
     fn prepare_to_send(&mut self, seen: Option<&Value>) {
         if let Some(seen) = seen {
@@ -337,12 +353,13 @@ impl StepContext<'_> {
 
     /// Ends a step that cannot be completed, or not in time.
     fn give_up(&self, why: String) -> EndedStep {
-        let result = if self.may_have_happened { StepResult::Unknown(why) } else { StepResult::Failed(why) };
+        let result =
+            if self.may_have_happened() { StepResult::Unknown(why) } else { StepResult::Failed(why) };
         EndedStep { result, seen: None }
     }
 
     fn end_after_refusal(&self, error: &ClusterError) -> EndedStep {
-        self.give_up(if self.may_have_happened {
+        self.give_up(if self.may_have_happened() {
             format!("an earlier attempt got no answer, and this one was refused: {error}")
         } else {
             error.to_string()
@@ -363,7 +380,7 @@ impl StepContext<'_> {
             (_, Some(_)) => format!("{kind} {name} was changed by someone else after the approval"),
             (_, None) => format!("{kind} {name} no longer exists"),
         };
-        if self.may_have_happened { StepResult::Unknown(why) } else { StepResult::Conflict(why) }
+        if self.may_have_happened() { StepResult::Unknown(why) } else { StepResult::Conflict(why) }
     }
 }
 

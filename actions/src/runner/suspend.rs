@@ -16,15 +16,15 @@ impl Attempt<'_> {
     pub async fn suspend(&self, phase: Phase, owner: &ObjectRef) -> Result<StepResult> {
         let (resumes, request) = (phase == Phase::Undo, self.request().id);
         let what = format!("{} {}", owner.kind, owner.name);
-        if !resumes && let Some(why) = self.why_too_late(Timestamp::now()) {
-            // An earlier worker may have paused the GitOps tool. Return `Unknown`, so that the undo
-            // resumes the tool.
-            return Ok(StepResult::Unknown(why));
-        }
         let began = Instant::now();
         let give_up = began + self.cluster_timeout();
         let (mut backoff, mut is_open, mut has_reported_delay) = (backoff(), false, false);
         loop {
+            if let Some(why) = self.why_not_sent(phase).await? {
+                // An earlier attempt may have paused the GitOps tool. Return `Unknown`, so that the
+                // undo resumes the tool.
+                return Ok(StepResult::Unknown(why));
+            }
             self.lease.ensure_active()?;
             let error = match self.cluster.get(owner).await {
                 Ok(seen) => {

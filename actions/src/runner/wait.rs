@@ -2,6 +2,7 @@
 //! After a crash, another worker can continue them.
 
 use super::condition::{ConditionState, OnCancel, VerifyOutcome};
+use super::drain::DrainStep;
 use super::for_each::is_left_out;
 use super::live;
 use super::question::ApprovalStep;
@@ -34,7 +35,7 @@ impl Attempt<'_> {
             Step::Approve { groups, show, within_s } => {
                 self.await_approval(index, ApprovalStep { groups, show, within_s: *within_s }, since).await?
             }
-            Step::Drain { nodes, within_s } => {
+            Step::Drain { nodes, within_s, force } => {
                 let until = since + SignedDuration::from_secs((*within_s).into());
                 let plan = self.plan();
                 let (left_out, nodes): (Vec<ObjectRef>, Vec<ObjectRef>) = nodes
@@ -42,7 +43,16 @@ impl Attempt<'_> {
                     .cloned()
                     .partition(|node| is_left_out(&plan.steps, &plan.flow, &self.records, index, node));
                 let result = match self.cluster_as_requester() {
-                    Ok(cluster) => self.drain(&cluster, &nodes, until).await?,
+                    Ok(cluster) => {
+                        let interrupted_since = self.is_left_over(Phase::Act, index).then_some(since);
+                        let step = DrainStep { nodes: &nodes, force: *force, until, interrupted_since };
+                        match self.drain(&cluster, step).await? {
+                            StepResult::Done if interrupted_since.is_some() => {
+                                self.result_without_proof(index)
+                            }
+                            result => result,
+                        }
+                    }
                     Err(error) => StepResult::Failed(error.to_string()),
                 };
                 let names: Vec<&str> = left_out.iter().map(|node| node.name.as_str()).collect();

@@ -4,7 +4,7 @@
 use super::worker::Runner;
 use crate::gate::start;
 use crate::policy::Policy;
-use crate::runner::attempt::Attempt;
+use crate::runner::attempt::{Attempt, StepResult};
 use crate::runner::lease::{Exit, Result};
 use crate::runner::messages;
 use jiff::{SignedDuration, Timestamp};
@@ -27,6 +27,8 @@ const LOOK_AGAIN: SignedDuration = SignedDuration::from_secs(10);
 /// How long a worker still completes a first change that a crashed worker began, after the approval
 /// has expired or after the change was sent. Meanwhile, the earlier call can still arrive.
 const RESUME_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(60);
+
+const CANCELLED: &str = "somebody has cancelled the run";
 
 impl Attempt<'_> {
     /// Ends this attempt if the run must not make its first change now.
@@ -59,18 +61,37 @@ impl Attempt<'_> {
         Err(self.exit_cancelled_before_change(&by).await)
     }
 
-    /// Returns why a change that an earlier worker began must not be sent again (G2). Returns
-    /// `None` while the earlier call can still arrive, unless a first change has expired.
-    pub fn why_not_repeated(&self, phase: Phase, index: u32) -> Option<String> {
-        let (now, begun_at) = (Timestamp::now(), self.record(phase, index)?.intended_at);
-        let is_first_change = !self.has_changed();
-        let has_settled =
-            now >= begun_at + RESUME_GRACE_PERIOD || is_first_change && self.is_grace_period_over(now);
-        if phase != Phase::Act || !self.is_left_over(phase, index) || !has_settled {
-            return None;
+    /// Returns why a change must not be sent now (G2). Call this before each attempt to send it.
+    /// A cancellation stops every change of the plan. An expiry, a freeze and a stricter policy
+    /// stop a change only until one has succeeded.
+    pub async fn why_not_sent(&self, phase: Phase) -> Result<Option<String>> {
+        if phase != Phase::Act {
+            return Ok(None);
         }
-        let cancelled = self.lease.cancelled().map(|_| "somebody has cancelled the run".to_string());
-        cancelled.or_else(|| self.why_too_late(now).filter(|_| is_first_change))
+        if self.has_changed() {
+            return Ok(self.lease.cancelled().map(|_| CANCELLED.into()));
+        }
+        let cancelled = self.lease.read_cancellation().await?.map(|_| CANCELLED.into());
+        Ok(cancelled.or_else(|| self.why_too_late(Timestamp::now())))
+    }
+
+    /// Returns true if a change that got no answer can no longer arrive, or if Petrel no longer
+    /// waits for it because it is an expired first change.
+    pub fn has_settled(&self, sent_at: Timestamp) -> bool {
+        let now = Timestamp::now();
+        now >= sent_at + RESUME_GRACE_PERIOD || !self.has_changed() && self.is_grace_period_over(now)
+    }
+
+    /// Returns the result of an interrupted step whose goal is reached, but perhaps by somebody
+    /// else. That must not let an expired or frozen run continue with further changes (G2).
+    pub fn result_without_proof(&self, index: u32) -> StepResult {
+        let has_more = self.plan().steps.iter().skip(index as usize + 1).any(Step::is_change);
+        match self.why_too_late(Timestamp::now()).filter(|_| has_more && !self.has_changed()) {
+            Some(why) => {
+                StepResult::Unknown(format!("somebody else may have done it. The run stops, because {why}"))
+            }
+            None => StepResult::Done,
+        }
     }
 
     /// Returns why a run must not begin a step, if none of its changes has succeeded yet (G2). That
@@ -85,7 +106,8 @@ impl Attempt<'_> {
     /// Returns why a first change that has begun must not be sent again (G2). Such a run cannot
     /// wait for the end of a freeze, because its step is stored as begun.
     pub fn why_too_late(&self, now: Timestamp) -> Option<String> {
-        let why = match start(&self.runner.clusters, &self.runner.policy.current(), self.request(), now) {
+        let request = self.with_current_impact.as_deref().unwrap_or(self.request());
+        let why = match start(&self.runner.clusters, &self.runner.policy.current(), request, now) {
             _ if self.is_grace_period_over(now) => messages::EXPIRED,
             Ok(Start::WithinLimits(_)) => return None,
             Ok(Start::After(_)) => "a freeze began before the change was made",

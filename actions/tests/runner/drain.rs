@@ -57,14 +57,7 @@ async fn a_cancelled_drain_evicts_no_more_pods() {
 
 #[tokio::test]
 async fn a_drain_that_another_worker_continues_after_its_time_limit_evicts_no_pod() {
-    let config = PracticeConfig { name: CLUSTER.into(), nodes: 1, ..PracticeConfig::default() };
-    let env = Environment::with("runner_drain_late", config).await;
-    env.deployment("checkout", 2).await;
-    // The node is cordoned already, so the drain is the only step.
-    let mut node = env.practice.get("v1", "Node", None, "node-1").expect("the node");
-    node["spec"]["unschedulable"] = true.into();
-    env.practice.apply(node);
-    env.practice.settled().await;
+    let env = cordoned("runner_drain_late", deployment("checkout", 2, "shop/app:1")).await;
     let without_time = |plan: &mut ledger::Plan| {
         let Step::Drain { within_s, .. } = &mut plan.steps[0] else { panic!("no drain") };
         *within_s = 0;
@@ -142,6 +135,52 @@ async fn a_pod_that_returns_to_the_cordoned_node_is_evicted_once_and_a_pending_o
     assert!(note.contains("except for 1 new pod in the cluster, which is Pending"), "{note}");
     let evictions = env.effects().iter().filter(|call| call.subresource == "eviction").count();
     assert_eq!((evictions, pods_on(&env, "node-1").await), (2, 1));
+}
+
+/// Creates a cluster whose only node runs this Deployment and is cordoned. A drain is then the only
+/// step of its plan.
+async fn cordoned(name: &str, deployment: Value) -> Environment {
+    let config = PracticeConfig { name: CLUSTER.into(), nodes: 1, ..PracticeConfig::default() };
+    let env = Environment::with(name, config).await;
+    env.practice.apply(deployment);
+    env.practice.settled().await;
+    let mut node = env.practice.get("v1", "Node", None, "node-1").expect("the node");
+    node["spec"]["unschedulable"] = true.into();
+    env.practice.apply(node);
+    env.practice.settled().await;
+    env
+}
+
+#[tokio::test]
+async fn another_worker_does_not_evict_a_pod_that_has_returned_to_the_cordoned_node() {
+    let since = Timestamp::now();
+    let mut operator = deployment("operator", 1, "shop/operator:1");
+    operator["spec"]["template"]["spec"]["tolerations"] = json!([{"operator": "Exists"}]);
+    let env = cordoned("runner_drain_returned", operator).await;
+    let id = env.ask("drain node/node-1").await;
+    let claims = env.ledger.claim_runs("dead", Duration::ZERO, 1, Timestamp::now()).await.expect("a claim");
+    env.ledger.intend_step(&claims[0].fence, Phase::Act, 0, &json!({}), since).await.expect("an intent");
+    let _runner = env.runner("w1").await;
+    env.ends(id, RequestState::Succeeded).await;
+    assert_eq!(env.effects(), []);
+}
+
+#[tokio::test]
+async fn a_drain_without_force_does_not_destroy_a_pod_that_arrives_after_the_plan() {
+    let env = cordoned("runner_drain_arrival", deployment("checkout", 1, "shop/app:1")).await;
+    env.practice.apply(json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
+        "metadata": {"name": "checkout", "namespace": NAMESPACE},
+        "spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": "checkout"}}}}));
+    env.practice.settled().await;
+    let _runner = env.runner("w1").await;
+    let id = env.ask("drain node/node-1").await;
+    eventually("the progress", || async { env.view(id).await.run?.progress }).await;
+    env.practice.apply(json!({"apiVersion": "v1", "kind": "Pod",
+        "metadata": {"name": "report", "namespace": NAMESPACE},
+        "spec": {"nodeName": "node-1", "containers": [{"name": "app", "image": "shop/report:1"}]}}));
+    let note = env.ends(id, RequestState::Failed).await;
+    assert!(note.contains("needs --force: 1 pod has no controller"), "{note}");
+    assert!(env.get("Pod", "report").is_some());
 }
 
 #[tokio::test]

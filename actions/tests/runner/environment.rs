@@ -182,10 +182,10 @@ impl Environment {
         assert!(self.policy.reload().expect("a policy"), "the new rules must differ from the old ones");
     }
 
-    /// Writes [`POLICY`] and additional rules to the policy file, and returns its path.
+    /// Writes additional rules and then [`POLICY`] to the policy file, and returns its path.
     fn write_policy(&self, rules: &str) -> PathBuf {
         let file = self.folder.path().join("policy.toml");
-        std::fs::write(&file, format!("{POLICY}{rules}")).expect("a policy file");
+        std::fs::write(&file, format!("{rules}{POLICY}")).expect("a policy file");
         file
     }
 
@@ -266,11 +266,14 @@ impl Environment {
     }
 
     /// Plans a command such as `scale deploy/checkout 6` like the gate, but does not submit it. If
-    /// `tweak` changes the plan, the run starts only while its target is unchanged, because
-    /// planning again would give another plan.
+    /// `tweak` changes the plan, the run starts only within 30 seconds and while its target is
+    /// unchanged, because planning again would give another plan.
     pub async fn planned(&self, line: &str, tweak: impl FnOnce(&mut Plan)) -> Request {
-        // Round to microseconds, like the database.
-        let now = Timestamp::from_microsecond(Timestamp::now().as_microsecond()).expect("in range");
+        self.planned_at(line, Timestamp::now(), tweak).await
+    }
+
+    pub async fn planned_at(&self, line: &str, at: Timestamp, tweak: impl FnOnce(&mut Plan)) -> Request {
+        let now = ledger::to_the_microsecond(at);
         let (ask, plan) = self.plan_at(line, now).await;
         let mut plan = plan.unwrap_or_else(|error| panic!("no plan: {error}"));
         tweak(&mut plan);

@@ -155,10 +155,24 @@ async fn an_expired_run_does_not_continue_because_the_object_of_its_first_deleti
 }
 
 #[tokio::test]
+async fn an_expired_run_does_not_continue_because_its_first_drain_finds_no_pods() {
+    let env = Environment::new("runner_expired_drain").await;
+    let drain =
+        Step::Drain { nodes: vec![ObjectRef::new("v1", "Node", None, "gone")], within_s: 60, force: false };
+    let claim = claimed_with(&env, SignedDuration::from_mins(2), |plan| plan.steps.insert(0, drain)).await;
+    intend(&env, &claim).await;
+    let _runner = env.runner("w2").await;
+    let note = env.ends(claim.request.id, RequestState::Unknown).await;
+    assert!(note.contains("its approval expired"), "{note}");
+    assert_eq!(env.effects(), []);
+}
+
+/// The earlier call can arrive for a minute, so the worker waits for the rest of that minute.
+#[tokio::test]
 async fn an_interrupted_change_is_not_repeated_after_a_cancellation() {
     let env = Environment::new("runner_cancelled_step").await;
     let claim = claimed(&env, SignedDuration::from_mins(-10)).await;
-    intend_at(&env, &claim, 0, Timestamp::now() - SignedDuration::from_mins(2)).await;
+    intend_at(&env, &claim, 0, Timestamp::now() - SignedDuration::from_secs(57)).await;
     env.cancel(claim.request.id).await;
     let _runner = env.runner("w2").await;
     let note = env.ends(claim.request.id, RequestState::Cancelled).await;

@@ -16,6 +16,7 @@ mod drill;
 pub mod environment;
 mod expired;
 mod fault;
+mod first_change;
 mod freeze;
 mod gitops;
 mod helm;

@@ -40,10 +40,10 @@ pub struct BlastRadius {
     pub budgets: Vec<String>,
     /// Warnings for the approver, such as `an HPA (checkout, 2-10) will overrule this`.
     pub notes: Vec<String>,
-    /// The warnings in `notes` which predict an outage. If a new one appears before the first
-    /// change, Petrel asks again.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub outage_warnings: Vec<String>,
+    /// The warnings in `notes` which predict an outage, lost data or an incomplete rollout. If a
+    /// new one appears before the first change, Petrel asks again.
+    #[serde(default, rename = "outage_warnings", skip_serializing_if = "Vec::is_empty")]
+    pub serious_warnings: Vec<String>,
     /// Evidence as pairs of label and value, such as `forecast` and `MAPE 6 %`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub facts: Vec<(String, String)>,
@@ -74,9 +74,9 @@ impl BlastRadius {
     /// The label of the fact that contains the number of changed objects, such as `100 Nodes`.
     pub const OBJECTS: &str = "Objects";
 
-    pub fn warn_of_outage(&mut self, warning: String) {
+    pub fn add_serious_warning(&mut self, warning: String) {
         self.notes.push(warning.clone());
-        self.outage_warnings.push(warning);
+        self.serious_warnings.push(warning);
     }
 
     /// The number of changed pods as a percentage of the pods before. Can exceed 100. Returns 0 if

@@ -54,7 +54,13 @@ pub enum Step {
     /// Waits until all conditions hold. Fails if one of them fails, or after the time limit.
     Wait { conditions: Vec<Condition>, within_s: u32 },
     /// Evicts all pods of these nodes, as fast as disruption budgets allow.
-    Drain { nodes: Vec<ObjectRef>, within_s: u32 },
+    Drain {
+        nodes: Vec<ObjectRef>,
+        within_s: u32,
+        /// Also evicts pods that have `emptyDir` data or no controller.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        force: bool,
+    },
     /// From this step on, the runner deletes pods that block the rollout of this StatefulSet or
     /// DaemonSet, even during undo. The controller recreates them from the current template.
     Unblock { object: ObjectRef },

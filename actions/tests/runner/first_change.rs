@@ -1,0 +1,116 @@
+//! Tests what can happen between an approval and the first change (G2, G3).
+
+use super::environment::{Environment, NAMESPACE, broken_webhook, deployment, eventually};
+use jiff::{SignedDuration, Timestamp};
+use ledger::{RequestId, RequestState};
+use serde_json::json;
+use std::time::Duration;
+
+const FREEZE: &str = "[[freeze]]\nname = 'f'\nfrom = '0 0 0 * * *'\nlasts = '24h'\n";
+
+/// Submits a request whose change a webhook keeps refusing.
+async fn ask_while_refused(env: &Environment) -> RequestId {
+    env.deployment("checkout", 2).await;
+    let id = env.ask("scale deploy/checkout 4").await;
+    env.practice.apply(broken_webhook("UPDATE", "deployments"));
+    id
+}
+
+#[tokio::test]
+async fn a_change_that_the_cluster_keeps_refusing_stops_after_a_cancellation() {
+    let env = Environment::new("first_refused_cancel").await;
+    let id = ask_while_refused(&env).await;
+    let _runner = env.runner("w1").await;
+    eventually("the intent", async || env.view(id).await.steps.len() == 1).await;
+    env.cancel(id).await;
+    let note = env.ends(id, RequestState::Cancelled).await;
+    assert!(note.contains("nothing was done"), "{note}");
+}
+
+#[tokio::test]
+async fn a_change_that_the_cluster_keeps_refusing_stops_in_a_freeze() {
+    let env = Environment::new("first_refused_freeze").await.with_rules("");
+    let id = ask_while_refused(&env).await;
+    let _runner = env.runner("w1").await;
+    eventually("the intent", async || env.view(id).await.steps.len() == 1).await;
+    env.replace_rules(FREEZE);
+    let note = env.ends(id, RequestState::Failed).await;
+    assert!(note.contains("a freeze began"), "{note}");
+}
+
+/// Submits a request that was allowed a minute ago, so the runner plans it again.
+async fn ask_earlier(env: &Environment, line: &str) -> RequestId {
+    let at = Timestamp::now() - SignedDuration::from_mins(1);
+    env.submit(&env.planned_at(line, at, |_| {}).await).await
+}
+
+#[tokio::test]
+async fn a_cancellation_or_a_freeze_while_petrel_plans_again_stops_the_change() {
+    for (name, is_freeze) in [("first_planning_cancel", false), ("first_planning_freeze", true)] {
+        let env = Environment::new(name).await.with_rules("");
+        env.deployment("checkout", 2).await;
+        let id = ask_earlier(&env, "restart deploy/checkout").await;
+        let calls = env.practice.audit().len();
+        env.practice.faults().latency(Duration::from_secs(2));
+        let _runner = env.runner("w1").await;
+        eventually("the dry run", async || env.practice.audit().len() > calls).await;
+        match is_freeze {
+            true => env.replace_rules(FREEZE),
+            false => env.cancel(id).await,
+        }
+        env.practice.faults().clear();
+        eventually("the run to end or wait", async || {
+            let view = env.view(id).await;
+            view.request.state.is_final() || view.run.is_some_and(|run| run.waits_for.is_some())
+        })
+        .await;
+        assert_eq!(env.effects(), []);
+    }
+}
+
+#[tokio::test]
+async fn the_policy_decides_about_an_impact_that_has_grown() {
+    let rule = "[[rule]]\nname = 'large'\naction = '*'\nwhen = 'plan.pods > 5'\ndecide = 'refuse'\n";
+    let freeze = format!("{FREEZE}when = 'plan.pods > 5'\n");
+    for (name, rules, replicas, expected) in [
+        ("first_impact_small", rule, 4, (RequestState::Succeeded, 1)),
+        ("first_impact_large", rule, 8, (RequestState::Refused, 2)),
+        ("first_impact_frozen", &freeze, 8, (RequestState::Refused, 2)),
+    ] {
+        let env = Environment::new(name).await.with_rules(rules);
+        env.deployment("checkout", 2).await;
+        let id = env.ask("restart deploy/checkout").await;
+        env.deployment("checkout", replicas).await;
+        let _runner = env.runner("w1").await;
+        let request = env.until(id, &[]).await.request;
+        assert_eq!((request.state, request.revision), expected, "{name}: {:?}", request.note);
+    }
+}
+
+#[tokio::test]
+async fn petrel_plans_again_even_if_the_object_of_the_first_step_is_unchanged() {
+    let env = Environment::new("first_unchanged").await;
+    env.deployment("checkout", 2).await;
+    let pod = env.pod("checkout").await;
+    let id = ask_earlier(&env, &format!("delete-pod pod/{pod}")).await;
+    env.practice.apply(json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
+        "metadata": {"name": "checkout", "namespace": NAMESPACE},
+        "spec": {"minAvailable": 2, "selector": {"matchLabels": {"app": "checkout"}}}}));
+    env.practice.settled().await;
+    let _runner = env.runner("w1").await;
+    assert_eq!(env.until(id, &[]).await.request.revision, 2, "the budget is a new warning");
+}
+
+#[tokio::test]
+async fn people_are_asked_again_if_a_rollout_would_now_stop_all_pods() {
+    let env = Environment::new("first_recreate").await;
+    env.deployment("checkout", 2).await;
+    let id = env.ask("set-image deploy/checkout app=shop/app:2").await;
+    let mut checkout = deployment("checkout", 2, "shop/app:1");
+    checkout["spec"]["strategy"] = json!({"type": "Recreate"});
+    env.practice.apply(checkout);
+    let _runner = env.runner("w1").await;
+    let request = env.until(id, &[RequestState::Awaiting]).await.request;
+    assert_eq!(request.state, RequestState::Awaiting, "{:?}", request.note);
+    assert!(request.plan.blast.notes.iter().any(|note| note.contains("Recreate")));
+}
