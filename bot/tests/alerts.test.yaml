@@ -143,14 +143,14 @@ tests:
               summary: New entries of the audit log get no checkpoint
               description: "No replica writes checkpoints, so nobody would notice if the newest entries were deleted. If Petrel's log shows no error, another database session may hold the row `checkpoint` of the table `lease`. In that case, change the database's passwords and end that session."
 
-  - name: a loss of audit entries is reported for an hour
+  - name: a loss of audit entries is reported for an hour, also after a restart
     interval: 1m
     input_series:
-      - {series: petrel_audit_loss_timestamp_seconds, values: 0x4 300x70}
+      - {series: petrel_audit_loss_timestamp_seconds, values: 0x4 300 0x70}
     alert_rule_test:
       - {alertname: PetrelAuditLogLostEntries, eval_time: 3m}
       - alertname: PetrelAuditLogLostEntries
-        eval_time: 6m
+        eval_time: 30m
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:

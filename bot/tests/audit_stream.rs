@@ -2,7 +2,10 @@
 
 use crate::environment::{app, ledger, served, token};
 use axum::{Router, body::Bytes, extract::State, http::HeaderMap, routing::post};
-use bot::{app::App, workers::audit_stream};
+use bot::{
+    app::App,
+    workers::{audit_loss, audit_stream},
+};
 use jiff::Timestamp;
 use ledger::testing::eventually;
 use reqwest::StatusCode;
@@ -92,6 +95,22 @@ async fn the_receiver_gets_the_entries_that_replace_lost_ones() {
     assert!(count(2) > 1 && count(3) > 1 && app.metrics.audit.lost_at.get() > 0);
     app.stop.cancel();
     worker.await.unwrap();
+}
+
+#[tokio::test]
+async fn a_replica_that_sends_nothing_also_reports_lost_entries() {
+    actions::cluster::install_tls();
+    let (ledger, owner_url) = ledger::testing::fresh("audit_loss").await;
+    let app = app(ledger, "", "");
+    tokio::spawn(audit_loss::work(app.clone()));
+    // Lose entries until the worker has seen one of them first.
+    eventually("the report", async || {
+        ledger::testing::lose_entries_after(&owner_url, 0).await;
+        record(&app, 1).await;
+        app.metrics.audit.lost_at.get() > 0
+    })
+    .await;
+    app.stop.cancel();
 }
 
 #[tokio::test]

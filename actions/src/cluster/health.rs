@@ -4,6 +4,7 @@ use super::access::{EVENTS, NODES, PODS, Right, Verb, may};
 use super::error::ClusterError;
 use super::registry::{Cluster, Clusters};
 use crate::json::has_condition;
+use ledger::ObjectRef;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -45,10 +46,18 @@ impl Clusters {
 }
 
 impl Cluster {
-    /// Returns true if the API server responds and accepts the token. Cheaper than `health`.
+    /// Returns true if the API server accepts the token and can read its storage. Cheaper than
+    /// `health`.
     pub async fn answers(&self) -> bool {
+        // The API server returns its version even if etcd hangs, so also read an object.
+        let node = ObjectRef::new("v1", "Node", None, "petrel-probe");
         self.version().await.is_ok()
+            && matches!(
+                self.get(&node).await,
+                Ok(_) | Err(ClusterError::NotFound { .. } | ClusterError::Forbidden { .. })
+            )
     }
+
     /// Returns the rights that `watch = true` needs and Petrel lacks.
     /// Asks the cluster instead of the watcher, which may run on another replica.
     /// Returns no rights if the cluster does not answer or refuses the token. `answers` finds both.
@@ -59,6 +68,7 @@ impl Cluster {
         let needed = may([Verb::List, Verb::Watch], [PODS, NODES, EVENTS]);
         self.missing_rights(&needed).await.unwrap_or_default()
     }
+
     /// Reads the version, the nodes and the rights to watch, within one timeout.
     pub async fn health(&self) -> Health {
         let mut health = Health {
@@ -96,10 +106,11 @@ impl Cluster {
         })
         .await;
         if asked.is_err() {
-            health.trouble = Some(format!("no answer within {} s", self.timeout().as_secs()));
+            let what = if health.version.is_some() { "only some answers" } else { "no answer" };
+            health.trouble = Some(format!("{what} within {} s", self.timeout().as_secs()));
         }
         health.latency_ms = Some(self.0.latency_ms.load(std::sync::atomic::Ordering::Relaxed))
-            .filter(|known| *known != u64::MAX && asked.is_ok() && health.version.is_some());
+            .filter(|known| *known != u64::MAX && health.version.is_some());
         health
     }
 }

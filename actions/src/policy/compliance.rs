@@ -6,7 +6,7 @@ use crate::webhook::{Webhook, WebhookAddress};
 use jiff::Timestamp;
 use ledger::{Ask, MaskedPlan, RequestId};
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -21,8 +21,9 @@ pub struct Compliance {
 #[derive(Deserialize)]
 struct ComplianceVerdict {
     allow: bool,
+    /// Any JSON value, so that a malformed reason cannot turn a refusal into a failure.
     #[serde(default)]
-    reason: String,
+    reason: Value,
 }
 
 impl Compliance {
@@ -59,7 +60,7 @@ impl Compliance {
         match answer {
             Ok(ComplianceVerdict { allow: true, .. }) => None,
             Ok(ComplianceVerdict { reason, .. }) => {
-                let reason: String = reason.trim().chars().take(500).collect();
+                let reason: String = reason.as_str().unwrap_or_default().trim().chars().take(500).collect();
                 Some(format!("The compliance check refuses this. {reason}").trim_end().to_string())
             }
             Err(why) if self.optional_in.contains(cluster) => {

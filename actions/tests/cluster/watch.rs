@@ -75,6 +75,20 @@ async fn a_watched_cluster_without_rights_is_not_healthy() {
 }
 
 #[tokio::test]
+async fn a_cluster_that_cannot_read_its_storage_does_not_count_as_answering() {
+    install_tls();
+    for (code, answers) in [(404, true), (403, true), (500, false)] {
+        let server = StandIn::start(move |request| match request.contains("/version") {
+            true => (200, json!({"gitVersion": "v1.36.1"}).to_string()),
+            false => (code, json!({"kind": "Status", "message": "no", "code": code}).to_string()),
+        })
+        .await;
+        let config = serde_json::from_value(json!({"name": "prod", "server": server.url})).unwrap();
+        assert_eq!(Clusters::new(vec![config]).get("prod").unwrap().answers().await, answers, "{code}");
+    }
+}
+
+#[tokio::test]
 async fn the_workload_of_a_replica_set_is_found_after_a_transient_error() {
     let environment = Environment::shop().await;
     let cluster = &environment.cluster;

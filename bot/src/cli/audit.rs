@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 use jiff::Timestamp;
-use ledger::{AuditResult, Checkpoint, Fault};
+use ledger::{AuditResult, Checkpoint, EntryFilter, Fault, entry_kind};
 use std::fs;
 use std::io::{BufWriter, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -76,9 +76,19 @@ impl VerifyAuditArgs {
         });
         let found = found.await;
         bar.finish_and_clear();
+        let kind = Some(entry_kind::AUDIT_LOST.to_string());
+        let losses = database.ledger.entries(&EntryFilter { kind, limit: 1, ..EntryFilter::default() }).await;
         database.close().await?;
         let found = found?;
         report(&found, &checkpoints, !keys.is_empty());
+        // Do not fail, because the entry stays for ever, and the serving role can append it.
+        if let Some(loss) = losses.unwrap_or_default().first() {
+            println!(
+                "WARNING: entry {} says that the log had lost entries by {}. See \"Lost entries\" in docs/AUDIT.md.",
+                loss.id,
+                ledger::format_time(loss.at)
+            );
+        }
         Ok(if found.is_intact() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 
@@ -236,7 +246,7 @@ async fn sign(configured: &ConfigArgs) -> Result<ExitCode> {
 mod tests {
     use super::*;
     use ledger::private::{TEST_KEY, test_database};
-    use ledger::{EntryFilter, RequestOrigin, testing};
+    use ledger::{RequestOrigin, testing};
 
     #[test]
     fn a_forged_row_cannot_control_the_terminal() {

@@ -1,10 +1,34 @@
 //! Notices if the audit log loses sealed entries, for example in a failover to a database that
 //! lacks the newest commits. New entries then reuse the lost positions.
 
-use crate::metrics::Metrics;
+use crate::{app::App, metrics::Metrics};
 use jiff::Timestamp;
-use ledger::{Head, Ledger, LedgerError};
+use ledger::{Head, Ledger, LedgerError, Ticker, entry_kind};
 use serde_json::json;
+use std::time::Duration;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Follows the end of the log until Petrel stops. Every replica does this, because a failover can
+/// move the audit stream to a replica that does not know what the receiver has got.
+pub async fn work(app: App) {
+    let (mut ticker, mut known) = (Ticker::new(CHECK_INTERVAL, &app.stop), None);
+    while ticker.next().await {
+        match check(&app, known.as_ref()).await {
+            Ok(head) => known = head,
+            Err(error) => tracing::debug!(%error, "cannot check the end of the audit log; trying again"),
+        }
+    }
+}
+
+/// Returns the current end of the log.
+async fn check(app: &App, known: Option<&Head>) -> Result<Option<Head>, LedgerError> {
+    let head = app.ledger.head().await?;
+    if let Some(known) = known.filter(|known| Some(*known) != head.as_ref()) {
+        report_if_lost(&app.ledger, &app.metrics, known).await?;
+    }
+    Ok(head)
+}
 
 /// Returns true if the log no longer contains `known`, which was once its end. Reports such a loss
 /// in Petrel's log, in a metric, and in the audit log itself.
@@ -19,6 +43,8 @@ pub(super) async fn report_if_lost(
     let now = Timestamp::now();
     tracing::error!(seq = known.seq, "the audit log has lost entries; see docs/AUDIT.md#lost-entries");
     metrics.audit.lost_at.set(now.as_second());
-    ledger.record("audit.lost", "petrel", None, &json!({"seq": known.seq, "hash": known.hash}), now).await?;
+    ledger
+        .record(entry_kind::AUDIT_LOST, "petrel", None, &json!({"seq": known.seq, "hash": known.hash}), now)
+        .await?;
     Ok(true)
 }

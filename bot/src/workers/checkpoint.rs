@@ -136,14 +136,13 @@ fn used_keys(folder: &Path) -> impl Iterator<Item = String> {
     files.filter_map(|file| read_one(&file).ok()).map(|checkpoint| checkpoint.key)
 }
 
-/// Returns the end of the log according to the checkpoint that Petrel wrote last. After a loss of
-/// entries, another checkpoint can have a higher position.
-fn last_signed(folder: &Path) -> Option<Head> {
+/// Returns the checkpoint that Petrel wrote last. After a loss of entries, another checkpoint can
+/// have a higher position.
+fn last_signed(folder: &Path) -> Option<Checkpoint> {
     let mut files = files_by_position(folder);
     // The name of a checkpoint file ends with its time.
     files.sort_by_cached_key(|file| file.to_string_lossy().rsplit('-').next().map(String::from));
-    let Checkpoint { seq, hash, .. } = files.iter().rev().find_map(|file| read_one(file).ok())?;
-    Some(Head { seq, hash })
+    files.iter().rev().find_map(|file| read_one(file).ok())
 }
 
 fn files_by_position(folder: &Path) -> Vec<PathBuf> {
@@ -198,13 +197,15 @@ pub async fn overdue_s(ledger: &Ledger, audit: &Audit, metrics: &Metrics) -> Res
 }
 
 async fn write_regularly(ledger: &Ledger, audit: &Audit, metrics: &Metrics, stop: &CancellationToken) {
-    // The position of this replica's last checkpoint, and the last signed end of the log.
+    // The position of this replica's last checkpoint, and the last checkpoint of any replica.
     let (mut last, mut signed) = (0, last_signed(&audit.checkpoint_dir));
     let mut ticker = Ticker::new(audit.every, stop);
     while ticker.next().await {
         let written = async {
-            if let Some(head) = &signed
-                && report_if_lost(ledger, metrics, head).await?
+            // Do not report a loss again that this replica has reported since the checkpoint.
+            if let Some(Checkpoint { seq, hash, at, .. }) = signed.clone()
+                && (metrics.audit.lost_at.get() > at.as_second()
+                    || report_if_lost(ledger, metrics, &Head { seq, hash }).await?)
             {
                 (last, signed) = (0, None);
                 ledger.seal().await?;
@@ -213,9 +214,9 @@ async fn write_regularly(ledger: &Ledger, audit: &Audit, metrics: &Metrics, stop
         };
         let written = written.await;
         ticker.wait(match written {
-            Ok(Some((Checkpoint { seq, hash, .. }, file))) => {
-                tracing::info!(seq, file = %file.display(), "wrote a checkpoint of the audit log");
-                (last, signed) = (seq, Some(Head { seq, hash }));
+            Ok(Some((checkpoint, file))) => {
+                tracing::info!(seq = checkpoint.seq, file = %file.display(), "wrote a checkpoint of the audit log");
+                (last, signed) = (checkpoint.seq, Some(checkpoint));
                 metrics.audit.checkpoint_position.set(last);
                 audit.every
             }

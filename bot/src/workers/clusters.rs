@@ -6,7 +6,8 @@ use actions::cluster::Cluster;
 use futures::future::join_all;
 use jiff::{SignedDuration, Timestamp};
 use ledger::Ticker;
-use std::{sync::Arc, time::Duration};
+use std::time::{Duration, Instant};
+use std::{collections::HashMap, sync::Arc};
 
 /// Interval between reads of the files. Petrel polls, because a mounted Secret sends no change
 /// events.
@@ -15,6 +16,9 @@ const LOOK_EVERY: Duration = Duration::from_secs(5);
 const ASK_EVERY: Duration = Duration::from_secs(30);
 /// An inventory of this age shows that the watches of its cluster fail or stall.
 const STALE_AFTER: SignedDuration = SignedDuration::from_mins(2);
+/// How long a silent cluster can still count as unwatchable. Otherwise a cluster with many short
+/// outages would move between two metrics, and neither alert would fire.
+const SHORT_OUTAGE: Duration = Duration::from_secs(300);
 
 /// Updates the registry of clusters from the files. Keeps the clusters if a file has errors.
 pub async fn work(app: App) {
@@ -49,6 +53,7 @@ pub async fn count_unreachable(app: App) {
     let mut ticker = Ticker::new(ASK_EVERY, &app.stop);
     ticker.wait(ASK_EVERY);
     let mut logged: Vec<String> = Vec::new();
+    let mut answered_at: HashMap<String, Instant> = HashMap::new();
     while ticker.next().await {
         let clusters = app.clusters.all();
         let asked = join_all(clusters.iter().map(Cluster::answers));
@@ -71,9 +76,12 @@ pub async fn count_unreachable(app: App) {
         // Other alerts cover a database or a cluster that does not answer.
         let mut stale = watched.unwrap_or_default();
         stale.retain(|one| Timestamp::now().duration_since(one.at) > STALE_AFTER);
-        let unwatchable = clusters.iter().zip(answers).zip(missing).filter(|((cluster, answers), rights)| {
+        let answering = clusters.iter().zip(answers).filter(|(_, answers)| *answers);
+        answered_at.extend(answering.map(|(cluster, _)| (cluster.name().into(), Instant::now())));
+        answered_at.retain(|_, at| at.elapsed() < SHORT_OUTAGE);
+        let unwatchable = clusters.iter().zip(missing).filter(|(cluster, rights)| {
             let is_stale = cluster.is_watched() && stale.iter().any(|one| one.cluster == cluster.name());
-            !rights.is_empty() || (*answers && is_stale)
+            !rights.is_empty() || (is_stale && answered_at.contains_key(cluster.name()))
         });
         app.metrics.set_unwatchable_clusters(unwatchable.count());
     }

@@ -1,7 +1,7 @@
 //! The background workers of each replica. `ledger::Ticker` schedules their work. `Ledger::alone`
 //! runs a worker in one replica at a time.
 
-mod audit_loss;
+pub mod audit_loss;
 pub mod audit_stream;
 pub mod call;
 pub mod callback;

@@ -251,8 +251,9 @@ groups:
           summary: The receiver of the audit log misses entries
           description: "The receiver has been waiting for the next entry for {{ $value | humanizeDuration }}. Petrel's log says why."
 
+      # A restart resets the gauge, so use its highest value.
       - alert: PetrelAuditLogLostEntries
-        expr: time() - max(petrel_audit_loss_timestamp_seconds > 0) < 3600
+        expr: time() - max(max_over_time(petrel_audit_loss_timestamp_seconds[1h]) > 0) < 3600
         labels: {severity: critical}
         annotations:
           summary: The audit log has lost entries

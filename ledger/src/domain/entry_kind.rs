@@ -7,6 +7,8 @@ pub const ANSWER_REFUSED: &str = "answer.refused";
 
 pub const ASK_REJECTED: &str = "ask.rejected";
 
+pub const AUDIT_LOST: &str = "audit.lost";
+
 pub const CANCEL_REFUSED: &str = "cancel.refused";
 
 pub const INCIDENT_ENDED: &str = "incident.ended";
