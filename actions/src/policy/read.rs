@@ -151,6 +151,9 @@ impl RuleReader<'_> {
                 taken.extend(actions.iter().map(|action| (action.clone(), name.clone())));
             }
             let then = self.then(raw)?;
+            if !matches!(then, Then::Allow) {
+                self.warn_of_provider_groups(raw.when.as_ref());
+            }
             if let Some(word) = at_once
                 && (matches!(then, Then::Approve(_) | Then::PullRequest) || raw.needs_why.is_some())
             {
@@ -240,6 +243,7 @@ impl RuleReader<'_> {
         let mut freezes = Vec::new();
         for raw in written {
             let when = self.condition(raw.when.as_ref(), false)?;
+            self.warn_of_provider_groups(raw.when.as_ref());
             let (starts, lasts) = match (&raw.from, &raw.lasts) {
                 (Some(from), Some(lasts)) => (Some(self.schedule(from)?), self.duration(lasts)?),
                 (None, None) if when.as_ref().is_some_and(|when| when.text.contains("maintenance")) => {
@@ -286,6 +290,7 @@ impl RuleReader<'_> {
                         .at(&raw.name, "a cap needs exactly one of 'per_hour' and 'at_once'"));
                 }
             };
+            self.warn_of_provider_groups(raw.when.as_ref());
             caps.push(Cap {
                 name: self.name(&raw.name, &mut names)?,
                 each: *raw.each.get_ref(),
@@ -349,6 +354,20 @@ impl RuleReader<'_> {
         let mut condition = CelCondition::compile(text.get_ref(), &words, &self.env).map_err(locate)?;
         self.warnings.borrow_mut().extend(condition.warnings.drain(..).map(locate));
         Ok(Some(condition))
+    }
+
+    /// Warns if the condition of a restriction names a group of the identity provider. People lack
+    /// these groups in chats and with tokens.
+    fn warn_of_provider_groups(&self, condition: Option<&Spanned<String>>) {
+        let Some(condition) = condition.filter(|text| text.get_ref().contains("groups")) else { return };
+        let strings: Vec<&str> = condition.get_ref().split(['"', '\'']).collect();
+        for group in self.oidc_groups.iter().filter(|group| strings.contains(&group.as_str())) {
+            let message = format!(
+                "people have the group '{group}' from the identity provider only after signing in, not in chats \
+                 or with tokens; to restrict them everywhere, use a group that only this file gives them"
+            );
+            self.warnings.borrow_mut().push(self.source.at(condition, message));
+        }
     }
 
     fn zone(&self, name: &Spanned<String>) -> Result<chrono_tz::Tz> {

@@ -245,6 +245,20 @@ fn hostile_conditions_are_refused_without_exhausting_resources() {
 }
 
 #[test]
+fn a_restriction_for_a_group_of_the_identity_provider_gives_a_warning() {
+    for (entry, warnings) in [
+        ("[[rule]]\naction = '*'\ndecide = 'refuse'", 1),
+        ("[[freeze]]\nfrom = '0 0 0 * * *'\nlasts = '1h'", 1),
+        ("[[cap]]\neach = 'person'\nper_hour = 1", 1),
+        ("[[rule]]\naction = '*'\ndecide = 'allow'", 0),
+    ] {
+        let text =
+            format!("oidc_groups = ['guests']\n{entry}\nname = 'n'\nwhen = '\"guests\" in actor.groups'");
+        assert_eq!(Policy::parse("p", &text).unwrap().warnings().len(), warnings, "{entry}");
+    }
+}
+
+#[test]
 fn comparing_the_label_production_with_true_gives_a_warning() {
     let warnings = |condition: &str| {
         let rule =
