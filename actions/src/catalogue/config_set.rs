@@ -192,6 +192,7 @@ async fn add_restart(workload: &LiveTarget, at: &str, plan: &mut Plan) -> Result
     plan.blast.total_pods += blast.total_pods;
     plan.blast.budgets.extend(blast.budgets);
     plan.blast.notes.extend(blast.notes);
+    plan.blast.serious_warnings.extend(blast.serious_warnings);
     plan.risk = Risk::High;
     Ok(())
 }

@@ -150,7 +150,7 @@ fn count_by_effect(changes: &[ObjectChange]) -> String {
             counts.push(format!("{count} {}", effect.adjective()));
         }
     }
-    counts.join(", ")
+    if counts.is_empty() { "no changed objects".into() } else { counts.join(", ") }
 }
 
 /// Warns if a change deletes data, touches a powerful object, or grants privileges.

@@ -92,6 +92,8 @@ fn assemble_plan(
         history: history.iter().map(|entry| (entry.revision.number, entry.digest.clone())).collect(),
     };
     let undo = undo_arguments.map(|arguments| step(revision + 1, arguments, Value::Null, undo_deletes));
+    let helm = step(revision, arguments, chart, deletes);
+    let steps = std::iter::once(helm).chain(super::draft::unblock(&verify.conditions)).collect();
     Plan {
         diff,
         blast,
@@ -99,7 +101,7 @@ fn assemble_plan(
         undo: undo.into_iter().collect(),
         flow: Flow { undo: UndoWhen::AfterFailure, policy_per_object: true, ..Flow::default() },
         verify,
-        steps: vec![step(revision, arguments, chart, deletes)],
+        steps,
         ..context.blank_plan(summary)
     }
 }
@@ -247,6 +249,13 @@ async fn rollback(
     earlier: &[HistoryEntry],
 ) -> Result<ReleaseChange> {
     let HelmRollbackParameters { to: wanted } = read_parameters(context.parameters)?;
+    // The revision before a rollback is the one that somebody has rejected.
+    if wanted.is_none() && installed.content.is_rollback() {
+        return Err(PlanError::Nothing(format!(
+            "the last change of release {} was a rollback. To go back further, choose a revision with --to",
+            release.name
+        )));
+    }
     let is_wanted = |entry: &&HistoryEntry| match wanted {
         Some(number) => entry.revision.number == number,
         None => matches!(entry.revision.status.as_str(), SUPERSEDED | DEPLOYED),

@@ -206,28 +206,7 @@ impl LiveTarget {
             (blast.pods, blast.budgets) = (0, Vec::new());
         }
         if blast.pods > 0 {
-            self.warn_of_harm(blast);
-        }
-    }
-
-    /// Warns of the outage and the lost data when a rollout replaces the pods.
-    pub fn warn_of_harm(&self, blast: &mut BlastRadius) {
-        let name = self.kind_and_name();
-        if self.object["spec"]["strategy"]["type"] == "Recreate" {
-            blast.add_serious_warning(format!(
-                "{name} has the strategy Recreate: all pods stop before new ones start"
-            ));
-        } else if self.reference.kind == "StatefulSet" && self.replicas() == 1 {
-            blast.add_serious_warning(format!(
-                "{name} has only one pod, which stops before the new one starts"
-            ));
-        }
-        // Warn about lost data in short-lived volumes only for StatefulSets. Most Deployments keep
-        // only scratch files there.
-        for kind in
-            short_lived_volumes(self.template()).iter().filter(|_| self.reference.kind == "StatefulSet")
-        {
-            blast.add_serious_warning(format!("the data in the {kind} volumes of {name} is lost"));
+            warn_of_rollout(&self.reference, &self.object, blast);
         }
     }
 
@@ -246,6 +225,27 @@ impl LiveTarget {
     /// Returns how many seconds a rollout of this many pods may go without progress.
     pub fn rollout_within_s(&self, pods: u32) -> u32 {
         rollout_limit_s(&self.reference.kind, &self.object["spec"], pods)
+    }
+}
+
+/// Warns of the outage and the lost data when a rollout replaces the pods of a workload.
+pub(crate) fn warn_of_rollout(workload: &ObjectRef, object: &Value, blast: &mut BlastRadius) {
+    let (spec, name) = (&object["spec"], format!("{} {}", workload.kind, workload.name));
+    let (replicas, is_stateful) = (number_or(&spec["replicas"], 1), workload.kind == "StatefulSet");
+    let unavailable = &spec["strategy"]["rollingUpdate"]["maxUnavailable"];
+    if spec["strategy"]["type"] == "Recreate" {
+        blast.add_serious_warning(format!(
+            "{name} has the strategy Recreate: all pods stop before new ones start"
+        ));
+    } else if *unavailable == "100%" || unavailable.as_u64() >= Some(replicas.max(1).into()) {
+        blast.add_serious_warning(format!("the maxUnavailable of {name} lets all pods stop at once"));
+    } else if is_stateful && replicas == 1 {
+        blast.add_serious_warning(format!("{name} has only one pod, which stops before the new one starts"));
+    }
+    // Warn about lost data in short-lived volumes only for StatefulSets. Most Deployments keep
+    // only scratch files there.
+    for kind in short_lived_volumes(&spec["template"]).iter().filter(|_| is_stateful) {
+        blast.add_serious_warning(format!("the data in the {kind} volumes of {name} is lost"));
     }
 }
 

@@ -261,6 +261,11 @@ impl Release {
         Secrets::of([&self.config]).hide(text)
     }
 
+    /// Returns true if `helm rollback` created this revision, even if it failed.
+    pub fn is_rollback(&self) -> bool {
+        self.info.description.starts_with("Rollback ")
+    }
+
     /// Returns true if the step with this `key` created this revision. A rollback stores no key, so
     /// Petrel recognises it by the revision's description.
     pub fn is_result_of(&self, command: &[String], key: &str) -> bool {

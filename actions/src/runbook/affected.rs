@@ -2,12 +2,12 @@
 
 use super::change::FieldChange;
 use super::plan::Planner;
-use crate::catalogue::PlanError;
+use crate::catalogue::{PlanError, warn_of_rollout};
 use crate::cluster::ClusterError;
-use crate::json::items;
+use crate::json::{has_condition, items};
 use crate::objects::{WORKLOADS, controller, is_live, pods_of, text};
-use ledger::ObjectRef;
-use serde_json::Value;
+use ledger::{ObjectRef, has_placeholder};
+use serde_json::{Map, Value};
 
 /// Maximum number of pods that Petrel reads in a namespace.
 const MAX_PODS: u32 = 5_000;
@@ -38,11 +38,47 @@ impl Planner<'_> {
                     self.impact.replicas.entry(named).or_insert((from, to)).1 = to;
                 }
                 (field, _) if field.starts_with("spec.template") => {
+                    let (spec, blast) = (&seen["spec"], &mut self.blast);
+                    if spec["paused"] != true && spec["updateStrategy"]["type"] != "OnDelete" {
+                        warn_of_rollout(object, seen, blast);
+                    }
                     return self.count_all(object, seen).await;
                 }
                 _ => {}
             }
         }
+        Ok(())
+    }
+
+    /// Warns if the new selector of a Service matches no ready pod. Refuses to add a first selector,
+    /// because Kubernetes then replaces the Service's manual endpoints, and no undo restores them.
+    pub async fn check_selector(
+        &mut self,
+        service: &ObjectRef,
+        old: &Value,
+        new: &Value,
+    ) -> Result<(), PlanError> {
+        let Some(labels) = new.as_object().filter(|_| new != old && !has_placeholder(new)) else {
+            return Ok(());
+        };
+        let (name, namespace) = (&service.name, service.namespace.as_deref());
+        if old.as_object().is_none_or(Map::is_empty) {
+            let why = format!("Service {name} has no selector; adding one would delete its manual endpoints");
+            return Err(PlanError::Invalid(why));
+        }
+        let pods = self.scope.context.cluster.list_readable("pods", "v1", "Pod", namespace, MAX_PODS).await?;
+        let serves = |pod: &Value| {
+            has_condition(pod, "Ready")
+                && labels
+                    .iter()
+                    .all(|(key, value)| value.is_null() || pod["metadata"]["labels"][key] == *value)
+        };
+        if pods.unknown.is_none() && !pods.items.iter().any(serves) {
+            let warning =
+                format!("no ready pod matches the new selector of Service {name}, so its requests fail");
+            self.blast.add_serious_warning(warning);
+        }
+        self.blast.notes.extend(pods.unknown);
         Ok(())
     }
 

@@ -13,7 +13,7 @@ use crate::cluster::ClusterError;
 use crate::json::items;
 use crate::objects::{PodRevision, RESTARTED_AT, WORKLOADS, canonical, pods_of, revisions, text};
 use jiff::Timestamp;
-use ledger::{Condition, ObjectRef, Phase, Step};
+use ledger::{Condition, ObjectRef, Phase, Step, action_name};
 use serde_json::Value;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -33,7 +33,38 @@ impl Attempt<'_> {
                 return Ok(Some(why));
             }
         }
-        Ok(None)
+        self.readers_with_undone_value(restored).await
+    }
+
+    /// Finds pods that have read a value of `config-set` before its undo, for example after an
+    /// eviction. They can have the old pod template, so the undo does not replace them.
+    async fn readers_with_undone_value(&self, restored: &[Step]) -> Result<Option<String>> {
+        let map = restored.iter().filter_map(Step::object).find(|object| object.kind == "ConfigMap");
+        let Some(map) = map.filter(|_| self.plan().action == action_name::CONFIG_SET) else {
+            return Ok(None);
+        };
+        let began = self.changes_of(map).last().map(|record| record.intended_at);
+        let Some((began, ended)) = began.zip(self.last_change_of(map)) else { return Ok(None) };
+        let mut problems = Vec::new();
+        for restart in self.plan().steps.iter().filter(|step| is_restart(step)) {
+            let (name, Some(object)) = (object_name(restart), restart.object()) else { continue };
+            let pods = match self.read(restart).await? {
+                ObjectState::Object(workload) => {
+                    pods_of(&self.cluster, object, &workload).await.map_err(|error| error.to_string())
+                }
+                ObjectState::Missing => continue,
+                ObjectState::Unreadable(why) => Err(why),
+            };
+            match pods.map(|pods| pods.iter().filter(|pod| has_started_between(pod, began, ended)).count()) {
+                Ok(0) => {}
+                Ok(count) => problems.push(format!(
+                    "pods of {name} started before the undo, and keep the new value until somebody restarts \
+                     them (pods left: {count})"
+                )),
+                Err(why) => problems.push(format!("pods of {name} may still have the new value ({why})")),
+            }
+        }
+        Ok((!problems.is_empty()).then(|| problems.join("; ")))
     }
 
     async fn wait_for_replacement(
@@ -137,6 +168,16 @@ fn is_new_pod_of(pod: &Value, revisions: &[PodRevision], began: Option<i64>) -> 
     hash.is_some_and(|hash| revisions.iter().any(|revision| revision.name.ends_with(hash)))
         && pod["metadata"]["deletionTimestamp"].is_null()
         && created.is_none_or(|at| Some(at.as_second()) >= began)
+}
+
+/// Returns true if a container that keeps running started between these times. Start times have a
+/// resolution of one second, so the first and the last second do not count.
+fn has_started_between(pod: &Value, began: Timestamp, ended: Timestamp) -> bool {
+    let mut starts = items(&pod["status"]["containerStatuses"])
+        .filter_map(|container| text(container, "/state/running/startedAt").parse::<Timestamp>().ok());
+    pod["metadata"]["deletionTimestamp"].is_null()
+        && !is_crashing(pod)
+        && starts.any(|at| (began.as_second() + 1..ended.as_second()).contains(&at.as_second()))
 }
 
 /// Returns true if a container of a pod has restarted and is not ready.

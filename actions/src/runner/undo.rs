@@ -12,7 +12,9 @@ use crate::catalogue::restores_settings;
 use crate::gitops;
 use crate::objects::{WORKLOADS, listed};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Condition, ObjectRef, Phase, RunFailure, RunOutcome, Step, StepState, UndoCause};
+use ledger::{
+    Condition, ObjectRef, Phase, Plan, RunFailure, RunOutcome, Step, StepState, UndoCause, action_name,
+};
 
 /// How long to wait until a resumed GitOps tool has synced.
 const SYNC_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
@@ -241,7 +243,7 @@ impl Attempt<'_> {
             self.watch(&resumed, Timestamp::now() + SYNC_TIMEOUT, OnCancel::Continue).await?;
         }
         let until = Timestamp::now() + self.verification_timeout();
-        Ok(match self.watch(&rollout_conditions(done), until, context.on_cancel).await? {
+        Ok(match self.watch(&rollout_conditions(self.plan(), done), until, context.on_cancel).await? {
             VerifyOutcome::Holds => None,
             VerifyOutcome::Fails(why) | VerifyOutcome::Halted(why) | VerifyOutcome::Unknown(why) => Some(why),
             VerifyOutcome::Reverted(tool) => Some(format!("{tool} has overwritten the undo")),
@@ -351,14 +353,22 @@ fn not_undone_in_pods(cause: &str, obstacle: &str) -> RunOutcome {
     RunOutcome::FailedWith(RunFailure::UndoFailed, report.to_string())
 }
 
-/// Returns the conditions that verify an undo: each patched workload completes its rollout and does
+/// Returns the conditions that verify an undo: each restored workload completes its rollout and does
 /// not crash. A workload that already crashed before the change never meets them.
-fn rollout_conditions(undone: &[Step]) -> Vec<Condition> {
-    let patched = undone.iter().filter_map(|step| match step {
-        Step::Patch { object, .. } if WORKLOADS.contains(&object.kind.as_str()) => Some(object.clone()),
+fn rollout_conditions(plan: &Plan, undone: &[Step]) -> Vec<Condition> {
+    let verified = plan.verify.conditions.iter().filter_map(|condition| match condition {
+        Condition::RolloutComplete { object } => Some(object),
         _ => None,
     });
-    patched
+    let restored = undone.iter().flat_map(|step| match step {
+        Step::Patch { object, .. } if WORKLOADS.contains(&object.kind.as_str()) => vec![object],
+        Step::Helm { deletes, .. } if plan.action != action_name::HELM_INSTALL => {
+            verified.clone().filter(|object| !deletes.iter().any(|deleted| deleted.is_same(object))).collect()
+        }
+        _ => Vec::new(),
+    });
+    restored
+        .cloned()
         .flat_map(|object| {
             [Condition::RolloutComplete { object: object.clone() }, Condition::NotCrashLooping { object }]
         })

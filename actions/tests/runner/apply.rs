@@ -327,6 +327,34 @@ async fn a_new_value_restarts_its_readers_and_is_undone_if_one_of_them_fails() {
 }
 
 #[tokio::test]
+async fn the_undo_of_a_value_names_readers_whose_pods_started_with_it() {
+    let env = Environment::new("runner_config_set_evicted").await;
+    let mut map = settings(json!({"LOG_LEVEL": "info"}));
+    map["metadata"]["namespace"] = NAMESPACE.into();
+    let mut unready = reader("a", "shop/app:1");
+    unready["spec"]["template"]["spec"]["nodeSelector"] = json!({"pool": "none"});
+    for object in [map, unready, reader("b", "shop/app:1")] {
+        env.practice.apply(object);
+    }
+    env.practice.settled().await;
+    let _runner = env.runner("w1").await;
+    let id = env.ask("config-set configmap/settings LOG_LEVEL=debug").await;
+    // Start times have a resolution of one second.
+    let next_second = async || {
+        let second = Timestamp::now().as_second();
+        eventually("the next second", async || Timestamp::now().as_second() > second).await;
+    };
+    eventually("the new value", async || data(&env) == Some(json!({"LOG_LEVEL": "debug"}))).await;
+    next_second().await;
+    assert!(env.practice.delete("v1", "Pod", Some(NAMESPACE), &env.pod("b").await));
+    env.practice.settled().await;
+    next_second().await;
+    assert!(env.practice.delete("apps/v1", "Deployment", Some(NAMESPACE), "a"));
+    let note = env.ends(id, RequestState::Unknown).await;
+    assert!(note.contains("pods of Deployment b started before the undo"), "{note}");
+}
+
+#[tokio::test]
 async fn a_new_value_does_not_succeed_if_somebody_pauses_a_reader_before_its_turn() {
     let env = Environment::new("runner_config_set_paused").await;
     let mut map = settings(json!({"LOG_LEVEL": "info"}));

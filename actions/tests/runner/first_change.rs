@@ -102,15 +102,28 @@ async fn petrel_plans_again_even_if_the_object_of_the_first_step_is_unchanged() 
 }
 
 #[tokio::test]
-async fn people_are_asked_again_if_a_rollout_would_now_stop_all_pods() {
+async fn a_rollout_that_would_now_stop_all_pods_gets_a_new_plan() {
     let env = Environment::new("first_recreate").await;
-    env.deployment("checkout", 2).await;
-    let id = env.ask("set-image deploy/checkout app=shop/app:2").await;
-    let mut checkout = deployment("checkout", 2, "shop/app:1");
-    checkout["spec"]["strategy"] = json!({"type": "Recreate"});
-    env.practice.apply(checkout);
-    let _runner = env.runner("w1").await;
-    let request = env.until(id, &[RequestState::Awaiting]).await.request;
-    assert_eq!(request.state, RequestState::Awaiting, "{:?}", request.note);
-    assert!(request.plan.blast.notes.iter().any(|note| note.contains("Recreate")));
+    let all_at_once = json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": "100%"}});
+    for (name, line, strategy, warning) in [
+        ("a", "set-image deploy/a app=shop/app:2", json!({"type": "Recreate"}), "Recreate"),
+        ("b", "config-set cm/b MODE=new", json!({"type": "Recreate"}), "Recreate"),
+        ("c", "restart deploy/c", all_at_once, "maxUnavailable"),
+    ] {
+        env.practice.apply(json!({"apiVersion": "v1", "kind": "ConfigMap",
+            "metadata": {"name": name, "namespace": NAMESPACE}, "data": {"MODE": "old"}}));
+        let mut reader = deployment(name, 2, "shop/app:1");
+        reader["spec"]["template"]["spec"]["containers"][0]["envFrom"] =
+            json!([{"configMapRef": {"name": name}}]);
+        env.practice.apply(reader.clone());
+        env.practice.settled().await;
+        let id = ask_earlier(&env, line).await;
+        reader["spec"]["strategy"] = strategy;
+        env.practice.apply(reader);
+        let runner = env.runner(name).await;
+        let request = env.until(id, &[RequestState::Awaiting]).await.request;
+        assert_eq!(request.revision, 2, "{line}: {:?}", request.note);
+        assert!(request.plan.blast.notes.iter().any(|note| note.contains(warning)), "{line}");
+        runner.stop().await;
+    }
 }

@@ -32,6 +32,35 @@ async fn an_upgrade_whose_pods_do_not_start_is_rolled_back() {
 }
 
 #[tokio::test]
+async fn the_undo_of_an_upgrade_replaces_the_pod_that_blocks_a_stateful_set() {
+    let Some(helm) = Helm::new("release_stateful").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", &WORKLOAD.replace("Deployment", "StatefulSet")).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=crash")).await;
+    helm.env.ends(id, RequestState::RolledBack).await;
+    let pod = helm.env.get("Pod", "web-0").expect("the pod");
+    assert_eq!(pod["spec"]["containers"][0]["image"], "shop/app:1");
+    let refused = helm.env.refused("helm-rollback web").await;
+    assert!(refused.contains("choose a revision with --to"), "the previous revision has failed: {refused}");
+}
+
+#[tokio::test]
+async fn an_undo_that_discards_a_change_by_hand_does_not_count_as_undone() {
+    let Some(helm) = Helm::new("release_differs").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", WORKLOAD).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    let mut live = helm.env.get("Deployment", "web").expect("it");
+    live["spec"]["replicas"] = 5.into();
+    helm.env.practice.apply(live);
+    helm.env.practice.settled().await;
+    let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=crash")).await;
+    let note = helm.env.ends(id, RequestState::Unknown).await;
+    assert!(note.contains("the stored revision differs"), "{note}");
+}
+
+#[tokio::test]
 async fn a_new_claim_must_be_bound_unless_it_waits_for_a_pod() {
     let Some(helm) = Helm::new("release_claims").await else { return };
     let mut template = String::new();

@@ -75,8 +75,10 @@ impl BlastRadius {
     pub const OBJECTS: &str = "Objects";
 
     pub fn add_serious_warning(&mut self, warning: String) {
-        self.notes.push(warning.clone());
-        self.serious_warnings.push(warning);
+        if !self.serious_warnings.contains(&warning) {
+            self.notes.push(warning.clone());
+            self.serious_warnings.push(warning);
+        }
     }
 
     /// The number of changed pods as a percentage of the pods before. Can exceed 100. Returns 0 if

@@ -34,8 +34,14 @@ async fn many_pods_services_and_volumes_change_with_one_command() {
         (nobody["state"].as_str(), selected().await),
         (Some("rolled_back"), [json!("blue"), json!("blue")])
     );
+    assert!(nobody.to_string().contains("No ready pod matches the new selector"), "{nobody}");
     runbooks.succeeds("switch-services svc/group=web --key app --value green").await;
     assert_eq!(selected().await, [json!("green"), json!("green")]);
+
+    let (metadata, spec) = (json!({"name": "manual"}), json!({"ports": [{"port": 80}]}));
+    runbooks.create(json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec})).await;
+    let refused = runbooks.refused("switch-services svc/manual --key app --value green").await;
+    assert!(refused.contains("has no selector"), "{refused}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
