@@ -42,7 +42,7 @@ pub async fn allow_one_write_per_worker(owner_url: &str) {
     execute_as_owner(owner_url, trigger.into()).await;
 }
 
-/// Deletes the seals after position `seq` with their entries, as a failover that loses commits does.
+/// Deletes the seals after position `seq` with their entries, like a failover that loses commits.
 pub async fn lose_entries_after(owner_url: &str, seq: i64) {
     let statements = format!(
         "alter table entry disable trigger user;

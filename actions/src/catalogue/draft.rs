@@ -54,13 +54,15 @@ impl Draft {
     pub async fn rollout(subject: &LiveTarget, kind: PatchKind, change: Value) -> Result<Draft> {
         let blast = subject.blast().err_into::<PlanError>();
         let (mut blast, draft) = try_join(blast, Draft::new(subject, kind, change)).await?;
-        subject.add_rollout_notes(&mut blast);
+        // The change itself can end a pause, or set another strategy.
+        let changed = LiveTarget { object: draft.after.clone(), ..subject.clone() };
+        changed.add_rollout_notes(&mut blast);
         if draft.after["spec"]["template"] != *subject.template() {
             quota::warn_of_surge(&subject.cluster, &draft.after, &mut blast).await;
             quota::warn_of_new_size(&subject.cluster, &subject.object, &draft.after, &mut blast).await;
         }
         let (conditions, within_s) =
-            (subject.rollout_conditions(Vec::new()), subject.rollout_within_s(blast.total_pods));
+            (changed.rollout_conditions(Vec::new()), subject.rollout_within_s(blast.total_pods));
         Ok(Draft { blast, conditions, within_s, ..draft })
     }
 

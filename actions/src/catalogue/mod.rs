@@ -73,7 +73,7 @@ pub(crate) use support::loss;
 pub use support::proposed::proposal_plot;
 pub use support::watch::{AppliedProposal, DueStep};
 pub(crate) use temporary::temporarily;
-pub(crate) use workload::warn_of_rollout;
+pub(crate) use workload::{starts_rollout, warn_of_rollout};
 
 /// Returns the actions that are written in Rust.
 pub fn built_in() -> &'static [&'static dyn Action] {

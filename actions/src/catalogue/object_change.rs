@@ -202,13 +202,13 @@ pub(super) async fn add_rollout_impact(
     };
     verify.conditions.extend(subject.rollout_conditions(Vec::new()));
     let mut pods = subject.replicas();
-    let has_new_template = !change.creates() && before["spec"]["template"] != after["spec"]["template"];
+    let replaces_pods = !change.creates() && super::workload::starts_rollout(before, after);
     if change.creates() {
         // A manifest of Helm can lack its namespace.
         let placed = json!({"metadata": {"namespace": reference.namespace}, "spec": after["spec"]});
         super::quota::warn_of_limit_ranges(context.cluster, &placed, blast).await;
     }
-    if has_new_template {
+    if replaces_pods {
         let mut own = subject.blast().await?;
         subject.add_rollout_notes(&mut own);
         super::quota::warn_of_surge(context.cluster, after, &mut own).await;
@@ -229,7 +229,7 @@ pub(super) async fn add_rollout_impact(
         let warnings = subject.autoscaler_warnings(wanted).await?;
         add_missing(&mut blast.notes, warnings);
         // A rollout has already counted all pods of the workload.
-        if !has_new_template {
+        if !replaces_pods {
             let kind = if wanted > current { PodChange::Added } else { PodChange::Removed };
             add_pods(blast, kind, wanted.abs_diff(current), current);
         }

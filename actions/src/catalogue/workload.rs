@@ -23,6 +23,7 @@ const USUAL_POD_S: u32 = 60;
 const LONGEST_VERIFY_S: u32 = 2 * 3600;
 
 /// The target of an action, as planning has read it.
+#[derive(Clone)]
 pub struct LiveTarget {
     pub cluster: Cluster,
     pub object: Value,
@@ -180,7 +181,8 @@ impl LiveTarget {
             .filter(|partition| *partition > 0)
         {
             blast.add_serious_warning(format!(
-                "rolling update partition {partition}: pods with a smaller ordinal do not change"
+                "{} has the rolling update partition {partition}: pods with a smaller ordinal do not change",
+                self.kind_and_name()
             ));
             blast.pods = blast.pods.saturating_sub(partition as u32);
         }
@@ -228,16 +230,34 @@ impl LiveTarget {
     }
 }
 
+/// Returns true if a change of a workload can replace pods. Besides a new template, it can release
+/// a rollout that a pause, a partition or `OnDelete` updates have held back.
+pub(crate) fn starts_rollout(before: &Value, after: &Value) -> bool {
+    let (before, after) = (&before["spec"], &after["spec"]);
+    let ends = |is_held: fn(&Value) -> bool| is_held(before) && !is_held(after);
+    let partition = |spec: &Value| number_or(&spec["updateStrategy"]["rollingUpdate"]["partition"], 0);
+    before["template"] != after["template"]
+        || ends(|spec| spec["paused"] == true)
+        || ends(|spec| spec["updateStrategy"]["type"] == "OnDelete")
+        || partition(after) < partition(before)
+}
+
 /// Warns of the outage and the lost data when a rollout replaces the pods of a workload.
 pub(crate) fn warn_of_rollout(workload: &ObjectRef, object: &Value, blast: &mut BlastRadius) {
     let (spec, name) = (&object["spec"], format!("{} {}", workload.kind, workload.name));
     let (replicas, is_stateful) = (number_or(&spec["replicas"], 1), workload.kind == "StatefulSet");
-    let unavailable = &spec["strategy"]["rollingUpdate"]["maxUnavailable"];
+    let unavailable =
+        &spec.get("strategy").unwrap_or(&spec["updateStrategy"])["rollingUpdate"]["maxUnavailable"];
+    // A single pod of a DaemonSet or a StatefulSet always stops, so compare with at least two.
+    let all = match workload.kind.as_str() {
+        "Deployment" => replicas.max(1),
+        _ => number_or(&object["status"]["desiredNumberScheduled"], replicas).max(2),
+    };
     if spec["strategy"]["type"] == "Recreate" {
         blast.add_serious_warning(format!(
             "{name} has the strategy Recreate: all pods stop before new ones start"
         ));
-    } else if *unavailable == "100%" || unavailable.as_u64() >= Some(replicas.max(1).into()) {
+    } else if *unavailable == "100%" || unavailable.as_u64() >= Some(all.into()) {
         blast.add_serious_warning(format!("the maxUnavailable of {name} lets all pods stop at once"));
     } else if is_stateful && replicas == 1 {
         blast.add_serious_warning(format!("{name} has only one pod, which stops before the new one starts"));

@@ -106,7 +106,7 @@ impl Cluster {
         })
         .await;
         if asked.is_err() {
-            let what = if health.version.is_some() { "only some answers" } else { "no answer" };
+            let what = if health.version.is_some() { "an incomplete answer" } else { "no answer" };
             health.trouble = Some(format!("{what} within {} s", self.timeout().as_secs()));
         }
         health.latency_ms = Some(self.0.latency_ms.load(std::sync::atomic::Ordering::Relaxed))

@@ -78,7 +78,7 @@ pub fn approval_covers(
     };
     let decide = |plan| decide_again(clusters, policy, request, &who, plan, now);
     let decision = decide(current);
-    // If the impact makes no difference to the decision, `start` judges the request.
+    // If both impacts get the same decision, only the policy has changed. `start` checks that case.
     !has_new_obstacle && (policy.is_enough(&request.decision, &decision) || decision == decide(&request.plan))
 }
 

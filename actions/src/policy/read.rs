@@ -364,7 +364,7 @@ impl RuleReader<'_> {
         for group in self.oidc_groups.iter().filter(|group| strings.contains(&group.as_str())) {
             let message = format!(
                 "people have the group '{group}' from the identity provider only after signing in, not in chats \
-                 or with tokens; to restrict them everywhere, use a group that only this file gives them"
+                 or with tokens; if this condition restricts them, use a group that only this file gives them"
             );
             self.warnings.borrow_mut().push(self.source.at(condition, message));
         }

@@ -2,7 +2,7 @@
 
 use super::change::FieldChange;
 use super::plan::Planner;
-use crate::catalogue::{PlanError, warn_of_rollout};
+use crate::catalogue::{PlanError, starts_rollout, warn_of_rollout};
 use crate::cluster::ClusterError;
 use crate::json::{has_condition, items};
 use crate::objects::{WORKLOADS, controller, is_live, pods_of, text};
@@ -17,40 +17,38 @@ impl Planner<'_> {
     pub async fn count_changed(
         &mut self,
         object: &ObjectRef,
-        seen: &Value,
+        before: &Value,
+        after: &Value,
         changes: &[FieldChange],
     ) -> Result<(), PlanError> {
-        for warning in changes.iter().filter_map(|change| interruption(&object.kind, seen, change)) {
+        for warning in changes.iter().filter_map(|change| interruption(&object.kind, after, change)) {
             if !self.blast.notes.iter().any(|note| note == warning) {
                 self.blast.notes.push(warning.into());
             }
         }
         if object.kind == "Pod" {
-            return self.count_all(object, seen).await;
+            return self.count_all(object, after).await;
         }
         if !WORKLOADS.contains(&object.kind.as_str()) {
             return Ok(());
         }
         for change in changes {
-            match (change.prior().0.as_str(), change.numbers()) {
-                ("spec.replicas", Some((from, to))) => {
-                    let named = ObjectRef { uid: None, ..object.clone() };
-                    self.impact.replicas.entry(named).or_insert((from, to)).1 = to;
-                }
-                (field, _) if field.starts_with("spec.template") => {
-                    let (spec, blast) = (&seen["spec"], &mut self.blast);
-                    if spec["paused"] != true && spec["updateStrategy"]["type"] != "OnDelete" {
-                        warn_of_rollout(object, seen, blast);
-                    }
-                    return self.count_all(object, seen).await;
-                }
-                _ => {}
+            if let ("spec.replicas", Some((from, to))) = (change.prior().0.as_str(), change.numbers()) {
+                let named = ObjectRef { uid: None, ..object.clone() };
+                self.impact.replicas.entry(named).or_insert((from, to)).1 = to;
             }
         }
-        Ok(())
+        if !starts_rollout(before, after) {
+            return Ok(());
+        }
+        let spec = &after["spec"];
+        if spec["paused"] != true && spec["updateStrategy"]["type"] != "OnDelete" && spec["replicas"] != 0 {
+            warn_of_rollout(object, after, &mut self.blast);
+        }
+        self.count_all(object, after).await
     }
 
-    /// Warns if the new selector of a Service matches no ready pod. Refuses to add a first selector,
+    /// Warns if the new selector of a Service matches no ready pod. Refuses a first selector,
     /// because Kubernetes then replaces the Service's manual endpoints, and no undo restores them.
     pub async fn check_selector(
         &mut self,
@@ -58,13 +56,16 @@ impl Planner<'_> {
         old: &Value,
         new: &Value,
     ) -> Result<(), PlanError> {
-        let Some(labels) = new.as_object().filter(|_| new != old && !has_placeholder(new)) else {
+        let Some(labels) = new.as_object().filter(|labels| new != old && !labels.is_empty()) else {
             return Ok(());
         };
         let (name, namespace) = (&service.name, service.namespace.as_deref());
         if old.as_object().is_none_or(Map::is_empty) {
             let why = format!("Service {name} has no selector; adding one would delete its manual endpoints");
             return Err(PlanError::Invalid(why));
+        }
+        if has_placeholder(new) {
+            return Ok(());
         }
         let pods = self.scope.context.cluster.list_readable("pods", "v1", "Pod", namespace, MAX_PODS).await?;
         let serves = |pod: &Value| {

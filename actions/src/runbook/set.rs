@@ -26,20 +26,19 @@ impl Planner<'_> {
             changes: Vec::new(),
         });
         let can_dry_run = self.can_dry_run && expected.changes.is_empty() && !expected.is_new;
-        // Check for lost data or pods only in StatefulSets and Nodes. Skip volumes, because a
-        // runbook that changes their reclaim policy intends to delete them.
-        let before = matches!(object.kind.as_str(), "StatefulSet" | "Node").then(|| expected.value.clone());
-        let old_selector = expected.value["spec"]["selector"].clone();
+        let before = expected.value.clone();
         let changes = expected.apply(assignments)?;
         let (is_new, after) = (expected.is_new, expected.value.clone());
         let steps = change::steps(&object, &changes).map_err(PlanError::Invalid)?;
         if !is_new {
-            self.count_changed(&object, &after, &changes).await?;
+            self.count_changed(&object, &before, &after, &changes).await?;
             if object.kind == "Service" && object.api_version == "v1" {
-                self.check_selector(&object, &old_selector, &after["spec"]["selector"]).await?;
+                self.check_selector(&object, &before["spec"]["selector"], &after["spec"]["selector"]).await?;
             }
-            if let Some(before) = &before {
-                loss::warn(&object, before, &after, &mut self.blast);
+            // Check for lost data or pods only in StatefulSets and Nodes. Skip volumes, because a
+            // runbook that changes their reclaim policy intends to delete them.
+            if matches!(object.kind.as_str(), "StatefulSet" | "Node") {
+                loss::warn(&object, &before, &after, &mut self.blast);
             }
         }
         if can_dry_run {

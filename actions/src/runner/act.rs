@@ -115,12 +115,12 @@ impl Attempt<'_> {
                 false => Err(self.cancelled_between(&by).await),
             };
         }
-        if !matches!(result, StepResult::Expired(_)) && may_fail(&plan.flow, &self.records, index) {
+        if !matches!(result, StepResult::NotSent(_)) && may_fail(&plan.flow, &self.records, index) {
             return Ok(None);
         }
         let (StepResult::Failed(why)
         | StepResult::Unknown(why)
-        | StepResult::Expired(why)
+        | StepResult::NotSent(why)
         | StepResult::Conflict(why)
         | StepResult::Denied(why)) = &result
         else {
@@ -160,7 +160,7 @@ impl Attempt<'_> {
                 let key = effect::step_key(self.request(), Phase::Act, index);
                 return RunOutcome::Unknown(messages::unknown(plan, Phase::Act, records, index, &key, why));
             }
-            StepResult::Expired(_) => messages::REQUEST_AGAIN,
+            StepResult::NotSent(_) => messages::REQUEST_AGAIN,
             _ => messages::CORRECT_AND_REQUEST_AGAIN,
         };
         RunOutcome::Failed(messages::step_failed(plan, records, index, why, advice))
@@ -196,7 +196,7 @@ impl Attempt<'_> {
                 }
                 if let Some(why) = self.why_too_late_for(step) {
                     self.end_untried(index, StepState::Failed, &why).await?;
-                    return Ok(StepResult::Expired(why));
+                    return Ok(StepResult::NotSent(why));
                 }
                 if let Some(why) = why_unusable(step, seen.as_ref()) {
                     return self.give_up(index, why).await;
@@ -213,9 +213,9 @@ impl Attempt<'_> {
             if step.object().is_none() {
                 self.store_external_intent(Phase::Act, index).await?;
                 if step.is_change()
-                    && let Some(why) = self.why_not_sent(Phase::Act).await?
+                    && let Some(why) = self.why_must_not_send(Phase::Act).await?
                 {
-                    let result = StepResult::Expired(why);
+                    let result = StepResult::NotSent(why);
                     self.store_result(Phase::Act, index, &result, StepOutcome::default()).await?;
                     return Ok(result);
                 }
@@ -271,7 +271,7 @@ fn recorded_result(record: Option<&StepRecord>) -> StepResult {
     let outcome = record.and_then(StepOutcome::of).unwrap_or_default();
     match record.map(|record| record.state) {
         _ if outcome.is_denied => StepResult::Denied(why),
-        _ if outcome.is_expired => StepResult::Expired(why),
+        _ if outcome.is_not_sent => StepResult::NotSent(why),
         Some(StepState::Unknown) => StepResult::Unknown(why),
         _ => StepResult::Failed(why),
     }

@@ -187,8 +187,9 @@ pub(super) enum StepResult {
     Done,
     /// The change has not happened and will not happen.
     Failed(String),
-    /// The change did not happen, because the run was cancelled, frozen or expired first (G2).
-    Expired(String),
+    /// The change did not happen, because the run was cancelled, frozen, expired or planned again
+    /// (G2, G3).
+    NotSent(String),
     /// The change did not happen, because somebody else changed the object first.
     Conflict(String),
     /// Petrel cannot determine whether the change happened.
@@ -205,7 +206,7 @@ impl StepResult {
         match self {
             StepResult::Done => None,
             StepResult::Failed(why)
-            | StepResult::Expired(why)
+            | StepResult::NotSent(why)
             | StepResult::Conflict(why)
             | StepResult::Unknown(why)
             | StepResult::Denied(why) => Some(why),

@@ -150,7 +150,7 @@ async fn evict(
     pods.retain(|pod| first_pods.contains(&uid(pod)) || !tolerates_cordon(pod));
     let (left, mut refused, mut trouble) = (pods.len() as u32, 0, None);
     pods.retain(|pod| may_evict && pod["metadata"]["deletionTimestamp"].is_null());
-    // Such pods can arrive after the plan, until their node is cordoned.
+    // Pods with `emptyDir` data or without a controller can arrive between plan and cordon.
     let lost = lost_in_drain(&pods);
     if !step.force && !lost.is_empty() {
         let lost = lost.join("; ");

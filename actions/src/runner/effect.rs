@@ -157,9 +157,9 @@ pub(super) struct StepOutcome {
     /// The answer of a service, without secrets, if a later step needs it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub answer: Option<Value>,
-    /// True if the step failed because the request could no longer start (G2).
-    #[serde(skip_serializing_if = "Not::not")]
-    pub is_expired: bool,
+    /// True if the step failed without a change, because Petrel was no longer allowed to send it.
+    #[serde(rename = "isExpired", skip_serializing_if = "Not::not")]
+    pub is_not_sent: bool,
     /// True if people denied an approval.
     #[serde(skip_serializing_if = "Not::not")]
     pub is_denied: bool,

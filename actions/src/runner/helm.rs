@@ -78,7 +78,7 @@ struct HelmFacts {
     is_partly_uninstalled: bool,
     /// Why the step must not begin any more.
     too_late: Option<String>,
-    /// True if `helm` may have installed the chart's CustomResourceDefinitions, which it does first.
+    /// True if `helm` may already have installed the chart's CustomResourceDefinitions.
     has_definitions: bool,
 }
 
@@ -281,7 +281,7 @@ impl Attempt<'_> {
         // An uninstall that has begun continues in a freeze, like every run after its first change.
         let too_late = match is_partly_uninstalled {
             true => (is_act && self.is_grace_period_over(now)).then(|| messages::EXPIRED.into()),
-            false => self.why_not_sent(step.phase).await?,
+            false => self.why_must_not_send(step.phase).await?,
         };
         let has_started = exit.is_some() || self.is_left_over(step.phase, step.index);
         let definitions = step.chart["definitions"].as_str().unwrap_or_default();
@@ -370,7 +370,7 @@ fn result_if_not_applied(facts: HelmFacts) -> Option<StepResult> {
         }
         return Some(match facts.has_definitions {
             true => StepResult::Unknown(why + DEFINITIONS_NOTE),
-            false => StepResult::Expired(why),
+            false => StepResult::NotSent(why),
         });
     };
     if facts.is_partly_uninstalled {
@@ -483,7 +483,7 @@ mod tests {
         assert_eq!(result(HelmFacts::default()), None);
         assert_eq!(result(failed()), Some(StepResult::Failed("no".into())));
         let expired = result(HelmFacts { too_late: Some("late".into()), ..HelmFacts::default() });
-        assert_eq!(expired, Some(StepResult::Expired("late".into())));
+        assert_eq!(expired, Some(StepResult::NotSent("late".into())));
         let late = HelmFacts { too_late: Some("late".into()), has_definitions: true, ..HelmFacts::default() };
         assert!(matches!(result(late), Some(StepResult::Unknown(_))));
         let with_definitions = result(HelmFacts { has_definitions: true, ..failed() });

@@ -86,7 +86,7 @@ fn has_unfinished_drain(steps: &[Step], phase: Phase, records: &[StepRecord]) ->
     records.iter().any(|record| {
         record.phase == phase
             && matches!(record.state, StepState::Intended | StepState::Failed)
-            && !StepOutcome::of(record).is_some_and(|outcome| outcome.is_expired)
+            && !StepOutcome::of(record).is_some_and(|outcome| outcome.is_not_sent)
             && matches!(steps.get(record.index as usize), Some(Step::Drain { .. }))
     })
 }

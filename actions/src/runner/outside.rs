@@ -145,11 +145,11 @@ impl<'a> Attempt<'a> {
         loop {
             let body = self.with_live_values(body).await;
             if step.is_change()
-                && let Some(why) = self.why_not_sent(phase).await?
+                && let Some(why) = self.why_must_not_send(phase).await?
             {
                 let result = match may_have_happened {
                     true => StepResult::Unknown(format!("the call was not repeated, because {why}")),
-                    false => StepResult::Expired(why),
+                    false => StepResult::NotSent(why),
                 };
                 return Ok((result, None));
             }

@@ -120,7 +120,7 @@ impl Attempt<'_> {
         self.why_too_late(now).map_or(Ok(()), |why| Err(fail_unstarted(&why, messages::REQUEST_AGAIN)))
     }
 
-    /// Returns true if the run has stored the step's intent. Its change then had a conflict.
+    /// Returns true if the step's intent is stored. Here, that means an attempt had a conflict.
     fn has_begun(&self, index: u32) -> bool {
         self.record(Phase::Act, index).is_some_and(|record| record.state == StepState::Intended)
     }
@@ -130,7 +130,7 @@ impl Attempt<'_> {
         if !self.has_begun(index) {
             return Ok(());
         }
-        self.store_result(Phase::Act, index, &StepResult::Expired(why.into()), StepOutcome::default()).await
+        self.store_result(Phase::Act, index, &StepResult::NotSent(why.into()), StepOutcome::default()).await
     }
 
     /// Removes the progress line from the request's card.

@@ -43,8 +43,8 @@ impl Attempt<'_> {
         let (state, outcome) = match result {
             StepResult::Done => (StepState::Done, done),
             StepResult::Failed(why) => (StepState::Failed, StepOutcome::because(why)),
-            StepResult::Expired(why) => {
-                (StepState::Failed, StepOutcome { is_expired: true, ..StepOutcome::because(why) })
+            StepResult::NotSent(why) => {
+                (StepState::Failed, StepOutcome { is_not_sent: true, ..StepOutcome::because(why) })
             }
             StepResult::Denied(why) => {
                 (StepState::Failed, StepOutcome { is_denied: true, ..StepOutcome::because(why) })
@@ -104,10 +104,10 @@ impl Attempt<'_> {
             // A failed step without a stored intent has changed nothing, because it failed in the
             // checks before the first change (G2, G3).
             let has_intent = record.intent.as_object().is_some_and(|intent| !intent.is_empty());
-            // An expired step has changed nothing either: Petrel has read its object back.
-            let is_expired = StepOutcome::of(record).is_some_and(|outcome| outcome.is_expired);
+            // A change that Petrel was no longer allowed to send has not happened either.
+            let is_not_sent = StepOutcome::of(record).is_some_and(|outcome| outcome.is_not_sent);
             record.phase == Phase::Act
-                && !is_expired
+                && !is_not_sent
                 && Some(record.index) != except
                 && record.state != StepState::Skipped
                 && (record.state != StepState::Failed || has_intent)

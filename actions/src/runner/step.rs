@@ -22,6 +22,9 @@ pub(super) const EXEC_LIMITS: ExecLimits = ExecLimits { takes: Duration::from_se
 /// The label of the signature in [`StepOutcome::unscaled_signature`].
 pub(super) const UNSCALED: &str = "spec without replicas";
 
+/// How long a change that got no answer can still arrive. The API server has the same time limit.
+const CAN_ARRIVE_FOR: Duration = Duration::from_secs(60);
+
 const NO_OBJECT: &str = "this step changes no object";
 
 /// The state of a step between its calls of the cluster.
@@ -186,7 +189,7 @@ impl Attempt<'_> {
         if context.call == StepCall::ReadBack {
             return self.read_back(context, step, began).await;
         }
-        let obstacle = self.why_not_sent(context.phase).await?;
+        let obstacle = self.why_must_not_send(context.phase).await?;
         self.lease.ensure_active()?;
         Ok(match obstacle {
             None => self.send_change(context, step, began).await,
@@ -194,7 +197,7 @@ impl Attempt<'_> {
                 context.call = StepCall::ReadBack;
                 AfterCall::Continue
             }
-            Some(why) => AfterCall::End(EndedStep { result: StepResult::Expired(why), seen: None }),
+            Some(why) => AfterCall::End(EndedStep { result: StepResult::NotSent(why), seen: None }),
         })
     }
 
@@ -205,7 +208,7 @@ impl Attempt<'_> {
         step: &Step,
         began: Instant,
     ) -> Result<AfterCall> {
-        let has_settled = context.unanswered_at.is_none_or(|at| self.has_settled(at));
+        let has_settled = context.unanswered_at.is_none_or(|at| Timestamp::now() >= at + CAN_ARRIVE_FOR);
         let seen = match self.cluster.get(context.object).await {
             Ok(seen) => Some(seen),
             Err(ClusterError::NotFound { .. }) => None,
@@ -222,7 +225,7 @@ impl Attempt<'_> {
             }
             ChangeEvidence::Ours => StepResult::Done,
             ChangeEvidence::Overtaken => context.overtaken_result(seen.as_ref()),
-            ChangeEvidence::NotYet => match self.why_not_sent(context.phase).await? {
+            ChangeEvidence::NotYet => match self.why_must_not_send(context.phase).await? {
                 Some(why) if has_settled => too_late_result(step, why),
                 Some(why) => return Ok(AfterCall::Wait(why)),
                 None => {
@@ -389,7 +392,7 @@ fn too_late_result(step: &Step, why: String) -> StepResult {
     match step {
         // A pod does not show whether a command has run in it.
         Step::Exec { .. } => StepResult::Unknown(format!("the command was not repeated, because {why}")),
-        _ => StepResult::Expired(why),
+        _ => StepResult::NotSent(why),
     }
 }
 

@@ -20,7 +20,7 @@ impl Attempt<'_> {
         let give_up = began + self.cluster_timeout();
         let (mut backoff, mut is_open, mut has_reported_delay) = (backoff(), false, false);
         loop {
-            if let Some(why) = self.why_not_sent(phase).await? {
+            if let Some(why) = self.why_must_not_send(phase).await? {
                 // An earlier attempt may have paused the GitOps tool. Return `Unknown`, so that the
                 // undo resumes the tool.
                 return Ok(StepResult::Unknown(why));

@@ -353,8 +353,8 @@ fn not_undone_in_pods(cause: &str, obstacle: &str) -> RunOutcome {
     RunOutcome::FailedWith(RunFailure::UndoFailed, report.to_string())
 }
 
-/// Returns the conditions that verify an undo: each restored workload completes its rollout and does
-/// not crash. A workload that already crashed before the change never meets them.
+/// Returns the conditions that verify an undo: each restored workload completes its rollout and
+/// does not crash. A workload that already crashed before the change never meets them.
 fn rollout_conditions(plan: &Plan, undone: &[Step]) -> Vec<Condition> {
     let verified = plan.verify.conditions.iter().filter_map(|condition| match condition {
         Condition::RolloutComplete { object } => Some(object),

@@ -36,7 +36,7 @@ impl From<StepResult> for UndoStepResult {
     fn from(result: StepResult) -> UndoStepResult {
         match result {
             StepResult::Unknown(why) => UndoStepResult::Unknown(why),
-            StepResult::Failed(why) | StepResult::Expired(why) => UndoStepResult::Failed(why),
+            StepResult::Failed(why) | StepResult::NotSent(why) => UndoStepResult::Failed(why),
             result => result.failure_reason().map_or(UndoStepResult::Done, UndoStepResult::Refused),
         }
     }

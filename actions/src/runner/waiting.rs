@@ -24,8 +24,7 @@ const ALL_EVERY: Duration = Duration::from_secs(60);
 const ASK_AGAIN: SignedDuration = SignedDuration::from_hours(1);
 /// How often a started run checks again whether a cap has room.
 const LOOK_AGAIN: SignedDuration = SignedDuration::from_secs(10);
-/// How long a worker still completes a first change that a crashed worker began, after the approval
-/// has expired or after the change was sent. Meanwhile, the earlier call can still arrive.
+/// How long after the approval has expired a worker still completes a first change that has begun.
 const RESUME_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(60);
 
 const CANCELLED: &str = "somebody has cancelled the run";
@@ -64,7 +63,7 @@ impl Attempt<'_> {
     /// Returns why a change must not be sent now (G2). Call this before each attempt to send it.
     /// A cancellation stops every change of the plan. An expiry, a freeze and a stricter policy
     /// stop a change only until one has succeeded.
-    pub async fn why_not_sent(&self, phase: Phase) -> Result<Option<String>> {
+    pub async fn why_must_not_send(&self, phase: Phase) -> Result<Option<String>> {
         if phase != Phase::Act {
             return Ok(None);
         }
@@ -75,15 +74,8 @@ impl Attempt<'_> {
         Ok(cancelled.or_else(|| self.why_too_late(Timestamp::now())))
     }
 
-    /// Returns true if a change that got no answer can no longer arrive, or if Petrel no longer
-    /// waits for it because it is an expired first change.
-    pub fn has_settled(&self, sent_at: Timestamp) -> bool {
-        let now = Timestamp::now();
-        now >= sent_at + RESUME_GRACE_PERIOD || !self.has_changed() && self.is_grace_period_over(now)
-    }
-
-    /// Returns the result of an interrupted step whose goal is reached, but perhaps by somebody
-    /// else. That must not let an expired or frozen run continue with further changes (G2).
+    /// Returns the result of an interrupted step whose effect is visible, but may be somebody
+    /// else's. That must not let an expired or frozen run continue with further changes (G2).
     pub fn result_without_proof(&self, index: u32) -> StepResult {
         let has_more = self.plan().steps.iter().skip(index as usize + 1).any(Step::is_change);
         match self.why_too_late(Timestamp::now()).filter(|_| has_more && !self.has_changed()) {

@@ -184,6 +184,27 @@ async fn another_service_account_and_weaker_pod_security_are_a_high_risk() {
 }
 
 #[tokio::test]
+async fn a_file_that_releases_a_held_rollout_counts_its_pods() {
+    let env = Environment::new("runner_apply_released").await;
+    let partition = |first: u32| json!({"rollingUpdate": {"partition": first}});
+    for (name, kind, field, held, released) in [
+        ("a", "Deployment", "paused", json!(true), json!(false)),
+        ("b", "StatefulSet", "updateStrategy", partition(3), partition(0)),
+        ("c", "StatefulSet", "updateStrategy", json!({"type": "OnDelete"}), json!({"type": "RollingUpdate"})),
+    ] {
+        let mut workload = deployment(name, 3, "shop/app:1");
+        workload["kind"] = kind.into();
+        for value in [&released, &held] {
+            workload["spec"][field] = value.clone();
+            env.practice.apply(workload.clone());
+            env.practice.settled().await;
+        }
+        workload["spec"][field] = released;
+        assert_eq!(planned(&env, &[workload]).await.blast.pods, 3, "{name}");
+    }
+}
+
+#[tokio::test]
 async fn removing_all_replicas_is_a_high_risk() {
     let env = Environment::new("runner_apply_zero").await;
     env.deployment("checkout", 1).await;

@@ -27,7 +27,7 @@ async fn claimed_with(env: &Environment, ago: SignedDuration, tweak: impl FnOnce
 
 /// Records the first step as intended, as if the worker had crashed just before making the change.
 async fn intend(env: &Environment, claim: &Claim) {
-    intend_at(env, claim, 0, Timestamp::now()).await;
+    intend_at(env, claim, 0, Timestamp::now() - SignedDuration::from_mins(2)).await;
 }
 
 async fn intend_at(env: &Environment, claim: &Claim, index: u32, at: Timestamp) {
@@ -119,7 +119,7 @@ async fn a_cleanup_changes_nothing_after_the_first_change_has_expired() {
         };
         let claim = claimed_with(&env, SignedDuration::from_mins(2), with_cleanup).await;
         complete_first_step(&env, &claim).await;
-        intend_at(&env, &claim, 1, Timestamp::now()).await;
+        intend_at(&env, &claim, 1, Timestamp::now() - SignedDuration::from_mins(2)).await;
         let _runner = env.runner("w2").await;
         let (_, note) = env.end(claim.request.id).await;
         assert!(note.contains("its approval expired"), "{note}");
@@ -172,11 +172,13 @@ async fn an_expired_run_does_not_continue_because_its_first_drain_finds_no_pods(
 async fn an_interrupted_change_is_not_repeated_after_a_cancellation() {
     let env = Environment::new("runner_cancelled_step").await;
     let claim = claimed(&env, SignedDuration::from_mins(-10)).await;
-    intend_at(&env, &claim, 0, Timestamp::now() - SignedDuration::from_secs(57)).await;
+    let sent_at = Timestamp::now() - SignedDuration::from_secs(57);
+    intend_at(&env, &claim, 0, sent_at).await;
     env.cancel(claim.request.id).await;
     let _runner = env.runner("w2").await;
     let note = env.ends(claim.request.id, RequestState::Cancelled).await;
     assert!(note.contains("nothing was done") && !note.contains("by hand"), "{note}");
+    assert!(Timestamp::now() >= sent_at + SignedDuration::from_mins(1), "the worker did not wait");
     assert_eq!(env.effects(), []);
 }
 
@@ -221,7 +223,7 @@ async fn an_interrupted_first_change_is_not_repeated_in_a_freeze_or_under_a_stri
     ] {
         let env = Environment::new(name).await;
         let claim = claimed(&env, SignedDuration::from_mins(-10)).await;
-        intend_at(&env, &claim, 0, Timestamp::now() - SignedDuration::from_mins(2)).await;
+        intend(&env, &claim).await;
         let env = env.with_rules(rules);
         let _runner = env.runner("w2").await;
         let note = env.ends(claim.request.id, RequestState::Failed).await;

@@ -64,7 +64,8 @@ async fn a_cancellation_or_a_freeze_while_petrel_plans_again_stops_the_change() 
             view.request.state.is_final() || view.run.is_some_and(|run| run.waits_for.is_some())
         })
         .await;
-        assert_eq!(env.effects(), []);
+        let expected = if is_freeze { RequestState::Approved } else { RequestState::Cancelled };
+        assert_eq!((env.view(id).await.request.state, env.effects()), (expected, Vec::new()));
     }
 }
 

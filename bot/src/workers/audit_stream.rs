@@ -119,7 +119,8 @@ async fn read_next(
         if !report_if_lost(ledger, &app.metrics, &after).await? {
             return Ok((after, entries));
         }
-        // A failover also takes back the stored position, unless Petrel has stored it afterwards.
+        // A failover also resets the stored position. If Petrel stored it after the failover, the
+        // start of the loss is unknown, so send the whole log again.
         let stored = ledger.audit_position(address).await?;
         after = head_at(if stored < after.seq { stored } else { 0 }).await?;
     }

@@ -197,31 +197,30 @@ pub async fn overdue_s(ledger: &Ledger, audit: &Audit, metrics: &Metrics) -> Res
 }
 
 async fn write_regularly(ledger: &Ledger, audit: &Audit, metrics: &Metrics, stop: &CancellationToken) {
-    // The position of this replica's last checkpoint, and the last checkpoint of any replica.
-    let (mut last, mut signed) = (0, last_signed(&audit.checkpoint_dir));
+    let (mut own_position, mut newest) = (0, last_signed(&audit.checkpoint_dir));
     let mut ticker = Ticker::new(audit.every, stop);
     while ticker.next().await {
         let written = async {
             // Do not report a loss again that this replica has reported since the checkpoint.
-            if let Some(Checkpoint { seq, hash, at, .. }) = signed.clone()
+            if let Some(Checkpoint { seq, hash, at, .. }) = newest.clone()
                 && (metrics.audit.lost_at.get() > at.as_second()
                     || report_if_lost(ledger, metrics, &Head { seq, hash }).await?)
             {
-                (last, signed) = (0, None);
+                (own_position, newest) = (0, None);
                 ledger.seal().await?;
             }
-            write(ledger, audit, last, Timestamp::now()).await
+            write(ledger, audit, own_position, Timestamp::now()).await
         };
         let written = written.await;
         ticker.wait(match written {
             Ok(Some((checkpoint, file))) => {
                 tracing::info!(seq = checkpoint.seq, file = %file.display(), "wrote a checkpoint of the audit log");
-                (last, signed) = (checkpoint.seq, Some(checkpoint));
-                metrics.audit.checkpoint_position.set(last);
+                (own_position, newest) = (checkpoint.seq, Some(checkpoint));
+                metrics.audit.checkpoint_position.set(own_position);
                 audit.every
             }
             // A new database has no sealed entry yet, so retry soon.
-            Ok(None) if last == 0 => audit.every.min(NOTHING_YET),
+            Ok(None) if own_position == 0 => audit.every.min(NOTHING_YET),
             Ok(None) => audit.every,
             Err(error) => {
                 metrics.audit.checkpoint_failures.inc();

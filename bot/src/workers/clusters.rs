@@ -16,8 +16,8 @@ const LOOK_EVERY: Duration = Duration::from_secs(5);
 const ASK_EVERY: Duration = Duration::from_secs(30);
 /// An inventory of this age shows that the watches of its cluster fail or stall.
 const STALE_AFTER: SignedDuration = SignedDuration::from_mins(2);
-/// How long a silent cluster can still count as unwatchable. Otherwise a cluster with many short
-/// outages would move between two metrics, and neither alert would fire.
+/// A cluster with a stale inventory counts as unwatchable for this long after its last answer.
+/// Otherwise many short outages would move it between two metrics, and neither alert would fire.
 const SHORT_OUTAGE: Duration = Duration::from_secs(300);
 
 /// Updates the registry of clusters from the files. Keeps the clusters if a file has errors.

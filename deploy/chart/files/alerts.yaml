@@ -166,7 +166,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The compliance service gives no valid answers
-          description: "Petrel refuses all changes, including automatic fixes. In the clusters of `optional_in`, it skips the check instead. Petrel's log says why the calls fail."
+          description: "At least one call failed in the last 15 minutes. Petrel refuses each change whose call fails, including automatic fixes. In the clusters of `optional_in`, it skips the check instead. Petrel's log says why the calls fail."
 
       # After 5 minutes, Petrel stops using the last known people on call. `last_over_time` covers
       # the gap after a restart, in which a replica has no value for this gauge.

@@ -87,6 +87,13 @@ fn destroys(kind: &str, before: &Value, after: &Value) -> Option<Loss> {
             };
             items(&after["spec"]["taints"]).filter(evicts).any(is_new).then_some(Loss::Other(EVICTS))
         }
+        "Service" => {
+            let selects = |service: &Value| {
+                service["spec"]["selector"].as_object().is_some_and(|labels| !labels.is_empty())
+            };
+            (!selects(before) && selects(after) && before["spec"]["type"] != "ExternalName")
+                .then_some(Loss::Other("loses its manual endpoints, because it gets a selector"))
+        }
         "PersistentVolume" => {
             let deletes = |volume: &Value| volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete";
             (before["status"]["phase"] == "Released" && !deletes(before) && deletes(after))
@@ -164,6 +171,14 @@ mod tests {
             assert_eq!(record_autoscaler_loss(&set(3, 0, when), &mut blast).is_none(), may_be_temporary);
             assert_eq!(check_temporary(&blast).is_ok(), may_be_temporary);
         }
+    }
+
+    #[test]
+    fn a_person_must_approve_the_first_selector_of_a_service() {
+        let service = |app: &str| json!({"spec": {"selector": {"app": app}}});
+        assert!(blast("Service", &json!({"spec": {}}), &service("a")).approval_reason.is_some());
+        assert_eq!(blast("Service", &service("a"), &service("b")), BlastRadius::default());
+        assert_eq!(blast("Service", &Value::Null, &service("b")), BlastRadius::default());
     }
 
     #[test]
