@@ -7,7 +7,9 @@ use super::worker::Runner;
 use crate::cluster::{Cluster, ClusterError};
 use crate::{catalogue, identity};
 use jiff::SignedDuration;
-use ledger::{Actor, Claim, Plan, Request, RunOutcome, Step, StepRecord, UndoCause, UndoWhen, action_name};
+use ledger::{
+    Actor, Claim, ObjectRef, Plan, Request, RunOutcome, Step, StepRecord, UndoCause, UndoWhen, action_name,
+};
 use serde_json::Value;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Mutex, PoisonError};
@@ -134,6 +136,10 @@ impl<'a> Attempt<'a> {
     /// `read_with_retries` in `helm.rs`, which explains the differences.
     pub async fn read(&self, step: &Step) -> Result<ObjectState> {
         let Some(object) = step.object() else { return Ok(ObjectState::Missing) };
+        self.read_object(object).await
+    }
+
+    pub async fn read_object(&self, object: &ObjectRef) -> Result<ObjectState> {
         let began = Instant::now();
         let mut backoff = backoff();
         let mut has_waited = false;
@@ -190,7 +196,8 @@ pub(super) enum StepResult {
     /// The change did not happen, because the run was cancelled, frozen, expired or planned again
     /// (G2, G3).
     NotSent(String),
-    /// The change did not happen, because somebody else changed the object first.
+    /// The change did not happen, because somebody else changed the object first, or because the
+    /// cluster kept refusing it. The caller checks again, and can then retry.
     Conflict(String),
     /// Petrel cannot determine whether the change happened.
     Unknown(String),

@@ -4,6 +4,7 @@
 use super::effect::{is_terminating, step_key};
 use super::helm_guard::CallGuard;
 use super::messages::{self, plain};
+use super::step::CAN_ARRIVE_FOR;
 use crate::catalogue::helm_undo_differs;
 use crate::cluster::{Cluster, ClusterError};
 use crate::helm::names::{DEPLOYED, HOOK_ANNOTATION, UNINSTALLING};
@@ -16,6 +17,7 @@ use http::{Method, StatusCode};
 use jiff::Timestamp;
 use ledger::{ObjectRef, Phase, RunFailure, RunOutcome, Step, StepState};
 use serde_json::Value;
+use std::time::Duration;
 use tokio::time::Instant;
 
 const DEFINITIONS_NOTE: &str = ". The CustomResourceDefinitions of the chart may remain";
@@ -103,6 +105,16 @@ impl Attempt<'_> {
             };
             let history = self.step_in_history(&step, newest.as_ref());
             let facts = self.helm_facts(&step, newest.as_ref(), exit.as_ref()).await?;
+            // A call of a crashed worker's `helm` can still arrive, and create a revision.
+            let begun_at = self.record(step.phase, step.index).map(|record| record.intended_at);
+            if history == StepInHistory::NotApplied
+                && facts.too_late.is_some()
+                && self.is_left_over(step.phase, step.index)
+                && begun_at.is_some_and(|at| Timestamp::now() < at + CAN_ARRIVE_FOR)
+            {
+                self.lease.pause(Duration::from_secs(1)).await?;
+                continue;
+            }
             if let Some(result) = result_from_history(&step.release.name, history, facts) {
                 return Ok(result);
             }

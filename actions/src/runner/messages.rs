@@ -109,6 +109,9 @@ pub(super) fn chosen(what: &str, given: &GivenChoice) -> String {
 
 /// Returns how to restore the previous state by hand.
 pub(super) fn manual_undo_advice(plan: &Plan, records: &[StepRecord]) -> String {
+    if let Some(command) = own_undo_command(plan, records) {
+        return format!("To undo this, type `{} -c {}`.", plain(&command), plan.target.cluster);
+    }
     let remove = how_to_remove(plan, records);
     let Some(prior) = prior_state(plan, records) else {
         let advice = match may_keep_objects(plan) {
@@ -122,6 +125,21 @@ pub(super) fn manual_undo_advice(plan: &Plan, records: &[StepRecord]) -> String 
     }
     let remove = remove.map(|remove| format!("{remove} ")).unwrap_or_default();
     format!("{remove}To undo this by hand, restore the previous state: {prior}")
+}
+
+/// Returns the command of Petrel that takes back a Helm change or the cordons of a drain.
+fn own_undo_command(plan: &Plan, records: &[StepRecord]) -> Option<String> {
+    if let Some(Step::Helm { release, command, .. }) = plan.undo.first() {
+        let (name, namespace) = (&release.name, release.namespace.as_deref()?);
+        // The command is `rollback REVISION`, or `uninstall` after an installation.
+        return Some(match command.get(1) {
+            Some(revision) => format!("helm-rollback {name} --to {revision} -n {namespace}"),
+            None => format!("helm-uninstall {name} -n {namespace}"),
+        });
+    }
+    let nodes: Vec<&str> = not_restored(plan, records).map(|node| node.name.as_str()).collect();
+    (plan.action == ledger::action_name::DRAIN && (1..=MAX_LISTED_CHANGES).contains(&nodes.len()))
+        .then(|| format!("uncordon node/{}", nodes.join(",")))
 }
 
 /// Returns true if the undo may keep new objects on purpose, to protect data and running pods.

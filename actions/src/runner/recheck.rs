@@ -18,8 +18,8 @@ use tokio::time::Instant;
 
 /// How long an answer of the compliance service is valid.
 const COMPLIANCE_LASTS: SignedDuration = SignedDuration::from_mins(5);
-/// How long Petrel trusts the impact in a plan that needed no approval, if its object is unchanged.
-const IMPACT_LASTS: SignedDuration = SignedDuration::from_secs(30);
+/// How long Petrel trusts the impact in a plan if the object of its first change stays the same.
+pub(super) const IMPACT_LASTS: SignedDuration = SignedDuration::from_secs(30);
 
 /// The result of the check before the first change.
 enum Recheck {
@@ -120,7 +120,7 @@ impl Attempt<'_> {
         self.why_too_late(now).map_or(Ok(()), |why| Err(fail_unstarted(&why, messages::REQUEST_AGAIN)))
     }
 
-    /// Returns true if the step's intent is stored. Here, that means an attempt had a conflict.
+    /// Returns true if the step's intent is stored. Here, that means an attempt was refused.
     fn has_begun(&self, index: u32) -> bool {
         self.record(Phase::Act, index).is_some_and(|record| record.state == StepState::Intended)
     }

@@ -25,12 +25,13 @@ impl Attempt<'_> {
     /// no pod does. Waits for a rollout until it has replaced none of these pods for `patience`.
     pub async fn pods_with_change(&self, restored: &[Step], patience: Duration) -> Result<Option<String>> {
         for undo in restored {
-            if let Step::Patch { object, .. } = undo
-                && WORKLOADS.contains(&object.kind.as_str())
-                && writes_template(undo)
-                && let Some(why) = self.wait_for_replacement(undo, object, patience).await?
-            {
-                return Ok(Some(why));
+            if !writes_template(undo) && !matches!(undo, Step::Helm { .. }) {
+                continue;
+            }
+            for object in undo.changes().into_iter().filter(|one| WORKLOADS.contains(&one.kind.as_str())) {
+                if let Some(why) = self.wait_for_replacement(undo, object, patience).await? {
+                    return Ok(Some(why));
+                }
             }
         }
         self.readers_with_undone_value(restored).await
@@ -58,8 +59,8 @@ impl Attempt<'_> {
             match pods.map(|pods| pods.iter().filter(|pod| has_started_between(pod, began, ended)).count()) {
                 Ok(0) => {}
                 Ok(count) => problems.push(format!(
-                    "pods of {name} started before the undo, and keep the new value until somebody restarts \
-                     them (pods left: {count})"
+                    "pods of {name} started during the change, and may keep the new value until somebody \
+                     restarts them (pods left: {count})"
                 )),
                 Err(why) => problems.push(format!("pods of {name} may still have the new value ({why})")),
             }
@@ -73,11 +74,12 @@ impl Attempt<'_> {
         object: &ObjectRef,
         patience: Duration,
     ) -> Result<Option<String>> {
-        let (name, rollout) = (object_name(undo), Condition::RolloutComplete { object: object.clone() });
+        let name = format!("{} {}", object.kind, object.name);
+        let rollout = Condition::RolloutComplete { object: object.clone() };
         let cannot_tell = |why: &str| format!("pods of {name} may still run the change ({why})");
         let (mut backoff, mut fewest, mut progressed) = (backoff(), usize::MAX, Instant::now());
         loop {
-            let workload = match self.read(undo).await? {
+            let workload = match self.read_object(object).await? {
                 ObjectState::Object(workload) => workload,
                 ObjectState::Missing => return Ok(None),
                 ObjectState::Unreadable(why) => return Ok(Some(cannot_tell(&why))),
@@ -125,6 +127,10 @@ impl Attempt<'_> {
     fn has_change(&self, undo: &Step, object: &ObjectRef, workload: &Value, template: &Value) -> bool {
         if *template == canonical(&workload["spec"]["template"]) {
             return false;
+        }
+        // Helm can change any part of the template, so every other template counts.
+        if matches!(undo, Step::Helm { .. }) {
+            return true;
         }
         let mut seen = workload.clone();
         seen["spec"]["template"] = template.clone();

@@ -4,6 +4,7 @@
 use super::attempt::{Attempt, StepResult, backoff};
 use super::effect::{self, ChangeEvidence, Intent, StepOutcome};
 use super::lease::{Backoff, Result};
+use super::recheck::IMPACT_LASTS;
 use super::written::WrittenValues;
 use crate::cluster::{Cluster, ClusterError, ExecLimits, WriteMode};
 use crate::live;
@@ -23,7 +24,7 @@ pub(super) const EXEC_LIMITS: ExecLimits = ExecLimits { takes: Duration::from_se
 pub(super) const UNSCALED: &str = "spec without replicas";
 
 /// How long a change that got no answer can still arrive. The API server has the same time limit.
-const CAN_ARRIVE_FOR: Duration = Duration::from_secs(60);
+pub(super) const CAN_ARRIVE_FOR: Duration = Duration::from_secs(60);
 
 const NO_OBJECT: &str = "this step changes no object";
 
@@ -169,6 +170,15 @@ impl Attempt<'_> {
             if Instant::now() >= give_up_at {
                 let why = format!("{error} (Petrel tried for {} s)", began.elapsed().as_secs());
                 return Ok(context.give_up(why));
+            }
+            // Let the caller check the plan again if the cluster keeps refusing the first change (G3).
+            let is_first_change =
+                context.phase == Phase::Act && !self.has_tried_a_change(Some(context.index));
+            if is_first_change
+                && !context.may_have_happened()
+                && began.elapsed() >= IMPACT_LASTS.unsigned_abs()
+            {
+                return Ok(EndedStep { result: StepResult::Conflict(error.to_string()), seen: None });
             }
             tracing::debug!(%error, step = context.index, "the step is not complete yet; retrying");
             let is_conflict = matches!(error, ClusterError::Conflict { .. });

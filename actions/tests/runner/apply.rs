@@ -372,7 +372,7 @@ async fn the_undo_of_a_value_names_readers_whose_pods_started_with_it() {
     next_second().await;
     assert!(env.practice.delete("apps/v1", "Deployment", Some(NAMESPACE), "a"));
     let note = env.ends(id, RequestState::Unknown).await;
-    assert!(note.contains("pods of Deployment b started before the undo"), "{note}");
+    assert!(note.contains("pods of Deployment b started during the change"), "{note}");
 }
 
 #[tokio::test]

@@ -51,7 +51,7 @@ async fn a_cancelled_drain_evicts_no_more_pods() {
     eventually("the first eviction", || async { evicted() > 0 }).await;
     env.cancel(id).await;
     let note = env.ends(id, RequestState::Cancelled).await;
-    assert!(note.contains("was not completed"), "{note}");
+    assert!(note.contains("was not completed") && note.contains("`uncordon node/node-1 -c prod`"), "{note}");
     assert!(evicted() < 60, "all pods were evicted");
 }
 

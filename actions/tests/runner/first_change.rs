@@ -1,6 +1,6 @@
 //! Tests what can happen between an approval and the first change (G2, G3).
 
-use super::environment::{Environment, NAMESPACE, broken_webhook, deployment, eventually};
+use super::environment::{Environment, NAMESPACE, WEBHOOK, broken_webhook, deployment, eventually};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{RequestId, RequestState};
 use serde_json::json;
@@ -36,6 +36,18 @@ async fn a_change_that_the_cluster_keeps_refusing_stops_in_a_freeze() {
     env.replace_rules(FREEZE);
     let note = env.ends(id, RequestState::Failed).await;
     assert!(note.contains("a freeze began"), "{note}");
+}
+
+#[tokio::test]
+async fn petrel_plans_again_if_the_cluster_keeps_refusing_the_first_change() {
+    let env = Environment::new("first_refused_long").await;
+    let id = ask_while_refused(&env).await;
+    let _runner = env.runner("w1").await;
+    let progress = eventually("a new check", async || env.view(id).await.run?.progress).await;
+    assert!(progress.starts_with("Nothing has changed yet"), "{progress}");
+    assert!(env.practice.delete(WEBHOOK.0, WEBHOOK.1, None, "gate"));
+    env.ends(id, RequestState::Succeeded).await;
+    assert_eq!(env.step_keys(), [format!("{id}/1/act/0")]);
 }
 
 /// Submits a request that was allowed a minute ago, so the runner plans it again.

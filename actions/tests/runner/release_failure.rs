@@ -46,6 +46,27 @@ async fn the_undo_of_an_upgrade_replaces_the_pod_that_blocks_a_stateful_set() {
 }
 
 #[tokio::test]
+async fn an_upgrade_does_not_count_as_undone_while_a_pod_runs_it() {
+    let Some(helm) = Helm::new("release_on_delete").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let (web, _) = WORKLOAD.split_once("---").expect("two objects");
+    let db =
+        web.replace("Deployment", "StatefulSet").replace("{{ .Release.Name }}", "db").replace("web", "db");
+    let db = db.replace("  selector:", "  updateStrategy: {type: OnDelete}\n  selector:");
+    let unready = r#"{annotations: {practice.petrel.dev/behaviour: "unready with shop/app:2"}, labels:"#;
+    let chart = helm.upload("1.0.0", &format!("{}---{db}", web.replace("{labels:", unready))).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=shop/app:2")).await;
+    helm.env.until(id, &[RequestState::Verifying]).await;
+    assert!(helm.env.practice.delete("v1", "Pod", Some(NAMESPACE), "db-0"));
+    let image = async || Some(helm.env.get("Pod", "db-0")?["spec"]["containers"][0]["image"].clone());
+    eventually("the new pod", async || image().await == Some(json!("shop/app:2"))).await;
+    assert!(helm.env.practice.delete("apps/v1", "Deployment", Some(NAMESPACE), "web"));
+    let note = helm.env.ends(id, RequestState::Unknown).await;
+    assert!(note.contains("StatefulSet db uses OnDelete updates"), "{note}");
+}
+
+#[tokio::test]
 async fn an_undo_that_discards_a_change_by_hand_does_not_count_as_undone() {
     let Some(helm) = Helm::new("release_differs").await else { return };
     let _runner = helm.env.runner("w1").await;
@@ -130,13 +151,14 @@ async fn a_cancelled_change_does_not_start_helm_after_a_crash() {
     let id = helm.env.ask(&format!("helm-install web {chart}")).await;
     let (ledger, now) = (&helm.env.ledger, Timestamp::now());
     let claim = ledger.claim_runs("dead", Duration::ZERO, 1, now).await.unwrap().remove(0);
-    let begun_at = now - Duration::from_mins(2);
+    let begun_at = now - Duration::from_secs(57);
     ledger.intend_step(&claim.fence, Phase::Act, 0, &json!({"key": ""}), begun_at).await.unwrap();
     helm.env.cancel(id).await;
     let _runner = helm.env.runner("w2").await;
     // The dead worker may have installed the chart's definitions, so the run goes through its undo.
     helm.env.ends(id, RequestState::RolledBack).await;
     assert_eq!(helm.env.effects(), []);
+    assert!(Timestamp::now() >= begun_at + Duration::from_mins(1), "a call of helm could still arrive");
 }
 
 #[tokio::test]
