@@ -57,6 +57,7 @@ impl Draft {
         // The change itself can end a pause, or set another strategy.
         let changed = LiveTarget { object: draft.after.clone(), ..subject.clone() };
         changed.add_rollout_notes(&mut blast);
+        super::pod_impact::add_scaled_pods(&subject.reference, &subject.object, &draft.after, &mut blast);
         if draft.after["spec"]["template"] != *subject.template() {
             quota::warn_of_surge(&subject.cluster, &draft.after, &mut blast).await;
             quota::warn_of_new_size(&subject.cluster, &subject.object, &draft.after, &mut blast).await;

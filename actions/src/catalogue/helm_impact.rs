@@ -175,7 +175,9 @@ async fn add_workload_impact(
     verify: &mut Verify,
 ) -> Result<()> {
     if change.deletes() {
-        let pods = change.before["spec"]["replicas"].as_u64().unwrap_or(1) as u32;
+        let (spec, status) = (&change.before["spec"], &change.before["status"]);
+        let pods =
+            spec["replicas"].as_u64().or(status["currentNumberScheduled"].as_u64()).unwrap_or(1) as u32;
         add_pods(blast, PodChange::Replaced, pods, pods);
         return Ok(());
     }

@@ -35,6 +35,7 @@ mod manifest;
 mod object_change;
 mod parameter;
 mod pause;
+mod pod_impact;
 mod prelude;
 mod previous_release;
 mod quota;
@@ -66,6 +67,7 @@ pub(crate) use external::shorten_approval_timeout;
 pub(crate) use helm_undo::helm_undo_differs;
 pub(crate) use object_change::label;
 pub use parameter::{Kind, Parameter, ParameterPosition};
+pub(crate) use pod_impact::{displacement, starts_rollout, warn_of_rollout};
 pub use previous_release::is_release_newer;
 pub(crate) use support::chosen::{count_fact, select_objects};
 pub use support::loaded::{load_runbooks, runbook_generation};
@@ -73,7 +75,6 @@ pub(crate) use support::loss;
 pub use support::proposed::proposal_plot;
 pub use support::watch::{AppliedProposal, DueStep};
 pub(crate) use temporary::temporarily;
-pub(crate) use workload::{starts_rollout, warn_of_rollout};
 
 /// Returns the actions that are written in Rust.
 pub fn built_in() -> &'static [&'static dyn Action] {

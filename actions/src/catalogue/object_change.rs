@@ -1,6 +1,7 @@
 //! Describes the change of one object to approvers: its label, its warnings and its rollout.
 //! `apply`, the Helm actions and other actions share this module.
 
+use super::pod_impact::{add_scaled_pods, displacement, starts_rollout};
 use super::prelude::*;
 use crate::json::items;
 use crate::objects::{hides_command, node_access, service_accounts, text};
@@ -190,6 +191,12 @@ pub(super) async fn add_rollout_impact(
     if scales_to_zero(before, after) && !blast.notes.iter().any(|note| note == NO_REPLICA) {
         blast.notes.push(NO_REPLICA.into());
     }
+    let current = before["spec"]["replicas"].as_u64().unwrap_or(0) as u32;
+    let mut own = BlastRadius { total_pods: current, ..BlastRadius::default() };
+    if matches!(reference.kind.as_str(), "ReplicaSet" | "ReplicationController") {
+        add_scaled_pods(reference, before, after, &mut own);
+        add_pods(blast, own.change, own.pods, own.total_pods);
+    }
     let is_same = !change.creates() && before["spec"] == after["spec"];
     if is_same || !WORKLOADS.contains(&reference.kind.as_str()) {
         return Ok(());
@@ -201,39 +208,36 @@ pub(super) async fn add_rollout_impact(
         target: context.target.clone(),
     };
     verify.conditions.extend(subject.rollout_conditions(Vec::new()));
-    let mut pods = subject.replicas();
-    let replaces_pods = !change.creates() && super::workload::starts_rollout(before, after);
     if change.creates() {
         // A manifest of Helm can lack its namespace.
         let placed = json!({"metadata": {"namespace": reference.namespace}, "spec": after["spec"]});
         super::quota::warn_of_limit_ranges(context.cluster, &placed, blast).await;
     }
+    let replaces_pods = !change.creates()
+        && (starts_rollout(before, after) || displacement(reference, before, after).is_some());
     if replaces_pods {
-        let mut own = subject.blast().await?;
+        own = subject.blast().await?;
         subject.add_rollout_notes(&mut own);
         super::quota::warn_of_surge(context.cluster, after, &mut own).await;
         super::quota::warn_of_new_size(context.cluster, before, after, &mut own).await;
-        pods = own.total_pods;
-        add_pods(blast, PodChange::Replaced, own.pods, own.total_pods);
-        add_missing(&mut blast.budgets, own.budgets);
-        add_missing(&mut blast.notes, own.notes);
-        add_missing(&mut blast.serious_warnings, own.serious_warnings);
     }
+    add_scaled_pods(reference, before, after, &mut own);
+    if replaces_pods || own.pods > 0 {
+        add_pods(blast, own.change, own.pods, own.total_pods);
+    }
+    add_missing(&mut blast.budgets, own.budgets);
+    add_missing(&mut blast.notes, own.notes);
+    add_missing(&mut blast.serious_warnings, own.serious_warnings);
     let wanted = subject.replicas();
-    let current = before["spec"]["replicas"].as_u64().map_or(wanted, |count| count as u32);
-    if current != wanted {
+    if before["spec"]["replicas"].is_u64() && current != wanted {
         // `apply` has a namespace as its target, and the Helm actions have a release.
         let namespace = context.target.namespace.as_ref().unwrap_or(&context.target.name);
         let name = label(reference, Some(namespace));
         blast.notes.push(format!("the replicas of {name} change from {current} to {wanted}"));
         let warnings = subject.autoscaler_warnings(wanted).await?;
         add_missing(&mut blast.notes, warnings);
-        // A rollout has already counted all pods of the workload.
-        if !replaces_pods {
-            let kind = if wanted > current { PodChange::Added } else { PodChange::Removed };
-            add_pods(blast, kind, wanted.abs_diff(current), current);
-        }
     }
+    let pods = if replaces_pods { own.total_pods } else { wanted };
     verify.within_s = verify.within_s.max(subject.rollout_within_s(pods));
     Ok(())
 }

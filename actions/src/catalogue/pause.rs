@@ -92,7 +92,7 @@ async fn plan_resume(context: PlanContext<'_>) -> Result<Plan> {
                 pods(blast.pods)
             ),
         );
-        super::workload::warn_of_rollout(&subject.reference, &subject.object, &mut blast);
+        super::pod_impact::warn_of_rollout(&subject.reference, &subject.object, &mut blast);
         super::quota::warn_of_surge(&subject.cluster, &subject.object, &mut blast).await;
     }
     let draft = Draft {

@@ -1,6 +1,7 @@
 //! The object that an action changes, with its pods, disruption budgets and autoscalers.
 
 use super::action::{PlanContext, PlanError};
+use super::pod_impact::warn_of_rollout;
 use crate::cluster::{
     CONTROLLER_REVISIONS, Cluster, ClusterError, DISRUPTION_BUDGETS, LIMIT_RANGES, NODES, PODS, PartialList,
     QUOTAS, REPLICA_SETS, RbacResource,
@@ -230,45 +231,6 @@ impl LiveTarget {
     }
 }
 
-/// Returns true if a change of a workload can replace pods. Besides a new template, it can release
-/// a rollout that a pause, a partition or `OnDelete` updates have held back.
-pub(crate) fn starts_rollout(before: &Value, after: &Value) -> bool {
-    let (before, after) = (&before["spec"], &after["spec"]);
-    let ends = |is_held: fn(&Value) -> bool| is_held(before) && !is_held(after);
-    let partition = |spec: &Value| number_or(&spec["updateStrategy"]["rollingUpdate"]["partition"], 0);
-    before["template"] != after["template"]
-        || ends(|spec| spec["paused"] == true)
-        || ends(|spec| spec["updateStrategy"]["type"] == "OnDelete")
-        || partition(after) < partition(before)
-}
-
-/// Warns of the outage and the lost data when a rollout replaces the pods of a workload.
-pub(crate) fn warn_of_rollout(workload: &ObjectRef, object: &Value, blast: &mut BlastRadius) {
-    let (spec, name) = (&object["spec"], format!("{} {}", workload.kind, workload.name));
-    let (replicas, is_stateful) = (number_or(&spec["replicas"], 1), workload.kind == "StatefulSet");
-    let unavailable =
-        &spec.get("strategy").unwrap_or(&spec["updateStrategy"])["rollingUpdate"]["maxUnavailable"];
-    // A single pod of a DaemonSet or a StatefulSet always stops, so compare with at least two.
-    let all = match workload.kind.as_str() {
-        "Deployment" => replicas.max(1),
-        _ => number_or(&object["status"]["desiredNumberScheduled"], replicas).max(2),
-    };
-    if spec["strategy"]["type"] == "Recreate" {
-        blast.add_serious_warning(format!(
-            "{name} has the strategy Recreate: all pods stop before new ones start"
-        ));
-    } else if *unavailable == "100%" || unavailable.as_u64() >= Some(all.into()) {
-        blast.add_serious_warning(format!("the maxUnavailable of {name} lets all pods stop at once"));
-    } else if is_stateful && replicas == 1 {
-        blast.add_serious_warning(format!("{name} has only one pod, which stops before the new one starts"));
-    }
-    // Warn about lost data in short-lived volumes only for StatefulSets. Most Deployments keep
-    // only scratch files there.
-    for kind in short_lived_volumes(&spec["template"]).iter().filter(|_| is_stateful) {
-        blast.add_serious_warning(format!("the data in the {kind} volumes of {name} is lost"));
-    }
-}
-
 /// Deployments have a progress deadline. For other workloads, the limit is a minute per pod, plus
 /// the time that one slow pod needs beyond that minute. The result includes a minute for the
 /// controller to report the failure.
@@ -298,7 +260,7 @@ fn stop_and_start_s(pod: &Value) -> u32 {
 
 /// Reads a number from a spec. Caps it at [`LONGEST_VERIFY_S`], so that multiplying two such
 /// numbers cannot overflow.
-fn number_or(value: &Value, default: u32) -> u32 {
+pub(super) fn number_or(value: &Value, default: u32) -> u32 {
     value.as_u64().map_or(default, |value| value.min(u64::from(LONGEST_VERIFY_S)) as u32)
 }
 

@@ -46,8 +46,7 @@ impl Clusters {
 }
 
 impl Cluster {
-    /// Returns true if the API server accepts the token and can read its storage. Cheaper than
-    /// `health`.
+    /// Returns true if the API server accepts the token and can read its storage.
     pub async fn answers(&self) -> bool {
         // The API server returns its version even if etcd hangs, so also read an object.
         let node = ObjectRef::new("v1", "Node", None, "petrel-probe");

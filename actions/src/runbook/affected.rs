@@ -2,7 +2,7 @@
 
 use super::change::FieldChange;
 use super::plan::Planner;
-use crate::catalogue::{PlanError, starts_rollout, warn_of_rollout};
+use crate::catalogue::{PlanError, displacement, starts_rollout, warn_of_rollout};
 use crate::cluster::ClusterError;
 use crate::json::{has_condition, items};
 use crate::objects::{WORKLOADS, controller, is_live, pods_of, text};
@@ -37,6 +37,14 @@ impl Planner<'_> {
                 let named = ObjectRef { uid: None, ..object.clone() };
                 self.impact.replicas.entry(named).or_insert((from, to)).1 = to;
             }
+        }
+        if let Some(warning) = displacement(object, before, after) {
+            self.blast.add_serious_warning(warning);
+            self.count_all(object, after).await?;
+        }
+        // The number of replicas is known only when the step runs, so any pod can be removed.
+        if has_placeholder(&after["spec"]["replicas"]) {
+            self.count_all(object, after).await?;
         }
         if !starts_rollout(before, after) {
             return Ok(());

@@ -215,16 +215,15 @@ impl Attempt<'_> {
                 if step.is_change()
                     && let Some(why) = self.why_must_not_send(Phase::Act).await?
                 {
-                    let result = StepResult::NotSent(why);
-                    self.store_result(Phase::Act, index, &result, StepOutcome::default()).await?;
-                    return Ok(result);
+                    return self.end_unsent(index, why).await;
                 }
                 return Box::pin(self.resume(index, step)).await;
             }
             match self.start_step(Phase::Act, index, step, seen.as_ref()).await? {
-                StepResult::Conflict(_) if is_first_change || Instant::now() < retry_until => {
+                StepResult::Conflict(_) if Instant::now() < retry_until => {
                     self.lease.pause(backoff.next()).await?;
                 }
+                StepResult::Conflict(why) if is_first_change => return self.end_unsent(index, why).await,
                 StepResult::Conflict(why) => return self.give_up(index, why).await,
                 result => return Ok(result),
             }
@@ -256,6 +255,13 @@ impl Attempt<'_> {
             }
         }
         self.execute_step(index, step).await
+    }
+
+    /// Stores that a step with a stored intent has changed nothing.
+    pub async fn end_unsent(&mut self, index: u32, why: String) -> Result<StepResult> {
+        let result = StepResult::NotSent(why);
+        self.store_result(Phase::Act, index, &result, StepOutcome::default()).await?;
+        Ok(result)
     }
 
     /// Stores that a step failed before its change was sent.

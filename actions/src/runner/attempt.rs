@@ -193,8 +193,8 @@ pub(super) enum StepResult {
     Done,
     /// The change has not happened and will not happen.
     Failed(String),
-    /// The change did not happen, because the run was cancelled, frozen, expired or planned again
-    /// (G2, G3).
+    /// The change did not happen, and Petrel no longer sends it, for example because the run was
+    /// cancelled, frozen, expired or planned again (G2, G3).
     NotSent(String),
     /// The change did not happen, because somebody else changed the object first, or because the
     /// cluster kept refusing it. The caller checks again, and can then retry.

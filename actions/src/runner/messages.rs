@@ -131,11 +131,9 @@ pub(super) fn manual_undo_advice(plan: &Plan, records: &[StepRecord]) -> String 
 fn own_undo_command(plan: &Plan, records: &[StepRecord]) -> Option<String> {
     if let Some(Step::Helm { release, command, .. }) = plan.undo.first() {
         let (name, namespace) = (&release.name, release.namespace.as_deref()?);
-        // The command is `rollback REVISION`, or `uninstall` after an installation.
-        return Some(match command.get(1) {
-            Some(revision) => format!("helm-rollback {name} --to {revision} -n {namespace}"),
-            None => format!("helm-uninstall {name} -n {namespace}"),
-        });
+        // The command is `rollback REVISION`. After an installation, do not suggest
+        // `helm-uninstall`, because it would also delete objects that existed before.
+        return Some(format!("helm-rollback {name} --to {} -n {namespace}", command.get(1)?));
     }
     let nodes: Vec<&str> = not_restored(plan, records).map(|node| node.name.as_str()).collect();
     (plan.action == ledger::action_name::DRAIN && (1..=MAX_LISTED_CHANGES).contains(&nodes.len()))

@@ -3,8 +3,7 @@
 
 use crate::catalogue::{PlanContext, PlanError};
 use crate::policy::{Facts, RequestFacts, refused_by};
-use crate::runner::attempt::{Attempt, StepResult, backoff, is_transient};
-use crate::runner::effect::StepOutcome;
+use crate::runner::attempt::{Attempt, backoff, is_transient};
 use crate::runner::lease::{Exit, Result};
 use crate::runner::{effect, messages};
 use crate::{catalogue, gate, gitops, helm, identity};
@@ -130,7 +129,7 @@ impl Attempt<'_> {
         if !self.has_begun(index) {
             return Ok(());
         }
-        self.store_result(Phase::Act, index, &StepResult::NotSent(why.into()), StepOutcome::default()).await
+        self.end_unsent(index, why.into()).await.map(drop)
     }
 
     /// Removes the progress line from the request's card.

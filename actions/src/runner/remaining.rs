@@ -113,12 +113,25 @@ impl Attempt<'_> {
         workload: &Value,
     ) -> Result<usize, ClusterError> {
         let mut changed = revisions(&self.cluster, workload).await?;
-        changed.retain(|revision| self.has_change(undo, object, workload, &revision.template));
+        let began = self.records.iter().map(|record| record.intended_at.as_second()).min();
+        if matches!(undo, Step::Helm { .. }) {
+            // The failed change has the revision before the restored one. That revision is new,
+            // unless the change returned to an earlier template.
+            let is_verified = self.plan().verify.conditions.iter().any(
+                |one| matches!(one, Condition::RolloutComplete { object: other } if other.is_same(object)),
+            );
+            let current = canonical(&workload["spec"]["template"]);
+            changed.retain(|revision| revision.template != current);
+            let newest = changed.into_iter().max_by_key(|revision| revision.number);
+            changed =
+                Vec::from_iter(newest.filter(|one| is_verified || Some(one.created_at.as_second()) >= began));
+        } else {
+            changed.retain(|revision| self.has_change(undo, object, workload, &revision.template));
+        }
         if changed.is_empty() {
             return Ok(0);
         }
         let pods = pods_of(&self.cluster, object, workload).await?;
-        let began = self.records.iter().map(|record| record.intended_at.as_second()).min();
         let with_change = pods.iter().filter(|pod| is_new_pod_of(pod, &changed, began));
         Ok(with_change.filter(|pod| self.is_temporary() || !is_crashing(pod)).count())
     }
@@ -127,10 +140,6 @@ impl Attempt<'_> {
     fn has_change(&self, undo: &Step, object: &ObjectRef, workload: &Value, template: &Value) -> bool {
         if *template == canonical(&workload["spec"]["template"]) {
             return false;
-        }
-        // Helm can change any part of the template, so every other template counts.
-        if matches!(undo, Step::Helm { .. }) {
-            return true;
         }
         let mut seen = workload.clone();
         seen["spec"]["template"] = template.clone();

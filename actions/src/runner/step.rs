@@ -171,13 +171,15 @@ impl Attempt<'_> {
                 let why = format!("{error} (Petrel tried for {} s)", began.elapsed().as_secs());
                 return Ok(context.give_up(why));
             }
-            // Let the caller check the plan again if the cluster keeps refusing the first change (G3).
+            // Let the caller plan again if the cluster keeps refusing the first change (G3).
             let is_first_change =
                 context.phase == Phase::Act && !self.has_tried_a_change(Some(context.index));
             if is_first_change
                 && !context.may_have_happened()
                 && began.elapsed() >= IMPACT_LASTS.unsigned_abs()
             {
+                tracing::warn!(%error, "the cluster keeps refusing the first change; trying again");
+                self.show_progress(&format!("Nothing has changed yet. Trying again: {error}")).await?;
                 return Ok(EndedStep { result: StepResult::Conflict(error.to_string()), seen: None });
             }
             tracing::debug!(%error, step = context.index, "the step is not complete yet; retrying");

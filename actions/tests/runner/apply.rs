@@ -205,6 +205,16 @@ async fn a_file_that_releases_a_held_rollout_counts_its_pods() {
 }
 
 #[tokio::test]
+async fn a_file_counts_the_pods_that_it_adds_or_removes_besides_a_rollout() {
+    let env = Environment::new("runner_apply_scaled").await;
+    env.deployment("checkout", 6).await;
+    let mut paused = deployment("checkout", 1, "shop/app:2");
+    paused["spec"]["paused"] = true.into();
+    assert_eq!(planned(&env, &[paused]).await.blast.words(), "removes 5 of 6 pods (83 %)");
+    assert_eq!(planned(&env, &[deployment("new", 4, "shop/app:1")]).await.blast.words(), "adds 4 pods");
+}
+
+#[tokio::test]
 async fn removing_all_replicas_is_a_high_risk() {
     let env = Environment::new("runner_apply_zero").await;
     env.deployment("checkout", 1).await;

@@ -940,7 +940,7 @@ spec:
                     - target
                     type: object
                   switch-services:
-                    description: Send the requests of Services to other pods, and back if there are none
+                    description: Send the requests of Services to other pods
                     properties:
                       key:
                         description: The label that selects the pods, such as version
