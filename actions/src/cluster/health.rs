@@ -4,7 +4,6 @@ use super::access::{EVENTS, NODES, PODS, Right, Verb, may};
 use super::error::ClusterError;
 use super::registry::{Cluster, Clusters};
 use crate::json::has_condition;
-use ledger::ObjectRef;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -48,13 +47,11 @@ impl Clusters {
 impl Cluster {
     /// Returns true if the API server accepts the token and can read its storage.
     pub async fn answers(&self) -> bool {
-        // The API server returns its version even if etcd hangs, so also read an object.
-        let node = ObjectRef::new("v1", "Node", None, "petrel-probe");
+        // The API server returns its version even if etcd hangs, so also look for a node. Use a
+        // list, because Petrel has that right in every watched cluster.
+        let find_node = || self.list("v1", "Node", None, None, Some("metadata.name=petrel-probe"), 1);
         self.version().await.is_ok()
-            && matches!(
-                self.get(&node).await,
-                Ok(_) | Err(ClusterError::NotFound { .. } | ClusterError::Forbidden { .. })
-            )
+            && matches!(find_node().await, Ok(_) | Err(ClusterError::Forbidden { .. }))
     }
 
     /// Returns the rights that `watch = true` needs and Petrel lacks.

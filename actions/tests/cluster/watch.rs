@@ -77,9 +77,10 @@ async fn a_watched_cluster_without_rights_is_not_healthy() {
 #[tokio::test]
 async fn a_cluster_that_cannot_read_its_storage_does_not_count_as_answering() {
     install_tls();
-    for (code, answers) in [(404, true), (403, true), (500, false)] {
+    for (code, answers) in [(200, true), (403, true), (500, false)] {
         let server = StandIn::start(move |request| match request.contains("/version") {
             true => (200, json!({"gitVersion": "v1.36.1"}).to_string()),
+            false if code == 200 => (200, json!({"metadata": {}, "items": []}).to_string()),
             false => (code, json!({"kind": "Status", "message": "no", "code": code}).to_string()),
         })
         .await;

@@ -84,7 +84,7 @@ impl VerifyAuditArgs {
         // Do not fail, because the entry stays for ever, and the serving role can append it.
         if let Some(loss) = losses.unwrap_or_default().first() {
             println!(
-                "WARNING: entry {} says that the log had lost entries by {}. See \"Lost entries\" in docs/AUDIT.md.",
+                "WARNING: the entry with the id {} says that the log had lost entries by {}. See \"Lost entries\" in docs/AUDIT.md.",
                 loss.id,
                 ledger::format_time(loss.at)
             );

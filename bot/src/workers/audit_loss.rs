@@ -41,10 +41,11 @@ pub(super) async fn report_if_lost(
         return Ok(false);
     }
     let now = Timestamp::now();
-    tracing::error!(seq = known.seq, "the audit log has lost entries; see docs/AUDIT.md#lost-entries");
-    metrics.audit.lost_at.set(now.as_second());
+    // Write the entry first. That fails on a standby, which may only be behind with its replay.
     ledger
         .record(entry_kind::AUDIT_LOST, "petrel", None, &json!({"seq": known.seq, "hash": known.hash}), now)
         .await?;
+    tracing::error!(seq = known.seq, "the audit log has lost entries; see docs/AUDIT.md#lost-entries");
+    metrics.audit.lost_at.set(now.as_second());
     Ok(true)
 }

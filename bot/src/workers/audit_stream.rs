@@ -95,8 +95,16 @@ async fn send_next(
     let sent = tokio::time::timeout(WITHIN, receiver.send(&batch, &app.config.address("/"))).await;
     sent.map_err(|_| format!("the receiver took longer than {} s", WITHIN.as_secs()))??;
     *position = Some(Head { seq: last.seq, hash: last.hash.clone() });
-    app.ledger.store_audit_position(address, last.seq).await.map_err(|error| error.to_string())?;
+    store_position(app, address, last).await.map_err(|error| error.to_string())?;
     Ok(Some(after))
+}
+
+/// Stores the receiver's position, unless a failover has lost the entry since Petrel read it.
+async fn store_position(app: &App, address: &str, last: &SealedEntry) -> Result<(), LedgerError> {
+    if app.ledger.hash_at(last.seq).await?.is_some_and(|hash| hash == last.hash) {
+        app.ledger.store_audit_position(address, last.seq).await?;
+    }
+    Ok(())
 }
 
 /// Returns the receiver's position and the entries after it. Moves the position back if the log
@@ -123,6 +131,7 @@ async fn read_next(
         // start of the loss is unknown, so send the whole log again.
         let stored = ledger.audit_position(address).await?;
         after = head_at(if stored < after.seq { stored } else { 0 }).await?;
+        ledger.store_audit_position(address, after.seq).await?;
     }
 }
 
