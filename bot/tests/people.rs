@@ -245,6 +245,10 @@ async fn tokens_and_machines_cannot_link_and_cannot_be_linked() {
     let stolen = types(&env, "api:stolen", &format!("people link {code}")).await;
     assert!(stolen.contains("Only identities of a chat can be linked"), "{stolen}");
     assert!(types(&env, "api:stolen", "whoami").await.contains("Petrel does not know"));
+    // A code is invalid after somebody has sent it with a token.
+    let line = format!("people link {}", self::code(&env, "console:bob").await);
+    assert!(types(&env, "api:bob", &line).await.contains("cannot link"));
+    types(&env, NEW, &line).await;
     assert_eq!(env.app.ledger.links(&Person("bob".into())).await.unwrap(), []);
 }
 

@@ -43,10 +43,14 @@ pub fn whoami(app: &App, caller: &Caller) -> Reply {
 pub async fn people(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
     Ok(match (command.text("operation"), command.text("code_or_identity")) {
         // Refuse the API and terminals, because their tokens could be stolen.
-        (Some(_), _) if !is_in_chat(&caller.actor) || caller.room.is_none() => Reply::private_error(Card {
-            text: Some("Type this command in Slack, Discord or the console.".into()),
-            ..Card::titled(Tone::Bad, format!("{} cannot link or remove identities", caller.actor))
-        }),
+        (Some(_), code) if !is_in_chat(&caller.actor) || caller.room.is_none() => {
+            // The code can now be in a shell's history or in the log of a pipeline.
+            app.ledger.invalidate_link_codes(code.map(hash).as_slice(), &caller.actor, caller.now).await?;
+            Reply::private_error(Card {
+                text: Some("Type this command in Slack, Discord or the console.".into()),
+                ..Card::titled(Tone::Bad, format!("{} cannot link or remove identities", caller.actor))
+            })
+        }
         (Some("link"), None) => offer(app, caller).await?,
         (Some("link"), Some(code)) => handle_code_from_known_identity(app, caller, code).await?,
         (Some(_), Some(identity)) => unlink(app, caller, identity).await?,
