@@ -4,6 +4,7 @@ use super::helm_predict::{CRD_KIND, HookObject};
 use super::object_change::{
     ObjectChange, POWERFUL, add_pods, add_rollout_impact, label, new_autoscaler_warnings, new_privileges,
 };
+use super::pod_impact::REPLICATORS;
 use super::prelude::*;
 use crate::objects::{Secrets, diff, diff_removed, diff_with_copies};
 use ledger::PodChange;
@@ -95,7 +96,7 @@ pub async fn add_impact(
     let namespace = context.target.namespace.as_deref();
     for change in changes {
         warn_of_object(namespace, change, blast);
-        if WORKLOADS.contains(&change.object.kind.as_str()) {
+        if WORKLOADS.iter().chain(&REPLICATORS).any(|kind| *kind == change.object.kind) {
             add_workload_impact(context, change, blast, verify).await?;
         }
     }

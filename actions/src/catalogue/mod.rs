@@ -67,7 +67,7 @@ pub(crate) use external::shorten_approval_timeout;
 pub(crate) use helm_undo::helm_undo_differs;
 pub(crate) use object_change::label;
 pub use parameter::{Kind, Parameter, ParameterPosition};
-pub(crate) use pod_impact::{displacement, starts_rollout, warn_of_rollout};
+pub(crate) use pod_impact::{REPLICATORS, displacement, starts_rollout, warn_of_rollout};
 pub use previous_release::is_release_newer;
 pub(crate) use support::chosen::{count_fact, select_objects};
 pub use support::loaded::{load_runbooks, runbook_generation};

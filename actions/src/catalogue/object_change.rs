@@ -1,7 +1,7 @@
 //! Describes the change of one object to approvers: its label, its warnings and its rollout.
 //! `apply`, the Helm actions and other actions share this module.
 
-use super::pod_impact::{add_scaled_pods, displacement, starts_rollout};
+use super::pod_impact::{REPLICATORS, add_scaled_pods, displacement, starts_rollout};
 use super::prelude::*;
 use crate::json::items;
 use crate::objects::{hides_command, node_access, service_accounts, text};
@@ -193,7 +193,7 @@ pub(super) async fn add_rollout_impact(
     }
     let current = before["spec"]["replicas"].as_u64().unwrap_or(0) as u32;
     let mut own = BlastRadius { total_pods: current, ..BlastRadius::default() };
-    if matches!(reference.kind.as_str(), "ReplicaSet" | "ReplicationController") {
+    if REPLICATORS.contains(&reference.kind.as_str()) {
         add_scaled_pods(reference, before, after, &mut own);
         add_pods(blast, own.change, own.pods, own.total_pods);
     }
@@ -215,6 +215,9 @@ pub(super) async fn add_rollout_impact(
     }
     let replaces_pods = !change.creates()
         && (starts_rollout(before, after) || displacement(reference, before, after).is_some());
+    if !change.creates() && before["spec"]["template"] != after["spec"]["template"] {
+        blast.with_new_template.push(reference.clone());
+    }
     if replaces_pods {
         own = subject.blast().await?;
         subject.add_rollout_notes(&mut own);

@@ -1,33 +1,42 @@
 //! Finds out how a change of a workload's spec affects its pods. Does no I/O.
 
-use super::workload::{number_or, short_lived_volumes};
+use super::workload::short_lived_volumes;
+use crate::json::items;
 use crate::objects::share_of;
 use ledger::{BlastRadius, ObjectRef, PodChange};
 use serde_json::Value;
 
+/// The kinds that keep a number of pods, but have no rollouts.
+pub(crate) const REPLICATORS: [&str; 2] = ["ReplicaSet", "ReplicationController"];
+
 /// Returns true if a change of a workload can replace pods. Besides a new template, it can release
-/// a rollout that a pause, a partition or `OnDelete` updates have held back.
+/// a rollout that a pause, a partition, `OnDelete` updates or a careful strategy has held back.
 pub(crate) fn starts_rollout(before: &Value, after: &Value) -> bool {
+    let status = |field: &str| count_or(&before["status"][field], 0);
+    let is_unfinished = status("updatedReplicas") < status("replicas")
+        || status("updatedNumberScheduled") < status("currentNumberScheduled");
     let (before, after) = (&before["spec"], &after["spec"]);
+    let pace = ["strategy", "updateStrategy", "minReadySeconds"];
     let ends = |is_held: fn(&Value) -> bool| is_held(before) && !is_held(after);
-    let partition = |spec: &Value| number_or(&spec["updateStrategy"]["rollingUpdate"]["partition"], 0);
+    let partition = |spec: &Value| count_or(&spec["updateStrategy"]["rollingUpdate"]["partition"], 0);
     before["template"] != after["template"]
         || ends(|spec| spec["paused"] == true)
         || ends(|spec| spec["updateStrategy"]["type"] == "OnDelete")
         || partition(after) < partition(before)
+        || is_unfinished && pace.into_iter().any(|field| before[field] != after[field])
 }
 
 /// Warns of the outage and the lost data when a rollout replaces the pods of a workload.
 pub(crate) fn warn_of_rollout(workload: &ObjectRef, object: &Value, blast: &mut BlastRadius) {
     let (spec, name) = (&object["spec"], format!("{} {}", workload.kind, workload.name));
-    let (replicas, is_stateful) = (number_or(&spec["replicas"], 1), workload.kind == "StatefulSet");
+    let (replicas, is_stateful) = (count_or(&spec["replicas"], 1), workload.kind == "StatefulSet");
     let unavailable =
         &spec.get("strategy").unwrap_or(&spec["updateStrategy"])["rollingUpdate"]["maxUnavailable"];
     let stops_all = if workload.kind == "Deployment" {
         *unavailable == "100%" || unavailable.as_u64() >= Some(replicas.max(1).into())
     } else {
         // These kinds round a percentage up. A single pod always stops, so it needs no warning.
-        let all = i64::from(number_or(&object["status"]["desiredNumberScheduled"], replicas));
+        let all = i64::from(count_or(&object["status"]["desiredNumberScheduled"], replicas));
         all > 1 && share_of(unavailable, all) >= Some(all)
     };
     if spec["strategy"]["type"] == "Recreate" {
@@ -49,19 +58,33 @@ pub(crate) fn warn_of_rollout(workload: &ObjectRef, object: &Value, blast: &mut 
 /// Returns a warning if a change can remove pods at once, even in a paused or partitioned rollout.
 pub(crate) fn displacement(workload: &ObjectRef, before: &Value, after: &Value) -> Option<String> {
     let ObjectRef { kind, name, .. } = workload;
-    let first_ordinal = |object: &Value| number_or(&object["spec"]["ordinals"]["start"], 0);
-    let differs =
-        |field| before["spec"]["template"]["spec"][field] != after["spec"]["template"]["spec"][field];
+    // Compare JSON values, because a runbook's formula is an object. A missing start means 0.
+    let first_ordinal = |object: &Value| {
+        Some(object["spec"]["ordinals"]["start"].clone()).filter(|start| !start.is_null() && *start != 0)
+    };
     match kind.as_str() {
         _ if before.is_null() => None,
         "StatefulSet" if first_ordinal(before) != first_ordinal(after) => Some(format!(
             "{kind} {name} gets other ordinals: pods are deleted, and new ones get other volume claims"
         )),
-        "DaemonSet" if ["nodeSelector", "nodeName", "affinity", "tolerations"].into_iter().any(differs) => {
+        "DaemonSet" if fits_fewer_nodes(before, after) => {
             Some(format!("{kind} {name} removes its pods at once from nodes that no longer match"))
         }
         _ => None,
     }
+}
+
+/// Returns true if a workload's pods may no longer fit a node that they fitted before.
+fn fits_fewer_nodes(before: &Value, after: &Value) -> bool {
+    let [old, new] = [before, after].map(|workload| &workload["spec"]["template"]["spec"]);
+    let is_new =
+        |pointer: &str| new.pointer(pointer).is_some_and(|value| old.pointer(pointer) != Some(value));
+    let mut labels = new["nodeSelector"].as_object().into_iter().flatten();
+    labels.any(|(key, value)| old["nodeSelector"][key] != *value)
+        || is_new("/nodeName")
+        || is_new("/affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution")
+        || items(&old["tolerations"])
+            .any(|toleration| !items(&new["tolerations"]).any(|kept| kept == toleration))
 }
 
 /// Adds the pods that a change adds or removes without a rollout. `blast` must describe this
@@ -71,7 +94,7 @@ pub(super) fn add_scaled_pods(workload: &ObjectRef, before: &Value, after: &Valu
         blast.pods = blast.total_pods;
         blast.add_serious_warning(warning);
     }
-    let [current, wanted] = [before, after].map(|object| number_or(&object["spec"]["replicas"], 0));
+    let [current, wanted] = [before, after].map(|object| count_or(&object["spec"]["replicas"], 0));
     let count = wanted.abs_diff(current);
     if count > 0 && blast.pods == 0 {
         blast.change = if wanted > current { PodChange::Added } else { PodChange::Removed };
@@ -83,10 +106,24 @@ pub(super) fn add_scaled_pods(workload: &ObjectRef, before: &Value, after: &Valu
     }
 }
 
+fn count_or(value: &Value, default: u32) -> u32 {
+    value.as_u64().map_or(default, |count| u32::try_from(count).unwrap_or(u32::MAX))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn another_strategy_starts_a_rollout_only_if_the_last_one_is_unfinished() {
+        let workload = |most: &str, updated: u32| {
+            json!({"spec": {"strategy": {"rollingUpdate": {"maxUnavailable": most}}},
+                "status": {"replicas": 6, "updatedReplicas": updated}})
+        };
+        assert!(starts_rollout(&workload("0%", 1), &workload("100%", 1)));
+        assert!(!starts_rollout(&workload("0%", 6), &workload("100%", 6)));
+    }
 
     #[test]
     fn a_daemon_set_rounds_its_unavailable_pods_up() {
@@ -103,13 +140,16 @@ mod tests {
     fn pods_that_come_or_go_count_whatever_the_rollout_replaces() {
         let replicas = |count: u32| json!({"spec": {"replicas": count}});
         let moved = json!({"spec": {"replicas": 6, "ordinals": {"start": 10}}});
+        let tolerant = json!({"spec": {"template": {"spec": {"tolerations": [{}], "affinity": {}}}}});
         let placed = json!({"spec": {"template": {"spec": {"nodeSelector": {"pool": "none"}}}}});
         for (kind, before, after, replaced, expected) in [
             ("Deployment", replicas(6), replicas(1), 0, "removes 5 of 6 pods (83 %)"),
             ("Deployment", replicas(6), replicas(1), 6, "6 of 6 pods (100 %)"),
             ("Deployment", replicas(6), replicas(12), 6, "12 of 6 pods (200 %)"),
+            ("Deployment", replicas(6), replicas(20_000), 0, "adds 19994 pods (6 → 20000)"),
             ("Deployment", replicas(6), replicas(6), 0, "no pods"),
             ("StatefulSet", replicas(6), moved, 0, "6 of 6 pods (100 %)"),
+            ("DaemonSet", json!({"spec": {}}), tolerant, 0, "no pods"),
             ("DaemonSet", json!({"spec": {}}), placed, 0, "6 of 6 pods (100 %)"),
         ] {
             let mut blast = BlastRadius { pods: replaced, total_pods: 6, ..BlastRadius::default() };

@@ -260,7 +260,7 @@ fn stop_and_start_s(pod: &Value) -> u32 {
 
 /// Reads a number from a spec. Caps it at [`LONGEST_VERIFY_S`], so that multiplying two such
 /// numbers cannot overflow.
-pub(super) fn number_or(value: &Value, default: u32) -> u32 {
+fn number_or(value: &Value, default: u32) -> u32 {
     value.as_u64().map_or(default, |value| value.min(u64::from(LONGEST_VERIFY_S)) as u32)
 }
 

@@ -1,8 +1,9 @@
 //! Finds the pods that the steps of a runbook affect.
 
 use super::change::FieldChange;
+use super::impact::ReplicaRange;
 use super::plan::Planner;
-use crate::catalogue::{PlanError, displacement, starts_rollout, warn_of_rollout};
+use crate::catalogue::{PlanError, REPLICATORS, displacement, starts_rollout, warn_of_rollout};
 use crate::cluster::ClusterError;
 use crate::json::{has_condition, items};
 use crate::objects::{WORKLOADS, controller, is_live, pods_of, text};
@@ -29,14 +30,18 @@ impl Planner<'_> {
         if object.kind == "Pod" {
             return self.count_all(object, after).await;
         }
-        if !WORKLOADS.contains(&object.kind.as_str()) {
+        if !WORKLOADS.iter().chain(&REPLICATORS).any(|kind| *kind == object.kind) {
             return Ok(());
         }
-        for change in changes {
-            if let ("spec.replicas", Some((from, to))) = (change.prior().0.as_str(), change.numbers()) {
-                let named = ObjectRef { uid: None, ..object.clone() };
-                self.impact.replicas.entry(named).or_insert((from, to)).1 = to;
-            }
+        // Kubernetes sets missing replicas to 1.
+        let replicas = |workload: &Value| match &workload["spec"]["replicas"] {
+            Value::Null => Some(1),
+            count => count.as_i64(),
+        };
+        if let Some((first, to)) = replicas(before).zip(replicas(after)).filter(|(from, to)| from != to) {
+            let range = self.impact.replicas.entry(ObjectRef { uid: None, ..object.clone() });
+            let range = range.or_insert(ReplicaRange { first, lowest: first, highest: first });
+            (range.lowest, range.highest) = (range.lowest.min(to), range.highest.max(to));
         }
         if let Some(warning) = displacement(object, before, after) {
             self.blast.add_serious_warning(warning);

@@ -95,10 +95,6 @@ impl FieldChange {
         })
     }
 
-    pub fn numbers(&self) -> Option<(i64, i64)> {
-        Some((self.old.as_ref()?.as_i64()?, self.new.as_i64()?))
-    }
-
     pub fn is_same_field(&self, other: &FieldChange) -> bool {
         self.path == other.path
     }

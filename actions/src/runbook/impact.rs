@@ -12,20 +12,27 @@ pub struct Impact {
     pub of: BTreeSet<String>,
     /// The workloads whose pods a catalogue action has already added to the total.
     pub counted: BTreeSet<String>,
-    /// The old and the new number of replicas of each scaled workload.
-    pub replicas: BTreeMap<ObjectRef, (i64, i64)>,
+    pub replicas: BTreeMap<ObjectRef, ReplicaRange>,
     /// For each namespace, the uids of controllers with the uids of their pods.
     pub owned: BTreeMap<Option<String>, Vec<(String, String)>>,
+}
+
+/// The numbers of replicas that a workload has during a run. A runbook can scale down and up again.
+#[derive(Clone, Copy, Debug)]
+pub struct ReplicaRange {
+    pub first: i64,
+    pub lowest: i64,
+    pub highest: i64,
 }
 
 impl Impact {
     pub fn add_to(&self, blast: &mut BlastRadius) {
         let count = |pods: u64| u32::try_from(pods).unwrap_or(u32::MAX);
-        let scaled: u64 = self.replicas.values().map(|(from, to)| to.abs_diff(*from)).sum();
+        let scaled: u64 = self.replicas.values().map(|range| range.highest.abs_diff(range.lowest)).sum();
         if scaled > 0 && self.pods.is_empty() && blast.pods == 0 {
-            let is_less = self.replicas.values().all(|(from, to)| to <= from);
+            let is_less = self.replicas.values().all(|range| range.highest == range.first);
             blast.change = if is_less { PodChange::Removed } else { PodChange::Added };
-            blast.total_pods = count(self.replicas.values().map(|(from, _)| from.unsigned_abs()).sum());
+            blast.total_pods = count(self.replicas.values().map(|range| range.first.unsigned_abs()).sum());
         }
         blast.pods = blast.pods.saturating_add(count(self.pods.len() as u64 + scaled));
         blast.total_pods = blast.total_pods.saturating_add(count(self.of.len() as u64));

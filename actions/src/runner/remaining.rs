@@ -25,10 +25,16 @@ impl Attempt<'_> {
     /// no pod does. Waits for a rollout until it has replaced none of these pods for `patience`.
     pub async fn pods_with_change(&self, restored: &[Step], patience: Duration) -> Result<Option<String>> {
         for undo in restored {
-            if !writes_template(undo) && !matches!(undo, Step::Helm { .. }) {
-                continue;
-            }
-            for object in undo.changes().into_iter().filter(|one| WORKLOADS.contains(&one.kind.as_str())) {
+            let workloads = match undo {
+                Step::Helm { .. } => self.plan().blast.with_new_template.as_slice(),
+                Step::Patch { object, .. }
+                    if WORKLOADS.contains(&object.kind.as_str()) && writes_template(undo) =>
+                {
+                    std::slice::from_ref(object)
+                }
+                _ => continue,
+            };
+            for object in workloads {
                 if let Some(why) = self.wait_for_replacement(undo, object, patience).await? {
                     return Ok(Some(why));
                 }
@@ -113,18 +119,11 @@ impl Attempt<'_> {
         workload: &Value,
     ) -> Result<usize, ClusterError> {
         let mut changed = revisions(&self.cluster, workload).await?;
-        let began = self.records.iter().map(|record| record.intended_at.as_second()).min();
         if matches!(undo, Step::Helm { .. }) {
-            // The failed change has the revision before the restored one. That revision is new,
-            // unless the change returned to an earlier template.
-            let is_verified = self.plan().verify.conditions.iter().any(
-                |one| matches!(one, Condition::RolloutComplete { object: other } if other.is_same(object)),
-            );
+            // The failed change has the newest revision apart from the restored one.
             let current = canonical(&workload["spec"]["template"]);
             changed.retain(|revision| revision.template != current);
-            let newest = changed.into_iter().max_by_key(|revision| revision.number);
-            changed =
-                Vec::from_iter(newest.filter(|one| is_verified || Some(one.created_at.as_second()) >= began));
+            changed = Vec::from_iter(changed.into_iter().max_by_key(|revision| revision.number));
         } else {
             changed.retain(|revision| self.has_change(undo, object, workload, &revision.template));
         }
@@ -132,6 +131,7 @@ impl Attempt<'_> {
             return Ok(0);
         }
         let pods = pods_of(&self.cluster, object, workload).await?;
+        let began = self.records.iter().map(|record| record.intended_at.as_second()).min();
         let with_change = pods.iter().filter(|pod| is_new_pod_of(pod, &changed, began));
         Ok(with_change.filter(|pod| self.is_temporary() || !is_crashing(pod)).count())
     }

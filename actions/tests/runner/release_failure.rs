@@ -56,14 +56,21 @@ async fn an_upgrade_does_not_count_as_undone_while_a_pod_runs_it() {
     let unready = r#"{annotations: {practice.petrel.dev/behaviour: "unready with shop/app:2"}, labels:"#;
     let chart = helm.upload("1.0.0", &format!("{}---{db}", web.replace("{labels:", unready))).await;
     helm.succeeds(&format!("helm-install web {chart}")).await;
-    let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=shop/app:2")).await;
-    helm.env.until(id, &[RequestState::Verifying]).await;
-    assert!(helm.env.practice.delete("v1", "Pod", Some(NAMESPACE), "db-0"));
-    let image = async || Some(helm.env.get("Pod", "db-0")?["spec"]["containers"][0]["image"].clone());
-    eventually("the new pod", async || image().await == Some(json!("shop/app:2"))).await;
-    assert!(helm.env.practice.delete("apps/v1", "Deployment", Some(NAMESPACE), "web"));
-    let note = helm.env.ends(id, RequestState::Unknown).await;
-    assert!(note.contains("StatefulSet db uses OnDelete updates"), "{note}");
+    let replace_pod = async |wanted: &str| {
+        assert!(helm.env.practice.delete("v1", "Pod", Some(NAMESPACE), "db-0"));
+        let image = || Some(helm.env.get("Pod", "db-0")?["spec"]["containers"][0]["image"].clone());
+        eventually("the new pod", async || image() == Some(json!(wanted))).await;
+    };
+    // The second try reuses the revision of the first.
+    for _ in 0..2 {
+        let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=shop/app:2")).await;
+        helm.env.until(id, &[RequestState::Verifying]).await;
+        replace_pod("shop/app:2").await;
+        assert!(helm.env.practice.delete("apps/v1", "Deployment", Some(NAMESPACE), "web"));
+        let note = helm.env.ends(id, RequestState::Unknown).await;
+        assert!(note.contains("StatefulSet db uses OnDelete updates"), "{note}");
+        replace_pod("shop/app:1").await;
+    }
 }
 
 #[tokio::test]

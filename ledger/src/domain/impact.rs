@@ -1,5 +1,6 @@
 //! The risk and the impact of a change.
 
+use crate::ObjectRef;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -65,6 +66,9 @@ pub struct BlastRadius {
     /// Verification does not wait for them. The digest omits them, because readiness changes often.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unready_pods: Vec<String>,
+    /// The existing workloads that `apply` or Helm gives another pod template.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub with_new_template: Vec<ObjectRef>,
     /// The warning in `notes` which says that the change or its undo deletes volume claims.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_loss: Option<String>,
