@@ -65,7 +65,7 @@ pub use definition::{Definition, Targets, quote};
 pub(crate) use drain::lost_in_drain;
 pub(crate) use external::shorten_approval_timeout;
 pub(crate) use helm_undo::helm_undo_differs;
-pub(crate) use object_change::label;
+pub(crate) use object_change::{NO_REPLICA, label};
 pub use parameter::{Kind, Parameter, ParameterPosition};
 pub(crate) use pod_impact::{REPLICATORS, displacement, starts_rollout, warn_of_rollout};
 pub use previous_release::is_release_newer;

@@ -13,7 +13,7 @@ pub(super) const CONCURRENT_CALLS: usize = 10;
 /// for workloads that need longer.
 pub(super) const MIN_VERIFY_S: u32 = 300;
 /// The warning for a change that scales a workload to zero.
-pub(super) const NO_REPLICA: &str = "no replica is left, so requests to the workload fail";
+pub(crate) const NO_REPLICA: &str = "no replica is left, so requests to the workload fail";
 /// Stands in a diff for a value that the cluster chooses when Petrel makes the change.
 const ASSIGNED: &str = "(assigned by Kubernetes)";
 /// Kinds that grant rights or affect the objects of other teams.

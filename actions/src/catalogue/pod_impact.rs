@@ -67,9 +67,9 @@ pub(crate) fn displacement(workload: &ObjectRef, before: &Value, after: &Value) 
         "StatefulSet" if first_ordinal(before) != first_ordinal(after) => Some(format!(
             "{kind} {name} gets other ordinals: pods are deleted, and new ones get other volume claims"
         )),
-        "DaemonSet" if fits_fewer_nodes(before, after) => {
-            Some(format!("{kind} {name} removes its pods at once from nodes that no longer match"))
-        }
+        "DaemonSet" if fits_fewer_nodes(before, after) => Some(format!(
+            "{kind} {name} gets another placement: it removes its pods at once from any node that no longer matches"
+        )),
         _ => None,
     }
 }

@@ -1,5 +1,6 @@
 //! Counts the pods that the steps of a runbook affect, for approvers and for the policy.
 
+use crate::catalogue::NO_REPLICA;
 use ledger::{BlastRadius, ObjectRef, PodChange};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,9 +31,18 @@ impl Impact {
         let count = |pods: u64| u32::try_from(pods).unwrap_or(u32::MAX);
         let scaled: u64 = self.replicas.values().map(|range| range.highest.abs_diff(range.lowest)).sum();
         if scaled > 0 && self.pods.is_empty() && blast.pods == 0 {
-            let is_less = self.replicas.values().all(|range| range.highest == range.first);
-            blast.change = if is_less { PodChange::Removed } else { PodChange::Added };
+            blast.change = if self.replicas.values().all(|range| range.highest == range.first) {
+                PodChange::Removed
+            } else if self.replicas.values().all(|range| range.lowest == range.first) {
+                PodChange::Added
+            } else {
+                PodChange::Replaced
+            };
             blast.total_pods = count(self.replicas.values().map(|range| range.first.unsigned_abs()).sum());
+        }
+        let stops_all = self.replicas.values().any(|range| range.lowest == 0 && range.first > 0);
+        if stops_all && !blast.notes.iter().any(|note| note == NO_REPLICA) {
+            blast.notes.push(NO_REPLICA.into());
         }
         blast.pods = blast.pods.saturating_add(count(self.pods.len() as u64 + scaled));
         blast.total_pods = blast.total_pods.saturating_add(count(self.of.len() as u64));

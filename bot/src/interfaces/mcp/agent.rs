@@ -9,6 +9,7 @@ use crate::{
         answer::{IncomingCommand, answer_command},
         grammar::{AskLine, ParsedCommand, attached, parse},
         line::{ask_from_person, context},
+        people,
         reply::{Caller, CommandResult, Reply, Stop},
     },
     config::AgentLimits,
@@ -122,6 +123,7 @@ impl Agent {
     /// Stores a dry run of a command and returns its plan.
     async fn plan(&self, command: &str) -> CommandResult {
         let (app, now) = (&self.app, Timestamp::now());
+        people::invalidate_all_codes(app, &self.actor, attached(command).line, now).await?;
         // Refuse files. The later request would need the file, but a dry run does not store it.
         if attached(command).file.is_some() {
             return Ok(error_reply("An agent cannot send files. Ask a person to send this one."));
