@@ -74,7 +74,7 @@ pub use support::loaded::{load_runbooks, runbook_generation};
 pub(crate) use support::loss;
 pub use support::proposed::proposal_plot;
 pub use support::watch::{AppliedProposal, DueStep};
-pub(crate) use temporary::temporarily;
+pub(crate) use temporary::{check_overlap, temporarily};
 
 /// Returns the actions that are written in Rust.
 pub fn built_in() -> &'static [&'static dyn Action] {

@@ -8,7 +8,9 @@ use super::scope::{Binding, VariableScope, reference_of};
 use super::secret::MaskedValue;
 use super::value::require_value;
 use super::{Precondition, Runbook, Statement};
-use crate::catalogue::{Definition, Kind, PlanContext, PlanError, Result, count_fact, loss, select_objects};
+use crate::catalogue::{
+    Definition, Kind, PlanContext, PlanError, Result, check_overlap, count_fact, loss, select_objects,
+};
 use crate::cluster::{ClusterError, Verb};
 use crate::objects::text;
 use crate::shorten::truncate_chars;
@@ -59,7 +61,7 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
     }
     blast.facts.extend(assembled.facts);
     let risk = if blast.approval_reason.is_some() { Risk::High } else { runbook.risk };
-    Ok(Plan {
+    let plan = Plan {
         action: runbook.name.clone(),
         parameters: context.parameters.clone(),
         summary: summary(&runbook.about, &target.name, &definition.choices(context.parameters)),
@@ -83,7 +85,11 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
             policy_per_object: false,
         },
         verify: Verify { conditions: Vec::new(), within_s: UNREACHABLE_TIMEOUT_S },
-    })
+    };
+    if runbook.lasts.is_some() {
+        check_overlap(&context, &plan).await?;
+    }
+    Ok(plan)
 }
 
 /// Returns a summary of at most 100 characters.

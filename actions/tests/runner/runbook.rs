@@ -27,6 +27,22 @@ async fn cpu_limits(env: &Environment) -> Vec<Value> {
 }
 
 #[tokio::test]
+async fn a_temporary_runbook_does_not_build_on_another_temporary_change() {
+    let steps = vec![set("it.spec.replicas", value(6))];
+    let runbook = Runbook { lasts: Some(value(3600)), ..runbook("boost", "Deployment", steps) };
+    load_runbooks(vec![runbook.load()]);
+    let env = Environment::new("runbook_overlap").await;
+    env.deployment("checkout", 2).await;
+    env.deployment("cart", 2).await;
+    let _runner = env.runner("w1").await;
+    let id = env.ask("scale deploy/checkout 4 --for 1h").await;
+    super::plans::paused(&env, id).await;
+    let why = env.refused("boost deploy/checkout").await;
+    assert!(why.contains(&format!("request {}", id.short())), "{why}");
+    env.planned("boost deploy/cart", |_| {}).await;
+}
+
+#[tokio::test]
 async fn pods_get_more_cpu_for_a_while_without_a_restart() {
     let more = set("pod.spec.containers.app.resources.limits.cpu", value("2"));
     let steps = vec![each("pod", call("pods", [at("it")]), 2, vec![more])];
