@@ -82,7 +82,7 @@ pub async fn in_effect(context: &PlanContext<'_>) -> Result<Vec<Request>, PlanEr
 pub(crate) async fn check_overlap(context: &PlanContext<'_>, plan: &Plan) -> Result<(), PlanError> {
     if let Some(drill) = running(context).await?.iter().find(|other| other.plan.is_drill()) {
         return Err(PlanError::Occupied(format!(
-            "drill {} is running, and the end of a temporary change would bring its fault back; wait for the drill, or leave out --for",
+            "drill {} is running, and the end of a temporary change could bring its fault back; wait for the drill, or leave out --for",
             drill.id.short()
         )));
     }
@@ -95,8 +95,8 @@ pub(crate) async fn check_overlap(context: &PlanContext<'_>, plan: &Plan) -> Res
     let overlaps = |other: &&Request| {
         let mut theirs = other.plan.steps.iter().map(|step| step.for_display());
         other.id != context.request
-            && other.plan.flow.undo == UndoWhen::Always
-            && theirs.any(|theirs| plan.steps.iter().any(|step| write_the_same(step, theirs)))
+            && (other.plan.flow.undo == UndoWhen::Always || other.plan.is_drill())
+            && theirs.any(|theirs| plan.undo.iter().any(|undo| write_the_same(undo, theirs)))
     };
     let Some(other) = running.iter().find(overlaps) else { return Ok(()) };
     Err(PlanError::Occupied(format!(
