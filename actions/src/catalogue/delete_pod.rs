@@ -1,7 +1,8 @@
 //! `delete-pod` deletes one pod. Its controller creates another one.
 
 use super::delete_pod_impact::PodOwner;
-use super::workload::{budgets, short_lived_volumes};
+use super::pod_impact::short_lived_volumes;
+use super::workload::budgets;
 use super::{prelude::*, quota};
 use crate::cluster::{Cluster, ClusterError, JOBS, QUOTAS, WriteMode};
 use crate::json::{has_condition, items};

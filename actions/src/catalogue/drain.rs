@@ -1,8 +1,9 @@
 //! `drain` moves the pods off nodes, like `kubectl drain`.
 
+use super::pod_impact::short_lived_volumes;
 use super::prelude::*;
 use super::support::chosen::{count_fact, select_objects};
-use super::workload::{budgets, short_lived_volumes};
+use super::workload::budgets;
 use crate::cluster::{NODES, POD_EVICTIONS};
 use crate::json::items;
 use crate::objects::{controller, pods_to_move, text};

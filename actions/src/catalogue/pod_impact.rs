@@ -1,6 +1,5 @@
 //! Finds out how a change of a workload's spec affects its pods. Does no I/O.
 
-use super::workload::short_lived_volumes;
 use crate::json::items;
 use crate::objects::share_of;
 use ledger::{BlastRadius, ObjectRef, PodChange};
@@ -104,6 +103,12 @@ pub(super) fn add_scaled_pods(workload: &ObjectRef, before: &Value, after: &Valu
         // A removed pod is not also replaced.
         blast.pods = blast.pods.min(blast.total_pods.max(count));
     }
+}
+
+/// Returns the kinds of volumes of a pod or a pod template that Kubernetes deletes with the pod.
+pub fn short_lived_volumes(pod: &Value) -> Vec<&'static str> {
+    let has = |kind: &&str| items(&pod["spec"]["volumes"]).any(|volume| volume[*kind].is_object());
+    ["emptyDir", "ephemeral"].into_iter().filter(has).collect()
 }
 
 fn count_or(value: &Value, default: u32) -> u32 {

@@ -327,12 +327,6 @@ impl DisruptionBudgets {
     }
 }
 
-/// Returns the kinds of volumes of a pod or a pod template that Kubernetes deletes with the pod.
-pub fn short_lived_volumes(pod: &Value) -> Vec<&'static str> {
-    let has = |kind: &&str| items(&pod["spec"]["volumes"]).any(|volume| volume[*kind].is_object());
-    ["emptyDir", "ephemeral"].into_iter().filter(has).collect()
-}
-
 /// Returns `1 pod` or `6 pods`.
 pub fn pods(count: u32) -> String {
     if count == 1 { "1 pod".into() } else { format!("{count} pods") }
