@@ -276,12 +276,6 @@ fn fill_container(container: &mut Value) {
             }
         }
     }
-    // If a container has a limit but no request, the request defaults to the limit.
-    if let Some(limits) = at(container, &["resources", "limits"]).as_object().cloned() {
-        for (resource, limit) in limits {
-            one(container, &["resources", "requests", &resource], limit);
-        }
-    }
 }
 
 /// Sets defaults that real servers add to pods, but not to pod templates.
@@ -298,6 +292,15 @@ fn running_pod(pod: &mut Value) {
             {"key": "node.kubernetes.io/not-ready", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 300},
             {"key": "node.kubernetes.io/unreachable", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 300}]),
     );
+    // If a container has a limit but no request, the request defaults to the limit.
+    for list in ["/spec/containers", "/spec/initContainers"] {
+        for container in pod.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
+            let limits = at(container, &["resources", "limits"]).as_object().cloned();
+            for (resource, limit) in limits.unwrap_or_default() {
+                one(container, &["resources", "requests", &resource], limit);
+            }
+        }
+    }
     one(pod, &["status", "phase"], json!("Pending"));
     let class = quality(pod);
     one(pod, &["status", "qosClass"], json!(class));
