@@ -16,11 +16,12 @@ pub fn explain(error: &anyhow::Error) -> String {
     text
 }
 
-/// Prints to standard output. Exits silently if the pipe is closed, as with `| head`.
+/// Prints to standard output. Ignores a closed pipe, as with `| head`, so that the exit code still
+/// shows the command's result.
 pub fn print(text: &str) -> Result<()> {
     let mut out = std::io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
-        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),
+        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
         other => Ok(other?),
     }
 }
