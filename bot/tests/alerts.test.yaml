@@ -305,3 +305,31 @@ tests:
               summary: The compliance service gives no valid answers
               description: "At least one call failed in the last 15 minutes. Petrel refuses each change whose call fails, including automatic fixes. In the clusters of `optional_in`, it skips the check instead. Petrel's log says why the calls fail."
       - {alertname: PetrelComplianceServiceFails, eval_time: 26m}
+
+  - name: a problem that one of two replicas reports from minute 10 to minute 19
+    interval: 1m
+    input_series:
+      - {series: 'petrel_storms{pod="a"}', values: &brief 0x9 1x9 0x20}
+      - {series: 'petrel_storms{pod="b"}', values: 0x40}
+      - {series: 'petrel_given_up_cards{pod="a"}', values: *brief}
+      - {series: 'petrel_blocked_rules{pod="a"}', values: *brief}
+      - {series: 'petrel_forged_rows{pod="a"}', values: *brief}
+      - {series: 'petrel_refused_files{pod="a",file="policy"}', values: *brief}
+      - {series: 'petrel_refused_files{pod="b",file="policy"}', values: 0x40}
+      - {series: 'petrel_panics_total{pod="a"}', values: 0x9 1x30}
+      - {series: 'petrel_unsealed_entry_age_seconds{pod="a"}', values: &late 0x9 301x9 0x20}
+      - {series: 'petrel_audit_stream_delay_seconds{pod="a"}', values: *late}
+    promql_expr_test:
+      - {expr: &firing 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 9m}
+      - expr: *firing
+        eval_time: 16m
+        exp_samples:
+          - {labels: '{alertname="PetrelAlertStorm"}', value: 1}
+          - {labels: '{alertname="PetrelAuditLogNotSealed"}', value: 1}
+          - {labels: '{alertname="PetrelAuditLogNotSent"}', value: 1}
+          - {labels: '{alertname="PetrelCardsGivenUp"}', value: 1}
+          - {labels: '{alertname="PetrelFileRefused"}', value: 1}
+          - {labels: '{alertname="PetrelForgedRows"}', value: 1}
+          - {labels: '{alertname="PetrelHealingBlocked"}', value: 1}
+          - {labels: '{alertname="PetrelPanics"}', value: 1}
+      - {expr: *firing, eval_time: 30m}

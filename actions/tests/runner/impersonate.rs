@@ -2,7 +2,7 @@
 
 use super::environment::{Environment, NAMESPACE, eventually};
 use super::plans;
-use crate::runbook::write::{at, runbook, set, step, value};
+use crate::runbook::write::{at, call, runbook, set, step, value};
 use actions::{
     catalogue::load_runbooks,
     gate::{Explanation, Rejection, SubmitOutcome},
@@ -169,4 +169,20 @@ async fn others_cannot_approve_the_requesters_step_or_start_a_cleanup_without_it
         let outcome = format!("{:?}", plans::answer(&env, id, "bob", choice, Some("now")).await);
         assert!(outcome.contains(why), "{outcome}");
     }
+}
+
+#[tokio::test]
+async fn a_runbook_with_a_command_gets_no_plan_unless_the_requester_may_run_commands() {
+    let env = environment("runner_exec_right").await;
+    env.practice.apply(json!({"apiVersion": RBAC, "kind": "ClusterRole", "metadata": {"name": "read"},
+        "rules": [{"apiGroups": ["*"], "resources": ["pods", "deployments"], "verbs": ["get", "list"]}]}));
+    let pod = call("object", [value("Pod"), value(env.pod("checkout").await)]);
+    load_runbooks(vec![
+        runbook("flush", "Deployment", vec![step("exec", [pod, value(json!(["sync"]))])]).load(),
+    ]);
+    let env = env.with_rules("[[rule]]\nname = 'flush'\naction = 'flush'\ndecide = 'allow'\n");
+    let ask = env.planned("flush deploy/checkout", |_| {}).await.ask;
+    let explained = env.gate().explain(&ask, Timestamp::now()).await.unwrap();
+    let Explanation::NoPlan(why) = explained else { panic!("{explained:?}") };
+    assert!(why.contains("permission to run commands"), "{why}");
 }

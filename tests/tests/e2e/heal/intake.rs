@@ -1,6 +1,6 @@
 //! Tests which messages the webhook for alerts accepts.
 
-use super::{RULES, alertmanager, prepare_environment, wait_for_incident};
+use super::{RULES, alertmanager, prepare_environment, start_environment, wait_for_incident};
 use jiff::Timestamp;
 use serde_json::json;
 use tests::environment::Environment;
@@ -27,6 +27,19 @@ async fn forged_large_and_invalid_alerts_are_refused_and_repeated_ones_ignored()
     assert_only_the_first_copy_is_new(&alertmanager(&env), &message).await;
     wait_for_incident(&env, "an incident with one alert", |incident| incident["going_on"] == 1).await;
     assert_eq!(count_incidents(&env).await, 1);
+}
+
+#[tokio::test]
+async fn strangers_cannot_fill_the_log_with_refused_webhooks() {
+    let env = start_environment(1).await;
+    let sender = alertmanager(&env);
+    for number in 0..100 {
+        assert_refused(&sender, &format!("/hook/alertmanager/guess-{number}"), "wrong", "{}", 401).await;
+    }
+    let log = std::fs::read_to_string(&env.replicas[0].process.log).expect("the log");
+    let lines = log.matches("refused a webhook").count();
+    // The limit is ten lines per minute, and a busy machine can need more than one minute.
+    assert!((10..50).contains(&lines), "{lines} lines");
 }
 
 async fn assert_forged_messages_are_refused(sender: &Hook, message: &str) {

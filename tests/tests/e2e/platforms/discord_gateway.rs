@@ -17,6 +17,8 @@ const RESPONSE_DEADLINE: Duration = Duration::from_secs(3);
 
 /// After this close code, a client may resume its session.
 const UNKNOWN_ERROR: u16 = 4_000;
+/// After this close code, a client must not connect with the same token again.
+const AUTHENTICATION_FAILED: u16 = 4_004;
 
 #[tokio::test]
 async fn after_a_kill_discords_session_is_resumed_and_missed_commands_run_once() {
@@ -141,6 +143,18 @@ async fn a_broken_resume_address_leads_to_a_new_session() {
 }
 
 /// Asks for the history of `marker`, a unique name that Petrel repeats in its answer.
+#[tokio::test]
+async fn a_replica_whose_token_discord_rejects_leaves_the_gateway_to_another() {
+    let mut env = start_environment(over_connections()).await;
+    env.start().await.expect("a standby");
+    let discord = env.discord();
+    let handshakes = || discord.identifies() + discord.resumes();
+    let before = handshakes();
+    discord.close_connections(AUTHENTICATION_FAILED);
+    wait::until_true("the standby to connect", || handshakes() > before).await;
+    assert_a_mention_is_answered(&env, "after-rejection").await;
+}
+
 async fn assert_a_mention_is_answered(env: &Environment, marker: &str) {
     let (discord, bob, ops) = (env.discord(), account("bob"), channel_id("ops"));
     assert!(discord.mention(&bob, &ops, &format!("history {marker}")).await, "{marker}");
