@@ -21,6 +21,8 @@ pub(super) enum RestoreCheck {
     /// Somebody else has already done what the undo step does.
     Restored,
     NotChangedByRun,
+    /// The object of a temporary change already has the values that the undo step writes.
+    HasOldValues,
     /// The undo step would delete an object that may contain data, such as a bound volume.
     MayHaveData,
     /// The object must not be restored, for this reason.
@@ -188,7 +190,7 @@ impl Attempt<'_> {
         }
         if old.as_ref().is_some_and(WrittenValues::are_all_same) {
             // If the object was deleted, a new one of the same name does not have the change.
-            return Some(if is_same_object { RestoreCheck::NotChangedByRun } else { RestoreCheck::Missing });
+            return Some(if is_same_object { RestoreCheck::HasOldValues } else { RestoreCheck::Missing });
         }
         // An unchanged object can always be restored. Compare the metadata separately, because
         // changing it does not raise the generation.

@@ -410,8 +410,8 @@ pub(super) fn kept(names: &[String], why: &str) -> Option<String> {
     (!names.is_empty()).then(|| format!("{KEPT}{}, {why}", listed(&shown, " and ")))
 }
 
-/// Returns the message for a run whose objects were deleted.
-pub(super) fn gone(because: &str, reasons: &[String]) -> String {
+/// Returns the message for a run whose objects somebody has deleted or restored.
+pub(super) fn nothing_to_undo(because: &str, reasons: &[String]) -> String {
     let because = because.trim_end_matches('.');
     plain(&format!("{}, so there is nothing to undo ({because})", reasons.join("; ")))
 }

@@ -62,11 +62,12 @@ impl Attempt<'_> {
                     let plan = self.plan();
                     let is_unchanged = seen.as_ref().is_some_and(|seen| is_as_planned(plan, step, seen));
                     // The plan also holds if a break-glass request has restored the planned values.
-                    if !is_unchanged && matches!(self.request().decision, Decision::Allow { .. }) {
+                    if !is_unchanged {
                         let conflicts = |theirs: &Step| {
                             plan.steps.iter().any(|ours| catalogue::write_the_same(ours, theirs))
                         };
-                        Box::pin(self.ensure_not_overtaken(conflicts)).await?;
+                        let approved_at = self.approved_at().await?;
+                        Box::pin(self.ensure_not_overtaken(approved_at, conflicts)).await?;
                     }
                     self.ask_compliance().await?;
                     // Check again, because planning and the compliance service can take long.
@@ -280,7 +281,7 @@ impl Attempt<'_> {
             }
         };
         if matches!(decision, Decision::Allow { .. }) {
-            self.ensure_not_overtaken(|_| true).await?;
+            self.ensure_not_overtaken(request.created_at, |_| true).await?;
         }
         if !matches!(decision, Decision::Refuse { .. })
             && let Some(reason) = self.runner.policy.objection(request.id, ask, &masked.plan, now).await
@@ -306,16 +307,27 @@ impl Attempt<'_> {
         }
     }
 
-    /// Ends the run if a newer break-glass request for its target has executed a step for which
-    /// `conflicts` returns true. A request without votes must not overwrite an emergency change.
-    async fn ensure_not_overtaken(&self, conflicts: impl Fn(&Step) -> bool) -> Result<()> {
+    /// Returns the time of the request's last vote, or of its creation if it has no votes.
+    async fn approved_at(&self) -> Result<Timestamp> {
+        let (ledger, request) = (&self.runner.ledger, self.request());
+        if matches!(request.decision, Decision::Allow { .. }) {
+            return Ok(request.created_at);
+        }
+        let view = self.lease.write(|| ledger.view(request.id)).await?;
+        Ok(view.and_then(|view| Some(view.votes.last()?.at)).unwrap_or(request.created_at))
+    }
+
+    /// Ends the run if somebody has made a break-glass request for its target after `since`, and
+    /// that request has executed a step for which `conflicts` returns true. An older decision must
+    /// not overwrite an emergency change.
+    async fn ensure_not_overtaken(&self, since: Timestamp, conflicts: impl Fn(&Step) -> bool) -> Result<()> {
         use RequestState::{Cancelled, Failed, Running, Succeeded, Unknown, Verifying};
         let (ledger, request) = (&self.runner.ledger, self.request());
         let targets = vec![request.plan.target.key()];
         let states = vec![Running, Verifying, Succeeded, Failed, Unknown, Cancelled];
         let filter = RequestFilter { states, targets, limit: MAX_NEWER, ..RequestFilter::default() };
         let mut others = self.lease.write(|| ledger.requests(&filter)).await?;
-        others.retain(|other| other.ask.break_glass && other.created_at > request.created_at);
+        others.retain(|other| other.ask.break_glass && other.created_at > since);
         for other in others {
             let Some(view) = self.lease.write(|| ledger.view(other.id)).await? else { continue };
             let mut executed = (view.steps.iter())

@@ -39,8 +39,8 @@ struct UndoResults {
     needless: Vec<Step>,
     /// The steps that did not run, because somebody else has changed their object.
     overwritten: Vec<Step>,
-    /// The objects that no longer exist.
-    gone: Vec<ObjectRef>,
+    /// The objects that no longer exist, or that already have their previous values.
+    without_change: Vec<ObjectRef>,
     /// The objects whose change was not undone, or may not have been undone.
     remaining: Vec<ObjectRef>,
     /// The names of new objects that Petrel keeps, because a remaining object may need them.
@@ -153,10 +153,10 @@ impl Attempt<'_> {
 
     /// Returns the outcome of an undo that met an obstacle, or that found nothing to restore.
     fn incomplete_undo_outcome(&self, reason: &UndoReason, results: &UndoResults) -> RunOutcome {
-        let UndoResults { done, overwritten, gone, why_needless, obstacles, .. } = results;
+        let UndoResults { done, overwritten, without_change, why_needless, obstacles, .. } = results;
         let (plan, cause) = (self.plan(), reason.text.as_str());
-        if obstacles.is_empty() && self.has_only_patched(gone) {
-            return RunOutcome::Failed(messages::gone(cause, why_needless));
+        if obstacles.is_empty() && self.has_only_patched(without_change) {
+            return RunOutcome::Failed(messages::nothing_to_undo(cause, why_needless));
         }
         let reasons = if obstacles.is_empty() { why_needless } else { obstacles };
         let note = if let Some(step) = overwritten.first() {
@@ -268,7 +268,8 @@ impl Attempt<'_> {
 
 impl UndoResults {
     fn add(&mut self, index: u32, step: &Step, result: UndoStepResult) {
-        if !matches!(result, UndoStepResult::Done | UndoStepResult::Needless(_) | UndoStepResult::Gone) {
+        use UndoStepResult::{Done, Gone, HasOldValues, Needless};
+        if !matches!(result, Done | Needless(_) | HasOldValues | Gone) {
             self.remaining.extend(step.object().cloned());
         }
         match result {
@@ -277,8 +278,13 @@ impl UndoResults {
                 self.needless.push(step.clone());
                 self.why_needless.push(why);
             }
+            UndoStepResult::HasOldValues => {
+                self.needless.push(step.clone());
+                self.without_change.extend(step.object().cloned());
+                self.why_needless.push(format!("{} already has its previous values", object_name(step)));
+            }
             UndoStepResult::Gone => {
-                self.gone.extend(step.object().cloned());
+                self.without_change.extend(step.object().cloned());
                 self.why_needless.push(format!("{} no longer exists", object_name(step)));
             }
             UndoStepResult::MayHaveData => self.kept_for_data.push(object_name(step)),

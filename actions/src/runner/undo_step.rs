@@ -16,6 +16,8 @@ pub(super) enum UndoStepResult {
     Done,
     /// There is nothing to restore, for this reason.
     Needless(String),
+    /// There is nothing to restore, because the object already has its previous values.
+    HasOldValues,
     /// There is nothing to restore, because the object no longer exists.
     Gone,
     /// Petrel keeps the new object, because it may contain data.
@@ -127,6 +129,7 @@ impl Attempt<'_> {
                 RestoreCheck::Restored => break UndoStepResult::Done,
                 RestoreCheck::Missing => break self.result_for_missing_object(step),
                 RestoreCheck::NotChangedByRun => break not_changed_by_run(step),
+                RestoreCheck::HasOldValues => break UndoStepResult::HasOldValues,
                 RestoreCheck::MayHaveData => break UndoStepResult::MayHaveData,
                 RestoreCheck::Stuck(why) => break UndoStepResult::Failed(why),
                 RestoreCheck::Unclear(why) => break UndoStepResult::Unknown(why),

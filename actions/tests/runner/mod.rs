@@ -23,6 +23,7 @@ mod helm;
 pub mod hpa;
 mod impersonate;
 mod nodes;
+mod order;
 mod outside;
 mod planned;
 mod plans;

@@ -8,6 +8,7 @@ use k8s_openapi::api::apps::v1::Deployment;
 use kube::api::{Api, Patch, PatchParams};
 use ledger::{FormulaOperation, ObjectRef, RequestId, RequestState};
 use serde_json::{Value, json};
+use std::time::Duration;
 
 /// Runs a temporary runbook on `checkout`, and waits until its changes are in effect.
 async fn in_effect(env: &Environment, steps: Vec<Statement>) -> RequestId {
@@ -157,4 +158,38 @@ async fn the_undo_of_a_whole_object_keeps_a_value_that_others_have_changed_in_it
     env.cancel(id).await;
     env.ends(id, RequestState::Unknown).await;
     assert_eq!(spec(&env)["template"]["spec"]["containers"][0]["resources"], requests("2Gi"));
+}
+
+#[tokio::test]
+async fn a_temporary_change_that_somebody_reverts_early_is_not_reported_as_in_effect() {
+    let env = Environment::new("temporary_reverted_early").await;
+    env.deployment("checkout", 2).await;
+    // The verification lasts until the test has reverted the change.
+    let mut parts = env.parts();
+    parts.stable_for = Duration::from_secs(600);
+    let _runner = parts.runner("w1", Duration::from_secs(1)).await;
+    let id = env.ask("scale deploy/checkout 4 --for 1h").await;
+    eventually("the change", async || env.replicas("checkout") == 4).await;
+    change(&env, json!({"replicas": 2})).await;
+    let note = env.ends(id, RequestState::Failed).await;
+    assert!(note.starts_with("Deployment checkout already has its previous values"), "{note}");
+}
+
+#[tokio::test]
+async fn the_undo_removes_a_new_parent_that_is_invalid_without_the_runbooks_values() {
+    let env = Environment::new("temporary_runbook_invalid").await;
+    env.deployment("checkout", 2).await;
+    change(&env, json!({"strategy": {"type": "Recreate", "rollingUpdate": null}})).await;
+    let _runner = env.runner("w1").await;
+    // The API server adds `maxUnavailable`, which `Recreate` forbids.
+    let rolling = Statement::Set(vec![
+        (at("it.spec.strategy.type"), value("RollingUpdate")),
+        (at("it.spec.strategy.rollingUpdate.maxSurge"), value(1)),
+    ]);
+    let id = in_effect(&env, vec![rolling]).await;
+    change(&env, json!({"progressDeadlineSeconds": 900})).await;
+    env.cancel(id).await;
+    env.ends(id, RequestState::Succeeded).await;
+    assert_eq!(spec(&env)["strategy"], json!({"type": "Recreate"}));
+    assert_eq!(spec(&env)["progressDeadlineSeconds"], 900);
 }

@@ -66,7 +66,7 @@ fn foreign_text_cannot_add_a_command_to_a_message() {
         unknown(&plan, Phase::Act, &[], 0, "key", hostile),
         not_undone(&plan, &[], hostile, &reasons),
         changed_by_others(&plan, &[], hostile, 1, &reasons, None),
-        gone(hostile, &reasons),
+        nothing_to_undo(hostile, &reasons),
         unknown_and_undo_failed(&plan, &[record(StepState::Unknown)], hostile, &reasons).unwrap(),
         undone_in_part(&plan, &[], hostile, 1, &reasons),
         rolled_back(&plan, UndoCause::Other, hostile, Some(hostile.into())),

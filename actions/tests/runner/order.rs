@@ -1,0 +1,111 @@
+//! Tests the order of several requests for one target.
+
+use super::environment::{Environment, deployment};
+use actions::gate::{Ballot, SubmitOutcome};
+use jiff::Timestamp;
+use ledger::{DecisionOutcome, RequestId, RequestOrigin, RequestState, Verdict};
+
+async fn break_glass(env: &Environment, line: &str) -> RequestId {
+    let mut urgent = env.planned(line, |_| {}).await;
+    urgent.ask.break_glass = true;
+    env.submit(&urgent).await
+}
+
+/// Requests the image `shop/app:2`, which Bob must approve.
+async fn ask_for_a_vote(env: &Environment) -> RequestId {
+    let ask = env.planned("set-image deploy/checkout app=shop/app:2", |_| {}).await.ask;
+    match env.gate().submit(ask, &RequestOrigin::Other, Timestamp::now()).await.expect("an outcome") {
+        SubmitOutcome::Request { request, .. } => request.id,
+        other => panic!("no request: {other:?}"),
+    }
+}
+
+async fn approve(env: &Environment, request: RequestId) {
+    let (actor, verdict) = ("console:bob".parse().expect("an actor"), Verdict::Approve);
+    let ballot =
+        Ballot { request, actor, verdict, digest: None, reason: None, typed: None, passkey_for: None };
+    let outcome = env.gate().vote(&ballot, Timestamp::now()).await.expect("an outcome");
+    assert!(matches!(outcome, DecisionOutcome::Accepted(_)), "{outcome:?}");
+}
+
+/// Submits a break-glass request that restores the image `shop/app:1` after a bad release.
+async fn roll_back_a_bad_release(env: &Environment) -> RequestId {
+    env.practice.apply(deployment("checkout", 2, "shop/app:9"));
+    env.practice.settled().await;
+    break_glass(env, "set-image deploy/checkout app=shop/app:1").await
+}
+
+#[tokio::test]
+async fn a_request_that_gets_a_new_plan_still_runs_before_newer_ones() {
+    let env = Environment::new("runner_order").await;
+    env.deployment("checkout", 2).await;
+    let mut ids = Vec::new();
+    for replicas in [3, 4] {
+        ids.push(env.ask(&format!("scale deploy/checkout {replicas}")).await);
+    }
+    // Now only the last request has a current plan.
+    env.deployment("checkout", 3).await;
+    ids.push(env.ask("scale deploy/checkout 5").await);
+    let _runner = env.runner("w1").await;
+    for id in ids {
+        env.end(id).await;
+    }
+    assert_eq!(env.replicas("checkout"), 5);
+}
+
+#[tokio::test]
+async fn a_queued_request_is_mentioned_and_does_not_overwrite_a_newer_break_glass_change() {
+    let env = Environment::new("runner_overtaken").await;
+    env.deployment("checkout", 2).await;
+    let older = env.ask("scale deploy/checkout 3").await;
+    let why = env.refused("scale deploy/checkout 2").await;
+    assert!(
+        why.contains(&format!("request {} (scale) for this target has not started", older.short())),
+        "{why}"
+    );
+
+    break_glass(&env, "scale deploy/checkout 9").await;
+    let _runner = env.runner("w1").await;
+    let note = env.ends(older, RequestState::Failed).await;
+    assert!(note.contains("a newer break-glass request"), "{note}");
+    assert_eq!(env.replicas("checkout"), 9);
+}
+
+#[tokio::test]
+async fn a_queued_request_does_not_overwrite_a_break_glass_change_back_to_the_planned_value() {
+    let env = Environment::new("runner_overtaken_same").await;
+    env.deployment("checkout", 2).await;
+    let (scale, restart) =
+        (env.ask("scale deploy/checkout 4").await, env.ask("restart deploy/checkout").await);
+    env.deployment("checkout", 3).await;
+    break_glass(&env, "scale deploy/checkout 2").await;
+    let _runner = env.runner("w1").await;
+    env.ends(scale, RequestState::Failed).await;
+    env.ends(restart, RequestState::Succeeded).await;
+    assert_eq!(env.replicas("checkout"), 2);
+}
+
+#[tokio::test]
+async fn votes_that_are_older_than_a_break_glass_change_do_not_overwrite_it() {
+    let env = Environment::new("runner_overtaken_votes").await;
+    env.deployment("checkout", 2).await;
+    let id = ask_for_a_vote(&env).await;
+    approve(&env, id).await;
+    roll_back_a_bad_release(&env).await;
+    let _runner = env.runner("w1").await;
+    let note = env.ends(id, RequestState::Failed).await;
+    assert!(note.contains("a newer break-glass request"), "{note}");
+    assert_eq!(env.image("checkout"), "shop/app:1");
+}
+
+#[tokio::test]
+async fn a_vote_after_a_break_glass_change_counts() {
+    let env = Environment::new("runner_vote_after_urgent").await;
+    env.deployment("checkout", 2).await;
+    let _runner = env.runner("w1").await;
+    let id = ask_for_a_vote(&env).await;
+    env.ends(roll_back_a_bad_release(&env).await, RequestState::Succeeded).await;
+    approve(&env, id).await;
+    env.ends(id, RequestState::Succeeded).await;
+    assert_eq!(env.image("checkout"), "shop/app:2");
+}
