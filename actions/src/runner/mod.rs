@@ -26,6 +26,7 @@ mod live;
 mod local;
 mod messages;
 mod outside;
+mod overtaken;
 mod phases;
 mod pods;
 mod poll;

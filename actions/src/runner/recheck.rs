@@ -9,8 +9,8 @@ use crate::runner::{effect, messages};
 use crate::{catalogue, gate, gitops, helm, identity};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Activity, BlastRadius, Decision, MaskedPlan, Phase, Plan, Replan, ReplanOutcome, Request, RequestFilter,
-    RequestState, RunOutcome, Step, StepState, Target,
+    Activity, BlastRadius, Decision, MaskedPlan, Phase, Plan, Replan, ReplanOutcome, Request, RunOutcome,
+    Step, StepState, Target,
 };
 use serde_json::Value;
 use tokio::time::Instant;
@@ -19,8 +19,6 @@ use tokio::time::Instant;
 const COMPLIANCE_LASTS: SignedDuration = SignedDuration::from_mins(5);
 /// How long Petrel trusts the impact in a plan if the object of its first change stays the same.
 pub(super) const IMPACT_LASTS: SignedDuration = SignedDuration::from_secs(30);
-/// Maximum number of a target's newest requests in which Petrel looks for a break-glass change.
-const MAX_NEWER: u32 = 50;
 
 /// The result of the check before the first change.
 enum Recheck {
@@ -59,16 +57,8 @@ impl Attempt<'_> {
                     if has_waited {
                         self.clear_progress().await?;
                     }
-                    let plan = self.plan();
-                    let is_unchanged = seen.as_ref().is_some_and(|seen| is_as_planned(plan, step, seen));
                     // The plan also holds if a break-glass request has restored the planned values.
-                    if !is_unchanged {
-                        let conflicts = |theirs: &Step| {
-                            plan.steps.iter().any(|ours| catalogue::write_the_same(ours, theirs))
-                        };
-                        let approved_at = self.approved_at().await?;
-                        Box::pin(self.ensure_not_overtaken(approved_at, conflicts)).await?;
-                    }
+                    Box::pin(self.ensure_not_overtaken(self.plan())).await?;
                     self.ask_compliance().await?;
                     // Check again, because planning and the compliance service can take long.
                     self.ensure_may_change(index).await?;
@@ -281,7 +271,7 @@ impl Attempt<'_> {
             }
         };
         if matches!(decision, Decision::Allow { .. }) {
-            self.ensure_not_overtaken(request.created_at, |_| true).await?;
+            self.ensure_not_overtaken(plan).await?;
         }
         if !matches!(decision, Decision::Refuse { .. })
             && let Some(reason) = self.runner.policy.objection(request.id, ask, &masked.plan, now).await
@@ -305,43 +295,6 @@ impl Attempt<'_> {
                 }
             }
         }
-    }
-
-    /// Returns the time of the request's last vote, or of its creation if it has no votes.
-    async fn approved_at(&self) -> Result<Timestamp> {
-        let (ledger, request) = (&self.runner.ledger, self.request());
-        if matches!(request.decision, Decision::Allow { .. }) {
-            return Ok(request.created_at);
-        }
-        let view = self.lease.write(|| ledger.view(request.id)).await?;
-        Ok(view.and_then(|view| Some(view.votes.last()?.at)).unwrap_or(request.created_at))
-    }
-
-    /// Ends the run if somebody has made a break-glass request for its target after `since`, and
-    /// that request has executed a step for which `conflicts` returns true. An older decision must
-    /// not overwrite an emergency change.
-    async fn ensure_not_overtaken(&self, since: Timestamp, conflicts: impl Fn(&Step) -> bool) -> Result<()> {
-        use RequestState::{Cancelled, Failed, Running, Succeeded, Unknown, Verifying};
-        let (ledger, request) = (&self.runner.ledger, self.request());
-        let targets = vec![request.plan.target.key()];
-        let states = vec![Running, Verifying, Succeeded, Failed, Unknown, Cancelled];
-        let filter = RequestFilter { states, targets, limit: MAX_NEWER, ..RequestFilter::default() };
-        let mut others = self.lease.write(|| ledger.requests(&filter)).await?;
-        others.retain(|other| other.ask.break_glass && other.created_at > since);
-        for other in others {
-            let Some(view) = self.lease.write(|| ledger.view(other.id)).await? else { continue };
-            let mut executed = (view.steps.iter())
-                .filter(|one| {
-                    one.phase == Phase::Act && matches!(one.state, StepState::Done | StepState::Unknown)
-                })
-                .filter_map(|one| other.plan.steps.get(one.index as usize))
-                .map(|step| step.for_display());
-            if executed.any(|step| step.is_change() && conflicts(step)) {
-                let why = "a newer break-glass request has changed the target";
-                return Err(fail_unstarted(why, "Request the change again if it is still needed."));
-            }
-        }
-        Ok(())
     }
 }
 

@@ -1,13 +1,16 @@
 //! Tests the order of several requests for one target.
 
 use super::environment::{Environment, deployment};
+use super::plans;
 use actions::gate::{Ballot, SubmitOutcome};
 use jiff::Timestamp;
 use ledger::{DecisionOutcome, RequestId, RequestOrigin, RequestState, Verdict};
 
+const ALLOW_BREAK_GLASS: &str = "[[rule]]\nname = 'urgent'\naction = 'break-glass'\ndecide = 'allow'\n";
+
 async fn break_glass(env: &Environment, line: &str) -> RequestId {
     let mut urgent = env.planned(line, |_| {}).await;
-    urgent.ask.break_glass = true;
+    (urgent.ask.break_glass, urgent.ask.why) = (true, Some("an outage".into()));
     env.submit(&urgent).await
 }
 
@@ -67,7 +70,7 @@ async fn a_queued_request_is_mentioned_and_does_not_overwrite_a_newer_break_glas
     break_glass(&env, "scale deploy/checkout 9").await;
     let _runner = env.runner("w1").await;
     let note = env.ends(older, RequestState::Failed).await;
-    assert!(note.contains("a newer break-glass request"), "{note}");
+    assert!(note.contains("a newer break-glass change"), "{note}");
     assert_eq!(env.replicas("checkout"), 9);
 }
 
@@ -94,7 +97,7 @@ async fn votes_that_are_older_than_a_break_glass_change_do_not_overwrite_it() {
     roll_back_a_bad_release(&env).await;
     let _runner = env.runner("w1").await;
     let note = env.ends(id, RequestState::Failed).await;
-    assert!(note.contains("a newer break-glass request"), "{note}");
+    assert!(note.contains("a newer break-glass change"), "{note}");
     assert_eq!(env.image("checkout"), "shop/app:1");
 }
 
@@ -108,4 +111,55 @@ async fn a_vote_after_a_break_glass_change_counts() {
     approve(&env, id).await;
     env.ends(id, RequestState::Succeeded).await;
     assert_eq!(env.image("checkout"), "shop/app:2");
+}
+
+#[tokio::test]
+async fn a_vote_does_not_overwrite_a_break_glass_request_that_was_still_queued() {
+    let env = Environment::new("runner_vote_while_queued").await;
+    env.deployment("checkout", 2).await;
+    let id = ask_for_a_vote(&env).await;
+    roll_back_a_bad_release(&env).await;
+    approve(&env, id).await;
+    let _runner = env.runner("w1").await;
+    env.ends(id, RequestState::Failed).await;
+    assert_eq!(env.image("checkout"), "shop/app:1");
+}
+
+#[tokio::test]
+async fn many_other_requests_do_not_hide_a_break_glass_change() {
+    let env = Environment::new("runner_overtaken_hidden").await;
+    env.deployment("checkout", 2).await;
+    let older = env.ask("scale deploy/checkout 3").await;
+    break_glass(&env, "scale deploy/checkout 9").await;
+    for _ in 0..50 {
+        env.cancel(env.ask("scale deploy/checkout 4").await).await;
+    }
+    let _runner = env.runner("w1").await;
+    env.ends(older, RequestState::Failed).await;
+    assert_eq!(env.replicas("checkout"), 9);
+}
+
+#[tokio::test]
+async fn a_request_for_another_target_does_not_overwrite_a_break_glass_change() {
+    let env = plans::environment("runner_overtaken_target").await;
+    let _runner = env.runner("w1").await;
+    let older = env.planned("scale deploy/checkout 3", |_| {}).await;
+    let mut urgent =
+        env.planned("scale deploy/cart 4", |plan| plan.steps.push(plans::scale("checkout", 9))).await;
+    urgent.ask.break_glass = true;
+    env.ends(env.submit(&urgent).await, RequestState::Succeeded).await;
+    let note = env.ends(env.submit(&older).await, RequestState::Failed).await;
+    assert!(note.contains("a newer break-glass change"), "{note}");
+    assert_eq!(env.replicas("checkout"), 9);
+}
+
+#[tokio::test]
+async fn the_newer_of_two_queued_break_glass_requests_wins() {
+    let env = Environment::new("runner_two_urgent").await.with_rules(ALLOW_BREAK_GLASS);
+    env.deployment("checkout", 2).await;
+    break_glass(&env, "scale deploy/checkout 9").await;
+    let newer = break_glass(&env, "scale deploy/checkout 5").await;
+    let _runner = env.runner("w1").await;
+    env.ends(newer, RequestState::Succeeded).await;
+    assert_eq!(env.replicas("checkout"), 5);
 }

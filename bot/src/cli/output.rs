@@ -3,6 +3,9 @@
 use anyhow::Result;
 use std::io::Write;
 
+/// The exit code that shells report for a program that SIGPIPE has ended.
+const CLOSED_PIPE: i32 = 141;
+
 /// Formats an error with its causes, without causes that an outer error already contains.
 pub fn explain(error: &anyhow::Error) -> String {
     let mut text = String::new();
@@ -16,12 +19,11 @@ pub fn explain(error: &anyhow::Error) -> String {
     text
 }
 
-/// Prints to standard output. Ignores a closed pipe, as with `| head`, so that the exit code still
-/// shows the command's result.
+/// Prints to standard output. Exits silently if the pipe is closed, as with `| head`.
 pub fn print(text: &str) -> Result<()> {
     let mut out = std::io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
-        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
+        Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(CLOSED_PIPE),
         other => Ok(other?),
     }
 }

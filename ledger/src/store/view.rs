@@ -30,6 +30,8 @@ pub struct RequestFilter {
     pub action: Option<String>,
     /// Selects only temporary changes.
     pub only_temporary: bool,
+    /// Selects only break-glass requests that are running, or whose state has changed since then.
+    pub break_glass_since: Option<Timestamp>,
     /// Words that the command, the summary, the note or the reason must contain.
     pub text: Option<String>,
     /// Selects older requests, for paging.
@@ -244,6 +246,10 @@ impl Ledger {
         }
         if let Some(before) = before {
             query.push(" and created_at < ").push_bind(before);
+        }
+        if let Some(since) = filter.break_glass_since {
+            query.push(" and break_glass and (state in ('running', 'verifying') or updated_at >= ");
+            query.push_bind(utc(since)).push(")");
         }
         // This only narrows the search, without JSON functions. The caller checks the parsed plan.
         if filter.only_temporary {

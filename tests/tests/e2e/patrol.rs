@@ -168,11 +168,11 @@ async fn a_line_becomes_an_incident_within_a_second_and_the_agent_needs_little_m
 }
 
 #[test]
-fn a_test_of_log_rules_without_findings_fails_even_if_nobody_reads_its_output() {
+fn a_test_of_log_rules_does_not_report_success_if_nobody_reads_its_output() {
     let rules = concat!(env!("CARGO_MANIFEST_DIR"), "/../heal/examples/logs.heal");
     let mut test = std::process::Command::new(tests::process::program("petrel"));
     // Close the pipe before the program writes, as `| head` may do.
     let (_, writer) = std::io::pipe().expect("a pipe");
     let output = test.args(["patrol", "test", rules, "/dev/null"]).stdout(writer).output().expect("an exit");
-    assert_eq!((output.status.code(), output.stderr.len()), (Some(1), 0), "{output:?}");
+    assert_eq!((output.status.code(), output.stderr.len()), (Some(141), 0), "{output:?}");
 }

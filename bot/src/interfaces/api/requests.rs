@@ -124,6 +124,7 @@ pub(super) async fn requests(
         before: timestamp("before", query.before.as_deref())?,
         limit: query.limit.unwrap_or(50).clamp(1, 200),
         only_temporary: false,
+        break_glass_since: None,
     };
     let found = app.requests_for(&who, filter, Timestamp::now()).await?.rows;
     Ok(Json(Requests { requests: found.iter().map(ApiRequest::brief).collect() }))

@@ -1,0 +1,73 @@
+//! Stops a request that would overwrite an emergency change that its approvers have not seen (G3).
+
+use super::attempt::Attempt;
+use super::lease::{Exit, Result};
+use super::messages;
+use crate::catalogue::write_the_same;
+use jiff::Timestamp;
+use ledger::{Decision, Phase, Plan, RequestFilter, RequestState, RequestView, RunOutcome, Step, StepState};
+
+/// Maximum number of break-glass requests that Petrel compares with a plan.
+const MAX_COMPARED: u32 = 1_000;
+
+impl Attempt<'_> {
+    /// Ends the run if `plan` may overwrite a break-glass change that is newer than its approval.
+    pub async fn ensure_not_overtaken(&self, plan: &Plan) -> Result<()> {
+        use RequestState::{Cancelled, Failed, Running, Succeeded, Unknown, Verifying};
+        let (ledger, request) = (&self.runner.ledger, self.request());
+        // Search the whole cluster, because requests with different targets can change one object.
+        let filter = RequestFilter {
+            states: vec![Running, Verifying, Succeeded, Failed, Unknown, Cancelled],
+            cluster: Some(plan.target.cluster.clone()),
+            break_glass_since: Some(request.created_at),
+            limit: MAX_COMPARED,
+            ..RequestFilter::default()
+        };
+        let mut others = self.lease.write(|| ledger.requests(&filter)).await?;
+        // Of two break-glass requests, the newer one wins.
+        others.retain(|other| !request.ask.break_glass || other.created_at > request.created_at);
+        if others.is_empty() {
+            return Ok(());
+        }
+        let approved_at = self.approved_at().await?;
+        for other in others {
+            let Some(view) = self.lease.write(|| ledger.view(other.id)).await? else { continue };
+            let conflicts = |theirs: &Step| plan.steps.iter().any(|ours| may_overwrite(ours, theirs));
+            if steps_executed_after(&view, approved_at).any(conflicts) {
+                let why = "it could overwrite a newer break-glass change";
+                let note = messages::nothing_done(why, "Request the change again if it is still needed.");
+                return Err(Exit::Ended(RunOutcome::Failed(note)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the time of the request's first vote, or of its creation if it needs no votes.
+    async fn approved_at(&self) -> Result<Timestamp> {
+        let (ledger, request) = (&self.runner.ledger, self.request());
+        if matches!(request.decision, Decision::Allow { .. }) {
+            return Ok(request.created_at);
+        }
+        let view = self.lease.write(|| ledger.view(request.id)).await?;
+        Ok(view.and_then(|view| Some(view.votes.first()?.at)).unwrap_or(request.created_at))
+    }
+}
+
+/// Returns the steps of a request's plan that took effect after `time`, or may have.
+fn steps_executed_after(view: &RequestView, time: Timestamp) -> impl Iterator<Item = &Step> {
+    (view.steps.iter())
+        .filter(|record| record.phase == Phase::Act)
+        .filter(|record| matches!(record.state, StepState::Done | StepState::Unknown))
+        .filter(move |record| record.ended_at.is_none_or(|at| at > time))
+        .filter_map(|record| Some(view.request.plan.steps.get(record.index as usize)?.for_display()))
+}
+
+/// Returns true if two steps may write the same field. Helm, a creation and a deletion count as
+/// writing all fields of their objects.
+fn may_overwrite(one: &Step, other: &Step) -> bool {
+    let writes_all =
+        |step: &Step| matches!(step, Step::Helm { .. } | Step::Create { .. } | Step::Delete { .. });
+    let share_an_object =
+        || one.changes().iter().any(|ours| other.changes().iter().any(|theirs| ours.is_same(theirs)));
+    write_the_same(one, other) || (writes_all(one) || writes_all(other)) && share_an_object()
+}
