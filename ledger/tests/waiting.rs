@@ -113,6 +113,9 @@ async fn waiting_requests_can_be_cancelled_and_expire() {
     assert_eq!(ledger.expire(at(10_000), 9).await.unwrap(), 0);
     assert_eq!(ledger.expire(at(10_000 + APPROVAL_LASTS_S), 9).await.unwrap(), 1);
     let expired = ledger.view(second.id).await.unwrap().unwrap().request;
-    assert_eq!(expired.note.as_deref(), Some("no worker started it in time"));
+    assert_eq!(
+        expired.note.as_deref(),
+        Some("it could not start in time, because its target was busy or no worker was free")
+    );
     assert_eq!(ledger.waiting(None).await.unwrap(), []);
 }

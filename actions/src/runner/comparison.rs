@@ -337,8 +337,8 @@ impl Attempt<'_> {
     }
 
     /// Returns true if somebody else has overwritten this run's last change of a workload. The
-    /// rollout then says nothing about the run's change. Ignores temporary changes. Also ignores
-    /// the metadata and the number of replicas, which controllers and autoscalers change.
+    /// rollout then says nothing about the run's change. Ignores the metadata and the number of
+    /// replicas, which controllers and autoscalers change.
     pub fn is_overwritten(&self, object: &ObjectRef, seen: &Value) -> bool {
         let Some(change) = self.changes_of(object).next() else { return false };
         let step = self.step_of(change);
@@ -346,7 +346,7 @@ impl Attempt<'_> {
         // and webhooks change others. Unless Petrel knows the stored values, these differences look
         // like somebody else's change.
         let is_manifest = matches!(step, Step::Create { .. } | Step::Patch { kind: PatchKind::Apply, .. });
-        self.is_lasting()
+        self.needs_own_rollout()
             && is_workload(object)
             && !is_subresource(step)
             && (!is_manifest || knows_stored_values(change))
@@ -359,12 +359,17 @@ impl Attempt<'_> {
     pub fn is_scaled_to_zero(&self, object: &ObjectRef, seen: &Value) -> bool {
         let newest = self.changes_of(object).next();
         let left = newest.and_then(|record| StepOutcome::of(record)?.replicas);
-        self.is_lasting() && left.is_some_and(|replicas| replicas > 0) && seen["spec"]["replicas"] == 0
+        self.needs_own_rollout() && left.is_some_and(|replicas| replicas > 0) && seen["spec"]["replicas"] == 0
+    }
+
+    /// Returns true if a rollout counts only while nobody else has overwritten or halted it.
+    pub fn needs_own_rollout(&self) -> bool {
+        !self.is_undoing && !self.plan().is_drill()
     }
 
     /// Returns true if the changes of this run are meant to stay.
     pub fn is_lasting(&self) -> bool {
-        !self.is_undoing && !self.is_temporary() && !self.plan().is_drill()
+        self.needs_own_rollout() && !self.is_temporary()
     }
 
     /// Returns this run's changes of an object that happened or may have happened, newest first.

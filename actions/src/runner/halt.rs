@@ -19,9 +19,9 @@ impl Attempt<'_> {
     }
 
     /// Returns the reason and advice if somebody else has halted the rollout of a workload since
-    /// this run's last change of it. Ignores temporary changes, drills and undos.
+    /// this run's last change of it. Ignores drills and undos.
     pub fn why_halted(&self, object: &ObjectRef, seen: &Value, first: &FirstControls) -> Option<String> {
-        if !self.is_lasting() {
+        if !self.needs_own_rollout() {
             return None;
         }
         let mut expected = match self.changes_of(object).next() {

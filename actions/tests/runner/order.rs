@@ -5,6 +5,7 @@ use super::plans;
 use actions::gate::{Ballot, SubmitOutcome};
 use jiff::Timestamp;
 use ledger::{DecisionOutcome, RequestId, RequestOrigin, RequestState, Verdict};
+use std::time::Duration;
 
 const ALLOW_BREAK_GLASS: &str = "[[rule]]\nname = 'urgent'\naction = 'break-glass'\ndecide = 'allow'\n";
 
@@ -162,4 +163,20 @@ async fn the_newer_of_two_queued_break_glass_requests_wins() {
     let _runner = env.runner("w1").await;
     env.ends(newer, RequestState::Succeeded).await;
     assert_eq!(env.replicas("checkout"), 5);
+}
+
+#[tokio::test]
+async fn a_break_glass_request_names_the_verification_that_blocks_it_and_starts_after_its_cancellation() {
+    let env = Environment::new("runner_urgent_blocked").await;
+    env.deployment("checkout", 2).await;
+    let mut parts = env.parts();
+    parts.stable_for = Duration::from_secs(600);
+    let _runner = parts.runner("w1", Duration::from_secs(1)).await;
+    let stuck = env.ask("set-image deploy/checkout app=shop/app:2").await;
+    env.until(stuck, &[RequestState::Verifying]).await;
+    let urgent = break_glass(&env, "set-image deploy/checkout app=shop/app:1").await;
+    assert_eq!(env.view(urgent).await.blocked_by, Some(stuck));
+    env.cancel(stuck).await;
+    assert_eq!(env.until(urgent, &[RequestState::Verifying]).await.blocked_by, None);
+    assert_eq!(env.image("checkout"), "shop/app:1");
 }

@@ -161,18 +161,28 @@ async fn the_undo_of_a_whole_object_keeps_a_value_that_others_have_changed_in_it
 }
 
 #[tokio::test]
-async fn a_temporary_change_that_somebody_reverts_early_is_not_reported_as_in_effect() {
+async fn a_temporary_change_that_somebody_reverts_or_halts_early_is_not_reported_as_in_effect() {
     let env = Environment::new("temporary_reverted_early").await;
-    env.deployment("checkout", 2).await;
-    // The verification lasts until the test has reverted the change.
+    // The verification lasts until the test has interfered.
     let mut parts = env.parts();
     parts.stable_for = Duration::from_secs(600);
     let _runner = parts.runner("w1", Duration::from_secs(1)).await;
-    let id = env.ask("scale deploy/checkout 4 --for 1h").await;
-    eventually("the change", async || env.replicas("checkout") == 4).await;
-    change(&env, json!({"replicas": 2})).await;
-    let note = env.ends(id, RequestState::Failed).await;
-    assert!(note.starts_with("Deployment checkout already has its previous values"), "{note}");
+    let image = "set-image deploy/checkout app=shop/app:2 --for 1h";
+    let old_image = json!({"template": {"spec": {"containers": [{"name": "app", "image": "shop/app:1"}]}}});
+    let restored = (RequestState::Failed, "Deployment checkout already has its previous values");
+    for (line, interference, (end, reason)) in [
+        ("scale deploy/checkout 4 --for 1h", json!({"replicas": 2}), restored),
+        (image, old_image, restored),
+        (image, json!({"replicas": 0}), (RequestState::RolledBack, "to 0 replicas")),
+    ] {
+        env.deployment("checkout", 2).await;
+        let id = env.ask(line).await;
+        eventually("the verification", async || env.view(id).await.steps.len() == 2).await;
+        change(&env, interference).await;
+        let note = env.ends(id, end).await;
+        assert!(note.contains(reason), "{line}: {note}");
+        assert_eq!(env.image("checkout"), "shop/app:1");
+    }
 }
 
 #[tokio::test]

@@ -224,8 +224,14 @@ mod tests {
     use ledger::{RequestView, testing};
 
     fn line_of(request: Request) -> TimelineLine {
-        let view =
-            RequestView { request, votes: Vec::new(), run: None, steps: Vec::new(), pull_request: None };
+        let view = RequestView {
+            request,
+            votes: Vec::new(),
+            run: None,
+            steps: Vec::new(),
+            pull_request: None,
+            blocked_by: None,
+        };
         request_line(&ListedRequest::of(&view, testing::NOW), testing::NOW)
     }
 

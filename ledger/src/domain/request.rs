@@ -192,7 +192,9 @@ impl Request {
         let note = match (self.state, ongoing_wait) {
             (RequestState::Awaiting, _) => "nobody approved it in time".to_string(),
             (RequestState::Approved, Some(wait)) => format!("it expired before {}", wait.until),
-            (RequestState::Approved, None) => "no worker started it in time".to_string(),
+            (RequestState::Approved, None) => {
+                "it could not start in time, because its target was busy or no worker was free".to_string()
+            }
             _ => return None,
         };
         Some(self.with_state(RequestState::Expired, Some(note), now))

@@ -19,7 +19,7 @@ names! {
         Succeeded = "succeeded",
         Refused = "refused",
         Denied = "denied",
-        /// Nobody approved the request in time, or no worker started it in time.
+        /// Nobody approved the request in time, or it could not start in time.
         Expired = "expired",
         Cancelled = "cancelled",
         /// The run failed, and its changes were not completely undone.

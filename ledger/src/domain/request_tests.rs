@@ -153,7 +153,10 @@ fn an_approval_for_a_planned_start_expires_soon_after_it_whatever_delays_the_run
     let start = request.planned_wait(NOW);
     let note = |request: Request, wait| request.expire(wait, ends).unwrap().note.unwrap();
     assert_eq!(note(request.clone(), Some(&frozen)), "it expired before the freeze ends");
-    assert_eq!(note(request.clone(), start.as_ref()), "no worker started it in time");
+    assert_eq!(
+        note(request.clone(), start.as_ref()),
+        "it could not start in time, because its target was busy or no worker was free"
+    );
 
     let long = Decision::Needs { rule: "prod".into(), quorum: Quorum { within_s: 90_000, ..quorum(1) } };
     assert_eq!(planned(long).expires_at, Some(ends), "a later vote would have no effect");

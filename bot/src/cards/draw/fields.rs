@@ -1,6 +1,11 @@
 //! The labelled facts on the card of a request.
 
-use super::{state::temporary_until, time, title::image_change, upper};
+use super::{
+    state::{is_undoing, temporary_until},
+    time,
+    title::image_change,
+    upper,
+};
 use crate::cards::{
     field::{CardField, FieldRole},
     visible::without_markup,
@@ -58,7 +63,9 @@ pub(super) fn fields(view: &RequestView) -> Vec<CardField> {
         RequestState::Awaiting => ("Expires", request.expires_at),
         RequestState::Running if view.asks().is_some() => ("Decide by", waits_until),
         RequestState::Running => ("Times out", waits_until),
-        RequestState::Verifying => ("Checked until", run.and_then(|run| run.verify_until)),
+        RequestState::Verifying if !is_undoing(view) => {
+            ("Checked until", run.and_then(|run| run.verify_until))
+        }
         _ => ("", None),
     };
     let others = [

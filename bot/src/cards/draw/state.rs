@@ -5,8 +5,8 @@ use crate::cards::{card::Tone, visible::without_backticks};
 use actions::{runner::main_reasons, shorten::truncate_chars};
 use jiff::Timestamp;
 use ledger::{
-    Actor, Decision, QuestionKind, Quorum, Request, RequestState, RequestView, RunFailure, RunQuestion,
-    Tally, Verdict,
+    Actor, Decision, Phase, QuestionKind, Quorum, Request, RequestState, RequestView, RunFailure,
+    RunQuestion, Tally, Verdict,
     request_note::{KEPT, without_console},
     tally,
 };
@@ -24,6 +24,10 @@ pub(super) fn has_expired(request: &Request, now: Timestamp) -> bool {
 /// Whether the run has a reason to wait, such as a planned start or a freeze.
 fn waits(view: &RequestView) -> bool {
     view.run.as_ref().is_some_and(|run| run.waits_for.is_some())
+}
+
+pub(super) fn is_undoing(view: &RequestView) -> bool {
+    view.run.as_ref().is_some_and(|run| run.phase == Phase::Undo)
 }
 
 /// Returns when an active temporary change ends.
@@ -85,6 +89,7 @@ pub fn status(view: &RequestView, now: Timestamp) -> String {
         (RequestState::Approved, _) => "Queued".into(),
         _ if view.asks().is_some() => "Needs a decision".into(),
         (RequestState::Running | RequestState::Verifying, _) if request.cancel.is_some() => "Stopping".into(),
+        (RequestState::Running | RequestState::Verifying, _) if is_undoing(view) => "Undoing".into(),
         (RequestState::Running, _) if temporary_until(view).is_some() => "In effect".into(),
         (RequestState::Running, _) if waits(view) => "Waiting".into(),
         _ if is_not_undone(request) => "Not undone".into(),
@@ -128,7 +133,13 @@ pub(super) fn sentence(view: &RequestView, past_time: bool) -> Option<String> {
             _ => note,
         },
         RequestState::Approved if waits(view) => note,
-        RequestState::Approved => format!("{note}Starts in a moment."),
+        RequestState::Approved => match view.blocked_by.map(|other| other.short()) {
+            Some(other) => format!(
+                "{note}Waiting for request {other}, which is still working on the same target. \
+                 To start sooner, type `cancel {other}`."
+            ),
+            None => format!("{note}Starts when no other request is working on the target."),
+        },
         RequestState::Running | RequestState::Verifying => match (&request.cancel, view.asks()) {
             (_, Some(asked)) => without_backticks(&question_text(asked)),
             // Report a failing undo even if somebody has cancelled the temporary change.
