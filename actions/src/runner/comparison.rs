@@ -21,7 +21,8 @@ pub(super) enum RestoreCheck {
     /// Somebody else has already done what the undo step does.
     Restored,
     NotChangedByRun,
-    /// The object of a temporary change already has the values that the undo step writes.
+    /// The object of a temporary change already has the values that the undo step writes. Unlike
+    /// `Restored`, this does not count as a completed undo step.
     HasOldValues,
     /// The undo step would delete an object that may contain data, such as a bound volume.
     MayHaveData,
@@ -346,7 +347,7 @@ impl Attempt<'_> {
         // and webhooks change others. Unless Petrel knows the stored values, these differences look
         // like somebody else's change.
         let is_manifest = matches!(step, Step::Create { .. } | Step::Patch { kind: PatchKind::Apply, .. });
-        self.needs_own_rollout()
+        self.checks_for_interference()
             && is_workload(object)
             && !is_subresource(step)
             && (!is_manifest || knows_stored_values(change))
@@ -359,17 +360,19 @@ impl Attempt<'_> {
     pub fn is_scaled_to_zero(&self, object: &ObjectRef, seen: &Value) -> bool {
         let newest = self.changes_of(object).next();
         let left = newest.and_then(|record| StepOutcome::of(record)?.replicas);
-        self.needs_own_rollout() && left.is_some_and(|replicas| replicas > 0) && seen["spec"]["replicas"] == 0
+        self.checks_for_interference()
+            && left.is_some_and(|replicas| replicas > 0)
+            && seen["spec"]["replicas"] == 0
     }
 
-    /// Returns true if a rollout counts only while nobody else has overwritten or halted it.
-    pub fn needs_own_rollout(&self) -> bool {
+    /// Returns true if verification must fail when somebody else overwrites or halts the rollout.
+    pub fn checks_for_interference(&self) -> bool {
         !self.is_undoing && !self.plan().is_drill()
     }
 
     /// Returns true if the changes of this run are meant to stay.
     pub fn is_lasting(&self) -> bool {
-        self.needs_own_rollout() && !self.is_temporary()
+        !self.is_undoing && !self.is_temporary() && !self.plan().is_drill()
     }
 
     /// Returns this run's changes of an object that happened or may have happened, newest first.

@@ -21,7 +21,7 @@ impl Attempt<'_> {
     /// Returns the reason and advice if somebody else has halted the rollout of a workload since
     /// this run's last change of it. Ignores drills and undos.
     pub fn why_halted(&self, object: &ObjectRef, seen: &Value, first: &FirstControls) -> Option<String> {
-        if !self.needs_own_rollout() {
+        if !self.checks_for_interference() {
             return None;
         }
         let mut expected = match self.changes_of(object).next() {
@@ -34,20 +34,20 @@ impl Attempt<'_> {
         if self.plan().action == action_name::CONFIG_SET {
             (expected.is_paused, expected.updates_on_delete) = (false, false);
         }
-        describe_halt(object, expected, seen)
+        let (reason, advice) = describe_halt(object, expected, seen)?;
+        // Petrel undoes a temporary change, so people have no rollout to continue.
+        Some(if self.is_temporary() { reason } else { format!("{reason}. {advice}") })
     }
 }
 
-/// Describes how a workload was halted. Returns `None` if its controls stop no more pods than
-/// `expected`, or if the rollout is complete anyway.
-fn describe_halt(object: &ObjectRef, expected: RolloutControls, seen: &Value) -> Option<String> {
+/// Returns how a workload was halted, and advice. Returns `None` if its controls stop no more pods
+/// than `expected`, or if the rollout is complete anyway.
+fn describe_halt(object: &ObjectRef, expected: RolloutControls, seen: &Value) -> Option<(String, String)> {
     let (now, name) = (RolloutControls::of(seen)?, format!("{} {}", object.kind, object.name));
     // Require a new generation, because Petrel's own change can leave a DaemonSet without nodes.
     if now.wants_no_pods && !expected.wants_no_pods && now.generation != expected.generation {
-        return Some(format!(
-            "somebody else has reduced {name} to 0 pods, so no pod runs the change. \
-             Check the pods when they start again"
-        ));
+        let reason = format!("somebody else has reduced {name} to 0 pods, so no pod runs the change");
+        return Some((reason, "Check the pods when they start again".into()));
     }
     let (halt, advice) = if now.is_paused && !expected.is_paused {
         (format!("paused {name}"), "resume it")
@@ -59,7 +59,8 @@ fn describe_halt(object: &ObjectRef, expected: RolloutControls, seen: &Value) ->
         return None;
     };
     (!is_complete_with(expected, object, seen)).then(|| {
-        format!("somebody else has {halt} before its rollout was complete. To continue the rollout, {advice}")
+        let reason = format!("somebody else has {halt} before its rollout was complete");
+        (reason, format!("To continue the rollout, {advice}"))
     })
 }
 
@@ -92,7 +93,7 @@ mod tests {
 
     fn halt(written: &Value, seen: &Value) -> Option<String> {
         let object = ObjectRef::new("apps/v1", seen["kind"].as_str().unwrap(), Some("shop"), "db");
-        describe_halt(&object, RolloutControls::of(written).unwrap(), seen)
+        describe_halt(&object, RolloutControls::of(written).unwrap(), seen).map(|(reason, _)| reason)
     }
 
     fn partition(partition: i64) -> Value {

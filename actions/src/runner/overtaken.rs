@@ -5,7 +5,9 @@ use super::lease::{Exit, Result};
 use super::messages;
 use crate::catalogue::write_the_same;
 use jiff::Timestamp;
-use ledger::{Decision, Phase, Plan, RequestFilter, RequestState, RequestView, RunOutcome, Step, StepState};
+use ledger::{
+    Decision, Phase, Plan, RequestFilter, RequestState, RequestView, RunOutcome, Step, StepState, UndoWhen,
+};
 
 /// Maximum number of break-glass requests that Petrel compares with a plan.
 const MAX_COMPARED: u32 = 1_000;
@@ -26,10 +28,12 @@ impl Attempt<'_> {
         let mut others = self.lease.write(|| ledger.requests(&filter)).await?;
         // Of two break-glass requests, the newer one wins.
         others.retain(|other| !request.ask.break_glass || other.created_at > request.created_at);
+        // A temporary change succeeds only after its undo, so nothing of it is left.
+        others.retain(|other| other.plan.flow.undo != UndoWhen::Always || other.state != Succeeded);
         if others.is_empty() {
             return Ok(());
         }
-        let approved_at = self.approved_at().await?;
+        let approved_at = self.first_vote_or_creation().await?;
         for other in others {
             let Some(view) = self.lease.write(|| ledger.view(other.id)).await? else { continue };
             let conflicts = |theirs: &Step| plan.steps.iter().any(|ours| may_overwrite(ours, theirs));
@@ -43,7 +47,7 @@ impl Attempt<'_> {
     }
 
     /// Returns the time of the request's first vote, or of its creation if it needs no votes.
-    async fn approved_at(&self) -> Result<Timestamp> {
+    async fn first_vote_or_creation(&self) -> Result<Timestamp> {
         let (ledger, request) = (&self.runner.ledger, self.request());
         if matches!(request.decision, Decision::Allow { .. }) {
             return Ok(request.created_at);
@@ -53,11 +57,11 @@ impl Attempt<'_> {
     }
 }
 
-/// Returns the steps of a request's plan that took effect after `time`, or may have.
+/// Returns the steps of a request's plan that took effect after `time`, or may still do so.
 fn steps_executed_after(view: &RequestView, time: Timestamp) -> impl Iterator<Item = &Step> {
     (view.steps.iter())
         .filter(|record| record.phase == Phase::Act)
-        .filter(|record| matches!(record.state, StepState::Done | StepState::Unknown))
+        .filter(|record| matches!(record.state, StepState::Intended | StepState::Done | StepState::Unknown))
         .filter(move |record| record.ended_at.is_none_or(|at| at > time))
         .filter_map(|record| Some(view.request.plan.steps.get(record.index as usize)?.for_display()))
 }

@@ -57,9 +57,9 @@ impl Attempt<'_> {
                     if has_waited {
                         self.clear_progress().await?;
                     }
-                    // The plan also holds if a break-glass request has restored the planned values.
-                    Box::pin(self.ensure_not_overtaken(self.plan())).await?;
                     self.ask_compliance().await?;
+                    // The plan is also unchanged if a break-glass request has restored the old values.
+                    Box::pin(self.ensure_not_overtaken(self.plan())).await?;
                     // Check again, because planning and the compliance service can take long.
                     self.ensure_may_change(index).await?;
                     return Ok(seen);

@@ -40,7 +40,7 @@ struct UndoResults {
     /// The steps that did not run, because somebody else has changed their object.
     overwritten: Vec<Step>,
     /// The objects that no longer exist, or that already have their previous values.
-    without_change: Vec<ObjectRef>,
+    gone_or_restored: Vec<ObjectRef>,
     /// The objects whose change was not undone, or may not have been undone.
     remaining: Vec<ObjectRef>,
     /// The names of new objects that Petrel keeps, because a remaining object may need them.
@@ -153,9 +153,9 @@ impl Attempt<'_> {
 
     /// Returns the outcome of an undo that met an obstacle, or that found nothing to restore.
     fn incomplete_undo_outcome(&self, reason: &UndoReason, results: &UndoResults) -> RunOutcome {
-        let UndoResults { done, overwritten, without_change, why_needless, obstacles, .. } = results;
+        let UndoResults { done, overwritten, gone_or_restored, why_needless, obstacles, .. } = results;
         let (plan, cause) = (self.plan(), reason.text.as_str());
-        if obstacles.is_empty() && self.has_only_patched(without_change) {
+        if obstacles.is_empty() && self.has_only_patched(gone_or_restored) {
             return RunOutcome::Failed(messages::nothing_to_undo(cause, why_needless));
         }
         let reasons = if obstacles.is_empty() { why_needless } else { obstacles };
@@ -280,11 +280,11 @@ impl UndoResults {
             }
             UndoStepResult::HasOldValues => {
                 self.needless.push(step.clone());
-                self.without_change.extend(step.object().cloned());
+                self.gone_or_restored.extend(step.object().cloned());
                 self.why_needless.push(format!("{} already has its previous values", object_name(step)));
             }
             UndoStepResult::Gone => {
-                self.without_change.extend(step.object().cloned());
+                self.gone_or_restored.extend(step.object().cloned());
                 self.why_needless.push(format!("{} no longer exists", object_name(step)));
             }
             UndoStepResult::MayHaveData => self.kept_for_data.push(object_name(step)),

@@ -90,7 +90,7 @@ async fn a_queued_request_does_not_overwrite_a_break_glass_change_back_to_the_pl
 }
 
 #[tokio::test]
-async fn votes_that_are_older_than_a_break_glass_change_do_not_overwrite_it() {
+async fn a_request_that_was_approved_before_a_break_glass_change_fails() {
     let env = Environment::new("runner_overtaken_votes").await;
     env.deployment("checkout", 2).await;
     let id = ask_for_a_vote(&env).await;
@@ -115,7 +115,7 @@ async fn a_vote_after_a_break_glass_change_counts() {
 }
 
 #[tokio::test]
-async fn a_vote_does_not_overwrite_a_break_glass_request_that_was_still_queued() {
+async fn a_request_that_was_approved_while_a_break_glass_request_was_queued_fails() {
     let env = Environment::new("runner_vote_while_queued").await;
     env.deployment("checkout", 2).await;
     let id = ask_for_a_vote(&env).await;
@@ -179,4 +179,17 @@ async fn a_break_glass_request_names_the_verification_that_blocks_it_and_starts_
     env.cancel(stuck).await;
     assert_eq!(env.until(urgent, &[RequestState::Verifying]).await.blocked_by, None);
     assert_eq!(env.image("checkout"), "shop/app:1");
+}
+
+#[tokio::test]
+async fn a_temporary_break_glass_change_stops_no_request_after_its_end() {
+    let env = Environment::new("runner_urgent_ended").await;
+    env.deployment("checkout", 2).await;
+    let _runner = env.runner("w1").await;
+    let older = env.planned("scale deploy/checkout 3", |_| {}).await;
+    let urgent = break_glass(&env, "scale deploy/checkout 9 --for 1h").await;
+    plans::paused(&env, urgent).await;
+    env.cancel(urgent).await;
+    env.ends(urgent, RequestState::Succeeded).await;
+    env.ends(env.submit(&older).await, RequestState::Succeeded).await;
 }

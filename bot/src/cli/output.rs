@@ -19,7 +19,7 @@ pub fn explain(error: &anyhow::Error) -> String {
     text
 }
 
-/// Prints to standard output. Exits silently if the pipe is closed, as with `| head`.
+/// Prints to standard output. Exits without a message if the pipe is closed, as with `| head`.
 pub fn print(text: &str) -> Result<()> {
     let mut out = std::io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {

@@ -30,7 +30,7 @@ pub struct RequestFilter {
     pub action: Option<String>,
     /// Selects only temporary changes.
     pub only_temporary: bool,
-    /// Selects only break-glass requests that are running, or whose state has changed since then.
+    /// Selects only break-glass requests that are running, or were updated at or after this time.
     pub break_glass_since: Option<Timestamp>,
     /// Words that the command, the summary, the note or the reason must contain.
     pub text: Option<String>,

@@ -135,10 +135,10 @@ pub(super) fn sentence(view: &RequestView, past_time: bool) -> Option<String> {
         RequestState::Approved if waits(view) => note,
         RequestState::Approved => match view.blocked_by.map(|other| other.short()) {
             Some(other) => format!(
-                "{note}Waiting for request {other}, which is still working on the same target. \
-                 To start sooner, type `cancel {other}`."
+                "{note}Waiting for request {other} on the same target. Its requester or an approver \
+                 can stop it with `cancel {other}`. Its change may then stay in place."
             ),
-            None => format!("{note}Starts when no other request is working on the target."),
+            None => format!("{note}Starts as soon as the target is free."),
         },
         RequestState::Running | RequestState::Verifying => match (&request.cancel, view.asks()) {
             (_, Some(asked)) => without_backticks(&question_text(asked)),

@@ -142,19 +142,20 @@ async fn a_broken_resume_address_leads_to_a_new_session() {
     assert_a_new_session_works(&env, sessions).await;
 }
 
-/// Asks for the history of `marker`, a unique name that Petrel repeats in its answer.
 #[tokio::test]
 async fn a_replica_whose_token_discord_rejects_leaves_the_gateway_to_another() {
     let mut env = start_environment(over_connections()).await;
-    env.start().await.expect("a standby");
-    let discord = env.discord();
-    let handshakes = || discord.identifies() + discord.resumes();
-    let before = handshakes();
-    discord.close_connections(AUTHENTICATION_FAILED);
-    wait::until_true("the standby to connect", || handshakes() > before).await;
+    let standby = env.start().await.expect("a standby");
+    env.discord().close_connections(AUTHENTICATION_FAILED);
+    let has_connected = || {
+        let log = env.replicas[standby].process.tail();
+        log.contains("resumed the session with Discord") || log.contains("connected to Discord's gateway")
+    };
+    wait::until_true("the standby to connect", has_connected).await;
     assert_a_mention_is_answered(&env, "after-rejection").await;
 }
 
+/// Asks for the history of `marker`, a unique name that Petrel repeats in its answer.
 async fn assert_a_mention_is_answered(env: &Environment, marker: &str) {
     let (discord, bob, ops) = (env.discord(), account("bob"), channel_id("ops"));
     assert!(discord.mention(&bob, &ops, &format!("history {marker}")).await, "{marker}");
