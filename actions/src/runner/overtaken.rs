@@ -1,4 +1,5 @@
-//! Stops a request that would overwrite an emergency change that its approvers have not seen (G3).
+//! Gives way to break-glass requests. A run must not overwrite their changes (G3), and the check of
+//! an undo must not delay them.
 
 use super::attempt::Attempt;
 use super::lease::{Exit, Result};
@@ -6,7 +7,8 @@ use super::messages;
 use crate::catalogue::write_the_same;
 use jiff::Timestamp;
 use ledger::{
-    Decision, Phase, Plan, RequestFilter, RequestState, RequestView, RunOutcome, Step, StepState, UndoWhen,
+    Decision, PatchKind, Phase, Plan, RequestFilter, RequestState, RequestView, RunOutcome, Step, StepState,
+    UndoWhen,
 };
 
 /// Maximum number of break-glass requests that Petrel compares with a plan.
@@ -46,6 +48,25 @@ impl Attempt<'_> {
         Ok(())
     }
 
+    /// Returns true if a break-glass request waits only because this run holds its target.
+    pub async fn blocks_break_glass(&self) -> Result<bool> {
+        let ledger = &self.runner.ledger;
+        let filter = RequestFilter {
+            states: vec![RequestState::Approved],
+            targets: vec![self.plan().target.key()],
+            break_glass_since: Some(Timestamp::UNIX_EPOCH),
+            limit: MAX_COMPARED,
+            ..RequestFilter::default()
+        };
+        for other in self.lease.write(|| ledger.requests(&filter)).await? {
+            let run = self.lease.write(|| ledger.view(other.id)).await?.and_then(|view| view.run);
+            if run.is_some_and(|run| run.waits_for.is_none()) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Returns the time of the request's first vote, or of its creation if it needs no votes.
     async fn first_vote_or_creation(&self) -> Result<Timestamp> {
         let (ledger, request) = (&self.runner.ledger, self.request());
@@ -66,11 +87,18 @@ fn steps_executed_after(view: &RequestView, time: Timestamp) -> impl Iterator<It
         .filter_map(|record| Some(view.request.plan.steps.get(record.index as usize)?.for_display()))
 }
 
-/// Returns true if two steps may write the same field. Helm, a creation and a deletion count as
-/// writing all fields of their objects.
+/// Returns true if two steps may write the same field. A server-side apply removes fields that it
+/// does not name. So it counts as writing all fields, like Helm, a creation and a deletion.
 fn may_overwrite(one: &Step, other: &Step) -> bool {
-    let writes_all =
-        |step: &Step| matches!(step, Step::Helm { .. } | Step::Create { .. } | Step::Delete { .. });
+    let writes_all = |step: &Step| {
+        matches!(
+            step,
+            Step::Patch { kind: PatchKind::Apply, .. }
+                | Step::Helm { .. }
+                | Step::Create { .. }
+                | Step::Delete { .. }
+        )
+    };
     let share_an_object =
         || one.changes().iter().any(|ours| other.changes().iter().any(|theirs| ours.is_same(theirs)));
     write_the_same(one, other) || (writes_all(one) || writes_all(other)) && share_an_object()

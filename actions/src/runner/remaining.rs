@@ -102,7 +102,11 @@ impl Attempt<'_> {
                 Err(_) if reports_all_updated(&workload) => return Ok(None),
                 Err(error) => (cannot_tell(&error.to_string()), true),
             };
-            if !may_improve || progressed.elapsed() >= patience {
+            let is_stalled = progressed.elapsed() >= self.runner.config.stable_for;
+            if !may_improve
+                || progressed.elapsed() >= patience
+                || is_stalled && Box::pin(self.blocks_break_glass()).await?
+            {
                 return Ok(Some(why));
             }
             self.lease.pause(backoff.next()).await?;

@@ -11,8 +11,15 @@ use serde_json::{Value, json};
 
 /// Submits a request of ann to apply a file with these objects.
 pub async fn apply(env: &Environment, objects: &[Value]) -> SubmitOutcome {
+    env.gate()
+        .submit(ask_to_apply(objects), &RequestOrigin::Other, Timestamp::now())
+        .await
+        .expect("an answer")
+}
+
+pub fn ask_to_apply(objects: &[Value]) -> Ask {
     let file = objects.iter().map(Value::to_string).collect::<Vec<_>>().join("\n---\n");
-    let ask = Ask {
+    Ask {
         room: None,
         line: "apply shop -c prod".into(),
         action: "apply".into(),
@@ -20,8 +27,7 @@ pub async fn apply(env: &Environment, objects: &[Value]) -> SubmitOutcome {
         target: Target::new("prod", None, "Namespace", NAMESPACE),
         why: None,
         ..testing::ask("")
-    };
-    env.gate().submit(ask, &RequestOrigin::Other, Timestamp::now()).await.expect("an answer")
+    }
 }
 
 pub async fn applied(env: &Environment, objects: &[Value]) -> (RequestId, RequestState, String) {

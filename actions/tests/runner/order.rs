@@ -1,10 +1,12 @@
 //! Tests the order of several requests for one target.
 
-use super::environment::{Environment, deployment};
+use super::apply::{applied, ask_to_apply, data, settings};
+use super::environment::{Environment, deployment, eventually};
 use super::plans;
 use actions::gate::{Ballot, SubmitOutcome};
 use jiff::Timestamp;
-use ledger::{DecisionOutcome, RequestId, RequestOrigin, RequestState, Verdict};
+use ledger::{Ask, DecisionOutcome, RequestId, RequestOrigin, RequestState, Verdict};
+use serde_json::json;
 use std::time::Duration;
 
 const ALLOW_BREAK_GLASS: &str = "[[rule]]\nname = 'urgent'\naction = 'break-glass'\ndecide = 'allow'\n";
@@ -17,7 +19,10 @@ async fn break_glass(env: &Environment, line: &str) -> RequestId {
 
 /// Requests the image `shop/app:2`, which Bob must approve.
 async fn ask_for_a_vote(env: &Environment) -> RequestId {
-    let ask = env.planned("set-image deploy/checkout app=shop/app:2", |_| {}).await.ask;
+    submit(env, env.planned("set-image deploy/checkout app=shop/app:2", |_| {}).await.ask).await
+}
+
+async fn submit(env: &Environment, ask: Ask) -> RequestId {
     match env.gate().submit(ask, &RequestOrigin::Other, Timestamp::now()).await.expect("an outcome") {
         SubmitOutcome::Request { request, .. } => request.id,
         other => panic!("no request: {other:?}"),
@@ -166,19 +171,37 @@ async fn the_newer_of_two_queued_break_glass_requests_wins() {
 }
 
 #[tokio::test]
-async fn a_break_glass_request_names_the_verification_that_blocks_it_and_starts_after_its_cancellation() {
-    let env = Environment::new("runner_urgent_blocked").await;
-    env.deployment("checkout", 2).await;
-    let mut parts = env.parts();
-    parts.stable_for = Duration::from_secs(600);
-    let _runner = parts.runner("w1", Duration::from_secs(1)).await;
-    let stuck = env.ask("set-image deploy/checkout app=shop/app:2").await;
-    env.until(stuck, &[RequestState::Verifying]).await;
-    let urgent = break_glass(&env, "set-image deploy/checkout app=shop/app:1").await;
-    assert_eq!(env.view(urgent).await.blocked_by, Some(stuck));
-    env.cancel(stuck).await;
-    assert_eq!(env.until(urgent, &[RequestState::Verifying]).await.blocked_by, None);
-    assert_eq!(env.image("checkout"), "shop/app:1");
+async fn a_break_glass_request_starts_after_the_cancellation_of_a_stuck_change() {
+    for (name, option) in [("runner_urgent_lasting", ""), ("runner_urgent_temporary", "--for 1h")] {
+        let env = Environment::new(name).await;
+        env.deployment("checkout", 2).await;
+        // The checks of the change and of its undo last longer than the test.
+        let mut parts = env.parts();
+        parts.stable_for = Duration::from_secs(600);
+        let _runner = parts.runner("w1", Duration::from_secs(1)).await;
+        let stuck = env.ask(&format!("set-image deploy/checkout app=shop/app:2 {option}")).await;
+        eventually("the change", async || env.image("checkout") == "shop/app:2").await;
+        break_glass(&env, "scale deploy/checkout 5").await;
+        env.cancel(stuck).await;
+        eventually("the break-glass change", async || env.replicas("checkout") == 5).await;
+    }
+}
+
+#[tokio::test]
+async fn a_request_does_not_restore_a_field_that_a_break_glass_file_has_removed() {
+    let env = Environment::new("runner_overtaken_omitted").await.with_rules(ALLOW_BREAK_GLASS);
+    let _runner = env.runner("w1").await;
+    applied(&env, &[settings(json!({"size": "1"}))]).await;
+    let older = env.planned("config-set cm/settings flag=on", |_| {}).await;
+    applied(&env, &[settings(json!({"size": "1", "flag": "on"}))]).await;
+    let ask = Ask {
+        break_glass: true,
+        why: Some("an outage".into()),
+        ..ask_to_apply(&[settings(json!({"size": "1"}))])
+    };
+    env.ends(submit(&env, ask).await, RequestState::Succeeded).await;
+    env.ends(env.submit(&older).await, RequestState::Failed).await;
+    assert_eq!(data(&env), Some(json!({"size": "1"})));
 }
 
 #[tokio::test]

@@ -22,10 +22,7 @@ impl ListedRequest {
     pub async fn read(ledger: &Ledger, request: Request, now: Timestamp) -> Result<Self, LedgerError> {
         let stored = if request.state.is_final() { None } else { ledger.view(request.id).await? };
         let (votes, run, steps) = stored.map(|view| (view.votes, view.run, view.steps)).unwrap_or_default();
-        Ok(ListedRequest::of(
-            &RequestView { request, votes, run, steps, pull_request: None, blocked_by: None },
-            now,
-        ))
+        Ok(ListedRequest::of(&RequestView { request, votes, run, steps, pull_request: None }, now))
     }
 
     pub async fn read_all(

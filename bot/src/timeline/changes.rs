@@ -224,14 +224,8 @@ mod tests {
     use ledger::{RequestView, testing};
 
     fn line_of(request: Request) -> TimelineLine {
-        let view = RequestView {
-            request,
-            votes: Vec::new(),
-            run: None,
-            steps: Vec::new(),
-            pull_request: None,
-            blocked_by: None,
-        };
+        let view =
+            RequestView { request, votes: Vec::new(), run: None, steps: Vec::new(), pull_request: None };
         request_line(&ListedRequest::of(&view, testing::NOW), testing::NOW)
     }
 

@@ -65,14 +65,6 @@ fn break_glass() {
 }
 
 #[test]
-fn break_glass_behind_a_running_request() {
-    let decision = Decision::Allow { rule: "break-glass".into() };
-    let queued = view(request(Ask { break_glass: true, ..ask() }, decision));
-    let blocked_by = Some("0199d2f0-0000-7000-8000-0000bbbb0002".parse().unwrap());
-    assert_snapshot!(shown(RequestView { blocked_by, ..queued }));
-}
-
-#[test]
 fn undoing() {
     let steps = [(Phase::Act, StepState::Done), (Phase::Undo, StepState::Done)];
     assert_snapshot!(shown(with_run(verifying(), Phase::Undo, Some("1 of 2 pods updated"), &steps)));

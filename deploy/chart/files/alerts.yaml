@@ -86,7 +86,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Approved changes do not start
-          description: "{{ $value }} changes wait for a worker. Raise the chart value `replicas` or [runner] concurrency, or look for changes that hang."
+          description: "{{ $value }} changes wait for their target or for a worker. Type `requests`, and look for a stuck change of the same target. If there is none, raise the chart value `replicas` or [runner] concurrency."
 
       # One connection is enough. Only one replica connects to Discord.
       - alert: PetrelChatDisconnected

@@ -52,8 +52,6 @@ pub struct RequestView {
     pub steps: Vec<StepRecord>,
     /// The pull request that makes the same change in the manifests.
     pub pull_request: Option<PullRequest>,
-    /// For a queued break-glass request: the running request that holds its target.
-    pub blocked_by: Option<RequestId>,
 }
 
 impl RequestView {
@@ -83,7 +81,6 @@ struct ViewRow {
     votes: String,
     steps: String,
     pull: Option<String>,
-    blocked_by: Option<uuid::Uuid>,
 }
 
 /// Selects the counts that the policy's caps need. All other counts stay 0.
@@ -122,13 +119,7 @@ impl Ledger {
                 (select coalesce(json_agg(v order by v.at), '[]')::text from vote v
                  where v.request = r.id and v.revision = r.revision) as "votes!",
                 (select coalesce(json_agg(s order by s.phase, s.index), '[]')::text from step s where s.run = u.id) as "steps!",
-                (select row_to_json(p)::text from pull_request p where p.request = r.id) as pull,
-                -- A waiting run does not block a break-glass request, which pauses it.
-                (select holder.request from run holder
-                 where u.urgent and u.started_at is null and u.ended_at is null and shares_target(holder, u)
-                   and holder.started_at is not null and holder.ended_at is null
-                   and holder.waits_for is null and not holder.aside
-                 limit 1) as blocked_by
+                (select row_to_json(p)::text from pull_request p where p.request = r.id) as pull
                from request r left join run u on u.request = r.id and u.revision = r.revision
                where r.id = $1"#,
             id.0
@@ -147,8 +138,7 @@ impl Ledger {
                     (select coalesce(json_agg(v order by v.at), '[]')::text from vote v
                      where v.request = r.id and v.revision = r.revision) as "votes!",
                     (select coalesce(json_agg(s order by s.phase, s.index), '[]')::text from step s where s.run = u.id) as "steps!",
-                    (select row_to_json(p)::text from pull_request p where p.request = r.id) as pull,
-                    null::uuid as blocked_by
+                    (select row_to_json(p)::text from pull_request p where p.request = r.id) as pull
                    from request r left join run u on u.request = r.id and u.revision = r.revision
                    where r.id in (
                        select id from request where expires_at is not null and state = 'awaiting'
@@ -179,7 +169,6 @@ impl Ledger {
             run: row.run.and_then(|run| self.parse_run_row(&run)),
             steps: self.parse_rows_or_ignore("step", &row.steps),
             pull_request: row.pull.and_then(|pull| self.signed_pull(&pull)).map(|(_, pull)| pull),
-            blocked_by: row.blocked_by.map(RequestId),
         })
     }
 

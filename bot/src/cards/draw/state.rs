@@ -133,13 +133,11 @@ pub(super) fn sentence(view: &RequestView, past_time: bool) -> Option<String> {
             _ => note,
         },
         RequestState::Approved if waits(view) => note,
-        RequestState::Approved => match view.blocked_by.map(|other| other.short()) {
-            Some(other) => format!(
-                "{note}Waiting for request {other} on the same target. Its requester or an approver \
-                 can stop it with `cancel {other}`. Its change may then stay in place."
-            ),
-            None => format!("{note}Starts as soon as the target is free."),
-        },
+        RequestState::Approved if request.ask.break_glass => format!(
+            "{note}Starts as soon as the target is free. If another request is stuck on it, find that \
+             request with `requests`, and stop it with `cancel`."
+        ),
+        RequestState::Approved => format!("{note}Starts as soon as the target is free."),
         RequestState::Running | RequestState::Verifying => match (&request.cancel, view.asks()) {
             (_, Some(asked)) => without_backticks(&question_text(asked)),
             // Report a failing undo even if somebody has cancelled the temporary change.
