@@ -1,5 +1,4 @@
-//! Gives way to break-glass requests. A run must not overwrite their changes (G3), and the check of
-//! an undo must not delay them.
+//! Stops a request that would overwrite an emergency change that its approvers have not seen (G3).
 
 use super::attempt::Attempt;
 use super::lease::{Exit, Result};
@@ -8,7 +7,6 @@ use crate::catalogue::write_the_same;
 use jiff::Timestamp;
 use ledger::{
     Decision, PatchKind, Phase, Plan, RequestFilter, RequestState, RequestView, RunOutcome, Step, StepState,
-    UndoWhen,
 };
 
 /// Maximum number of break-glass requests that Petrel compares with a plan.
@@ -30,8 +28,6 @@ impl Attempt<'_> {
         let mut others = self.lease.write(|| ledger.requests(&filter)).await?;
         // Of two break-glass requests, the newer one wins.
         others.retain(|other| !request.ask.break_glass || other.created_at > request.created_at);
-        // A temporary change succeeds only after its undo, so nothing of it is left.
-        others.retain(|other| other.plan.flow.undo != UndoWhen::Always || other.state != Succeeded);
         if others.is_empty() {
             return Ok(());
         }
@@ -46,25 +42,6 @@ impl Attempt<'_> {
             }
         }
         Ok(())
-    }
-
-    /// Returns true if a break-glass request waits only because this run holds its target.
-    pub async fn blocks_break_glass(&self) -> Result<bool> {
-        let ledger = &self.runner.ledger;
-        let filter = RequestFilter {
-            states: vec![RequestState::Approved],
-            targets: vec![self.plan().target.key()],
-            break_glass_since: Some(Timestamp::UNIX_EPOCH),
-            limit: MAX_COMPARED,
-            ..RequestFilter::default()
-        };
-        for other in self.lease.write(|| ledger.requests(&filter)).await? {
-            let run = self.lease.write(|| ledger.view(other.id)).await?.and_then(|view| view.run);
-            if run.is_some_and(|run| run.waits_for.is_none()) {
-                return Ok(true);
-            }
-        }
-        Ok(false)
     }
 
     /// Returns the time of the request's first vote, or of its creation if it needs no votes.

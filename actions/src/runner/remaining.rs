@@ -102,11 +102,7 @@ impl Attempt<'_> {
                 Err(_) if reports_all_updated(&workload) => return Ok(None),
                 Err(error) => (cannot_tell(&error.to_string()), true),
             };
-            let is_stalled = progressed.elapsed() >= self.runner.config.stable_for;
-            if !may_improve
-                || progressed.elapsed() >= patience
-                || is_stalled && Box::pin(self.blocks_break_glass()).await?
-            {
+            if !may_improve || progressed.elapsed() >= patience {
                 return Ok(Some(why));
             }
             self.lease.pause(backoff.next()).await?;

@@ -72,11 +72,6 @@ impl Attempt<'_> {
                     warnings.finish(self, conditions, &outcome).await?;
                     return Ok(outcome);
                 }
-                NextStep::Wait(line) if self.is_undoing && Box::pin(self.blocks_break_glass()).await? => {
-                    let why =
-                        format!("a break-glass request needs the target, so Petrel stopped waiting: {line}");
-                    return Ok(VerifyOutcome::Unknown(why));
-                }
                 NextStep::Wait(line) => {
                     warnings.report(self, conditions).await?;
                     progress.report(self, line, deadline.until).await?;

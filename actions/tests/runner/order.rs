@@ -172,19 +172,17 @@ async fn the_newer_of_two_queued_break_glass_requests_wins() {
 
 #[tokio::test]
 async fn a_break_glass_request_starts_after_the_cancellation_of_a_stuck_change() {
-    for (name, option) in [("runner_urgent_lasting", ""), ("runner_urgent_temporary", "--for 1h")] {
-        let env = Environment::new(name).await;
-        env.deployment("checkout", 2).await;
-        // The checks of the change and of its undo last longer than the test.
-        let mut parts = env.parts();
-        parts.stable_for = Duration::from_secs(600);
-        let _runner = parts.runner("w1", Duration::from_secs(1)).await;
-        let stuck = env.ask(&format!("set-image deploy/checkout app=shop/app:2 {option}")).await;
-        eventually("the change", async || env.image("checkout") == "shop/app:2").await;
-        break_glass(&env, "scale deploy/checkout 5").await;
-        env.cancel(stuck).await;
-        eventually("the break-glass change", async || env.replicas("checkout") == 5).await;
-    }
+    let env = Environment::new("runner_urgent_blocked").await;
+    env.deployment("checkout", 2).await;
+    // The verification lasts longer than the test.
+    let mut parts = env.parts();
+    parts.stable_for = Duration::from_secs(600);
+    let _runner = parts.runner("w1", Duration::from_secs(1)).await;
+    let stuck = env.ask("set-image deploy/checkout app=shop/app:2").await;
+    env.until(stuck, &[RequestState::Verifying]).await;
+    break_glass(&env, "scale deploy/checkout 5").await;
+    env.cancel(stuck).await;
+    eventually("the break-glass change", async || env.replicas("checkout") == 5).await;
 }
 
 #[tokio::test]
@@ -202,17 +200,4 @@ async fn a_request_does_not_restore_a_field_that_a_break_glass_file_has_removed(
     env.ends(submit(&env, ask).await, RequestState::Succeeded).await;
     env.ends(env.submit(&older).await, RequestState::Failed).await;
     assert_eq!(data(&env), Some(json!({"size": "1"})));
-}
-
-#[tokio::test]
-async fn a_temporary_break_glass_change_stops_no_request_after_its_end() {
-    let env = Environment::new("runner_urgent_ended").await;
-    env.deployment("checkout", 2).await;
-    let _runner = env.runner("w1").await;
-    let older = env.planned("scale deploy/checkout 3", |_| {}).await;
-    let urgent = break_glass(&env, "scale deploy/checkout 9 --for 1h").await;
-    plans::paused(&env, urgent).await;
-    env.cancel(urgent).await;
-    env.ends(urgent, RequestState::Succeeded).await;
-    env.ends(env.submit(&older).await, RequestState::Succeeded).await;
 }

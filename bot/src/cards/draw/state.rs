@@ -135,7 +135,7 @@ pub(super) fn sentence(view: &RequestView, past_time: bool) -> Option<String> {
         RequestState::Approved if waits(view) => note,
         RequestState::Approved if request.ask.break_glass => format!(
             "{note}Starts as soon as the target is free. If another request is stuck on it, find that \
-             request with `requests`, and stop it with `cancel`."
+             request with `requests`, and stop it with `cancel`. If it does not stop, use kubectl."
         ),
         RequestState::Approved => format!("{note}Starts as soon as the target is free."),
         RequestState::Running | RequestState::Verifying => match (&request.cancel, view.asks()) {
