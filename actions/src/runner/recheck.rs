@@ -58,7 +58,7 @@ impl Attempt<'_> {
                         self.clear_progress().await?;
                     }
                     self.ask_compliance().await?;
-                    // The plan is also unchanged if a break-glass request has restored the old values.
+                    // The plan also holds if a break-glass request has restored the old values.
                     Box::pin(self.ensure_not_overtaken(self.plan())).await?;
                     // Check again, because planning and the compliance service can take long.
                     self.ensure_may_change(index).await?;
