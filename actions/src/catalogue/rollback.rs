@@ -124,8 +124,8 @@ async fn draft_rollback(subject: &LiveTarget, release: &RollbackTarget<'_>) -> R
     let blast = &mut draft.blast;
     if *template == wanted.template {
         // Do not count pods that still run the wanted revision, as in a stuck rollout. The rollback
-        // does not replace them.
-        blast.pods = blast.pods.saturating_sub(wanted.pods);
+        // does not replace them. But count one pod of a release that has only just begun.
+        blast.pods = blast.pods.saturating_sub(wanted.pods).max(1).min(blast.pods);
     } else {
         blast.notes.push(format!(
             "revision {number} was released during a temporary change or a drill; the rollback \

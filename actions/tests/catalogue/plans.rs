@@ -125,6 +125,16 @@ async fn a_rollback_of_a_stuck_rollout_does_not_count_the_pods_that_stay() {
 }
 
 #[tokio::test]
+async fn a_rollback_counts_the_first_pod_of_a_release_before_it_exists() {
+    let environment = Environment::shop().await;
+    environment.practice.apply(json!({"apiVersion": "v1", "kind": "ResourceQuota",
+        "metadata": {"name": "full", "namespace": "shop"}, "spec": {"hard": {"pods": "1"}}}));
+    environment.release("Deployment", "checkout", "registry.example/checkout:1.42").await;
+    let plan = environment.plan("rollback deploy/checkout").await.unwrap();
+    assert_eq!((plan.blast.pods, plan.blast.total_pods), (1, 3));
+}
+
+#[tokio::test]
 async fn a_rollback_to_a_revision_that_was_rolled_back_needs_a_person_or_its_number() {
     let environment = Environment::shop().await;
     let release = async |version: &str| {
