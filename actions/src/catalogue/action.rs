@@ -34,8 +34,8 @@ pub trait Action: Send + Sync {
     }
 
     /// Returns true if the request is relative to the current state, like a rollback to the
-    /// previous revision. If the target changes before the run, Petrel ends such a request instead
-    /// of planning it again.
+    /// previous revision. If the target gets another release before the run, Petrel ends such a
+    /// request instead of planning it again.
     fn is_relative(&self, _parameters: &Value) -> bool {
         false
     }

@@ -72,6 +72,7 @@ pub(crate) use overlap::{check_overlap, write_the_same};
 pub use parameter::{Kind, Parameter, ParameterPosition};
 pub(crate) use pod_impact::{REPLICATORS, displacement, starts_rollout, warn_of_rollout};
 pub use previous_release::is_release_newer;
+pub(crate) use previous_release::without_restart;
 pub(crate) use support::chosen::{count_fact, select_objects};
 pub use support::loaded::{load_runbooks, runbook_generation};
 pub(crate) use support::loss;

@@ -322,7 +322,8 @@ fn revert_list(key: &str, now: &Value, tried: &Value, before: &Value) -> Value {
     list.into()
 }
 
-pub(super) fn without_restart(template: &Value) -> Value {
+/// Returns a pod template without the annotation that a restart sets.
+pub(crate) fn without_restart(template: &Value) -> Value {
     let mut template = template.clone();
     let mut annotations = template["metadata"]["annotations"].as_object().cloned().unwrap_or_default();
     annotations.remove(RESTARTED_AT);

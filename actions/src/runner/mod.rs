@@ -38,6 +38,7 @@ mod records;
 mod remaining;
 mod replacement;
 mod report;
+mod rollback;
 mod rollout;
 mod setting;
 mod step;

@@ -5,12 +5,12 @@ use crate::catalogue::{PlanContext, PlanError};
 use crate::policy::{Facts, RequestFacts, refused_by};
 use crate::runner::attempt::{Attempt, backoff, is_transient};
 use crate::runner::lease::{Exit, Result};
-use crate::runner::{effect, messages};
+use crate::runner::{effect, messages, rollback};
 use crate::{catalogue, gate, gitops, helm, identity};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Activity, BlastRadius, Decision, MaskedPlan, Phase, Plan, Replan, ReplanOutcome, Request, RunOutcome,
-    Step, StepState, Target,
+    Step, StepState,
 };
 use serde_json::Value;
 use tokio::time::Instant;
@@ -26,6 +26,8 @@ enum Recheck {
     Holds(Option<Value>),
     /// The plan would be different now.
     Differs(Box<Plan>),
+    /// A rollback must not get a new plan, for this reason.
+    Outdated(String),
     /// A newer version of Petrel has planned an action that this version does not know.
     UnknownAction,
 }
@@ -69,6 +71,7 @@ impl Attempt<'_> {
                     Box::pin(self.replan(&plan, Timestamp::now())).await?;
                     return Err(Exit::Replanned);
                 }
+                Ok(Recheck::Outdated(why)) => return Err(Exit::Ended(RunOutcome::Cancelled(why))),
                 Ok(Recheck::UnknownAction) => {
                     tracing::warn!("a newer version of Petrel knows this action; leaving the run to it");
                     return Err(Exit::Left);
@@ -209,6 +212,12 @@ impl Attempt<'_> {
         };
         let (new_plan, warnings) =
             crate::cluster::with_warnings(catalogue::plan_with_warnings(action, context)).await;
+        if action.is_relative(&plan.parameters)
+            && !is_unchanged
+            && let Some(why) = rollback::why_outdated(context.cluster, plan, &new_plan, seen.as_ref()).await
+        {
+            return Ok(Recheck::Outdated(why));
+        }
         let mut new_plan = new_plan?;
         let (clusters, keys) = (&self.runner.clusters, self.runner.ledger.keys());
         if new_plan.has_digest(&request.digest, keys)
@@ -221,14 +230,6 @@ impl Attempt<'_> {
                 self.with_current_impact = Some(Box::new(current));
                 return Ok(Recheck::Holds(seen));
             }
-        }
-        // Do not replace the plan of a rollback if its steps have changed. Another rollback may
-        // have run first, and going back once more would restore the broken release.
-        if action.is_relative(&plan.parameters) && !is_unchanged && new_plan.steps != plan.steps {
-            let Target { kind, name, .. } = &plan.target;
-            return Err(PlanError::Nothing(format!(
-                "another rollback or release has already changed {kind} {name}"
-            )));
         }
         crate::cluster::add_warnings(&mut new_plan, warnings);
         gitops::warn(context.cluster, &mut new_plan).await;

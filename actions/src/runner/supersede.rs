@@ -2,11 +2,14 @@
 //! saves people a needless vote. A request that is not cancelled here still ends at the check
 //! before its first change.
 
+use super::rollback::are_same_rollback;
 use super::worker::Runner;
 use crate::catalogue::{self, PlanContext, PlanError};
 use crate::{gate, identity};
 use jiff::Timestamp;
-use ledger::{LedgerError, MaskedPlan, Request, RequestFilter, RequestState, UndoWhen, action_name};
+use ledger::{
+    LedgerError, MaskedPlan, MaskedStep, Request, RequestFilter, RequestState, UndoWhen, action_name,
+};
 
 const SAME_CHANGE: &str = "has made the same change";
 
@@ -90,8 +93,9 @@ async fn outdated_release(runner: &Runner, waiting: &Request, done: &Request) ->
         Err(PlanError::Nothing(_)) => Some(SAME_CHANGE),
         // One step back would now lead to the release that the rollback was meant to remove.
         Ok(anew) if action.is_relative(&plan.parameters) => {
-            let steps = &catalogue::masked_plan(&anew, runner.ledger.keys()).plan.steps;
-            (*steps != plan.steps).then_some("has already replaced the release")
+            let anew = catalogue::masked_plan(&anew, runner.ledger.keys()).plan;
+            let [old, new] = [plan, &anew].map(|plan| plan.steps.iter().map(MaskedStep::for_display));
+            (!are_same_rollback(old, new)).then_some("has already replaced the release")
         }
         _ => None,
     }

@@ -29,6 +29,7 @@ mod planned;
 mod plans;
 mod release;
 mod release_failure;
+mod rollback;
 mod rollout;
 mod rotate;
 mod runbook;

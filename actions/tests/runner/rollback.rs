@@ -1,0 +1,95 @@
+//! Tests rollbacks whose workload changes while they wait.
+
+use super::environment::Environment;
+use jiff::Timestamp;
+use ledger::{Request, RequestOrigin, RequestState, testing};
+
+/// Stores a request that waits for approval.
+async fn unapproved(env: &Environment, line: &str) -> ledger::RequestId {
+    let now = Timestamp::now();
+    let (ask, plan) = env.plan_at(line, now).await;
+    let (id, plan) = (ask.key.parse().expect("an id"), plan.expect("a plan"));
+    let shown = actions::catalogue::masked_plan(&plan, env.ledger.keys());
+    let request = Request::new(id, ask, shown, testing::needs(2), "test".into(), now);
+    env.ledger.submit(&request, &plan, &[], &RequestOrigin::Other).await.expect("submitted");
+    request.id
+}
+
+#[tokio::test]
+async fn a_rollback_is_cancelled_when_a_new_image_has_replaced_the_release() {
+    let env = Environment::new("runner_rollback_after_image").await;
+    env.deployment("checkout", 1).await;
+    let runner = env.runner("w1").await;
+    env.ends(env.ask("set-image deploy/checkout app=shop/app:2").await, RequestState::Succeeded).await;
+    runner.stop().await;
+    let fix = env.ask("set-image deploy/checkout app=shop/app:3").await;
+    let approved = env.ask("rollback deploy/checkout").await;
+    let waiting = unapproved(&env, "rollback deploy/checkout").await;
+    let _runner = env.runner("w2").await;
+    let note = env.ends(waiting, RequestState::Cancelled).await;
+    assert_eq!(note, format!("no longer needed: request {} has already replaced the release", fix.short()));
+    let note = env.ends(approved, RequestState::Cancelled).await;
+    assert!(note.starts_with("nothing was done: another rollback or release has changed"), "{note}");
+    assert_eq!(env.image("checkout"), "shop/app:3");
+}
+
+#[tokio::test]
+async fn the_second_of_two_rollbacks_does_not_return_to_the_broken_release() {
+    let env = Environment::new("runner_two_rollbacks").await;
+    env.deployment("checkout", 2).await;
+    let good = env.image("checkout");
+    let runner = env.runner("w1").await;
+    env.ends(env.ask("set-image deploy/checkout app=shop/app:2").await, RequestState::Succeeded).await;
+    runner.stop().await;
+    let first = env.ask("rollback deploy/checkout").await;
+    let second = env.ask("rollback deploy/checkout").await;
+    let by_number = env.ask("rollback deploy/checkout --to 1").await;
+    let other_image = unapproved(&env, "set-image deploy/checkout app=shop/app:3").await;
+    let same_image = unapproved(&env, "set-image deploy/checkout app=shop/app:1").await;
+    let same_rollback = unapproved(&env, "rollback deploy/checkout").await;
+    let _runner = env.runner("w2").await;
+    env.ends(first, RequestState::Succeeded).await;
+    for same in [same_image, same_rollback] {
+        let note = env.ends(same, RequestState::Cancelled).await;
+        assert_eq!(note, format!("no longer needed: request {} has made the same change", first.short()));
+    }
+    env.until(other_image, &[RequestState::Awaiting]).await;
+    for late in [second, by_number] {
+        let note = env.ends(late, RequestState::Cancelled).await;
+        assert!(note.starts_with("no longer needed: "), "{note}");
+    }
+    assert_eq!(env.image("checkout"), good);
+    let (_, again) = env.plan_at("rollback deploy/checkout", Timestamp::now()).await;
+    let notes = again.expect("a plan").blast.notes;
+    assert!(notes[0].contains(&format!("was rolled back by request {} at ", first.short())), "{notes:?}");
+}
+
+#[tokio::test]
+async fn a_restart_does_not_cancel_a_waiting_rollback() {
+    let env = Environment::new("runner_rollback_after_restart").await;
+    env.deployment("checkout", 1).await;
+    let runner = env.runner("w1").await;
+    env.ends(env.ask("set-image deploy/checkout app=shop/app:2").await, RequestState::Succeeded).await;
+    runner.stop().await;
+    env.ask("restart deploy/checkout").await;
+    let rollback = env.ask("rollback deploy/checkout").await;
+    let _runner = env.runner("w2").await;
+    env.ends(rollback, RequestState::Succeeded).await;
+    assert_eq!(env.view(rollback).await.request.revision, 2, "the plan also removes the restart");
+    assert_eq!(env.image("checkout"), "shop/app:1");
+}
+
+#[tokio::test]
+async fn a_rollback_is_no_longer_needed_if_petrel_has_undone_the_only_release() {
+    let env = Environment::new("runner_rollback_after_undo").await;
+    env.deployment("checkout", 1).await;
+    let _runner = env.runner("w1").await;
+    let temporary = env.ask("set-image deploy/checkout app=shop/app:2 --for 1h").await;
+    super::plans::paused(&env, temporary).await;
+    let rollback = env.planned("rollback deploy/checkout", |_| {}).await;
+    env.cancel(temporary).await;
+    env.end(temporary).await;
+    let note = env.ends(env.submit(&rollback).await, RequestState::Cancelled).await;
+    assert_eq!(note, "no longer needed: Deployment checkout already has the values of this rollback");
+    assert_eq!(env.image("checkout"), "shop/app:1");
+}
