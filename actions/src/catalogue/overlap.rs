@@ -38,6 +38,11 @@ pub async fn plan_with_warnings(action: &dyn Action, context: PlanContext<'_>) -
     }
 }
 
+/// Returns a warning if another request has changed the target temporarily.
+pub(crate) async fn temporary_warning(context: &PlanContext<'_>) -> Result<Option<String>> {
+    Ok(warnings(context, || vec![reference(context.target.clone())]).await?.into_iter().next())
+}
+
 /// Returns one warning for each temporary change of these objects.
 ///
 /// The warning does not depend on the fields. A plan omits values that are already in place, and

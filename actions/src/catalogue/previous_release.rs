@@ -11,8 +11,8 @@ use crate::objects::{self, PodRevision, RESTARTED_AT, STEP_ANNOTATION, canonical
 use crate::owner;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Ledger, LedgerError, Phase, Request, RequestFilter, RequestId, RequestState, RequestView, StepRecord,
-    StepState, Target, UndoWhen,
+    Ledger, LedgerError, MaskedStep, Phase, Request, RequestFilter, RequestId, RequestState, RequestView,
+    StepRecord, StepState, Target, UndoWhen,
 };
 
 /// How many of a workload's newest requests Petrel compares with its revisions.
@@ -143,11 +143,13 @@ fn done_steps<'a>(view: &'a RequestView, uid: &'a Value) -> impl Iterator<Item =
 
 /// Returns the first step of a request that changed the pod template of the workload with this uid.
 fn template_change<'a>(view: &'a RequestView, uid: &'a Value) -> Option<&'a StepRecord> {
-    let changes_template = |index: u32| {
-        let step = view.request.plan.steps.get(index as usize).map(|step| step.for_display());
-        matches!(step, Some(Step::Patch { body, .. }) if body.pointer("/spec/template").is_some())
-    };
+    let changes_template =
+        |index: u32| view.request.plan.steps.get(index as usize).is_some_and(patches_template);
     done_steps(view, uid).find(|step| step.phase == Phase::Act && changes_template(step.index))
+}
+
+pub(super) fn patches_template(step: &MaskedStep) -> bool {
+    matches!(step.for_display(), Step::Patch { body, .. } if body.pointer("/spec/template").is_some())
 }
 
 /// Returns the revision number that a request's change gave to the Deployment with this uid.

@@ -1,8 +1,10 @@
 //! `rollback` returns a workload to the pod template of an earlier revision.
 
 use super::action::read_parameters;
+use super::overlap::running_on_target;
 use super::previous_release::{
-    OwnChanges, RollbackTarget, is_uncertain, own_changes, previous_release, without_restart,
+    OwnChanges, RollbackTarget, is_uncertain, own_changes, patches_template, previous_release,
+    without_restart,
 };
 use super::{
     change::{is_empty_collection, strategic_patch},
@@ -12,7 +14,7 @@ use crate::json::items;
 use crate::objects::{PodRevision, canonical, is_image, revisions};
 use crate::policy::Access;
 use jiff::Timestamp;
-use ledger::{ImageRef, IncidentFilter, event::Workload, incident::Group};
+use ledger::{ImageRef, IncidentFilter, Request, UndoWhen, event::Workload, incident::Group};
 use serde::Deserialize;
 
 /// How many of a workload's newest incidents Petrel compares with its revisions.
@@ -84,8 +86,17 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         );
         super::loss::demand_approval(doubt, &mut draft.blast);
     }
+    if to.is_none() && running_on_target(&context).await?.iter().any(changes_pods_temporarily) {
+        let warning = "a temporary change counts as a release while it is in effect, so this rollback may \
+                       only remove that change; to go back further, choose a revision with --to";
+        draft.blast.notes.insert(0, warning.into());
+    }
     warn_of_faults(context, &subject, &history, wanted, to, &mut draft.blast).await;
     apply_time_limit(context, draft.plan(context, &subject)?).await
+}
+
+fn changes_pods_temporarily(request: &Request) -> bool {
+    request.plan.flow.undo == UndoWhen::Always && request.plan.steps.iter().any(patches_template)
 }
 
 /// The past of a workload, according to the cluster and to Petrel's database.
@@ -237,8 +248,8 @@ fn no_release_text(revisions: &[PodRevision]) -> String {
     match revisions {
         [] | [_] => "there is no earlier revision".to_string(),
         _ => format!(
-            "there is no earlier release, only restarts and undone changes; \
-             choose a revision with --to: {}",
+            "there is no earlier release; Kubernetes has kept only this release, its restarts and undone \
+             changes (revisions {}); use set-image, or choose one of them with --to",
             list_numbers(revisions)
         ),
     }

@@ -214,7 +214,7 @@ impl Attempt<'_> {
             crate::cluster::with_warnings(catalogue::plan_with_warnings(action, context)).await;
         if action.is_relative(&plan.parameters)
             && !is_unchanged
-            && let Some(why) = rollback::why_outdated(context.cluster, plan, &new_plan, seen.as_ref()).await
+            && let Some(why) = rollback::why_outdated(context, plan, &new_plan, seen.as_ref()).await?
         {
             return Ok(Recheck::Outdated(why));
         }

@@ -1,53 +1,59 @@
 //! Checks whether a rollback without `--to` may get a new plan after its target has changed.
 //! If another rollback has run first, going back once more would restore the broken release.
 
-use crate::catalogue::{PlanError, without_restart};
+use crate::catalogue::{PlanContext, PlanError, temporary_warning, without_restart};
 use crate::cluster::Cluster;
-use crate::runner::messages;
+use crate::runner::messages::nothing_done;
 use ledger::{Plan, Step, Target};
 use serde_json::Value;
 
+pub(super) const CHOOSE_REVISION: &str = "If you still need a rollback, choose the revision with --to.";
+
 /// Returns why the approved rollback must be cancelled, or `None` if the result of planning it
 /// again applies. `seen` is the current object of the rollback's first step.
+///
+/// Never says that the rollback is no longer needed. The broken release may still run, for example
+/// in the pods of a paused Deployment.
 pub(super) async fn why_outdated(
-    cluster: &Cluster,
+    context: PlanContext<'_>,
     approved: &Plan,
     new_plan: &Result<Plan, PlanError>,
     seen: Option<&Value>,
-) -> Option<String> {
-    if new_plan.as_ref().is_ok_and(|new_plan| are_same_rollback(&approved.steps, &new_plan.steps)) {
-        return None;
+) -> Result<Option<String>, PlanError> {
+    let has_changed = match new_plan {
+        Ok(new_plan) => !are_same_rollback(approved, new_plan, |step| step),
+        Err(PlanError::Nothing(why)) => return Ok(Some(format!("nothing was done: {why}"))),
+        // After the undo of its only release, a workload has no earlier release.
+        Err(PlanError::Invalid(_)) => is_restored(context.cluster, approved, seen).await,
+        Err(_) => false,
+    };
+    if !has_changed {
+        return Ok(None);
     }
     let Target { kind, name, .. } = &approved.target;
-    if is_restored(cluster, approved, seen).await {
-        return Some(format!("no longer needed: {kind} {name} already has the values of this rollback"));
-    }
-    new_plan.is_ok().then(|| {
-        messages::nothing_done(
-            &format!("another rollback or release has changed {kind} {name} since the request"),
-            "If you still need a rollback, choose the revision with --to.",
-        )
-    })
+    let why = nothing_done(&format!("{kind} {name} has changed since the request"), CHOOSE_REVISION);
+    let warning = temporary_warning(&context).await?.map(|warning| format!(" Note that {warning}."));
+    Ok(Some(why + &warning.unwrap_or_default()))
 }
 
-/// Returns true if the steps of two rollbacks differ at most by a restart, which is not a release.
-pub(super) fn are_same_rollback<'a>(
-    one: impl IntoIterator<Item = &'a Step>,
-    other: impl IntoIterator<Item = &'a Step>,
-) -> bool {
-    let comparable = |step: &Step| {
-        let mut step = step.clone();
+/// Returns true if two rollbacks remove the same release and restore the same one. Ignores
+/// restarts. `as_step` reads a step of the plans, which may be masked.
+pub(super) fn are_same_rollback<S>(one: &Plan<S>, other: &Plan<S>, as_step: fn(&S) -> &Step) -> bool {
+    let comparable = |step: &S| {
+        let mut step = as_step(step).clone();
         if let Step::Patch { body, .. } = &mut step {
             *body = template_without_restart(body);
         }
         step
     };
-    one.into_iter().map(comparable).eq(other.into_iter().map(comparable))
+    let [one, other] = [one, other].map(|plan| plan.steps.iter().chain(&plan.undo).map(comparable));
+    one.eq(other)
 }
 
 /// Returns true if a dry run shows that the rollback would at most restart the workload `seen`.
 async fn is_restored(cluster: &Cluster, approved: &Plan, seen: Option<&Value>) -> bool {
-    let (Some(Step::Patch { object, kind, body }), Some(seen)) = (approved.steps.first(), seen) else {
+    let workload = seen.filter(|seen| seen["spec"]["template"].is_object());
+    let (Some(Step::Patch { object, kind, body }), Some(seen)) = (approved.steps.first(), workload) else {
         return false;
     };
     let after = cluster.try_patch(object, *kind, body).await;

@@ -2,7 +2,8 @@
 //! saves people a needless vote. A request that is not cancelled here still ends at the check
 //! before its first change.
 
-use super::rollback::are_same_rollback;
+use super::messages::nothing_done;
+use super::rollback::{CHOOSE_REVISION, are_same_rollback};
 use super::worker::Runner;
 use crate::catalogue::{self, PlanContext, PlanError};
 use crate::{gate, identity};
@@ -10,8 +11,6 @@ use jiff::Timestamp;
 use ledger::{
     LedgerError, MaskedPlan, MaskedStep, Request, RequestFilter, RequestState, UndoWhen, action_name,
 };
-
-const SAME_CHANGE: &str = "has made the same change";
 
 /// Cancels waiting requests that the finished request `done` has made unnecessary.
 pub(super) async fn cancel_same(runner: &Runner, done: &Request) -> Result<(), LedgerError> {
@@ -25,15 +24,19 @@ pub(super) async fn cancel_same(runner: &Runner, done: &Request) -> Result<(), L
         ..RequestFilter::default()
     };
     for waiting in runner.ledger.requests(&filter).await? {
-        let how = match is_superseded(&waiting, done) {
-            true => Some(SAME_CHANGE),
+        let note = match is_superseded(&waiting, done) {
+            true => Some(same_change_note(done)),
             false => outdated_release(runner, &waiting, done).await,
         };
-        if let Some(how) = how {
-            runner.ledger.supersede(&waiting, done.id, how, Timestamp::now()).await?;
+        if let Some(note) = note {
+            runner.ledger.supersede(&waiting, done.id, note, Timestamp::now()).await?;
         }
     }
     Ok(())
+}
+
+fn same_change_note(done: &Request) -> String {
+    format!("no longer needed: request {} has made the same change", done.id.short())
 }
 
 /// Returns true if repeating the request would change nothing after its plan has succeeded. Returns
@@ -60,7 +63,7 @@ fn is_superseded(waiting: &Request, done: &Request) -> bool {
 
 /// Returns why a waiting `set-image` or `rollback` is obsolete now that the request `done` has
 /// changed the release. Returns `None` if a new plan shows that it is still needed.
-async fn outdated_release(runner: &Runner, waiting: &Request, done: &Request) -> Option<&'static str> {
+async fn outdated_release(runner: &Runner, waiting: &Request, done: &Request) -> Option<String> {
     let (ask, plan) = (&waiting.ask, &waiting.plan);
     let is_release =
         |plan: &MaskedPlan| matches!(plan.action.as_str(), action_name::SET_IMAGE | action_name::ROLLBACK);
@@ -90,12 +93,13 @@ async fn outdated_release(runner: &Runner, waiting: &Request, done: &Request) ->
     };
     let planned = action.plan(context).await;
     match planned {
-        Err(PlanError::Nothing(_)) => Some(SAME_CHANGE),
+        Err(PlanError::Nothing(_)) => Some(same_change_note(done)),
         // One step back would now lead to the release that the rollback was meant to remove.
         Ok(anew) if action.is_relative(&plan.parameters) => {
             let anew = catalogue::masked_plan(&anew, runner.ledger.keys()).plan;
-            let [old, new] = [plan, &anew].map(|plan| plan.steps.iter().map(MaskedStep::for_display));
-            (!are_same_rollback(old, new)).then_some("has already replaced the release")
+            let why = format!("request {} has changed the release first", done.id.short());
+            let is_same = are_same_rollback(plan, &anew, MaskedStep::for_display);
+            (!is_same).then(|| nothing_done(&why, CHOOSE_REVISION))
         }
         _ => None,
     }

@@ -1,8 +1,12 @@
 //! Tests rollbacks whose workload changes while they wait.
 
 use super::environment::Environment;
+use super::release::{Helm, WORKLOAD};
 use jiff::Timestamp;
 use ledger::{Request, RequestOrigin, RequestState, testing};
+
+const HAS_CHANGED: &str = "nothing was done: Deployment checkout has changed since the request. \
+                           If you still need a rollback, choose the revision with --to.";
 
 /// Stores a request that waits for approval.
 async fn unapproved(env: &Environment, line: &str) -> ledger::RequestId {
@@ -27,9 +31,10 @@ async fn a_rollback_is_cancelled_when_a_new_image_has_replaced_the_release() {
     let waiting = unapproved(&env, "rollback deploy/checkout").await;
     let _runner = env.runner("w2").await;
     let note = env.ends(waiting, RequestState::Cancelled).await;
-    assert_eq!(note, format!("no longer needed: request {} has already replaced the release", fix.short()));
+    let why = format!("nothing was done: request {} has changed the release first.", fix.short());
+    assert!(note.starts_with(&why), "{note}");
     let note = env.ends(approved, RequestState::Cancelled).await;
-    assert!(note.starts_with("nothing was done: another rollback or release has changed"), "{note}");
+    assert_eq!(note, HAS_CHANGED);
     assert_eq!(env.image("checkout"), "shop/app:3");
 }
 
@@ -54,10 +59,9 @@ async fn the_second_of_two_rollbacks_does_not_return_to_the_broken_release() {
         assert_eq!(note, format!("no longer needed: request {} has made the same change", first.short()));
     }
     env.until(other_image, &[RequestState::Awaiting]).await;
-    for late in [second, by_number] {
-        let note = env.ends(late, RequestState::Cancelled).await;
-        assert!(note.starts_with("no longer needed: "), "{note}");
-    }
+    assert_eq!(env.ends(second, RequestState::Cancelled).await, HAS_CHANGED);
+    let note = env.ends(by_number, RequestState::Cancelled).await;
+    assert!(note.starts_with("no longer needed: "), "{note}");
     assert_eq!(env.image("checkout"), good);
     let (_, again) = env.plan_at("rollback deploy/checkout", Timestamp::now()).await;
     let notes = again.expect("a plan").blast.notes;
@@ -80,7 +84,7 @@ async fn a_restart_does_not_cancel_a_waiting_rollback() {
 }
 
 #[tokio::test]
-async fn a_rollback_is_no_longer_needed_if_petrel_has_undone_the_only_release() {
+async fn a_rollback_is_cancelled_if_petrel_has_undone_the_only_release() {
     let env = Environment::new("runner_rollback_after_undo").await;
     env.deployment("checkout", 1).await;
     let _runner = env.runner("w1").await;
@@ -90,6 +94,52 @@ async fn a_rollback_is_no_longer_needed_if_petrel_has_undone_the_only_release() 
     env.cancel(temporary).await;
     env.end(temporary).await;
     let note = env.ends(env.submit(&rollback).await, RequestState::Cancelled).await;
-    assert_eq!(note, "no longer needed: Deployment checkout already has the values of this rollback");
+    assert_eq!(note, HAS_CHANGED);
     assert_eq!(env.image("checkout"), "shop/app:1");
+}
+
+#[tokio::test]
+async fn a_rollback_does_not_remove_a_release_that_came_after_the_request() {
+    let env = Environment::new("runner_rollback_after_two").await;
+    env.deployment("checkout", 1).await;
+    let _runner = env.runner("w1").await;
+    env.ends(env.ask("set-image deploy/checkout app=shop/app:2").await, RequestState::Succeeded).await;
+    let rollback = env.planned("rollback deploy/checkout", |_| {}).await;
+    for line in ["rollback deploy/checkout", "set-image deploy/checkout app=shop/app:3"] {
+        env.ends(env.ask(line).await, RequestState::Succeeded).await;
+    }
+    assert_eq!(env.ends(env.submit(&rollback).await, RequestState::Cancelled).await, HAS_CHANGED);
+    assert_eq!(env.image("checkout"), "shop/app:3");
+}
+
+#[tokio::test]
+async fn a_rollback_warns_of_a_temporary_change_of_the_pods() {
+    let env = Environment::new("runner_rollback_during_temporary").await;
+    env.deployment("checkout", 1).await;
+    let _runner = env.runner("w1").await;
+    env.ends(env.ask("set-image deploy/checkout app=shop/app:2").await, RequestState::Succeeded).await;
+    let earlier = env.planned("rollback deploy/checkout", |_| {}).await;
+    let temporary = env.ask("set-image deploy/checkout app=shop/app:1 --for 1h").await;
+    super::plans::paused(&env, temporary).await;
+
+    let note = env.ends(env.submit(&earlier).await, RequestState::Cancelled).await;
+    assert!(note.starts_with("nothing was done: "), "{note}");
+    assert!(note.contains(&format!("end it with `cancel {}`", temporary.short())), "{note}");
+
+    let notes = env.planned("rollback deploy/checkout", |_| {}).await.plan.blast.notes;
+    assert!(notes.iter().any(|note| note.contains("may only remove that change")), "{notes:?}");
+}
+
+#[tokio::test]
+async fn a_helm_rollback_after_an_undone_upgrade_does_not_claim_to_be_needless() {
+    let Some(helm) = Helm::new("release_rollback_after_undo").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", WORKLOAD).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    helm.succeeds(&format!("helm-upgrade web {chart} --set replicas=2")).await;
+    let rollback = helm.env.planned("helm-rollback web", |_| {}).await;
+    let upgrade = helm.env.ask(&format!("helm-upgrade web {chart} --set image=crash")).await;
+    helm.env.ends(upgrade, RequestState::RolledBack).await;
+    let note = helm.env.ends(helm.env.submit(&rollback).await, RequestState::Cancelled).await;
+    assert!(note.starts_with("nothing was done: the last change of release web was a rollback"), "{note}");
 }

@@ -170,14 +170,12 @@ impl Request {
         }
     }
 
-    /// Cancels a request that waits for votes, because the request `by` has made it unnecessary.
-    /// `reason` says what that request did, such as `has made the same change`.
-    pub fn supersede(self, by: RequestId, reason: &str, now: Timestamp) -> Result<Request, Refusal> {
+    /// Cancels a request that waits for votes, because another request has made it obsolete.
+    pub fn supersede(self, note: String, now: Timestamp) -> Result<Request, Refusal> {
         self.check_not_expired(now)?;
         if self.state != RequestState::Awaiting {
             return Err(self.too_late_refusal(now));
         }
-        let note = format!("no longer needed: request {} {reason}", by.short());
         Ok(self.with_state(RequestState::Cancelled, Some(note), now))
     }
 

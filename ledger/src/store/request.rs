@@ -102,22 +102,21 @@ impl Ledger {
         Ok(DecisionOutcome::Accepted(request))
     }
 
-    /// Cancels `request`, which the request `superseded_by` has made unnecessary
+    /// Cancels `request`, which the request `superseded_by` has made obsolete
     /// ([`Request::supersede`]). Does nothing if its plan has changed or it no longer waits for
     /// votes.
     pub async fn supersede(
         &self,
         request: &Request,
         superseded_by: RequestId,
-        reason: &str,
+        note: String,
         now: Timestamp,
     ) -> Result<()> {
         let db_error = sql("cancel a request that is no longer needed");
         let mut tx = self.begin().await.map_err(db_error)?;
         let locked = lock_request(&mut tx, self, request.id).await?;
         let unchanged = locked.filter(|stored| stored.revision == request.revision);
-        let Some(request) = unchanged.and_then(|stored| stored.supersede(superseded_by, reason, now).ok())
-        else {
+        let Some(request) = unchanged.and_then(|stored| stored.supersede(note, now).ok()) else {
             return Ok(());
         };
         write_state(&mut tx, &request).await?;
