@@ -87,16 +87,16 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         super::loss::demand_approval(doubt, &mut draft.blast);
     }
     if to.is_none() && running_on_target(&context).await?.iter().any(changes_pods_temporarily) {
-        let warning = "a temporary change counts as a release while it is in effect, so this rollback may \
-                       only remove that change; to go back further, choose a revision with --to";
+        let warning = "a drill or temporary change counts as a release while it is in effect, so this \
+                       rollback might remove only that change; to go back further, choose a revision with --to";
         draft.blast.notes.insert(0, warning.into());
     }
     warn_of_faults(context, &subject, &history, wanted, to, &mut draft.blast).await;
     apply_time_limit(context, draft.plan(context, &subject)?).await
 }
 
-fn changes_pods_temporarily(request: &Request) -> bool {
-    request.plan.flow.undo == UndoWhen::Always && request.plan.steps.iter().any(patches_template)
+fn changes_pods_temporarily(Request { plan, .. }: &Request) -> bool {
+    (plan.flow.undo == UndoWhen::Always || plan.is_drill()) && plan.steps.iter().any(patches_template)
 }
 
 /// The past of a workload, according to the cluster and to Petrel's database.
@@ -135,7 +135,7 @@ async fn draft_rollback(subject: &LiveTarget, release: &RollbackTarget<'_>) -> R
     let blast = &mut draft.blast;
     if *template == wanted.template {
         // Do not count pods that still run the wanted revision, as in a stuck rollout. The rollback
-        // does not replace them. But count one pod of a release that has only just begun.
+        // does not replace them. Count at least one, because the release may soon create a pod.
         blast.pods = blast.pods.saturating_sub(wanted.pods).max(1).min(blast.pods);
     } else {
         blast.notes.push(format!(
@@ -248,8 +248,8 @@ fn no_release_text(revisions: &[PodRevision]) -> String {
     match revisions {
         [] | [_] => "there is no earlier revision".to_string(),
         _ => format!(
-            "there is no earlier release; Kubernetes has kept only this release, its restarts and undone \
-             changes (revisions {}); use set-image, or choose one of them with --to",
+            "there is no earlier release; revisions {} contain only the current release, restarts and \
+             undone changes; use set-image, or choose an older revision with --to",
             list_numbers(revisions)
         ),
     }

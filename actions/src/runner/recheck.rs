@@ -26,7 +26,7 @@ enum Recheck {
     Holds(Option<Value>),
     /// The plan would be different now.
     Differs(Box<Plan>),
-    /// A rollback must not get a new plan, for this reason.
+    /// The target of a rollback has changed, so the request is cancelled. Contains the message.
     Outdated(String),
     /// A newer version of Petrel has planned an action that this version does not know.
     UnknownAction,
@@ -79,7 +79,7 @@ impl Attempt<'_> {
                 Err(PlanError::Cluster(error)) if is_transient(&error) => error.to_string(),
                 Err(PlanError::Unavailable(why)) => why,
                 Err(PlanError::Nothing(why)) => {
-                    return Err(Exit::Ended(RunOutcome::Cancelled(format!("no longer needed: {why}"))));
+                    return Err(Exit::Ended(RunOutcome::Cancelled(format!("nothing was done: {why}"))));
                 }
                 Err(error) => {
                     return Err(fail_unstarted(

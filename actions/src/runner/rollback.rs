@@ -9,8 +9,8 @@ use serde_json::Value;
 
 pub(super) const CHOOSE_REVISION: &str = "If you still need a rollback, choose the revision with --to.";
 
-/// Returns why the approved rollback must be cancelled, or `None` if the result of planning it
-/// again applies. `seen` is the current object of the rollback's first step.
+/// Returns why the approved rollback must be cancelled, or `None` if the caller should use
+/// `new_plan`, including its error. `seen` is the current object of the rollback's first step.
 ///
 /// Never says that the rollback is no longer needed. The broken release may still run, for example
 /// in the pods of a paused Deployment.
@@ -22,8 +22,8 @@ pub(super) async fn why_outdated(
 ) -> Result<Option<String>, PlanError> {
     let has_changed = match new_plan {
         Ok(new_plan) => !are_same_rollback(approved, new_plan, |step| step),
-        Err(PlanError::Nothing(why)) => return Ok(Some(format!("nothing was done: {why}"))),
-        // After the undo of its only release, a workload has no earlier release.
+        // Planning fails if the workload is paused or has no earlier release. The request then
+        // fails too, unless the template is already restored.
         Err(PlanError::Invalid(_)) => is_restored(context.cluster, approved, seen).await,
         Err(_) => false,
     };
@@ -36,8 +36,8 @@ pub(super) async fn why_outdated(
     Ok(Some(why + &warning.unwrap_or_default()))
 }
 
-/// Returns true if two rollbacks remove the same release and restore the same one. Ignores
-/// restarts. `as_step` reads a step of the plans, which may be masked.
+/// Returns true if two rollbacks have the same steps and undo steps, ignoring restarts.
+/// `as_step` reads a step of the plans, which may be masked.
 pub(super) fn are_same_rollback<S>(one: &Plan<S>, other: &Plan<S>, as_step: fn(&S) -> &Step) -> bool {
     let comparable = |step: &S| {
         let mut step = as_step(step).clone();
@@ -50,7 +50,8 @@ pub(super) fn are_same_rollback<S>(one: &Plan<S>, other: &Plan<S>, as_step: fn(&
     one.eq(other)
 }
 
-/// Returns true if a dry run shows that the rollback would at most restart the workload `seen`.
+/// Returns true if a dry run shows that the workload `seen` already has the values that the
+/// rollback restores. Ignores restarts.
 async fn is_restored(cluster: &Cluster, approved: &Plan, seen: Option<&Value>) -> bool {
     let workload = seen.filter(|seen| seen["spec"]["template"].is_object());
     let (Some(Step::Patch { object, kind, body }), Some(seen)) = (approved.steps.first(), workload) else {

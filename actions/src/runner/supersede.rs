@@ -1,4 +1,4 @@
-//! After a successful run, cancels the waiting requests that it has made unnecessary. This only
+//! After a successful run, cancels the waiting requests that it has made obsolete. This only
 //! saves people a needless vote. A request that is not cancelled here still ends at the check
 //! before its first change.
 
@@ -12,7 +12,7 @@ use ledger::{
     LedgerError, MaskedPlan, MaskedStep, Request, RequestFilter, RequestState, UndoWhen, action_name,
 };
 
-/// Cancels waiting requests that the finished request `done` has made unnecessary.
+/// Cancels waiting requests that the finished request `done` has made obsolete.
 pub(super) async fn cancel_same(runner: &Runner, done: &Request) -> Result<(), LedgerError> {
     if !has_no_second_effect(&done.plan) {
         return Ok(());
@@ -25,7 +25,7 @@ pub(super) async fn cancel_same(runner: &Runner, done: &Request) -> Result<(), L
     };
     for waiting in runner.ledger.requests(&filter).await? {
         let note = match is_superseded(&waiting, done) {
-            true => Some(same_change_note(done)),
+            true => Some(format!("no longer needed: request {} has made the same change", done.id.short())),
             false => outdated_release(runner, &waiting, done).await,
         };
         if let Some(note) = note {
@@ -33,10 +33,6 @@ pub(super) async fn cancel_same(runner: &Runner, done: &Request) -> Result<(), L
         }
     }
     Ok(())
-}
-
-fn same_change_note(done: &Request) -> String {
-    format!("no longer needed: request {} has made the same change", done.id.short())
 }
 
 /// Returns true if repeating the request would change nothing after its plan has succeeded. Returns
@@ -91,13 +87,19 @@ async fn outdated_release(runner: &Runner, waiting: &Request, done: &Request) ->
         approved: None,
         ledger: Some(&runner.ledger),
     };
+    // The end of a temporary change can make the request necessary again.
+    if catalogue::temporary_warning(&context).await.ok()?.is_some() {
+        return None;
+    }
     let planned = action.plan(context).await;
     match planned {
-        Err(PlanError::Nothing(_)) => Some(same_change_note(done)),
+        Err(PlanError::Nothing(why)) => {
+            Some(format!("nothing was done: after request {}, {why}", done.id.short()))
+        }
         // One step back would now lead to the release that the rollback was meant to remove.
         Ok(anew) if action.is_relative(&plan.parameters) => {
             let anew = catalogue::masked_plan(&anew, runner.ledger.keys()).plan;
-            let why = format!("request {} has changed the release first", done.id.short());
+            let why = format!("request {} changed the release while this rollback waited", done.id.short());
             let is_same = are_same_rollback(plan, &anew, MaskedStep::for_display);
             (!is_same).then(|| nothing_done(&why, CHOOSE_REVISION))
         }

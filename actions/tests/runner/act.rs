@@ -326,7 +326,7 @@ async fn a_request_for_the_current_state_changes_nothing() {
     env.deployment("checkout", 3).await;
     let _runner = env.runner("w1").await;
     let note = env.ends(id, RequestState::Cancelled).await;
-    assert!(note.starts_with("no longer needed: "), "{note}");
+    assert!(note.starts_with("nothing was done: "), "{note}");
 }
 
 #[tokio::test]

@@ -1,9 +1,10 @@
 //! Tests rollbacks whose workload changes while they wait.
 
-use super::environment::Environment;
+use super::environment::{Environment, deployment};
 use super::release::{Helm, WORKLOAD};
 use jiff::Timestamp;
 use ledger::{Request, RequestOrigin, RequestState, testing};
+use serde_json::json;
 
 const HAS_CHANGED: &str = "nothing was done: Deployment checkout has changed since the request. \
                            If you still need a rollback, choose the revision with --to.";
@@ -31,7 +32,8 @@ async fn a_rollback_is_cancelled_when_a_new_image_has_replaced_the_release() {
     let waiting = unapproved(&env, "rollback deploy/checkout").await;
     let _runner = env.runner("w2").await;
     let note = env.ends(waiting, RequestState::Cancelled).await;
-    let why = format!("nothing was done: request {} has changed the release first.", fix.short());
+    let why =
+        format!("nothing was done: request {} changed the release while this rollback waited.", fix.short());
     assert!(note.starts_with(&why), "{note}");
     let note = env.ends(approved, RequestState::Cancelled).await;
     assert_eq!(note, HAS_CHANGED);
@@ -54,14 +56,15 @@ async fn the_second_of_two_rollbacks_does_not_return_to_the_broken_release() {
     let same_rollback = unapproved(&env, "rollback deploy/checkout").await;
     let _runner = env.runner("w2").await;
     env.ends(first, RequestState::Succeeded).await;
-    for same in [same_image, same_rollback] {
-        let note = env.ends(same, RequestState::Cancelled).await;
-        assert_eq!(note, format!("no longer needed: request {} has made the same change", first.short()));
-    }
+    let note = env.ends(same_rollback, RequestState::Cancelled).await;
+    assert_eq!(note, format!("no longer needed: request {} has made the same change", first.short()));
+    let note = env.ends(same_image, RequestState::Cancelled).await;
+    let why = format!("after request {}, Deployment checkout already runs these images", first.short());
+    assert_eq!(note, format!("nothing was done: {why}"));
     env.until(other_image, &[RequestState::Awaiting]).await;
     assert_eq!(env.ends(second, RequestState::Cancelled).await, HAS_CHANGED);
     let note = env.ends(by_number, RequestState::Cancelled).await;
-    assert!(note.starts_with("no longer needed: "), "{note}");
+    assert!(note.starts_with("nothing was done: "), "{note}");
     assert_eq!(env.image("checkout"), good);
     let (_, again) = env.plan_at("rollback deploy/checkout", Timestamp::now()).await;
     let notes = again.expect("a plan").blast.notes;
@@ -127,11 +130,11 @@ async fn a_rollback_warns_of_a_temporary_change_of_the_pods() {
     assert!(note.contains(&format!("end it with `cancel {}`", temporary.short())), "{note}");
 
     let notes = env.planned("rollback deploy/checkout", |_| {}).await.plan.blast.notes;
-    assert!(notes.iter().any(|note| note.contains("may only remove that change")), "{notes:?}");
+    assert!(notes.iter().any(|note| note.contains("might remove only that change")), "{notes:?}");
 }
 
 #[tokio::test]
-async fn a_helm_rollback_after_an_undone_upgrade_does_not_claim_to_be_needless() {
+async fn a_helm_rollback_after_an_undone_upgrade_says_that_nothing_was_done() {
     let Some(helm) = Helm::new("release_rollback_after_undo").await else { return };
     let _runner = helm.env.runner("w1").await;
     let chart = helm.upload("1.0.0", WORKLOAD).await;
@@ -142,4 +145,23 @@ async fn a_helm_rollback_after_an_undone_upgrade_does_not_claim_to_be_needless()
     helm.env.ends(upgrade, RequestState::RolledBack).await;
     let note = helm.env.ends(helm.env.submit(&rollback).await, RequestState::Cancelled).await;
     assert!(note.starts_with("nothing was done: the last change of release web was a rollback"), "{note}");
+}
+
+#[tokio::test]
+async fn a_lasting_repair_keeps_waiting_while_a_temporary_one_is_in_effect() {
+    let env = Environment::new("runner_repair_during_temporary").await;
+    let mut workload = deployment("checkout", 1, "shop/app:2");
+    let containers = workload["spec"]["template"]["spec"]["containers"].as_array_mut().expect("a list");
+    containers.push(json!({"name": "proxy", "image": "shop/proxy:2"}));
+    env.practice.apply(workload);
+    env.practice.settled().await;
+    let _runner = env.runner("w1").await;
+    // Petrel checks the newest waiting request first, so it cancels this duplicate last.
+    let line = "set-image deploy/checkout proxy=shop/proxy:1";
+    let duplicate = unapproved(&env, line).await;
+    let repair = unapproved(&env, "set-image deploy/checkout app=shop/app:1").await;
+    super::plans::paused(&env, env.ask("set-image deploy/checkout app=shop/app:1 --for 1h").await).await;
+    env.ends(env.ask(line).await, RequestState::Succeeded).await;
+    env.ends(duplicate, RequestState::Cancelled).await;
+    assert_eq!(env.view(repair).await.request.state, RequestState::Awaiting);
 }

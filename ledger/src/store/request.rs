@@ -112,7 +112,7 @@ impl Ledger {
         note: String,
         now: Timestamp,
     ) -> Result<()> {
-        let db_error = sql("cancel a request that is no longer needed");
+        let db_error = sql("cancel an obsolete request");
         let mut tx = self.begin().await.map_err(db_error)?;
         let locked = lock_request(&mut tx, self, request.id).await?;
         let unchanged = locked.filter(|stored| stored.revision == request.revision);
