@@ -126,6 +126,46 @@ async fn a_step_is_requested_after_an_outage_and_cancelled_if_the_alert_resolves
     assert_eq!(state().await, Some(RequestState::Cancelled));
 }
 
+/// Starts a rule that restarts a workload of `shop`. Returns the rule's request, which is approved.
+async fn start_restart(sim: &mut Simulation, shop: &Shop) -> Request {
+    sim.use_cluster(shop.config());
+    report_in_shop(sim, "firing").await;
+    let id = sim.reconciled_incident().await.0.healings[0].request;
+    sim.app.ledger.view(id).await.unwrap().unwrap().request
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rule_starts_again_if_its_alert_returns_while_it_cancels_its_request() {
+    let (mut sim, shop) = (Simulation::new("healing_alert_returns").await, Shop::start().await);
+    let request = start_restart(&mut sim, &shop).await;
+    sim.app.gate.cancel(request.id, &request.ask.actor, None, sim.now).await.unwrap();
+    sim.advance_minutes(1);
+    assert_eq!(sim.reconcile_and_count_healings().await, 1, "the cooldown applies");
+    sim.advance_minutes(6);
+    assert_eq!(sim.reconcile_and_count_healings().await, 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rule_runs_its_else_if_the_runner_cancels_its_request_and_the_alert_stays() {
+    let (mut sim, shop) = (Simulation::new("healing_overtaken").await, Shop::start().await);
+    let rule = r#"on alert "Sick" {
+      then [ restart(workload) ]
+      verify within 5m { alert resolved }
+      else [ escalate("alerts") ]
+    }"#;
+    sim.rules = folder_with_rule(rule);
+    // The database starts no run that has expired by its own clock.
+    sim.now = Timestamp::now();
+    start_restart(&mut sim, &shop).await;
+    let claim = sim.app.ledger.claim_runs("w", Duration::from_secs(60), 1, sim.now).await.unwrap().remove(0);
+    let outcome = RunOutcome::Cancelled("nothing was done: another change came first".into());
+    sim.app.ledger.end_run(&claim.fence, &outcome, sim.now).await.unwrap();
+    sim.advance_minutes(1);
+    assert_eq!(sim.reconciled_incident().await.0.escalated, None, "the other change may still help");
+    sim.advance_minutes(6);
+    assert!(sim.reconciled_incident().await.0.escalated.is_some());
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rollback_of_a_release_that_is_newer_than_the_incident_needs_approval() {
     let (mut sim, shop) = (Simulation::new("healing_newer_release").await, Shop::start().await);

@@ -208,7 +208,7 @@ fn follow_up(
         state.incident.denied |= view.request.state == RequestState::Denied;
     }
     let group = state.incident.group.clone();
-    let change = match next {
+    let mut change = match next {
         Next::Go(next) => {
             handling.execution = Some(next);
             await_next_request(HealingChange::new(state.incident, handling, now), now)
@@ -218,6 +218,13 @@ fn follow_up(
     match event {
         StepEvent::Notify => with_notification(change, rooms, execution, group.cluster()),
         StepEvent::Abandoned { .. } if !execution.failed => escalate_abandoned(change, rooms, execution),
+        // The rule has withdrawn its own request, so it may start again if the alert is back.
+        StepEvent::RequestEnded { view, .. }
+            if view.request.cancel.as_ref() == Some(&view.request.ask.actor) =>
+        {
+            change.handling.stop_reason = None;
+            change
+        }
         _ => change,
     }
 }

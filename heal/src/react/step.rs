@@ -212,6 +212,9 @@ async fn follow(
         // If the run waits for a person's decision about a failure, the step counts as failed. The
         // rule does not wait for the decision.
         RequestState::Running if stuck.is_some() => StepEnd::Failed,
+        // The runner has cancelled the request, because another change came first. `verify` shows
+        // whether that change has helped.
+        RequestState::Cancelled if request.cancel.is_none() => StepEnd::Nothing,
         RequestState::Denied
         | RequestState::Expired
         | RequestState::Cancelled

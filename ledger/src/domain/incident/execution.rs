@@ -119,7 +119,7 @@ pub enum Task {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StepEnd {
     Done,
-    /// The cluster was already in the desired state.
+    /// The cluster was already in the desired state, or another change made the step obsolete.
     Nothing,
     /// The step failed, or its outcome is unknown.
     Failed,
