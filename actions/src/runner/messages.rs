@@ -339,7 +339,12 @@ fn how_to_check(step: &Step, phase: Phase, key: &str) -> String {
         Step::Delete { object, .. } if phase == Phase::Undo => {
             format!("If it still exists, remove it with {}.", delete_command(object))
         }
-        _ => format!("If its annotation {STEP_ANNOTATION} is \"{key}\", the step took place."),
+        Step::Delete { .. } => "If it is gone or was created again, do not repeat the step.".to_string(),
+        Step::Patch { object, .. } | Step::Create { object, .. } => format!(
+            "The step took place if `{KUBECTL} describe {}` shows the annotation {STEP_ANNOTATION}: {key}.",
+            kubectl_name(object)
+        ),
+        _ => "Compare the cluster with the plan.".to_string(),
     }
 }
 
