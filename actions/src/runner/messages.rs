@@ -341,7 +341,7 @@ fn how_to_check(step: &Step, phase: Phase, key: &str) -> String {
         }
         Step::Delete { .. } => "If it is gone or was created again, do not repeat the step.".to_string(),
         Step::Patch { object, .. } | Step::Create { object, .. } => format!(
-            "The step took place if `{KUBECTL} describe {}` shows the annotation {STEP_ANNOTATION}: {key}.",
+            "The step took place if `{KUBECTL} get {} -o yaml` shows the annotation {STEP_ANNOTATION}: {key}.",
             kubectl_name(object)
         ),
         _ => "Compare the cluster with the plan.".to_string(),

@@ -24,11 +24,7 @@ pub(super) async fn cancel_same(runner: &Runner, done: &Request) -> Result<(), L
         ..RequestFilter::default()
     };
     for waiting in runner.ledger.requests(&filter).await? {
-        let note = match is_superseded(&waiting, done) {
-            true => Some(format!("no longer needed: request {} has made the same change", done.id.short())),
-            false => outdated_release(runner, &waiting, done).await,
-        };
-        if let Some(note) = note {
+        if let Some(note) = why_obsolete(runner, &waiting, done).await {
             runner.ledger.supersede(&waiting, done.id, note, Timestamp::now()).await?;
         }
     }
@@ -57,17 +53,15 @@ fn is_superseded(waiting: &Request, done: &Request) -> bool {
         && plan.steps == done.plan.steps
 }
 
-/// Returns why a waiting `set-image` or `rollback` is obsolete now that the request `done` has
-/// changed the release. Returns `None` if a new plan shows that it is still needed.
-async fn outdated_release(runner: &Runner, waiting: &Request, done: &Request) -> Option<String> {
+/// Returns why the request `done` has made `waiting` obsolete, or `None` if it may still be needed.
+/// Plans a waiting `set-image` or `rollback` again if `done` has changed the release.
+async fn why_obsolete(runner: &Runner, waiting: &Request, done: &Request) -> Option<String> {
     let (ask, plan) = (&waiting.ask, &waiting.plan);
     let is_release =
         |plan: &MaskedPlan| matches!(plan.action.as_str(), action_name::SET_IMAGE | action_name::ROLLBACK);
-    if !(is_release(plan)
-        && is_release(&done.plan)
-        && has_no_second_effect(plan)
-        && may_cancel(waiting, done))
-    {
+    let are_releases = is_release(plan) && is_release(&done.plan) && has_no_second_effect(plan);
+    let is_same = is_superseded(waiting, done);
+    if !(is_same || (are_releases && may_cancel(waiting, done))) {
         return None;
     }
     let policy = runner.policy.current();
@@ -91,6 +85,9 @@ async fn outdated_release(runner: &Runner, waiting: &Request, done: &Request) ->
     if catalogue::temporary_warning(&context).await.ok()?.is_some() {
         return None;
     }
+    if is_same {
+        return Some(format!("no longer needed: request {} has made the same change", done.id.short()));
+    }
     let planned = action.plan(context).await;
     match planned {
         Err(PlanError::Nothing(why)) => {
@@ -100,8 +97,8 @@ async fn outdated_release(runner: &Runner, waiting: &Request, done: &Request) ->
         Ok(anew) if action.is_relative(&plan.parameters) => {
             let anew = catalogue::masked_plan(&anew, runner.ledger.keys()).plan;
             let why = format!("request {} changed the release while this rollback waited", done.id.short());
-            let is_same = are_same_rollback(plan, &anew, MaskedStep::for_display);
-            (!is_same).then(|| nothing_done(&why, CHOOSE_REVISION))
+            (!are_same_rollback(plan, &anew, MaskedStep::for_display))
+                .then(|| nothing_done(&why, CHOOSE_REVISION))
         }
         _ => None,
     }

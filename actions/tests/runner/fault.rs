@@ -87,7 +87,7 @@ async fn a_change_that_cannot_be_read_back_is_unknown_and_the_message_says_where
     assert_eq!(env.ledger.gauges().await.unwrap().unknown_runs, 1, "/metrics reports it");
     assert!(
         note.contains(&format!("{id}/1/act/0"))
-            && note.contains("YOUR_CONTEXT describe deployment.apps checkout -n shop")
+            && note.contains("get deployment.apps checkout -n shop -o yaml")
             && note.contains("describe deployment/checkout -n shop -c prod"),
         "{note}"
     );

@@ -155,13 +155,15 @@ async fn a_lasting_repair_keeps_waiting_while_a_temporary_one_is_in_effect() {
     containers.push(json!({"name": "proxy", "image": "shop/proxy:2"}));
     env.practice.apply(workload);
     env.practice.settled().await;
-    let _runner = env.runner("w1").await;
-    // Petrel checks the newest waiting request first, so it cancels this duplicate last.
-    let line = "set-image deploy/checkout proxy=shop/proxy:1";
-    let duplicate = unapproved(&env, line).await;
+    let runner = env.runner("w1").await;
     let repair = unapproved(&env, "set-image deploy/checkout app=shop/app:1").await;
     super::plans::paused(&env, env.ask("set-image deploy/checkout app=shop/app:1 --for 1h").await).await;
+    let line = "set-image deploy/checkout app=shop/app:1 proxy=shop/proxy:1";
+    let duplicate = unapproved(&env, line).await;
     env.ends(env.ask(line).await, RequestState::Succeeded).await;
-    env.ends(duplicate, RequestState::Cancelled).await;
-    assert_eq!(env.view(repair).await.request.state, RequestState::Awaiting);
+    // The runner cancels obsolete requests before it stops.
+    runner.stop().await;
+    for waiting in [repair, duplicate] {
+        assert_eq!(env.view(waiting).await.request.state, RequestState::Awaiting);
+    }
 }
