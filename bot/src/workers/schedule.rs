@@ -116,6 +116,8 @@ fn next<'a>(earlier: &'a [Request], actor: &Actor, now: Timestamp) -> ScheduleAc
         return ScheduleAction::Ask;
     };
     match last.state {
+        // The runner has cancelled the request, for example because it had nothing to do.
+        RequestState::Cancelled if last.cancel.is_none() => ScheduleAction::Ask,
         RequestState::Denied | RequestState::Cancelled => {
             ScheduleAction::Skip("somebody denied or cancelled the same request within the last day")
         }
@@ -327,6 +329,16 @@ mod tests {
         assert_eq!(due(&daily, second, Some(first)), None);
         let hourly = ScheduledCommand { at: "0 30 * * * * *".parse().unwrap(), ..nightly(0) };
         assert_eq!(due(&hourly, second, Some(first)), Some(second));
+    }
+
+    #[test]
+    fn only_a_cancellation_by_somebody_pauses_a_schedule() {
+        let request = ledger::testing::request("checkout", ledger::testing::allow());
+        let (actor, now) = (request.ask.actor.clone(), request.updated_at);
+        let mut earlier = [Request { state: RequestState::Cancelled, ..request }];
+        assert_eq!(next(&earlier, &actor, now), ScheduleAction::Ask);
+        earlier[0].cancel = Some(actor.clone());
+        assert!(matches!(next(&earlier, &actor, now), ScheduleAction::Skip(_)));
     }
 
     #[test]
