@@ -145,9 +145,10 @@ async fn a_rule_starts_again_if_its_alert_returns_while_it_cancels_its_request()
     assert_eq!(sim.reconcile_and_count_healings().await, 2);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rule_runs_its_else_if_the_runner_cancels_its_request_and_the_alert_stays() {
-    let (mut sim, shop) = (Simulation::new("healing_overtaken").await, Shop::start().await);
+/// Starts a rule with `verify` and `else`. Ends its request as the runner does if another change
+/// came first.
+async fn with_overtaken_request(name: &str, shop: &Shop) -> Simulation {
+    let mut sim = Simulation::new(name).await;
     let rule = r#"on alert "Sick" {
       then [ restart(workload) ]
       verify within 5m { alert resolved }
@@ -156,14 +157,37 @@ async fn a_rule_runs_its_else_if_the_runner_cancels_its_request_and_the_alert_st
     sim.rules = folder_with_rule(rule);
     // The database starts no run that has expired by its own clock.
     sim.now = Timestamp::now();
-    start_restart(&mut sim, &shop).await;
+    start_restart(&mut sim, shop).await;
     let claim = sim.app.ledger.claim_runs("w", Duration::from_secs(60), 1, sim.now).await.unwrap().remove(0);
     let outcome = RunOutcome::Cancelled("nothing was done: another change came first".into());
     sim.app.ledger.end_run(&claim.fence, &outcome, sim.now).await.unwrap();
     sim.advance_minutes(1);
+    sim
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rule_runs_its_else_if_the_runner_cancels_its_request_and_the_alert_stays() {
+    let shop = Shop::start().await;
+    let mut sim = with_overtaken_request("healing_overtaken", &shop).await;
     assert_eq!(sim.reconciled_incident().await.0.escalated, None, "the other change may still help");
     sim.advance_minutes(6);
     assert!(sim.reconciled_incident().await.0.escalated.is_some());
+    let card = format!("{:?}", sim.incident_card().await);
+    assert!(card.contains("cancelled, and the problem remained"), "{card}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn healing_goes_on_for_other_alerts_if_another_change_has_resolved_the_alert_of_a_rule() {
+    let shop = Shop::start().await;
+    let sim = with_overtaken_request("healing_other_alert", &shop).await;
+    let mut labels = alert_labels("prod-eu");
+    labels["alertname"] = json!("Slow");
+    let other = json!({"status": "firing", "startsAt": sim.now, "labels": labels});
+    environment::report(&sim.app, json!([other]), sim.now).await;
+    report_in_shop(&sim, "resolved").await;
+    let (incident, handling) = sim.reconciled_incident().await;
+    assert_eq!((incident.active, incident.healings[0].result), (1, Some(HealingResult::NotDone)));
+    assert_eq!(handling.stop_reason, None);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -192,6 +192,8 @@ fn follow_up(
             }
         }
         StepEvent::Notify => {}
+        // Keep the note that says why the rule has changed nothing.
+        StepEvent::Verified { failed } if failed.is_empty() && !execution.acted => {}
         StepEvent::Verified { failed } => {
             handling.note =
                 (!failed.is_empty()).then(|| format!("verification failed: {}", failed.join("; ")));
@@ -208,6 +210,7 @@ fn follow_up(
         state.incident.denied |= view.request.state == RequestState::Denied;
     }
     let group = state.incident.group.clone();
+    let allows_more_rules = allows_more_rules(&event, execution, &state);
     let mut change = match next {
         Next::Go(next) => {
             handling.execution = Some(next);
@@ -215,17 +218,29 @@ fn follow_up(
         }
         Next::Over(result) => conclude(rooms, state, handling, &ending, result, now),
     };
+    if allows_more_rules {
+        change.handling.stop_reason = None;
+    }
     match event {
         StepEvent::Notify => with_notification(change, rooms, execution, group.cluster()),
         StepEvent::Abandoned { .. } if !execution.failed => escalate_abandoned(change, rooms, execution),
-        // The rule has withdrawn its own request, so it may start again if the alert is back.
-        StepEvent::RequestEnded { view, .. }
-            if view.request.cancel.as_ref() == Some(&view.request.ask.actor) =>
-        {
-            change.handling.stop_reason = None;
-            change
-        }
         _ => change,
+    }
+}
+
+/// Returns true if a rule that ends with this event must not stop healing for its incident, even if
+/// the rule has changed nothing.
+fn allows_more_rules(event: &StepEvent, execution: &RuleExecution, state: &HealingState) -> bool {
+    match event {
+        // While its alert is active, the rule would only start again and find nothing to do.
+        StepEvent::Verified { .. }
+        | StepEvent::Ended { end: StepEnd::Nothing, .. }
+        | StepEvent::RequestEnded { end: StepEnd::Nothing, .. } => {
+            state.alerts.iter().all(|(_, event)| event.fingerprint != execution.fingerprint)
+        }
+        // The rule has withdrawn its own request, and the alert may be back.
+        StepEvent::RequestEnded { view, .. } => view.request.cancel.as_ref() == Some(&view.request.ask.actor),
+        _ => false,
     }
 }
 

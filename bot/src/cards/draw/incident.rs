@@ -350,6 +350,9 @@ pub fn fix_result(
         (None, Some(Task::Wait { .. })) => (Tone::Working, "waiting before the rule continues"),
         (None, _) => (Tone::Working, "in progress"),
         (Some(HealingResult::Effective), _) => (Tone::Good, "helped"),
+        (Some(HealingResult::Ineffective), _) if state == Some(RequestState::Cancelled) => {
+            (Tone::Bad, "cancelled, and the problem remained")
+        }
         (Some(HealingResult::Ineffective), _) => (Tone::Bad, "did not help"),
         (Some(HealingResult::NotDone), _) if healing.is_partial => {
             (Tone::Neutral, "stopped before its last step")
