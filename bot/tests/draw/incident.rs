@@ -67,6 +67,15 @@ fn a_fix_in_another_namespace_needs_more_rights_and_is_not_named_after_its_targe
 }
 
 #[test]
+fn approvers_see_why_a_rule_asks_for_approval() {
+    let mut request = awaiting();
+    request.ask.healing_rule = Some("crash loop".into());
+    request.ask.approval_reason = Some("the cluster is in an alert storm".into());
+    let card = format!("{:?}", super::card(&view(request)));
+    assert!(card.contains("Check before you approve: the cluster is in an alert storm"), "{card}");
+}
+
+#[test]
 fn an_incident_says_that_its_fix_needs_an_approval() {
     let card = incident_with_fix(awaiting(), None);
     assert_eq!(card.status.as_deref(), Some("Needs approval"));

@@ -33,6 +33,9 @@ pub(super) fn fields(view: &RequestView) -> Vec<CardField> {
     let warning = |text: String| CardField::key("Warning", text).with_role(FieldRole::Warning);
     let summary = format!("{affects}{impact}, {} risk{because}{undo}", plan.risk);
     let mut all = vec![CardField::key("Impact", summary)];
+    if request.state == RequestState::Awaiting && ask.healing_rule.is_some() {
+        all.extend(ask.approval_reason.iter().map(|why| warning(format!("Check before you approve: {why}"))));
+    }
     all.extend(blast.notes.iter().map(|note| warning(upper(note))));
     if request.state == RequestState::Awaiting && plan.diff.len() > LONG_DIFF {
         let lines = plan.diff.lines().count();
