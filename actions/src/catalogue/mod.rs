@@ -68,7 +68,7 @@ pub(crate) use external::shorten_approval_timeout;
 pub(crate) use helm_undo::helm_undo_differs;
 pub(crate) use object_change::{NO_REPLICA, label};
 pub use overlap::plan_with_warnings;
-pub(crate) use overlap::{check_overlap, temporary_warning, write_the_same};
+pub(crate) use overlap::{check_overlap, has_temporary_change, write_the_same};
 pub use parameter::{Kind, Parameter, ParameterPosition};
 pub(crate) use pod_impact::{REPLICATORS, displacement, starts_rollout, warn_of_rollout};
 pub use previous_release::is_release_newer;

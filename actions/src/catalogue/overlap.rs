@@ -38,9 +38,10 @@ pub async fn plan_with_warnings(action: &dyn Action, context: PlanContext<'_>) -
     }
 }
 
-/// Returns a warning if another request has changed the target temporarily.
-pub(crate) async fn temporary_warning(context: &PlanContext<'_>) -> Result<Option<String>> {
-    Ok(warnings(context, || vec![reference(context.target.clone())]).await?.into_iter().next())
+/// Returns true if another request has changed the target temporarily.
+pub(crate) async fn has_temporary_change(context: &PlanContext<'_>) -> Result<bool> {
+    let target = reference(context.target.clone());
+    Ok(temporary_changes(context).await?.iter().any(|other| restores(other, &target)))
 }
 
 /// Returns one warning for each temporary change of these objects.

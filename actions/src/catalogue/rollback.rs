@@ -249,7 +249,7 @@ fn no_release_text(revisions: &[PodRevision]) -> String {
         [] | [_] => "there is no earlier revision".to_string(),
         _ => format!(
             "there is no earlier release; revisions {} contain only the current release, restarts and \
-             undone changes; use set-image, or choose an older revision with --to",
+             undone changes; use set-image, or choose one of these revisions with --to",
             list_numbers(revisions)
         ),
     }
@@ -259,11 +259,18 @@ fn list_numbers(revisions: &[PodRevision]) -> String {
     revisions.iter().map(|revision| revision.number.to_string()).collect::<Vec<_>>().join(", ")
 }
 
-/// Returns true if an older revision replaced this one.
+/// Returns true if an older revision or an older release replaced this revision. After a restart,
+/// the return to an older release creates a new revision, because the time of the restart stays.
 /// A revision that is used again gets a new number, so the number does not show its age.
 fn was_rolled_back(revisions: &[PodRevision], revision: &PodRevision) -> bool {
     let is_successor = |other: &PodRevision| other.numbers().any(|number| number == revision.number + 1);
-    revisions.iter().any(|other| is_successor(other) && other.age() < revision.age())
+    let release_age = |revision: &PodRevision| {
+        let release = without_restart(&revision.template);
+        revisions.iter().filter(|one| without_restart(&one.template) == release).map(PodRevision::age).min()
+    };
+    let is_older =
+        |other: &PodRevision| other.age() < revision.age() || release_age(other) < release_age(revision);
+    revisions.iter().any(|other| is_successor(other) && is_older(other))
 }
 
 /// Returns when the target's incidents began, or nothing if the requester may not read them (G13).
@@ -324,6 +331,12 @@ mod tests {
         }
     }
 
+    fn restarted(number: u64, image: &str) -> PodRevision {
+        let mut restarted = revision(number, image);
+        restarted.template["metadata"] = json!({"annotations": {"kubectl.kubernetes.io/restartedAt": "now"}});
+        restarted
+    }
+
     #[test]
     fn a_revision_counts_as_rolled_back_if_an_older_one_replaced_it() {
         let again = |first: u64, number: u64| PodRevision {
@@ -347,14 +360,20 @@ mod tests {
     }
 
     #[test]
+    fn a_restart_does_not_hide_that_a_release_was_rolled_back() {
+        let all = [revision(1, "good"), revision(2, "broken"), restarted(3, "broken"), restarted(4, "good")];
+        assert!(was_rolled_back(&all, &all[2]));
+        let all = [revision(1, "a"), revision(2, "b"), restarted(3, "a"), restarted(4, "b")];
+        assert!(!was_rolled_back(&all, &all[2]), "the newer release was tried again");
+    }
+
+    #[test]
     fn an_incident_belongs_to_the_release_that_was_running_when_it_began() {
         let blamed = |all: &[PodRevision], second: i64| -> Vec<u64> {
             let starts = [Timestamp::from_second(second).unwrap()];
             all.iter().filter(|one| had_incident(all, one, &starts)).map(|one| one.number).collect()
         };
-        let mut restarted = revision(3, "broken");
-        restarted.template["metadata"] = json!({"annotations": {"kubectl.kubernetes.io/restartedAt": "now"}});
-        let all = [revision(1, "good"), revision(2, "broken"), restarted, revision(4, "fixed")];
+        let all = [revision(1, "good"), revision(2, "broken"), restarted(3, "broken"), revision(4, "fixed")];
         assert_eq!(blamed(&all, 2), [2, 3], "a restart is the same release");
         assert!(blamed(&all, 0).is_empty() && blamed(&all, 4).is_empty());
         let again = PodRevision { number: 3, earlier: vec![1], ..revision(1, "a") };

@@ -1,7 +1,7 @@
 //! Checks whether a rollback without `--to` may get a new plan after its target has changed.
 //! If another rollback has run first, going back once more would restore the broken release.
 
-use crate::catalogue::{PlanContext, PlanError, temporary_warning, without_restart};
+use crate::catalogue::{PlanContext, PlanError, has_temporary_change, without_restart};
 use crate::cluster::Cluster;
 use crate::runner::messages::nothing_done;
 use ledger::{Plan, Step, Target};
@@ -31,9 +31,11 @@ pub(super) async fn why_outdated(
         return Ok(None);
     }
     let Target { kind, name, .. } = &approved.target;
-    let why = nothing_done(&format!("{kind} {name} has changed since the request"), CHOOSE_REVISION);
-    let warning = temporary_warning(&context).await?.map(|warning| format!(" Note that {warning}."));
-    Ok(Some(why + &warning.unwrap_or_default()))
+    let mut why = format!("{kind} {name} has changed since the request");
+    if has_temporary_change(&context).await? {
+        why.push_str(". It has a temporary change, whose end restores the old values");
+    }
+    Ok(Some(nothing_done(&why, CHOOSE_REVISION)))
 }
 
 /// Returns true if two rollbacks have the same steps and undo steps, ignoring restarts.

@@ -82,7 +82,7 @@ async fn why_obsolete(runner: &Runner, waiting: &Request, done: &Request) -> Opt
         ledger: Some(&runner.ledger),
     };
     // The end of a temporary change can make the request necessary again.
-    if catalogue::temporary_warning(&context).await.ok()?.is_some() {
+    if catalogue::has_temporary_change(&context).await.ok()? {
         return None;
     }
     if is_same {

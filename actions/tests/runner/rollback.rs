@@ -127,7 +127,7 @@ async fn a_rollback_warns_of_a_temporary_change_of_the_pods() {
 
     let note = env.ends(env.submit(&earlier).await, RequestState::Cancelled).await;
     assert!(note.starts_with("nothing was done: "), "{note}");
-    assert!(note.contains(&format!("end it with `cancel {}`", temporary.short())), "{note}");
+    assert!(note.contains("It has a temporary change"), "{note}");
 
     let notes = env.planned("rollback deploy/checkout", |_| {}).await.plan.blast.notes;
     assert!(notes.iter().any(|note| note.contains("might remove only that change")), "{notes:?}");
@@ -166,4 +166,17 @@ async fn a_lasting_repair_keeps_waiting_while_a_temporary_one_is_in_effect() {
     for waiting in [repair, duplicate] {
         assert_eq!(env.view(waiting).await.request.state, RequestState::Awaiting);
     }
+}
+
+#[tokio::test]
+async fn a_rollback_of_a_repair_needs_approval_even_if_the_broken_release_was_restarted() {
+    let env = Environment::new("runner_rollback_of_repair").await;
+    env.deployment("checkout", 1).await;
+    let _runner = env.runner("w1").await;
+    let release = |tag: u32| format!("set-image deploy/checkout app=shop/app:{tag}");
+    for line in [release(2), "restart deploy/checkout".into(), release(1)] {
+        env.ends(env.ask(&line).await, RequestState::Succeeded).await;
+    }
+    let reason = env.planned("rollback deploy/checkout", |_| {}).await.plan.blast.approval_reason;
+    assert!(reason.is_some_and(|reason| reason.starts_with("revision 3 was itself rolled back")));
 }

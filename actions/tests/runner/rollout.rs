@@ -44,7 +44,8 @@ async fn a_rollback_of_a_statefulset_to_a_temporary_image_needs_approval_or_its_
     env.cancel(temporary).await;
     env.ends(temporary, RequestState::Succeeded).await;
     let plan = env.planned("rollback sts/db", |_| {}).await.plan;
-    assert!(plan.blast.approval_reason.as_ref().is_some_and(|why| why.contains("temporary or undone")));
+    assert!(plan.blast.approval_reason.is_some());
+    assert!(plan.blast.notes.iter().any(|note| note.contains("temporary or undone")));
     let plan = env.planned("rollback sts/db --to 3", |_| {}).await.plan;
     assert!(plan.blast.approval_reason.is_none());
 }

@@ -145,8 +145,7 @@ async fn a_rule_starts_again_if_its_alert_returns_while_it_cancels_its_request()
     assert_eq!(sim.reconcile_and_count_healings().await, 2);
 }
 
-/// Starts a rule with `verify` and `else`. Ends its request as the runner does if another change
-/// came first.
+/// Starts a rule with `verify` and `else`, and cancels its request as the runner would.
 async fn with_overtaken_request(name: &str, shop: &Shop) -> Simulation {
     let mut sim = Simulation::new(name).await;
     let rule = r#"on alert "Sick" {
