@@ -15,6 +15,9 @@ use ledger::Target;
 /// rollout even after its template is restored. A faulty DaemonSet would affect every node.
 const WHY_NOT: &str = "cannot be reverted reliably after a drill";
 
+/// An image that cannot be pulled. Host names that end with `.invalid` never exist (RFC 2606).
+pub(super) const BAD_IMAGE: &str = "petrel-drill.invalid/missing:drill";
+
 pub struct Drill;
 
 const DEFINITION: Definition = Definition {
@@ -124,8 +127,7 @@ impl DrillFault {
                 (json!({"resources": resources}), "resources/limits/memory", least, "gets 8Mi of memory")
             }
             DrillFault::BadImage => {
-                // Host names that end with `.invalid` never exist (RFC 2606).
-                let image = json!("petrel-drill.invalid/missing:drill");
+                let image = json!(BAD_IMAGE);
                 (json!({"image": image}), "image", image, "gets an image that cannot be pulled")
             }
         })

@@ -43,6 +43,7 @@ mod quota;
 mod restart;
 mod restore;
 mod rollback;
+mod rolled_back;
 mod rotate_logs;
 mod run_job;
 mod run_on;

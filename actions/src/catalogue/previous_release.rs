@@ -334,11 +334,11 @@ pub(crate) fn without_restart(template: &Value) -> Value {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
     /// Makes a template from an image and the optional marks `+cpu` and `+restart`.
-    fn template(text: &str) -> Value {
+    pub fn template(text: &str) -> Value {
         let mut template =
             json!({"spec": {"containers": [{"name": "app", "image": text.split('+').next()}]}});
         if text.contains("+cpu") {
@@ -362,23 +362,28 @@ mod tests {
         }
     }
 
+    /// Returns the revisions of a workload that has run the templates in `ran`, in that order.
+    pub fn revisions_after(ran: &str) -> Vec<PodRevision> {
+        let mut revisions = Vec::<PodRevision>::new();
+        for (number, text) in (1..).zip(ran.split(' ')) {
+            let (created_at, earlier) = match revisions.iter().position(|old| old.template == template(text))
+            {
+                Some(old) => (revisions[old].created_at, revisions.remove(old).numbers().collect()),
+                None => (Timestamp::from_second(number as i64).unwrap(), Vec::new()),
+            };
+            revisions.push(PodRevision { earlier, ..revision(number, text, created_at) });
+        }
+        revisions
+    }
+
     /// Returns the previous release of a workload, or `None` if it is uncertain. `ran` lists the
     /// workload's templates in order. A `?` marks the start of a change that is no release, such as
     /// a drill.
     fn previous(kind: &str, ran: &str) -> Option<Value> {
-        let (mut revisions, mut short_lived) = (Vec::<PodRevision>::new(), Vec::new());
-        for (number, text) in (1..).zip(ran.split(' ')) {
-            let marked_image = text.trim_start_matches('?');
-            let template = template(marked_image);
-            if text.starts_with('?') {
-                short_lived.insert(0, number);
-            }
-            let (created_at, earlier) = match revisions.iter().position(|old| old.template == template) {
-                Some(old) => (revisions[old].created_at, revisions.remove(old).numbers().collect()),
-                None => (Timestamp::from_second(number as i64).unwrap(), Vec::new()),
-            };
-            revisions.push(PodRevision { earlier, ..revision(number, marked_image, created_at) });
-        }
+        let revisions = revisions_after(&ran.replace('?', ""));
+        let marked = (1..).zip(ran.split(' ')).filter(|(_, text)| text.starts_with('?'));
+        let mut short_lived: Vec<u64> = marked.map(|(number, _)| number).collect();
+        short_lived.reverse();
         let step = if short_lived.is_empty() { "" } else { "request/1/undo/0" };
         let workload = json!({"kind": kind, "metadata": {"annotations": {STEP_ANNOTATION: step}}});
         let previous = previous_release(&workload, &revisions, &short_lived)?;

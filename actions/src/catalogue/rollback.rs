@@ -6,6 +6,7 @@ use super::previous_release::{
     OwnChanges, RollbackTarget, is_uncertain, own_changes, patches_template, previous_release,
     without_restart,
 };
+use super::rolled_back::was_rolled_back;
 use super::{
     change::{is_empty_collection, strategic_patch},
     prelude::*,
@@ -71,7 +72,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let chosen = match to {
         Some(to) => find_revision(revisions, to).map(RollbackTarget::of),
         None => previous_release(&subject.object, revisions, &own_changes.short_lived)
-            .ok_or_else(|| no_release_text(revisions)),
+            .ok_or_else(|| no_release_text(&subject.object, revisions)),
     };
     let release = chosen.map_err(|why| PlanError::Invalid(format!("{}: {why}", subject.kind_and_name())))?;
     let wanted = release.revision;
@@ -91,7 +92,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
                        rollback might remove only that change; to go back further, choose a revision with --to";
         draft.blast.notes.insert(0, warning.into());
     }
-    warn_of_faults(context, &subject, &history, wanted, to, &mut draft.blast).await;
+    warn_of_faults(context, &subject, &history, &release, to, &mut draft.blast).await;
     apply_time_limit(context, draft.plan(context, &subject)?).await
 }
 
@@ -152,23 +153,23 @@ async fn draft_rollback(subject: &LiveTarget, release: &RollbackTarget<'_>) -> R
     Ok(draft)
 }
 
-/// Warns if `wanted` was rolled back before, or if an incident began while it was running.
+/// Warns if `release` was rolled back before, or if an incident began while it was running.
 /// Demands approval if the revision was rolled back before and `--to` is missing. This replaces an
 /// earlier reason for approval. `to` is the value of `--to`.
 async fn warn_of_faults(
     context: PlanContext<'_>,
     subject: &LiveTarget,
     history: &WorkloadHistory,
-    wanted: &PodRevision,
+    release: &RollbackTarget<'_>,
     to: Option<u64>,
     blast: &mut BlastRadius,
 ) {
     let WorkloadHistory { revisions, own_changes } = history;
+    let (wanted, current) = (release.revision, canonical(subject.template()));
     let number = wanted.number;
-    let tag =
-        restored_tag(&wanted.template, subject.template()).map(|tag| format!(" ({tag})")).unwrap_or_default();
+    let tag = restored_tag(&wanted.template, &current).map(|tag| format!(" ({tag})")).unwrap_or_default();
     let earlier = own_changes.rolled_back.iter().find(|earlier| earlier.number == number);
-    if earlier.is_some() || was_rolled_back(revisions, wanted) {
+    if earlier.is_some() || was_rolled_back(revisions, wanted, &release.template, &current) {
         let by = earlier.map(|earlier| {
             format!(" by request {} at {}", earlier.by.short(), ledger::format_time(earlier.at))
         });
@@ -244,9 +245,14 @@ fn find_revision(revisions: &[PodRevision], to: u64) -> Result<&PodRevision, Str
 }
 
 /// Explains why a workload has no previous release to return to.
-fn no_release_text(revisions: &[PodRevision]) -> String {
+fn no_release_text(workload: &Value, revisions: &[PodRevision]) -> String {
     match revisions {
         [] | [_] => "there is no earlier revision".to_string(),
+        _ if workload["kind"] != "Deployment" => format!(
+            "Petrel cannot tell whether one of the revisions {} is an earlier release; use set-image, \
+             or choose a revision with --to",
+            list_numbers(revisions)
+        ),
         _ => format!(
             "there is no earlier release; revisions {} contain only the current release, restarts and \
              undone changes; use set-image, or choose one of these revisions with --to",
@@ -257,20 +263,6 @@ fn no_release_text(revisions: &[PodRevision]) -> String {
 
 fn list_numbers(revisions: &[PodRevision]) -> String {
     revisions.iter().map(|revision| revision.number.to_string()).collect::<Vec<_>>().join(", ")
-}
-
-/// Returns true if an older revision or an older release replaced this revision. After a restart,
-/// the return to an older release creates a new revision, because the time of the restart stays.
-/// A revision that is used again gets a new number, so the number does not show its age.
-fn was_rolled_back(revisions: &[PodRevision], revision: &PodRevision) -> bool {
-    let is_successor = |other: &PodRevision| other.numbers().any(|number| number == revision.number + 1);
-    let release_age = |revision: &PodRevision| {
-        let release = without_restart(&revision.template);
-        revisions.iter().filter(|one| without_restart(&one.template) == release).map(PodRevision::age).min()
-    };
-    let is_older =
-        |other: &PodRevision| other.age() < revision.age() || release_age(other) < release_age(revision);
-    revisions.iter().any(|other| is_successor(other) && is_older(other))
 }
 
 /// Returns when the target's incidents began, or nothing if the requester may not read them (G13).
@@ -335,36 +327,6 @@ mod tests {
         let mut restarted = revision(number, image);
         restarted.template["metadata"] = json!({"annotations": {"kubectl.kubernetes.io/restartedAt": "now"}});
         restarted
-    }
-
-    #[test]
-    fn a_revision_counts_as_rolled_back_if_an_older_one_replaced_it() {
-        let again = |first: u64, number: u64| PodRevision {
-            number,
-            earlier: vec![first],
-            ..revision(first, "again")
-        };
-        let rolled_back = |revisions: [PodRevision; 2]| was_rolled_back(&revisions, &revisions[0]);
-        assert!(rolled_back([revision(2, "b"), again(1, 3)]));
-        assert!(rolled_back([again(2, 4), again(1, 5)]), "the revision was rolled back twice");
-        let after_a_drill = PodRevision { earlier: vec![1, 3], ..again(1, 5) };
-        assert!(rolled_back([revision(2, "b"), after_a_drill]));
-        assert!(!rolled_back([revision(2, "b"), revision(3, "c")]));
-        assert!(!rolled_back([again(1, 3), again(2, 4)]), "the same fault returned, as in a second drill");
-        assert!(
-            !rolled_back([revision(2, "b"), again(1, 5)]),
-            "the revision that replaced it no longer exists"
-        );
-        let at_once = |revision: PodRevision| PodRevision { created_at: Timestamp::UNIX_EPOCH, ..revision };
-        assert!(rolled_back([at_once(revision(2, "b")), at_once(again(1, 3))]), "within one second");
-    }
-
-    #[test]
-    fn a_restart_does_not_hide_that_a_release_was_rolled_back() {
-        let all = [revision(1, "good"), revision(2, "broken"), restarted(3, "broken"), restarted(4, "good")];
-        assert!(was_rolled_back(&all, &all[2]));
-        let all = [revision(1, "a"), revision(2, "b"), restarted(3, "a"), restarted(4, "b")];
-        assert!(!was_rolled_back(&all, &all[2]), "the newer release was tried again");
     }
 
     #[test]

@@ -180,3 +180,24 @@ async fn a_rollback_of_a_repair_needs_approval_even_if_the_broken_release_was_re
     let reason = env.planned("rollback deploy/checkout", |_| {}).await.plan.blast.approval_reason;
     assert!(reason.is_some_and(|reason| reason.starts_with("revision 3 was itself rolled back")));
 }
+
+#[tokio::test]
+async fn a_rollback_of_a_repair_needs_approval_during_and_after_a_temporary_change() {
+    let env = Environment::new("runner_repair_with_limits").await;
+    env.deployment("checkout", 1).await;
+    let _runner = env.runner("w1").await;
+    env.ends(env.ask("set-image deploy/checkout app=shop/app:2").await, RequestState::Succeeded).await;
+    let temporary = env.ask("set-resources deploy/checkout --limits memory=1Gi --for 1h").await;
+    super::plans::paused(&env, temporary).await;
+    env.ends(env.ask("set-image deploy/checkout app=shop/app:1").await, RequestState::Succeeded).await;
+    let reason = async || {
+        env.planned("rollback deploy/checkout", |_| {}).await.plan.blast.approval_reason.unwrap_or_default()
+    };
+    let during = reason().await;
+    env.cancel(temporary).await;
+    env.end(temporary).await;
+    env.practice.settled().await;
+    let after = reason().await;
+    assert!(during.starts_with("revision 3 was itself rolled back"), "{during}");
+    assert!(after.starts_with("revision 2 was itself rolled back"), "{after}");
+}

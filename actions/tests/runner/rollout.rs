@@ -33,6 +33,21 @@ async fn a_pod_that_cannot_start_is_replaced_after_a_rollback_and_an_undo() {
 }
 
 #[tokio::test]
+async fn a_rollback_of_a_statefulset_does_not_deny_a_release_that_an_undo_hides() {
+    let env = Environment::new("runner_hidden_release").await;
+    for image in ["shop/db:1", "shop/db:2", "shop/db:1"] {
+        env.practice.apply(set("StatefulSet", image));
+        env.practice.settled().await;
+        // Kubernetes records the age of a revision in whole seconds.
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    }
+    let _runner = env.runner("w1").await;
+    env.ends(env.ask("set-image sts/db app=shop/db:nope").await, RequestState::RolledBack).await;
+    let why = env.refused("rollback sts/db").await;
+    assert!(why.contains("cannot tell whether one of the revisions"), "{why}");
+}
+
+#[tokio::test]
 async fn a_rollback_of_a_statefulset_to_a_temporary_image_needs_approval_or_its_number() {
     let env = Environment::new("runner_temporary_revision").await;
     env.practice.apply(set("StatefulSet", "shop/db:1"));

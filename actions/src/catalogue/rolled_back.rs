@@ -1,0 +1,142 @@
+//! Recognises a revision that a workload has left for an older image or older settings.
+//!
+//! Such a repair often creates a new revision instead of reusing an old one, because it keeps a
+//! restart, a temporary change or a later setting. So this module compares single fields.
+
+use super::change::merge_key;
+use super::drill::BAD_IMAGE;
+use super::previous_release::without_restart;
+use crate::json::items;
+use crate::objects::PodRevision;
+use serde_json::Value;
+use std::collections::BTreeMap;
+
+/// The values of a pod template, by their paths. A path names a list item by its merge key.
+type Fields = BTreeMap<Vec<String>, Value>;
+
+/// Returns true if the next revision or the `current` template has gone back from `revision`.
+/// `restored` is the template that a rollback to `revision` would write.
+pub(super) fn was_rolled_back(
+    revisions: &[PodRevision],
+    revision: &PodRevision,
+    restored: &Value,
+    current: &Value,
+) -> bool {
+    // A revision that is used again gets a new number, so the number does not show its age.
+    let mut older: Vec<&PodRevision> = revisions.iter().filter(|one| one.age() < revision.age()).collect();
+    older.sort_by_key(|one| one.age());
+    let past: Vec<Fields> = older.iter().map(|one| fields(&one.template)).collect();
+    let next = revisions.iter().find(|one| one.numbers().any(|number| number == revision.number + 1));
+    let is_older = |next: &PodRevision| {
+        next.age() < revision.age() || goes_back(&past, &revision.template, &next.template)
+    };
+    next.is_some_and(|next| !has_drill_image(&next.template) && is_older(next))
+        || !has_drill_image(current) && goes_back(&past, restored, current)
+}
+
+/// Every drill uses the same bad image. It can be older than a release, but it is never a repair.
+fn has_drill_image(template: &Value) -> bool {
+    items(&template["spec"]["containers"]).any(|container| container["image"] == BAD_IMAGE)
+}
+
+/// Returns true if the change between two templates returns to an older image, or if all its new
+/// values together are older than those that it replaces. `past` begins with the oldest template.
+fn goes_back(past: &[Fields], from: &Value, to: &Value) -> bool {
+    let (from, to) = (fields(from), fields(to));
+    let changed: Vec<&Vec<String>> =
+        from.keys().chain(to.keys()).filter(|path| from.get(*path) != to.get(*path)).collect();
+    let were_used_first = |paths: &[&Vec<String>]| {
+        let agree =
+            |one: &Fields, other: &Fields| paths.iter().all(|path| one.get(*path) == other.get(*path));
+        past.iter().take_while(|old| !agree(old, &from)).any(|old| agree(old, &to))
+    };
+    let replaces_image = |path: &Vec<String>| {
+        path.last().is_some_and(|name| name == "image") && from.contains_key(path) && to.contains_key(path)
+    };
+    were_used_first(&changed) || changed.iter().any(|path| replaces_image(path) && were_used_first(&[path]))
+}
+
+fn fields(template: &Value) -> Fields {
+    let mut fields = Fields::new();
+    add_fields(&mut fields, Vec::new(), &without_restart(template));
+    fields
+}
+
+fn add_fields(fields: &mut Fields, path: Vec<String>, value: &Value) {
+    let below = |name: String| [path.as_slice(), &[name]].concat();
+    match (value, path.last().and_then(|name| merge_key(name))) {
+        (Value::Object(members), _) => {
+            members.iter().for_each(|(name, member)| add_fields(fields, below(name.clone()), member));
+        }
+        (Value::Array(items), Some(key)) => {
+            items.iter().for_each(|item| add_fields(fields, below(item[key].to_string()), item));
+        }
+        _ => {
+            fields.insert(path, value.clone());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::previous_release::tests::{revisions_after, template};
+    use super::*;
+
+    /// Returns true if the revision with the template `wanted` counts as rolled back. `ran` lists
+    /// the workload's templates in order.
+    fn is_rolled_back(ran: &str, wanted: &str) -> bool {
+        let (revisions, wanted) = (revisions_after(ran), template(wanted));
+        let revision = revisions.iter().find(|one| one.template == wanted).unwrap();
+        was_rolled_back(&revisions, revision, &wanted, &revisions.last().unwrap().template)
+    }
+
+    #[test]
+    fn a_revision_was_rolled_back_if_the_workload_has_returned_to_older_values() {
+        for (ran, wanted) in [
+            ("1 2 1", "2"),
+            ("1 2 1 2 1", "2"),
+            ("1 2 1 3", "2"),
+            ("1 2 1 debug 1", "2"),
+            ("1 2 debug 1", "2"),
+            ("1 2 2+restart 1+restart", "2+restart"),
+            ("1 2 2+restart 1+restart 3+restart", "2+restart"),
+            ("1 2 2+cpu 1+cpu", "2+cpu"),
+            ("1 2 2+cpu 1+cpu 1", "2"),
+            ("1 2 1+cpu", "2"),
+            ("1 1+cpu 1+cpu+restart 1+restart", "1+cpu+restart"),
+            ("1 1+cpu 2+cpu 2", "2+cpu"),
+        ] {
+            assert!(is_rolled_back(ran, wanted), "{ran}");
+        }
+    }
+
+    #[test]
+    fn a_new_release_or_a_repeated_fault_is_no_rollback() {
+        for (ran, wanted) in [
+            ("1 2 3", "2"),
+            ("1 2 1 2", "1"),
+            ("1 2 1 3", "1"),
+            ("1 2 2+restart", "2"),
+            ("1 2 1+restart 2+restart", "1+restart"),
+            ("1 1+cpu 1 2 2+cpu", "2"),
+            ("1 2+cpu 3", "2+cpu"),
+        ] {
+            assert!(!is_rolled_back(ran, wanted), "{ran}");
+        }
+    }
+
+    #[test]
+    fn the_image_of_an_earlier_drill_is_no_repair() {
+        for release in ["", "+cpu"] {
+            let ran = format!("1 {BAD_IMAGE} 1 2{release} {BAD_IMAGE}{release}");
+            assert!(!is_rolled_back(&ran, &format!("2{release}")), "{ran}");
+        }
+    }
+
+    #[test]
+    fn revisions_of_the_same_second_keep_their_order() {
+        let mut revisions = revisions_after("1 2 1");
+        revisions.iter_mut().for_each(|revision| revision.created_at = jiff::Timestamp::UNIX_EPOCH);
+        assert!(was_rolled_back(&revisions, &revisions[0], &template("2"), &template("1")));
+    }
+}
