@@ -127,7 +127,8 @@ impl Attempt<'_> {
             return Ok(None);
         };
         if undoes_automatically {
-            let text = format!("step {} failed: {}", index + 1, why.trim_end_matches('.'));
+            let ended = if matches!(result, StepResult::Unknown(_)) { "was not confirmed" } else { "failed" };
+            let text = format!("step {} {ended}: {}", index + 1, why.trim_end_matches('.'));
             return Ok(Some(UndoReason { cause: UndoCause::Other, text }));
         }
         if let Some(question) = self.failure_question(&result, why, can_undo)

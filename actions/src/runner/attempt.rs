@@ -38,8 +38,8 @@ pub(super) struct Attempt<'a> {
     pub with_current_impact: Option<Box<Request>>,
     /// True after the undo steps have begun.
     pub is_undoing: bool,
-    /// True if verification gave up because the cluster did not respond. The change may be good, so
-    /// the undo does not wait for the cluster to return.
+    /// True if verification or an undo step gave up because the cluster did not respond. The undo
+    /// then does not wait for the cluster again.
     pub has_lost_cluster: AtomicBool,
     /// When a call last failed with a transient error, for example in an outage.
     pub last_transient_error: Mutex<Option<Instant>>,
@@ -156,22 +156,32 @@ impl<'a> Attempt<'a> {
                     } else if self.must_undo() {
                         self.report_late_undo(&error).await?;
                     } else {
-                        tracing::warn!(%error, "waiting for the cluster");
+                        self.report_wait_for_cluster(&error).await?;
                     }
                     has_waited = true;
                     self.lease.pause(backoff.next()).await?;
                 }
-                Err(error) => break ObjectState::Unreadable(error.to_string()),
+                Err(error) => {
+                    if self.is_undoing && !self.must_undo() && is_transient(&error) {
+                        self.has_lost_cluster.store(true, Relaxed);
+                    }
+                    break ObjectState::Unreadable(error.to_string());
+                }
             }
         };
         if !matches!(state, ObjectState::Unreadable(_)) {
             self.has_lost_cluster.store(false, Relaxed);
         }
-        if has_waited && self.must_undo() {
-            // Remove the line about the late undo from the request's card.
+        if has_waited {
             self.clear_progress().await?;
         }
         Ok(state)
+    }
+
+    /// Reports in the log and on the request's card that a call failed and will be retried.
+    pub async fn report_wait_for_cluster(&self, error: &ClusterError) -> Result<()> {
+        tracing::warn!(%error, "waiting for the cluster");
+        self.show_progress(&format!("Waiting for the cluster: {error}")).await
     }
 
     /// Reports in the log and on the request's card that an undo failed and will be retried.

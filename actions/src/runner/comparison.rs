@@ -30,10 +30,8 @@ pub(super) enum RestoreCheck {
     Changed(String),
     /// Somebody has changed the object, and a part of the change may remain. The text says why.
     ChangedInPart(String),
-    /// The change remains, and Petrel cannot undo it, for this reason.
+    /// Petrel cannot undo the change, for this reason.
     Stuck(String),
-    /// It is unknown whether this run's last step has changed the object.
-    Unclear(String),
 }
 
 /// How an object compares with this run's last change of it.
@@ -49,11 +47,9 @@ impl Attempt<'_> {
     pub async fn check_restorable(&self, undo: &Step) -> Result<RestoreCheck> {
         let Some(object) = undo.object() else { return Ok(RestoreCheck::Missing) };
         let name = object_name(undo);
-        let has_unknown_step = self.changes_of(object).any(|record| record.state == StepState::Unknown);
         let seen = match self.read(undo).await? {
             ObjectState::Object(seen) => seen,
             ObjectState::Missing => return Ok(RestoreCheck::Missing),
-            ObjectState::Unreadable(why) if has_unknown_step => return Ok(RestoreCheck::Unclear(why)),
             ObjectState::Unreadable(why) => {
                 return Ok(RestoreCheck::Stuck(format!("{name} cannot be read ({why})")));
             }

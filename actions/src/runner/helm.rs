@@ -240,8 +240,7 @@ impl Attempt<'_> {
                 Ok(value) => break ReadOutcome::Read(value),
             };
             if !has_waited {
-                tracing::warn!(%error, "waiting for the cluster");
-                self.show_progress(&format!("Waiting for the cluster: {error}")).await?;
+                self.report_wait_for_cluster(&error).await?;
                 has_waited = true;
             }
             self.lease.pause(backoff.next()).await?;

@@ -180,18 +180,19 @@ impl Attempt<'_> {
             // Let the caller plan again if the cluster keeps refusing the first change (G3).
             let is_first_change =
                 context.phase == Phase::Act && !self.has_tried_a_change(Some(context.index));
-            if is_first_change
-                && !context.may_have_happened()
-                && began.elapsed() >= IMPACT_LASTS.unsigned_abs()
-            {
+            let has_changed_nothing = is_first_change && !context.may_have_happened();
+            if has_changed_nothing && began.elapsed() >= IMPACT_LASTS.unsigned_abs() {
                 tracing::warn!(%error, "the cluster keeps refusing the first change; trying again");
                 self.show_progress(&format!("Nothing has changed yet. Trying again: {error}")).await?;
                 return Ok(EndedStep { result: StepResult::Conflict(error.to_string()), seen: None });
             }
             tracing::debug!(%error, step = context.index, "the step is not complete yet; retrying");
             let is_conflict = matches!(error, ClusterError::Conflict { .. });
-            if self.must_undo() && !is_conflict && !has_reported_delay {
-                self.report_late_undo(&error).await?;
+            if !has_changed_nothing && !is_conflict && !has_reported_delay {
+                match self.must_undo() {
+                    true => self.report_late_undo(&error).await?,
+                    false => self.report_wait_for_cluster(&error).await?,
+                }
                 has_reported_delay = true;
             }
             self.lease.pause(if is_conflict { conflict_backoff.next() } else { backoff.next() }).await?;

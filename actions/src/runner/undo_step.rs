@@ -132,7 +132,6 @@ impl Attempt<'_> {
                 RestoreCheck::HasOldValues => break UndoStepResult::HasOldValues,
                 RestoreCheck::MayHaveData => break UndoStepResult::MayHaveData,
                 RestoreCheck::Stuck(why) => break UndoStepResult::Failed(why),
-                RestoreCheck::Unclear(why) => break UndoStepResult::Unknown(why),
             }
             self.lease.pause(backoff.next()).await?;
         };

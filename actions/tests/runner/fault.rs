@@ -6,7 +6,7 @@ use super::environment::{Environment, NAMESPACE, broken_webhook, eventually};
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::Api;
 use kube::api::{Patch, PatchParams};
-use ledger::RequestState;
+use ledger::{RequestState, UndoWhen};
 use serde_json::json;
 use std::sync::{
     Arc,
@@ -91,6 +91,30 @@ async fn a_change_that_cannot_be_read_back_is_unknown_and_the_message_says_where
             && note.contains("describe deployment/checkout -n shop -c prod"),
         "{note}"
     );
+}
+
+#[tokio::test]
+async fn a_run_that_loses_its_cluster_says_why_it_waits_and_reports_no_undo_that_it_never_sent() {
+    let env = Environment::new("runner_lost_before_undo").await;
+    env.deployment("checkout", 2).await;
+    let id = env
+        .ask_with("set-image deploy/checkout app=shop/app:2", |plan| {
+            (plan.verify.within_s, plan.flow.undo) = (4, UndoWhen::AfterFailure);
+        })
+        .await;
+    // The cluster fails before it answers the read after the change.
+    env.practice.faults().latency(Duration::from_millis(700));
+    env.practice.faults().drop_answers(1);
+    let _runner = env.runner("w1").await;
+    eventually("the effect", || async { !env.step_keys().is_empty() }).await;
+    env.practice.faults().refuse(true);
+    eventually("the reason on the card", || async {
+        env.view(id).await.run?.progress.filter(|line| line.starts_with("Waiting for the cluster: "))
+    })
+    .await;
+    let note = env.ends(id, RequestState::Unknown).await;
+    assert!(note.starts_with("step 1 was not confirmed: "), "{note}");
+    assert!(note.contains("the undo failed too") && !note.contains("While undoing"), "{note}");
 }
 
 #[tokio::test]
