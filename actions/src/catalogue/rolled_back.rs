@@ -11,8 +11,10 @@ use crate::objects::PodRevision;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// The values of a pod template, by their paths. A path names a list item by its merge key.
-type Fields = BTreeMap<Vec<String>, Value>;
+/// The names that lead to a field. The name of a list item is the value of its merge key.
+type Path = Vec<String>;
+/// The values of a pod template.
+type Fields = BTreeMap<Path, Value>;
 
 /// Returns true if the next revision or the `current` template has gone back from `revision`.
 /// `restored` is the template that a rollback to `revision` would write.
@@ -39,21 +41,21 @@ fn has_drill_image(template: &Value) -> bool {
     items(&template["spec"]["containers"]).any(|container| container["image"] == BAD_IMAGE)
 }
 
-/// Returns true if the change between two templates returns to an older image, or if all its new
-/// values together are older than those that it replaces. `past` begins with the oldest template.
+/// Returns true if the workload used `to` before `from`, judged by the whole template, by all
+/// changed fields together, or by one changed image. `past` begins with the oldest template.
 fn goes_back(past: &[Fields], from: &Value, to: &Value) -> bool {
     let (from, to) = (fields(from), fields(to));
-    let changed: Vec<&Vec<String>> =
-        from.keys().chain(to.keys()).filter(|path| from.get(*path) != to.get(*path)).collect();
-    let were_used_first = |paths: &[&Vec<String>]| {
-        let agree =
-            |one: &Fields, other: &Fields| paths.iter().all(|path| one.get(*path) == other.get(*path));
+    let is_older_by = |agree: &dyn Fn(&Fields, &Fields) -> bool| {
         past.iter().take_while(|old| !agree(old, &from)).any(|old| agree(old, &to))
     };
-    let replaces_image = |path: &Vec<String>| {
-        path.last().is_some_and(|name| name == "image") && from.contains_key(path) && to.contains_key(path)
-    };
-    were_used_first(&changed) || changed.iter().any(|path| replaces_image(path) && were_used_first(&[path]))
+    let changed: Vec<&Path> =
+        from.keys().chain(to.keys()).filter(|path| from.get(*path) != to.get(*path)).collect();
+    let mut images = changed.iter().copied().filter(|path| {
+        path.last().is_some_and(|name| name == "image") && from.contains_key(*path) && to.contains_key(*path)
+    });
+    is_older_by(&|one, other| one == other)
+        || is_older_by(&|one, other| changed.iter().all(|path| one.get(*path) == other.get(*path)))
+        || images.any(|path| is_older_by(&|one, other| one.get(path) == other.get(path)))
 }
 
 fn fields(template: &Value) -> Fields {
@@ -62,7 +64,7 @@ fn fields(template: &Value) -> Fields {
     fields
 }
 
-fn add_fields(fields: &mut Fields, path: Vec<String>, value: &Value) {
+fn add_fields(fields: &mut Fields, path: Path, value: &Value) {
     let below = |name: String| [path.as_slice(), &[name]].concat();
     match (value, path.last().and_then(|name| merge_key(name))) {
         (Value::Object(members), _) => {
@@ -105,6 +107,7 @@ mod tests {
             ("1 2 1+cpu", "2"),
             ("1 1+cpu 1+cpu+restart 1+restart", "1+cpu+restart"),
             ("1 1+cpu 2+cpu 2", "2+cpu"),
+            ("1 2+cpu 2 2+restart 2+cpu+restart", "2+restart"),
         ] {
             assert!(is_rolled_back(ran, wanted), "{ran}");
         }
