@@ -4,6 +4,7 @@
 use super::error::{ClusterError, UNAUTHENTICATED};
 use crate::json::items;
 use crate::secret::{HIDDEN, hide};
+use crate::shorten::truncate_error;
 use serde_json::Value;
 
 /// Returns the error for a response that is not 2xx.
@@ -14,7 +15,7 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
     let reason = answer["reason"].as_str().unwrap_or_default().to_string();
     let message = match answer["message"].as_str() {
         // Hide secrets, because the API server's message can quote invalid values.
-        Some(message) if !message.is_empty() => hide(&without_objects(message)),
+        Some(message) if !message.is_empty() => truncate_error(&hide(&without_objects(message))),
         _ => {
             let text: String = hide(&String::from_utf8_lossy(body)).chars().take(200).collect();
             format!("answered {status} {}", text.trim()).trim_end().to_string()
@@ -130,6 +131,12 @@ mod tests {
     fn of(status: u16, reason: &str, message: &str, writes: bool) -> ClusterError {
         let body = json!({"kind": "Status", "status": "Failure", "reason": reason, "message": message, "code": status}).to_string();
         refusal("prod", "Deployment shop/checkout", status, body.as_bytes(), writes)
+    }
+
+    #[test]
+    fn a_huge_message_of_a_webhook_is_shortened() {
+        let message = format!("failed calling webhook: {}", "very long ".repeat(10_000));
+        assert!(of(500, "InternalError", &message, true).to_string().len() < 10_000);
     }
 
     #[test]
