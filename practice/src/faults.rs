@@ -18,6 +18,8 @@ pub struct Faults {
     drop_watches: watch::Sender<u64>,
     expire_watches: watch::Sender<u64>,
     watches_gone: AtomicBool,
+    lose_route: AtomicBool,
+    remove_audit_ids: AtomicBool,
     refuse: watch::Sender<bool>,
 }
 
@@ -69,6 +71,8 @@ impl Default for Faults {
             drop_watches: watch::Sender::new(0),
             expire_watches: watch::Sender::new(0),
             watches_gone: AtomicBool::new(false),
+            lose_route: AtomicBool::new(false),
+            remove_audit_ids: AtomicBool::new(false),
             refuse: watch::Sender::new(false),
         }
     }
@@ -113,6 +117,14 @@ impl Faults {
     pub fn watches_gone(&self, on: bool) {
         self.watches_gone.store(on, SeqCst);
     }
+    /// Answers all calls with 404, like a gateway without a route to the API server.
+    pub fn lose_route(&self, on: bool) {
+        self.lose_route.store(on, SeqCst);
+    }
+    /// Removes the header `Audit-Id` from all responses, like a gateway that filters headers.
+    pub fn remove_audit_ids(&self, on: bool) {
+        self.remove_audit_ids.store(on, SeqCst);
+    }
     /// Switches all faults off.
     pub fn clear(&self) {
         self.latency(Duration::ZERO);
@@ -121,6 +133,8 @@ impl Faults {
         self.spare_reads(false);
         self.drop_answers(0);
         self.watches_gone(false);
+        self.lose_route(false);
+        self.remove_audit_ids(false);
         self.refuse(false);
     }
 
@@ -167,6 +181,12 @@ impl Faults {
     }
     pub(crate) fn take_dropped_answer(&self) -> bool {
         take_one(&self.drop_answers)
+    }
+    pub(crate) fn has_lost_route(&self) -> bool {
+        self.lose_route.load(SeqCst)
+    }
+    pub(crate) fn removes_audit_ids(&self) -> bool {
+        self.remove_audit_ids.load(SeqCst)
     }
     pub(crate) fn answers_gone(&self) -> bool {
         self.watches_gone.load(SeqCst)

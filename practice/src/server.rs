@@ -75,7 +75,7 @@ async fn connection(cluster: Arc<Cluster>, io: TokioIo<tokio::net::TcpStream>) {
     let mut refusals = cluster.faults.refusals();
     let serving = {
         let cluster = cluster.clone();
-        let service = service_fn(move |request| handle(cluster.clone(), request));
+        let service = service_fn(move |request| pass_gateway(cluster.clone(), request));
         hyper::server::conn::http1::Builder::new()
             .timer(TokioTimer::new())
             .serve_connection(io, service)
@@ -87,6 +87,20 @@ async fn connection(cluster: Arc<Cluster>, io: TokioIo<tokio::net::TcpStream>) {
         _ = refusals.wait_for(|refuse| *refuse) => {}
         _ = cluster.stop.cancelled() => {}
     }
+}
+
+/// Simulates the faults of a gateway in front of the server. Like a real API server, the server
+/// itself adds the header `Audit-Id` to each response.
+async fn pass_gateway(cluster: Arc<Cluster>, request: Request<Incoming>) -> io::Result<Response<Body>> {
+    if cluster.faults.has_lost_route() {
+        return Ok(refusal(&Failure::no_path()));
+    }
+    let mut response = handle(cluster.clone(), request).await?;
+    if !cluster.faults.removes_audit_ids() {
+        let id = uuid::Uuid::new_v4().to_string().parse().expect("a UUID is a valid header");
+        response.headers_mut().insert("audit-id", id);
+    }
+    Ok(response)
 }
 
 /// Handles a request. An error closes the connection without an answer.

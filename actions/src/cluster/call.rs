@@ -5,6 +5,7 @@ use super::kind::KindLocation;
 use super::registry::Cluster;
 use super::{answer, connect, path, warning};
 use crate::trace;
+use http::response::Parts;
 use http_body_util::BodyExt;
 use kube::client::Body;
 use serde_json::Value;
@@ -100,17 +101,15 @@ impl Cluster {
             .map_err(|error| self.general_error(format!("cannot build a request: {error}")))?;
         let (started, is_dry_run) = (Instant::now(), call.path.contains("dryRun=All"));
         let exchange = tokio::time::timeout(call.timeout, async {
-            let answer = client.send(request).await?;
-            let status = answer.status();
+            let (head, body) = client.send(request).await?.into_parts();
             if is_dry_run {
-                warning::remember(answer.headers());
+                warning::remember(&head.headers);
             }
-            let body = answer.into_body().collect().await?;
-            Ok::<_, kube::Error>((status, body.to_bytes().to_vec()))
+            Ok::<_, kube::Error>((head, body.collect().await?.to_bytes().to_vec()))
         });
-        let (status, body) = match exchange.await {
+        let (Parts { status, headers, .. }, body) = match exchange.await {
             Ok(Ok(answered)) => {
-                tracing::Span::current().record("http.response.status_code", answered.0.as_u16());
+                tracing::Span::current().record("http.response.status_code", answered.0.status.as_u16());
                 answered
             }
             Ok(Err(error)) => return Err(self.record_call_error(&error)),
@@ -122,6 +121,9 @@ impl Cluster {
         self.0.latency_ms.store(started.elapsed().as_millis() as u64, Ordering::Relaxed);
         if status.is_success() {
             return Ok(body);
+        }
+        if status == http::StatusCode::NOT_FOUND {
+            self.confirm_not_found(&client, &headers, &body).await?;
         }
         let refusal = answer::refusal(self.name(), call.what, status.as_u16(), &body, call.writes);
         if matches!(&refusal, ClusterError::NotFound { what } if what != call.what) {

@@ -81,6 +81,10 @@ impl Cluster {
             Ok(Ok(connection)) => connection,
             Ok(Err(kube::Error::Api(status))) => {
                 self.record_response();
+                // Every API server serves pods, so its own 404 has this reason.
+                if status.code == 404 && status.reason != "NotFound" {
+                    return Err(self.lost_route());
+                }
                 let body = serde_json::to_vec(&*status).unwrap_or_default();
                 let what = format!("Pod {}", pod.name);
                 return Err(answer::refusal(self.name(), &what, status.code, &body, false));

@@ -4,7 +4,7 @@ use super::call;
 use super::error::{ClusterError, Result};
 use super::registry::Cluster;
 use http::header::{ACCEPT, CONTENT_TYPE, USER_AGENT};
-use http::{HeaderMap, Method, Request, Response};
+use http::{HeaderMap, Method, Request, Response, StatusCode};
 use kube::client::Body;
 
 impl Cluster {
@@ -25,9 +25,14 @@ impl Cluster {
             .filter_map(|name| Some((headers.get(&name)?, name)))
             .fold(request, |request, (value, name)| request.header(name, value));
         let request = request.header(USER_AGENT, call::USER_AGENT).body(Body::from(body)).map_err(other)?;
-        let (parts, body) =
+        let (parts, mut body) =
             client.send(request).await.map_err(|error| self.record_call_error(&error))?.into_parts();
         self.record_response();
+        if parts.status == StatusCode::NOT_FOUND {
+            let text = body.collect_bytes().await.map_err(|error| self.record_call_error(&error))?;
+            self.confirm_not_found(&client, &parts.headers, &text).await?;
+            body = Body::from(text);
+        }
         let answer = Response::builder().status(parts.status);
         let kind = parts.headers.get(CONTENT_TYPE);
         kind.into_iter()

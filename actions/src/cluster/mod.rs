@@ -12,6 +12,7 @@ mod error;
 mod evict;
 mod exec;
 mod forward;
+mod gateway;
 mod health;
 mod impersonate;
 mod kind;

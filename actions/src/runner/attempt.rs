@@ -3,6 +3,7 @@
 
 use super::lease::{Backoff, Exit, Result, RunLease};
 use super::messages;
+use super::reported_error::ReportedError;
 use super::worker::Runner;
 use crate::cluster::{Cluster, ClusterError};
 use crate::{catalogue, identity};
@@ -142,7 +143,7 @@ impl<'a> Attempt<'a> {
     pub async fn read_object(&self, object: &ObjectRef) -> Result<ObjectState> {
         let began = Instant::now();
         let mut backoff = backoff();
-        let mut has_waited = false;
+        let mut reported = ReportedError::default();
         let is_cluster_lost = self.is_undoing && self.has_lost_cluster.load(Relaxed);
         let cluster_timeout = if is_cluster_lost { Duration::ZERO } else { self.cluster_timeout() };
         let state = loop {
@@ -151,14 +152,7 @@ impl<'a> Attempt<'a> {
                 Ok(seen) => break ObjectState::Object(seen),
                 Err(ClusterError::NotFound { .. }) => break ObjectState::Missing,
                 Err(error) if self.may_retry(&error, began) && began.elapsed() < cluster_timeout => {
-                    if has_waited {
-                        tracing::debug!(%error, "still waiting for the cluster");
-                    } else if self.must_undo() {
-                        self.report_late_undo(&error).await?;
-                    } else {
-                        self.report_wait_for_cluster(&error).await?;
-                    }
-                    has_waited = true;
+                    self.report_retry(&error, &mut reported).await?;
                     self.lease.pause(backoff.next()).await?;
                 }
                 Err(error) => {
@@ -172,20 +166,21 @@ impl<'a> Attempt<'a> {
         if !matches!(state, ObjectState::Unreadable(_)) {
             self.has_lost_cluster.store(false, Relaxed);
         }
-        if has_waited {
+        if reported.exists() {
             self.clear_progress().await?;
         }
         Ok(state)
     }
 
     /// Reports in the log and on the request's card that a call failed and will be retried.
-    pub async fn report_wait_for_cluster(&self, error: &ClusterError) -> Result<()> {
-        tracing::warn!(%error, "waiting for the cluster");
-        self.show_progress(&format!("Waiting for the cluster: {error}")).await
-    }
-
-    /// Reports in the log and on the request's card that an undo failed and will be retried.
-    pub async fn report_late_undo(&self, error: &ClusterError) -> Result<()> {
+    pub async fn report_retry(&self, error: &ClusterError, reported: &mut ReportedError) -> Result<()> {
+        if !reported.update(error) {
+            return Ok(());
+        }
+        if !self.must_undo() {
+            tracing::warn!(%error, "waiting for the cluster");
+            return self.show_progress(&format!("Waiting for the cluster: {error}")).await;
+        }
         tracing::warn!(%error, "cannot undo a change yet; trying again");
         let line = format!("Not undone yet. Trying again: {error}");
         self.lease.write(|| self.runner.ledger.report_late_undo(self.lease.fence(), &line)).await

@@ -13,6 +13,7 @@ use crate::json::has_condition;
 use crate::objects::{Secrets, is_live};
 use crate::runner::attempt::{Attempt, StepResult, backoff, is_transient};
 use crate::runner::lease::Result;
+use crate::runner::reported_error::ReportedError;
 use http::{Method, StatusCode};
 use jiff::Timestamp;
 use ledger::{ObjectRef, Phase, RunFailure, RunOutcome, Step, StepState};
@@ -232,20 +233,17 @@ impl Attempt<'_> {
     where
         F: Future<Output = Result<T, ClusterError>>,
     {
-        let (mut backoff, mut has_waited) = (backoff(), false);
+        let (mut backoff, mut reported) = (backoff(), ReportedError::default());
         let outcome = loop {
             let error = match read().await {
                 Err(error) if is_transient(&error) && Instant::now() < retry_until => error,
                 Err(error) => break ReadOutcome::Unreadable(error),
                 Ok(value) => break ReadOutcome::Read(value),
             };
-            if !has_waited {
-                self.report_wait_for_cluster(&error).await?;
-                has_waited = true;
-            }
+            self.report_retry(&error, &mut reported).await?;
             self.lease.pause(backoff.next()).await?;
         };
-        if has_waited {
+        if reported.exists() {
             self.clear_progress().await?;
         }
         Ok(outcome)

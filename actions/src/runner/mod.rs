@@ -38,6 +38,7 @@ mod records;
 mod remaining;
 mod replacement;
 mod report;
+mod reported_error;
 mod rollback;
 mod rollout;
 mod setting;

@@ -5,6 +5,7 @@ use crate::catalogue::{PlanContext, PlanError};
 use crate::policy::{Facts, RequestFacts, refused_by};
 use crate::runner::attempt::{Attempt, backoff, is_transient};
 use crate::runner::lease::{Exit, Result};
+use crate::runner::reported_error::ReportedError;
 use crate::runner::{effect, messages, rollback};
 use crate::{catalogue, gate, gitops, helm, identity};
 use jiff::{SignedDuration, Timestamp};
@@ -50,13 +51,13 @@ impl Attempt<'_> {
     /// Repeats the check while the cluster does not answer.
     async fn recheck_until_known(&mut self, index: u32, step: &Step) -> Result<Option<Value>> {
         let give_up = Instant::now() + self.cluster_timeout();
-        let (mut backoff, mut has_waited) = (backoff(), false);
+        let (mut backoff, mut reported) = (backoff(), ReportedError::default());
         loop {
             self.lease.ensure_active()?;
             self.ensure_may_change(index).await?;
             let error = match Box::pin(self.check_plan(step)).await {
                 Ok(Recheck::Holds(seen)) => {
-                    if has_waited {
+                    if reported.exists() {
                         self.clear_progress().await?;
                     }
                     self.ask_compliance().await?;
@@ -91,12 +92,9 @@ impl Attempt<'_> {
             if Instant::now() >= give_up {
                 return Err(fail_unstarted(&error, "Request the change again when the outage is over."));
             }
-            if has_waited {
-                tracing::debug!(error, "still cannot check the cluster before the first step");
-            } else {
+            if reported.update(&error) {
                 tracing::warn!(error, "cannot check the cluster before the first step; trying again");
                 self.show_progress(&format!("Nothing has changed yet. Trying again: {error}")).await?;
-                has_waited = true;
             }
             self.lease.pause(backoff.next()).await?;
         }

@@ -6,6 +6,7 @@ use super::effect::{self, ChangeEvidence, Intent, StepOutcome};
 use super::json_patch::{fit_undo, is_named_in};
 use super::lease::{Backoff, Result};
 use super::recheck::IMPACT_LASTS;
+use super::reported_error::ReportedError;
 use super::written::WrittenValues;
 use crate::catalogue::change::is_plain_parent;
 use crate::cluster::{Cluster, ClusterError, ExecLimits, WriteMode};
@@ -151,7 +152,7 @@ impl Attempt<'_> {
         let mut backoff = backoff();
         // Retry quickly after a conflict, to get in between a busy controller's writes.
         let mut conflict_backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(250));
-        let mut has_reported_delay = false;
+        let mut reported = ReportedError::default();
         loop {
             let step = match self.fill_placeholders(context.step, context.call).await {
                 Ok(step) => step,
@@ -188,12 +189,8 @@ impl Attempt<'_> {
             }
             tracing::debug!(%error, step = context.index, "the step is not complete yet; retrying");
             let is_conflict = matches!(error, ClusterError::Conflict { .. });
-            if !has_changed_nothing && !is_conflict && !has_reported_delay {
-                match self.must_undo() {
-                    true => self.report_late_undo(&error).await?,
-                    false => self.report_wait_for_cluster(&error).await?,
-                }
-                has_reported_delay = true;
+            if !has_changed_nothing && !is_conflict {
+                self.report_retry(&error, &mut reported).await?;
             }
             self.lease.pause(if is_conflict { conflict_backoff.next() } else { backoff.next() }).await?;
         }

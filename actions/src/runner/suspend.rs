@@ -6,6 +6,7 @@ use crate::gitops;
 use crate::runner::attempt::{Attempt, ObjectState, StepResult, backoff};
 use crate::runner::lease::Result;
 use crate::runner::messages;
+use crate::runner::reported_error::ReportedError;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{ObjectRef, PatchKind, Phase, RunOutcome, RunWait};
 use tokio::time::Instant;
@@ -18,7 +19,7 @@ impl Attempt<'_> {
         let what = format!("{} {}", owner.kind, owner.name);
         let began = Instant::now();
         let give_up = began + self.cluster_timeout();
-        let (mut backoff, mut is_open, mut has_reported_delay) = (backoff(), false, false);
+        let (mut backoff, mut is_open, mut reported) = (backoff(), false, ReportedError::default());
         loop {
             if let Some(why) = self.why_must_not_send(phase).await? {
                 // An earlier attempt may have paused the GitOps tool. Return `Unknown`, so that the
@@ -55,9 +56,8 @@ impl Attempt<'_> {
             is_open |= matches!(error, ClusterError::Unreachable { .. });
             if self.may_retry(&error, began) && Instant::now() < give_up {
                 let is_conflict = matches!(error, ClusterError::Conflict { .. });
-                if self.must_undo() && !is_conflict && !has_reported_delay {
-                    self.report_late_undo(&error).await?;
-                    has_reported_delay = true;
+                if !is_conflict {
+                    self.report_retry(&error, &mut reported).await?;
                 }
                 self.lease.pause(backoff.next()).await?;
                 continue;

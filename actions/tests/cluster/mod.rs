@@ -246,6 +246,20 @@ async fn a_kind_that_is_defined_between_two_questions_is_found_in_the_right_vers
 }
 
 #[tokio::test]
+async fn only_a_404_of_the_api_server_means_that_a_kind_is_missing() {
+    let environment = Environment::empty().await;
+    let list =
+        async || environment.cluster.list_readable("queues", "example.org/v1", "Queue", None, 10).await;
+    for removes_header in [false, true] {
+        environment.practice.faults().remove_audit_ids(removes_header);
+        environment.practice.faults().lose_route(true);
+        assert!(list().await.is_err_and(|error| error.is_unavailable()));
+        environment.practice.faults().lose_route(false);
+        assert!(list().await.is_ok_and(|found| found.items.is_empty()));
+    }
+}
+
+#[tokio::test]
 async fn a_kind_is_found_in_its_new_version_after_the_old_one_was_removed() {
     let environment = Environment::empty().await;
     let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});

@@ -88,6 +88,27 @@ async fn the_undo_of_a_temporary_change_outlasts_a_refusal_after_a_long_outage()
 }
 
 #[tokio::test]
+async fn a_temporary_change_outlasts_a_gateway_that_answers_404() {
+    let env = environment("steps_temporary_gateway").await;
+    let _runner = env.runner("w1").await;
+    let id = env.ask("scale deploy/checkout 3 --for 1h").await;
+    paused(&env, id).await;
+    let card_says = async |error: &str| {
+        eventually(error, || async { env.view(id).await.run?.progress.filter(|line| line.contains(error)) })
+            .await
+    };
+    env.practice.faults().lose_route(true);
+    env.cancel(id).await;
+    card_says("a gateway answered 404").await;
+    env.practice.faults().fail_share(1.0, 503);
+    env.practice.faults().lose_route(false);
+    card_says("(503)").await;
+    env.practice.faults().clear();
+    env.ends(id, RequestState::Succeeded).await;
+    assert_eq!(env.replicas("checkout"), 2);
+}
+
+#[tokio::test]
 async fn a_second_temporary_change_of_the_same_field_is_refused() {
     let env = environment("steps_temporary_twice").await;
     let _runner = env.runner("w1").await;
