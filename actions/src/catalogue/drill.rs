@@ -15,9 +15,6 @@ use ledger::Target;
 /// rollout even after its template is restored. A faulty DaemonSet would affect every node.
 const WHY_NOT: &str = "cannot be reverted reliably after a drill";
 
-/// An image that cannot be pulled. Host names that end with `.invalid` never exist (RFC 2606).
-pub(super) const BAD_IMAGE: &str = "petrel-drill.invalid/missing:drill";
-
 pub struct Drill;
 
 const DEFINITION: Definition = Definition {
@@ -127,11 +124,21 @@ impl DrillFault {
                 (json!({"resources": resources}), "resources/limits/memory", least, "gets 8Mi of memory")
             }
             DrillFault::BadImage => {
-                let image = json!(BAD_IMAGE);
+                // Host names that end with `.invalid` never exist (RFC 2606).
+                let image = json!("petrel-drill.invalid/missing:drill");
                 (json!({"image": image}), "image", image, "gets an image that cannot be pulled")
             }
         })
     }
+}
+
+/// Returns true if the pod template `to` has the fault of a drill that `from` does not have.
+pub(super) fn adds_fault(from: &Value, to: &Value) -> bool {
+    let faults = [DrillFault::CrashLoop, DrillFault::Oom, DrillFault::BadImage];
+    faults.iter().filter_map(|fault| fault.change(&Value::Null)).any(|(_, field, value, _)| {
+        let pointer = format!("/spec/containers/0/{field}");
+        to.pointer(&pointer) == Some(&value) && from.pointer(&pointer) != Some(&value)
+    })
 }
 
 async fn plan(context: PlanContext<'_>) -> Result<Plan> {

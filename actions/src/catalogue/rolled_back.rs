@@ -4,9 +4,8 @@
 //! restart, a temporary change or a later setting. So this module compares single fields.
 
 use super::change::merge_key;
-use super::drill::BAD_IMAGE;
+use super::drill::adds_fault;
 use super::previous_release::without_restart;
-use crate::json::items;
 use crate::objects::PodRevision;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -29,16 +28,12 @@ pub(super) fn was_rolled_back(
     older.sort_by_key(|one| one.age());
     let past: Vec<Fields> = older.iter().map(|one| fields(&one.template)).collect();
     let next = revisions.iter().find(|one| one.numbers().any(|number| number == revision.number + 1));
-    let is_older = |next: &PodRevision| {
-        next.age() < revision.age() || goes_back(&past, &revision.template, &next.template)
+    // Drills always write the same faults. These can be older than a release, but are no repair.
+    let is_repair = |next: &PodRevision| {
+        !adds_fault(&revision.template, &next.template)
+            && (next.age() < revision.age() || goes_back(&past, &revision.template, &next.template))
     };
-    next.is_some_and(|next| !has_drill_image(&next.template) && is_older(next))
-        || !has_drill_image(current) && goes_back(&past, restored, current)
-}
-
-/// Every drill uses the same bad image. It can be older than a release, but it is never a repair.
-fn has_drill_image(template: &Value) -> bool {
-    items(&template["spec"]["containers"]).any(|container| container["image"] == BAD_IMAGE)
+    next.is_some_and(is_repair) || !adds_fault(restored, current) && goes_back(&past, restored, current)
 }
 
 /// Returns true if the workload used `to` before `from`, judged by the whole template, by all
@@ -83,6 +78,8 @@ fn add_fields(fields: &mut Fields, path: Path, value: &Value) {
 mod tests {
     use super::super::previous_release::tests::{revisions_after, template};
     use super::*;
+
+    const BAD_IMAGE: &str = "petrel-drill.invalid/missing:drill";
 
     /// Returns true if the revision with the template `wanted` counts as rolled back. `ran` lists
     /// the workload's templates in order.
@@ -134,6 +131,17 @@ mod tests {
             let ran = format!("1 {BAD_IMAGE} 1 2{release} {BAD_IMAGE}{release}");
             assert!(!is_rolled_back(&ran, &format!("2{release}")), "{ran}");
         }
+        let during_the_drill = format!("1 {BAD_IMAGE} {BAD_IMAGE}+cpu {BAD_IMAGE}");
+        assert!(is_rolled_back(&during_the_drill, &format!("{BAD_IMAGE}+cpu")));
+    }
+
+    #[test]
+    fn the_memory_limit_of_an_earlier_drill_is_no_repair() {
+        let mut revisions = revisions_after("1 1+restart 2 2+restart");
+        for (revision, limit) in revisions.iter_mut().zip(["64Mi", "8Mi", "128Mi", "8Mi"]) {
+            revision.template["spec"]["containers"][0]["resources"]["limits"]["memory"] = limit.into();
+        }
+        assert!(!was_rolled_back(&revisions, &revisions[2], &revisions[2].template, &revisions[3].template));
     }
 
     #[test]
