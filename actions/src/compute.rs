@@ -1,6 +1,7 @@
 //! Runs long computations without delaying other tasks.
 
-use std::sync::{Mutex, PoisonError};
+use std::cell::Cell;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// Computations with less input, in bytes, take only milliseconds.
@@ -8,21 +9,51 @@ const LONG: usize = 32 << 10;
 /// Only one long computation runs at a time, so large files cannot use all processors. The lock is
 /// global, because all callers in the process share these processors.
 static TURN: Mutex<()> = Mutex::new(());
+/// Maximum size of a text from a cluster or a chart that Petrel searches for secrets, in bytes.
+const MAX_MASKED: usize = 2 << 20;
 
-/// Calls `work` without blocking other async tasks. `bytes` is the size of its input. `work` must
-/// not call this function again, because it would wait for itself.
+thread_local! {
+    /// True while this thread holds [`TURN`]. A nested computation must not wait for it again.
+    static HAS_TURN: Cell<bool> = const { Cell::new(false) };
+}
+
+struct Turn {
+    _lock: MutexGuard<'static, ()>,
+}
+
+impl Turn {
+    fn take() -> Turn {
+        let _lock = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+        HAS_TURN.set(true);
+        Turn { _lock }
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        HAS_TURN.set(false);
+    }
+}
+
+/// Calls `work` without blocking other async tasks. `bytes` is the size of its input.
 pub fn run_cpu_bound<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
-    if bytes < LONG {
+    if bytes < LONG || HAS_TURN.get() {
         return work();
     }
     let alone = || {
-        let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = Turn::take();
         work()
     };
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(alone),
         _ => alone(),
     }
+}
+
+/// Calls `mask`, which hides the secrets in a text of this size. Leaves out a text that is too
+/// large. Truncating it first would be unsafe, because masking misses a truncated secret.
+pub fn mask_or_omit(bytes: usize, mask: impl FnOnce() -> String) -> String {
+    if bytes > MAX_MASKED { "(too large to show)".into() } else { run_cpu_bound(bytes, mask) }
 }
 
 #[cfg(test)]
@@ -33,6 +64,12 @@ mod tests {
     use ledger::{Target, testing::PATIENCE};
     use serde_json::json;
     use std::sync::mpsc::channel;
+
+    #[test]
+    fn a_nested_computation_does_not_wait_for_itself() {
+        assert_eq!(run_cpu_bound(LONG, || run_cpu_bound(LONG, || 1) + run_cpu_bound(LONG, || 2)), 3);
+        assert!(!HAS_TURN.get());
+    }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn large_files_do_not_delay_other_tasks() {

@@ -2,6 +2,7 @@
 //! A refused write did not happen. A write without a response may have happened.
 
 use super::error::{ClusterError, UNAUTHENTICATED};
+use crate::compute::mask_or_omit;
 use crate::json::items;
 use crate::secret::{HIDDEN, hide};
 use crate::shorten::truncate_error;
@@ -15,9 +16,12 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
     let reason = answer["reason"].as_str().unwrap_or_default().to_string();
     let message = match answer["message"].as_str() {
         // Hide secrets, because the API server's message can quote invalid values.
-        Some(message) if !message.is_empty() => truncate_error(&hide(&without_objects(message))),
+        Some(message) if !message.is_empty() => {
+            truncate_error(&mask_or_omit(message.len(), || hide(&without_objects(message))))
+        }
         _ => {
-            let text: String = hide(&String::from_utf8_lossy(body)).chars().take(200).collect();
+            let text = mask_or_omit(body.len(), || hide(&String::from_utf8_lossy(body)));
+            let text: String = text.chars().take(200).collect();
             format!("answered {status} {}", text.trim()).trim_end().to_string()
         }
     };
@@ -74,13 +78,15 @@ pub fn without_objects(message: &str) -> String {
     if let Some((before, _)) = message.split_once(", got &") {
         return before.into();
     }
+    // The quoted object can contain any text, so cut at the last closing bracket. Search for it only
+    // once, because a message can contain the label thousands of times.
+    let ends =
+        ["}: ", "]: ", "}\": ", "]\": "].iter().filter_map(|end| Some(message.rfind(end)? + end.len()));
+    let last_end = ends.max().unwrap_or_default();
     for (at, label) in message.match_indices("Invalid value: ") {
         let (before, value) = message.split_at(at + label.len());
         let is_structure = value.split(": ").next().is_some_and(|start| start.contains(['{', '[']));
-        // The quoted object can contain any text, so cut at the last closing bracket.
-        let ends =
-            ["}: ", "]: ", "}\": ", "]\": "].iter().filter_map(|end| Some(value.rfind(end)? + end.len()));
-        let end = ends.max().unwrap_or(value.len());
+        let end = if last_end > before.len() { last_end - before.len() } else { value.len() };
         if is_structure && end > MAX_FIELD_CHARS {
             return format!("{before}{HIDDEN}: {}", &value[end..]);
         }
@@ -137,6 +143,14 @@ mod tests {
     fn a_huge_message_of_a_webhook_is_shortened() {
         let message = format!("failed calling webhook: {}", "very long ".repeat(10_000));
         assert!(of(500, "InternalError", &message, true).to_string().len() < 10_000);
+    }
+
+    #[test]
+    fn a_message_that_repeats_a_label_takes_linear_time() {
+        // With a quadratic search, this takes hours.
+        let message = "Invalid value: ".repeat(200_000);
+        assert!(without_objects(&message) == message);
+        assert!(of(422, "Invalid", &message, true).to_string().ends_with("(too large to show)"));
     }
 
     #[test]

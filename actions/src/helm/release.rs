@@ -1,7 +1,7 @@
 //! Reads Helm releases from the cluster. Helm stores each revision in a Secret.
 
 use crate::cluster::{Cluster, ClusterError, Result, without_objects};
-use crate::compute::run_cpu_bound;
+use crate::compute::{mask_or_omit, run_cpu_bound};
 use crate::json;
 use crate::objects::{Secrets, masked, text, yaml};
 use crate::yaml::{MAX_ALIASED, without_lists};
@@ -194,11 +194,15 @@ fn decode(secret: &Value) -> Option<Release> {
     let packed = BASE64_STANDARD.decode(inner).ok()?;
     let mut text = Vec::new();
     GzDecoder::new(packed.as_slice()).take(MAX_RELEASE_BYTES).read_to_end(&mut text).ok()?;
-    let release = json::read(&text).ok()?;
+    run_cpu_bound(text.len(), || parse_release(&text))
+}
+
+fn parse_release(text: &[u8]) -> Option<Release> {
+    let release = json::read(text).ok()?;
     // Refuse field names with capital letters.
     // Helm ignores the case, so it would also read a second manifest from `Manifest`.
-    let names = serde_json::from_slice::<FieldNames>(&text).ok()?;
-    let hooks = serde_json::from_slice::<HookNames>(&text).ok()?.hooks;
+    let names = serde_json::from_slice::<FieldNames>(text).ok()?;
+    let hooks = serde_json::from_slice::<HookNames>(text).ok()?.hooks;
     let is_plain = |name: &String| name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
     hooks.iter().chain([&names]).flat_map(FieldNames::keys).all(is_plain).then_some(release)
 }
@@ -247,13 +251,17 @@ impl Release {
     }
 
     pub fn description(&self) -> String {
-        self.without_secrets(&without_objects(&self.info.description))
+        let description = &self.info.description;
+        let bytes = description.len() + self.config.to_string().len();
+        mask_or_omit(bytes, || self.without_secrets(&without_objects(description)))
     }
 
     /// Returns the values that people have set, and the notes of the chart, without secrets.
     pub fn values_and_notes(&self) -> String {
-        let values = if self.config.is_null() { "none\n".into() } else { yaml(&masked(&self.config)) };
-        format!("VALUES\n{values}\nNOTES\n{}", self.without_secrets(&self.info.notes))
+        mask_or_omit(self.info.notes.len() + self.config.to_string().len(), || {
+            let values = if self.config.is_null() { "none\n".into() } else { yaml(&masked(&self.config)) };
+            format!("VALUES\n{values}\nNOTES\n{}", self.without_secrets(&self.info.notes))
+        })
     }
 
     /// Hides secrets in a text of Helm or the chart, also copies of the release's secret values.
@@ -346,6 +354,13 @@ mod tests {
         packed.write_all(text.as_bytes()).unwrap();
         let release = BASE64_STANDARD.encode(BASE64_STANDARD.encode(packed.finish().unwrap()));
         json!({"data": {"release": release}})
+    }
+
+    #[test]
+    fn huge_texts_of_a_release_are_left_out() {
+        let mut release = Release::default();
+        (release.info.description, release.info.notes) = ("a ".repeat(2 << 20), "b ".repeat(2 << 20));
+        assert!([release.description(), release.values_and_notes()] == ["(too large to show)"; 2]);
     }
 
     #[test]

@@ -9,6 +9,7 @@ use super::release::{REPLACES, Release};
 use super::source;
 use super::source::HelmChart;
 use crate::cluster::{Cluster, without_objects};
+use crate::compute::mask_or_omit;
 use crate::json;
 use crate::objects::Secrets;
 use crate::shorten::truncate_chars;
@@ -328,7 +329,7 @@ fn failure_reason(exit_code: Option<i32>, complaints: &str, limit: u64) -> Strin
 /// Returns a short version of an error, without secrets. Replaces backticks, because a chart can
 /// choose the text, and cards show text in backticks as a command.
 pub fn sanitize_error(error: &str, secrets: &Secrets) -> String {
-    truncate_chars(&secrets.hide(error).replace('`', "'"), LONGEST_ERROR)
+    truncate_chars(&mask_or_omit(error.len(), || secrets.hide(error)).replace('`', "'"), LONGEST_ERROR)
 }
 
 async fn read(stream: Option<impl AsyncRead + Unpin>) -> Vec<u8> {
