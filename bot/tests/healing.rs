@@ -98,7 +98,12 @@ impl Simulation {
 
     /// Makes the cluster answer every call with "not found", so that every healing fails.
     async fn fail_healings(&mut self) {
-        self.use_cluster(cluster_config("dead", &environment::served(Router::new()).await));
+        // Without the header, Petrel would take the 404 for an outage of a gateway.
+        let not_found = async || (axum::http::StatusCode::NOT_FOUND, [("audit-id", "1")]);
+        self.use_cluster(cluster_config(
+            "dead",
+            &environment::served(Router::new().fallback(not_found)).await,
+        ));
     }
 
     fn advance_minutes(&mut self, minutes: i64) {

@@ -18,7 +18,8 @@ pub struct Faults {
     drop_watches: watch::Sender<u64>,
     expire_watches: watch::Sender<u64>,
     watches_gone: AtomicBool,
-    lose_route: AtomicBool,
+    /// The HTTP status with which a gateway answers instead of the server, or 0.
+    lose_route: AtomicU16,
     remove_audit_ids: AtomicBool,
     refuse: watch::Sender<bool>,
 }
@@ -71,7 +72,7 @@ impl Default for Faults {
             drop_watches: watch::Sender::new(0),
             expire_watches: watch::Sender::new(0),
             watches_gone: AtomicBool::new(false),
-            lose_route: AtomicBool::new(false),
+            lose_route: AtomicU16::new(0),
             remove_audit_ids: AtomicBool::new(false),
             refuse: watch::Sender::new(false),
         }
@@ -117,9 +118,9 @@ impl Faults {
     pub fn watches_gone(&self, on: bool) {
         self.watches_gone.store(on, SeqCst);
     }
-    /// Answers all calls with 404, like a gateway without a route to the API server.
-    pub fn lose_route(&self, on: bool) {
-        self.lose_route.store(on, SeqCst);
+    /// Answers all calls with this status, like a gateway without a route to the server.
+    pub fn lose_route(&self, code: Option<u16>) {
+        self.lose_route.store(code.unwrap_or(0), SeqCst);
     }
     /// Removes the header `Audit-Id` from all responses, like a gateway that filters headers.
     pub fn remove_audit_ids(&self, on: bool) {
@@ -133,7 +134,7 @@ impl Faults {
         self.spare_reads(false);
         self.drop_answers(0);
         self.watches_gone(false);
-        self.lose_route(false);
+        self.lose_route(None);
         self.remove_audit_ids(false);
         self.refuse(false);
     }
@@ -182,8 +183,8 @@ impl Faults {
     pub(crate) fn take_dropped_answer(&self) -> bool {
         take_one(&self.drop_answers)
     }
-    pub(crate) fn has_lost_route(&self) -> bool {
-        self.lose_route.load(SeqCst)
+    pub(crate) fn gateway_code(&self) -> Option<u16> {
+        Some(self.lose_route.load(SeqCst)).filter(|code| *code != 0)
     }
     pub(crate) fn removes_audit_ids(&self) -> bool {
         self.remove_audit_ids.load(SeqCst)

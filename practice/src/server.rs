@@ -92,8 +92,11 @@ async fn connection(cluster: Arc<Cluster>, io: TokioIo<tokio::net::TcpStream>) {
 /// Simulates the faults of a gateway in front of the server. Like a real API server, the server
 /// itself adds the header `Audit-Id` to each response.
 async fn pass_gateway(cluster: Arc<Cluster>, request: Request<Incoming>) -> io::Result<Response<Body>> {
-    if cluster.faults.has_lost_route() {
-        return Ok(refusal(&Failure::no_path()));
+    if let Some(code) = cluster.faults.gateway_code() {
+        return Ok(refusal(&match code {
+            404 => Failure::new(code, "NotFound", "cluster not found"),
+            _ => Failure::new(code, PLAIN, r#"{"message":"no route"}"#),
+        }));
     }
     let mut response = handle(cluster.clone(), request).await?;
     if !cluster.faults.removes_audit_ids() {

@@ -3,7 +3,7 @@
 use super::error::{ClusterError, Result};
 use super::kind::KindLocation;
 use super::registry::Cluster;
-use super::{answer, connect, path, warning};
+use super::{answer, connect, gateway, path, warning};
 use crate::trace;
 use http::response::Parts;
 use http_body_util::BodyExt;
@@ -12,9 +12,6 @@ use serde_json::Value;
 use std::sync::{PoisonError, atomic::Ordering};
 use std::time::{Duration, Instant};
 use tracing::Instrument;
-
-/// The `User-Agent` that identifies Petrel in the cluster's audit log.
-pub(super) const USER_AGENT: &str = concat!("petrel/", env!("CARGO_PKG_VERSION"));
 
 /// The usual media type of responses.
 pub(super) const JSON: &str = "application/json, */*";
@@ -29,6 +26,8 @@ pub(super) struct ApiCall<'a> {
     pub body: Option<(&'static str, &'a Value)>,
     /// True if a success changes something. False for dry runs.
     pub writes: bool,
+    /// True if a success returns a Kubernetes object. False for logs, schemas and the version.
+    pub returns_object: bool,
     pub timeout: Duration,
 }
 
@@ -46,7 +45,8 @@ impl Cluster {
     /// Returns a GET request. Callers change its fields for other requests.
     pub(super) fn reading<'a>(&self, path: String, what: &'a str) -> ApiCall<'a> {
         let (method, timeout) = (http::Method::GET, self.timeout());
-        ApiCall { method, path, accept: JSON, what, body: None, writes: false, timeout }
+        let returns_object = path.starts_with("/api");
+        ApiCall { method, path, accept: JSON, what, body: None, writes: false, returns_object, timeout }
     }
 
     /// Returns a general error. For a write that may have happened, use `unreachable`.
@@ -88,7 +88,7 @@ impl Cluster {
             .method(call.method)
             .uri(&call.path)
             .header(http::header::ACCEPT, call.accept)
-            .header(http::header::USER_AGENT, USER_AGENT);
+            .header(http::header::USER_AGENT, connect::USER_AGENT);
         let body = match call.body {
             Some((content_type, value)) => {
                 request = request.header(http::header::CONTENT_TYPE, content_type);
@@ -120,6 +120,10 @@ impl Cluster {
         self.record_response();
         self.0.latency_ms.store(started.elapsed().as_millis() as u64, Ordering::Relaxed);
         if status.is_success() {
+            if call.returns_object && !gateway::is_from_api_server(&headers, &body) {
+                let why = gateway::instead_of_api_server(status.as_u16());
+                return Err(if call.writes { self.unreachable(why) } else { self.general_error(why) });
+            }
             return Ok(body);
         }
         if status == http::StatusCode::NOT_FOUND {

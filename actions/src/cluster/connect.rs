@@ -17,6 +17,9 @@ use tokio::process::Command;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
+/// The `User-Agent` that identifies Petrel in the cluster's audit log.
+pub(super) const USER_AGENT: &str = concat!("petrel/", env!("CARGO_PKG_VERSION"));
+
 /// Seconds after which an API server ends a watch, and the watcher starts the next one.
 /// Keep this short: Petrel detects a dead connection only when a watch does not end in time.
 pub(crate) const WATCH_S: u32 = 60;

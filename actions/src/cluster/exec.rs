@@ -74,18 +74,18 @@ impl Cluster {
         let path = format!("{}/exec{}", self.path_of(pod).await?, path::query(&pairs));
         let (turn, client) = self.ready(self.timeout()).await?;
         let request = self.in_the_name_of_user(http::Request::get(&path));
-        let request = request.header(http::header::USER_AGENT, super::call::USER_AGENT).body(Vec::new());
+        let request = request.header(http::header::USER_AGENT, super::connect::USER_AGENT).body(Vec::new());
         let request =
             request.map_err(|error| self.general_error(format!("cannot build a request: {error}")))?;
         let connection = match tokio::time::timeout(self.timeout(), client.connect(request)).await {
             Ok(Ok(connection)) => connection,
             Ok(Err(kube::Error::Api(status))) => {
                 self.record_response();
-                // Every API server serves pods, so its own 404 has this reason.
-                if status.code == 404 && status.reason != "NotFound" {
+                let body = serde_json::to_vec(&*status).unwrap_or_default();
+                // Every API server serves pods, so its own 404 names the missing pod.
+                if status.code == 404 && !super::gateway::names_missing_object(&body) {
                     return Err(self.lost_route());
                 }
-                let body = serde_json::to_vec(&*status).unwrap_or_default();
                 let what = format!("Pod {}", pod.name);
                 return Err(answer::refusal(self.name(), &what, status.code, &body, false));
             }

@@ -1,6 +1,6 @@
 //! Forwards API calls of another program, such as `helm`.
 
-use super::call;
+use super::connect;
 use super::error::{ClusterError, Result};
 use super::registry::Cluster;
 use http::header::{ACCEPT, CONTENT_TYPE, USER_AGENT};
@@ -24,7 +24,8 @@ impl Cluster {
             .into_iter()
             .filter_map(|name| Some((headers.get(&name)?, name)))
             .fold(request, |request, (value, name)| request.header(name, value));
-        let request = request.header(USER_AGENT, call::USER_AGENT).body(Body::from(body)).map_err(other)?;
+        let request =
+            request.header(USER_AGENT, connect::USER_AGENT).body(Body::from(body)).map_err(other)?;
         let (parts, mut body) =
             client.send(request).await.map_err(|error| self.record_call_error(&error))?.into_parts();
         self.record_response();

@@ -1,48 +1,69 @@
-//! Tells a 404 of the API server from that of a gateway which has lost its route to the server.
+//! Recognises the answers of a gateway that has lost its route to the API server.
 //!
-//! Both can answer with the same text. If Petrel believed the gateway, it would take every object
-//! for deleted, and skip the undo of its changes (G6, G7).
+//! Such a gateway answers with a 404, or with a page of its own. If Petrel believed it, it would take
+//! objects for deleted or changed, and skip the undo of its changes (G6, G7).
 
-use super::call::USER_AGENT;
+use super::connect::USER_AGENT;
 use super::error::{ClusterError, Result};
 use super::registry::Cluster;
 use http::{HeaderMap, Request, header};
 use kube::client::Body;
+use serde::Deserialize;
 use serde_json::Value;
 
 /// The API server adds this header to every response, even if it keeps no audit log.
 const AUDIT_ID: &str = "audit-id";
 
+/// Returns true if a successful response has the API server's header, or contains a Kubernetes object.
+pub(super) fn is_from_api_server(headers: &HeaderMap, body: &[u8]) -> bool {
+    #[derive(Deserialize)]
+    struct Object {
+        kind: String,
+    }
+    headers.contains_key(AUDIT_ID)
+        || serde_json::from_slice(body).is_ok_and(|Object { kind }| !kind.is_empty())
+}
+
+/// Returns true if the body of a 404 names an object, as the API server does. Some gateways also
+/// send a Kubernetes `Status` if they have lost a cluster, but without such a name.
+pub(super) fn names_missing_object(body: &[u8]) -> bool {
+    let status: Value = crate::json::read(body).unwrap_or_default();
+    status["details"]["name"].as_str().is_some_and(|name| !name.is_empty())
+}
+
 impl Cluster {
-    /// Fails unless the API server has sent the 404 with these headers and this body.
+    /// Fails unless the API server has sent the 404 with these headers and this body. For an unknown
+    /// API group, the server sends the same plain text as many gateways.
     pub(super) async fn confirm_not_found(
         &self,
         client: &kube::Client,
         headers: &HeaderMap,
         body: &[u8],
     ) -> Result<()> {
-        let is_status = || serde_json::from_slice::<Value>(body).is_ok_and(|body| body["kind"] == "Status");
-        match headers.contains_key(AUDIT_ID) || is_status() || self.gateway_removes_header(client).await {
-            true => Ok(()),
-            false => Err(self.lost_route()),
+        if headers.contains_key(AUDIT_ID) || names_missing_object(body) {
+            return Ok(());
+        }
+        match tokio::time::timeout(self.timeout(), gateway_removes_header(client)).await {
+            Ok(Ok(true)) => Ok(()),
+            _ => Err(self.lost_route()),
         }
     }
 
     /// Returns the error for a 404 of a gateway. The call has not reached the API server.
     pub(super) fn lost_route(&self) -> ClusterError {
-        self.general_error(
-            "a gateway answered 404 instead of the API server. Check its route to the API server",
-        )
+        self.general_error(instead_of_api_server(404))
     }
+}
 
-    /// Returns true if a successful response also lacks [`AUDIT_ID`]. The route then works, and the
-    /// missing header means nothing.
-    async fn gateway_removes_header(&self, client: &kube::Client) -> bool {
-        let request = Request::get("/version").header(header::USER_AGENT, USER_AGENT).body(Body::empty());
-        let request = request.expect("a constant request is valid");
-        let Ok(Ok(answer)) = tokio::time::timeout(self.timeout(), client.send(request)).await else {
-            return false;
-        };
-        answer.status().is_success() && !answer.headers().contains_key(AUDIT_ID)
-    }
+pub(super) fn instead_of_api_server(status: u16) -> String {
+    format!("a gateway answered {status} instead of the API server. Check its route to the API server")
+}
+
+/// Returns true if the API server's version also arrives without [`AUDIT_ID`]. The route then works,
+/// and the missing header means nothing.
+async fn gateway_removes_header(client: &kube::Client) -> kube::Result<bool> {
+    let request = Request::get("/version").header(header::USER_AGENT, USER_AGENT).body(Body::empty());
+    let (head, body) = client.send(request.expect("a constant request is valid")).await?.into_parts();
+    let version: Value = crate::json::read(&body.collect_bytes().await?).unwrap_or_default();
+    Ok(version["gitVersion"].is_string() && !head.headers.contains_key(AUDIT_ID))
 }

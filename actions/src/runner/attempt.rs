@@ -156,8 +156,9 @@ impl<'a> Attempt<'a> {
                     self.lease.pause(backoff.next()).await?;
                 }
                 Err(error) => {
-                    if self.is_undoing && !self.must_undo() && is_transient(&error) {
-                        self.has_lost_cluster.store(true, Relaxed);
+                    if self.is_undoing && !self.must_undo() && !is_cluster_lost && is_transient(&error) {
+                        // If only this object is unreadable, the next one still gets its retries.
+                        self.has_lost_cluster.store(!Box::pin(self.cluster.answers()).await, Relaxed);
                     }
                     break ObjectState::Unreadable(error.to_string());
                 }
@@ -178,8 +179,8 @@ impl<'a> Attempt<'a> {
             return Ok(());
         }
         if !self.must_undo() {
-            tracing::warn!(%error, "waiting for the cluster");
-            return self.show_progress(&format!("Waiting for the cluster: {error}")).await;
+            tracing::warn!(%error, "a call to the cluster failed; trying again");
+            return self.show_progress(&format!("Trying again: {error}")).await;
         }
         tracing::warn!(%error, "cannot undo a change yet; trying again");
         let line = format!("Not undone yet. Trying again: {error}");

@@ -246,15 +246,17 @@ async fn a_kind_that_is_defined_between_two_questions_is_found_in_the_right_vers
 }
 
 #[tokio::test]
-async fn only_a_404_of_the_api_server_means_that_a_kind_is_missing() {
+async fn only_the_api_server_can_say_that_a_kind_is_missing() {
     let environment = Environment::empty().await;
     let list =
         async || environment.cluster.list_readable("queues", "example.org/v1", "Queue", None, 10).await;
     for removes_header in [false, true] {
         environment.practice.faults().remove_audit_ids(removes_header);
-        environment.practice.faults().lose_route(true);
-        assert!(list().await.is_err_and(|error| error.is_unavailable()));
-        environment.practice.faults().lose_route(false);
+        for code in [404, 200] {
+            environment.practice.faults().lose_route(Some(code));
+            assert!(list().await.is_err_and(|error| error.is_unavailable()), "{code}");
+        }
+        environment.practice.faults().lose_route(None);
         assert!(list().await.is_ok_and(|found| found.items.is_empty()));
     }
 }

@@ -59,7 +59,7 @@ async fn a_watched_cluster_without_rights_is_not_healthy() {
         if request.contains("/version") {
             (200, json!({"gitVersion": "v1.36.1"}).to_string())
         } else if request.contains("selfsubjectaccessreviews") {
-            (201, json!({"status": {"allowed": false}}).to_string())
+            (201, json!({"kind": "SelfSubjectAccessReview", "status": {"allowed": false}}).to_string())
         } else {
             let status = json!({"kind": "Status", "reason": "Forbidden", "message": "no", "code": 403});
             (403, status.to_string())
@@ -80,7 +80,9 @@ async fn a_cluster_that_cannot_read_its_storage_does_not_count_as_answering() {
     for (code, answers) in [(200, true), (403, true), (500, false)] {
         let server = StandIn::start(move |request| match request.contains("/version") {
             true => (200, json!({"gitVersion": "v1.36.1"}).to_string()),
-            false if code == 200 => (200, json!({"metadata": {}, "items": []}).to_string()),
+            false if code == 200 => {
+                (200, json!({"kind": "NodeList", "metadata": {}, "items": []}).to_string())
+            }
             false => (code, json!({"kind": "Status", "message": "no", "code": code}).to_string()),
         })
         .await;

@@ -109,7 +109,7 @@ async fn a_run_that_loses_its_cluster_says_why_it_waits_and_reports_no_undo_that
     eventually("the effect", || async { !env.step_keys().is_empty() }).await;
     env.practice.faults().refuse(true);
     eventually("the reason on the card", || async {
-        env.view(id).await.run?.progress.filter(|line| line.starts_with("Waiting for the cluster: "))
+        env.view(id).await.run?.progress.filter(|line| line.starts_with("Trying again: "))
     })
     .await;
     let note = env.ends(id, RequestState::Unknown).await;

@@ -202,7 +202,7 @@ async fn a_change_that_waits_for_its_cluster_says_so() {
     helm.env.practice.faults().refuse(true);
     eventually("the reason on the card", || async {
         let progress = helm.env.view(id).await.run.and_then(|run| run.progress);
-        progress.is_some_and(|line| line.starts_with("Waiting for the cluster: "))
+        progress.is_some_and(|line| line.starts_with("Trying again: "))
     })
     .await;
 }

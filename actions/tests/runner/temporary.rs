@@ -97,11 +97,11 @@ async fn a_temporary_change_outlasts_a_gateway_that_answers_404() {
         eventually(error, || async { env.view(id).await.run?.progress.filter(|line| line.contains(error)) })
             .await
     };
-    env.practice.faults().lose_route(true);
+    env.practice.faults().lose_route(Some(404));
     env.cancel(id).await;
     card_says("a gateway answered 404").await;
     env.practice.faults().fail_share(1.0, 503);
-    env.practice.faults().lose_route(false);
+    env.practice.faults().lose_route(None);
     card_says("(503)").await;
     env.practice.faults().clear();
     env.ends(id, RequestState::Succeeded).await;
