@@ -11,6 +11,8 @@ const LONG: usize = 32 << 10;
 static TURN: Mutex<()> = Mutex::new(());
 /// Maximum size of a text from a cluster or a chart that Petrel searches for secrets, in bytes.
 const MAX_MASKED: usize = 2 << 20;
+/// Replaces a text that Petrel leaves out because of its size.
+pub const TOO_LARGE: &str = "(too large to show)";
 
 thread_local! {
     /// True while this thread holds [`TURN`]. A nested computation must not wait for it again.
@@ -53,7 +55,7 @@ pub fn run_cpu_bound<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
 /// Calls `mask`, which hides the secrets in a text of this size. Leaves out a text that is too
 /// large. Truncating it first would be unsafe, because masking misses a truncated secret.
 pub fn mask_or_omit(bytes: usize, mask: impl FnOnce() -> String) -> String {
-    if bytes > MAX_MASKED { "(too large to show)".into() } else { run_cpu_bound(bytes, mask) }
+    if bytes > MAX_MASKED { TOO_LARGE.into() } else { run_cpu_bound(bytes, mask) }
 }
 
 #[cfg(test)]

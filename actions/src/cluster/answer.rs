@@ -2,10 +2,9 @@
 //! A refused write did not happen. A write without a response may have happened.
 
 use super::error::{ClusterError, UNAUTHENTICATED};
-use crate::compute::mask_or_omit;
+use crate::compute::{TOO_LARGE, mask_or_omit};
 use crate::json::items;
 use crate::secret::{HIDDEN, hide};
-use crate::shorten::truncate_error;
 use serde_json::Value;
 
 /// Returns the error for a response that is not 2xx.
@@ -15,10 +14,7 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
     let answer: Value = serde_json::from_slice(body).unwrap_or(Value::Null);
     let reason = answer["reason"].as_str().unwrap_or_default().to_string();
     let message = match answer["message"].as_str() {
-        // Hide secrets, because the API server's message can quote invalid values.
-        Some(message) if !message.is_empty() => {
-            truncate_error(&mask_or_omit(message.len(), || hide(&without_objects(message))))
-        }
+        Some(message) if !message.is_empty() => masked_message(message),
         _ => {
             let text = mask_or_omit(body.len(), || hide(&String::from_utf8_lossy(body)));
             let text: String = text.chars().take(200).collect();
@@ -63,6 +59,14 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
             status: Some(status),
         },
     }
+}
+
+/// Hides the secrets in a message of the API server, which can quote invalid values. Never cuts the
+/// message, because callers hide more secrets later, and would miss one that is cut.
+fn masked_message(message: &str) -> String {
+    const MAX_MESSAGE_BYTES: usize = 32 << 10;
+    let masked = mask_or_omit(message.len(), || hide(&without_objects(message)));
+    if masked.len() > MAX_MESSAGE_BYTES { TOO_LARGE.into() } else { masked }
 }
 
 /// Removes the copies of whole objects from an error. If a patched field has the wrong type, the
@@ -140,9 +144,11 @@ mod tests {
     }
 
     #[test]
-    fn a_huge_message_of_a_webhook_is_shortened() {
-        let message = format!("failed calling webhook: {}", "very long ".repeat(10_000));
-        assert!(of(500, "InternalError", &message, true).to_string().len() < 10_000);
+    fn a_long_message_is_shown_whole_or_not_at_all() {
+        for (words, end) in [(1_000, "Sw0rdfish"), (10_000, TOO_LARGE)] {
+            let message = format!("{} Sw0rdfish", "very long ".repeat(words));
+            assert!(of(422, "Invalid", &message, true).to_string().ends_with(end), "{words}");
+        }
     }
 
     #[test]
