@@ -176,14 +176,12 @@ async fn on_cluster(
     let releases: Vec<Vec<Revision>> =
         revisions.chunk_by(Revision::is_same_release).take(MAX_RELEASES).map(<[Revision]>::to_vec).collect();
     let read = releases.into_iter().map(|history| async move {
-        // Drop the whole revision before the next `await`. All clusters share one task, so only one
-        // revision is in memory at a time.
         let reduce = |release: Release| {
             let summary = ReleaseSummary::of(&release, asked.name.is_some() && all == 1);
             (summary, asked.name.map(|_| helm::object_names(&release)))
         };
         // Ignore errors, because Helm may have deleted this revision in the meantime.
-        let (content, names) = history[0].read(cluster).await.ok().map(reduce).unzip();
+        let (content, names) = history[0].summary(cluster, reduce).await.ok().unzip();
         let health = match names.flatten() {
             Some(names) => Some(health(app, who, cluster, &history[0].namespace, names, now).await),
             None => None,

@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::io::Read;
+use tokio::sync::Semaphore;
 
 /// Maximum size of an uncompressed release in bytes.
 const MAX_RELEASE_BYTES: u64 = 32 << 20;
@@ -165,10 +166,21 @@ pub async fn newest(cluster: &Cluster, release: &ObjectRef) -> Result<Option<Rev
 
 impl Revision {
     pub async fn read(&self, cluster: &Cluster) -> Result<Release> {
+        decode(&self.secret(cluster).await?).ok_or_else(|| self.unreadable())
+    }
+
+    /// Returns what `summarize` keeps of the content, for people who look at releases.
+    pub async fn summary<T>(&self, cluster: &Cluster, summarize: impl FnOnce(Release) -> T) -> Result<T> {
+        // Wait here, because each caller that waits in `run_cpu_bound` holds a thread and a release.
+        static TURNS: Semaphore = Semaphore::const_new(2);
+        let secret = self.secret(cluster).await?;
+        let _turn = TURNS.acquire().await;
+        decode(&secret).map(summarize).ok_or_else(|| self.unreadable())
+    }
+
+    async fn secret(&self, cluster: &Cluster) -> Result<Value> {
         let name = format!("sh.helm.release.v1.{}.v{}", self.release, self.number);
-        let secret = ObjectRef::new("v1", "Secret", Some(&self.namespace), name);
-        let secret = cluster.get(&secret).await?;
-        decode(&secret).ok_or_else(|| self.unreadable())
+        cluster.get(&ObjectRef::new("v1", "Secret", Some(&self.namespace), name)).await
     }
 
     fn unreadable(&self) -> ClusterError {

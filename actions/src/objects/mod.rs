@@ -3,6 +3,7 @@
 mod adoption;
 mod age;
 mod annotations;
+mod copy_finder;
 mod diff;
 mod events;
 mod image;

@@ -1,13 +1,12 @@
 //! Finds copies of secrets. A Helm chart can write its values to any place, without their names.
 
+use super::copy_finder::CopyFinder;
 use super::image::is_image;
 use super::mask::{SecretReplacer, mask_with};
 use super::redact::{redact, without_control};
 use crate::secret::HIDDEN;
 use base64::{Engine, prelude::BASE64_STANDARD};
-use regex::Regex;
 use serde_json::Value;
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
@@ -23,7 +22,7 @@ const TEXTS: [&str; 7] = ["data", "binaryData", "stringData", "annotations", "ar
 /// The secrets in some values, such as those of a Helm release.
 #[derive(Default)]
 pub struct Secrets {
-    patterns: Vec<Regex>,
+    patterns: Vec<CopyFinder>,
 }
 
 impl Secrets {
@@ -72,14 +71,14 @@ impl Secrets {
         // Remove terminal control sequences first, as `redact` does. This can also remove the first
         // letter of a secret.
         let (shown, hidden) = split_by_masks(&without_control(text));
-        let cut = |pattern: &Regex| -> Vec<&'a str> {
+        let cut = |pattern: &CopyFinder| -> Vec<&'a str> {
             let mut missing: BTreeMap<&'a str, usize> = BTreeMap::new();
-            for copy in pattern.find_iter(text) {
-                *missing.entry(copy.as_str()).or_default() += 1;
+            for copy in pattern.copies(text) {
+                *missing.entry(copy).or_default() += 1;
             }
             for part in hidden.iter().chain([&shown]) {
-                for whole in pattern.find_iter(part) {
-                    if let Some(count) = missing.get_mut(whole.as_str()) {
+                for whole in pattern.copies(part) {
+                    if let Some(count) = missing.get_mut(whole) {
                         *count = count.saturating_sub(1);
                     }
                 }
@@ -127,9 +126,7 @@ impl Secrets {
                 other => vec![other.as_str().map_or_else(|| other.to_string(), String::from)],
             };
             for text in &texts {
-                found.extend(
-                    self.patterns.iter().flat_map(|one| one.find_iter(text)).map(|copy| copy.as_str().into()),
-                );
+                found.extend(self.patterns.iter().flat_map(|one| one.copies(text)).map(String::from));
             }
         }
         found
@@ -147,7 +144,7 @@ fn split_by_masks(text: &str) -> (String, Vec<String>) {
 }
 
 /// Returns a pattern for the lines of each secret, and for each secret in base64.
-fn pattern(values: &Value) -> Regex {
+fn pattern(values: &Value) -> CopyFinder {
     let mut texts = Vec::new();
     mask_with(&mut values.clone(), &mut |secret| {
         texts.extend(secret.lines().map(|line| line.trim().to_string()));
@@ -164,27 +161,18 @@ fn pattern(values: &Value) -> Regex {
         HIDDEN.into()
     });
     texts.retain(|text| text.len() >= MIN_SECRET_BYTES);
-    if texts.is_empty() {
-        return Regex::new(r"[^\s\S]").expect("a pattern that matches nothing");
-    }
-    // Try the longest secrets first, because one secret can begin with another.
-    texts.sort_by_key(|text| Reverse(text.len()));
-    let escaped: Vec<String> = texts.iter().map(|text| regex::escape(text)).collect();
-    // Hide the rest of the word too, because a new password is often the old one plus a suffix.
-    let pattern = Regex::new(&format!("(?:{})[A-Za-z0-9_-]*", escaped.join("|")));
-    // If the secrets do not fit into one regular expression, treat all text as secret.
-    pattern.unwrap_or_else(|_| Regex::new("(?s).+").expect("a pattern that matches everything"))
+    CopyFinder::new(texts)
 }
 
 /// Replaces the matches of the first pattern. Applies the remaining patterns only to the text
 /// between those matches.
-fn replace(text: &str, patterns: &[Regex], hidden: SecretReplacer<'_>) -> String {
+fn replace(text: &str, patterns: &[CopyFinder], hidden: SecretReplacer<'_>) -> String {
     let Some((first, others)) = patterns.split_first() else { return text.into() };
     let (mut shown, mut end) = (String::new(), 0);
-    for found in first.find_iter(text) {
-        shown.push_str(&replace(&text[end..found.start()], others, hidden));
-        shown.push_str(&hidden(found.as_str()));
-        end = found.end();
+    for found in first.positions(text) {
+        shown.push_str(&replace(&text[end..found.start], others, hidden));
+        shown.push_str(&hidden(&text[found.clone()]));
+        end = found.end;
     }
     shown + &replace(&text[end..], others, hidden)
 }
