@@ -7,7 +7,7 @@ use super::for_each::{item_failed, may_fail};
 use super::question::DECISION_TIMEOUT;
 use super::records::recorded_why;
 use crate::objects::redact;
-use crate::runner::attempt::{Attempt, ObjectState, StepResult, UndoReason, backoff};
+use crate::runner::attempt::{Attempt, ObjectState, StepResult, UndoReason, backoff, is_short_lived};
 use crate::runner::effect::{Intent, StepOutcome};
 use crate::runner::lease::{Exit, Result};
 use crate::runner::{effect, messages};
@@ -87,12 +87,12 @@ impl Attempt<'_> {
         })
     }
 
-    /// Ends a paused run that nobody has continued. Undoes only temporary changes (G6), because any
-    /// other undo could remove what the break-glass change relies on. Stores no failure of the
-    /// step, because a `for each` may tolerate that failure and continue.
+    /// Ends a paused run that nobody has continued. Undoes only temporary changes and drills (G6),
+    /// because any other undo could remove what the break-glass change relies on. Stores no failure
+    /// of the step, because a `for each` may tolerate that failure and continue.
     fn end_paused(&self, index: u32) -> Result<UndoReason> {
         let (plan, why) = (self.plan(), "a break-glass request paused this run, and nobody continued it");
-        if self.is_temporary() && !plan.undoable(&self.records).is_empty() {
+        if is_short_lived(plan) && !plan.undoable(&self.records).is_empty() {
             return Ok(UndoReason { cause: UndoCause::Other, text: why.into() });
         }
         let note = messages::step_failed(plan, &self.records, index, why, messages::REQUEST_AGAIN);
@@ -104,7 +104,7 @@ impl Attempt<'_> {
     async fn handle_failure(&mut self, index: u32, result: StepResult) -> Result<Option<UndoReason>> {
         let plan = self.plan();
         let can_undo = !plan.undoable(&self.records).is_empty() || !self.adopting_steps().is_empty();
-        let undoes_automatically = can_undo && plan.flow.undo != UndoWhen::Asked;
+        let undoes_automatically = can_undo && (plan.flow.undo != UndoWhen::Asked || is_short_lived(plan));
         let cancelled_by = match &result {
             StepResult::Cancelled(by) => Some(by.clone()),
             _ => self.lease.cancelled(),
@@ -170,7 +170,13 @@ impl Attempt<'_> {
     /// Returns the end of a run that somebody has cancelled between two steps, without an undo.
     async fn cancelled_between(&self, by: &Actor) -> Exit {
         let note = messages::cancelled_between(&self.name_of(by).await, self.plan(), &self.records);
-        Exit::Ended(RunOutcome::Cancelled(note))
+        // A cancellation must not silence the alert about a change that may have happened (G5).
+        let is_unknown =
+            |record: &StepRecord| record.state == StepState::Unknown && self.step_of(record).is_change();
+        Exit::Ended(match self.records.iter().any(is_unknown) {
+            true => RunOutcome::Unknown(note),
+            false => RunOutcome::Cancelled(note),
+        })
     }
 
     /// Executes a step for the first time, or again because a person chose a retry.

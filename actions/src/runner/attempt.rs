@@ -103,7 +103,7 @@ impl<'a> Attempt<'a> {
 
     /// Returns true while the run undoes a temporary change or a drill. That undo is required (G6).
     pub fn must_undo(&self) -> bool {
-        self.is_undoing && (self.is_temporary() || self.plan().is_drill())
+        self.is_undoing && is_short_lived(self.plan())
     }
 
     /// Returns true if a call that has been failing since `began` should be retried. The undo of a
@@ -252,6 +252,11 @@ pub(super) enum ObjectState {
     Missing,
     /// The cluster refuses to return the object, or did not respond in time.
     Unreadable(String),
+}
+
+/// Returns true for a temporary change or a drill. Its changes must never stay (G6).
+pub(super) fn is_short_lived(plan: &Plan) -> bool {
+    plan.flow.undo == UndoWhen::Always || plan.is_drill()
 }
 
 pub(super) fn backoff() -> Backoff {

@@ -55,7 +55,11 @@ impl Attempt<'_> {
             }
         };
         if let Some(fault) = self.plan().fault() {
-            return Ok(check_drill(fault, seen));
+            let has_missed = self.compare_with_run(undo, object, &seen) == ObjectComparison::NotChangedByRun;
+            return Ok(match check_drill(fault, seen) {
+                RestoreCheck::Changed(_) if has_missed => RestoreCheck::NotChangedByRun,
+                check => check,
+            });
         }
         // Somebody has uncordoned the node, which is also a way to stop a drain.
         if matches!(undo, Step::Patch { body, .. } if *body == json!({"spec": {"unschedulable": null}}))
@@ -368,7 +372,7 @@ impl Attempt<'_> {
 
     /// Returns true if the changes of this run are meant to stay.
     pub fn is_lasting(&self) -> bool {
-        !self.is_undoing && !self.is_temporary() && !self.plan().is_drill()
+        !self.is_undoing && !super::attempt::is_short_lived(self.plan())
     }
 
     /// Returns this run's changes of an object that happened or may have happened, newest first.

@@ -474,10 +474,10 @@ pub(super) fn rolled_back(plan: &Plan, cause: UndoCause, because: &str, problem:
     if !plan.is_drill() {
         return format!("{because}. Undone{warning}");
     }
-    // This is the normal end of a drill that nobody repaired.
     let ended = match cause {
-        UndoCause::Cancelled => because,
-        _ => format!("nobody healed it within {} s", plan.verify.within_s),
+        // This is the normal end of a drill that nobody repaired.
+        UndoCause::VerificationFailed => format!("nobody healed it within {} s", plan.verify.within_s),
+        _ => because,
     };
     format!("{ended}; the drill restored what it had broken{warning}")
 }

@@ -1,6 +1,6 @@
 //! Executes the phases of a run (act, verify, undo), and stores its result.
 
-use super::attempt::{Attempt, UndoReason};
+use super::attempt::{Attempt, UndoReason, is_short_lived};
 use super::condition::VerifyOutcome;
 use super::lease::RunLease;
 use super::worker::Runner;
@@ -9,7 +9,7 @@ use crate::runner::messages;
 use crate::shorten::truncate_chars;
 use crate::{catalogue, trace, watcher};
 use jiff::Timestamp;
-use ledger::{Claim, Phase, Plan, RunFailure, RunOutcome, Step, StepRecord, StepState, UndoCause, UndoWhen};
+use ledger::{Claim, Phase, Plan, RunFailure, RunOutcome, Step, StepRecord, StepState, UndoCause};
 use std::sync::atomic::AtomicBool;
 
 /// Maximum number of times that workers try to execute one run. A run that needs more attempts
@@ -201,7 +201,7 @@ fn abandoned_outcome(plan: &Plan, records: &[StepRecord], why: &str, next: &str)
             }
             let changes = messages::changes_made(plan, &steps);
             let note = format!("{why}, but the run had begun. {changes}. {next}");
-            let is_left_in_effect = plan.flow.undo == UndoWhen::Always
+            let is_left_in_effect = is_short_lived(plan)
                 && messages::has_changed(&plan.steps, &steps)
                 && steps.iter().all(|step| step.phase != Phase::Undo);
             match is_left_in_effect {
@@ -230,7 +230,7 @@ mod tests {
             ended_at: None,
         }];
         assert!(matches!(abandoned_outcome(&plan, &done, "why", "next"), RunOutcome::Unknown(_)));
-        plan.flow.undo = UndoWhen::Always;
+        plan.flow.undo = ledger::UndoWhen::Always;
         let ended = abandoned_outcome(&plan, &done, "why", "next");
         assert!(matches!(ended, RunOutcome::FailedWith(RunFailure::UndoFailed, _)));
     }

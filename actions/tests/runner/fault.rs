@@ -2,11 +2,11 @@
 //! A change happens at most once; an uncertain result is `Unknown`.
 
 use super::act::cron_job;
-use super::environment::{Environment, NAMESPACE, broken_webhook, eventually};
+use super::environment::{Environment, NAMESPACE, RunnerTask, broken_webhook, eventually};
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::Api;
 use kube::api::{Patch, PatchParams};
-use ledger::{RequestState, UndoWhen};
+use ledger::{RequestId, RequestState, StepState, UndoWhen};
 use serde_json::json;
 use std::sync::{
     Arc,
@@ -93,6 +93,45 @@ async fn a_change_that_cannot_be_read_back_is_unknown_and_the_message_says_where
     );
 }
 
+/// Starts a runner. The cluster stores the first change, and fails before it confirms that change.
+async fn lose_cluster_after_change(env: &Environment) -> RunnerTask {
+    env.practice.faults().latency(Duration::from_millis(700));
+    env.practice.faults().drop_answers(1);
+    let runner = env.runner("w1").await;
+    eventually("the effect", || async { !env.step_keys().is_empty() }).await;
+    env.practice.faults().refuse(true);
+    runner
+}
+
+async fn wait_for_unknown_step(env: &Environment, id: RequestId) {
+    let is_unknown = async || env.view(id).await.steps.iter().any(|step| step.state == StepState::Unknown);
+    eventually("an unknown step", is_unknown).await;
+}
+
+#[tokio::test]
+async fn a_drill_removes_a_fault_that_the_cluster_never_confirmed() {
+    let env = Environment::new("runner_unconfirmed_drill").await;
+    env.deployment("checkout", 1).await;
+    let id = env.ask_with("drill bad-image deploy/checkout", |plan| plan.verify.within_s = 4).await;
+    let _runner = lose_cluster_after_change(&env).await;
+    wait_for_unknown_step(&env, id).await;
+    env.practice.faults().clear();
+    let note = env.ends(id, RequestState::RolledBack).await;
+    assert!(note.starts_with("step 1 was not confirmed: "), "{note}");
+    assert_eq!(env.image("checkout"), "shop/app:1");
+}
+
+#[tokio::test]
+async fn a_cancellation_does_not_hide_that_a_change_may_have_happened() {
+    let env = Environment::new("runner_unknown_cancelled").await;
+    env.deployment("checkout", 1).await;
+    let id = env.ask_with("scale deploy/checkout 2", |plan| plan.verify.within_s = 8).await;
+    let _runner = lose_cluster_after_change(&env).await;
+    env.cancel(id).await;
+    let note = env.ends(id, RequestState::Unknown).await;
+    assert!(note.contains("may have been done"), "{note}");
+}
+
 #[tokio::test]
 async fn a_run_that_loses_its_cluster_says_why_it_waits_and_reports_no_undo_that_it_never_sent() {
     let env = Environment::new("runner_lost_before_undo").await;
@@ -102,12 +141,7 @@ async fn a_run_that_loses_its_cluster_says_why_it_waits_and_reports_no_undo_that
             (plan.verify.within_s, plan.flow.undo) = (4, UndoWhen::AfterFailure);
         })
         .await;
-    // The cluster fails before it answers the read after the change.
-    env.practice.faults().latency(Duration::from_millis(700));
-    env.practice.faults().drop_answers(1);
-    let _runner = env.runner("w1").await;
-    eventually("the effect", || async { !env.step_keys().is_empty() }).await;
-    env.practice.faults().refuse(true);
+    let _runner = lose_cluster_after_change(&env).await;
     eventually("the reason on the card", || async {
         env.view(id).await.run?.progress.filter(|line| line.starts_with("Trying again: "))
     })
