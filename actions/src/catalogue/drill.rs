@@ -8,6 +8,7 @@
 
 use super::{delete_pod, drill_api, drill_staged, inject_delay, prelude::*};
 use crate::cluster::{JOBS, NAMESPACES, SERVICES, VIRTUAL_SERVICES, WEBHOOKS};
+use crate::json::items;
 use crate::objects::{accept, text};
 use ledger::Target;
 
@@ -159,7 +160,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let subject = LiveTarget::read(&context).await?;
     subject.ensure_not_paused("break")?;
     let containers = &subject.template()["spec"]["containers"];
-    let Some((change, field, value, what)) = fault.change(&containers[0]) else {
+    let Some((change, field, _, what)) = fault.change(&containers[0]) else {
         return kill(context, subject, within_s).await;
     };
     let name = text(&containers[0], "/name");
@@ -167,6 +168,12 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     container["name"] = name.as_str().into();
     let change = json!({"spec": {"template": {"spec": {"containers": [container]}}}});
     let mut draft = Draft::rollout(&subject, PatchKind::Strategic, change).await?;
+    let Some(value) = stored_fault(&subject.object, &draft.after, &name, field) else {
+        return Err(PlanError::Invalid(format!(
+            "Petrel could not tell this fault from a normal value of {}; choose another fault",
+            subject.kind_and_name()
+        )));
+    };
     draft.blast.notes.push(drill_staged::NOTE.into());
     let object = subject.reference.clone();
     let pointer = format!("/spec/template/spec/containers/0/{field}");
@@ -180,6 +187,16 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     ];
     draft.within_s = within_s;
     draft.plan(context, &subject)
+}
+
+/// Returns the faulty value that a dry run has stored. An admission webhook may have rewritten it.
+/// Returns `None` if the value is missing, or if a container had it before the drill.
+fn stored_fault(before: &Value, after: &Value, container: &str, field: &str) -> Option<Value> {
+    let field = format!("/{field}");
+    let mut changed = items(&after["spec"]["template"]["spec"]["containers"]);
+    let value = changed.find(|one| one["name"] == container)?.pointer(&field)?;
+    let mut earlier = items(&before["spec"]["template"]["spec"]["containers"]);
+    earlier.all(|one| one.pointer(&field) != Some(value)).then(|| value.clone())
 }
 
 /// Delays requests by two seconds, like `inject-delay`.
@@ -224,5 +241,16 @@ mod tests {
                 assert_eq!(change.pointer(&format!("/{field}")), Some(&value), "{name}");
             }
         }
+    }
+
+    #[test]
+    fn a_drill_watches_the_value_that_a_webhook_has_stored() {
+        let workload = |app: &str| {
+            let containers = json!([{"name": "proxy", "image": "proxy"}, {"name": "app", "image": app}]);
+            json!({"spec": {"template": {"spec": {"containers": containers}}}})
+        };
+        let fault = |stored: &str| stored_fault(&workload("app:1"), &workload(stored), "app", "image");
+        assert_eq!(fault("mirror/missing"), Some(json!("mirror/missing")));
+        assert_eq!((fault("app:1"), fault("proxy")), (None, None));
     }
 }

@@ -106,9 +106,9 @@ pub(super) fn evaluate(
             state => state,
         },
         Condition::ScalingActive { .. } => scaling(seen),
-        Condition::Changed { pointer, from, .. } => match seen.pointer(pointer) {
-            Some(value) if value == from => Waiting("the fault is not repaired yet".into()),
-            _ => Holds,
+        Condition::Changed { pointer, from, .. } => match has_fault(seen, pointer, from) {
+            true => Waiting("the fault is not repaired yet".into()),
+            false => Holds,
         },
         Condition::NotCrashLooping { .. }
         | Condition::PodReplaced { .. }
@@ -116,6 +116,16 @@ pub(super) fn evaluate(
         | Condition::Gone { .. }
         | Condition::Live { .. } => Holds,
     }
+}
+
+/// Returns true if an object still has the faulty value of a drill. Looks for the fault of a
+/// container in all containers, because somebody may have added one at the start of the list.
+fn has_fault(seen: &Value, pointer: &str, fault: &Value) -> bool {
+    let Some(field) = pointer.strip_prefix("/spec/template/spec/containers/0") else {
+        return seen.pointer(pointer) == Some(fault);
+    };
+    crate::json::items(&seen["spec"]["template"]["spec"]["containers"])
+        .any(|one| one.pointer(field) == Some(fault))
 }
 
 /// Returns the object of a condition, or `None` if the condition is not about exactly one object.

@@ -169,3 +169,17 @@ async fn removing_the_webhook_ends_the_drill_and_a_slow_api_still_works() {
     env.practice.delete("admissionregistration.k8s.io/v1", WEBHOOK, None, "petrel-drill-shop");
     env.ends(id, RequestState::Succeeded).await;
 }
+
+#[tokio::test]
+async fn a_new_first_container_does_not_count_as_a_repair() {
+    let (env, id, before) = broken("drill_new_container", "drill bad-image deploy/checkout --for 10m").await;
+    let _runner = env.runner("w1").await;
+    env.until(id, &[RequestState::Verifying]).await;
+    let mut changed = env.get("Deployment", "checkout").expect("it");
+    let containers = changed["spec"]["template"]["spec"]["containers"].as_array_mut().expect("a list");
+    containers.insert(0, json!({"name": "proxy", "image": "shop/proxy:1"}));
+    env.practice.apply(changed);
+    env.cancel(id).await;
+    env.ends(id, RequestState::RolledBack).await;
+    assert_eq!(template(&env)["containers"][1], before["containers"][0]);
+}
