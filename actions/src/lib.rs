@@ -11,7 +11,7 @@ pub mod argument;
 mod autoscaler;
 pub mod catalogue;
 pub mod cluster;
-mod compute;
+pub mod compute;
 pub mod endpoint;
 pub mod evidence;
 pub mod gate;

@@ -15,7 +15,7 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tracing::Instrument;
 
 /// How often to look for approved runs if no notification arrives.
@@ -107,10 +107,13 @@ impl Runner {
         let id = request.id;
         held.lock().unwrap_or_else(PoisonError::into_inner).insert(id, Arc::downgrade(&lease));
         async {
+            // The heartbeat has its own task, because a long computation blocks the task of the run.
+            let renewed = lease.clone();
+            let heartbeat = tokio::spawn(async move { renewed.renew_until_lost().await }.in_current_span());
             // Poll the heartbeat first, so that the work stops at once if the lease is lost.
             let exit = tokio::select! {
                 biased;
-                exit = lease.renew_until_lost() => exit,
+                exit = AbortOnDropHandle::new(heartbeat) => exit.unwrap_or(Exit::Lost),
                 // The future is in a box, because its state is too large for a thread's stack.
                 exit = Box::pin(execute(&self, &lease, &claim)) => exit,
             };
