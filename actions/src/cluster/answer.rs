@@ -7,6 +7,9 @@ use crate::json::items;
 use crate::secret::{HIDDEN, hide};
 use serde_json::Value;
 
+/// Errors leave out a longer message of the API server, so that it cannot flood a card or the log.
+const MAX_MESSAGE_BYTES: usize = 32 << 10;
+
 /// Returns the error for a response that is not 2xx.
 /// `what` names the object: `Deployment shop/checkout`.
 /// After a 5xx response, a write may have been stored, so the error is `Unreachable`.
@@ -14,7 +17,10 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
     let answer: Value = serde_json::from_slice(body).unwrap_or(Value::Null);
     let reason = answer["reason"].as_str().unwrap_or_default().to_string();
     let message = match answer["message"].as_str() {
-        Some(message) if !message.is_empty() => masked_message(message),
+        // Hide secrets, because the API server's message can quote invalid values.
+        Some(message) if !message.is_empty() => {
+            mask_or_omit(message.len(), || hide(&without_objects(message)))
+        }
         _ => {
             let text = mask_or_omit(body.len(), || hide(&String::from_utf8_lossy(body)));
             let text: String = text.chars().take(200).collect();
@@ -23,9 +29,11 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
     };
     // Replace backticks, because cards show text in backticks as a command, and admission policies
     // can put any text into the message.
-    let message = message.replace('`', "'");
+    let whole = message.replace('`', "'");
+    // Never cut a message, because callers hide more secrets later, and would miss one that is cut.
+    let message = if whole.len() > MAX_MESSAGE_BYTES { TOO_LARGE.into() } else { whole.clone() };
     let has_cause = |reason: &str| items(&answer["details"]["causes"]).any(|cause| cause["reason"] == reason);
-    let budget = || message.contains("disruption budget") || has_cause("DisruptionBudget");
+    let budget = || whole.contains("disruption budget") || has_cause("DisruptionBudget");
     match status {
         404 if reason.is_empty() => {
             ClusterError::NotFound { what: format!("{what} (the cluster does not serve this kind)") }
@@ -37,7 +45,7 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
             let why = if is_generic { "the credentials are wrong or have expired" } else { message.as_str() };
             ClusterError::Forbidden { message: format!("{why} {UNAUTHENTICATED}") }
         }
-        403 if message.contains(" cannot impersonate resource ") => ClusterError::Forbidden {
+        403 if whole.contains(" cannot impersonate resource ") => ClusterError::Forbidden {
             message: format!(
                 "Petrel may not impersonate you. Ask the cluster's administrators to apply the role that \
                  `petrel rbac {cluster}` prints ({message})"
@@ -49,7 +57,7 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
         429 if budget() => ClusterError::Budget { message },
         // After a server error, a write may have happened, unless an admission webhook failed. The
         // API server calls these webhooks before it stores a change.
-        500.. if writes && !message.contains("failed calling webhook") => ClusterError::Unreachable {
+        500.. if writes && !whole.contains("failed calling webhook") => ClusterError::Unreachable {
             cluster: cluster.to_string(),
             why: format!("{what}: {message} ({status})"),
         },
@@ -59,14 +67,6 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
             status: Some(status),
         },
     }
-}
-
-/// Hides the secrets in a message of the API server, which can quote invalid values. Never cuts the
-/// message, because callers hide more secrets later, and would miss one that is cut.
-fn masked_message(message: &str) -> String {
-    const MAX_MESSAGE_BYTES: usize = 32 << 10;
-    let masked = mask_or_omit(message.len(), || hide(&without_objects(message)));
-    if masked.len() > MAX_MESSAGE_BYTES { TOO_LARGE.into() } else { masked }
 }
 
 /// Removes the copies of whole objects from an error. If a patched field has the wrong type, the
@@ -82,8 +82,8 @@ pub fn without_objects(message: &str) -> String {
     if let Some((before, _)) = message.split_once(", got &") {
         return before.into();
     }
-    // The quoted object can contain any text, so cut at the last closing bracket. Search for it only
-    // once, because a message can contain the label thousands of times.
+    // The quoted object can contain any text, so cut at the last closing bracket. Search for it
+    // only once, because a message can contain the label thousands of times.
     let ends =
         ["}: ", "]: ", "}\": ", "]\": "].iter().filter_map(|end| Some(message.rfind(end)? + end.len()));
     let last_end = ends.max().unwrap_or_default();
@@ -148,6 +148,8 @@ mod tests {
         for (words, end) in [(1_000, "Sw0rdfish"), (10_000, TOO_LARGE)] {
             let message = format!("{} Sw0rdfish", "very long ".repeat(words));
             assert!(of(422, "Invalid", &message, true).to_string().ends_with(end), "{words}");
+            let webhook = format!("failed calling webhook: {message}");
+            assert!(matches!(of(500, "InternalError", &webhook, true), ClusterError::Other { .. }));
         }
     }
 

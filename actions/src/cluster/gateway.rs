@@ -1,7 +1,7 @@
 //! Recognises the answers of a gateway that has lost its route to the API server.
 //!
-//! Such a gateway answers with a 404, or with a page of its own. If Petrel believed it, it would take
-//! objects for deleted or changed, and skip the undo of its changes (G6, G7).
+//! Such a gateway answers with a 404, or with a page of its own. Petrel must not treat that as a
+//! deleted or changed object, or it would skip the undo (G6, G7).
 
 use super::connect::USER_AGENT;
 use super::error::{ClusterError, Result};
@@ -14,7 +14,7 @@ use serde_json::Value;
 /// The API server adds this header to every response, even if it keeps no audit log.
 const AUDIT_ID: &str = "audit-id";
 
-/// Returns true if a successful response has the API server's header, or contains a Kubernetes object.
+/// Returns true if a successful response has [`AUDIT_ID`], or contains a Kubernetes object.
 pub(super) fn is_from_api_server(headers: &HeaderMap, body: &[u8]) -> bool {
     #[derive(Deserialize)]
     struct Object {
@@ -32,8 +32,9 @@ pub(super) fn names_missing_object(body: &[u8]) -> bool {
 }
 
 impl Cluster {
-    /// Fails unless the API server has sent the 404 with these headers and this body. For an unknown
-    /// API group, the server sends the same plain text as many gateways.
+    /// Accepts a 404 that has [`AUDIT_ID`] or names the missing object. Accepts any other 404 only
+    /// if the gateway removes that header. The text alone proves nothing: for an unknown API group,
+    /// the server sends the same text as many gateways.
     pub(super) async fn confirm_not_found(
         &self,
         client: &kube::Client,
@@ -59,8 +60,8 @@ pub(super) fn instead_of_api_server(status: u16) -> String {
     format!("a gateway answered {status} instead of the API server. Check its route to the API server")
 }
 
-/// Returns true if the API server's version also arrives without [`AUDIT_ID`]. The route then works,
-/// and the missing header means nothing.
+/// Returns true if the API server's version also arrives without [`AUDIT_ID`]. The route then
+/// works, and the missing header means nothing.
 async fn gateway_removes_header(client: &kube::Client) -> kube::Result<bool> {
     let request = Request::get("/version").header(header::USER_AGENT, USER_AGENT).body(Body::empty());
     let (head, body) = client.send(request.expect("a constant request is valid")).await?.into_parts();

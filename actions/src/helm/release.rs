@@ -169,9 +169,9 @@ impl Revision {
         decode(&self.secret(cluster).await?).ok_or_else(|| self.unreadable())
     }
 
-    /// Returns what `summarize` keeps of the content, for people who look at releases.
+    /// Reads the content and returns the result of `summarize`. At most two calls decode a release
+    /// at a time, because each caller that waits in `run_cpu_bound` holds a thread and a release.
     pub async fn summary<T>(&self, cluster: &Cluster, summarize: impl FnOnce(Release) -> T) -> Result<T> {
-        // Wait here, because each caller that waits in `run_cpu_bound` holds a thread and a release.
         static TURNS: Semaphore = Semaphore::const_new(2);
         let secret = self.secret(cluster).await?;
         let _turn = TURNS.acquire().await;

@@ -3,15 +3,15 @@
 use aho_corasick::{AhoCorasick, AhoCorasickKind, Input, MatchKind};
 use std::ops::Range;
 
-/// This many bytes from the start of a long secret count as a copy. The limit bounds how far the
-/// search reads ahead in vain.
-const MAX_START_BYTES: usize = 256;
-/// Maximum size of all starts together. The search needs about 50 times as much memory.
+/// A text matches a long secret if it contains a prefix of this many bytes. The limit bounds the
+/// lookahead of the search.
+const MAX_PREFIX_BYTES: usize = 256;
+/// Maximum total size of the prefixes. The search needs about 50 times as much memory.
 const MAX_TOTAL_BYTES: usize = 512 << 10;
 
 pub(super) struct CopyFinder {
-    /// Finds the starts of the secrets. `None` if there are too many: then all text is secret.
-    starts: Option<AhoCorasick>,
+    /// Finds the prefixes of the secrets. `None` if there are too many: then all text is secret.
+    prefixes: Option<AhoCorasick>,
     /// The secrets in alphabetical order.
     secrets: Vec<String>,
 }
@@ -20,13 +20,14 @@ impl CopyFinder {
     pub fn new(mut secrets: Vec<String>) -> CopyFinder {
         secrets.sort();
         secrets.dedup();
-        let starts = || secrets.iter().map(|secret| &secret.as_bytes()[..secret.len().min(MAX_START_BYTES)]);
+        let prefixes =
+            || secrets.iter().map(|secret| &secret.as_bytes()[..secret.len().min(MAX_PREFIX_BYTES)]);
         let mut builder = AhoCorasick::builder();
         // Prefer the longest secret, because one secret can begin with another.
         builder.match_kind(MatchKind::LeftmostLongest).kind(Some(AhoCorasickKind::ContiguousNFA));
-        let fits = starts().map(<[u8]>::len).sum::<usize>() <= MAX_TOTAL_BYTES;
-        let starts = fits.then(|| builder.build(starts()).ok()).flatten();
-        CopyFinder { starts, secrets }
+        let fits = prefixes().map(<[u8]>::len).sum::<usize>() <= MAX_TOTAL_BYTES;
+        let prefixes = fits.then(|| builder.build(prefixes()).ok()).flatten();
+        CopyFinder { prefixes, secrets }
     }
 
     pub fn is_match(&self, text: &str) -> bool {
@@ -43,27 +44,43 @@ impl CopyFinder {
     }
 
     fn find_from(&self, text: &str, from: usize) -> Option<Range<usize>> {
-        let Some(starts) = &self.starts else { return (from < text.len()).then_some(from..text.len()) };
-        let found = starts.find(Input::new(text).range(from..))?;
-        let mut end = found.end();
-        if found.len() == MAX_START_BYTES {
-            end = found.start() + self.longest_agreement(&text[found.start()..]);
-        }
+        let Some(prefixes) = &self.prefixes else { return (from < text.len()).then_some(from..text.len()) };
+        let find = |range: Range<usize>| {
+            let found = prefixes.find(Input::new(text).range(range))?;
+            let is_long = found.len() == MAX_PREFIX_BYTES;
+            let length =
+                if is_long { self.longest_common_prefix(&text[found.start()..]) } else { found.len() };
+            Some(found.start()..text.ceil_char_boundary(found.start() + length))
+        };
+        let Range { start, mut end } = find(from..text.len())?;
         // Hide the rest of the word too, because a new password is often the old one plus a suffix.
-        let is_in_word = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-');
-        let rest = text[text.ceil_char_boundary(end)..].trim_start_matches(is_in_word);
-        Some(found.start()..text.len() - rest.len())
+        // Another secret can begin in that rest.
+        let mut hidden_until = end_of_word(text, end);
+        while let Some(next) = find(end..text.len().min(hidden_until + MAX_PREFIX_BYTES))
+            && next.start < hidden_until
+        {
+            end = next.end;
+            if end > hidden_until {
+                hidden_until = end_of_word(text, end);
+            }
+        }
+        Some(start..hidden_until)
     }
 
-    /// Returns for how many bytes a text agrees with a secret. In alphabetical order, the secret
-    /// that agrees longest is a neighbour of the text.
-    fn longest_agreement(&self, text: &str) -> usize {
+    /// Returns the length of the longest prefix that a text shares with a secret. In alphabetical
+    /// order, that secret is a neighbour of the text.
+    fn longest_common_prefix(&self, text: &str) -> usize {
         let position = self.secrets.partition_point(|secret| secret.as_str() < text);
         let neighbours = self.secrets.iter().take(position + 1).skip(position.saturating_sub(1));
-        let agreement =
+        let common_prefix =
             |secret: &String| secret.bytes().zip(text.bytes()).take_while(|(a, b)| a == b).count();
-        neighbours.map(agreement).max().unwrap_or_default()
+        neighbours.map(common_prefix).max().unwrap_or_default()
     }
+}
+
+fn end_of_word(text: &str, from: usize) -> usize {
+    let is_in_word = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-');
+    text.len() - text[from..].trim_start_matches(is_in_word).len()
 }
 
 #[cfg(test)]
@@ -79,6 +96,13 @@ mod tests {
             let text = format!("is {secret}_2 or {secret}.");
             assert_eq!(finder.copies(&text).collect::<Vec<_>>(), [&format!("{secret}_2"), secret]);
         }
+    }
+
+    #[test]
+    fn a_secret_directly_after_another_one_is_found_whole() {
+        let finder = CopyFinder::new(vec!["tok3nAAAA".into(), "Sw0rd!fishTail".into()]);
+        let copies: Vec<&str> = finder.copies("is tok3nAAAA-Sw0rd!fishTail.").collect();
+        assert_eq!(copies, ["tok3nAAAA-Sw0rd!fishTail"]);
     }
 
     #[test]

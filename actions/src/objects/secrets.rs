@@ -15,6 +15,8 @@ const MIN_SECRET_BYTES: usize = 6;
 /// Maximum number of partly hidden secrets that Petrel examines in one text. The limit keeps a
 /// requester from causing unbounded work.
 const MAX_EXAMINED: usize = 20;
+/// About how many bytes [`Secrets::hide`] may mask in all its passes over one text.
+const MAX_MASKED_BYTES: usize = 512 << 10;
 
 /// Fields of Kubernetes' own kinds that can contain any text.
 const TEXTS: [&str; 7] = ["data", "binaryData", "stringData", "annotations", "args", "command", "value"];
@@ -39,7 +41,7 @@ impl Secrets {
     pub fn hide(&self, text: &str) -> String {
         let mut text = text.to_string();
         // Repeat, because hiding one copy of a secret can leave another copy only partly hidden.
-        for _ in 0..MAX_EXAMINED {
+        for _ in 0..max_passes(&text) {
             let cut = self.cut_in(&text);
             if cut.is_empty() {
                 return self.replace(&redact(&text), &mut |_| HIDDEN.into());
@@ -92,7 +94,7 @@ impl Secrets {
             let word = Uuid::new_v4().simple().to_string();
             split_by_masks(&text.replace(*copy, &word)).1.contains(&word)
         };
-        let requested = requested.iter().flat_map(cut).take(MAX_EXAMINED).filter(takes_a_place);
+        let requested = requested.iter().flat_map(cut).take(max_passes(text)).filter(takes_a_place);
         cut(stored).into_iter().chain(requested).take(MAX_EXAMINED).collect()
     }
 
@@ -131,6 +133,12 @@ impl Secrets {
         }
         found
     }
+}
+
+/// Limits the rounds of [`Secrets::hide`], and the secrets of a request that each round examines.
+/// Each such secret needs one pass over the text, so a long text allows fewer of both.
+fn max_passes(text: &str) -> usize {
+    (MAX_MASKED_BYTES / text.len().max(1)).isqrt().clamp(2, MAX_EXAMINED)
 }
 
 /// Returns what the usual masks leave of a text, and the parts that they hide.
@@ -232,6 +240,17 @@ mod tests {
         }
         assert_eq!(Secrets::of([&json!({"password": 86753091})]).hide("is 8.6753091e+07"), "is (hidden)");
         assert_eq!(Secrets::of([&Value::Null]).hide("hunter2"), "hunter2");
+    }
+
+    #[test]
+    fn a_long_text_with_many_partly_hidden_secrets_is_hidden_whole() {
+        let passwords = (0..30).map(|number| format!("k1 Zq{number:04}x"));
+        let values: Value = passwords.clone().map(|password| json!({"password": password})).collect();
+        let secrets = Secrets::of([&Value::Null, &values]);
+        let text: String = passwords.map(|password| format!("password={password} ; ")).collect();
+        let shown = secrets.hide(&text);
+        assert!(shown.starts_with("password=") && !shown.contains("Zq"), "{shown}");
+        assert!(secrets.hide(&(text + &"filler ".repeat(5_000))) == HIDDEN);
     }
 
     #[test]

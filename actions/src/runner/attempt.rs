@@ -39,8 +39,8 @@ pub(super) struct Attempt<'a> {
     pub with_current_impact: Option<Box<Request>>,
     /// True after the undo steps have begun.
     pub is_undoing: bool,
-    /// True if verification or an undo step gave up because the cluster did not respond. The undo
-    /// then does not wait for the cluster again.
+    /// True if verification or the undo gave up because the cluster did not respond. During the
+    /// undo, [`Attempt::read_object`] then does not retry until a read has succeeded.
     pub has_lost_cluster: AtomicBool,
     /// When a call last failed with a transient error, for example in an outage.
     pub last_transient_error: Mutex<Option<Instant>>,

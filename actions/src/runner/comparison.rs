@@ -55,9 +55,10 @@ impl Attempt<'_> {
             }
         };
         if let Some(fault) = self.plan().fault() {
-            let has_missed = self.compare_with_run(undo, object, &seen) == ObjectComparison::NotChangedByRun;
+            let is_unchanged_by_drill =
+                self.compare_with_run(undo, object, &seen) == ObjectComparison::NotChangedByRun;
             return Ok(match check_drill(fault, seen) {
-                RestoreCheck::Changed(_) if has_missed => RestoreCheck::NotChangedByRun,
+                RestoreCheck::Changed(_) if is_unchanged_by_drill => RestoreCheck::NotChangedByRun,
                 check => check,
             });
         }

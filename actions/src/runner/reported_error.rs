@@ -12,7 +12,8 @@ const REPORT_EVERY: Duration = Duration::from_secs(10);
 pub(super) struct ReportedError(Option<(String, Instant)>);
 
 impl ReportedError {
-    /// Returns true if the caller must report `error` now, because it is the first or a new one.
+    /// Returns true for the first error, and for a different one after [`REPORT_EVERY`]. The caller
+    /// must then report it.
     pub fn update(&mut self, error: &impl Display) -> bool {
         let text = error.to_string();
         let is_due = self.0.as_ref().is_none_or(|(last, at)| *last != text && at.elapsed() >= REPORT_EVERY);

@@ -33,7 +33,7 @@ async fn a_pod_that_cannot_start_is_replaced_after_a_rollback_and_an_undo() {
 }
 
 #[tokio::test]
-async fn a_rollback_of_a_statefulset_does_not_deny_a_release_that_an_undo_hides() {
+async fn a_refused_statefulset_rollback_says_that_the_earlier_release_is_uncertain() {
     let env = Environment::new("runner_hidden_release").await;
     for image in ["shop/db:1", "shop/db:2", "shop/db:1"] {
         env.practice.apply(set("StatefulSet", image));
