@@ -107,7 +107,7 @@ impl Runner {
         let id = request.id;
         held.lock().unwrap_or_else(PoisonError::into_inner).insert(id, Arc::downgrade(&lease));
         async {
-            // The heartbeat has its own task, because a long computation blocks the task of the run.
+            // The heartbeat has its own task, because a long computation blocks the run's task.
             let renewed = lease.clone();
             let heartbeat = tokio::spawn(async move { renewed.renew_until_lost().await }.in_current_span());
             // Poll the heartbeat first, so that the work stops at once if the lease is lost.

@@ -179,7 +179,8 @@ impl<'a> AssignedKey<'a> {
         let index = ["]", "%5D", "%5d"].into_iter().find_map(|bracket| before.strip_suffix(bracket));
         let before = index.filter(|_| !is_colon).unwrap_or(before);
         let unquoted = before.trim_end_matches(['"', '\'', '\\']);
-        let is_quoted = unquoted != before;
+        // Compare only the lengths. Comparing the texts would read the line again for each key.
+        let is_quoted = unquoted.len() < before.len();
         let lead = unquoted.trim_end_matches(is_name_character);
         // A leading `5B` is the rest of `%5B`, an opening bracket in a URL.
         let name = unquoted[lead.len()..].trim_start_matches("5B");
