@@ -177,6 +177,11 @@ impl Practice {
         (*applied).clone()
     }
 
+    /// Changes each object that a client writes from now on, like a mutating admission webhook.
+    pub fn mutate_writes(&self, mutate: fn(&mut Value)) {
+        self.cluster.lock().store.mutation = Some(mutate);
+    }
+
     /// Deletes an object without a grace period, and its dependents in the background. Returns
     /// false if the object does not exist.
     pub fn delete(&self, api_version: &str, kind: &str, namespace: Option<&str>, name: &str) -> bool {

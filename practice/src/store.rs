@@ -61,6 +61,8 @@ pub(crate) struct Store {
     pub unseen: Vec<Change>,
     /// The number of unanswered calls for each webhook.
     pub unanswered: admission::Counts,
+    /// Changes each object that a client writes, like a mutating admission webhook.
+    pub mutation: Option<fn(&mut Value)>,
     pub log: Option<Log>,
 }
 

@@ -70,6 +70,7 @@ impl Store {
             set(&mut new, &["metadata", "name"], json!(format!("{base}{}", object::random_suffix())));
         }
         prepare_new(resource, namespace, &mut new);
+        self.mutate(&mut new, writer);
         if resource.is("pods") {
             limits::fill(self, namespace, &mut new);
         }
@@ -145,6 +146,7 @@ impl Store {
         } else if resource.status {
             put(&mut new, &["status"], old["status"].clone());
         }
+        self.mutate(&mut new, writer);
         tidy(&mut new);
         defaults::fill(resource, &mut new);
         if resource.is("daemonsets.apps") && old["spec"]["template"] != new["spec"]["template"] {
@@ -185,6 +187,12 @@ impl Store {
             return Ok(old.clone());
         }
         Ok(self.commit(resource, Some(old.clone()), Some(new)))
+    }
+
+    fn mutate(&self, new: &mut Value, writer: &Writer<'_>) {
+        if let Some(mutate) = self.mutation.filter(|_| !writer.manager.is_empty()) {
+            mutate(new);
+        }
     }
 
     /// Replaces the status of an object for a controller, if it changed.

@@ -3,10 +3,11 @@
 //! Webhooks do not see changes of webhook configurations, so Petrel can always end the drill.
 
 use super::action::{PlanContext, PlanError};
+use super::drill_fault::repair_condition;
 use super::drill_staged::NOTE;
 use crate::cluster::{ClusterError, WriteMode};
 use crate::objects::{diff_new, text};
-use ledger::{BlastRadius, Condition, ObjectRef, Plan, Step, Target, Verify};
+use ledger::{BlastRadius, ObjectRef, Plan, Step, Target, Verify};
 use serde_json::{Value, json};
 
 const API_VERSION: &str = "admissionregistration.k8s.io/v1";
@@ -118,7 +119,7 @@ pub(super) async fn plan(
         steps: vec![Step::Create { object: object.clone(), body }],
         undo: vec![Step::Delete { object: object.clone(), grace_period_seconds: None }],
         verify: Verify {
-            conditions: vec![Condition::Changed { object, pointer: POINTER.into(), from: NOBODY.into() }],
+            conditions: vec![repair_condition(&object, POINTER, &created)?],
             within_s,
         },
         target: Target { namespace: None, uid: Some(text(&seen, "/metadata/uid")), ..target.clone() },

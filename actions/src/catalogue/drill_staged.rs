@@ -3,8 +3,9 @@
 //! A practice cluster reads the fault from an annotation.
 
 use super::action::{PlanContext, PlanError};
+use super::drill_fault::repair_condition;
 use crate::objects::diff_without_replicas;
-use ledger::{BlastRadius, Condition, ObjectRef, PatchKind, Plan, Step, Target, Verify};
+use ledger::{BlastRadius, ObjectRef, PatchKind, Plan, Step, Target, Verify};
 use serde_json::{Value, json};
 
 /// The note on the plan of every drill.
@@ -70,8 +71,7 @@ pub(super) async fn plan(context: PlanContext<'_>, fault: Staged, within_s: u32)
     let patch = |body: Value| Step::Patch { object: object.clone(), kind: PatchKind::Merge, body };
     let after = cluster.try_patch(&object, PatchKind::Merge, &change(fault.name.into())).await?;
     let summary = format!("drill {} of {KIND} {}: {}, for {within_s} s", fault.name, target.name, fault.what);
-    let changed =
-        Condition::Changed { object: object.clone(), pointer: POINTER.into(), from: fault.name.into() };
+    let changed = repair_condition(&object, POINTER, &after)?;
     Ok(Plan {
         resource_version: text("/metadata/resourceVersion").unwrap_or_default(),
         steps: vec![patch(change(fault.name.into()))],

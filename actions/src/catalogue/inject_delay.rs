@@ -6,6 +6,7 @@
 //! to Services of the workload.
 //! Without a VirtualService, Petrel creates one and deletes it at the end.
 
+use super::drill_fault::{repair_condition, stored_value};
 use super::prelude::*;
 use crate::cluster::{ClusterError, SERVICES, VIRTUAL_SERVICES, WriteMode, is_dns_label};
 use crate::json::items;
@@ -101,7 +102,7 @@ pub(super) async fn inject(context: PlanContext<'_>, delay: Delay<'_>) -> Result
         seconds(delay_ms)
     ));
     blast.notes.push("Petrel removes the delay when the time is up or the request is cancelled".into());
-    let DelayChange { object, step, undo, diff, prior, first_route } = match routing {
+    let DelayChange { object, step, undo, diff, prior, repaired } = match routing {
         Some(found) => amend(&subject, &found, &services, &fault, &mut blast.notes).await?,
         None => make(&subject, &namespace, &service, &fault).await?,
     };
@@ -116,10 +117,7 @@ pub(super) async fn inject(context: PlanContext<'_>, delay: Delay<'_>) -> Result
         blast,
         prior,
         undo: vec![undo],
-        verify: Verify {
-            conditions: vec![Condition::Changed { object, pointer: pointer(first_route), from: fault }],
-            within_s: lasts_s as u32,
-        },
+        verify: Verify { conditions: vec![repaired], within_s: lasts_s as u32 },
         ..subject.blank_plan(&context, summary)
     })
 }
@@ -203,8 +201,8 @@ struct DelayChange {
     undo: Step,
     diff: String,
     prior: Value,
-    /// Index of the first HTTP route that gets the fault.
-    first_route: usize,
+    /// Holds when somebody has removed the fault from the first delayed route.
+    repaired: Condition,
 }
 
 fn reference(namespace: Option<String>, name: String, uid: Option<String>) -> ObjectRef {
@@ -236,26 +234,27 @@ async fn amend(
             "{KIND} {name} already injects a fault; remove that fault first"
         )));
     }
-    let (mut ops, mut back) = (Vec::new(), Vec::new());
+    let mut ops = Vec::new();
     if !found["metadata"]["annotations"].is_object() {
         ops.push(json!({"op": "add", "path": "/metadata/annotations", "value": {}}));
     }
-    for route in delayed {
-        ops.push(json!({"op": "add", "path": pointer(route), "value": fault}));
-        back.push(json!({"op": "test", "path": pointer(route), "value": fault}));
-        back.push(json!({"op": "remove", "path": pointer(route)}));
-    }
+    ops.extend(delayed.iter().map(|route| json!({"op": "add", "path": pointer(*route), "value": fault})));
     let uid = text(found, "/metadata/uid");
     let object = reference(subject.reference.namespace.clone(), name, Some(uid));
     let patch =
         |ops: Vec<Value>| Step::Patch { object: object.clone(), kind: PatchKind::Json, body: json!(ops) };
     let after = subject.cluster.try_patch(&object, PatchKind::Json, &json!(ops)).await?;
+    let mut back = Vec::new();
+    for path in delayed.into_iter().map(pointer) {
+        back.push(json!({"op": "test", "path": path, "value": stored_value(&object, &path, &after)?}));
+        back.push(json!({"op": "remove", "path": path}));
+    }
     Ok(DelayChange {
         step: patch(ops),
         undo: patch(back),
         diff: diff_without_replicas(found, &after),
         prior: json!({"http": routes.len(), "fault": null}),
-        first_route,
+        repaired: repair_condition(&object, &pointer(first_route), &after)?,
         object,
     })
 }
@@ -275,7 +274,7 @@ async fn make(subject: &LiveTarget, namespace: &str, service: &str, fault: &Valu
         undo: Step::Delete { object: object.clone(), grace_period_seconds: None },
         diff: diff_new(&created),
         prior: Value::Null,
-        first_route: 0,
+        repaired: repair_condition(&object, &pointer(0), &created)?,
         object,
     })
 }

@@ -14,6 +14,8 @@ use ledger::{
 
 /// The reason to undo a temporary change at its planned end, or when somebody ends it early.
 pub(super) const TEMPORARY_CHANGE_ENDED: &str = "the temporary change has ended";
+/// Begins the reason of a verification that has reached its time limit.
+pub(super) const TIME_IS_UP: &str = "verification failed, time is up";
 /// The reason for not making the first change after the approval has expired.
 pub(super) const EXPIRED: &str = "its approval expired before the change was made";
 pub(super) const REQUEST_AGAIN: &str = "Request the change again.";
@@ -476,7 +478,9 @@ pub(super) fn rolled_back(plan: &Plan, cause: UndoCause, because: &str, problem:
     }
     let ended = match cause {
         // This is the normal end of a drill that nobody repaired.
-        UndoCause::VerificationFailed => format!("nobody healed it within {} s", plan.verify.within_s),
+        UndoCause::VerificationFailed if because.starts_with(TIME_IS_UP) => {
+            format!("nobody healed it within {} s", plan.verify.within_s)
+        }
         _ => because,
     };
     format!("{ended}; the drill restored what it had broken{warning}")

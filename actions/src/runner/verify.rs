@@ -6,6 +6,7 @@ use super::check::{Verifier, VerifierResult};
 use super::condition::{ConditionState, OnCancel, VerifyOutcome, object_of};
 use super::deadline::VerifyDeadline;
 use super::lease::{Backoff, Result};
+use super::messages::TIME_IS_UP;
 use crate::{evidence, trace};
 use jiff::Timestamp;
 use ledger::Condition;
@@ -96,9 +97,7 @@ impl Attempt<'_> {
             ConditionState::Waiting(line) | ConditionState::Inconclusive(line) if now < deadline.until => {
                 return NextStep::Wait(line);
             }
-            ConditionState::Waiting(why) => {
-                VerifyOutcome::Fails(format!("verification failed, time is up: {why}"))
-            }
+            ConditionState::Waiting(why) => VerifyOutcome::Fails(format!("{TIME_IS_UP}: {why}")),
             ConditionState::Inconclusive(why) => {
                 let is_outage = deadline.may_wait && check.verdict.is_cluster_unreachable;
                 if is_outage && deadline.wait_for_cluster(self.cluster_timeout(), Instant::now()) {

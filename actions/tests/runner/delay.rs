@@ -66,6 +66,27 @@ async fn a_delay_in_existing_routes_is_removed_and_nothing_else_changes() {
 }
 
 #[tokio::test]
+async fn a_delay_that_a_webhook_has_rewritten_is_removed() {
+    let env = env("delay_rewritten").await;
+    env.practice.mutate_writes(|object| {
+        if let Some(delay) = object.pointer_mut("/spec/http/0/fault/delay/fixedDelay") {
+            *delay = json!("1s");
+        }
+    });
+    let _runner = env.runner("w1").await;
+    env.ends(env.ask(LINE).await, RequestState::RolledBack).await;
+    assert_eq!(seen(&env, "petrel-delay-checkout"), None);
+
+    let before = env.practice.apply(routes());
+    env.ends(env.ask(LINE).await, RequestState::RolledBack).await;
+    assert_eq!(seen(&env, "routes").expect("it")["spec"], before["spec"]);
+
+    env.practice.mutate_writes(|object| object["spec"]["http"] = routes()["spec"]["http"].take());
+    let refused = env.refused(LINE).await;
+    assert!(refused.contains("has moved or removed the fault"), "{refused}");
+}
+
+#[tokio::test]
 async fn missing_routes_are_created_for_a_delay_and_deleted_afterwards() {
     let env = env("delay_made").await;
     let id = env.ask(LINE).await;

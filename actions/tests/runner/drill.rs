@@ -41,10 +41,24 @@ async fn a_fault_that_nobody_repairs_is_removed_when_the_drill_ends() {
         .await;
         let (state, note) = env.end(id).await;
         assert_eq!(state, RequestState::RolledBack, "{fault}: {note}");
+        assert!(note.starts_with("nobody healed it within 6 s"), "{fault}: {note}");
         assert_eq!(template(&env), before, "{fault}");
         assert_eq!(env.step_keys(), [format!("{id}/1/act/0"), format!("{id}/1/undo/0")], "{fault}");
         env.idle().await;
     }
+}
+
+#[tokio::test]
+async fn a_drill_that_ends_early_says_why() {
+    let env = Environment::new("drill_ends_early").await;
+    let mut deployment = super::environment::deployment("checkout", 1, "shop/app:1");
+    deployment["spec"]["progressDeadlineSeconds"] = json!(5);
+    env.practice.apply(deployment);
+    env.practice.settled().await;
+    let id = env.ask("drill bad-image deploy/checkout --for 10m").await;
+    let _runner = env.runner("w1").await;
+    let note = env.ends(id, RequestState::RolledBack).await;
+    assert!(note.starts_with("verification failed: ") && note.contains("the drill restored"), "{note}");
 }
 
 #[tokio::test]
