@@ -152,6 +152,21 @@ async fn a_run_that_loses_its_cluster_says_why_it_waits_and_reports_no_undo_that
 }
 
 #[tokio::test]
+async fn an_undo_waits_only_once_for_a_lost_cluster() {
+    let env = Environment::new("runner_lost_many_undos").await;
+    env.deployment("checkout", 2).await;
+    let id = env
+        .ask_with("set-image deploy/checkout app=shop/app:2", |plan| {
+            (plan.verify.within_s, plan.flow.undo) = (4, UndoWhen::AfterFailure);
+            // A wait of 4 s for each of these steps would exceed the time limit of the test.
+            plan.undo = vec![plan.undo[0].clone(); 40];
+        })
+        .await;
+    let _runner = lose_cluster_after_change(&env).await;
+    env.ends(id, RequestState::Unknown).await;
+}
+
+#[tokio::test]
 async fn a_change_that_a_broken_webhook_refuses_has_surely_not_happened() {
     let env = Environment::new("runner_webhook").await;
     env.deployment("checkout", 2).await;
