@@ -1,40 +1,83 @@
 //! Runs long computations without delaying other tasks.
+//!
+//! Long computations wait in queues, so that large files cannot use all processors. Each identity
+//! and each run has its own queue, so nobody's files block another person. Other work shares one.
 
 use std::cell::Cell;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::Semaphore;
 
 /// Computations with less input, in bytes, take only milliseconds.
 const LONG: usize = 32 << 10;
-/// Only one long computation runs at a time, so large files cannot use all processors. The lock is
-/// global, because all callers in the process share these processors.
-static TURN: Mutex<()> = Mutex::new(());
+/// Maximum number of tasks that use one queue at a time. A task that waits for its turn holds one
+/// of Tokio's 512 threads.
+const MAX_TASKS: usize = 32;
 /// Maximum size of a text from a cluster or a chart that Petrel searches for secrets, in bytes.
 const MAX_MASKED: usize = 2 << 20;
 /// Replaces a text that Petrel leaves out because of its size.
 pub const TOO_LARGE: &str = "(too large to show)";
 
+/// The queues that are in use, by owner.
+static QUEUES: Mutex<BTreeMap<String, Weak<Queue>>> = Mutex::new(BTreeMap::new());
+/// The lock for the computations of tasks that have no queue.
+static SHARED_TURN: Mutex<()> = Mutex::new(());
+
+tokio::task_local! {
+    static QUEUE: Arc<Queue>;
+}
+
 thread_local! {
-    /// True while this thread holds [`TURN`]. A nested computation must not wait for it again.
+    /// True while this thread has a [`Turn`]. A nested computation must not wait for another.
     static HAS_TURN: Cell<bool> = const { Cell::new(false) };
 }
 
-struct Turn {
-    _lock: MutexGuard<'static, ()>,
+struct Queue {
+    turn: Mutex<()>,
+    tasks: Semaphore,
 }
 
-impl Turn {
-    fn take() -> Turn {
-        let _lock = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+impl Queue {
+    fn of(owner: &str) -> Arc<Queue> {
+        let mut queues = QUEUES.lock().unwrap_or_else(PoisonError::into_inner);
+        queues.get(owner).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let queue = Arc::new(Queue { turn: Mutex::new(()), tasks: Semaphore::new(MAX_TASKS) });
+            queues.retain(|_, queue| queue.strong_count() > 0);
+            queues.insert(owner.into(), Arc::downgrade(&queue));
+            queue
+        })
+    }
+}
+
+struct Turn<'a> {
+    _lock: MutexGuard<'a, ()>,
+}
+
+impl Turn<'_> {
+    fn take(lock: &Mutex<()>) -> Turn<'_> {
+        let _lock = lock.lock().unwrap_or_else(PoisonError::into_inner);
         HAS_TURN.set(true);
         Turn { _lock }
     }
 }
 
-impl Drop for Turn {
+impl Drop for Turn<'_> {
     fn drop(&mut self) {
         HAS_TURN.set(false);
     }
+}
+
+/// Runs `work`, whose long computations wait only for those of the same `owner`.
+/// A nested call keeps the queue of the outer call.
+pub async fn in_queue_of<T>(owner: &str, work: impl Future<Output = T>) -> T {
+    if QUEUE.try_with(|_| ()).is_ok() {
+        return work.await;
+    }
+    let queue = Queue::of(owner);
+    // `acquire` cannot fail, because the semaphore is never closed.
+    let _place = queue.tasks.acquire().await;
+    QUEUE.scope(queue.clone(), work).await
 }
 
 /// Calls `work` without blocking other async tasks. `bytes` is the size of its input.
@@ -42,8 +85,9 @@ pub fn run_cpu_bound<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
     if bytes < LONG || HAS_TURN.get() {
         return work();
     }
+    let queue = QUEUE.try_with(Arc::clone);
     let alone = || {
-        let _turn = Turn::take();
+        let _turn = Turn::take(queue.as_ref().map_or(&SHARED_TURN, |queue| &queue.turn));
         work()
     };
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
@@ -63,6 +107,7 @@ mod tests {
     use super::*;
     use crate::catalogue::action;
     use crate::objects::diff;
+    use futures::FutureExt;
     use ledger::{Target, testing::PATIENCE};
     use serde_json::json;
     use std::sync::mpsc::channel;
@@ -73,11 +118,22 @@ mod tests {
         assert!(!HAS_TURN.get());
     }
 
+    #[tokio::test]
+    async fn a_full_queue_delays_only_new_tasks_of_its_owner() {
+        let nested = || in_queue_of("eve", in_queue_of("eve", std::future::pending::<()>()));
+        let mut tasks: Vec<_> = (0..MAX_TASKS).map(|_| Box::pin(nested())).collect();
+        assert!(tasks.iter_mut().all(|task| task.now_or_never().is_none()));
+        assert_eq!(in_queue_of("eve", async {}).now_or_never(), None);
+        assert_eq!(in_queue_of("bob", async {}).now_or_never(), Some(()));
+        tasks.pop();
+        assert_eq!(in_queue_of("eve", in_queue_of("eve", async {})).now_or_never(), Some(()));
+    }
+
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn large_files_do_not_delay_other_tasks() {
         let ((locked, is_locked), (finish, is_finished)) = (channel(), channel::<()>());
         std::thread::spawn(move || {
-            let _turn = TURN.lock();
+            let _turn = SHARED_TURN.lock();
             locked.send(()).unwrap();
             is_finished.recv_timeout(PATIENCE)
         });

@@ -10,6 +10,7 @@ use super::helm_undo::{UndoneCommand, diff_of_undo, predict_undo, warn_of_undo};
 use super::object_change::MIN_VERIFY_S;
 use super::prelude::*;
 use crate::cluster::hide_in_warnings;
+use crate::compute::run_cpu_bound;
 use crate::helm::{self, Release};
 use crate::objects::Secrets;
 use crate::policy::{Access, Scope};
@@ -64,10 +65,12 @@ pub async fn compare(
         check_owners(context, &new_in_templates).await?;
     }
 
-    let copies = Secrets::of([&old.config, &new.config]);
+    let bytes = old.bytes() + new.bytes();
+    let copies = run_cpu_bound(bytes, || Secrets::of([&old.config, &new.config]));
     let changes = predict_changes(context, operation, &old_objects, &new_objects, apply_method).await;
     let changes = changes.map_err(|error| without_copies(error, &copies))?;
-    let mut diff = diff_of_changes(namespace, &changes, &old.config, &new.config, &copies);
+    let mut diff =
+        run_cpu_bound(bytes, || diff_of_changes(namespace, &changes, &old.config, &new.config, &copies));
     if diff.is_empty() && old.hooks == new.hooks && operation == HelmOperation::Upgrade {
         return Err(PlanError::Nothing(format!(
             "release {} already has this chart and these values",
@@ -78,7 +81,7 @@ pub async fn compare(
     hooks.iter().try_for_each(|hook| require_name(&hook.object))?;
     check_kinds(context, &old_objects, &new_objects, &hooks).await?;
     check_hooks(context, &changes, &old_hook_objects, &mut hooks).await?;
-    diff.push_str(&diff_of_hooks(namespace, &hooks, &copies));
+    diff.push_str(&run_cpu_bound(bytes, || diff_of_hooks(namespace, &hooks, &copies)));
     let command = UndoneCommand { manifests: &new_objects, method: apply_method, changes: &changes };
     let undo_changes = match operation {
         HelmOperation::Upgrade | HelmOperation::Rollback => {
@@ -87,7 +90,7 @@ pub async fn compare(
         }
         HelmOperation::Install | HelmOperation::Uninstall => Vec::new(),
     };
-    diff.push_str(&diff_of_undo(namespace, command, &undo_changes, &copies));
+    diff.push_str(&run_cpu_bound(bytes, || diff_of_undo(namespace, command, &undo_changes, &copies)));
 
     let mut blast = BlastRadius::default();
     let mut verify = Verify { conditions: Vec::new(), within_s: MIN_VERIFY_S };
@@ -95,8 +98,10 @@ pub async fn compare(
     verify.conditions.extend(claim_conditions(context.cluster, &changes, &mut blast).await?);
     warn_of_undo(namespace, command, &undo_changes, &mut blast);
     // The dry runs are over. Their warnings can quote a manifest, as their errors can.
-    hide_in_warnings(&copies);
-    blast.notes.extend(copied_secrets_warning(namespace, &changes, &undo_changes, &hooks, &copies));
+    run_cpu_bound(bytes, || {
+        hide_in_warnings(&copies);
+        blast.notes.extend(copied_secrets_warning(namespace, &changes, &undo_changes, &hooks, &copies));
+    });
     let mut labels = old_objects.values().map(|object| &object["metadata"]["labels"]);
     if let Some(owner) = labels.find_map(|labels| labels["helm.toolkit.fluxcd.io/name"].as_str()) {
         blast.notes.push(format!("Flux will revert this; change HelmRelease {owner} instead"));

@@ -6,6 +6,7 @@ use super::definition::RELEASE;
 use super::helm_compare::{Comparison, Transition, compare};
 use super::helm_predict::{ApplyMethod, HelmOperation};
 use super::prelude::*;
+use crate::compute::run_cpu_bound;
 use crate::helm::names::{DEPLOYED, SUPERSEDED, UNINSTALLING};
 use crate::helm::{self, FetchError, HistoryEntry, Release, RenderedChart};
 use crate::objects::Secrets;
@@ -341,7 +342,8 @@ async fn render(
         let is_harmless = |revision: &Release| helm::is_harmless(&chart, before, revision);
         let rendered =
             helm::render(context.cluster, release, &arguments, &chart, &values, &is_harmless).await?;
-        helm::check_copies(before, &rendered.release, &kept).map(|()| rendered)
+        let check = || helm::check_copies(before, &rendered.release, &kept);
+        run_cpu_bound(before.bytes() + rendered.release.bytes(), check).map(|()| rendered)
     };
     rendered.await.map_err(|why| PlanError::Invalid(helm::sanitize_error(&why, &secrets)))
 }

@@ -4,6 +4,7 @@ use super::stored::check_read_access;
 use super::{Gate, Rejection};
 use crate::catalogue::{Definition, Kind, PlanContext, PlanError};
 use crate::cluster::{Cluster, ClusterError};
+use crate::compute::in_queue_of;
 use crate::policy::{ExplainedDecision, Facts, Obstacle, Policy, Principal, RequestFacts, suggestion};
 use crate::secret::hide;
 use crate::shorten::truncate_error;
@@ -37,6 +38,10 @@ impl Submission<'_> {
     /// if the policy refuses every possible plan.
     #[tracing::instrument(level = "debug", skip_all)]
     pub async fn plan(&self) -> Result<PlannedRequest, Unplanned> {
+        in_queue_of(self.ask.actor.as_str(), Box::pin(self.check_and_plan())).await
+    }
+
+    async fn check_and_plan(&self) -> Result<PlannedRequest, Unplanned> {
         let Submission { gate, id, full_parameters, who, policy, now, .. } = *self;
         let ask = &self.ask;
         let Some(action) = catalogue::action(&ask.action) else {

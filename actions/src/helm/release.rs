@@ -245,6 +245,12 @@ impl Release {
         format!("{}-{}", field("name"), field("version"))
     }
 
+    /// Returns the size of the manifests, hooks and values in bytes.
+    pub fn bytes(&self) -> usize {
+        let hooks: usize = self.hooks.iter().map(|hook| hook.manifest.len()).sum();
+        self.manifest.len() + self.definitions.len() + hooks + self.config.to_string().len()
+    }
+
     pub fn is_server_side(&self) -> bool {
         self.apply_method == "ssa"
     }

@@ -2,8 +2,10 @@
 
 use super::lease::RunLease;
 use super::phases::execute;
+use super::supersede::cancel_same;
 use super::worker::{Runner, RunnerConfig};
 use super::{keys, poll, waiting};
+use crate::compute::in_queue_of;
 use crate::runner::lease::{Exit, Result};
 use crate::trace;
 use ledger::{Claim, RequestId, Ticker, Wake, supervise};
@@ -110,16 +112,18 @@ impl Runner {
             // The heartbeat has its own task, because a long computation blocks the run's task.
             let renewed = lease.clone();
             let heartbeat = tokio::spawn(async move { renewed.renew_until_lost().await }.in_current_span());
+            let queue = id.to_string();
+            // The future is in a box, because its state is too large for a thread's stack.
+            let work = in_queue_of(&queue, Box::pin(execute(&self, &lease, &claim)));
             // Poll the heartbeat first, so that the work stops at once if the lease is lost.
             let exit = tokio::select! {
                 biased;
                 exit = AbortOnDropHandle::new(heartbeat) => exit.unwrap_or(Exit::Lost),
-                // The future is in a box, because its state is too large for a thread's stack.
-                exit = Box::pin(execute(&self, &lease, &claim)) => exit,
+                exit = work => exit,
             };
             let duration_ms = asked.elapsed().as_millis() as u64;
             if matches!(exit, Exit::Ended(ledger::RunOutcome::Succeeded))
-                && let Err(error) = Box::pin(super::supersede::cancel_same(&self, request)).await
+                && let Err(error) = in_queue_of(&queue, Box::pin(cancel_same(&self, request))).await
             {
                 tracing::warn!(%error, "cannot cancel waiting requests for the same change");
             }

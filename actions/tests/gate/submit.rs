@@ -2,6 +2,7 @@
 
 use super::environment::{Environment, RULES, ask, ballot};
 use crate::runbook::write::{at, call, define, runbook, set, text, value};
+use crate::runner::compute::block_queue;
 use actions::catalogue::load_runbooks;
 use actions::gate::{Explanation, Rejection, SubmitOutcome};
 use actions::runbook::{Runbook, Statement};
@@ -24,6 +25,18 @@ async fn an_allowed_request_is_planned_approved_and_queued_at_once() {
     assert!(env.ledger.view(request.id).await.unwrap().unwrap().run.is_some());
     let calls = env.practice.audit();
     assert!(calls.iter().all(|call| call.dry_run), "planning only reads: {calls:?}");
+}
+
+#[tokio::test]
+async fn planning_does_not_wait_for_the_computations_of_other_people() {
+    let env = Environment::new("own_queue", RULES).await;
+    let mut large = env.practice.get("apps/v1", "Deployment", Some("shop"), "checkout").unwrap();
+    large["spec"]["template"]["spec"]["containers"][0]["args"] = json!(vec!["some argument"; 5_000]);
+    env.practice.apply(large);
+    env.practice.settled().await;
+    let others = [None, Some("console:eve".into())].map(block_queue);
+    env.request(ask("console:joe", "restart", "checkout", json!({}))).await;
+    assert!(others.iter().all(|other| other.send(()).is_ok()));
 }
 
 #[tokio::test]

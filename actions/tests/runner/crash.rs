@@ -201,26 +201,3 @@ async fn a_failed_change_is_undone_although_somebody_scaled_the_workload_during_
     env.ends(id, RequestState::RolledBack).await;
     assert_eq!((env.image("checkout"), env.replicas("checkout")), ("shop/app:1".into(), 3));
 }
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_run_keeps_its_lease_while_it_waits_for_a_long_computation() {
-    let env = Environment::new("runner_long_computation").await;
-    let mut large = super::environment::deployment("checkout", 1, "shop/app:1");
-    large["spec"]["template"]["spec"]["containers"][0]["args"] = json!(vec!["some argument"; 5_000]);
-    env.practice.apply(large);
-    env.practice.settled().await;
-    // An old plan makes the runner plan again, which compares the large object.
-    let earlier = Timestamp::now() - jiff::SignedDuration::from_mins(1);
-    let request = env.planned_at("set-image deploy/checkout app=shop/app:2", earlier, |_| {}).await;
-    let id = env.submit(&request).await;
-    let (begin, has_begun) = tokio::sync::oneshot::channel();
-    let computation = move || begin.send(()).map(|()| std::thread::sleep(Duration::from_secs(9)));
-    std::thread::spawn(|| actions::compute::run_cpu_bound(usize::MAX, computation));
-    has_begun.await.unwrap();
-    let _runner = env.runner_with("w1", Duration::from_secs(5)).await;
-    tokio::time::sleep(Duration::from_secs(8)).await;
-    let view = env.view(id).await;
-    assert!(view.steps.is_empty(), "the run still waits");
-    assert_eq!(view.run.unwrap().attempt, 1);
-    env.ends(id, RequestState::Succeeded).await;
-}

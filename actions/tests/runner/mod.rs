@@ -8,6 +8,7 @@ mod approvals;
 mod cancel;
 mod chart_sources;
 mod charts;
+pub mod compute;
 mod crash;
 mod delay;
 mod delete_pod;

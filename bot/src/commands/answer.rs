@@ -17,7 +17,7 @@ use super::{
     requests, stats, timeline, versions, volumes, waiting, why,
 };
 use crate::{app::App, cards::Card};
-use actions::{secret::hide_typed, trace};
+use actions::{compute::in_queue_of, secret::hide_typed, trace};
 use change::submit_change;
 use futures::future::BoxFuture;
 use jiff::Timestamp;
@@ -51,7 +51,7 @@ pub fn answer_command<'a>(
     let IncomingCommand { id, actor, now, .. } = incoming;
     let span = trace::part_of(id, debug_span!("answer"));
     Box::pin(async move {
-        let reply = answer(app, incoming).instrument(span).await?;
+        let reply = in_queue_of(actor.as_str(), Box::pin(answer(app, incoming))).instrument(span).await?;
         let trace_name = match &reply {
             Reply::Request(request) if request.id == id => &request.plan.action,
             _ => "command",

@@ -1,0 +1,63 @@
+//! Long computations delay only the work of the same identity or run.
+
+use super::environment::{Environment, deployment};
+use actions::compute::{in_queue_of, run_cpu_bound};
+use jiff::{SignedDuration, Timestamp};
+use ledger::{RequestId, RequestState, testing::PATIENCE};
+use serde_json::json;
+use std::sync::mpsc::{Sender, channel};
+use std::time::Duration;
+
+/// Starts a computation in the queue of `owner`, or in the shared queue. Dropping the result ends
+/// the computation. Sending to it fails if the computation has reached its time limit.
+pub fn block_queue(owner: Option<String>) -> Sender<()> {
+    let ((begin, has_begun), (end, has_ended)) = (channel(), channel());
+    let compute =
+        move || run_cpu_bound(usize::MAX, || begin.send(()).map(|()| has_ended.recv_timeout(PATIENCE)));
+    std::thread::spawn(move || match owner {
+        Some(owner) => futures::executor::block_on(in_queue_of(&owner, async { compute() })),
+        None => compute(),
+    });
+    has_begun.recv().unwrap();
+    end
+}
+
+async fn with_large_deployment(name: &str) -> Environment {
+    let env = Environment::new(name).await;
+    let mut large = deployment("checkout", 1, "shop/app:1");
+    large["spec"]["template"]["spec"]["containers"][0]["args"] = json!(vec!["some argument"; 5_000]);
+    env.practice.apply(large);
+    env.practice.settled().await;
+    env
+}
+
+/// Stores a request with an old plan. The runner plans it again, which compares the large object.
+async fn old_request(env: &Environment) -> RequestId {
+    let earlier = Timestamp::now() - SignedDuration::from_mins(1);
+    env.submit(&env.planned_at("set-image deploy/checkout app=shop/app:2", earlier, |_| {}).await).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_run_does_not_wait_for_other_computations() {
+    let env = with_large_deployment("runner_own_queue").await;
+    let id = old_request(&env).await;
+    let requester = env.view(id).await.request.ask.actor;
+    let others = [None, Some(requester.to_string())].map(block_queue);
+    let _runner = env.runner("w1").await;
+    env.ends(id, RequestState::Succeeded).await;
+    assert!(others.iter().all(|other| other.send(()).is_ok()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_run_keeps_its_lease_during_a_long_computation() {
+    let env = with_large_deployment("runner_long_computation").await;
+    let id = old_request(&env).await;
+    let computation = block_queue(Some(id.to_string()));
+    let _runner = env.runner_with("w1", Duration::from_secs(5)).await;
+    tokio::time::sleep(Duration::from_secs(8)).await;
+    let view = env.view(id).await;
+    assert!(view.steps.is_empty(), "the run still waits");
+    assert_eq!(view.run.unwrap().attempt, 1);
+    drop(computation);
+    env.ends(id, RequestState::Succeeded).await;
+}
