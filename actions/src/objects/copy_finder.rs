@@ -49,8 +49,8 @@ impl CopyFinder {
             let found = prefixes.find(Input::new(text).range(range))?;
             let is_long = found.len() == MAX_PREFIX_BYTES;
             let length =
-                if is_long { self.longest_common_prefix(&text[found.start()..]) } else { found.len() };
-            Some(found.start()..text.ceil_char_boundary(found.start() + length))
+                if is_long { self.long_copy_length(&text.as_bytes()[found.start()..]) } else { found.len() };
+            Some(found.start()..found.start() + length)
         };
         let Range { start, mut end } = find(from..text.len())?;
         // Hide the rest of the word too, because a new password is often the old one plus a suffix.
@@ -67,14 +67,20 @@ impl CopyFinder {
         Some(start..hidden_until)
     }
 
-    /// Returns the length of the longest prefix that a text shares with a secret. In alphabetical
-    /// order, that secret is a neighbour of the text.
-    fn longest_common_prefix(&self, text: &str) -> usize {
-        let position = self.secrets.partition_point(|secret| secret.as_str() < text);
-        let neighbours = self.secrets.iter().take(position + 1).skip(position.saturating_sub(1));
-        let common_prefix =
-            |secret: &String| secret.bytes().zip(text.bytes()).take_while(|(a, b)| a == b).count();
-        neighbours.map(common_prefix).max().unwrap_or_default()
+    /// Returns how many bytes to hide of a text that begins with the prefix of a long secret.
+    /// Hides all of it, unless the prefix belongs to only one secret and the text has that whole
+    /// secret. A mask that ends at the first difference would show how much of a guess is right.
+    fn long_copy_length(&self, text: &[u8]) -> usize {
+        let prefix = &text[..MAX_PREFIX_BYTES];
+        let first = self.secrets.partition_point(|secret| secret.as_bytes() < prefix);
+        let mut candidates = self.secrets[first..]
+            .iter()
+            .map(String::as_bytes)
+            .take_while(|secret| secret.starts_with(prefix));
+        match (candidates.next(), candidates.next()) {
+            (Some(only), None) if text.starts_with(only) => only.len(),
+            _ => text.len(),
+        }
     }
 }
 
@@ -88,13 +94,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_secret_is_found_whole_among_similar_ones() {
-        let start = format!("!{}", "é ".repeat(200));
-        let secrets = ["a!", "m!", "m! and more!", "z!"].map(|end| format!("{start}{end}"));
-        let finder = CopyFinder::new(secrets.to_vec());
-        for secret in &secrets {
-            let text = format!("is {secret}_2 or {secret}.");
-            assert_eq!(finder.copies(&text).collect::<Vec<_>>(), [&format!("{secret}_2"), secret]);
+    fn a_long_secret_is_found_whole() {
+        let secret = format!("!{}", "é ".repeat(200));
+        let finder = CopyFinder::new(vec![secret.clone(), "!other".into(), "z".repeat(300)]);
+        let text = format!("is {secret}_2 or {secret}.");
+        assert_eq!(finder.copies(&text).collect::<Vec<_>>(), [&format!("{secret}_2"), &secret]);
+    }
+
+    #[test]
+    fn a_mask_does_not_show_how_much_of_a_guess_is_right() {
+        let known = format!("!{}", "é ".repeat(200));
+        let secret = format!("{known}Xk3.zT1+Lm");
+        for secrets in [vec![secret.clone()], vec![secret, known.clone()]] {
+            let finder = CopyFinder::new(secrets);
+            for guess in ["", "A", "z", "Xk3.", "Xk4.", "Xk3.zT1+", "Xk3.zT2+"] {
+                let text = format!("{known}{guess} END");
+                assert_eq!(finder.copies(&text).collect::<Vec<_>>(), [&text], "{guess}");
+            }
         }
     }
 
