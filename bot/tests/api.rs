@@ -13,7 +13,6 @@ use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::convert::Infallible;
-use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
@@ -171,10 +170,7 @@ async fn one_identity_cannot_make_calls_without_end() {
 #[tokio::test]
 async fn a_command_with_a_large_file_does_not_wait_for_other_computations() {
     let env = Environment::new("api_own_queue").await;
-    let ((begin, has_begun), (end, has_ended)) = (channel(), channel());
-    let computation = move || begin.send(()).map(|()| has_ended.recv_timeout(testing::PATIENCE));
-    std::thread::spawn(|| actions::compute::run_cpu_bound(usize::MAX, computation));
-    has_begun.recv().unwrap();
+    let end = environment::block_shared_queue();
     let file = format!("kind: A\n# {}", "x".repeat(50_000));
     let command = json!({"words": ["apply", "shop", "-c", "prod-eu"], "file": file});
     let (_, problem) = env.call("ann", Method::POST, "/api/v1/ask", Some(command)).await;

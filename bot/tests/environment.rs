@@ -352,3 +352,13 @@ impl Environment {
         self.object("apps/v1", "Deployment", "checkout")["spec"]["replicas"].as_i64().unwrap()
     }
 }
+
+/// Starts a long computation in the shared queue. Sending to the result ends the computation, and
+/// fails if it has reached its time limit.
+pub fn block_shared_queue() -> std::sync::mpsc::Sender<()> {
+    let ((begin, has_begun), (end, has_ended)) = (std::sync::mpsc::channel(), std::sync::mpsc::channel());
+    let computation = move || begin.send(()).map(|()| has_ended.recv_timeout(ledger::testing::PATIENCE));
+    std::thread::spawn(|| actions::compute::run_cpu_bound(usize::MAX, computation));
+    has_begun.recv().unwrap();
+    end
+}

@@ -67,6 +67,22 @@ async fn people_see_a_release_with_its_health_and_without_secrets() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn views_of_a_release_do_not_wait_for_other_computations() {
+    let ann = "[[console.person]]\nperson = \"ann\"\ntoken_env = \"ann\"\n";
+    let env = Environment::with("releases_own_queue", &format!("{ROOM}{ann}")).await;
+    env.apply(revision(1, "deployed"));
+    let ann = Browser::sign_in(serve::router(env.app.clone()), "ann").await;
+    let end = crate::environment::block_shared_queue();
+    assert!(env.said("ann", "releases").await.contains("checkout-1.5.0"));
+    eventually("the page", async || {
+        let page = ann.get("/releases/shop/checkout").await.text;
+        if page.contains("checkout-1.5.0") { Ok(()) } else { Err(page) }
+    })
+    .await;
+    end.send(()).expect("the other computation still runs");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_page_shows_a_release_on_all_clusters_and_upgrades_production_last() {
     let config = PracticeConfig { name: "staging".into(), ..PracticeConfig::default() };
     let staging = Practice::start(config).await.unwrap();

@@ -17,7 +17,6 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::io::Read;
-use tokio::sync::Semaphore;
 
 /// Maximum size of an uncompressed release in bytes.
 const MAX_RELEASE_BYTES: u64 = 32 << 20;
@@ -169,13 +168,12 @@ impl Revision {
         decode(&self.secret(cluster).await?).ok_or_else(|| self.unreadable())
     }
 
-    /// Reads the content and returns the result of `summarize`. At most two calls decode a release
-    /// at a time, because each caller that waits in `run_cpu_bound` holds a thread and a release.
+    /// Reads the content and returns the result of `summarize`. Waits for its turn before it
+    /// decompresses the release, so that waiting callers need little memory.
     pub async fn summary<T>(&self, cluster: &Cluster, summarize: impl FnOnce(Release) -> T) -> Result<T> {
-        static TURNS: Semaphore = Semaphore::const_new(2);
         let secret = self.secret(cluster).await?;
-        let _turn = TURNS.acquire().await;
-        decode(&secret).map(summarize).ok_or_else(|| self.unreadable())
+        run_cpu_bound(MAX_RELEASE_BYTES as usize, || decode(&secret).map(summarize))
+            .ok_or_else(|| self.unreadable())
     }
 
     async fn secret(&self, cluster: &Cluster) -> Result<Value> {

@@ -7,6 +7,7 @@ use super::viewer::Viewer;
 use crate::app::App;
 use crate::releases::{ReleaseFilter, access, find};
 use actions::cluster::{is_dns_label, is_dns_subdomain};
+use actions::compute::in_queue_of;
 use actions::helm::Revision;
 use actions::identity;
 use actions::objects::WORKLOADS;
@@ -80,7 +81,9 @@ pub(super) async fn one(
     }
     let asked =
         ReleaseFilter { cluster: None, namespace: Some(&namespace), name: Some(&name), within: PATIENCE };
-    let mut releases = find(&app, &viewer.who(), &asked, Timestamp::now()).await.map_err(|_| NO_SUCH)?;
+    let who = viewer.who();
+    let found = in_queue_of(viewer.actor.as_str(), find(&app, &who, &asked, Timestamp::now())).await;
+    let mut releases = found.map_err(|_| NO_SUCH)?;
     if releases.found.is_empty() && releases.troubles.is_empty() {
         return Err(NO_SUCH);
     }
