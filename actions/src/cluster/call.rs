@@ -65,7 +65,9 @@ impl Cluster {
         let writes = call.writes;
         let text = self.call(call).await?;
         serde_json::from_slice(&text).map_err(|error| {
-            let why = format!("the answer is not JSON: {error}");
+            let why = format!(
+                "the answer is not JSON ({error}). Check whether a gateway answers instead of the API server"
+            );
             if writes { self.unreachable(why) } else { self.general_error(why) }
         })
     }

@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixListener, UnixStream};
 use tokio::sync::Mutex;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use uuid::Uuid;
 
 /// A connection ends if the server's machine does not answer for this long.
@@ -145,7 +145,7 @@ async fn copy(
 
 async fn relay(mut client: UnixStream, server: Arc<Server>) {
     let relayed = async {
-        let mut stream = timeout(DEAD_AFTER, connect(&server.address)).await??;
+        let mut stream = connect(&server.address, DEAD_AFTER).await?;
         let ((from_client, to_client), (from_server, to_server)) = (client.split(), stream.split());
         let asked_at = std::sync::Mutex::new(None);
         let set = |at| *asked_at.lock().unwrap_or_else(PoisonError::into_inner) = at;
@@ -166,12 +166,17 @@ async fn relay(mut client: UnixStream, server: Arc<Server>) {
     }
 }
 
-async fn connect(server: &(String, u16)) -> io::Result<TcpStream> {
+/// Connects to the server within `patience`. Waits for a server that restarts, as sqlx does.
+async fn connect(server: &(String, u16), patience: Duration) -> io::Result<TcpStream> {
+    let (deadline, mut last_error) = (Instant::now() + patience, io::Error::from(ErrorKind::TimedOut));
     let stream = loop {
-        match TcpStream::connect(server).await {
-            // Wait for a server that restarts, as sqlx does.
-            Err(error) if error.kind() == ErrorKind::ConnectionRefused => sleep(RETRY).await,
-            connected => break connected?,
+        match timeout_at(deadline, TcpStream::connect(server)).await {
+            Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused && Instant::now() < deadline => {
+                last_error = error;
+                sleep(RETRY).await;
+            }
+            Ok(connected) => break connected?,
+            Err(_) => return Err(last_error),
         }
     };
     stream.set_nodelay(true)?;
@@ -251,9 +256,16 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn the_error_for_a_stopped_server_says_that_it_refuses_connections() {
+        let error = connect(&("127.0.0.1".into(), 1), Duration::from_secs(2)).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::ConnectionRefused);
+    }
+
+    #[tokio::test]
     async fn the_kernel_soon_ends_a_connection_that_gets_no_answer() {
         let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let stream = connect(&("127.0.0.1".into(), server.local_addr().unwrap().port())).await.unwrap();
+        let stream =
+            connect(&("127.0.0.1".into(), server.local_addr().unwrap().port()), DEAD_AFTER).await.unwrap();
         let socket = SockRef::from(&stream);
         assert!(socket.keepalive().unwrap());
         assert_eq!(socket.tcp_user_timeout().unwrap(), Some(DEAD_AFTER));
