@@ -9,7 +9,7 @@ use super::written::WrittenValues;
 use crate::gitops;
 use crate::objects::{WORKLOADS, can_adopt, has_adopted, would_adopt};
 use jiff::Timestamp;
-use ledger::{Condition, ObjectRef, PatchKind, Phase, Step, StepRecord, StepState};
+use ledger::{Condition, ObjectRef, PatchKind, Phase, Plan, Step, StepRecord, StepState};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -57,7 +57,7 @@ impl Attempt<'_> {
         if let Some(fault) = self.plan().fault() {
             let is_unchanged_by_drill =
                 self.compare_with_run(undo, object, &seen) == ObjectComparison::NotChangedByRun;
-            return Ok(match check_drill(fault, seen) {
+            return Ok(match check_drill(self.plan(), fault, seen) {
                 RestoreCheck::Changed(_) if is_unchanged_by_drill => RestoreCheck::NotChangedByRun,
                 check => check,
             });
@@ -416,7 +416,16 @@ fn changed_by_others(name: &str) -> RestoreCheck {
 }
 
 /// Checks only the field that a drill broke, whatever else has changed.
-fn check_drill(fault: &Condition, seen: Value) -> RestoreCheck {
+fn check_drill(plan: &Plan, fault: &Condition, seen: Value) -> RestoreCheck {
+    // The undo finds its container by name. It would add that container again after a rename.
+    if let (Condition::Changed { pointer, from, .. }, [Step::Patch { body, .. }]) = (fault, &plan.steps[..])
+        && let Some(name) = body.pointer("/spec/template/spec/containers/0/name")
+        && condition::containers_with_fault(&seen, pointer, from).any(|one| one["name"] != *name)
+    {
+        return RestoreCheck::ChangedInPart(
+            "the drill's fault is now in a container with another name".into(),
+        );
+    }
     match condition::evaluate(fault, Some(&seen), None) {
         ConditionState::Holds => {
             RestoreCheck::Changed("somebody has already changed what the drill broke".into())

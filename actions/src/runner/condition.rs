@@ -118,14 +118,21 @@ pub(super) fn evaluate(
     }
 }
 
-/// Returns true if an object still has the faulty value of a drill. Looks for the fault of a
-/// container in all containers, because somebody may have added one at the start of the list.
+/// Returns true if an object still has the faulty value of a drill.
 fn has_fault(seen: &Value, pointer: &str, fault: &Value) -> bool {
-    let Some(field) = pointer.strip_prefix("/spec/template/spec/containers/0") else {
-        return seen.pointer(pointer) == Some(fault);
-    };
+    seen.pointer(pointer) == Some(fault) || containers_with_fault(seen, pointer, fault).next().is_some()
+}
+
+/// Returns the containers that have the faulty value of a drill. Searches all containers, because
+/// somebody may have added one at the start of the list.
+pub(super) fn containers_with_fault<'a>(
+    seen: &'a Value,
+    pointer: &'a str,
+    fault: &'a Value,
+) -> impl Iterator<Item = &'a Value> {
+    let field = pointer.strip_prefix("/spec/template/spec/containers/0");
     crate::json::items(&seen["spec"]["template"]["spec"]["containers"])
-        .any(|one| one.pointer(field) == Some(fault))
+        .filter(move |one| field.is_some_and(|field| one.pointer(field) == Some(fault)))
 }
 
 /// Returns the object of a condition, or `None` if the condition is not about exactly one object.

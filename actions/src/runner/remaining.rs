@@ -110,8 +110,8 @@ impl Attempt<'_> {
     }
 
     /// Counts the pods of a workload that got this run's change. Ignores pods that are older than
-    /// the run, and pods that are terminating. Crashing pods count only for a temporary change:
-    /// Kubernetes keeps them after each failed fix of a workload that was already crashing.
+    /// the run, and pods that are terminating. Crashing pods count only for a temporary change or
+    /// a drill: Kubernetes keeps them after each failed fix of a workload that already crashed.
     async fn count_changed_pods(
         &self,
         undo: &Step,
@@ -133,7 +133,7 @@ impl Attempt<'_> {
         let pods = pods_of(&self.cluster, object, workload).await?;
         let began = self.records.iter().map(|record| record.intended_at.as_second()).min();
         let with_change = pods.iter().filter(|pod| is_new_pod_of(pod, &changed, began));
-        Ok(with_change.filter(|pod| self.is_temporary() || !is_crashing(pod)).count())
+        Ok(with_change.filter(|pod| self.must_undo() || !is_crashing(pod)).count())
     }
 
     /// Returns true if a pod template has a value that this run wrote, and that `undo` reverts.

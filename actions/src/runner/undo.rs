@@ -199,8 +199,8 @@ impl Attempt<'_> {
             return Ok(outcome);
         };
         let mut restored = [results.done, results.needless].concat();
-        // Pods must also lose a temporary change that somebody has overwritten in the template.
-        if self.is_temporary() {
+        // Pods must also lose a temporary change or a fault that somebody has overwritten.
+        if self.must_undo() {
             restored.extend(results.overwritten);
         }
         let patience = self.verification_timeout().unsigned_abs();

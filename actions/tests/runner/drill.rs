@@ -105,6 +105,47 @@ async fn the_undo_of_a_repair_does_not_leave_the_fault_of_a_drill_behind() {
 }
 
 #[tokio::test]
+async fn a_fault_that_stays_in_paused_pods_ends_as_unknown() {
+    let check = async |fault: &str, is_repaired: bool| {
+        let env = Environment::new(&format!("drill_paused_{is_repaired}")).await;
+        // Even a paused Deployment removes the faulty pods if it still has all its old pods.
+        env.deployment("checkout", 4).await;
+        let before = template(&env);
+        let id = env.ask(&format!("drill {fault} deploy/checkout --for 20s")).await;
+        let _runner = env.runner("w1").await;
+        let is_broken = |pod: &Value| {
+            let container = &pod["status"]["containerStatuses"][0];
+            container["restartCount"].as_u64() > Some(0) || container.to_string().contains("ImagePull")
+        };
+        eventually("a broken pod", || async { pods(&env).await.iter().any(is_broken) }).await;
+        let mut paused = env.get("Deployment", "checkout").expect("it");
+        paused["spec"]["paused"] = json!(true);
+        if is_repaired {
+            paused["spec"]["template"]["spec"] = before.clone();
+        }
+        env.practice.apply(paused);
+        let note = env.ends(id, RequestState::Unknown).await;
+        assert!(note.contains("is paused, so its pods keep the change"), "{fault}: {note}");
+        assert_eq!(template(&env), before, "{fault}");
+    };
+    tokio::join!(Box::pin(check("crash-loop", false)), Box::pin(check("bad-image", true)));
+}
+
+#[tokio::test]
+async fn a_fault_in_a_renamed_container_ends_as_unknown() {
+    let (env, id, _) = broken("drill_renamed", "drill bad-image deploy/checkout --for 10m").await;
+    let _runner = env.runner("w1").await;
+    env.until(id, &[RequestState::Verifying]).await;
+    let mut renamed = env.get("Deployment", "checkout").expect("it");
+    renamed["spec"]["template"]["spec"]["containers"][0]["name"] = json!("main");
+    let renamed = env.practice.apply(renamed);
+    env.cancel(id).await;
+    let note = env.ends(id, RequestState::Unknown).await;
+    assert!(note.contains("in a container with another name"), "{note}");
+    assert_eq!(template(&env), renamed["spec"]["template"]["spec"]);
+}
+
+#[tokio::test]
 async fn a_cancelled_drill_repairs_what_it_broke() {
     let (env, id, before) = broken("drill_cancelled", "drill bad-image deploy/checkout --for 10m").await;
     let _runner = env.runner("w1").await;
