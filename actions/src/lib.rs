@@ -44,4 +44,4 @@ pub mod trace;
 pub mod watcher;
 pub mod webhook;
 pub mod words;
-mod yaml;
+pub mod yaml;

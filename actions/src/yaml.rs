@@ -9,6 +9,10 @@ use std::ops::Range;
 /// Maximum number of values that the aliases of a document can add.
 /// Nested aliases could otherwise turn 300 bytes into hundreds of thousands of values.
 pub const MAX_ALIASED: usize = 10_000;
+/// Maximum size of a file of manifests.
+pub const MAX_FILE_BYTES: usize = 1 << 20;
+/// Maximum number of nested lists and maps, as in `serde_saphyr`. More could overflow the stack.
+const MAX_DEPTH: usize = 64;
 
 #[derive(Debug, PartialEq)]
 pub enum YamlNode {
@@ -38,7 +42,7 @@ impl YamlNode {
     /// Parses all documents of a YAML file.
     pub fn read(text: &str) -> Result<Vec<YamlNode>, ScanError> {
         let (mut events, mut documents) = (Parser::new_from_str(text), Vec::new());
-        while let Some((document, _)) = next(&mut events)? {
+        while let Some((document, _)) = next(&mut events, 0)? {
             documents.push(document);
         }
         Ok(documents)
@@ -66,7 +70,7 @@ impl YamlNode {
 }
 
 /// Returns the next node with its position, or `None` at the end of a collection or of the file.
-fn next(events: YamlEvents<'_, '_>) -> Result<Option<(YamlNode, Marker)>, ScanError> {
+fn next(events: YamlEvents<'_, '_>, depth: usize) -> Result<Option<(YamlNode, Marker)>, ScanError> {
     while let Some(event) = events.next() {
         let (event, span) = event?;
         let node = match event {
@@ -78,18 +82,21 @@ fn next(events: YamlEvents<'_, '_>) -> Result<Option<(YamlNode, Marker)>, ScanEr
                 }
                 _ => YamlNode::Other,
             },
+            Event::SequenceStart(..) | Event::MappingStart(..) if depth == MAX_DEPTH => {
+                return Err(ScanError::new(span.start, format!("it has more than {MAX_DEPTH} levels")));
+            }
             Event::SequenceStart(..) => {
                 let mut items = Vec::new();
-                while let Some((item, _)) = next(events)? {
+                while let Some((item, _)) = next(events, depth + 1)? {
                     items.push(item);
                 }
                 YamlNode::List(items)
             }
             Event::MappingStart(..) => {
                 let mut fields = Vec::new();
-                while let Some((name, begin)) = next(events)? {
+                while let Some((name, begin)) = next(events, depth + 1)? {
                     let name = if let YamlNode::Scalar { text, .. } = name { text } else { String::new() };
-                    let value = next(events)?.map_or(YamlNode::Other, |(value, _)| value);
+                    let value = next(events, depth + 1)?.map_or(YamlNode::Other, |(value, _)| value);
                     let at = begin.byte_offset().unwrap_or_default();
                     fields.push(YamlField { name, line: begin.line(), at, value });
                 }

@@ -170,7 +170,7 @@ async fn one_identity_cannot_make_calls_without_end() {
 #[tokio::test]
 async fn a_command_with_a_large_file_does_not_wait_for_other_computations() {
     let env = Environment::new("api_own_queue").await;
-    let end = environment::block_shared_queue();
+    let end = environment::block_queue(None);
     let file = format!("kind: A\n# {}", "x".repeat(50_000));
     let command = json!({"words": ["apply", "shop", "-c", "prod-eu"], "file": file});
     let (_, problem) = env.call("ann", Method::POST, "/api/v1/ask", Some(command)).await;

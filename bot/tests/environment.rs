@@ -1,5 +1,6 @@
 //! The shared environment of the tests: a database, an `App`, a simulated cluster and the workers.
 
+use actions::compute::{in_queue_of, run_cpu_bound};
 use actions::policy::{Policy, PolicyHandle};
 use axum::Router;
 use bot::{
@@ -21,6 +22,7 @@ use jiff::Timestamp;
 use ledger::{testing::eventually, *};
 use practice::{Practice, PracticeConfig};
 use serde_json::{Value, json};
+use std::sync::mpsc;
 use std::{path::Path, time::Duration};
 use tokio::net::TcpListener;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -353,12 +355,16 @@ impl Environment {
     }
 }
 
-/// Starts a long computation in the shared queue. Sending to the result ends the computation, and
-/// fails if it has reached its time limit.
-pub fn block_shared_queue() -> std::sync::mpsc::Sender<()> {
-    let ((begin, has_begun), (end, has_ended)) = (std::sync::mpsc::channel(), std::sync::mpsc::channel());
-    let computation = move || begin.send(()).map(|()| has_ended.recv_timeout(ledger::testing::PATIENCE));
-    std::thread::spawn(|| actions::compute::run_cpu_bound(usize::MAX, computation));
+/// Starts a long computation in the queue of `owner`, or in the shared queue. Sending to the result
+/// ends the computation, and fails if it has reached its time limit.
+pub fn block_queue(owner: Option<&'static str>) -> mpsc::Sender<()> {
+    let ((begin, has_begun), (end, has_ended)) = (mpsc::channel(), mpsc::channel());
+    let wait = move || begin.send(()).map(|()| has_ended.recv_timeout(ledger::testing::PATIENCE));
+    let compute = move || run_cpu_bound(usize::MAX, wait);
+    std::thread::spawn(move || match owner {
+        Some(owner) => futures::executor::block_on(in_queue_of(owner, async { compute() })),
+        None => compute(),
+    });
     has_begun.recv().unwrap();
     end
 }

@@ -2,13 +2,14 @@
 //! approval.
 
 use crate::browser::Browser;
-use crate::environment::{Environment, ROOM, served};
+use crate::environment::{Environment, ROOM, block_queue, served};
 use axum::Router;
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::get;
 use bot::{commands::files, config::Config, serve};
 use ledger::{RoomId, Target, VersionFilter, testing};
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 const FILE: &str =
     "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings}\ndata: {LEVEL: info, DB_PASSWORD: hunter2}";
@@ -47,6 +48,18 @@ async fn the_editor_knows_the_fields_of_the_cluster() {
     })
     .await;
     assert_eq!(help("elsewhere", before, "").await.status, StatusCode::BAD_REQUEST);
+    assert!(help("", &"a".repeat(1 << 20), "a").await.text.contains("larger than 1 MB"));
+
+    // The check waits for the other computations of the same person.
+    let end = block_queue(Some("console:ann"));
+    let release = std::thread::spawn(move || {
+        std::thread::sleep(Duration::from_secs(2));
+        let released_at = Instant::now();
+        end.send(()).map(|()| released_at)
+    });
+    assert_eq!(help("", before, "").await.status, StatusCode::OK);
+    let answered_at = Instant::now();
+    assert!(release.join().unwrap().unwrap() <= answered_at);
 }
 
 /// Waits until the newest stored version of `checkout` has this image.

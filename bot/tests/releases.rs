@@ -72,7 +72,7 @@ async fn views_of_a_release_do_not_wait_for_other_computations() {
     let env = Environment::with("releases_own_queue", &format!("{ROOM}{ann}")).await;
     env.apply(revision(1, "deployed"));
     let ann = Browser::sign_in(serve::router(env.app.clone()), "ann").await;
-    let end = crate::environment::block_shared_queue();
+    let end = crate::environment::block_queue(None);
     assert!(env.said("ann", "releases").await.contains("checkout-1.5.0"));
     eventually("the page", async || {
         let page = ann.get("/releases/shop/checkout").await.text;

@@ -2,11 +2,9 @@
 
 use crate::compute::run_cpu_bound;
 use crate::objects::{configured, text};
-use crate::yaml::{MAX_ALIASED, without_lists};
+use crate::yaml::{MAX_ALIASED, MAX_FILE_BYTES, without_lists};
 use serde_json::Value;
 
-/// Maximum size of a file in bytes.
-const MAX_FILE_BYTES: usize = 1 << 20;
 /// Maximum number of objects in a file.
 const MAX_OBJECTS: usize = 100;
 /// Maximum size of an object's API version, kind, namespace or name. The audit log quotes them, and

@@ -162,6 +162,12 @@ mod tests {
     use super::{super::tests::known, *};
 
     #[test]
+    fn deep_nesting_is_a_mistake_and_does_not_overflow_the_stack() {
+        let file = format!("x: {}a{}", "[a: ".repeat(250), "]".repeat(250));
+        assert_eq!(check(&file, &known())[0].text, "this is not valid YAML: it has more than 64 levels");
+    }
+
+    #[test]
     fn each_mistake_has_its_line() {
         let file = "\
 apiVersion: apps/v1

@@ -2,7 +2,9 @@
 
 use super::{draw::command::problems, form::VerifiedForm, problem::ErrorPage, rooms};
 use crate::{access::guard, app::App, commands::line};
+use actions::compute::{in_queue_of, run_cpu_bound};
 use actions::schema::{self, FieldSuggestion};
+use actions::yaml::MAX_FILE_BYTES;
 use axum::{Json, extract::State};
 use jiff::Timestamp;
 use maud::{Markup, html};
@@ -28,6 +30,10 @@ pub(super) async fn help(
     State(app): State<App>,
     VerifiedForm(viewer, EditorText { room, cluster, before, after }): VerifiedForm<EditorText>,
 ) -> Result<Json<Value>, ErrorPage> {
+    if before.len() + after.len() > MAX_FILE_BYTES {
+        let hint = html! { p.small { "The file is larger than 1 MB. Split it into several requests." } };
+        return Ok(answer(&[], hint));
+    }
     let (who, now) = (viewer.who(), Timestamp::now());
     let room = rooms::room_id(&app, &viewer, &room)?;
     let clusters = app.clusters_for(&who, now);
@@ -46,8 +52,8 @@ pub(super) async fn help(
     let read = move || {
         answer(&schema::complete(&before, &after, &known, &served), problems(&schema::check(&file, &known)))
     };
-    // Use a blocking thread, because checking a long file takes seconds.
-    tokio::task::spawn_blocking(read).await.map_err(|_| ErrorPage::Died)
+    // Do not spawn a task. Tasks would pile up if a client sends files and disconnects.
+    Ok(in_queue_of(viewer.actor.as_str(), async { run_cpu_bound(MAX_FILE_BYTES, read) }).await)
 }
 
 /// Returns the text before the cursor without an unfinished field name. An unfinished name makes
