@@ -75,7 +75,11 @@ impl Browser {
     }
 
     pub async fn post(&self, path: &str, fields: &[(&str, &str)], accept: &str) -> Page {
-        let encode = |text: &str| text.bytes().map(|b| format!("%{b:02X}")).collect::<String>();
+        let encode = |text: &str| {
+            let byte =
+                |b: u8| if b.is_ascii_alphanumeric() { char::from(b).into() } else { format!("%{b:02X}") };
+            text.bytes().map(byte).collect::<String>()
+        };
         let body: Vec<String> =
             fields.iter().map(|(name, value)| format!("{name}={}", encode(value))).collect();
         let request = HttpRequest::post(path)
