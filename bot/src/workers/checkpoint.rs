@@ -45,22 +45,32 @@ fn signing_keys(file: &Path) -> Result<Vec<SigningKey>> {
                 format!("{} must have a signing key of 64 hex digits in each line", file.display())
             })
         }
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            let key = SigningKey::from_bytes(&rand::random());
-            let make = || {
-                if let Some(folder) = file.parent() {
-                    fs::create_dir_all(folder)?;
-                }
-                let mut new = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(file)?;
-                new.write_all(hex::encode(key.to_bytes()).as_bytes())?;
-                new.sync_all()
-            };
-            make().with_context(|| format!("cannot create the signing key {}", file.display()))?;
-            tracing::info!(file = %file.display(), public_key = public_key(&key), "created a signing key for checkpoints; keep a copy of the public key outside this machine");
-            Ok(vec![key])
-        }
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => create_signing_key(file),
         Err(error) => Err(error).with_context(|| format!("cannot read the signing key {}", file.display())),
     }
+}
+
+/// Creates the file with a new key. Reads the file instead if another replica has just created it.
+fn create_signing_key(file: &Path) -> Result<Vec<SigningKey>> {
+    let key = SigningKey::from_bytes(&rand::random());
+    let make = || {
+        if let Some(folder) = file.parent() {
+            fs::create_dir_all(folder)?;
+        }
+        let mut new = fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(file)?;
+        new.write_all(hex::encode(key.to_bytes()).as_bytes())?;
+        new.sync_all()
+    };
+    match make() {
+        Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists && file.exists() => {
+            // Give the other replica time to write its key.
+            std::thread::sleep(Duration::from_millis(200));
+            return signing_keys(file);
+        }
+        made => made.with_context(|| format!("cannot create the signing key {}", file.display()))?,
+    }
+    tracing::info!(file = %file.display(), public_key = public_key(&key), "created a signing key for checkpoints; keep a copy of the public key outside this machine");
+    Ok(vec![key])
 }
 
 /// Returns the public key in hexadecimal, for `petrel audit verify --key`.
@@ -247,6 +257,7 @@ mod tests {
         let file = folder.path().join("audit/key");
         let made = signing_key(&file).unwrap();
         assert_eq!(signing_key(&file).unwrap().to_bytes(), made.to_bytes());
+        assert_eq!(create_signing_key(&file).unwrap()[0].to_bytes(), made.to_bytes(), "a second replica");
         assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
         fs::write(&file, "not hex").unwrap();
         let error = signing_key(&file).unwrap_err().to_string();
