@@ -4,6 +4,7 @@
 use super::attempt::{Attempt, is_transient};
 use super::condition::{self, ConditionState, object_of};
 use super::deadline::RolloutWork;
+use super::drill::with_broken_container_only;
 use super::effect::{RolloutControls, is_terminating};
 use super::halt::FirstControls;
 use super::pods::Sightings;
@@ -217,7 +218,10 @@ impl<'a> Verifier<'a> {
         due_at: Option<Duration>,
     ) -> ConditionVerdict {
         let writes = self.attempt.last_writes(object, Timestamp::now());
-        let state = condition::evaluate(condition, seen, writes.as_ref());
+        let narrowed = seen
+            .filter(|_| matches!(condition, Condition::Changed { .. }))
+            .and_then(|seen| with_broken_container_only(self.attempt.plan(), seen));
+        let state = condition::evaluate(condition, narrowed.as_ref().or(seen), writes.as_ref());
         let Some(workload) = seen else { return ConditionVerdict::new(state) };
         let checked = match (condition, state, due_at) {
             (Condition::RolloutComplete { .. }, ConditionState::Waiting(why), Some(elapsed)) => {

@@ -2,6 +2,7 @@
 
 use super::attempt::{Attempt, ObjectState, backoff};
 use super::condition::{self, ConditionState, LastWrites};
+use super::drill;
 use super::effect::{self, Intent, StepOutcome};
 use super::lease::Result;
 use super::step::UNSCALED;
@@ -57,7 +58,7 @@ impl Attempt<'_> {
         if let Some(fault) = self.plan().fault() {
             let is_unchanged_by_drill =
                 self.compare_with_run(undo, object, &seen) == ObjectComparison::NotChangedByRun;
-            return Ok(match check_drill(self.plan(), fault, seen) {
+            return Ok(match check_drill(self.plan(), fault, object, seen) {
                 RestoreCheck::Changed(_) if is_unchanged_by_drill => RestoreCheck::NotChangedByRun,
                 check => check,
             });
@@ -212,8 +213,13 @@ impl Attempt<'_> {
                 "{name} has changed in the meantime, and may still have the temporary values"
             )));
         }
-        let ours = ours?;
-        if ours.remain_in_part(&old?) {
+        let (ours, old) = ours.zip(old)?;
+        if old.have_missing_container() {
+            return Some(RestoreCheck::ChangedInPart(format!(
+                "somebody has renamed or removed a container of {name}, which may still have the temporary values"
+            )));
+        }
+        if ours.remain_in_part(&old) {
             return Some(RestoreCheck::ChangedInPart(format!(
                 "somebody has changed some of the temporary values of {name}, and the others remain. Restore only those"
             )));
@@ -416,22 +422,18 @@ fn changed_by_others(name: &str) -> RestoreCheck {
 }
 
 /// Checks only the field that a drill broke, whatever else has changed.
-fn check_drill(plan: &Plan, fault: &Condition, seen: Value) -> RestoreCheck {
-    // The undo finds its container by name. It would add that container again after a rename.
-    if let (Condition::Changed { pointer, from, .. }, [Step::Patch { body, .. }]) = (fault, &plan.steps[..])
-        && let Some(name) = body.pointer("/spec/template/spec/containers/0/name")
-        && condition::containers_with_fault(&seen, pointer, from).any(|one| one["name"] != *name)
-    {
-        return RestoreCheck::ChangedInPart(
-            "the drill's fault is now in a container with another name".into(),
-        );
-    }
-    match condition::evaluate(fault, Some(&seen), None) {
-        ConditionState::Holds => {
-            RestoreCheck::Changed("somebody has already changed what the drill broke".into())
-        }
-        ConditionState::Fails(why) => RestoreCheck::Changed(why),
-        ConditionState::Waiting(_) | ConditionState::Inconclusive(_) => RestoreCheck::AsLeftByRun(seen),
+fn check_drill(plan: &Plan, fault: &Condition, object: &ObjectRef, seen: Value) -> RestoreCheck {
+    let narrowed = drill::with_broken_container_only(plan, &seen);
+    if condition::evaluate(fault, Some(narrowed.as_ref().unwrap_or(&seen)), None) == ConditionState::Holds {
+        RestoreCheck::Changed("somebody has already changed what the drill broke".into())
+    } else if object.uid.as_deref().is_some_and(|uid| effect::uid(&seen) != Some(uid)) {
+        let ObjectRef { kind, name, .. } = object;
+        RestoreCheck::Stuck(format!("somebody has created {kind} {name} again, with the drill's fault"))
+    } else if narrowed.is_none() && drill::broken_container(plan).is_some() {
+        // The undo finds its container by name, so it would add that container again.
+        RestoreCheck::ChangedInPart("the drill's fault is now in a container with another name".into())
+    } else {
+        RestoreCheck::AsLeftByRun(seen)
     }
 }
 

@@ -87,7 +87,9 @@ pub(super) fn evaluate(
     let Some(object) = object_of(condition) else {
         return Inconclusive("Petrel cannot check this condition on a single object".into());
     };
-    let same = seen.filter(|seen| object.uid.is_none() || object.uid.as_deref() == uid(seen));
+    // A new object of the same name can still have the fault of a drill.
+    let is_fault = matches!(condition, Condition::Changed { .. });
+    let same = seen.filter(|seen| is_fault || object.uid.is_none() || object.uid.as_deref() == uid(seen));
     if matches!(condition, Condition::Gone { .. }) {
         return gone(object, same);
     }
@@ -118,21 +120,14 @@ pub(super) fn evaluate(
     }
 }
 
-/// Returns true if an object still has the faulty value of a drill.
+/// Returns true if an object still has the faulty value of a drill. Looks for the fault of a
+/// container in all containers, because somebody may have added one at the start of the list.
 fn has_fault(seen: &Value, pointer: &str, fault: &Value) -> bool {
-    seen.pointer(pointer) == Some(fault) || containers_with_fault(seen, pointer, fault).next().is_some()
-}
-
-/// Returns the containers that have the faulty value of a drill. Searches all containers, because
-/// somebody may have added one at the start of the list.
-pub(super) fn containers_with_fault<'a>(
-    seen: &'a Value,
-    pointer: &'a str,
-    fault: &'a Value,
-) -> impl Iterator<Item = &'a Value> {
-    let field = pointer.strip_prefix("/spec/template/spec/containers/0");
+    let Some(field) = pointer.strip_prefix("/spec/template/spec/containers/0") else {
+        return seen.pointer(pointer) == Some(fault);
+    };
     crate::json::items(&seen["spec"]["template"]["spec"]["containers"])
-        .filter(move |one| field.is_some_and(|field| one.pointer(field) == Some(fault)))
+        .any(|one| one.pointer(field) == Some(fault))
 }
 
 /// Returns the object of a condition, or `None` if the condition is not about exactly one object.

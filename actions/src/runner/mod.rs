@@ -13,6 +13,7 @@ mod condition;
 mod deadline;
 mod disown;
 mod drain;
+mod drill;
 mod effect;
 mod for_each;
 mod halt;

@@ -121,6 +121,14 @@ impl WrittenValues {
         self.fields.iter().filter(|field| field.is_same).any(|ours| undo.differ_at(&ours.path))
     }
 
+    /// Returns true if the patch names a container that the object does not have.
+    pub fn have_missing_container(&self) -> bool {
+        self.different().any(|field| {
+            let path: Vec<&str> = field.path.split('/').collect();
+            field.found.is_null() && matches!(path[..], [.., "containers" | "initContainers", _, "name"])
+        })
+    }
+
     /// Returns true if a field has neither the value of this patch nor that of `undo`.
     pub fn differ_from_both(&self, undo: &WrittenValues) -> bool {
         self.different().any(|ours| undo.differ_at(&ours.path))

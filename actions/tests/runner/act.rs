@@ -275,6 +275,21 @@ async fn a_temporary_image_that_stays_in_paused_pods_or_in_a_new_object_ends_as_
 }
 
 #[tokio::test]
+async fn a_temporary_image_in_a_renamed_container_ends_as_unknown() {
+    let env = Environment::new("runner_image_renamed").await;
+    env.deployment("checkout", 1).await;
+    let _runner = env.runner("w1").await;
+    let temporary = env.ask("set-image deploy/checkout app=shop/app:debug --for 1h").await;
+    super::plans::paused(&env, temporary).await;
+    let mut renamed = env.get("Deployment", "checkout").expect("it");
+    renamed["spec"]["template"]["spec"]["containers"][0]["name"] = json!("main");
+    env.practice.apply(renamed);
+    env.cancel(temporary).await;
+    let note = env.ends(temporary, RequestState::Unknown).await;
+    assert!(note.contains("has renamed or removed a container"), "{note}");
+}
+
+#[tokio::test]
 async fn a_new_warning_that_needs_a_person_needs_a_new_approval() {
     let env = Environment::new("runner_new_danger").await;
     env.deployment("checkout", 1).await;

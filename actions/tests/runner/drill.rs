@@ -146,6 +146,55 @@ async fn a_fault_in_a_renamed_container_ends_as_unknown() {
 }
 
 #[tokio::test]
+async fn a_fault_in_a_new_object_of_the_same_name_ends_as_unknown() {
+    let (env, id, _) = broken("drill_replaced", "drill bad-image deploy/checkout --for 10m").await;
+    let runner = env.runner("w1").await;
+    env.until(id, &[RequestState::Verifying]).await;
+    runner.stop().await;
+    let copy = super::environment::deployment("checkout", 2, &env.image("checkout"));
+    env.practice.delete("apps/v1", "Deployment", Some(NAMESPACE), "checkout");
+    env.practice.apply(copy);
+    let _runner = env.runner("w2").await;
+    let note = env.ends(id, RequestState::Unknown).await;
+    assert!(note.contains("again, with the drill's fault"), "{note}");
+}
+
+#[tokio::test]
+async fn a_new_container_with_the_same_value_is_not_the_fault_of_a_drill() {
+    let env = Environment::new("drill_sidecar").await;
+    let _runner = env.runner("w1").await;
+    let sidecar = json!({"name": "small", "image": "small:1", "resources": {"limits": {"memory": "8Mi"}}});
+    for (name, is_repaired) in [("cancelled", false), ("repaired", true)] {
+        env.deployment(name, 1).await;
+        let id = env
+            .ask_with(&format!("drill oom deploy/{name} --for 10m"), |plan| {
+                plan.verify.conditions.truncate(1)
+            })
+            .await;
+        env.until(id, &[RequestState::Verifying]).await;
+        let mut changed = env.get("Deployment", name).expect("it");
+        let containers = &mut changed["spec"]["template"]["spec"]["containers"];
+        if is_repaired {
+            containers[0]["resources"] = json!({});
+        }
+        *containers = json!([sidecar, containers[0]]);
+        env.practice.apply(changed);
+        if !is_repaired {
+            env.cancel(id).await;
+        }
+        let limits = || {
+            let containers =
+                &env.get("Deployment", name).expect("it")["spec"]["template"]["spec"]["containers"];
+            [0, 1].map(|index| containers[index]["resources"]["limits"]["memory"].clone())
+        };
+        eventually("the old limit", || async { limits() == [json!("8Mi"), Value::Null] }).await;
+        if is_repaired {
+            env.ends(id, RequestState::Succeeded).await;
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_cancelled_drill_repairs_what_it_broke() {
     let (env, id, before) = broken("drill_cancelled", "drill bad-image deploy/checkout --for 10m").await;
     let _runner = env.runner("w1").await;
