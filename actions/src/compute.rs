@@ -1,7 +1,7 @@
 //! Runs long computations without delaying other tasks.
 //!
 //! Long computations wait in queues, so that large files cannot use all processors. Each identity
-//! and each run has its own queue, so nobody's files block another person. Other work shares one.
+//! and each run has its own queue. All other work shares one, in which people can delay each other.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -11,8 +11,8 @@ use tokio::sync::Semaphore;
 
 /// Computations with less input, in bytes, take only milliseconds.
 const LONG: usize = 32 << 10;
-/// Maximum number of tasks that use one queue at a time. A task that waits for its turn holds one
-/// of Tokio's 512 threads.
+/// Maximum number of tasks that use one queue at a time. Each task that waits for the queue's lock
+/// occupies one of Tokio's 512 blocking threads.
 const MAX_TASKS: usize = 32;
 /// Maximum size of a text from a cluster or a chart that Petrel searches for secrets, in bytes.
 const MAX_MASKED: usize = 2 << 20;
@@ -22,7 +22,7 @@ pub const TOO_LARGE: &str = "(too large to show)";
 /// The queues that are in use, by owner.
 static QUEUES: Mutex<BTreeMap<String, Weak<Queue>>> = Mutex::new(BTreeMap::new());
 /// The lock for the computations of tasks that have no queue.
-static SHARED_TURN: Mutex<()> = Mutex::new(());
+static SHARED_LOCK: Mutex<()> = Mutex::new(());
 
 tokio::task_local! {
     static QUEUE: Arc<Queue>;
@@ -34,15 +34,15 @@ thread_local! {
 }
 
 struct Queue {
-    turn: Mutex<()>,
-    tasks: Semaphore,
+    lock: Mutex<()>,
+    permits: Semaphore,
 }
 
 impl Queue {
     fn of(owner: &str) -> Arc<Queue> {
         let mut queues = QUEUES.lock().unwrap_or_else(PoisonError::into_inner);
         queues.get(owner).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let queue = Arc::new(Queue { turn: Mutex::new(()), tasks: Semaphore::new(MAX_TASKS) });
+            let queue = Arc::new(Queue { lock: Mutex::new(()), permits: Semaphore::new(MAX_TASKS) });
             queues.retain(|_, queue| queue.strong_count() > 0);
             queues.insert(owner.into(), Arc::downgrade(&queue));
             queue
@@ -76,7 +76,7 @@ pub async fn in_queue_of<T>(owner: &str, work: impl Future<Output = T>) -> T {
     }
     let queue = Queue::of(owner);
     // `acquire` cannot fail, because the semaphore is never closed.
-    let _place = queue.tasks.acquire().await;
+    let _permit = queue.permits.acquire().await;
     QUEUE.scope(queue.clone(), work).await
 }
 
@@ -87,7 +87,7 @@ pub fn run_cpu_bound<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
     }
     let queue = QUEUE.try_with(Arc::clone);
     let alone = || {
-        let _turn = Turn::take(queue.as_ref().map_or(&SHARED_TURN, |queue| &queue.turn));
+        let _turn = Turn::take(queue.as_ref().map_or(&SHARED_LOCK, |queue| &queue.lock));
         work()
     };
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
@@ -133,7 +133,7 @@ mod tests {
     async fn large_files_do_not_delay_other_tasks() {
         let ((locked, is_locked), (finish, is_finished)) = (channel(), channel::<()>());
         std::thread::spawn(move || {
-            let _turn = SHARED_TURN.lock();
+            let _turn = SHARED_LOCK.lock();
             locked.send(()).unwrap();
             is_finished.recv_timeout(PATIENCE)
         });

@@ -83,7 +83,10 @@ fn next(events: YamlEvents<'_, '_>, depth: usize) -> Result<Option<(YamlNode, Ma
                 _ => YamlNode::Other,
             },
             Event::SequenceStart(..) | Event::MappingStart(..) if depth == MAX_DEPTH => {
-                return Err(ScanError::new(span.start, format!("it has more than {MAX_DEPTH} levels")));
+                return Err(ScanError::new(
+                    span.start,
+                    format!("it is nested more than {MAX_DEPTH} levels deep"),
+                ));
             }
             Event::SequenceStart(..) => {
                 let mut items = Vec::new();

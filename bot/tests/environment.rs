@@ -355,8 +355,8 @@ impl Environment {
     }
 }
 
-/// Starts a long computation in the queue of `owner`, or in the shared queue. Sending to the result
-/// ends the computation, and fails if it has reached its time limit.
+/// Blocks the queue of `owner`, or the shared queue, until the returned sender is used or dropped.
+/// `send` fails if the block has already timed out.
 pub fn block_queue(owner: Option<&'static str>) -> mpsc::Sender<()> {
     let ((begin, has_begun), (end, has_ended)) = (mpsc::channel(), mpsc::channel());
     let wait = move || begin.send(()).map(|()| has_ended.recv_timeout(ledger::testing::PATIENCE));

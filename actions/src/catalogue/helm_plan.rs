@@ -343,7 +343,7 @@ async fn render(
         let rendered =
             helm::render(context.cluster, release, &arguments, &chart, &values, &is_harmless).await?;
         let check = || helm::check_copies(before, &rendered.release, &kept);
-        run_cpu_bound(before.bytes() + rendered.release.bytes(), check).map(|()| rendered)
+        run_cpu_bound(before.size_in_bytes() + rendered.release.size_in_bytes(), check).map(|()| rendered)
     };
     rendered.await.map_err(|why| PlanError::Invalid(helm::sanitize_error(&why, &secrets)))
 }

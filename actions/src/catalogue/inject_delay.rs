@@ -6,7 +6,7 @@
 //! to Services of the workload.
 //! Without a VirtualService, Petrel creates one and deletes it at the end.
 
-use super::drill_fault::{repair_condition, stored_value};
+use super::drill_fault::{fault_in_dry_run, repair_condition};
 use super::prelude::*;
 use crate::cluster::{ClusterError, SERVICES, VIRTUAL_SERVICES, WriteMode, is_dns_label};
 use crate::json::items;
@@ -102,7 +102,7 @@ pub(super) async fn inject(context: PlanContext<'_>, delay: Delay<'_>) -> Result
         seconds(delay_ms)
     ));
     blast.notes.push("Petrel removes the delay when the time is up or the request is cancelled".into());
-    let DelayChange { object, step, undo, diff, prior, repaired } = match routing {
+    let DelayChange { object, step, undo, diff, prior, until_removed } = match routing {
         Some(found) => amend(&subject, &found, &services, &fault, &mut blast.notes).await?,
         None => make(&subject, &namespace, &service, &fault).await?,
     };
@@ -117,7 +117,7 @@ pub(super) async fn inject(context: PlanContext<'_>, delay: Delay<'_>) -> Result
         blast,
         prior,
         undo: vec![undo],
-        verify: Verify { conditions: vec![repaired], within_s: lasts_s as u32 },
+        verify: Verify { conditions: vec![until_removed], within_s: lasts_s as u32 },
         ..subject.blank_plan(&context, summary)
     })
 }
@@ -202,7 +202,7 @@ struct DelayChange {
     diff: String,
     prior: Value,
     /// Holds when somebody has removed the fault from the first delayed route.
-    repaired: Condition,
+    until_removed: Condition,
 }
 
 fn reference(namespace: Option<String>, name: String, uid: Option<String>) -> ObjectRef {
@@ -244,17 +244,18 @@ async fn amend(
     let patch =
         |ops: Vec<Value>| Step::Patch { object: object.clone(), kind: PatchKind::Json, body: json!(ops) };
     let after = subject.cluster.try_patch(&object, PatchKind::Json, &json!(ops)).await?;
-    let mut back = Vec::new();
+    let mut undo_ops = Vec::new();
     for path in delayed.into_iter().map(pointer) {
-        back.push(json!({"op": "test", "path": path, "value": stored_value(&object, &path, &after)?}));
-        back.push(json!({"op": "remove", "path": path}));
+        undo_ops
+            .push(json!({"op": "test", "path": path, "value": fault_in_dry_run(&object, &path, &after)?}));
+        undo_ops.push(json!({"op": "remove", "path": path}));
     }
     Ok(DelayChange {
         step: patch(ops),
-        undo: patch(back),
+        undo: patch(undo_ops),
         diff: diff_without_replicas(found, &after),
         prior: json!({"http": routes.len(), "fault": null}),
-        repaired: repair_condition(&object, &pointer(first_route), &after)?,
+        until_removed: repair_condition(&object, &pointer(first_route), &after)?,
         object,
     })
 }
@@ -274,7 +275,7 @@ async fn make(subject: &LiveTarget, namespace: &str, service: &str, fault: &Valu
         undo: Step::Delete { object: object.clone(), grace_period_seconds: None },
         diff: diff_new(&created),
         prior: Value::Null,
-        repaired: repair_condition(&object, &pointer(0), &created)?,
+        until_removed: repair_condition(&object, &pointer(0), &created)?,
         object,
     })
 }

@@ -168,8 +168,8 @@ impl Revision {
         decode(&self.secret(cluster).await?).ok_or_else(|| self.unreadable())
     }
 
-    /// Reads the content and returns the result of `summarize`. Waits for its turn before it
-    /// decompresses the release, so that waiting callers need little memory.
+    /// Reads the content and returns the result of `summarize`. Decompresses the release inside
+    /// `run_cpu_bound`, so that waiting callers hold only the compressed data.
     pub async fn summary<T>(&self, cluster: &Cluster, summarize: impl FnOnce(Release) -> T) -> Result<T> {
         let secret = self.secret(cluster).await?;
         run_cpu_bound(MAX_RELEASE_BYTES as usize, || decode(&secret).map(summarize))
@@ -244,7 +244,7 @@ impl Release {
     }
 
     /// Returns the size of the manifests, hooks and values in bytes.
-    pub fn bytes(&self) -> usize {
+    pub fn size_in_bytes(&self) -> usize {
         let hooks: usize = self.hooks.iter().map(|hook| hook.manifest.len()).sum();
         self.manifest.len() + self.definitions.len() + hooks + self.config.to_string().len()
     }

@@ -67,9 +67,9 @@ impl CopyFinder {
         Some(start..hidden_until)
     }
 
-    /// Returns how many bytes to hide of a text that begins with the prefix of a long secret.
-    /// Hides all of it, unless the prefix belongs to only one secret and the text has that whole
-    /// secret. A mask that ends at the first difference would show how much of a guess is right.
+    /// Returns the number of bytes to hide. `text` starts with the prefix of a long secret. Hides
+    /// only the secret if it matches completely and no other secret has this prefix. Otherwise
+    /// hides all of `text`, so that an attacker cannot see how much of a guess is right.
     fn long_copy_length(&self, text: &[u8]) -> usize {
         let prefix = &text[..MAX_PREFIX_BYTES];
         let first = self.secrets.partition_point(|secret| secret.as_bytes() < prefix);

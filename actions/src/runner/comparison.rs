@@ -216,7 +216,7 @@ impl Attempt<'_> {
         let (ours, old) = ours.zip(old)?;
         if old.have_missing_container() {
             return Some(RestoreCheck::ChangedInPart(format!(
-                "somebody has renamed or removed a container of {name}, which may still have the temporary values"
+                "somebody has renamed or removed a container of {name}, so the temporary values may remain"
             )));
         }
         if ours.remain_in_part(&old) {
@@ -429,8 +429,8 @@ fn check_drill(plan: &Plan, fault: &Condition, object: &ObjectRef, seen: Value) 
     } else if object.uid.as_deref().is_some_and(|uid| effect::uid(&seen) != Some(uid)) {
         let ObjectRef { kind, name, .. } = object;
         RestoreCheck::Stuck(format!("somebody has created {kind} {name} again, with the drill's fault"))
-    } else if narrowed.is_none() && drill::broken_container(plan).is_some() {
-        // The undo finds its container by name, so it would add that container again.
+    } else if narrowed.is_none() && drill::broken_container_name(plan).is_some() {
+        // Skip the undo. Its patch uses the old name, so it would add a second container.
         RestoreCheck::ChangedInPart("the drill's fault is now in a container with another name".into())
     } else {
         RestoreCheck::AsLeftByRun(seen)

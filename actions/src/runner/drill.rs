@@ -7,15 +7,15 @@ use serde_json::{Value, json};
 const CONTAINERS: &str = "/spec/template/spec/containers";
 
 /// Returns the name of the container that a drill breaks, or `None` for other faults.
-pub(super) fn broken_container(plan: &Plan) -> Option<&Value> {
+pub(super) fn broken_container_name(plan: &Plan) -> Option<&Value> {
     let Some(Step::Patch { body, .. }) = plan.steps.first() else { return None };
     body.pointer(CONTAINERS)?.pointer("/0/name")
 }
 
-/// Returns a workload with only the container that the drill has broken, because another container
-/// can have the same value for its own reasons. Returns `None` if there is no such container.
+/// Returns a copy of a workload with only the container that the drill has broken, or `None` if
+/// there is no such container. A healthy container can have the same value, such as an 8Mi limit.
 pub(super) fn with_broken_container_only(plan: &Plan, seen: &Value) -> Option<Value> {
-    let (name, mut workload) = (broken_container(plan)?, seen.clone());
+    let (name, mut workload) = (broken_container_name(plan)?, seen.clone());
     let containers = workload.pointer_mut(CONTAINERS)?;
     let broken = items(containers).find(|one| one["name"] == *name)?.clone();
     *containers = json!([broken]);

@@ -14,7 +14,7 @@ use ledger::{
 
 /// The reason to undo a temporary change at its planned end, or when somebody ends it early.
 pub(super) const TEMPORARY_CHANGE_ENDED: &str = "the temporary change has ended";
-/// Begins the reason of a verification that has reached its time limit.
+/// The prefix of the failure message when a verification times out.
 pub(super) const TIME_IS_UP: &str = "verification failed, time is up";
 /// The reason for not making the first change after the approval has expired.
 pub(super) const EXPIRED: &str = "its approval expired before the change was made";

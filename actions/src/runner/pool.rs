@@ -112,9 +112,9 @@ impl Runner {
             // The heartbeat has its own task, because a long computation blocks the run's task.
             let renewed = lease.clone();
             let heartbeat = tokio::spawn(async move { renewed.renew_until_lost().await }.in_current_span());
-            let queue = id.to_string();
+            let queue_owner = id.to_string();
             // The future is in a box, because its state is too large for a thread's stack.
-            let work = in_queue_of(&queue, Box::pin(execute(&self, &lease, &claim)));
+            let work = in_queue_of(&queue_owner, Box::pin(execute(&self, &lease, &claim)));
             // Poll the heartbeat first, so that the work stops at once if the lease is lost.
             let exit = tokio::select! {
                 biased;
@@ -123,7 +123,7 @@ impl Runner {
             };
             let duration_ms = asked.elapsed().as_millis() as u64;
             if matches!(exit, Exit::Ended(ledger::RunOutcome::Succeeded))
-                && let Err(error) = in_queue_of(&queue, Box::pin(cancel_same(&self, request))).await
+                && let Err(error) = in_queue_of(&queue_owner, Box::pin(cancel_same(&self, request))).await
             {
                 tracing::warn!(%error, "cannot cancel waiting requests for the same change");
             }

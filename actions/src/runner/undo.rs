@@ -199,7 +199,7 @@ impl Attempt<'_> {
             return Ok(outcome);
         };
         let mut restored = [results.done, results.needless].concat();
-        // Pods must also lose a temporary change or a fault that somebody has overwritten.
+        // Pods can keep a temporary change or a fault after somebody has overwritten the template.
         if self.must_undo() {
             restored.extend(results.overwritten);
         }

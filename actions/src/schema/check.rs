@@ -22,7 +22,7 @@ pub fn check(file: &str, known: &SchemasByVersion) -> Vec<SchemaProblem> {
     let documents = match YamlNode::read(file) {
         Ok(documents) => documents,
         Err(error) => {
-            let text = format!("this is not valid YAML: {}", error.info());
+            let text = format!("Petrel cannot read this YAML: {}", error.info());
             return vec![SchemaProblem { line: error.marker().line(), text }];
         }
     };
@@ -164,7 +164,10 @@ mod tests {
     #[test]
     fn deep_nesting_is_a_mistake_and_does_not_overflow_the_stack() {
         let file = format!("x: {}a{}", "[a: ".repeat(250), "]".repeat(250));
-        assert_eq!(check(&file, &known())[0].text, "this is not valid YAML: it has more than 64 levels");
+        assert_eq!(
+            check(&file, &known())[0].text,
+            "Petrel cannot read this YAML: it is nested more than 64 levels deep"
+        );
     }
 
     #[test]
@@ -228,7 +231,7 @@ spec: {anything: 1}
     fn the_error_for_invalid_yaml_names_the_line() {
         let found = check("kind: A\nspec: [1\nmetadata: {}\n", &known());
         assert!(found.len() == 1 && found[0].line > 1, "{found:?}");
-        assert!(found[0].text.starts_with("this is not valid YAML"), "{found:?}");
+        assert!(found[0].text.starts_with("Petrel cannot read this YAML"), "{found:?}");
         assert_eq!(check("", &known()), []);
     }
 }

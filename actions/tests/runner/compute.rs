@@ -8,8 +8,8 @@ use serde_json::json;
 use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 
-/// Starts a computation in the queue of `owner`, or in the shared queue. Dropping the result ends
-/// the computation. Sending to it fails if the computation has reached its time limit.
+/// Blocks the queue of `owner`, or the shared queue, until the returned sender is used or dropped.
+/// `send` fails if the block has already timed out.
 pub fn block_queue(owner: Option<String>) -> Sender<()> {
     let ((begin, has_begun), (end, has_ended)) = (channel(), channel());
     let compute =

@@ -108,7 +108,8 @@ async fn the_undo_of_a_repair_does_not_leave_the_fault_of_a_drill_behind() {
 async fn a_fault_that_stays_in_paused_pods_ends_as_unknown() {
     let check = async |fault: &str, is_repaired: bool| {
         let env = Environment::new(&format!("drill_paused_{is_repaired}")).await;
-        // Even a paused Deployment removes the faulty pods if it still has all its old pods.
+        // With 4 replicas, the rollout removes an old pod. If it kept all of them, even a paused
+        // Deployment would remove the faulty pods.
         env.deployment("checkout", 4).await;
         let before = template(&env);
         let id = env.ask(&format!("drill {fault} deploy/checkout --for 20s")).await;

@@ -166,9 +166,9 @@ async fn relay(mut client: UnixStream, server: Arc<Server>) {
     }
 }
 
-/// Connects to the server within `patience`. Waits for a server that restarts, as sqlx does.
-async fn connect(server: &(String, u16), patience: Duration) -> io::Result<TcpStream> {
-    let (deadline, mut last_error) = (Instant::now() + patience, io::Error::from(ErrorKind::TimedOut));
+/// Connects to the server within `time_limit`. Waits for a server that restarts, as sqlx does.
+async fn connect(server: &(String, u16), time_limit: Duration) -> io::Result<TcpStream> {
+    let (deadline, mut last_error) = (Instant::now() + time_limit, io::Error::from(ErrorKind::TimedOut));
     let stream = loop {
         match timeout_at(deadline, TcpStream::connect(server)).await {
             Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused && Instant::now() < deadline => {
