@@ -61,6 +61,20 @@ async fn a_dry_run_shows_its_plan_above_the_filled_form() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_form_with_a_large_file_never_waits_in_the_shared_queue() {
+    let (_env, ann) = open("forms_own_queue", "").await;
+    let (csrf, file) = (ann.csrf().await, format!("{FILE}\n# {}", "x".repeat(50_000)));
+    let end = crate::environment::block_queue(None);
+    for (key, dry_run) in [("k0123456789", "on"), ("k9876543210", "")] {
+        let own = [("csrf", csrf.as_str()), ("form_key", key), ("form_room", "ops")];
+        let given = [("target", "shop"), ("cluster", "prod-eu"), ("manifests", &file), ("dry_run", dry_run)];
+        let page = ann.post("/commands/apply", &[&own[..], &given].concat(), "text/html").await;
+        assert!(page.status.as_u16() < 400, "{}", page.text);
+    }
+    end.send(()).expect("the other computation still runs");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dry_run_from_a_form_posts_nothing_in_the_room() {
     let (env, ann) = open("forms_private", "").await;
     let csrf = ann.csrf().await;

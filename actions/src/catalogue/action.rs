@@ -22,7 +22,8 @@ pub trait Action: Send + Sync {
     }
 
     /// Checks what the parameter types cannot express, before planning.
-    /// Use [`ArgumentError::at`] to point at the wrong word.
+    /// Use [`ArgumentError::at`] to point at the wrong word. Must not parse a file, because
+    /// interfaces parse commands outside their sender's queue (see [`crate::compute`]).
     fn check(&self, _target: &KindAndName, _parameters: &Value) -> Result<(), ArgumentError> {
         Ok(())
     }

@@ -59,12 +59,6 @@ impl Action for Apply {
         &DEFINITION
     }
 
-    fn check(&self, _: &KindAndName, parameters: &Value) -> Result<(), ArgumentError> {
-        parameters["manifests"]
-            .as_str()
-            .map_or(Ok(()), |file| manifest::read(file).map(drop).map_err(ArgumentError::from))
-    }
-
     fn changes(&self, target: &Target, parameters: &Value) -> Vec<Target> {
         let file = parameters["manifests"].as_str().unwrap_or_default();
         let objects = manifest::read(file).unwrap_or_default();

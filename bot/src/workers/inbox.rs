@@ -28,7 +28,8 @@ use ledger::{
 use serde_json::json;
 use std::time::{Duration, Instant};
 
-/// How long a process's claim on an inbox event lasts. It is longer than any command takes.
+/// How long a process's claim on an inbox event lasts. If a command takes longer, for example in a
+/// busy queue, another attempt begins. Both attempts use the same idempotency key.
 pub const LEASE: Duration = Duration::from_secs(60);
 
 /// Petrel tells the person to wait if a command takes longer than this.
