@@ -33,6 +33,18 @@ tests:
               summary: The result of a change is unknown
               description: Petrel could not determine whether 1 changes of the last day took effect, or could not take them back. The page of each request says where to look.
 
+  - name: a short outage of the database resolves no alert
+    interval: 1m
+    input_series:
+      - {series: petrel_unknown_runs, values: 1x5 stale}
+      - {series: petrel_given_up_cards, values: 1x5 stale}
+      - {series: petrel_blocked_rules, values: 1x5 stale}
+      - {series: petrel_storms, values: 1x5 stale}
+    promql_expr_test:
+      - expr: count(ALERTS{alertstate="firing", alertname!="PetrelDown"})
+        eval_time: 9m
+        exp_samples: [{value: 4}]
+
   - name: every goal is met
     interval: 1m
     input_series:

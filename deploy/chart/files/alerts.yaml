@@ -1,6 +1,7 @@
 # Alert rules about Petrel itself, for any Prometheus that scrapes /metrics. The chart's value
 # monitoring.alerts installs them for the Prometheus operator. Most gauges come from the shared
-# database, so all replicas report the same values.
+# database, so all replicas report the same values. These gauges vanish while the database is down.
+# `last_over_time(...[5m])` keeps an alert firing until PetrelDatabaseDown fires.
 #
 # If one Prometheus scrapes several installations, add a selector such as {namespace="petrel"} to
 # each metric. Otherwise one installation hides that another is down. The chart adds it if
@@ -28,7 +29,7 @@ groups:
           description: "{{ $value | humanizePercentage }} of changes start later than 1 s after their approval. Changes of the same target wait for each other; otherwise raise the chart value `replicas` or [runner] concurrency."
 
       - alert: PetrelRunUnknown
-        expr: max(petrel_unknown_runs) > 0
+        expr: max(last_over_time(petrel_unknown_runs[5m])) > 0
         labels: {severity: critical}
         annotations:
           summary: The result of a change is unknown
@@ -113,7 +114,7 @@ groups:
           description: "{{ $value }} cards wait. A chat platform is down or refuses them. petrel_delivery_failures_total names the platform."
 
       - alert: PetrelCardsGivenUp
-        expr: max(petrel_given_up_cards) > 0
+        expr: max(last_over_time(petrel_given_up_cards[5m])) > 0
         labels: {severity: warning}
         annotations:
           summary: A room does not take messages
@@ -179,14 +180,14 @@ groups:
           description: "Everybody who can be on call may approve until Petrel can read the schedule again. `on-call` and `petrel check` name the schedule and the reason."
 
       - alert: PetrelHealingBlocked
-        expr: max(petrel_blocked_rules) > 0
+        expr: max(last_over_time(petrel_blocked_rules[5m])) > 0
         labels: {severity: warning}
         annotations:
           summary: A healing rule is blocked
           description: Three healings in a row did not help. `incidents` shows where; repair the cause, then `unblock` the rule.
 
       - alert: PetrelAlertStorm
-        expr: max(petrel_storms) > 0
+        expr: max(last_over_time(petrel_storms[5m])) > 0
         labels: {severity: warning}
         annotations:
           summary: Alert storm
