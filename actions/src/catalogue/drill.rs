@@ -6,6 +6,7 @@
 //! Faults of the API server are in `drill_api`.
 //! `drill_staged` has faults for practice clusters only.
 
+use super::drill_fault::{MISSING_COMMAND, MISSING_IMAGE, is_fault};
 use super::{delete_pod, drill_api, drill_staged, inject_delay, prelude::*};
 use crate::cluster::{JOBS, NAMESPACES, SERVICES, VIRTUAL_SERVICES, WEBHOOKS};
 use crate::json::items;
@@ -111,7 +112,7 @@ impl DrillFault {
         Some(match self {
             DrillFault::PodKill | DrillFault::NetworkDelay => return None,
             DrillFault::CrashLoop => {
-                let command = json!(["/petrel-drill/crash"]);
+                let command = json!([MISSING_COMMAND]);
                 (json!({"command": command}), "command", command, "gets a command that does not exist")
             }
             DrillFault::Oom => {
@@ -125,8 +126,7 @@ impl DrillFault {
                 (json!({"resources": resources}), "resources/limits/memory", least, "gets 8Mi of memory")
             }
             DrillFault::BadImage => {
-                // Host names that end with `.invalid` never exist (RFC 2606).
-                let image = json!("petrel-drill.invalid/missing:drill");
+                let image = json!(MISSING_IMAGE);
                 (json!({"image": image}), "image", image, "gets an image that cannot be pulled")
             }
         })
@@ -138,7 +138,7 @@ pub(super) fn adds_fault(from: &Value, to: &Value) -> bool {
     let faults = [DrillFault::CrashLoop, DrillFault::Oom, DrillFault::BadImage];
     faults.iter().filter_map(|fault| fault.change(&Value::Null)).any(|(_, field, value, _)| {
         let pointer = format!("/spec/containers/0/{field}");
-        to.pointer(&pointer) == Some(&value) && from.pointer(&pointer) != Some(&value)
+        is_fault(to.pointer(&pointer), &value) && !is_fault(from.pointer(&pointer), &value)
     })
 }
 
@@ -196,7 +196,7 @@ fn stored_fault(before: &Value, after: &Value, container: &str, field: &str) -> 
     let mut changed = items(&after["spec"]["template"]["spec"]["containers"]);
     let value = changed.find(|one| one["name"] == container)?.pointer(&field)?;
     let mut earlier = items(&before["spec"]["template"]["spec"]["containers"]);
-    earlier.all(|one| one.pointer(&field) != Some(value)).then(|| value.clone())
+    earlier.all(|one| !is_fault(one.pointer(&field), value)).then(|| value.clone())
 }
 
 /// Delays requests by two seconds, like `inject-delay`.
@@ -241,6 +241,13 @@ mod tests {
                 assert_eq!(change.pointer(&format!("/{field}")), Some(&value), "{name}");
             }
         }
+    }
+
+    #[test]
+    fn a_revision_with_the_image_of_a_drill_counts_as_a_drill_behind_a_mirror() {
+        let template = |image: &str| json!({"spec": {"containers": [{"image": format!("mirror/{image}")}]}});
+        assert!(adds_fault(&template("app:1"), &template(MISSING_IMAGE)));
+        assert!(!adds_fault(&template("app:1"), &template("petrel-drill:2")));
     }
 
     #[test]

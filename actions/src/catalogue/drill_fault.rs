@@ -1,8 +1,20 @@
-//! Finds the fault of a drill in the result of its dry run.
+//! Recognises the fault of a drill, even if a webhook or a person has rewritten it.
 
 use super::action::{PlanError, Result};
 use ledger::{Condition, ObjectRef};
 use serde_json::Value;
+
+/// The command of the fault `crash-loop`. No image has this program.
+pub(super) const MISSING_COMMAND: &str = "/petrel-drill/crash";
+/// The image of the fault `bad-image`. Host names that end with `.invalid` never exist (RFC 2606).
+pub(super) const MISSING_IMAGE: &str = "petrel-drill.invalid/missing:drill";
+
+/// Returns true if `value` equals `fault`, or if both contain the command or image of a drill.
+pub(crate) fn is_fault(value: Option<&Value>, fault: &Value) -> bool {
+    let Some(value) = value else { return false };
+    let both_contain = |part: &&str| [value, fault].iter().all(|one| one.to_string().contains(part));
+    value == fault || [MISSING_COMMAND, MISSING_IMAGE].iter().any(both_contain)
+}
 
 /// Returns the condition that holds when somebody has removed the fault at `pointer`. Takes the
 /// fault from `stored`, the result of a dry run, because an admission webhook may rewrite it.

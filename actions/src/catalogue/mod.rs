@@ -16,7 +16,7 @@ mod draft;
 mod drain;
 mod drill;
 mod drill_api;
-mod drill_fault;
+pub(crate) mod drill_fault;
 mod drill_staged;
 mod external;
 mod floor;

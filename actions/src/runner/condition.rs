@@ -2,6 +2,7 @@
 //! See k8s.io/kubectl/pkg/polymorphichelpers/rollout_status.go. Does no I/O.
 
 use super::effect::{exceeded_deadline, generation, status_condition, uid};
+use crate::catalogue::drill_fault::is_fault;
 use crate::objects::{redact, share_of};
 use ledger::{Actor, Condition, ObjectRef};
 use serde_json::Value;
@@ -127,7 +128,7 @@ fn has_fault(seen: &Value, pointer: &str, fault: &Value) -> bool {
         return seen.pointer(pointer) == Some(fault);
     };
     crate::json::items(&seen["spec"]["template"]["spec"]["containers"])
-        .any(|one| one.pointer(field) == Some(fault))
+        .any(|one| is_fault(one.pointer(field), fault))
 }
 
 /// Returns the object of a condition, or `None` if the condition is not about exactly one object.

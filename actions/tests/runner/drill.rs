@@ -147,6 +147,19 @@ async fn a_fault_in_a_renamed_container_ends_as_unknown() {
 }
 
 #[tokio::test]
+async fn a_fault_that_somebody_has_only_edited_is_removed() {
+    let (env, id, before) = broken("drill_edited", "drill crash-loop deploy/checkout --for 10m").await;
+    let _runner = env.runner("w1").await;
+    env.until(id, &[RequestState::Verifying]).await;
+    let mut edited = env.get("Deployment", "checkout").expect("it");
+    edited["spec"]["template"]["spec"]["containers"][0]["command"] = json!(["/petrel-drill/crash", "-v"]);
+    env.practice.apply(edited);
+    env.cancel(id).await;
+    env.ends(id, RequestState::RolledBack).await;
+    assert_eq!(template(&env), before);
+}
+
+#[tokio::test]
 async fn a_fault_in_a_new_object_of_the_same_name_ends_as_unknown() {
     let (env, id, _) = broken("drill_replaced", "drill bad-image deploy/checkout --for 10m").await;
     let runner = env.runner("w1").await;
