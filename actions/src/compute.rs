@@ -140,11 +140,13 @@ mod tests {
         is_locked.recv().unwrap();
         let text = "a".repeat(LONG);
         let file = json!({"manifests": format!("{{apiVersion: v1, kind: Pod, metadata: {{name: {text}}}}}")});
-        let target = Target::new("prod", None, "Namespace", "shop");
-        let parsed = tokio::spawn(async move { action("apply").unwrap().changes(&target, &file) });
+        let namespace = || Target::new("prod", None, "Namespace", "shop");
+        let parsed = tokio::spawn(async move { action("apply").unwrap().changes(&namespace(), &file) });
+        let small = json!({"manifests": "{apiVersion: v1, kind: &a Pod, metadata: {name: *a}}"});
+        let aliased = tokio::spawn(async move { action("apply").unwrap().changes(&namespace(), &small) });
         let compared = tokio::spawn(async move { diff(&json!({"a": text}), &json!({})) });
         tokio::spawn(async {}).await.unwrap();
-        assert!(!parsed.is_finished() && !compared.is_finished());
+        assert!(!parsed.is_finished() && !aliased.is_finished() && !compared.is_finished());
         finish.send(()).unwrap();
         assert_eq!((parsed.await.unwrap().len(), compared.await.unwrap().is_empty()), (1, false));
     }

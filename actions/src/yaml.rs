@@ -114,6 +114,12 @@ fn next(events: YamlEvents<'_, '_>, depth: usize) -> Result<Option<(YamlNode, Ma
     Ok(None)
 }
 
+/// Returns the size of a YAML text for [`crate::compute::run_cpu_bound`]. A text that may have
+/// aliases counts as large, because each alias can add thousands of values.
+pub(crate) fn expanded_size(text: &str) -> usize {
+    if text.contains('*') { usize::MAX } else { text.len() }
+}
+
 /// Returns a text as YAML, quoted like the value `old` that it replaces.
 pub fn format_scalar_like(old: &str, new: &str) -> String {
     if old.starts_with('\'') {

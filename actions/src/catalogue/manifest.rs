@@ -2,7 +2,7 @@
 
 use crate::compute::run_cpu_bound;
 use crate::objects::{configured, text};
-use crate::yaml::{MAX_ALIASED, MAX_FILE_BYTES, without_lists};
+use crate::yaml::{MAX_ALIASED, MAX_FILE_BYTES, expanded_size, without_lists};
 use serde_json::Value;
 
 /// Maximum number of objects in a file.
@@ -18,7 +18,7 @@ pub fn read(file: &str) -> Result<Vec<Value>, String> {
     if file.len() > MAX_FILE_BYTES {
         return Err("the file is larger than 1 MB; split it into several requests".into());
     }
-    run_cpu_bound(file.len(), || parse(file))
+    run_cpu_bound(expanded_size(file), || parse(file))
 }
 
 fn parse(file: &str) -> Result<Vec<Value>, String> {
