@@ -36,14 +36,16 @@ tests:
   - name: a short outage of the database resolves no alert
     interval: 1m
     input_series:
-      - {series: petrel_unknown_runs, values: 1x5 stale}
-      - {series: petrel_given_up_cards, values: 1x5 stale}
-      - {series: petrel_blocked_rules, values: 1x5 stale}
-      - {series: petrel_storms, values: 1x5 stale}
+      - {series: petrel_unknown_runs, values: 1x10 stale}
+      - {series: petrel_given_up_cards, values: 1x10 stale}
+      - {series: petrel_blocked_rules, values: 1x10 stale}
+      - {series: petrel_storms, values: 1x10 stale}
+      - {series: petrel_overdue_undos, values: 1x10 stale}
+      - {series: petrel_database_up, values: 1x10 0x5}
     promql_expr_test:
-      - expr: count(ALERTS{alertstate="firing", alertname!="PetrelDown"})
-        eval_time: 9m
-        exp_samples: [{value: 4}]
+      - expr: count(ALERTS{alertstate="firing", alertname!~"Petrel(Database)?Down"})
+        eval_time: 14m
+        exp_samples: [{value: 5}]
 
   - name: every goal is met
     interval: 1m

@@ -63,8 +63,11 @@ groups:
           description: Writes to the database fail, so people may be unable to approve changes, and healing may stop. Enlarge the disk. Petrel then continues by itself.
 
       # The gauge drops while another replica takes a run over. `max_over_time` covers that gap.
+      # The second part keeps the alert for a longer time while the database is down.
       - alert: PetrelUndoOverdue
-        expr: max(max_over_time(petrel_overdue_undos[2m])) > 0
+        expr: |
+          max(max_over_time(petrel_overdue_undos[2m])) > 0
+          or (max(last_over_time(petrel_overdue_undos[5m])) > 0 and max(petrel_database_up) == 0)
         for: 7m
         labels: {severity: critical}
         annotations:
