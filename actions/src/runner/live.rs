@@ -121,6 +121,7 @@ fn missing(formula: &Formula, live: &LiveValues) -> String {
         }
         Formula::Operation(left, FormulaOperation::Equal, right) => {
             match (left.value(live), right.value(live)) {
+                (Ok(Value::Object(_)), Ok(Value::Null)) => format!("{left} still exists"),
                 (Ok(is), Ok(wanted)) => match (is.as_f64(), wanted.as_f64()) {
                     (Some(part), Some(all)) if (0.0..all).contains(&part) => {
                         format!("{left} is {part} of {all}")
@@ -193,6 +194,10 @@ mod tests {
         assert!(line.ends_with("is 3 of 5"), "{line}");
         let Waiting(line) = found(Some(ready(2)), None, &live(2, 3), false) else { panic!("it waits") };
         assert!(line.ends_with("is 3, not 2"), "{line}");
+        let (object, null) = (Formula::Read(pool("events")), Formula::Value(Value::Null));
+        let is_gone = Formula::Operation(Box::new(object), FormulaOperation::Equal, Box::new(null));
+        let Waiting(line) = found(Some(is_gone), None, &live(2, 3), false) else { panic!("it waits") };
+        assert!(line.ends_with("still exists"), "{line}");
         assert!(matches!(found(Some(ready(5)), Some(ready(3)), &live(2, 3), false), Fails(_)));
     }
 

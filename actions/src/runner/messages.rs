@@ -117,6 +117,9 @@ pub(super) fn manual_undo_advice(plan: &Plan, records: &[StepRecord]) -> String 
     let remove = how_to_remove(plan, records);
     let Some(prior) = prior_state(plan, records) else {
         let advice = match may_keep_objects(plan) {
+            _ if has_passed_no_undo(plan, records) => {
+                "It may not be safe to restore the previous state. Check the objects by hand."
+            }
             true => "Check the new objects by hand.",
             false => "The previous state was not recorded.",
         };
@@ -167,9 +170,19 @@ fn how_to_remove(plan: &Plan, records: &[StepRecord]) -> Option<String> {
     })
 }
 
-/// Returns the previous state for a message, or `None` if the plan has not recorded it.
+/// Returns true after a runbook's `no_undo`. Restoring the previous state could then lose data.
+fn has_passed_no_undo(plan: &Plan, records: &[StepRecord]) -> bool {
+    records.iter().any(|record| {
+        record.state == StepState::Done && matches!(plan.step(record.phase, record.index), Some(Step::NoUndo))
+    })
+}
+
+/// Returns the previous state for a message, or `None` if it is unknown or unsafe to restore.
 /// For `apply`, leaves out the objects that the run has not changed, or has already restored.
 fn prior_state(plan: &Plan, records: &[StepRecord]) -> Option<String> {
+    if has_passed_no_undo(plan, records) {
+        return None;
+    }
     // The message goes to chats and to the audit log, so it must not contain secrets.
     let mut prior = masked(&plan.prior);
     if let Some(objects) = prior.as_object_mut().filter(|_| plan.action == ledger::action_name::APPLY) {
@@ -211,6 +224,7 @@ fn undo_command(plan: &Plan) -> Option<String> {
 }
 
 /// Returns the objects that the run has created, and that its undo steps have not deleted yet.
+/// Leaves out those from before a `no_undo`, such as the snapshot of a deleted disk.
 fn left_behind<'a>(plan: &'a Plan, records: &'a [StepRecord]) -> impl Iterator<Item = &'a ObjectRef> {
     let done_steps = move |phase: Phase| {
         let done =
@@ -221,9 +235,10 @@ fn left_behind<'a>(plan: &'a Plan, records: &'a [StepRecord]) -> impl Iterator<I
         Step::Create { object, .. } => Some(object),
         _ => None,
     });
+    let undoable = plan.undoable(records);
     created.filter(move |created| {
         let deletes = |step: &Step| matches!(step, Step::Delete { object, .. } if object.is_same(created));
-        plan.undo.iter().any(deletes) && !done_steps(Phase::Undo).any(deletes)
+        undoable.iter().any(|index| deletes(&plan.undo[*index])) && !done_steps(Phase::Undo).any(deletes)
     })
 }
 

@@ -1,8 +1,8 @@
 //! Undoes the changes of a run: executes the undo steps, verifies them, and chooses the outcome.
 //! The module `undo_step` executes a single undo step.
 
-use super::attempt::{Attempt, UndoReason};
-use super::comparison::{object_name, why_adopting_workload_stays};
+use super::attempt::{Attempt, UndoReason, backoff};
+use super::comparison::{RestoreCheck, object_name, why_adopting_workload_stays};
 use super::condition::{OnCancel, VerifyOutcome};
 use super::lease::Result;
 use super::report::NotUndoneReport;
@@ -15,6 +15,7 @@ use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Condition, ObjectRef, Phase, Plan, RunFailure, RunOutcome, Step, StepState, UndoCause, action_name,
 };
+use tokio::time::Instant;
 
 /// How long to wait until a resumed GitOps tool has synced.
 const SYNC_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
@@ -106,6 +107,7 @@ impl Attempt<'_> {
             let why = step.object().map(why_adopting_workload_stays).unwrap_or_default();
             results.add(index, step, UndoStepResult::Failed(why));
         }
+        let mut missing = Vec::new();
         for index in plan.undoable(&self.records) {
             let step = &plan.undo[index];
             if is_merged && step.object().is_some() {
@@ -118,10 +120,34 @@ impl Attempt<'_> {
                 continue;
             }
             let result = Box::pin(self.execute_undo_step(index as u32, step, &mut start)).await?;
-            results.add(index as u32, step, result);
+            if self.must_undo() && matches!((&result, step), (UndoStepResult::Gone, Step::Patch { .. })) {
+                missing.push((index as u32, step));
+            } else {
+                results.add(index as u32, step, result);
+            }
         }
+        Box::pin(self.wait_for_copies(missing, results)).await?;
         for UnresolvedRunStep { index, why } in std::mem::take(&mut results.undecided) {
             results.obstacles.push(self.ask_to_overwrite(index, why).await?);
+        }
+        Ok(())
+    }
+
+    /// Adds the results of undo steps whose object is missing. First waits for a copy that still
+    /// has the change, because `kubectl replace --force` creates one soon after the deletion (G6).
+    async fn wait_for_copies(&self, missing: Vec<(u32, &Step)>, results: &mut UndoResults) -> Result<()> {
+        let (began, mut backoff) = (Instant::now(), backoff());
+        for (index, step) in missing {
+            let result = loop {
+                let is_last_check = began.elapsed() >= self.runner.config.stable_for;
+                match self.check_restorable(step).await? {
+                    RestoreCheck::Stuck(why) => break UndoStepResult::Failed(why),
+                    RestoreCheck::ChangedInPart(why) => break UndoStepResult::ChangedInPart(why),
+                    RestoreCheck::Missing if !is_last_check => self.lease.pause(backoff.next()).await?,
+                    _ => break UndoStepResult::Gone,
+                }
+            };
+            results.add(index, step, result);
         }
         Ok(())
     }

@@ -11,6 +11,8 @@ use ledger::{Phase, Step, StepState};
 
 /// How long the end of a drill waits for a repair that is still running.
 const REPAIR_TIMEOUT: SignedDuration = SignedDuration::from_mins(30);
+/// How long the undo of a temporary change or a drill waits for the deletion of its object.
+const DELETION_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 
 pub(super) enum UndoStepResult {
     Done,
@@ -109,9 +111,16 @@ impl Attempt<'_> {
     ) -> Result<UndoStepResult> {
         let mut backoff = backoff();
         let give_up_at = Timestamp::now() + REPAIR_TIMEOUT;
+        let deleted_by = Timestamp::now() + DELETION_TIMEOUT;
         let result = loop {
             let is_under_repair = self.is_drill_under_repair().await?;
             match self.check_restorable(step).await? {
+                // Restoring an object that is being deleted would hide that its copy has the change.
+                RestoreCheck::AsLeftByRun(seen)
+                    if self.must_undo()
+                        && matches!(step, Step::Patch { .. })
+                        && seen["metadata"]["deletionTimestamp"].is_string()
+                        && Timestamp::now() < deleted_by => {}
                 RestoreCheck::AsLeftByRun(seen) => {
                     self.begin_undo(start).await?;
                     match self.start_step(Phase::Undo, index, step, Some(&seen)).await? {

@@ -18,6 +18,7 @@ pub struct RunnerConfig {
     /// A worker without a heartbeat for this long counts as dead.
     pub lease: Duration,
     /// How long a new container without a readiness probe must run before a change is verified.
+    /// An undo also waits this long for the last pods, and for a copy of a deleted object.
     pub stable_for: Duration,
     /// How long to repeat the undo of a temporary change or a drill if the cluster refuses it.
     pub retry_refused_undo: Duration,

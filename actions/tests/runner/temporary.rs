@@ -4,7 +4,8 @@ use super::apply::apply;
 use super::environment::{NAMESPACE, deployment, eventually};
 use super::plans::{all_replicas, ask, environment, has_replicas, paused, scale, wait};
 use actions::gate::SubmitOutcome;
-use ledger::{Flow, RequestState, UndoWhen};
+use ledger::{Flow, RequestState, UndoWhen, testing::PATIENCE};
+use std::time::Duration;
 
 #[tokio::test]
 async fn a_temporary_change_is_taken_back_at_its_end_after_a_failure_and_when_it_is_cancelled() {
@@ -39,6 +40,43 @@ async fn a_temporary_change_of_a_deleted_deployment_does_not_stay() {
     env.cancel(id).await;
     let note = env.ends(id, RequestState::Failed).await;
     assert!(note.starts_with("Deployment checkout no longer exists, so there is nothing to undo"), "{note}");
+}
+
+#[tokio::test]
+async fn a_late_copy_of_a_deleted_deployment_with_the_change_ends_as_unknown() {
+    let check = async |name: &str, line: &str, why: &str| {
+        let env = environment(&format!("steps_late_copy_{name}")).await;
+        let runner = env.runner("w1").await;
+        let id = env.ask(line).await;
+        match name {
+            "drill" => drop(env.until(id, &[RequestState::Verifying]).await),
+            _ => drop(paused(&env, id).await),
+        }
+        runner.stop().await;
+        let copy = deployment("checkout", env.replicas("checkout") as u32, &env.image("checkout"));
+        let set_finalizers = |names: &[&str]| {
+            let mut held = env.get("Deployment", "checkout").expect("it");
+            held["metadata"]["finalizers"] = names.into();
+            env.practice.apply(held);
+        };
+        set_finalizers(&["example.org/slow"]);
+        env.practice.delete("apps/v1", "Deployment", Some(NAMESPACE), "checkout");
+        env.cancel(id).await;
+        let mut parts = env.parts();
+        parts.stable_for = PATIENCE;
+        let _runner = parts.runner("w2", Duration::from_secs(1)).await;
+        tokio::time::sleep(Duration::from_secs(4)).await;
+        set_finalizers(&[]);
+        eventually("the deletion", async || env.get("Deployment", "checkout").is_none()).await;
+        tokio::time::sleep(Duration::from_secs(4)).await;
+        env.practice.apply(copy);
+        let note = env.ends(id, RequestState::Unknown).await;
+        assert!(note.contains(why), "{note}");
+    };
+    tokio::join!(
+        Box::pin(check("drill", "drill bad-image deploy/checkout --for 10m", "with the drill's fault")),
+        Box::pin(check("scale", "scale deploy/checkout 3 --for 1h", "with the temporary values")),
+    );
 }
 
 #[tokio::test]
