@@ -120,6 +120,20 @@ pub(crate) fn expanded_size(text: &str) -> usize {
     if text.contains('*') { usize::MAX } else { text.len() }
 }
 
+/// Returns what is wrong with a file, such as "is not valid YAML". Quotes nothing from the file,
+/// because it can contain secrets.
+pub(crate) fn parse_problem(error: &serde_saphyr::Error) -> String {
+    use serde_saphyr::Error::{AliasError, AliasReplayLimitExceeded, Budget};
+    match (error.without_snippet(), error.location()) {
+        (AliasError { error, .. }, _) => parse_problem(error),
+        (AliasReplayLimitExceeded { .. } | Budget { .. }, _) => {
+            "has too many values, aliases or levels of nesting".into()
+        }
+        (_, Some(at)) => format!("is not valid YAML in line {}, column {}", at.line(), at.column()),
+        (_, None) => "is not valid YAML".into(),
+    }
+}
+
 /// Returns a text as YAML, quoted like the value `old` that it replaces.
 pub fn format_scalar_like(old: &str, new: &str) -> String {
     if old.starts_with('\'') {

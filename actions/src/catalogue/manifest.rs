@@ -2,7 +2,7 @@
 
 use crate::compute::run_cpu_bound;
 use crate::objects::{configured, text};
-use crate::yaml::{MAX_ALIASED, MAX_FILE_BYTES, expanded_size, without_lists};
+use crate::yaml::{MAX_ALIASED, MAX_FILE_BYTES, expanded_size, parse_problem, without_lists};
 use serde_json::Value;
 
 /// Maximum number of objects in a file.
@@ -28,11 +28,8 @@ fn parse(file: &str) -> Result<Vec<Value>, String> {
         alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: MAX_ALIASED },
         budget: serde_saphyr::budget! { max_total_scalar_bytes: MAX_FILE_BYTES },
     };
-    let documents: Vec<Value> =
-        serde_saphyr::from_multiple_with_options(file, options).map_err(|error| match error.location() {
-            Some(at) => format!("the file is not valid YAML in line {}, column {}", at.line(), at.column()),
-            None => "the file is not valid YAML".into(),
-        })?;
+    let documents: Vec<Value> = serde_saphyr::from_multiple_with_options(file, options)
+        .map_err(|error| format!("the file {}", parse_problem(&error)))?;
     let mut objects = without_lists(documents);
     if objects.is_empty() || objects.len() > MAX_OBJECTS {
         return Err(format!("the file has {} objects; it can have 1 to {MAX_OBJECTS}", objects.len()));
@@ -119,6 +116,7 @@ mod tests {
     fn the_error_says_what_is_wrong_and_quotes_nothing() {
         let twice = [object("Pod", "a"), object("Pod", "a")].join("---\n");
         let many: String = (0..=MAX_OBJECTS).map(|at| object("Pod", &format!("p{at}")) + "---\n").collect();
+        let aliases = format!("a: &a [{}]\nb: [{}]", "hunter2,".repeat(1_000), "*a,".repeat(20));
         for (file, why) in [
             ("data:\n  password: 'hunter2\n", "the file is not valid YAML"),
             ("kind: Secret\ndata: {a: hunter2}", "object 1 needs apiVersion, kind and metadata.name"),
@@ -126,6 +124,7 @@ mod tests {
             ("", "the file has 0 objects"),
             (&object(&"K".repeat(900_000), "a"), "object 1 has an apiVersion, kind, namespace or name of"),
             (&object("Pod", &"a".repeat(1_001)), "object 1 has an apiVersion, kind, namespace or name of"),
+            (&aliases, "the file has too many values, aliases or levels"),
             (&twice, "the file contains Pod a twice; remove one"),
             (&many, "the file has 101 objects; it can have 1 to 100"),
             (&"#".repeat(MAX_FILE_BYTES + 1), "the file is larger than 1 MB; split it into several requests"),

@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, ClusterError, Result, without_objects};
 use crate::compute::{mask_or_omit, run_cpu_bound};
 use crate::json;
 use crate::objects::{Secrets, masked, text, yaml};
-use crate::yaml::{MAX_ALIASED, expanded_size, without_lists};
+use crate::yaml::{MAX_ALIASED, expanded_size, parse_problem, without_lists};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use flate2::read::GzDecoder;
@@ -324,8 +324,8 @@ pub(super) fn parse_objects(manifest: &str) -> Result<Vec<(ObjectRef, Value)>> {
         alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: MAX_ALIASED },
     };
     let read = || serde_saphyr::from_multiple_with_options(manifest, options);
-    let documents: Vec<Value> = run_cpu_bound(expanded_size(manifest), read).map_err(|_| {
-        ClusterError::Invalid { message: "the manifest of the release is not valid YAML".into() }
+    let documents: Vec<Value> = run_cpu_bound(expanded_size(manifest), read).map_err(|error| {
+        ClusterError::Invalid { message: format!("the manifest of the release {}", parse_problem(&error)) }
     })?;
     let with_name = |document: Value| {
         let object = ObjectRef {
