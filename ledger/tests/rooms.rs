@@ -188,12 +188,12 @@ async fn a_delivery_is_given_up_after_failing_for_too_long() {
 async fn an_event_that_was_put_back_is_claimed_after_its_pause() {
     let (ledger, _) = fresh("put_back").await;
     let first = ledger.receive(&typed("k", "ann", "get pods"), "w", LONG, NOW).await.unwrap().unwrap();
-    ledger.put_back(&first, LONG).await.unwrap();
+    ledger.end_claim_after(&first, LONG).await.unwrap();
     assert_eq!(ledger.claim_inbox("x", LONG, 9).await.unwrap(), []);
-    ledger.put_back(&first, Duration::ZERO).await.unwrap();
+    ledger.end_claim_after(&first, Duration::ZERO).await.unwrap();
     let second = ledger.claim_inbox("x", LONG, 9).await.unwrap().remove(0);
     assert_eq!(second.token, 2);
-    ledger.put_back(&first, Duration::ZERO).await.unwrap();
+    ledger.end_claim_after(&first, Duration::ZERO).await.unwrap();
     assert_eq!(ledger.claim_inbox("y", LONG, 9).await.unwrap(), [], "overtaken");
 }
 

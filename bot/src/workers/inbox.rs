@@ -27,9 +27,11 @@ use ledger::{
 };
 use serde_json::json;
 use std::time::{Duration, Instant};
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
-/// How long a process's claim on an inbox event lasts. If a command takes longer, for example in a
-/// busy queue, another attempt begins. Both attempts use the same idempotency key.
+/// How long a process's claim on an inbox event lasts, unless the process renews it. Afterwards,
+/// another attempt begins. Both attempts use the same idempotency key.
 pub const LEASE: Duration = Duration::from_secs(60);
 
 /// Petrel tells the person to wait if a command takes longer than this.
@@ -136,7 +138,7 @@ pub fn spawn(app: &App, inbound: ClaimedEvent) {
 async fn put_back(app: &App, inbound: &ClaimedEvent, error: &LedgerError) {
     tracing::warn!(inbox.id = %inbound.id, attempts = inbound.attempts(), %error, "cannot handle a command or click; trying again later");
     let wait = Duration::from_secs(1 << inbound.attempts().clamp(1, 6));
-    if let Err(error) = app.ledger.put_back(inbound, wait).await {
+    if let Err(error) = app.ledger.end_claim_after(inbound, wait).await {
         tracing::debug!(inbox.id = %inbound.id, %error, "cannot release an event; its claim will expire");
     }
 }
@@ -217,17 +219,15 @@ fn key(inbound: &ClaimedEvent) -> String {
 
 /// Handles an event. Marks it as handled, unless the caller must still deliver a private answer.
 async fn attempt(app: &App, inbound: &ClaimedEvent) -> Result<InboxOutcome, LedgerError> {
-    let reply = reply(app, inbound);
-    tokio::pin!(reply);
-    let reply = match tokio::time::timeout(FIRST_ANSWER, &mut reply).await {
-        Ok(reply) => reply?,
-        Err(_) => {
-            let card = Card::titled(Tone::Working, "Still looking; the answer follows.");
-            let key = key(inbound) + ledger::Delivery::PROGRESS;
-            app.ledger.post(&key, &inbound.room, Some(&inbound.actor), &draw::json(&card)).await?;
-            reply.await?
-        }
-    };
+    let has_reply = CancellationToken::new();
+    // Use another task, because a long computation blocks this one.
+    let reporter = tokio::spawn(report_delay(app.clone(), inbound.clone(), has_reply.clone()));
+    let stop_reporter = has_reply.drop_guard();
+    let reply = reply(app, inbound).await;
+    drop(stop_reporter);
+    // Wait for the task, so that its card cannot arrive after the answer.
+    reporter.await.ok();
+    let reply = reply?;
     let is_refused = |request: &Request| request.state == RequestState::Refused;
     let is_for_author = match &reply {
         Reply::PrivateError(_) | Reply::Refused(_) => true,
@@ -287,6 +287,26 @@ async fn attempt(app: &App, inbound: &ClaimedEvent) -> Result<InboxOutcome, Ledg
     }
     app.metrics.inbox_duration.observe(Timestamp::now().duration_since(inbound.at).as_secs_f64().max(0.0));
     Ok(handled)
+}
+
+/// If the reply is late, tells the person to wait. Then renews the claim until the reply is ready.
+async fn report_delay(app: App, inbound: ClaimedEvent, has_reply: CancellationToken) {
+    if has_reply.run_until_cancelled(sleep(FIRST_ANSWER)).await.is_none() {
+        return;
+    }
+    let card = draw::json(&Card::titled(Tone::Working, "Still looking; the answer follows."));
+    let key = key(&inbound) + ledger::Delivery::PROGRESS;
+    if let Err(error) = app.ledger.post(&key, &inbound.room, Some(&inbound.actor), &card).await {
+        tracing::debug!(inbox.id = %inbound.id, %error, "cannot tell a person that the answer follows");
+    }
+    loop {
+        if let Err(error) = app.ledger.end_claim_after(&inbound, LEASE).await {
+            tracing::debug!(inbox.id = %inbound.id, %error, "cannot renew the claim on an event");
+        }
+        if has_reply.run_until_cancelled(sleep(LEASE / 3)).await.is_none() {
+            return;
+        }
+    }
 }
 
 /// Returns the card of a refusal. For a refused vote, the card names the people who may approve.

@@ -87,6 +87,23 @@ async fn an_event_stays_in_the_inbox_until_its_private_answer_is_stored() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_command_that_waits_in_a_queue_says_so_and_keeps_its_claim() {
+    let (ledger, shop) = (environment::ledger("chat_queued").await, environment::Shop::start().await);
+    let app = environment::app(ledger.clone(), &(shop.config() + environment::ROOM), environment::POLICY);
+    let claim = async || ledger.claim_inbox(DEAD_PROCESS, Duration::ZERO, 9).await.unwrap().pop();
+    receive_and_crash(&ledger, "apply shop\n```\nkind: *alias\n```").await;
+    let inbound = claim().await.unwrap();
+    let progress = format!("inbox:{}{}", inbound.id, Delivery::PROGRESS);
+
+    let end = environment::block_queue(Some("console:ann"));
+    let handled = tokio::spawn(async move { Box::pin(inbox::begin(&app, &inbound)).await });
+    eventually("the card that asks to wait", async || ledger.is_key_used(&progress).await.unwrap()).await;
+    end.send(()).unwrap();
+    assert!(matches!(handled.await.unwrap(), Some(InboxOutcome::Private(_))));
+    assert_eq!(claim().await, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_late_typed_vote_counts_at_its_arrival_and_never_for_a_newer_plan() {
     let env = Environment::new("chat_late_vote").await;
     let (app, replicas) = (&env.app, env.replicas());

@@ -301,9 +301,9 @@ impl Ledger {
         query.execute(&self.pool).await.map(drop).map_err(sql("give up on an event"))
     }
 
-    /// Releases an event that could not be handled. Any worker may retry it after `wait`. Does
-    /// nothing if another worker has claimed the event.
-    pub async fn put_back(&self, event: &ClaimedEvent, wait: Duration) -> Result<()> {
+    /// Shortens or extends the claim on an event, so that any worker may retry it after `wait`.
+    /// Does nothing if another worker has claimed the event.
+    pub async fn end_claim_after(&self, event: &ClaimedEvent, wait: Duration) -> Result<()> {
         let query = sqlx::query!(
             "/* inbox.put_back */ update inbox set due_at = clock_timestamp() + make_interval(secs => $3)
              where id = $1 and token = $2 and handled_at is null",
@@ -311,7 +311,7 @@ impl Ledger {
             event.token,
             wait.as_secs_f64()
         );
-        query.execute(&self.pool).await.map(drop).map_err(sql("release an event"))
+        query.execute(&self.pool).await.map(drop).map_err(sql("change the claim on an event"))
     }
 
     /// Marks an event as handled. Does nothing if another worker has claimed the event.
