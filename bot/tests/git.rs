@@ -12,7 +12,7 @@ use ledger::{PullRequest, PullState, testing::eventually};
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};
 
-const FILE: &str = "shop/checkout.yaml";
+const FILE: &str = ".shop/checkout.yaml";
 const MANIFEST: &str = "# Ask the shop team.\nkind: Deployment\nmetadata:\n  name: checkout\nspec:\n  replicas: 3 # two are too few\n";
 
 #[derive(Default)]
@@ -63,7 +63,7 @@ async fn answer(
         "head": {"repo": {"id": source}}, "base": {"ref": base, "repo": {"id": 1}}});
     let request = json!({"iid": 7, "web_url": "https://git.example/7", "state": state, "merged_at": merged_at,
         "target_branch": base, "source_project_id": source, "target_project_id": 1});
-    let files = json!([{"type": "tree", "path": "shop"}, {"type": "blob", "path": FILE}, {"type": "blob", "path": "other/a.yaml"}]);
+    let files = json!([{"type": "tree", "path": ".shop"}, {"type": "blob", "path": FILE}, {"type": "blob", "path": "other/a.yaml"}]);
     let content = json!({"encoding": "base64", "content": STANDARD.encode(MANIFEST)});
     let is_open = it.text.is_some();
     ok(match (method.as_str(), path) {
@@ -71,8 +71,9 @@ async fn answer(
         ("GET", "/pulls") => json!([pull]),
         ("GET", "/merge_requests") => json!([request]),
         ("GET", "/git/trees/main") => json!({"tree": files, "truncated": false}),
-        ("GET", "/tree") => files,
-        ("GET", "/contents/shop/checkout.yaml" | "/files/shop%2Fcheckout.yaml") => content,
+        // GitLab answers 404 unless the path is a folder.
+        ("GET", "/tree") if uri.query().is_some_and(|query| query.contains("&path=.shop&")) => files,
+        ("GET", "/contents/.shop/checkout.yaml" | "/files/.shop%2Fcheckout.yaml") => content,
         ("GET", "/commits/main") => json!({"sha": "c0", "commit": {"tree": {"sha": "t0"}}}),
         ("POST", "/git/trees") if body["base_tree"] == "t0" => {
             it.proposed = body["tree"][0]["content"].as_str().map(String::from);
@@ -117,7 +118,7 @@ fn config(host: &str, address: &str, token: &str) -> String {
     format!(
         "{ROOM}[[git]]\nhost = \"{host}\"\nrepository = \"{address}/acme/config.git\"\ntoken_{token}\n\
          [[git.path]]\npath = \"empty\"\ncluster = \"prod-eu\"\n\
-         [[git.path]]\npath = \"shop\"\ncluster = \"prod-eu\"\nnamespace = \"shop\"\n"
+         [[git.path]]\npath = \"./{FILE}\"\ncluster = \"prod-eu\"\nnamespace = \"shop\"\n"
     )
 }
 
@@ -229,7 +230,7 @@ async fn flux_stays_paused_until_it_has_fetched_the_merge() {
     env.settled().await;
     let metadata = json!({"name": "apps", "namespace": "shop"});
     env.apply(json!({"apiVersion": kustomize, "kind": "Kustomization", "metadata": metadata,
-        "spec": {"path": "./shop", "sourceRef": {"kind": "GitRepository", "name": "apps"}},
+        "spec": {"path": "./.shop", "sourceRef": {"kind": "GitRepository", "name": "apps"}},
         "status": {"conditions": [{"type": "Ready", "status": "True"}],
             "inventory": {"entries": [{"id": "shop_checkout_apps_Deployment", "v": "v1"}]}}}));
     let fetch = |branch: &str, at: &str| {

@@ -32,6 +32,10 @@ impl<'a> Repository<'a> {
     }
 }
 
+fn is_yaml(path: &str) -> bool {
+    path.ends_with(".yaml") || path.ends_with(".yml") || path.ends_with("Kustomization")
+}
+
 impl Repository<'_> {
     async fn call(&self, method: Method, path: &str, body: Value) -> Result<Value, String> {
         let answer = self.endpoint.call(None, method, path, &body).await;
@@ -44,7 +48,8 @@ impl Repository<'_> {
 
     /// Returns all YAML files in a folder and its subfolders, or a single file.
     pub async fn files(&self, folder: &str) -> Result<Vec<ManifestFile>, String> {
-        let folder = folder.trim_matches(['.', '/']);
+        let parts: Vec<&str> = folder.split('/').filter(|part| !matches!(*part, "" | ".")).collect();
+        let folder = &parts.join("/");
         let base = encoded(self.base);
         let listed = match self.host {
             Host::GitHub => {
@@ -57,29 +62,16 @@ impl Repository<'_> {
                 }
                 tree["tree"].as_array().cloned().unwrap_or_default()
             }
-            Host::GitLab => {
-                let mut all = Vec::new();
-                for page in 1..=20 {
-                    let path = encoded(folder);
-                    let address = format!(
-                        "/repository/tree?ref={base}&path={path}&recursive=true&per_page=100&page={page}"
-                    );
-                    let some = self.get(&address).await?.as_array().cloned().unwrap_or_default();
-                    let is_last = some.len() < 100;
-                    all.extend(some);
-                    if is_last {
-                        break;
-                    }
-                }
-                all
+            // GitLab lists only folders, so look for a single file in its folder.
+            Host::GitLab if is_yaml(folder) => {
+                self.gitlab_tree(folder.rsplit_once('/').map_or("", |(parent, _)| parent), false).await?
             }
+            Host::GitLab => self.gitlab_tree(folder, true).await?,
         };
         let is_below = |path: &str| {
-            let rest = path.strip_prefix(folder);
+            let rest = path.strip_prefix(folder.as_str());
             rest.is_some_and(|rest| folder.is_empty() || rest.is_empty() || rest.starts_with('/'))
         };
-        let is_yaml =
-            |path: &str| path.ends_with(".yaml") || path.ends_with(".yml") || path.ends_with("Kustomization");
         let blobs = listed.iter().filter(|entry| entry["type"] == "blob");
         let mut paths: Vec<String> =
             blobs.filter_map(|entry| entry["path"].as_str().map(String::from)).collect();
@@ -90,6 +82,26 @@ impl Repository<'_> {
         }
         let reads: Vec<_> = paths.into_iter().map(|path| self.file(path)).collect();
         stream::iter(reads).buffered(AT_ONCE).try_collect().await
+    }
+
+    /// Lists the files and folders in a folder of GitLab. The list is empty if it does not exist.
+    async fn gitlab_tree(&self, folder: &str, recursive: bool) -> Result<Vec<Value>, String> {
+        let (base, path, mut all) = (encoded(self.base), encoded(folder), Vec::new());
+        for page in 1..=20 {
+            let address = format!(
+                "/repository/tree?ref={base}&path={path}&recursive={recursive}&per_page=100&page={page}"
+            );
+            let some = match self.get(&address).await {
+                Err(error) if error.contains("answered 404") => Vec::new(),
+                answer => answer?.as_array().cloned().unwrap_or_default(),
+            };
+            let is_last = some.len() < 100;
+            all.extend(some);
+            if is_last {
+                return Ok(all);
+            }
+        }
+        Err(format!("the folder /{folder} has too many files; name a smaller folder in [[git.path]]"))
     }
 
     async fn file(&self, path: String) -> Result<ManifestFile, String> {

@@ -94,7 +94,7 @@ pub fn edit(
     let mut insertions: BTreeMap<FileOffset, Value> = BTreeMap::new();
     for change in changes {
         let field = format!("{} of {} {}", change.path.join("."), object.kind, object.name);
-        let helm_value = values.get(&format!("{}.{}", object.name, change.field_name()));
+        let helm_value = values.get(&format!("{}.{}", object.name, helm_key(change)));
         let by_document = find_edits(&files, &documents, object, change, helm_value.map(String::as_str))?;
         if change.new.is_null() {
             if by_document.is_empty() && !manifest_has_field(&documents, object, change) {
@@ -121,6 +121,16 @@ pub fn edit(
         edits.push(Edit { file, range: offset..offset, value });
     }
     apply(files, edits)
+}
+
+/// Returns the name of a field in the setting `values`, such as `replicas`. For a container's
+/// field except `image`, it starts with the container, as in `app.resources.limits.memory`.
+fn helm_key(change: &ManifestChange) -> String {
+    let list = change.path.iter().position(|name| name == "containers" || name == "initContainers");
+    match list {
+        Some(list) if change.field_name() != "image" => change.path[list + 1..].join("."),
+        _ => change.field_name().into(),
+    }
 }
 
 /// Returns the documents of all files. Skips files that are not valid YAML, such as Helm templates.
@@ -195,7 +205,7 @@ fn find_edits(
     Ok(by_document)
 }
 
-fn is_kustomization(file: &ManifestFile) -> bool {
+pub fn is_kustomization(file: &ManifestFile) -> bool {
     KUSTOMIZATIONS.contains(&file.path.rsplit('/').next().unwrap_or_default())
 }
 
@@ -232,6 +242,14 @@ fn apply(mut files: Vec<ManifestFile>, mut edits: Vec<Edit>) -> Result<Vec<Manif
     // Edit each file from its end, so that the ranges of the remaining edits stay valid.
     edits.sort_by_key(|edit| std::cmp::Reverse(FileOffset { file: edit.file, offset: edit.range.start }));
     edits.dedup();
+    if let Some(same) =
+        edits.windows(2).find(|two| (two[0].file, &two[0].range) == (two[1].file, &two[1].range))
+    {
+        let path = &files[same[0].file].path;
+        return Err(EditError::Refused(format!(
+            "one value in {path} sets several changed fields; edit it by hand"
+        )));
+    }
     let mut changed = vec![false; files.len()];
     for Edit { file, range, value } in edits {
         let text = &mut files[file].text;
@@ -327,14 +345,19 @@ fn edits_in_kustomization(
     else {
         return Ok(Vec::new());
     };
-    let old_repository = ImageRef::parse(old).repository;
+    let ImageRef { repository: old_repository, tag: old_tag, .. } = ImageRef::parse(old);
     let ImageRef { repository, tag, .. } = ImageRef::parse(new);
     let image = images
         .iter()
         .find(|image| [image.text("newName"), image.text("name")].contains(&Some(old_repository)));
     let Some(image) = image.filter(|_| change.field_name() == "image") else { return Ok(Vec::new()) };
     let by_hand = || EditError::Refused(format!("set the image {new} in the Kustomization by hand"));
-    let mut edits = replace_scalar(file, image.get("newTag"), tag.ok_or_else(by_hand)?);
+    let tag = tag.ok_or_else(by_hand)?;
+    let mut edits = replace_scalar(file, image.get("newTag"), tag);
+    // A digest overrides the tag.
+    if image.get("digest").is_some() || new.contains('@') || edits.is_empty() && old_tag != Some(tag) {
+        return Err(by_hand());
+    }
     if old_repository != repository {
         edits.extend(replace_scalar(file, Some(image.get("newName").ok_or_else(by_hand)?), repository));
     }
@@ -376,159 +399,5 @@ fn edits_in_values(document: &Document, path: &str, change: &ManifestChange) -> 
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::json;
-
-    fn checkout() -> ObjectRef {
-        ObjectRef::new("apps/v1", "Deployment", Some("shop"), "checkout")
-    }
-
-    fn change(path: &str, old: Value, new: Value) -> ManifestChange {
-        ManifestChange { path: path.split('/').map(String::from).collect(), old, new }
-    }
-
-    fn replicas(new: u32) -> ManifestChange {
-        change("spec/replicas", json!(3), new.into())
-    }
-
-    fn image(new: &str) -> ManifestChange {
-        change("spec/template/spec/containers/app/image", json!("example/app:1.42"), new.into())
-    }
-
-    const MANIFEST: &str = r#"# The shop.
-kind: Service
-metadata: {name: checkout}
----
-kind: Deployment
-metadata:
-  name: checkout   # keep
-spec:
-  replicas: 3  # for the sale
-  template:
-    spec:
-      containers:
-        - image: 'example/app:1.42'
-          name: app
-        - {name: proxy, image: "envoy:1"}
-"#;
-
-    fn edited(
-        files: &[(&str, &str)],
-        changes: &[ManifestChange],
-        values: &[(&str, &str)],
-    ) -> Result<String, String> {
-        let file = |(path, text): &(&str, &str)| ManifestFile { path: (*path).into(), text: (*text).into() };
-        let values = values.iter().map(|(from, to)| (from.to_string(), to.to_string())).collect();
-        let edited = edit(files.iter().map(file).collect(), &checkout(), changes, &values);
-        let edited = edited.map_err(|error| error.to_string())?;
-        Ok(edited.into_iter().map(|file| format!("{}\n{}", file.path, file.text)).collect())
-    }
-
-    #[test]
-    fn only_the_values_of_a_manifest_change() {
-        let after = edited(&[("a/shop.yaml", MANIFEST)], &[replicas(6), image("example/app:1.43")], &[]);
-        let expected = MANIFEST.replace("replicas: 3 ", "replicas: 6 ").replace("1.42", "1.43");
-        assert_eq!(after, Ok(format!("a/shop.yaml\n{expected}")));
-        assert!(edited(&[("a.yaml", MANIFEST)], &[replicas(3)], &[]).unwrap_err().contains("already"));
-        let without = MANIFEST.replace("  replicas: 3  # for the sale\n", "");
-        let resource = |name: &str, new: &str| {
-            change(
-                &format!("spec/template/spec/containers/app/resources/limits/{name}"),
-                Value::Null,
-                json!(new),
-            )
-        };
-        let changes = [replicas(6), resource("cpu", "2"), resource("memory", "1Gi")];
-        let after = edited(&[("a.yaml", &without)], &changes, &[]).unwrap();
-        let expected = without.replace("  template:", "  replicas: 6\n  template:").replace(
-            "          name: app",
-            r#"          resources:
-            limits:
-              cpu: "2"
-              memory: 1Gi
-          name: app"#,
-        );
-        assert_eq!(after, format!("a.yaml\n{expected}"));
-        let elsewhere = MANIFEST.replace("  name: checkout ", "  namespace: test\n  name: checkout ");
-        let missing = edited(&[("a.yaml", &elsewhere)], &[replicas(6)], &[]);
-        assert_eq!(missing.unwrap_err(), "no manifest sets spec.replicas of Deployment checkout");
-        let twice = edited(&[("a.yaml", MANIFEST), ("b.yaml", MANIFEST)], &[replicas(6)], &[]);
-        assert!(twice.unwrap_err().ends_with("a.yaml, b.yaml"));
-    }
-
-    #[test]
-    fn a_missing_list_is_not_added_as_a_map() {
-        let variable = change("spec/template/spec/containers/app/env/A/value", Value::Null, json!("1"));
-        let refused = edited(&[("a.yaml", MANIFEST)], &[variable], &[]).unwrap_err();
-        assert!(refused.starts_with("no manifest sets"), "{refused}");
-    }
-
-    #[test]
-    fn removing_a_field_is_refused_unless_the_manifest_lacks_it() {
-        let manifest =
-            MANIFEST.replace("  template:", "  strategy:\n    rollingUpdate: {maxSurge: 1}\n  template:");
-        let changes = [replicas(6), change("spec/strategy/rollingUpdate", Value::Null, Value::Null)];
-        let refused = edited(&[("a.yaml", &manifest)], &changes, &[]).unwrap_err();
-        assert!(refused.starts_with("remove spec.strategy.rollingUpdate"), "{refused}");
-        assert!(edited(&[("a.yaml", MANIFEST)], &changes, &[]).is_ok());
-    }
-
-    #[test]
-    fn a_repository_in_helm_values_must_match_whole_segments() {
-        let files = [("values.yaml", "image:\n  repository: app\n  tag: v1\n")];
-        let upgrade = |repository: &str| {
-            let [old, new] = ["v1", "v2"].map(|tag| json!(format!("{repository}:{tag}")));
-            let changes = [change("spec/template/spec/containers/app/image", old, new)];
-            edited(&files, &changes, &[("checkout.image", "image.tag")])
-        };
-        assert!(upgrade("example/app").unwrap().contains("tag: v2"));
-        assert!(upgrade("example/my-app").unwrap_err().contains("by hand"));
-    }
-
-    #[test]
-    fn a_kustomization_overrides_the_manifests() {
-        let own =
-            "images:\n- name: example/app\n  newTag: \"1.42\"\nreplicas:\n- {name: checkout, count: 3}\n";
-        let files = [("shop/base.yaml", MANIFEST), ("shop/kustomization.yaml", own)];
-        let after = edited(&files, &[replicas(6), image("example/app:1.50")], &[]);
-        let expected = own.replace("1.42", "1.50").replace("count: 3", "count: 6");
-        assert_eq!(after, Ok(format!("shop/kustomization.yaml\n{expected}")));
-        assert!(edited(&files, &[image("other/app:1")], &[]).unwrap_err().contains("by hand"));
-        let [test, shop] = ["test", "shop"].map(|namespace| format!("namespace: {namespace}\n{own}"));
-        let files =
-            [("base.yaml", MANIFEST), ("a/kustomization.yaml", &test), ("b/kustomization.yaml", &shop)];
-        for change in [[replicas(6)], [image("example/app:1.50")]] {
-            let after = edited(&files, &change, &[]).unwrap();
-            assert!(
-                after.starts_with("b/kustomization.yaml") && !after.contains("a/kustomization"),
-                "{after}"
-            );
-            assert!(edited(&files[..2], &change, &[]).unwrap_err().contains("for another namespace"));
-        }
-    }
-
-    #[test]
-    fn values_of_a_chart_have_names_of_their_own() {
-        let own = "checkout:\n  count: 3\n  image:\n    repository: example/app\n    tag: 1.42\n";
-        let names = [("checkout.replicas", "checkout.count"), ("checkout.image", "checkout.image.tag")];
-        let after = edited(&[("values.yaml", own)], &[replicas(6), image("example/app:1.50")], &names);
-        let expected = own.replace("count: 3", "count: 6").replace("tag: 1.42", "tag: \"1.50\"");
-        assert_eq!(after, Ok(format!("values.yaml\n{expected}")), "without quotes, the tag would be 1.5");
-        let sidecar =
-            |old: &str| change("spec/template/spec/containers/proxy/image", json!(old), json!("envoy:1.31"));
-        for wrong in [
-            sidecar("envoy:1.30"),
-            sidecar("envoy:1.42"),
-            image("other/app:2"),
-            image("example/app@sha256:ab"),
-        ] {
-            let refused = edited(&[("values.yaml", own)], &[wrong], &names).unwrap_err();
-            assert!(refused.contains("by hand"), "{refused}");
-        }
-        let (whole, names) = ([("values.yaml", "image: example/app:1.42\n")], [("checkout.image", "image")]);
-        let after = edited(&whole, &[image("other/app:2")], &names);
-        assert_eq!(after.as_deref(), Ok("values.yaml\nimage: other/app:2\n"));
-        assert!(edited(&whole, &[sidecar("envoy:1.30")], &names).unwrap_err().contains("by hand"));
-    }
-}
+#[path = "manifest_tests.rs"]
+mod tests;

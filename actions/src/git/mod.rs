@@ -16,6 +16,9 @@ use std::collections::BTreeMap;
 
 /// Tolerated difference between the clocks of the Git host and the cluster.
 const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(5);
+/// Petrel does not render manifests, so the pull request asks its reviewers to do that.
+const KUSTOMIZE_WARNING: &str = "\n\nCheck the output of `kustomize build` before you merge. A patch can \
+    override this change, and an entry in `images` changes all containers with that image.";
 
 /// Opens the pull request for a request, or returns the existing one.
 /// `link` is the address of the request's page. The error is shown to people.
@@ -36,7 +39,9 @@ pub async fn open(
         if let Some(known) = repository.find(&branch).await? {
             return Ok(known);
         }
-        let files = match manifest::edit(repository.files(&path).await?, &object, &changes, &values) {
+        let files = repository.files(&path).await?;
+        let warning = if files.iter().any(manifest::is_kustomization) { KUSTOMIZE_WARNING } else { "" };
+        let files = match manifest::edit(files, &object, &changes, &values) {
             Err(error @ manifest::EditError::NotSet(_)) => {
                 missing = error.to_string();
                 continue;
@@ -51,7 +56,7 @@ pub async fn open(
         };
         let target = format!("{} {} in {place}", object.kind, object.name);
         let title = format!("{target}: set {}", fields.join(", "));
-        let text = format!("Applies the change from [this Petrel request]({link}) to {target}.");
+        let text = format!("Applies the change from [this Petrel request]({link}) to {target}.{warning}");
         repository.commit(&branch, &files, &format!("{title}\n\n{link}")).await?;
         return repository.open(&branch, &title, &text).await;
     }

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-pub use pause::{pause, resume, sync_condition, to_pause};
+pub use pause::{pause, resume, reverts_after_pause, sync_condition, to_pause};
 
 /// Maximum time to look for warnings, because people wait for the plan.
 const WITHIN: Duration = Duration::from_secs(2);

@@ -42,8 +42,12 @@ fn setting(kind: &str) -> (&'static str, bool) {
 /// Returns true if the tool syncs automatically.
 fn is_active(owner: &Value, kind: &str) -> bool {
     let (pointer, paused) = setting(kind);
-    let is_automated = kind != "Application" || owner["spec"]["syncPolicy"]["automated"].is_object();
-    is_automated && owner.pointer(pointer) != Some(&paused.into())
+    is_automated(owner, kind) && owner.pointer(pointer) != Some(&paused.into())
+}
+
+/// Returns true if the tool syncs automatically unless it is paused.
+fn is_automated(owner: &Value, kind: &str) -> bool {
+    kind != "Application" || owner["spec"]["syncPolicy"]["automated"].is_object()
 }
 
 fn patch(pointer: &str, value: Value) -> Value {
@@ -66,7 +70,9 @@ pub fn pause(owner: &Value, kind: &str, request: RequestId) -> Result<Option<Val
     if !held.by.insert(request.to_string()) {
         return Ok(None);
     }
-    let mut body = patch(pointer, paused.into());
+    // Do not write the setting if somebody has removed `automated` during the pause. The patch
+    // would create it again, and the sync would resume after the pause.
+    let mut body = if is_automated(owner, kind) { patch(pointer, paused.into()) } else { json!({}) };
     body["metadata"] = json!({"annotations": {HELD: json!(held).to_string()}});
     Ok(Some(body))
 }
@@ -169,6 +175,22 @@ pub async fn to_pause(
     Ok(Some(found))
 }
 
+/// Returns true if Petrel has paused a tool that will revert the change of a plan soon after the
+/// pause ends.
+pub async fn reverts_after_pause(cluster: &Cluster, plan: &Plan) -> bool {
+    let seconds_until_revert = async {
+        let (object, change) = plan.steps.iter().find_map(change)?;
+        let seen = cluster.get(object).await.ok()?;
+        let owner = Owner::of(&seen)?;
+        let source = owner.source(cluster, object, &seen).await;
+        let mut resumed = source.filter(|source| !PauseRecord::of(source).by.is_empty())?;
+        let (pointer, paused) = setting(resumed["kind"].as_str()?);
+        *resumed.pointer_mut(pointer)? = (!paused).into();
+        owner.predict_revert(Some(&resumed), &seen, change)?.within_s
+    };
+    plan.blast.in_manifests && seconds_until_revert.await.is_some()
+}
+
 /// Returns the condition to wait for after an undo step has resumed a GitOps tool.
 /// The condition is true when the tool has applied its manifests, or is paused for another change.
 pub fn sync_condition(step: &Step) -> Option<Condition> {
@@ -254,6 +276,22 @@ mod tests {
         apply(&mut owner, &body);
         assert_eq!(owner["spec"], json!({"suspend": false}));
         assert!(owner["metadata"]["annotations"][HELD].is_null());
+    }
+
+    #[test]
+    fn an_automatic_sync_that_somebody_turns_off_during_a_pause_stays_off() {
+        let (kind, [one, two]) = ("Application", [RequestId::new(), RequestId::new()]);
+        let mut owner = json!({"metadata": {"name": "shop"}, "spec": {"syncPolicy": {"automated": {}}}});
+        let body = pause(&owner, kind, one).unwrap().expect("a pause");
+        apply(&mut owner, &body);
+        owner["spec"]["syncPolicy"] = json!({});
+        let body = pause(&owner, kind, two).unwrap().expect("a pause");
+        apply(&mut owner, &body);
+        for request in [one, two] {
+            let body = resume(&owner, kind, request).unwrap();
+            apply(&mut owner, &body);
+        }
+        assert_eq!(owner["spec"], json!({"syncPolicy": {}}));
     }
 
     #[test]

@@ -226,6 +226,20 @@ async fn healing_makes_a_temporary_change_where_a_tool_would_revert_it() {
     assert_eq!(lasts("console:ann", "cart").await, None, "a person chooses the duration");
 }
 
+#[tokio::test]
+async fn healing_joins_the_pause_of_another_temporary_change() {
+    let healer = "[[machine]]\nname = \"healer\"\nidentities = [\"alert:*\"]\ngroups = [\"machines\"]\n";
+    let env = Environment::new("runner_healing_paused").await.with_rules(healer);
+    application(&env, json!({})).await;
+    let _runner = env.runner("w1").await;
+    super::plans::paused(&env, env.ask("scale deploy/checkout 4 --for 1h").await).await;
+    let ask = env.planned("scale deploy/cart 4", |_| {}).await.ask;
+    let ask = Ask { key: RequestId::new().to_string(), actor: "alert:Busy".parse().unwrap(), ..ask };
+    let outcome = env.gate().submit(ask, &RequestOrigin::Other, Timestamp::now()).await.unwrap();
+    let SubmitOutcome::Request { request, .. } = outcome else { panic!("no request: {outcome:?}") };
+    assert_eq!(request.ask.parameters["for_s"], 7200);
+}
+
 /// The test kills the runner after each of its writes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_sync_stays_paused_after_crashes_and_failures() {
