@@ -36,6 +36,13 @@ impl Floors {
         Floors::read(hpa["metadata"]["annotations"][FLOORS].as_str()?)
     }
 
+    /// Returns the minimum that an HPA has after its schedule. The `current` minimum
+    /// stays if there is no schedule, or if somebody has set a value outside of the schedule.
+    pub(crate) fn final_minimum(hpa: &Value, current: u32) -> u32 {
+        let floors = Floors::of(hpa).filter(|floors| floors.has(&current.into()));
+        floors.map_or(current, |floors| floors.0[floors.last()].1)
+    }
+
     fn read(text: &str) -> Option<Floors> {
         let line = |line: &str| {
             let (at, replicas) = line.split_once(' ')?;

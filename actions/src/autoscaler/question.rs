@@ -1,10 +1,11 @@
 //! Reads the metrics of a workload, and computes a proposal for its autoscaler from them.
 
-use super::spec;
+use super::{Floors, spec};
 use crate::cluster::Cluster;
 use crate::metric::{MetricError, MetricScope, Prometheus, Range, SETTLED, resolution};
 use crate::objects::Quantity;
 use forecast::capacity::hpa::{HpaInput, NoProposal, Proposal, propose};
+use forecast::capacity::replay::Autoscaler;
 use forecast::capacity::{NoRelation, Relation, Replica};
 use forecast::{Forecast, Options, Series};
 use jiff::Timestamp;
@@ -86,10 +87,15 @@ pub(crate) async fn compute_proposal(
                 let name = hpa["metadata"]["name"].as_str().unwrap_or_default();
                 ProposalError::Invalid(format!("cannot propose settings for HPA {name}: {why}"))
             })?;
-            // If Petrel changed this HPA before, compare the proposal with the original settings.
+            // If Petrel changed this HPA before, compare the proposal with the original target.
+            // Keep the current limits, because somebody may have raised them since.
+            let (min, max) = (Floors::final_minimum(hpa, now.min), now.max);
             match spec::previous(hpa) {
                 None => Some(now),
-                Some(before) => spec::autoscaler(&json!({"spec": before}), RESOURCE).ok(),
+                Some(before) => {
+                    let before = spec::autoscaler(&json!({"spec": before}), RESOURCE).ok();
+                    before.map(|before| Autoscaler { min, max, ..before })
+                }
             }
         }
     };
@@ -116,7 +122,8 @@ pub(crate) async fn compute_proposal(
     // minimum from the current autoscaler.
     let proposed = &mut proposal.proposed;
     proposed.min = proposed.min.max(least);
-    proposed.max = proposed.max.max(proposed.min);
+    let old_max = hpa.as_ref().and_then(|hpa| spec::autoscaler(hpa, RESOURCE).ok()).map_or(0, |old| old.max);
+    proposed.max = proposed.max.max(proposed.min).max(old_max);
     Ok(ExplainedProposal { hpa, proposal, relation, pod, least, warnings })
 }
 

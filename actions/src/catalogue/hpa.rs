@@ -88,18 +88,22 @@ async fn propose(context: PlanContext<'_>) -> Result<Plan> {
     let current = found.hpa.as_ref().and_then(|hpa| autoscaler::autoscaler(hpa, RESOURCE).ok());
     let mut wanted = found.proposal.proposed.clone();
     let forecast = by_forecast(&context, &subject, &found)?;
+    let floors = floors(&found, &context).filter(|_| forecast.is_none());
     if forecast.is_some() {
         // The HPA scales by the forecast, so its minimum can stay low.
-        wanted.min = current.as_ref().map_or(found.least, |current| current.min.max(found.least));
+        let old = found.hpa.as_ref().zip(current.as_ref());
+        wanted.min = old.map_or(0, |(hpa, current)| Floors::final_minimum(hpa, current.min)).max(found.least);
     } else if let (Some(hpa), Some(current)) = (&found.hpa, &current) {
         let name = text(hpa, "/metadata/name");
-        let fresh = Floors::of(hpa).is_none_or(|floors| floors.end() - half_horizon(&context) > context.at);
-        if let Some(why) = why_unchanged(&found.proposal, current).filter(|_| fresh) {
+        let needs_schedule = match Floors::of(hpa) {
+            Some(old) => old.end() - half_horizon(&context) <= context.at,
+            None => floors.is_some(),
+        };
+        if let Some(why) = why_unchanged(&found.proposal, current).filter(|_| !needs_schedule) {
             return Err(PlanError::Nothing(format!("HPA {name} stays at {}: {why}", bounds(current))));
         }
     }
     let wanted = &wanted;
-    let floors = floors(&found, &context).filter(|_| forecast.is_none());
     let (object, step, undo, diff, before) = match &found.hpa {
         Some(hpa) => change(&subject, hpa, wanted, floors.as_ref(), forecast.as_ref()).await?,
         None => create(&subject, wanted, floors.as_ref(), forecast.as_ref()).await?,

@@ -28,9 +28,11 @@ pub struct MetricScope<'a> {
     pub name: &'a str,
 }
 
-/// Matches the random suffixes of pod names, which contain no vowels.
+/// Matches a character in the random suffixes of pod names, which contain no vowels.
 /// The pods of `checkout-api` therefore do not match the pattern for `checkout`.
-const SUFFIX: &str = "[bcdfghjklmnpqrstvwxz2456789]+";
+const RANDOM: &str = "[bcdfghjklmnpqrstvwxz2456789]";
+/// Maximum length of a generated pod name without its last five characters.
+const MAX_POD_PREFIX: usize = 58;
 
 /// Fills in a template. `labels` must be valid PromQL.
 pub(super) fn fill(template: &str, scope: MetricScope<'_>, window: Duration, labels: &str) -> String {
@@ -112,10 +114,15 @@ fn pods(scope: MetricScope<'_>) -> String {
     match scope.kind {
         "Namespace" => ".*".into(),
         "Pod" => name,
-        "Deployment" => format!("{name}-{SUFFIX}-{SUFFIX}"),
+        // Kubernetes truncates `<deployment>-<hash>-`, and then appends five random characters.
+        "Deployment" if scope.name.len() + "-0123456789-".len() > MAX_POD_PREFIX => {
+            let prefix: String = scope.name.chars().chain(['-']).take(MAX_POD_PREFIX).collect();
+            format!("{}{RANDOM}{{0,10}}-?{RANDOM}{{5}}", in_pattern(&prefix))
+        }
+        "Deployment" => format!("{name}-{RANDOM}{{6,10}}-{RANDOM}{{5}}"),
         "StatefulSet" => format!("{name}-[0-9]+"),
-        "CronJob" => format!("{name}-[0-9]+-{SUFFIX}"),
-        _ => format!("{name}-{SUFFIX}"),
+        "CronJob" => format!("{name}-[0-9]+-{RANDOM}+"),
+        _ => format!("{name}-{RANDOM}+"),
     }
 }
 
@@ -240,6 +247,16 @@ mod tests {
     }
 
     #[test]
+    fn the_pattern_matches_the_shortened_pod_names_of_a_long_deployment() {
+        for length in 40..70 {
+            let name = &"a".repeat(length);
+            let pod = format!("{:.58}x2k4q", format!("{name}-7d9f8c5b44-"));
+            let pattern = pods(MetricScope { kind: "Deployment", namespace: "shop", name });
+            assert!(regex::Regex::new(&format!("^(?:{pattern})$")).unwrap().is_match(&pod), "{length}");
+        }
+    }
+
+    #[test]
     fn the_pattern_matches_only_pods_of_the_workload() {
         let owns = |kind: &str, pod: &str| {
             let pattern =
@@ -248,6 +265,7 @@ mod tests {
         };
         assert!(owns("Deployment", "checkout-7d9f8c5b4-x2k4q"));
         assert!(!owns("Deployment", "checkout-api-x2k4q"), "a DaemonSet checkout-api");
+        assert!(!owns("Deployment", "checkout-db-2") && !owns("Deployment", "checkout-db-x2k4q"));
         assert!(!owns("Deployment", "checkout-api-7d9f8c5b4-x2k4q"));
         assert!(owns("StatefulSet", "checkout-0") && !owns("StatefulSet", "checkout-db-0"));
         assert!(owns("CronJob", "checkout-29381-x2k4q"));

@@ -42,7 +42,7 @@ impl Prometheus {
     pub(crate) fn each_container(&self, resource: &str, scope: MetricScope<'_>, step: Duration) -> String {
         let template = match resource {
             "memory" => {
-                r#"max by (pod, container) (container_memory_working_set_bytes{$labels namespace="$namespace",pod=~"$pods",container!="",container!="POD"})"#
+                r#"max by (pod, container) (max_over_time(container_memory_working_set_bytes{$labels namespace="$namespace",pod=~"$pods",container!="",container!="POD"}[$window]))"#
             }
             _ => {
                 r#"sum by (pod, container) (rate(container_cpu_usage_seconds_total{$labels namespace="$namespace",pod=~"$pods",container!="",container!="POD"}[$window]))"#

@@ -82,7 +82,7 @@ pub(crate) async fn need(
     let others: Vec<Value> = others.into_iter().cloned().collect();
     let mut all = vec![pool("pool".into(), &ours, &pods)];
     all.extend(pools(&others, &pods));
-    let (past, note) = past(cluster, &all, at - SETTLED).await;
+    let (past, note) = past(cluster, &nodes, &all, at - SETTLED).await;
     let outlook = PoolForecast::of(&all[0], past.into_iter().next().unwrap_or_default(), ahead);
     let mut facts = vec![("Runs out".to_string(), outlook.runs_out())];
     facts.extend(outlook.grows().map(|grows| ("Growth".to_string(), grows)));
@@ -102,7 +102,7 @@ pub async fn pools_that_run_out(
 ) -> Result<Vec<(String, &'static str, f64)>, ClusterError> {
     let (nodes, pods) = nodes_and_pods(cluster).await?;
     let pools = pools(&nodes, &pods);
-    let (past, _) = past(cluster, &pools, now).await;
+    let (past, _) = past(cluster, &nodes, &pools, now).await;
     let days = ahead.as_secs_f64() / DAY_S as f64;
     let runs_out = |(pool, used)| {
         let (resource, likely, _) = PoolForecast::of(pool, used, ahead).first()?;
@@ -138,7 +138,7 @@ async fn look(cluster: &Cluster, days: u32, now: Timestamp) -> Result<Answer> {
         return Err(QueryError::Invalid("the cluster has no schedulable nodes".into()));
     }
     let (deployments, unknown) = deployments(cluster).await?;
-    let (past, note) = past(cluster, &pools, now).await;
+    let (past, note) = past(cluster, &nodes, &pools, now).await;
     let ahead = Duration::from_secs(u64::from(days) * DAY_S);
     let outlooks: Vec<PoolForecast> =
         pools.iter().zip(past).map(|(pool, used)| PoolForecast::of(pool, used, ahead)).collect();
@@ -154,7 +154,12 @@ async fn look(cluster: &Cluster, days: u32, now: Timestamp) -> Result<Answer> {
 }
 
 /// Returns the requested cpu and memory of each pool per hour, or a note why they are unknown.
-async fn past(cluster: &Cluster, pools: &[Pool], now: Timestamp) -> (Vec<[Vec<f64>; 2]>, Option<String>) {
+async fn past(
+    cluster: &Cluster,
+    nodes: &[Value],
+    pools: &[Pool],
+    now: Timestamp,
+) -> (Vec<[Vec<f64>; 2]>, Option<String>) {
     let none = || vec![[Vec::new(), Vec::new()]; pools.len()];
     let prometheus = match cluster.prometheus() {
         Ok(prometheus) => prometheus,
@@ -173,7 +178,9 @@ async fn past(cluster: &Cluster, pools: &[Pool], now: Timestamp) -> (Vec<[Vec<f6
         };
         let hours = ((range.end() - range.start()) / range.step()) as usize + 1;
         for line in &lines {
-            let Some(pool) = line.labels.get("node").and_then(|node| owner(pools, node)) else { continue };
+            let Some(pool) = line.labels.get("node").and_then(|node| owner(nodes, pools, node)) else {
+                continue;
+            };
             let sums = &mut all[pool][place];
             sums.resize(hours, f64::NAN);
             for (at, value) in line.points.iter().filter(|(_, value)| value.is_finite()) {
@@ -186,11 +193,13 @@ async fn past(cluster: &Cluster, pools: &[Pool], now: Timestamp) -> (Vec<[Vec<f6
 }
 
 /// Returns the pool of a node. For a deleted node, picks the pool by similar node names.
-fn owner(pools: &[Pool], node: &str) -> Option<usize> {
+/// Nodes of the control plane have no pool.
+fn owner(nodes: &[Value], pools: &[Pool], node: &str) -> Option<usize> {
+    if nodes.iter().any(|one| one["metadata"]["name"] == node) {
+        return pools.iter().position(|pool| pool.names.iter().any(|name| name == node));
+    }
     let alike = |name: &String| name.bytes().zip(node.bytes()).take_while(|(a, b)| a == b).count();
-    let best = |pool: &Pool| {
-        pool.names.iter().map(|name| if name == node { usize::MAX } else { alike(name) }).max().unwrap_or(0)
-    };
+    let best = |pool: &Pool| pool.names.iter().map(alike).max().unwrap_or(0);
     (0..pools.len()).max_by_key(|&index| (best(&pools[index]), std::cmp::Reverse(index)))
 }
 
@@ -385,8 +394,16 @@ mod tests {
     fn deleted_nodes_belong_to_the_pool_with_similar_names() {
         let nodes = [node("ip-web-1", "web", "a"), node("ip-db-1", "db", "a")];
         let pools = pools(&nodes, &[]);
-        let name = |node: &str| pools[owner(&pools, node).unwrap()].name.clone();
+        let name = |node: &str| pools[owner(&nodes, &pools, node).unwrap()].name.clone();
         assert_eq!([name("ip-web-9"), name("ip-db-7"), name("ip-db-1")], ["web", "db", "db"]);
+    }
+
+    #[test]
+    fn nodes_of_the_control_plane_belong_to_no_pool() {
+        let mut control = node("ip-web-2", "web", "a");
+        control["metadata"]["labels"]["node-role.kubernetes.io/control-plane"] = "".into();
+        let nodes = [node("ip-web-1", "web", "a"), control];
+        assert_eq!(owner(&nodes, &pools(&nodes, &[]), "ip-web-2"), None);
     }
 
     #[test]

@@ -124,10 +124,8 @@ fn row(
     for (_, age, value) in used.iter().filter(|(name, ..)| name == own) {
         seen.add(*value, Duration::from_secs(*age));
     }
-    if resource == Resource::Memory {
-        for age in killed(pods, own, now) {
-            seen.out_of_memory(stands.1.unwrap_or(0.0), age);
-        }
+    if resource == Resource::Memory && killed(pods, own, now).iter().any(|age| *age <= BACK) {
+        seen.out_of_memory(stands.1);
     }
     let least = MIN_REQUESTS.iter().find(|(known, _)| *known == resource).map_or(0.0, |(_, least)| *least);
     let advice = advise(&seen, stands, least);

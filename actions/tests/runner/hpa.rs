@@ -316,6 +316,62 @@ async fn an_unpredictable_load_keeps_the_reactive_autoscaler() {
     assert!(said.contains("the limit for scaling ahead of time is 15 %"), "{said}");
 }
 
+/// Gives the HPA of [`shop`] the annotations of an earlier proposal, and these fields.
+fn with_earlier_proposal(env: &Environment, floors: Option<&str>, fields: &Value) {
+    let mut spec = generous();
+    spec.as_object_mut().expect("a spec").extend(fields.as_object().expect("fields").clone());
+    let mut annotations = json!({"petrel.dev/previous-hpa": generous().to_string()});
+    if let Some(floors) = floors {
+        annotations["petrel.dev/floors"] = floors.into();
+    }
+    env.practice.apply(json!({"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler",
+        "metadata": {"name": "checkout-hpa", "namespace": NAMESPACE, "annotations": annotations},
+        "spec": spec}));
+}
+
+#[tokio::test]
+async fn a_proposal_after_an_earlier_one_keeps_the_right_limits_and_renews_the_schedule() {
+    let env = Environment::with_prometheus("runner_hpa_later", &prometheus(0.02).await.url).await;
+    shop(&env, Some(generous())).await;
+    let propose = async |options: &str| {
+        let line = format!("hpa propose deploy/checkout {options}");
+        let plan = plan(&env, &line, "2026-11-21T18:00:00Z").await.expect("a proposal");
+        let ledger::Step::Patch { body, .. } = &plan.steps[0] else { panic!("{:?}", plan.steps) };
+        let floors = body["metadata"]["annotations"]["petrel.dev/floors"].as_str();
+        (body["spec"].clone(), floors.unwrap_or_default().to_string())
+    };
+    // The schedule has ended, and the load is as low as it was then.
+    let (first, _) = propose("").await;
+    with_earlier_proposal(&env, None, &first);
+    assert_ne!(propose("").await.1, "");
+
+    with_earlier_proposal(&env, None, &json!({"minReplicas": 10, "maxReplicas": 100}));
+    let (spec, floors) = propose("").await;
+    assert!(
+        spec["maxReplicas"] == 100 && floors.ends_with(" 10"),
+        "somebody has raised them: {spec} {floors}"
+    );
+
+    let floors = "2026-11-21T17:00:00Z 12\n2026-11-22T17:00:00Z 2";
+    with_earlier_proposal(&env, Some(floors), &json!({"minReplicas": 12}));
+    let (spec, _) = propose("--load qps --external predicted_qps").await;
+    assert_eq!(spec["minReplicas"], 2, "the scheduled minimum does not stay");
+}
+
+#[tokio::test]
+async fn a_wrong_forecast_does_not_count_against_a_reactive_autoscaler() {
+    let env = Environment::with_prometheus("runner_hpa_reactive", &prometheus(0.9).await.url).await;
+    shop(&env, None).await;
+    let _runner = env.runner("w1").await;
+    let id = env.ask("hpa propose deploy/checkout").await;
+    env.ends(id, RequestState::Succeeded).await;
+    let request = env.view(id).await.request;
+    let hour = request.updated_at + jiff::SignedDuration::from_hours(1);
+    let applied = AppliedProposal::begin(&env.cluster(), &request).await.unwrap().expect("a forecast");
+    let seen = applied.measure(&env.cluster(), &Bounds::default(), hour).await.unwrap().expect("a forecast");
+    assert_eq!(seen.error, None);
+}
+
 #[tokio::test]
 async fn planning_again_gives_the_same_plan() {
     let env = Environment::with_prometheus("runner_hpa_same", &prometheus(0.02).await.url).await;

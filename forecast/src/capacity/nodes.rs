@@ -185,12 +185,22 @@ impl Growth {
     }
 }
 
-/// Multiplies the number of pods in each group by `factor`, and rounds up.
+/// Multiplies the number of pods by `factor`. Rounds up the total and not each group, because that
+/// would double groups of one pod.
 pub fn grown(groups: &[PodGroup], factor: f64) -> Vec<PodGroup> {
     let factor = if factor.is_finite() { factor.clamp(1.0, 1e6) } else { 1.0 };
-    let more =
-        |count: u32| (f64::from(count) * factor * (1.0 - 1e-12)).ceil().min(f64::from(MAX_PODS)) as u32;
-    groups.iter().map(|group| PodGroup { count: more(group.count), ..*group }).collect()
+    let more = |count: f64| (count * (factor - 1.0) * (1.0 - 1e-9)).ceil();
+    let mut before = 0.0;
+    let grow = |group: &PodGroup| {
+        let count = f64::from(group.count);
+        let added = more(before + count) - more(before);
+        before += count;
+        PodGroup { count: (count + added).min(f64::from(MAX_PODS)) as u32, ..*group }
+    };
+    // The first group gets the first additional pod, so begin with the largest pods.
+    let mut groups = groups.to_vec();
+    groups.sort_by(|a, b| b.size.cpu.total_cmp(&a.size.cpu));
+    groups.iter().map(grow).collect()
 }
 
 #[cfg(test)]
@@ -214,6 +224,13 @@ mod tests {
         assert_eq!((packed.nodes.len(), packed.misfits), (5, 0), "{packed:?}");
         let packed = pack(&shape(), &[group(5.0, 1.0, 2), group(0.01, 0.01, 150)]);
         assert_eq!((packed.nodes.len(), packed.misfits), (2, 2), "two pods are too large; a node takes 110");
+    }
+
+    #[test]
+    fn a_small_growth_does_not_double_pods_of_different_sizes() {
+        let groups: Vec<PodGroup> = (1..=100).map(|size| group(f64::from(size) / 100.0, 1.0, 1)).collect();
+        let total = |factor| grown(&groups, factor).iter().map(|group| group.count).sum::<u32>();
+        assert_eq!([1.0, 1.01, 1.5, 2.0].map(total), [100, 101, 150, 200]);
     }
 
     #[test]

@@ -55,6 +55,8 @@ pub struct Histogram {
     samples: usize,
     oldest: Duration,
     most: f64,
+    /// The lowest advice after an out-of-memory kill, or 0 if there was none.
+    min_after_oom: f64,
 }
 
 impl Histogram {
@@ -68,6 +70,7 @@ impl Histogram {
             samples: 0,
             oldest: Duration::ZERO,
             most: 0.0,
+            min_after_oom: 0.0,
         }
     }
 
@@ -85,10 +88,11 @@ impl Histogram {
         self.most = self.most.max(used);
     }
 
-    /// Records an out-of-memory kill at a memory usage of `used`. The container needed more than
-    /// that, so the recorded sample is higher.
-    pub fn out_of_memory(&mut self, used: f64, age: Duration) {
-        self.add((used * BUMP).max(used + BUMP_BYTES), age);
+    /// Records an out-of-memory kill at the memory `limit`, or else at the highest usage so far.
+    /// The kill is not a sample, because one among thousands would not move the percentile.
+    pub fn out_of_memory(&mut self, limit: Option<f64>) {
+        let used = limit.unwrap_or(self.most);
+        self.min_after_oom = (used * BUMP).max(used + BUMP_BYTES);
     }
 
     /// Returns a percentile, rounded up to the end of its bucket.
@@ -148,7 +152,7 @@ pub fn advise(seen: &Histogram, now: (Option<f64>, Option<f64>), least: f64) -> 
         return None;
     }
     let days = seen.oldest.as_secs_f64() / 86_400.0;
-    let with_margin = |share: f64| (seen.percentile(share) * MARGIN).max(least);
+    let with_margin = |share: f64| (seen.percentile(share) * MARGIN).max(least).max(seen.min_after_oom);
     let request = with_margin(seen.resource.percentile());
     // Compute the confidence interval as the Vertical Pod Autoscaler does. It narrows as the
     // history grows: the factor of the upper bound is 2 after one day, and 8/7 after a week.
@@ -213,7 +217,9 @@ mod tests {
         let mut seen = Histogram::new(Resource::Memory);
         (0..48).for_each(|hour| seen.add(200.0 * MIB, HOUR * hour));
         let before = advise(&seen, (Some(256.0 * MIB), Some(256.0 * MIB)), 0.0).unwrap();
-        (0..3).for_each(|hour| seen.out_of_memory(256.0 * MIB, HOUR * hour));
+        seen.out_of_memory(None);
+        assert_eq!(advise(&seen, (None, None), 0.0).unwrap().request, 300.0 * MIB);
+        seen.out_of_memory(Some(256.0 * MIB));
         let after = advise(&seen, (Some(256.0 * MIB), Some(256.0 * MIB)), 0.0).unwrap();
         assert!(before.request < 256.0 * MIB, "{before:?}");
         assert!(after.request >= 356.0 * MIB && after.limit.unwrap() >= after.request, "{after:?}");

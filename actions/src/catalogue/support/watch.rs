@@ -15,6 +15,8 @@ use forecast::capacity::watch::{Bounds, WatchRecord, compare, forecast_at};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{ObjectRef, Request};
 use serde_json::{Value, json};
+use std::collections::HashMap;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::OnceCell;
 
@@ -32,6 +34,7 @@ pub struct AppliedProposal {
     floors: Option<Floors>,
     /// The forecast is computed on first use, so that the schedule works even without Prometheus.
     forecast: OnceCell<Option<ExpectedLoad>>,
+    starts: Mutex<StartTimes>,
 }
 
 /// The forecast behind a proposal.
@@ -72,6 +75,7 @@ impl AppliedProposal {
             wanted: wanted.clone(),
             floors: floors(request),
             forecast: OnceCell::new(),
+            starts: Mutex::default(),
         };
         let is_monitored = applied.floors.is_some() || applied.forecast(cluster).await?.is_some();
         Ok(is_monitored.then_some(applied))
@@ -143,7 +147,10 @@ impl AppliedProposal {
         let came = of(&|moment| at(&load, moment) * forecast.relation.per_load);
         let carries = (forecast.size * self.busy(bounds) - forecast.relation.idle).max(0.0);
         let held = of(&|moment| at(&ready, moment) * carries);
-        Ok(Some(WatchRecord { slowest_start, ..compare(&expected, &came, &held, step) }))
+        let record = compare(&expected, &came, &held, step);
+        // A wrong forecast does not harm an autoscaler that has neither a schedule nor its metric.
+        let uses_forecast = self.floors.is_some() || self.wanted["metrics"].get(1).is_some();
+        Ok(Some(WatchRecord { slowest_start, error: record.error.filter(|_| uses_forecast), ..record }))
     }
 
     /// Returns the CPU usage that counts as a shortage, as a fraction of the requests.
@@ -198,20 +205,57 @@ impl AppliedProposal {
         now: Timestamp,
     ) -> Result<Option<Duration>, ClusterError> {
         let pods = pods_of(cluster, &self.workload, &self.object).await?;
-        let took = pods.iter().filter_map(|pod| {
+        let mut starts = self.starts.lock().unwrap_or_else(PoisonError::into_inner);
+        Ok(starts.slowest(&pods, self.request.updated_at, now))
+    }
+}
+
+/// The start-up times of the pods that have been ready, by uid. `None` if the time is unknown.
+/// Kubernetes reports only the last time that a pod became ready, so Petrel remembers the first.
+#[derive(Default)]
+struct StartTimes(HashMap<String, Option<SignedDuration>>);
+
+impl StartTimes {
+    /// Returns the longest start-up of the pods created after `since`, including unfinished ones.
+    fn slowest(&mut self, pods: &[Value], since: Timestamp, now: Timestamp) -> Option<Duration> {
+        let running = pods.iter().filter(|pod| pod["metadata"]["deletionTimestamp"].is_null());
+        let took = running.filter_map(|pod| {
             let created = text(pod, "/metadata/creationTimestamp").parse::<Timestamp>().ok()?;
-            let took = match ready_after(pod) {
-                Some(seconds) => SignedDuration::from_secs(seconds),
-                // The pod has restarted, so its start-up time is unknown.
-                None if has_condition(pod, "Ready") => return None,
-                None => now.duration_since(created),
-            };
-            Duration::try_from(took).ok().filter(|_| created >= self.request.updated_at)
+            let uid = text(pod, "/metadata/uid");
+            if has_condition(pod, "Ready") {
+                self.0.entry(uid.clone()).or_insert(ready_after(pod).map(SignedDuration::from_secs));
+            }
+            let took = self.0.get(&uid).copied().unwrap_or(Some(now.duration_since(created)))?;
+            Duration::try_from(took).ok().filter(|_| created >= since)
         });
-        Ok(took.max())
+        took.max()
     }
 }
 
 fn floors(request: &Request) -> Option<Floors> {
     proposed::wanted_metadata(request).and_then(|metadata| Floors::of(&json!({"metadata": metadata})))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_first_start_of_a_pod_counts() {
+        let at = |second| Timestamp::from_second(second).unwrap();
+        let pod = |uid: &str, is_ready: &str, since: i64| {
+            let ready = json!({"type": "Ready", "status": is_ready, "lastTransitionTime": at(since)});
+            json!({"metadata": {"uid": uid, "creationTimestamp": at(0)},
+                "status": {"conditions": [ready], "containerStatuses": []}})
+        };
+        let mut starts = StartTimes::default();
+        let mut slowest = |pod, now| starts.slowest(&[pod], at(0), at(now)).map(|took| took.as_secs());
+        assert_eq!(slowest(pod("a", "False", 0), 10), Some(10));
+        assert_eq!(slowest(pod("a", "True", 20), 30), Some(20));
+        assert_eq!(slowest(pod("a", "False", 7_200), 7_210), Some(20));
+        assert_eq!(slowest(pod("a", "True", 7_220), 7_230), Some(20));
+        let mut terminating = pod("b", "False", 7_200);
+        terminating["metadata"]["deletionTimestamp"] = json!(at(7_200));
+        assert_eq!(slowest(terminating, 7_210), None);
+    }
 }
