@@ -38,9 +38,18 @@ fn pod() -> Value {
         "spec": {"containers": [container], "volumes": [volume]}})
 }
 
+fn released_volume() -> Value {
+    let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "namespace": "shop", "name": "data", "uid": RequestId::new()});
+    json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "pv-1"},
+        "spec": {"capacity": {"storage": "100Gi"}, "accessModes": ["ReadWriteOnce"], "claimRef": claim,
+            "persistentVolumeReclaimPolicy": "Retain", "storageClassName": "fast", "volumeMode": "Filesystem",
+            "csi": {"driver": "example.org", "volumeHandle": "disk-1"}},
+        "status": {"phase": "Released"}})
+}
+
 /// Simulates Kubernetes, the storage driver and the snapshot controller until the disk is deleted.
-/// Returns whether there was a snapshot.
-async fn storage(env: &Environment) -> bool {
+/// Returns whether there was a snapshot. Without `deletes`, it returns just before the deletion.
+async fn storage(env: &Environment, deletes: bool) -> bool {
     let cluster = env.app.clusters.get("prod-eu").unwrap();
     let find = async |api_version: &str, kind: &str, namespace: Option<&str>| {
         let object = ObjectRef::new(api_version, kind, namespace, "pv-1");
@@ -65,7 +74,9 @@ async fn storage(env: &Environment) -> bool {
                 env.apply(volume);
             }
             None if volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete" => {
-                env.delete("v1", "PersistentVolume", None, "pv-1");
+                if deletes {
+                    env.delete("v1", "PersistentVolume", None, "pv-1");
+                }
                 return true;
             }
             _ => {}
@@ -86,12 +97,7 @@ async fn a_disk_that_nothing_uses_is_found_saved_and_deleted() {
     let env = environment("volumes").await;
     env.apply(practice::definition(&format!("{SNAPSHOTS}/v1"), "VolumeSnapshot"));
     env.apply(pod());
-    let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "namespace": "shop", "name": "data", "uid": RequestId::new()});
-    env.apply(json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "pv-1"},
-        "spec": {"capacity": {"storage": "100Gi"}, "accessModes": ["ReadWriteOnce"], "claimRef": claim,
-            "persistentVolumeReclaimPolicy": "Retain", "storageClassName": "fast", "volumeMode": "Filesystem",
-            "csi": {"driver": "example.org", "volumeHandle": "disk-1"}},
-        "status": {"phase": "Released"}}));
+    env.apply(released_volume());
     env.answer("ann", "find pod/batch", &["1 object"]).await;
     env.delete("v1", "Pod", Some("shop"), "batch");
     let found = env.answer("ann", "volumes --orphaned", &["Pod/batch"]).await;
@@ -101,15 +107,35 @@ async fn a_disk_that_nothing_uses_is_found_saved_and_deleted() {
 
     let card = env.ask(&format!("{line} --snapshot")).await;
     assert_eq!(env.click("bob", "approve", &card).await, None);
-    assert!(storage(&env).await, "a snapshot comes first");
+    assert!(storage(&env, true).await, "a snapshot comes first");
     env.card("ops", "Succeeded").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_run_that_is_stopped_during_the_deletion_does_not_advise_deleting_the_snapshot() {
+    let env = environment("volumes_stopped").await;
+    env.apply(practice::definition(&format!("{SNAPSHOTS}/v1"), "VolumeSnapshot"));
+    env.apply(released_volume());
+    let card = env.ask("release-volumes pv/pv-1 --snapshot").await;
+    assert_eq!(env.click("bob", "approve", &card).await, None);
+    storage(&env, false).await;
+    let id = card.subject.unwrap().as_request();
+    let view = async || env.app.ledger.view(id).await.unwrap().unwrap();
+    let last = view().await.request.plan.steps.len();
+    eventually("the last step", async || view().await.steps.len() == last).await;
+    env.post("ann", &format!("cancel {id}")).await;
+    eventually("the end", async || view().await.request.state.is_final()).await;
+    let note = view().await.request.note.unwrap();
+    assert!(note.contains("not be safe to restore") && !note.contains("kubectl"), "{note}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_claim_is_deleted_only_if_no_pod_uses_it() {
     let env = environment("volumes_claims").await;
+    env.apply(practice::definition(&format!("{SNAPSHOTS}/v1"), "VolumeSnapshot"));
     env.apply(pod());
     let spec = json!({"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"],
+        "storageClassName": "fast", "volumeMode": "Filesystem",
         "claimRef": {"namespace": "shop", "name": "data"}, "csi": {"driver": "example.org", "volumeHandle": "disk-1"}});
     env.apply(json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "pv-1"},
         "spec": spec, "status": {"phase": "Bound"}}));
@@ -126,6 +152,36 @@ async fn a_claim_is_deleted_only_if_no_pod_uses_it() {
     assert_eq!(env.click("bob", "approve", &card).await, None);
     let has_claim = async || deletes(&env.card("ops", "Needs 1 approval").await);
     eventually("the claim in the plan", has_claim).await;
+
+    // Once the claim is gone, an undo must not restore the policy that deletes the disk.
+    let mut volume = env
+        .app
+        .clusters
+        .get("prod-eu")
+        .unwrap()
+        .get(&ObjectRef::new("v1", "PersistentVolume", None, "pv-1"))
+        .await
+        .unwrap();
+    volume["spec"]["persistentVolumeReclaimPolicy"] = "Delete".into();
+    env.apply(volume);
+    env.post("ann", "release-volumes pv/pv-1 --claims --snapshot").await;
+    let newest = ledger::RequestFilter { limit: 1, ..Default::default() };
+    let ledger::Request { id, plan, .. } = env.app.ledger.requests(&newest).await.unwrap().remove(0);
+    let undo: Vec<String> = plan.undo.iter().map(|step| json!(step.for_display()).to_string()).collect();
+    let restores: Vec<usize> = (0..undo.len())
+        .filter(|at| undo[*at].contains(r#""persistentVolumeReclaimPolicy":"Delete""#))
+        .collect();
+    assert_eq!(restores, [undo.len() - 1], "{undo:#?}");
+    assert!(matches!(plan.undo[undo.len() - 2].for_display(), ledger::Step::NoUndo), "{undo:#?}");
+
+    // The note of a stopped run must not advise that either.
+    env.post("bob", &format!("approve {id} --why checked")).await;
+    let view = async || env.app.ledger.view(id).await.unwrap().unwrap();
+    eventually("the deletion of the claim", async || view().await.steps.len() > 3).await;
+    env.post("ann", &format!("cancel {id}")).await;
+    eventually("the end", async || view().await.request.state.is_final()).await;
+    let note = view().await.request.note.unwrap();
+    assert!(note.contains("not be safe to restore") && !note.contains("ReclaimPolicy"), "{note}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -264,6 +264,30 @@ async fn runs_on_the_same_node_exclude_each_other_however_their_targets_are_writ
 }
 
 #[tokio::test]
+async fn rebuilds_in_one_namespace_run_one_at_a_time() {
+    let (ledger, _) = fresh("rebuilds").await;
+    let submit = async |action: &str, namespace: &str, name: &str| {
+        let mut plan = plan(name);
+        plan.target.namespace = Some(namespace.into());
+        let ask = Ask { action: action.into(), target: plan.target.clone(), ..ask(name) };
+        let request =
+            Request::new(RequestId::new(), ask, masked_plan(&plan), allow(), "policy-1".into(), NOW);
+        store(&ledger, &request, &plan).await;
+        request.id
+    };
+    let first = submit("kafka-rebuild-broker", "events", "a").await;
+    let second = submit("kafka-rebuild-broker", "events", "b").await;
+    let same_target = submit("delete-pod", "events", "a").await;
+    let elsewhere = submit("kafka-rebuild-broker", "logs", "c").await;
+    let claim = async || ledger.claim_runs("w1", LEASE, 9, at(2)).await.unwrap();
+    let ids = |claims: &[Claim]| claims.iter().map(|claim| claim.request.id).collect::<Vec<_>>();
+    let claims = claim().await;
+    assert_eq!(ids(&claims), [first, elsewhere]);
+    ledger.end_run(&claims[0].fence, &failed(), at(3)).await.unwrap();
+    assert_eq!(ids(&claim().await), [second, same_target]);
+}
+
+#[tokio::test]
 async fn claims_at_the_same_moment_start_no_two_runs_on_a_node() {
     let (ledger, pool) = fresh_with_sql("moment").await;
     submit_drain(&ledger, "a,b", &["a", "b"]).await;

@@ -29,7 +29,8 @@ pub async fn pods_controlled_by(cluster: &Cluster, owner: &ObjectRef) -> Result<
     Ok(pods.into_iter().filter(|pod| controller(pod).is_some_and(is_owner)).collect())
 }
 
-/// Returns the pods that mount a PersistentVolumeClaim, without completed and failed pods.
+/// Returns the pods that mount a PersistentVolumeClaim. Includes completed and failed pods, because
+/// they also block the deletion of the claim.
 pub async fn pods_with(cluster: &Cluster, claim: &ObjectRef) -> Result<Vec<Value>> {
     let pods = cluster.list("v1", "Pod", claim.namespace.as_deref(), None, None, u32::MAX).await?;
     let mounts = |pod: &Value| {
@@ -40,7 +41,7 @@ pub async fn pods_with(cluster: &Cluster, claim: &ObjectRef) -> Result<Vec<Value
                     && format!("{}-{}", text(pod, "/metadata/name"), text(volume, "/name")) == claim.name
         })
     };
-    Ok(pods.into_iter().filter(|pod| is_live(pod) && mounts(pod)).collect())
+    Ok(pods.into_iter().filter(mounts).collect())
 }
 
 /// Returns the label selector of a workload's pods, or `None` if it selects no pods.

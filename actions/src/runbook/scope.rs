@@ -248,7 +248,12 @@ impl<'a> VariableScope<'a> {
 
     /// Fills the variables into a PromQL query. Fails if the query would contain a secret.
     fn query(&self, template: &str) -> Result<String> {
-        let fill = |values: template::ValueLookup<'_>| template::promql(template, values);
+        let labels =
+            self.context.cluster.prometheus().map(|prometheus| prometheus.labels()).unwrap_or_default();
+        let fill = |values: template::ValueLookup<'_>| {
+            let parts = template.split(super::CLUSTER_LABELS).map(|part| template::promql(part, values));
+            Ok::<_, String>(parts.collect::<Result<Vec<_>, _>>()?.join(&format!("{{{labels}")))
+        };
         let query = fill(&|name| Some(self.meaning(name)?.value)).map_err(PlanError::Invalid)?;
         match fill(&|name| Some(self.masked_meaning(name)?.value)) {
             Ok(redacted) if redacted == query => Ok(query),

@@ -32,3 +32,34 @@ async fn an_abort_waits_for_argo_rollouts_even_if_the_rollout_is_already_degrade
         .await;
     assert_eq!(view.request.state, RequestState::Running, "{:?}", view.request.note);
 }
+
+#[tokio::test]
+async fn a_canary_measures_only_its_service_and_has_no_next_step_if_it_is_blue_green() {
+    let practice = practice("web").await;
+    for mut definition in [Product::Istio, Product::ArgoRollouts].into_iter().flat_map(practice::definitions)
+    {
+        definition["metadata"]["annotations"] = json!({});
+        practice.apply(definition);
+    }
+    practice.settled().await;
+    let metadata = json!({"name": "shop", "namespace": "default"});
+    let to = |host: &str, weight: u32| json!({"destination": {"host": host}, "weight": weight});
+    let http = json!([{"route": [to("old", 100), to("new.default.svc", 0)]}]);
+    practice.apply(json!({"apiVersion": "networking.istio.io/v1", "kind": "VirtualService",
+        "metadata": metadata, "spec": {"hosts": ["shop"], "http": http}}));
+    practice.apply(json!({"apiVersion": "argoproj.io/v1alpha1", "kind": "Rollout",
+        "metadata": metadata, "spec": {"strategy": {"blueGreen": {"activeService": "shop"}}}}));
+    let sample = json!({"metric": {}, "value": [jiff::Timestamp::now().as_second(), "0"]});
+    let body = json!({"status": "success", "data": {"resultType": "vector", "result": [sample]}});
+    let url = super::serve(move |_, _, _| (Default::default(), Default::default(), body.clone())).await;
+    let env = Environment::new("canary_service", practice, ("prometheus", &url)).await;
+
+    let id = env.ask("canary-istio virtualservice/shop --version v2").await.unwrap();
+    let steps = format!("{:?}", env.until(id, |_| true).await.request.plan.steps);
+    assert!(steps.contains("destination_service_name='new'") && steps.contains("north"), "{steps}");
+    let rollout = ObjectRef::new("argoproj.io/v1alpha1", "Rollout", Some("default"), "shop");
+    let (cluster, status) =
+        (env.gate.clusters.get("prod").unwrap(), json!({"status": {"currentPodHash": "new"}}));
+    cluster.patch_subresource(&rollout, "status", PatchKind::Merge, &status).await.unwrap();
+    assert!(env.ask("canary-next rollout/shop").await.unwrap_err().contains("blue-green"));
+}

@@ -22,6 +22,8 @@ struct CruiseControl {
     is_stuck: bool,
     /// Whether a topic has the replication factor 1.
     has_single_copy: bool,
+    /// The number of replicas on broker 2.
+    on_last_broker: u32,
 }
 
 impl CruiseControl {
@@ -44,7 +46,9 @@ impl CruiseControl {
                     json!({"topic": "orders", "partition": 0, "in-sync": [0, 1], "out-of-sync": [2]});
                 let is_complete = self.copies.look(practice, "kafka", !self.is_stuck);
                 let lacking = if is_complete { json!([]) } else { json!([partition]) };
-                ok(json!({"KafkaPartitionState": {"offline": [], "urp": lacking}, "version": 1}))
+                let brokers = json!({"ReplicaCountByBrokerId": {"0": 9, "1": 9, "2": self.on_last_broker}});
+                let partitions = json!({"offline": [], "urp": lacking});
+                ok(json!({"KafkaBrokerState": brokers, "KafkaPartitionState": partitions, "version": 1}))
             }
             ("GET", "kafka_cluster_state?verbose=true&json=true") => {
                 let replicas = if self.has_single_copy { json!([1]) } else { json!([1, 2]) };
@@ -108,6 +112,19 @@ async fn a_rebalance_moves_data_and_not_only_proposes_it() {
     env.succeeds("cruise-control-rebalance sts/kafka").await;
     assert_eq!(cruise_control.lock().unwrap().started, ["rebalance?dryrun=false&json=true"]);
     env.assert_decoy_is_refused("StatefulSet", "kafka", "cruise-control-rebalance sts/kafka").await;
+}
+
+#[tokio::test]
+async fn a_broker_is_removed_only_when_it_is_empty() {
+    let (env, cruise_control) = environment("cc_remove", &["Completed"]).await;
+    cruise_control.lock().unwrap().on_last_broker = 1;
+    let replicas = || env.get("StatefulSet", "kafka")["spec"]["replicas"].clone();
+    let id = env.ask("cruise-control-remove-broker sts/kafka").await.unwrap();
+    let waits = |run: &ledger::Run| run.waits_for.as_ref().is_some_and(|what| what.contains("ReplicaCount"));
+    env.until(id, |view| view.run.as_ref().is_some_and(waits)).await;
+    assert_eq!(replicas(), 3);
+    cruise_control.lock().unwrap().on_last_broker = 0;
+    assert_eq!((env.end(id).await.0, replicas()), (RequestState::Succeeded, json!(2)));
 }
 
 #[tokio::test]

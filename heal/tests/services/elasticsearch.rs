@@ -150,6 +150,14 @@ async fn a_rebuilt_node_gets_a_new_disk_and_nothing_starts_while_copies_are_miss
 }
 
 #[tokio::test]
+async fn a_restart_does_not_remove_a_limit_of_the_allocation() {
+    let (env, elasticsearch) = environment("es_limited", Elasticsearch::default()).await;
+    elasticsearch.lock().unwrap().settings.insert(ENABLED.into(), json!("none"));
+    let refused = env.ask("elasticsearch-restart-pods sts/es").await.unwrap_err();
+    assert!(refused.contains("limited the allocation"), "{refused}");
+}
+
+#[tokio::test]
 async fn a_node_is_empty_before_it_is_removed() {
     let (env, elasticsearch) = environment("es_scale", Elasticsearch::default()).await;
     let nodes = async || {

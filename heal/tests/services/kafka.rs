@@ -26,7 +26,7 @@ async fn environment(name: &str) -> Environment {
     let answer = |_: Method, address: &str, _| {
         let value = if address.contains("replicascount") { "2" } else { "0" };
         let sample = json!({"metric": {}, "value": [jiff::Timestamp::now().as_second(), value]});
-        let is_selected = address.contains("namespace") && address.contains("default");
+        let is_selected = ["namespace", "default", "north"].iter().all(|word| address.contains(word));
         let result = if is_selected { json!([sample]) } else { json!([]) };
         let body = json!({"status": "success", "data": {"resultType": "vector", "result": result}});
         (StatusCode::OK, HeaderMap::new(), body)

@@ -80,7 +80,8 @@ impl Environment {
         let folder = tempfile::tempdir().expect("a folder");
         let kubeconfig = folder.path().join("kubeconfig");
         std::fs::write(&kubeconfig, practice.kubeconfig()).expect("a kubeconfig");
-        let prometheus = (service.0 == "prometheus").then(|| json!({"url": service.1}));
+        let prometheus =
+            (service.0 == "prometheus").then(|| json!({"url": service.1, "labels": {"site": "north"}}));
         let endpoint = json!({"name": service.0, "url": service.1, "namespaces": ["default"]});
         let config: ClusterConfig = serde_json::from_value(json!({
             "name": "prod", "kubeconfig": kubeconfig, "endpoint": [endpoint], "prometheus": prometheus,

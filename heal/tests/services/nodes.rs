@@ -24,6 +24,35 @@ async fn environment(name: &str, failing: &'static [&'static str]) -> Environmen
     env
 }
 
+#[tokio::test]
+async fn removing_a_node_whose_machine_is_being_deleted_deletes_no_other_machine() {
+    const API: &str = "cluster.x-k8s.io/v1beta2";
+    let env = environment("nodes_deleting", &["none"]).await;
+    for definition in practice::definitions(Product::ClusterApi) {
+        env.practice.apply(definition);
+    }
+    env.practice.settled().await;
+    let labels = json!({"pool": "workers"});
+    let reference = json!({"apiGroup": "example.org", "kind": "MachineTemplate", "name": "workers"});
+    let machine = json!({"clusterName": "test", "bootstrap": {}, "infrastructureRef": reference});
+    env.practice.apply(json!({
+        "apiVersion": API, "kind": "MachineDeployment", "metadata": {"name": "workers", "namespace": "default"},
+        "spec": {"clusterName": "test", "replicas": 2, "selector": {"matchLabels": labels},
+            "template": {"metadata": {"labels": labels}, "spec": machine}},
+    }));
+    let metadata = json!({"name": "old", "namespace": "default", "finalizers": ["example.org/stuck"],
+        "labels": {"cluster.x-k8s.io/deployment-name": "workers"}});
+    env.practice.apply(json!({"apiVersion": API, "kind": "Machine", "metadata": metadata, "spec": machine}));
+    env.practice.delete(API, "Machine", Some("default"), "old");
+    let mut node = practice::node(7);
+    node["metadata"]["annotations"] =
+        json!({"cluster.x-k8s.io/machine": "old", "cluster.x-k8s.io/cluster-namespace": "default"});
+    env.practice.apply(node);
+    let id = env.ask("node-remove node/node-7").await.unwrap();
+    let steps = format!("{:?}", env.until(id, |_| true).await.request.plan.steps);
+    assert!(!steps.contains("MachineDeployment"), "{steps}");
+}
+
 /// Waits until a step has failed, and then undoes the run. Returns why the step failed.
 async fn undone(env: &Environment, id: RequestId) -> String {
     let view = env.until(id, |view| view.run.as_ref().is_some_and(|run| run.question.is_some())).await;
@@ -226,6 +255,11 @@ async fn a_cpu_limit_that_no_node_can_give_is_taken_back() {
             "template": {"metadata": {"labels": labels}, "spec": {"containers": [container]}}},
     }));
     env.practice.settled().await;
+    // Pods whose limit is higher or missing stay as they are.
+    for options in ["app --cpu 50m", "other --cpu 2"] {
+        let refused = env.ask(&format!("cpu-burst deploy/shop --container {options}")).await.unwrap_err();
+        assert!(refused.contains("change nothing"), "{refused}");
+    }
     let id = env.ask("cpu-burst deploy/shop --container app --cpu 900").await.unwrap();
     let (state, note) = env.end(id).await;
     assert!(state == RequestState::RolledBack && note.contains("Infeasible"), "{state:?}: {note}");

@@ -23,3 +23,9 @@ pub const RUN_ON: &str = "run-on";
 pub const SCALE: &str = "scale";
 pub const SET_IMAGE: &str = "set-image";
 pub const SET_RESOURCES: &str = "set-resources";
+
+/// Returns true for a runbook that deletes a member of a data store with its disk, such as
+/// `kafka-rebuild-broker`.
+pub fn is_rebuild(action: &str) -> bool {
+    action.contains("-rebuild-")
+}

@@ -58,7 +58,7 @@ pub(super) async fn queue_run(
     let Some(approval) = SignedApproval::of(request, run) else { return Ok(()) };
     let planned = request.planned_wait(request.updated_at);
     let wait = planned.as_ref().or(wait);
-    let targets = single_targets(request);
+    let targets = locked_keys(request);
     // A request that needs no votes keeps its place in the queue when it gets a new plan. Otherwise
     // it would run after newer requests for the same target, and overwrite their changes.
     let needs_no_votes = matches!(request.decision, Decision::Allow { .. });
@@ -90,6 +90,17 @@ fn locked_target(request: &Request) -> String {
         action_name::DRILL | action_name::INJECT_DELAY => format!("drill {target}"),
         _ => target,
     }
+}
+
+/// Returns the keys to lock if one is not enough. Rebuilds in a namespace share a further key,
+/// because two of them at once can delete all copies of the same data.
+fn locked_keys(request: &Request) -> Option<Vec<String>> {
+    let (target, keys) = (&request.plan.target, single_targets(request));
+    if !action_name::is_rebuild(&request.ask.action) {
+        return keys;
+    }
+    let shared = format!("rebuild {}/{}", target.cluster, target.namespace.as_deref().unwrap_or("-"));
+    Some([keys.unwrap_or_else(|| vec![target.key()]), vec![shared]].concat())
 }
 
 /// Returns the objects to lock if the target names several, as in `node/a,b` or `node/pool=gpu`.
