@@ -107,6 +107,20 @@ async fn log_rules_count_records_of_all_replicas_and_a_repeated_message_once() {
 }
 
 #[tokio::test]
+async fn a_late_record_neither_resets_a_count_nor_ends_a_finding() {
+    let (app, _folder) = with_rules("otlp_late").await;
+    let now = Timestamp::now();
+    for (order, minutes_late) in [(1, 0), (2, 5), (3, 0), (4, 5)] {
+        let mut message = logs(&format!("payment {order} failed"), &[]);
+        let at = unix_nano(now - SignedDuration::from_mins(minutes_late));
+        message["resourceLogs"][0]["scopeLogs"][0]["logRecords"][0]["timeUnixNano"] = at.into();
+        send(&app, "logs", &message).await;
+    }
+    let states: Vec<EventState> = waiting(&app).await.iter().map(|event| event.state).collect();
+    assert_eq!(states, [EventState::Firing]);
+}
+
+#[tokio::test]
 async fn failed_requests_count_for_each_service_and_operation() {
     let (app, _folder) = with_rules("otlp_traces").await;
     let span = |name: &str| json!({"name": name, "status": {"code": 2, "message": "card declined"}});
@@ -116,6 +130,22 @@ async fn failed_requests_count_for_each_service_and_operation() {
     let found = waiting(&app).await;
     let [event] = &found[..] else { panic!("{found:?}") };
     assert_eq!((event.name.as_str(), event.labels["operation"].as_str()), ("requests fail", "POST /pay"));
+}
+
+#[tokio::test]
+async fn failed_spans_neither_miss_a_heartbeat_nor_share_the_alerts_of_the_log() {
+    let (app, folder) = with_rules("otlp_signals").await;
+    let rules = "log \"declined\" { match \"declined\" }\nlog \"heartbeat\" {\n where workload == \"checkout\"\n match \"heartbeat\"\n missing for 1m\n}";
+    fs::write(folder.path().join("a.heal"), rules).unwrap();
+    app.healer.rules.reload().unwrap();
+    let spans = json!([{"name": "POST /pay", "status": {"code": 2, "message": "card declined"}}]);
+    let traces = json!({"resourceSpans": [{"resource": resource(&[]), "scopeSpans": [{"spans": spans}]}]});
+    send(&app, "traces", &traces).await;
+    heal::intake::otlp::settle(&app.healer, Timestamp::now() + SignedDuration::from_mins(10)).await.unwrap();
+    assert!(waiting(&app).await.iter().all(|event| event.name == "declined"));
+    send(&app, "logs", &logs("card declined", &[])).await;
+    let found = waiting(&app).await;
+    assert_ne!(found[0].fingerprint, found[found.len() - 1].fingerprint, "{found:?}");
 }
 
 #[tokio::test]

@@ -92,3 +92,6 @@ impl When {
 /// Describes where a log comes from. Example: `namespace` = `shop`, `labels.app` = `checkout`.
 /// Other fields: `workload`, `kind`, `pod`, `container`, `release`, `node`, `unit` and `file`.
 pub type LogSource = BTreeMap<String, String>;
+
+/// The field of a [`LogSource`] that marks a log of failed OpenTelemetry spans.
+pub const SPANS: &str = "spans";

@@ -86,7 +86,7 @@ fn event(finding: Finding, context: IntakeContext<'_>) -> Result<Event, String> 
     let subject = labels::subject(&about, context.scope).map_err(|foreign| foreign.to_string())?;
     // A log without a pod contains the lines of the whole workload.
     let workload = if source.contains_key("pod") { "pod" } else { "workload" };
-    let own = ["node", "namespace", workload, "container", "unit", "file"];
+    let own = ["node", "namespace", workload, "container", "unit", "file", patrol::rule::SPANS];
     let own = own.iter().filter_map(|name| Some((name.to_string(), source.get(*name)?.as_str())));
     let own: Vec<(String, &str)> =
         own.chain(per.iter().map(|(name, value)| (format!("per {name}"), value.as_str()))).collect();

@@ -51,9 +51,12 @@ pub fn parts(newest: &Path, framing: Framing) -> io::Result<Vec<LogPart>> {
         // Ignore files that kubelet is compressing.
         // All others in this folder belong to the container.
         Framing::Container => path.extension().is_none_or(|end| end != "tmp"),
-        Framing::Lines => path
-            .file_name()
-            .is_some_and(|other| other.as_encoded_bytes().starts_with(name.as_encoded_bytes())),
+        Framing::Lines => {
+            let other = path.file_name().unwrap_or_default().as_encoded_bytes();
+            let suffix = other.strip_prefix(name.as_encoded_bytes());
+            // `access_log_ssl` is another log, and not a rotated file of `access_log`.
+            matches!(suffix, Some([] | [b'.' | b'-' | b'0'..=b'9', ..] | [b'_', b'0'..=b'9', ..]))
+        }
     });
     let is_readable = |path: &&PathBuf| {
         // Skip a compressed copy while the original file exists, because the copy may be
@@ -196,4 +199,19 @@ fn fill(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         }
     }
     Ok(length)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_with_a_longer_name_is_not_a_rotated_file() {
+        let folder = tempfile::tempdir().unwrap();
+        for name in ["access_log", "access_log.1", "access_log_20260101", "access_log_ssl"] {
+            fs::write(folder.path().join(name), name).unwrap();
+        }
+        let parts = parts(&folder.path().join("access_log"), Framing::Lines).unwrap();
+        assert!(parts.len() == 3 && parts.iter().all(|part| !part.path.ends_with("access_log_ssl")));
+    }
 }

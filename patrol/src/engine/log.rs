@@ -222,11 +222,15 @@ impl Log {
         let Some(count) = self.memory.count_or_insert(&key, rule, group_values, threshold.within) else {
             return;
         };
-        context.out.extend(count.settle(&self.source, written));
+        count.forget_future(context.now);
+        context.out.extend(count.end_if_quiet(&self.source, written));
         let is_reached = count.add(written, threshold.records, threshold.within);
+        // A finding that a late record completes must not look so old that it ends at once.
+        let newest = count.times.back().and_then(|time| Timestamp::from_millisecond(*time).ok());
+        let written = newest.map_or(written, |newest| newest.max(written));
         if let Some(open) = &mut count.open {
             if is_reached {
-                open.last = written;
+                open.last = open.last.max(written);
             }
             return;
         }

@@ -140,7 +140,8 @@ impl Memory {
     /// Ends findings without recent records, and removes old counts.
     pub fn settle(&mut self, source: &LogSource, now: Timestamp, out: &mut Vec<Finding>) {
         for count in self.counts.values_mut() {
-            out.extend(count.settle(source, now));
+            count.forget_future(now);
+            out.extend(count.end_if_quiet(source, now));
         }
         self.counts.retain(|_, count| {
             let is_recent = |last: &i64| i128::from(now.as_millisecond() - last) <= count.quiet().as_millis();
@@ -190,7 +191,9 @@ impl ActiveFinding {
 impl RecordCounter {
     /// Adds a record. Returns true if there are now `threshold` records within the time `within`.
     pub fn add(&mut self, written: Timestamp, threshold: usize, within: SignedDuration) -> bool {
-        let written = written.as_millisecond();
+        // Records of different pods can arrive out of order. A late one counts as if it was written
+        // with the newest, so that it is neither lost nor makes the whole count look old.
+        let written = written.as_millisecond().max(self.times.back().copied().unwrap_or(i64::MIN));
         let is_old = |first: &i64| i128::from(written - first) > within.as_millis();
         // Remove several timestamps if the rule has changed and now needs fewer records.
         while self.times.len() >= threshold.max(1) || self.times.front().is_some_and(is_old) {
@@ -207,12 +210,19 @@ impl RecordCounter {
         self.within.max(QUIET)
     }
 
-    /// Ends the finding if no record matched for some time.
-    pub fn settle(&mut self, source: &LogSource, now: Timestamp) -> Option<Finding> {
-        let open = self.open.as_mut()?;
-        // If the node's clock was set back, the last record seems to come from the future.
-        open.last = open.last.min(now);
-        let (last, quiet) = (open.last, self.quiet());
+    /// Forgets the times after `now`. They occur if the node's clock was set back.
+    pub fn forget_future(&mut self, now: Timestamp) {
+        while self.times.back().is_some_and(|time| *time > now.as_millisecond()) {
+            self.times.pop_back();
+        }
+        if let Some(open) = &mut self.open {
+            open.last = open.last.min(now);
+        }
+    }
+
+    /// Ends the finding if no record matched for some time before `now`.
+    pub fn end_if_quiet(&mut self, source: &LogSource, now: Timestamp) -> Option<Finding> {
+        let (last, quiet) = (self.open.as_ref()?.last, self.quiet());
         if now.duration_since(last) > quiet { self.end(source, last + quiet) } else { None }
     }
 

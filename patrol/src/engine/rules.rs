@@ -1,7 +1,7 @@
 //! Compiles rules, and finds the rules that a record may match.
 
 use super::{expression::LazyRegex, literal, value::Compare};
-use crate::rule::{Filter, LogRule, LogSource};
+use crate::rule::{Filter, LogRule, LogSource, SPANS, When};
 use aho_corasick::{AhoCorasick, AhoCorasickKind};
 use jiff::SignedDuration;
 
@@ -118,7 +118,9 @@ impl CompiledRules {
     pub(super) fn of(&self, source: &LogSource) -> Set {
         let mut set = Set::default();
         for (number, rule) in self.all.iter().enumerate() {
-            if rule.logs.as_ref().is_none_or(|logs| logs.holds(source)) {
+            // A rule that expects a log line must not look for it among the failed spans.
+            let is_excluded = matches!(rule.rule.report, When::Missing(_)) && source.contains_key(SPANS);
+            if !is_excluded && rule.logs.as_ref().is_none_or(|logs| logs.holds(source)) {
                 set.insert(number);
                 rule.after.iter().for_each(|(index, _)| set.insert(self.all.len() + index));
             }

@@ -13,6 +13,7 @@ use opentelemetry_proto::tonic::{
     logs::v1::LogRecord,
     trace::v1::{Span, status::StatusCode},
 };
+use patrol::rule::SPANS;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
@@ -45,7 +46,8 @@ impl Records {
     ) -> Result<(), String> {
         let labels = of_resource(group.resource)?;
         let (cluster, subject) = subject(&labels, context.scope)?;
-        let source = source(&labels, subject);
+        let mut source = source(&labels, subject);
+        source.extend((signal == Signal::Traces).then(|| (SPANS.into(), "true".into())));
         let mut text = String::new();
         for record in group.records {
             let line = match signal {
