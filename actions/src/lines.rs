@@ -140,7 +140,11 @@ struct ContainerRun {
 fn container_runs(pod: &Value) -> Vec<ContainerRun> {
     let mut runs = Vec::new();
     let mut crashed = Vec::new();
-    for status in items(&pod["status"]["containerStatuses"]) {
+    // Include a crashing init container, because its log shows why the pod does not start.
+    let crashes = |status: &&Value| status["ready"] != true && status["restartCount"].as_u64() > Some(0);
+    let failing_init = items(&pod["status"]["initContainerStatuses"]).filter(crashes);
+    let has_started = |status: &&Value| status["state"]["waiting"]["reason"] != "PodInitializing";
+    for status in items(&pod["status"]["containerStatuses"]).filter(has_started).chain(failing_init) {
         let (Some(pod), Some(container)) = (pod["metadata"]["name"].as_str(), status["name"].as_str()) else {
             continue;
         };
@@ -176,6 +180,17 @@ mod tests {
         ] {
             assert_eq!(hide_and_cut(log, 1, 100).text, shown);
         }
+    }
+
+    #[test]
+    fn the_last_run_is_that_of_a_crashing_init_container() {
+        let status = serde_json::json!({
+            "initContainerStatuses": [{"name": "migrate", "ready": false, "restartCount": 3}],
+            "containerStatuses": [{"name": "app", "state": {"waiting": {"reason": "PodInitializing"}}}],
+        });
+        let runs = container_runs(&serde_json::json!({"metadata": {"name": "a"}, "status": status}));
+        let runs: Vec<_> = runs.iter().map(|run| (run.container.as_str(), run.previous)).collect();
+        assert_eq!(runs, [("migrate", false), ("migrate", true)]);
     }
 
     #[test]

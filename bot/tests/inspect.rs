@@ -50,6 +50,39 @@ async fn findings_end_when_their_cluster_is_no_longer_configured() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_finding_with_a_rule_is_checked_again_and_one_of_a_removed_condition_ends() {
+    let folder = tempfile::tempdir().unwrap();
+    let config = format!("{ROOM}[heal]\nrules = {:?}\n", folder.path());
+    let env = Environment::with("inspect_recheck", &config).await;
+    let define = |checks: &str| {
+        let rule = r#"on finding "Wrong" { then [ restart("deploy/checkout") ] }"#;
+        std::fs::write(folder.path().join("a.heal"), format!("inspection \"own\" {{\n{checks}\n}}\n{rule}"))
+            .unwrap();
+        env.app.healer.rules.reload().unwrap();
+    };
+    let condition =
+        |number: u32| format!(r#"check exec "echo {number}" -> parse("([0-9]+)") < 5 else "Wrong""#);
+    let open = async || env.app.ledger.incidents(true, 9).await.unwrap().len();
+    let cluster = env.app.clusters.get("prod-eu").unwrap();
+    let inspect = || Box::pin(env.said("ann", "inspect --only own"));
+    for is_removed in [false, true] {
+        define(&condition(9));
+        inspect().await;
+        eventually("an incident", async || open().await == 1).await;
+        if is_removed {
+            define("check images");
+            inspect().await;
+        } else {
+            let incident = async || env.app.ledger.incidents(true, 9).await.unwrap().remove(0).0;
+            eventually("a fix", async || !incident().await.healings.is_empty()).await;
+            define(&condition(1));
+            bot::workers::inspect::recheck(&env.app, &cluster).await.unwrap();
+        }
+        eventually("its end", async || open().await == 0).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_serious_finding_opens_an_incident_until_somebody_accepts_it() {
     let env = Environment::with("inspect_event", &format!("{ENDPOINT}{ROOM}")).await;
     let incidents = async |open| env.app.ledger.incidents(open, 9).await.unwrap();

@@ -39,6 +39,8 @@ struct Metrics {
     failed: Arc<Mutex<Option<f64>>>,
     /// Whether recent samples are missing.
     is_silent: Arc<AtomicBool>,
+    /// Whether no request has failed in the last 5 minutes.
+    has_recovered: Arc<AtomicBool>,
 }
 
 impl Metrics {
@@ -61,8 +63,10 @@ impl Metrics {
                 return Json(success("vector", json!([])));
             }
             let windows = 0..asked["query"].matches("label_replace").count();
-            let sample =
-                |window: usize| json!({"metric": {"window": window.to_string()}, "value": [1, value]});
+            let sample = |window: usize| {
+                let value = if window == 0 && self.has_recovered.load(SeqCst) { "100" } else { &value };
+                json!({"metric": {"window": window.to_string()}, "value": [1, value]})
+            };
             Json(success("vector", windows.map(sample).collect()))
         };
         let range = async move |Query(asked): Query<HashMap<String, String>>| {
@@ -155,4 +159,26 @@ async fn an_alert_about_an_error_budget_stays_while_samples_are_missing() {
     define(&env, folder.path(), "kept");
     eventually("the next measurement", async || burning().await.len() < 2).await;
     assert_eq!(burning().await, ["kept"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_critical_alert_ends_with_the_recovery_and_a_longer_period_reads_older_data() {
+    let (metrics, folder) = (Metrics::default(), tempfile::tempdir().unwrap());
+    let url = served(metrics.clone().router()).await;
+    let config =
+        format!("[cluster.prometheus]\nurl = \"{url}\"\n{ROOM}[heal]\nrules = {:?}\n", folder.path());
+    metrics.fail(Some(0.02));
+    std::fs::write(folder.path().join("a.heal"), objective("a").replace('%', "% within 7d")).unwrap();
+    let env = Environment::under(POLICY, "objectives_recovered", &config).await;
+    env.app.healer.rules.reload().unwrap();
+    let severities = async || -> Vec<u8> {
+        let active = env.app.ledger.active_reports("prod-eu", "objectives/prod-eu", Timestamp::now()).await;
+        active.unwrap().iter().map(|event| event.severity.number()).collect()
+    };
+    eventually("the critical alert", async || severities().await == [5]).await;
+    metrics.has_recovered.store(true, SeqCst);
+    define(&env, folder.path(), "a");
+    eventually("its end", async || severities().await.is_empty()).await;
+    let measured = env.app.ledger.measured_objectives(None).await.unwrap();
+    assert_eq!(measured[0].doc["past"].as_array().unwrap().len(), 30 * 4);
 }

@@ -50,8 +50,11 @@ pub(super) fn access(facts: &ClusterFacts) -> Vec<InspectionFinding> {
         let names = items(&binding["subjects"])
             .map(|one| (text(one, "/kind"), text(one, "/namespace"), text(one, "/name")));
         // Ignore accounts that Kubernetes itself needs.
-        let own = |namespace: &str, name: &str| namespace == "kube-system" || name == "system:masters";
-        let subjects: Vec<_> = names.filter(|(_, namespace, name)| !own(namespace, name)).collect();
+        let is_own = |(kind, namespace, name): &(String, String, String)| {
+            kind == "ServiceAccount" && namespace == "kube-system" && name != "default"
+                || kind == "Group" && name == "system:masters"
+        };
+        let subjects: Vec<_> = names.filter(|subject| !is_own(subject)).collect();
         let is_everybody = |(_, _, name): &(String, String, String)| {
             ["system:anonymous", "system:unauthenticated", "system:authenticated", "system:serviceaccounts"]
                 .contains(&name.as_str())

@@ -33,7 +33,7 @@ static NO_BACKUP: Advice = advice(
     "NoRecentEtcdBackup",
     "etcd has no recent backup",
     "If the control plane is lost, all objects of the cluster are lost with it.",
-    "Run `etcd-snapshot` for a backup; add `--schedule` to repeat it. \
+    "Run `etcd-snapshot` with `--schedule`; this check counts only CronJobs with `etcd` in their name. \
      Accept this finding if another tool makes backups.",
     "etcd-snapshot",
 );
@@ -70,9 +70,12 @@ pub(super) fn etcd(facts: &ClusterFacts) -> Vec<InspectionFinding> {
             found.push(ETCD_FULL.at(object, format!("{:.0} % of its space is used", share * 100.0)));
         }
     }
-    // Count every CronJob with `etcd` in its name as a backup. Petrel's runbook creates
+    // Count CronJobs with `etcd` in their name as backups. Petrel's runbook creates
     // `etcd-snapshot`, and other tools use similar names.
-    let saved = facts.all("CronJob").filter(|job| text(job, "/metadata/name").contains("etcd"));
+    let saved = facts.all("CronJob").filter(|job| {
+        let name = text(job, "/metadata/name");
+        name.contains("etcd") && !name.contains("defrag")
+    });
     let newest =
         saved.filter_map(|job| job["status"]["lastSuccessfulTime"].as_str()?.parse::<Timestamp>().ok()).max();
     if let Some(member) =

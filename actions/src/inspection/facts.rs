@@ -138,7 +138,10 @@ fn part(kind: &'static str, object: Value) -> Value {
         }
         "Pod" => {
             retain_fields(object.get_mut("spec"), &["nodeName", "hostNetwork"]);
-            retain_fields(object.get_mut("status"), &["phase", "conditions", "containerStatuses"]);
+            retain_fields(
+                object.get_mut("status"),
+                &["phase", "conditions", "containerStatuses", "initContainerStatuses"],
+            );
         }
         "Node" => retain_fields(object.get_mut("status"), &["conditions", "nodeInfo"]),
         _ => {}

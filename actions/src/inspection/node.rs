@@ -62,5 +62,7 @@ pub(super) fn nodes(facts: &ClusterFacts) -> Vec<InspectionFinding> {
 fn is_problem(condition: &Value) -> bool {
     let name = condition["type"].as_str().unwrap_or_default();
     let is_wanted = name == "EtcdIsVoter" || ["Ready", "Healthy"].iter().any(|end| name.ends_with(end));
-    name != "Ready" && condition["status"] == if is_wanted { "False" } else { "True" }
+    // GKE sets `SysctlChanged` on healthy nodes.
+    !matches!(name, "Ready" | "SysctlChanged")
+        && condition["status"] == if is_wanted { "False" } else { "True" }
 }

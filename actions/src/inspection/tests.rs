@@ -305,6 +305,44 @@ fn pods_may_control_their_node_only_in_namespaces_that_say_so() {
 }
 
 #[test]
+fn similar_objects_do_not_mislead_the_checks() {
+    let waiting = json!([{"state": {"waiting": {"reason": "ErrImagePull", "message": "not found"}}}]);
+    let mut stuck = named("cart-1", json!({"status": {"initContainerStatuses": waiting}}));
+    assert_eq!(found("images", &[("Pod", stuck.clone())]), ["ImageCannotBePulled cart-1: not found"]);
+    stuck["metadata"]["ownerReferences"] =
+        json!([{"kind": "ReplicaSet", "name": "cart-6f7", "controller": true}]);
+    stuck["metadata"]["labels"] = json!({"rollouts-pod-template-hash": "6f7"});
+    assert_eq!(workload::workload_of(&stuck)["kind"], "Rollout");
+
+    let rule = json!({"verbs": ["*"], "resources": ["*"], "apiGroups": ["*"]});
+    let role = ("ClusterRole", json!({"metadata": {"name": "boss"}, "rules": [rule]}));
+    let group = json!({"kind": "Group", "name": "system:authenticated", "namespace": "kube-system"});
+    let binding = json!({"metadata": {"name": "all"}, "roleRef": {"name": "boss"}, "subjects": [group]});
+    let mut objects = [role, ("ClusterRoleBinding", binding)];
+    assert!(found("access", &objects)[0].starts_with("EverybodyIsAdmin"));
+    objects[1].1["subjects"] = json!([{"kind": "User", "name": "system:masters"},
+        {"kind": "ServiceAccount", "name": "default", "namespace": "kube-system"}]);
+    assert_eq!(
+        found("access", &objects),
+        ["FullRights all: User system:masters, ServiceAccount kube-system/default"]
+    );
+
+    let template = json!({"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [{"name": "app"}]}});
+    let status = json!({"lastSuccessfulTime": "2026-12-23T12:00:00Z"});
+    let job = json!({"spec": {"jobTemplate": {"spec": {"template": template}}}, "status": status});
+    let job = ("CronJob", named("etcd-defrag", job));
+    assert_eq!(found("replicas", &[job.clone(), service("web")]), [""; 0]);
+    let (_, mut member) = pod("etcd-1", true);
+    member["metadata"] = json!({"namespace": "kube-system", "labels": {"component": "etcd"}});
+    assert!(found("etcd", &[job, ("Pod", member)])[0].starts_with("NoRecentEtcdBackup"));
+
+    let conditions =
+        json!([{"type": "Ready", "status": "True"}, {"type": "SysctlChanged", "status": "True"}]);
+    let node = json!({"metadata": {"name": "n1"}, "status": {"conditions": conditions}});
+    assert_eq!(found("nodes", &[("Node", node)]), [""; 0]);
+}
+
+#[test]
 fn everything_that_a_check_needs_can_be_read() {
     let elsewhere = [API_SERVER, DRIFT, ENDPOINTS, OLD_APIS, ETCD_SPACE];
     for need in CHECKS.iter().flat_map(|check| check.needs) {

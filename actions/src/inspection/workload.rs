@@ -100,7 +100,8 @@ pub(super) fn workloads(facts: &ClusterFacts) -> impl Iterator<Item = (&Value, &
 fn served(facts: &ClusterFacts) -> impl Iterator<Item = (&Value, &Value)> {
     workloads(facts).filter(|(object, template)| {
         let services = facts.beside(object, "Service");
-        services.iter().any(|service| selects(service, &template["metadata"]["labels"]))
+        object["kind"] != "CronJob"
+            && services.iter().any(|service| selects(service, &template["metadata"]["labels"]))
     })
 }
 
@@ -181,7 +182,9 @@ pub(super) fn images(facts: &ClusterFacts) -> Vec<InspectionFinding> {
         (!has_version(&image)).then_some(image)
     });
     for pod in facts.all("Pod") {
-        let waiting = items(&pod["status"]["containerStatuses"]).map(|one| &one["state"]["waiting"]);
+        let statuses =
+            items(&pod["status"]["initContainerStatuses"]).chain(items(&pod["status"]["containerStatuses"]));
+        let waiting = statuses.map(|one| &one["state"]["waiting"]);
         let is_stuck =
             |reason: &str| matches!(reason, "ImagePullBackOff" | "ErrImagePull" | "InvalidImageName");
         if let Some(why) = waiting.into_iter().find(|why| why["reason"].as_str().is_some_and(is_stuck)) {
@@ -198,10 +201,15 @@ fn has_version(image: &str) -> bool {
 
 /// Returns the workload that owns a pod, according to the pod's owner reference.
 /// Findings name workloads, because pod names change with each rollout.
-fn workload_of(pod: &Value) -> Value {
+pub(super) fn workload_of(pod: &Value) -> Value {
     let Some(owner) = controller(pod) else { return pod.clone() };
     let (kind, name) = (text(owner, "/kind"), text(owner, "/name"));
     let (kind, name) = match (kind.as_str(), name.rsplit_once('-')) {
+        ("ReplicaSet", Some((rollout, _)))
+            if pod["metadata"]["labels"]["rollouts-pod-template-hash"].is_string() =>
+        {
+            ("Rollout", rollout)
+        }
         ("ReplicaSet", Some((deployment, _))) => ("Deployment", deployment),
         _ => (kind.as_str(), name.as_str()),
     };

@@ -4,6 +4,7 @@ use super::{Button, Card, CardField, Tone, draw, visible::without_markup};
 use crate::access::{Guard, findings::access, guard};
 use actions::catalogue::{Action, action};
 use actions::inspection::UNAPPROVED;
+use actions::objects::WORKLOADS;
 use heal::inspection::{CheckResult, Findings, StoredFinding};
 use ledger::action_name;
 use ledger::event::Fingerprint;
@@ -132,7 +133,7 @@ fn fix(cluster: &str, group: &Findings, one: &StoredFinding, at: usize) -> Optio
         _ if group.advice.name == UNAPPROVED => "drift",
         // Offer `rightsize` instead of `set-resources`, which needs values. `rightsize` recommends
         // them.
-        action_name::SET_RESOURCES => "rightsize",
+        action_name::SET_RESOURCES if WORKLOADS.contains(&one.kind.as_str()) => "rightsize",
         other => other,
     };
     let fits = |action: &'static dyn Action| {

@@ -10,7 +10,7 @@ use chrono::{DateTime, TimeDelta, Utc};
 use cron::Schedule;
 use futures::StreamExt;
 use heal::inspection::{
-    CheckResult, InspectionError, Selection, StoredFinding, end_removed, inspect, latest,
+    CheckResult, InspectionError, Selection, StoredFinding, checks_to_repeat, end_removed, inspect, latest,
 };
 use jiff::Timestamp;
 use ledger::{LedgerError, Ticker};
@@ -18,6 +18,8 @@ use std::{collections::HashMap, time::Duration};
 use tokio::sync::Semaphore;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The pause before Petrel repeats the checks of findings that rules are fixing.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(120);
 /// How late a missed scheduled inspection may still start.
 const GRACE: TimeDelta = TimeDelta::hours(1);
 /// Maximum number of clusters that a process inspects at the same time. An inspection reads all
@@ -29,7 +31,31 @@ static TURNS: Semaphore = Semaphore::const_new(AT_ONCE);
 type LastRuns = HashMap<(String, String), DateTime<Utc>>;
 
 pub async fn work(app: App) {
-    app.ledger.alone("inspection", &app.worker, app.stop.cancelled(), |_| run_when_due(&app)).await;
+    let work = |_| async {
+        tokio::join!(run_when_due(&app), app.stop.run_until_cancelled(recheck_regularly(&app)));
+    };
+    app.ledger.alone("inspection", &app.worker, app.stop.cancelled(), work).await;
+}
+
+async fn recheck_regularly(app: &App) {
+    loop {
+        tokio::time::sleep(RECHECK_INTERVAL).await;
+        let clusters = futures::stream::iter(app.clusters.all().to_vec());
+        clusters.for_each_concurrent(AT_ONCE, |cluster| async move {
+            if let Err(error) = recheck(app, &cluster).await {
+                tracing::warn!(%error, cluster = cluster.name(), "cannot check whether findings are solved");
+            }
+        }).await;
+    }
+}
+
+/// Repeats the checks of findings that rules are fixing, so that a fix ends its finding soon.
+pub async fn recheck(app: &App, cluster: &Cluster) -> Result<(), InspectionError> {
+    let now = Timestamp::now();
+    if let Some(selection) = checks_to_repeat(&app.healer, cluster.name(), now).await? {
+        Box::pin(run(app, cluster, &selection, now)).await?;
+    }
+    Ok(())
 }
 
 async fn run_when_due(app: &App) {

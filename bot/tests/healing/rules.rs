@@ -134,6 +134,93 @@ async fn start_restart(sim: &mut Simulation, shop: &Shop) -> Request {
     sim.app.ledger.view(id).await.unwrap().unwrap().request
 }
 
+/// Reports firing alerts in the cluster of [`Shop`]. Each item replaces or adds labels.
+async fn report_with_labels(sim: &Simulation, changes: impl IntoIterator<Item = serde_json::Value>) {
+    let alert = |change: serde_json::Value| {
+        let mut labels = alert_labels("prod-eu");
+        let all = labels.as_object_mut().unwrap();
+        all.extend(change.as_object().unwrap().clone());
+        all.retain(|_, value| !value.is_null());
+        json!({"status": "firing", "startsAt": sim.now, "labels": labels})
+    };
+    environment::report(&sim.app, changes.into_iter().map(alert).collect(), sim.now).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_is_cancelled_if_its_alert_resolves_unless_one_of_the_same_name_stays() {
+    let shop = Shop::start().await;
+    for (other, severity, state) in [
+        ("Slow", "critical", RequestState::Cancelled),
+        ("Sick", "critical", RequestState::Approved),
+        ("Sick", "info", RequestState::Cancelled),
+    ] {
+        let mut sim = Simulation::new(&format!("healing_own_{}_{severity}", other.to_lowercase())).await;
+        let id = start_restart(&mut sim, &shop).await.id;
+        report_with_labels(&sim, [json!({"alertname": other, "severity": severity, "path": "/pay"})]).await;
+        sim.advance_minutes(1);
+        report_in_shop(&sim, "resolved").await;
+        assert_eq!(sim.reconciled_incident().await.1.stop_reason, None);
+        assert_eq!(sim.app.ledger.view(id).await.unwrap().unwrap().request.state, state);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_alert_of_another_pod_does_not_keep_the_fix_of_a_recovered_pod() {
+    let (mut sim, shop) = (Simulation::new("healing_own_pod").await, Shop::start().await);
+    sim.rules = folder_with_rule(r#"on alert "Sick" { then [ delete_pod(pod) ] }"#);
+    sim.use_cluster(shop.config());
+    let cluster = sim.app.clusters.get("prod-eu").unwrap();
+    let pods = cluster.list("v1", "Pod", Some("shop"), Some("app=checkout"), None, 9).await.unwrap();
+    let report = async |sim: &Simulation, pod: usize, status: &str| {
+        let mut labels = alert_labels("prod-eu");
+        labels["pod"] = pods[pod]["metadata"]["name"].clone();
+        let alert = json!({"status": status, "startsAt": "2020-01-01T00:00:00Z", "endsAt": sim.now, "labels": labels});
+        environment::report(&sim.app, json!([alert]), sim.now).await;
+    };
+    report(&sim, 0, "firing").await;
+    let id = sim.reconciled_incident().await.0.healings[0].request;
+    sim.advance_minutes(1);
+    report(&sim, 1, "firing").await;
+    report(&sim, 0, "resolved").await;
+    sim.reconcile().await;
+    assert_eq!(sim.app.ledger.view(id).await.unwrap().unwrap().request.state, RequestState::Cancelled);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn neither_a_warning_nor_many_other_alerts_hide_a_critical_alert_from_its_rule() {
+    let (mut sim, shop) = (Simulation::new("healing_hidden_alert").await, Shop::start().await);
+    sim.rules = folder_with_rule(r#"on alert "Sick" where severity == 5 { then [ restart(workload) ] }"#);
+    sim.use_cluster(shop.config());
+    report_with_labels(&sim, (0..20).map(|n| json!({"alertname": "Slow", "path": format!("/{n}")}))).await;
+    sim.advance_minutes(1);
+    report_with_labels(&sim, ["critical", "warning"].map(|severity| json!({"severity": severity}))).await;
+    assert_eq!(sim.reconcile_and_count_healings().await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_fix_needs_approval_if_its_workload_was_found_after_the_incident_began() {
+    let (mut sim, shop) = (Simulation::new("healing_late_workload").await, Shop::start().await);
+    let alert = json!({"deployment": null, "pod": "checkout-7d9f8b6c5d-x2k4p"});
+    for cluster in [cluster_config("prod-eu", NO_SERVER), shop.config()] {
+        sim.use_cluster(cluster);
+        report_with_labels(&sim, [alert.clone()]).await;
+    }
+    let note = sim.reconciled_incident().await.1.note.unwrap_or_default();
+    assert!(note.starts_with("A person must approve this (Petrel found the workload only"), "{note}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn alerts_of_a_slow_cluster_share_the_timeouts_of_their_namespaces() {
+    let (mut sim, shop) = (Simulation::new("healing_slow_pods").await, Shop::start().await);
+    sim.use_cluster(shop.config());
+    shop.practice.faults().latency(Duration::from_secs(3));
+    let alert =
+        |n: u32| json!({"deployment": null, "namespace": format!("n{}", n % 2), "pod": format!("p{n}")});
+    // A timeout of 2 s for each alert would take 400 s.
+    let reported = report_with_labels(&sim, (0..200).map(alert));
+    tokio::time::timeout(testing::PATIENCE, reported).await.unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rule_starts_again_if_its_alert_returns_while_it_cancels_its_request() {
     let (mut sim, shop) = (Simulation::new("healing_alert_returns").await, Shop::start().await);
@@ -242,4 +329,15 @@ async fn attempts_in_staging_do_not_use_up_the_limit_of_a_rule_for_production() 
         let (incident, _) = open.iter().find(|(one, _)| one.group.cluster() == Some(cluster)).unwrap();
         assert_eq!(incident.healings.len(), expected, "{cluster}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_slow_prometheus_does_not_discard_the_other_evidence() {
+    let url = environment::served(Router::new().fallback(std::future::pending::<String>)).await;
+    let env =
+        Environment::with("healing_evidence", &format!("[cluster.prometheus]\nurl = \"{url}\"\n")).await;
+    let alert = json!({"status": "firing", "startsAt": Timestamp::now(), "labels": alert_labels("prod-eu")});
+    environment::report(&env.app, json!([alert]), Timestamp::now()).await;
+    let seen = async || env.app.ledger.incidents(true, 1).await.unwrap().pop()?.1.seen;
+    assert!(eventually("the evidence", seen).await.pod.is_some());
 }

@@ -15,7 +15,7 @@ const SERIOUS: u8 = 4;
 const MAX_NEW_EVENTS: usize = 50;
 const WORKLOADS: [&str; 5] = ["Deployment", "StatefulSet", "DaemonSet", "Job", "CronJob"];
 /// The label that contains the name of the check.
-const CHECK: &str = "check";
+pub(super) const CHECK: &str = "check";
 
 pub fn source(cluster: &str) -> String {
     format!("inspection/{cluster}")

@@ -14,10 +14,14 @@ use actions::cluster::{Cluster, ClusterError};
 use actions::inspection;
 use event::end;
 use futures::future::{join, join_all};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
+use ledger::incident::Healing;
 use ledger::{AcceptedFinding, Actor, LedgerError, Result};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// For this time after the start of a fix, Petrel repeats the check of its finding.
+const RECENT_FIX: SignedDuration = SignedDuration::from_mins(10);
 
 #[derive(Debug, thiserror::Error)]
 pub enum InspectionError {
@@ -74,7 +78,29 @@ pub async fn latest(healer: &Healer, cluster: &str) -> Result<BTreeMap<String, C
 fn exists(healer: &Healer, cluster: &str, check: &str) -> bool {
     let rules = healer.rules.current();
     let mut own = rules.inspections.iter().filter(|one| one.covers(cluster));
-    inspection::check(check).is_some() || own.any(|one| one.name.value == check)
+    inspection::check(check).is_some()
+        || own.any(|one| one.name.value == check && !Selection::of(one).own.is_empty())
+}
+
+/// Selects the checks of the findings that a rule is fixing, or has just tried to fix. Only a new
+/// inspection shows whether the fix has helped. Returns `None` if there is no such check.
+pub async fn checks_to_repeat(healer: &Healer, cluster: &str, now: Timestamp) -> Result<Option<Selection>> {
+    let (ledger, rules, mut names) = (&healer.ledger, healer.rules.current(), BTreeSet::new());
+    for event in ledger.active_reports(cluster, &event::source(cluster), now).await? {
+        if rules.matching(&event).is_empty() {
+            continue;
+        }
+        let Some(id) = ledger.alert(event.fingerprint).await?.and_then(|alert| alert.incident) else {
+            continue;
+        };
+        let Some((incident, _)) = ledger.incident(id).await? else { continue };
+        let is_recent = |fix: &Healing| fix.result.is_none() || now.duration_since(fix.asked) < RECENT_FIX;
+        if incident.healings.last().is_some_and(is_recent) {
+            names.extend(event.labels.get(event::CHECK).cloned());
+        }
+    }
+    let names: Vec<String> = names.into_iter().filter(|name| exists(healer, cluster, name)).collect();
+    Ok(Selection::new(&rules, cluster, &names).ok().filter(|_| !names.is_empty()))
 }
 
 /// Ends the alerts of clusters that are no longer configured.

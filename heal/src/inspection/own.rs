@@ -13,7 +13,7 @@ use actions::cluster::Cluster;
 use actions::glob;
 use actions::inspection::{Advice, CheckOutcome, InspectionFinding};
 use actions::secret::hide;
-use futures::future::join_all;
+use futures::{StreamExt, stream};
 use jiff::Timestamp;
 use std::{borrow::Cow, time::Instant};
 
@@ -21,6 +21,9 @@ use std::{borrow::Cow, time::Instant};
 const FAILS: u8 = 4;
 /// Severity of a condition that cannot be evaluated.
 const UNKNOWN: u8 = 3;
+/// Commands wait for one of a few slots, which they share with healing rules. The wait counts
+/// towards their timeout, so an inspection must not start all of them at once.
+const NODES_AT_ONCE: usize = 2;
 
 pub async fn check(
     healer: &Healer,
@@ -50,7 +53,8 @@ async fn all(
         let looks = places.into_iter().map(|(kind, name)| {
             evaluate_condition(healer, cluster.name(), condition, &title, kind, name, now)
         });
-        found.extend(join_all(looks).await.into_iter().flatten());
+        let looks = stream::iter(looks.collect::<Vec<_>>()).buffered(NODES_AT_ONCE);
+        found.extend(looks.collect::<Vec<_>>().await.into_iter().flatten());
     }
     Ok(found)
 }

@@ -25,7 +25,7 @@ pub(super) const WINDOWS: [Duration; 4] = [
 /// The conditions for an alert about an error budget. The burn rate must be too high in both a long
 /// and a short window. The short window ends the alert soon after the service has recovered.
 /// The numbers are from chapter 5 of Google's SRE workbook.
-const ALARMS: [Alarm; 3] = [
+pub(super) const ALARMS: [Alarm; 3] = [
     Alarm { severity: 5, burn: 14.4, long: 2, short: 0, words: "the last hour" },
     Alarm { severity: 4, burn: 6.0, long: 3, short: 1, words: "the last 6 hours" },
     Alarm { severity: 3, burn: 1.0, long: 4, short: 3, words: "the last 3 days" },
@@ -35,7 +35,7 @@ const ALARMS: [Alarm; 3] = [
 pub(super) struct Alarm {
     pub severity: u8,
     /// The lowest burn rate that triggers the alarm.
-    burn: f64,
+    pub burn: f64,
     /// The index of the long window in [`Budget::burn`].
     pub long: usize,
     /// The index of the short window in [`Budget::burn`].
@@ -110,12 +110,12 @@ impl Budget {
         Ok(Budget { left: 100.0 * (1.0 - all.failed() / objective.allowed()), burn })
     }
 
-    /// Returns the most severe alarm that applies, if there is one.
-    pub(super) fn alarm(&self) -> Option<Alarm> {
+    /// Returns the alarms that apply, the most severe first.
+    pub(super) fn alarms(&self) -> impl Iterator<Item = Alarm> {
         let burns = |alarm: &Alarm| {
             [alarm.long, alarm.short].into_iter().all(|window| self.burn[window] >= alarm.burn)
         };
-        ALARMS.into_iter().find(burns)
+        ALARMS.into_iter().filter(burns)
     }
 
     /// Returns the remaining budget in whole percent.
@@ -133,7 +133,7 @@ impl fmt::Display for Budget {
             left if left > 0 => write!(f, "{left} % left")?,
             over => write!(f, "spent, with {} % more failures than allowed", -over)?,
         }
-        match self.alarm() {
+        match self.alarms().next() {
             Some(alarm) => {
                 write!(f, ", burning {} times as fast as allowed", digits(self.burn[alarm.long]))
             }
@@ -236,7 +236,7 @@ mod tests {
             (0.0005, [0.0005; 4], None),
         ] {
             let budget = Budget::new(&objective(), &record(past, recent), now()).unwrap();
-            assert_eq!(budget.alarm().map(|alarm| alarm.severity), severity, "{past} {recent:?}");
+            assert_eq!(budget.alarms().next().map(|alarm| alarm.severity), severity, "{past} {recent:?}");
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Creates events about error budgets that burn too fast, and about unusual load.
 
-use super::budget::Budget;
+use super::budget::{ALARMS, Alarm, Budget};
 use super::definition::Objective;
 use crate::intake::kubernetes::watcher_event;
 use actions::metric::{UsualRange, digits};
@@ -9,35 +9,54 @@ use ledger::event::{Event, EventState, Evidence, Fingerprint, Origin, Severity, 
 use ledger::{Ledger, NewEvent, Result};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(super) const BURN: &str = "ErrorBudgetBurn";
-pub(super) const LOAD: &str = "UnusualLoad";
+const BURN: &str = "ErrorBudgetBurn";
+const LOAD: &str = "UnusualLoad";
 
 pub(super) fn source(cluster: &str) -> String {
     format!("objectives/{cluster}")
 }
 
-/// Returns the fingerprint of an alert about an objective.
-/// All objectives of a workload share the alert about its load.
-pub(super) fn fingerprint(objective: &Objective, name: &str) -> Fingerprint {
-    let target = &objective.target;
+/// Returns the fingerprint of the alert about the load. All objectives of a workload share it.
+pub(super) fn load_fingerprint(objective: &Objective) -> Fingerprint {
+    fingerprint(objective, LOAD, Severity::WARNING.number())
+}
+
+/// Returns the fingerprints of the alerts about an objective's error budget.
+pub(super) fn burn_fingerprints(objective: &Objective) -> [Fingerprint; 3] {
+    ALARMS.map(|alarm| fingerprint(objective, BURN, alarm.severity))
+}
+
+/// Each severity of [`BURN`] is a separate alert, because the slow alarms stay on for hours after
+/// the service has recovered.
+fn fingerprint(objective: &Objective, name: &str, severity: u8) -> Fingerprint {
+    let (target, severity) = (&objective.target, severity.to_string());
     let about =
         [("namespace", target.namespace.as_deref().unwrap_or_default()), ("kind", target.kind.as_str())];
-    let own = (name == BURN).then_some(("objective", objective.name.as_str()));
-    let pairs = about.into_iter().chain([("name", target.name.as_str())]).chain(own);
+    let own =
+        (name == BURN).then_some([("objective", objective.name.as_str()), ("alarm", severity.as_str())]);
+    let pairs = about.into_iter().chain([("name", target.name.as_str())]).chain(own.into_iter().flatten());
     Fingerprint::new(Origin::Event, name, &target.cluster, pairs)
 }
 
-/// Returns an event if the error budget burns too fast.
-pub(super) fn burn(objective: &Objective, budget: &Budget, now: Timestamp) -> Option<Event> {
-    let alarm = budget.alarm()?;
-    let failed = budget.burn[alarm.long] * objective.allowed() * 100.0;
-    let text = format!(
-        "{} % of the requests failed in {}. Error budget of \"{}\": {budget}.",
-        digits(failed),
-        alarm.words,
-        objective.name
-    );
-    Some(event(objective, BURN, alarm.severity, now, text, now))
+/// Returns an event for the most severe alarm that the last five minutes confirm. So no alert
+/// begins long after a recovery. Also keeps the `active` alerts of all alarms that still apply.
+pub(super) fn burn(objective: &Objective, budget: &Budget, active: &[Event], now: Timestamp) -> Vec<Event> {
+    let to_event = |alarm: Alarm| {
+        let failed = budget.burn[alarm.long] * objective.allowed() * 100.0;
+        let text = format!(
+            "{} % of the requests failed in {}. Error budget of \"{}\": {budget}.",
+            digits(failed),
+            alarm.words,
+            objective.name
+        );
+        event(objective, BURN, alarm.severity, now, text, now)
+    };
+    let current = budget.alarms().find(|alarm| budget.burn[0] >= alarm.burn).map(|alarm| alarm.severity);
+    let is_reported = |event: &Event| {
+        current == Some(event.severity.number())
+            || active.iter().any(|one| one.fingerprint == event.fingerprint)
+    };
+    budget.alarms().map(to_event).filter(is_reported).collect()
 }
 
 /// Creates an event about unusual load.
@@ -62,7 +81,7 @@ fn event(
     now: Timestamp,
 ) -> Event {
     let target = &objective.target;
-    let fingerprint = fingerprint(objective, name);
+    let fingerprint = fingerprint(objective, name, severity);
     let own = (name == BURN).then_some(("objective", &objective.name));
     let labels = [("cluster", &target.cluster)].into_iter().chain(own);
     let labels = labels.chain(target.namespace.iter().map(|namespace| ("namespace", namespace)));
@@ -99,7 +118,7 @@ pub(super) async fn end_removed(ledger: &Ledger, clusters: &[String], now: Times
     Ok(())
 }
 
-/// Stores events for alerts that began, became more severe, or ended, compared with the `active`
+/// Stores events for alerts that began or ended, compared with the `active`
 /// ones. Alerts in `unknown` stay active, because their objectives could not be measured.
 pub(super) async fn report(
     ledger: &Ledger,
@@ -117,15 +136,10 @@ pub(super) async fn report(
         let id = format!("{}/{now}/ended", event.fingerprint);
         Event { id, state: EventState::Resolved, ended: Some(now), ..event.clone() }
     };
-    let mut events: Vec<Event> = active.iter().filter(is_gone).map(end).collect();
-    for event in found {
-        match active.iter().find(|before| before.fingerprint == event.fingerprint) {
-            Some(before) if before.severity >= event.severity => {}
-            Some(before) => events.push(Event { started: before.started, ..event }),
-            None => events.push(event),
-        }
-    }
-    let events: Vec<NewEvent> = events.into_iter().map(watcher_event).collect();
+    let is_new = |event: &&Event| active.iter().all(|one| one.fingerprint != event.fingerprint);
+    // Begin the new alerts first, so that their incident has no moment without an alert.
+    let events = found.iter().filter(is_new).cloned().chain(active.iter().filter(is_gone).map(end));
+    let events: Vec<NewEvent> = events.map(watcher_event).collect();
     ledger.receive_events(&source(cluster), &events, now).await?;
     Ok(())
 }

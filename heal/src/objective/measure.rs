@@ -47,13 +47,12 @@ pub(super) async fn measure(
             // Delete the old measurements, because they are older than the period of the objective.
             record.past.clear();
         }
-        let [good, total] = record.promql.each_ref().map(|query| prometheus.line(query, range));
-        let (good, total) = futures::try_join!(good, total)?;
-        let [good, total] = [complete(good)?, complete(total)?].map(BTreeMap::from_iter);
-        for at in (range.start()..=range.end()).step_by(QUARTER as usize) {
-            record.past.push(Rate { good: value(good.get(&at)), total: value(total.get(&at)) });
-            record.until = at;
-        }
+        record.past.extend(past_rates(prometheus, &record.promql, range).await?);
+        record.until = range.end();
+    }
+    while let Some(range) = missing_before(record, quarters(objective.period) as i64) {
+        let older = past_rates(prometheus, &record.promql, range).await?;
+        record.past.splice(..0, older);
     }
     let old = record.past.len().saturating_sub(quarters(objective.period));
     record.past.drain(..old);
@@ -74,6 +73,29 @@ fn missing(record: &ObjectiveRecord, most: i64, now: Timestamp) -> Option<Range>
     let last = newest.min(first + (AT_ONCE - 1) * QUARTER);
     let length = Duration::from_secs(u64::try_from(last - first).ok()?);
     Some(Range::before(Timestamp::from_second(last).ok()?, length, Duration::from_secs(QUARTER as u64)))
+}
+
+/// Returns the newest time range before the start of a record, or `None` if the record has at least
+/// `wanted` quarters. It has fewer after somebody has made the objective's period longer.
+fn missing_before(record: &ObjectiveRecord, wanted: i64) -> Option<Range> {
+    let known = record.past.len() as i64;
+    let count = (wanted - known).min(AT_ONCE);
+    let length = Duration::from_secs(u64::try_from((count - 1) * QUARTER).ok()?);
+    let last = Timestamp::from_second(record.until - known * QUARTER).ok()?;
+    Some(Range::before(last, length, Duration::from_secs(QUARTER as u64)))
+}
+
+/// Returns the request rates in each quarter of a time range.
+async fn past_rates(
+    prometheus: &Prometheus,
+    promql: &[String; 2],
+    range: Range,
+) -> Result<Vec<Rate>, MeasureError> {
+    let [good, total] = promql.each_ref().map(|query| prometheus.line(query, range));
+    let (good, total) = futures::try_join!(good, total)?;
+    let [good, total] = [complete(good)?, complete(total)?].map(BTreeMap::from_iter);
+    let times = (range.start()..=range.end()).step_by(QUARTER as usize);
+    Ok(times.map(|at| Rate { good: value(good.get(&at)), total: value(total.get(&at)) }).collect())
 }
 
 /// Returns the value of a sample. A missing sample means that there were no requests.

@@ -3,7 +3,6 @@
 use super::budget::{Budget, ObjectiveRecord};
 use super::definition::Objective;
 use super::event;
-use super::event::{BURN, LOAD};
 use super::known::ObjectiveState;
 use super::load::WorkloadLoad;
 use super::measure::measure;
@@ -142,21 +141,23 @@ async fn measure_cluster(
         record.error = measured.err().map(|error| error.to_string());
         let (name, doc) = (objective.name.clone(), json!(record));
         ledger.store_objective(&MeasuredObjective { cluster: cluster.into(), name, doc }, now).await?;
+        // Only the first objective of a workload measures its load.
+        let is_first = seen.insert(objective.target.key());
         let Some(prometheus) = here.prometheus().ok().filter(|_| record.error.is_none()) else {
-            unknown.extend([BURN, LOAD].map(|name| event::fingerprint(objective, name)));
+            unknown.extend(event::burn_fingerprints(objective));
+            unknown.extend(is_first.then(|| event::load_fingerprint(objective)));
             continue;
         };
         is_measured = true;
         // A lack of requests is no recovery: all pods may be down, or nothing may scrape them.
         if record.recent[0].total == 0.0 {
-            unknown.insert(event::fingerprint(objective, BURN));
+            unknown.extend(event::burn_fingerprints(objective));
         }
-        let budget = Budget::new(objective, &record, now).ok();
-        found.extend(budget.and_then(|budget| event::burn(objective, &budget, now)));
-        // All objectives of a workload have the same load, so check it only once.
-        let key = objective.target.key();
-        if seen.insert(key.clone()) {
-            let load = loads.entry(key).or_default();
+        if let Ok(budget) = Budget::new(objective, &record, now) {
+            found.extend(event::burn(objective, &budget, &active, now));
+        }
+        if is_first {
+            let load = loads.entry(objective.target.key()).or_default();
             found.extend(unusual(objective, prometheus, load, record.recent[0].total, &active, now).await);
         }
     }
@@ -176,7 +177,7 @@ async fn unusual(
     active: &[Event],
     now: Timestamp,
 ) -> Option<Event> {
-    let fingerprint = event::fingerprint(objective, LOAD);
+    let fingerprint = event::load_fingerprint(objective);
     let reported = active.iter().find(|event| event.fingerprint == fingerprint).map(|event| event.started);
     load.forecast(objective, prometheus, reported, now).await;
     let found = load.judge(rate, reported, now)?;

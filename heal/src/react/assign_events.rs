@@ -4,6 +4,7 @@
 use super::audit::{actor, actor_of, headline};
 use super::owners::Owners;
 use crate::healer::{Healer, Rooms};
+use futures::{StreamExt, stream};
 use jiff::Timestamp;
 use ledger::event::{Event, EventState, Fingerprint};
 use ledger::incident::{Alert, AlertChange, Group, Handling, Incident, STORM_INCIDENTS, assign_to_incident};
@@ -16,6 +17,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
 const BATCH_SIZE: u32 = 256;
+/// Maximum number of namespaces whose pods a batch lists at the same time.
+const NAMESPACES_AT_ONCE: usize = 8;
 /// Minimum time between two batches.
 /// Each batch needs about a dozen SQL statements, regardless of its size.
 const MIN_BATCH_INTERVAL: Duration = Duration::from_millis(10);
@@ -77,23 +80,37 @@ async fn assign_batch(
     now: Timestamp,
 ) -> Result<u32> {
     let count = waiting.len() as u32;
-    let mut keys = BatchKeys::default();
-    let mut events = HashMap::new();
-    for row in waiting {
-        keys.event_ids.push(row.id);
-        let Some(event) = row.event else { continue };
-        let event = match event.state {
-            EventState::Firing => owners.add_workload(healer, event).await,
-            EventState::Resolved => event,
-        };
+    let mut keys =
+        BatchKeys { event_ids: waiting.iter().map(|row| row.id).collect(), ..BatchKeys::default() };
+    let events = with_workloads(healer, owners, waiting).await;
+    for event in keys.event_ids.iter().filter_map(|id| events.get(id)) {
         keys.fingerprints.push(event.fingerprint);
-        keys.groups.push(Group::of(&event));
-        events.insert(row.id, event);
+        keys.groups.push(Group::of(event));
     }
     // The ledger calls `decide` inside its transaction.
     let decide = |state| decide_changes(state, &events, &healer.rooms, now);
     let is_applied = healer.ledger.apply_event_batch(&keys, now, decide).await?;
     Ok(if is_applied { count } else { 0 })
+}
+
+/// Returns the events by id, with the workloads of their pods. Handles the events of a namespace
+/// together, so that they share one list of pods, or one timeout.
+async fn with_workloads(healer: &Healer, owners: &Owners, waiting: Vec<WaitingEvent>) -> HashMap<i64, Event> {
+    let mut by_namespace: BTreeMap<_, Vec<(i64, Event)>> = BTreeMap::new();
+    for (id, event) in waiting.into_iter().filter_map(|row| Some((row.id, row.event?))) {
+        let namespace = (event.subject.cluster.clone(), event.subject.namespace.clone());
+        by_namespace.entry(namespace).or_default().push((id, event));
+    }
+    let look_up = |events: Vec<(i64, Event)>| async move {
+        let mut found = Vec::new();
+        for (id, event) in events {
+            let is_firing = event.state == EventState::Firing;
+            found.push((id, if is_firing { owners.add_workload(healer, event).await } else { event }));
+        }
+        stream::iter(found)
+    };
+    let lookups: Vec<_> = by_namespace.into_values().map(look_up).collect();
+    stream::iter(lookups).buffer_unordered(NAMESPACES_AT_ONCE).flatten().collect().await
 }
 
 /// Computes how the events change alerts and incidents. Runs inside of the transaction of
@@ -173,6 +190,8 @@ impl BatchDraft {
         {
             self.opened.insert(new_id, event.clone());
         }
+        // Rules match the stored event, so a warning must not replace an active critical one.
+        let firing = firing.filter(|event| !alert.has_higher_severity_than(event));
         self.record_change(alert, change, incident, firing);
     }
 

@@ -32,7 +32,8 @@ pub async fn answer(healer: &Healer, condition: &RuleCondition, event: &Event) -
         RuleCondition::Log { .. } => LOG_TIMEOUT,
         RuleCondition::Promql { .. } | RuleCondition::Status { .. } => TIMEOUT,
     };
-    let found = tokio::time::timeout(timeout, find(healer, condition, event)).await;
+    // The future of a command is large, and several copies of it could overflow the stack.
+    let found = tokio::time::timeout(timeout, Box::pin(find(healer, condition, event))).await;
     let late = || Observation::Nothing(format!("no answer within {} s", timeout.as_secs()));
     condition.answer(&found.unwrap_or_else(|_| late()))
 }
@@ -72,7 +73,8 @@ async fn exec(healer: &Healer, pod: Option<&Pod>, line: &str, event: &Event) -> 
     let about = &event.subject;
     let (pod, cluster) = match (pod, &about.node) {
         (None, None) => {
-            let printed = script::run_in_sandbox(&healer.ledger, &healer.sandbox, &actor, line).await;
+            let printed =
+                Box::pin(script::run_in_sandbox(&healer.ledger, &healer.sandbox, &actor, line)).await;
             return printed.map_err(|error| error.to_string());
         }
         (None, Some(node)) => {

@@ -11,11 +11,16 @@ use crate::rules::{ConditionResult, Judgement, ProposedSteps, Rule, RuleFacts, R
 use jiff::{SignedDuration, Timestamp};
 use ledger::event::{Event, Fingerprint};
 use ledger::incident::{
-    Alert, BreakerRefusal, CircuitBreaker, Handling, HealingAttempt, Next, RuleExecution, Task, VerifyClause,
+    Alert, BreakerRefusal, CircuitBreaker, Group, Handling, HealingAttempt, Next, RuleExecution, Task,
+    VerifyClause,
 };
 use ledger::{HealingChange, HealingEntry, HealingState, RequestId, entry_kind};
 use serde_json::json;
 use std::collections::{HashMap, HashSet};
+
+/// Why a fix needs approval if the workload of an alert was unknown when its incident began.
+const UNKNOWN_HISTORY: &str = "Petrel found the workload only after the incident began, so it cannot tell \
+    whether healing of this workload is blocked or was taken over";
 
 /// When to check an incident again if no rule can act now. Its conditions may have changed by then.
 const RETRY: SignedDuration = SignedDuration::from_secs(60);
@@ -136,7 +141,11 @@ impl Decider<'_> {
                 self.escalate_once(handling, changed_breaker, reason_key(&reason, rule), why)
             }
             Reaction::Propose { proposal, approval_reasons } => {
-                let reasons: Vec<String> = approval_reasons.iter().map(Reason::to_string).collect();
+                let mut reasons: Vec<String> = approval_reasons.iter().map(Reason::to_string).collect();
+                // Blocks, limits and takeovers belong to the group of an incident (G8).
+                if matches!(incident.group, Group::Name { .. }) && event.subject.workload.is_some() {
+                    reasons.push(UNKNOWN_HISTORY.into());
+                }
                 let approval_reason = (!reasons.is_empty()).then(|| reasons.join("; "));
                 // A rule that only notifies may run, unless its commands were skipped.
                 let must_wait = |execution: &RuleExecution| is_skipped || !execution.only_notifies();

@@ -54,9 +54,8 @@ pub fn collect(healer: &Healer, incident: &Incident, handling: &Handling, now: T
                 turn
             }
         };
-        // After a timeout, store an empty result, so that Petrel does not ask the cluster again.
-        let seen = tokio::time::timeout(TIMEOUT, gather_evidence(&healer, &event, now)).await;
-        let seen = seen.unwrap_or(IncidentEvidence::none(now));
+        // Store even an empty result, so that Petrel does not ask the cluster again.
+        let seen = gather_evidence(&healer, &event, now).await;
         if let Err(error) = healer.ledger.store_incident_evidence(id, seen).await {
             tracing::warn!(incident.id = %id, %error, "cannot store the evidence of an incident");
         }
@@ -80,7 +79,7 @@ async fn gather_evidence(healer: &Healer, event: &Event, now: Timestamp) -> Inci
     let lines: Vec<String> =
         event.annotations.get(LINES).into_iter().flat_map(|lines| lines.lines().map(String::from)).collect();
     if let (None, Some(node)) = (&subject.namespace, &subject.node) {
-        let reasons = reasons(&cluster, None, "Node", node).await;
+        let reasons = or_nothing(reasons(&cluster, None, "Node", node)).await;
         return IncidentEvidence {
             reasons,
             pod: Some(node.clone()),
@@ -95,9 +94,9 @@ async fn gather_evidence(healer: &Healer, event: &Event, now: Timestamp) -> Inci
         (None, None) => return IncidentEvidence::none(now),
     };
     let (found, metric, new) = tokio::join!(
-        gather(&cluster, namespace, kind, name, subject.pod.as_deref()),
-        metric(healer, &cluster, event, now),
-        new_messages(healer, place_of(cluster.name(), namespace, name), now)
+        or_nothing(gather(&cluster, namespace, kind, name, subject.pod.as_deref())),
+        or_nothing(metric(healer, &cluster, event, now)),
+        or_nothing(new_messages(healer, place_of(cluster.name(), namespace, name), now))
     );
     // Prefer the log lines that log patrol found. They are more relevant than the latest lines.
     let (pod, log) = match lines.is_empty() {
@@ -105,6 +104,11 @@ async fn gather_evidence(healer: &Healer, event: &Event, now: Timestamp) -> Inci
         false => (subject.pod.clone(), lines),
     };
     IncidentEvidence { at: now, pod, log: [new, log].concat(), reasons: found.reasons, metric }
+}
+
+/// Waits for one part of the evidence. A part that takes too long stays empty.
+async fn or_nothing<T: Default>(part: impl Future<Output = T>) -> T {
+    tokio::time::timeout(TIMEOUT, part).await.unwrap_or_default()
 }
 
 /// Returns log messages that the workload has never written before.

@@ -65,7 +65,8 @@ impl StepEvent {
             StepEvent::RequestEnded { end: StepEnd::NotDone, view, .. }
                 if execution.acted && !execution.failed =>
             {
-                let is_unneeded = incident.active == 0 && view.steps.is_empty();
+                let is_withdrawn = view.request.cancel.as_ref() == Some(&view.request.ask.actor);
+                let is_unneeded = (is_withdrawn || incident.active == 0) && view.steps.is_empty();
                 match view.request.state {
                     RequestState::Cancelled if is_unneeded => execution.skip_to_verify(now),
                     // A person has stopped the rule, so nobody knows whether it would have helped.

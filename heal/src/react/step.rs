@@ -220,7 +220,10 @@ async fn follow(
         | RequestState::Cancelled
         | RequestState::Refused
         | RequestState::Planned => StepEnd::NotDone,
-        _ if incident.active == 0 && !execution.failed && waits_to_start(&view, now) => {
+        _ if !execution.failed
+            && waits_to_start(&view, now)
+            && has_resolved(healer, incident, execution, &request.plan.target).await? =>
+        {
             let why = Some("the alert has resolved");
             if let DecisionOutcome::Refused(refusal) =
                 healer.gate.cancel(request.id, &request.ask.actor, why, now).await?
@@ -245,6 +248,31 @@ async fn follow(
     let note = format!("{}: {result}", request.plan.summary);
     record(healer, incident, execution, StepEvent::RequestEnded { end, note, view: Box::new(view) }, now)
         .await
+}
+
+/// Whether the alert that started a rule has ended, and no other alert of its name is as severe. A
+/// new pod can report the same problem again.
+async fn has_resolved(
+    healer: &Healer,
+    incident: &Incident,
+    execution: &RuleExecution,
+    target: &Target,
+) -> Result<bool> {
+    if incident.active == 0 {
+        return Ok(true);
+    }
+    let own = healer.ledger.alert(execution.fingerprint).await?;
+    let Some(own) = own.filter(|alert| !alert.is_active()) else { return Ok(false) };
+    // The alerts of other pods are no reason to change this pod or its node.
+    if matches!(target.kind.as_str(), "Pod" | "Node") {
+        return Ok(true);
+    }
+    Ok(healer
+        .ledger
+        .alerts(incident.id)
+        .await?
+        .iter()
+        .all(|(alert, _)| alert.name != own.name || alert.severity < own.severity))
 }
 
 /// Whether a request waits for approval, a freeze, a cap or its target. A request that is about to

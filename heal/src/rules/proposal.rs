@@ -5,7 +5,7 @@ use crate::language::{ArgumentKind, Catalogue, NAMESPACE, show_duration, step_te
 use ledger::event::Event;
 use ledger::incident::ProposedStep;
 use ledger::{Result, Target};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, json};
 use std::time::Duration;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -80,11 +80,7 @@ impl Prepared {
     }
 }
 
-pub(super) fn resolve(
-    step: &Prepared,
-    event: &Event,
-    replicas: Option<u32>,
-) -> Result<ProposedStep, UnresolvedStep> {
+pub(super) fn resolve(step: &Prepared, event: &Event) -> Result<ProposedStep, UnresolvedStep> {
     let (action, targets, given, text) = match step {
         Prepared::Wait(length) => return Ok(ProposedStep::Wait(*length)),
         Prepared::Action { action, targets, parameters, text } => (action, targets, parameters, text),
@@ -101,10 +97,6 @@ pub(super) fn resolve(
     let mut target = target.transpose()?;
     let mut parameters = Map::new();
     let mut note = String::new();
-    // The number of replicas is only known for the workload of the event.
-    // For other workloads, the gate reads the number and applies the limits.
-    let replicas =
-        replicas.filter(|_| matches!(targets[..], [ArgumentValue::Subject(SubjectKind::Workload)]));
     let changes = given.iter().any(|(_, given)| matches!(given, ArgumentValue::Change(_)));
     let has_replicas = given.iter().any(|(name, _)| name == "replicas");
     for (name, value) in given {
@@ -114,11 +106,9 @@ pub(super) fn resolve(
             continue;
         }
         let value = match value {
-            // Leave out `min` and `max` if they were already applied to the new number of replicas.
+            // `min` and `max` limit only a relative number of replicas.
             ArgumentValue::Number(_)
-                if has_replicas
-                    && (replicas.is_some() || !changes)
-                    && matches!(name.as_str(), "min" | "max") =>
+                if has_replicas && !changes && matches!(name.as_str(), "min" | "max") =>
             {
                 continue;
             }
@@ -128,9 +118,10 @@ pub(super) fn resolve(
             ArgumentValue::Duration(length) => json!(show_duration(*length)),
             ArgumentValue::Switch(on) => json!(on),
             ArgumentValue::Change(by) => {
-                let (value, made) = change(text, given, *by as i64, replicas)?;
-                note = made;
-                value
+                // The gate adds this to the replicas when the step runs. With an earlier number,
+                // `+2` could remove replicas.
+                note = "from the current number".into();
+                json!(format!("{:+}", *by as i64))
             }
         };
         parameters.insert(name.clone(), value);
@@ -138,39 +129,30 @@ pub(super) fn resolve(
     Ok(ProposedStep::Action { action: action.clone(), target, parameters, note })
 }
 
-/// Converts a relative number of replicas to an absolute one, if the current number is known.
-/// For example, `+2, max: 12` becomes 5 if there are 3 replicas.
-fn change(
-    text: &str,
-    given: &[(String, ArgumentValue)],
-    by: i64,
-    now: Option<u32>,
-) -> Result<(Value, String), UnresolvedStep> {
+/// Fails if the first step that scales the event's workload has nothing to do, because the workload
+/// has reached the step's `min` or `max`. `now` is its current number of replicas.
+pub(super) fn check_bounds(steps: &[Prepared], now: u32) -> Result<(), UnresolvedStep> {
+    let first = steps.iter().find_map(|step| match step {
+        Prepared::Action { targets, parameters, text, .. }
+            if matches!(targets[..], [ArgumentValue::Subject(SubjectKind::Workload)]) =>
+        {
+            let (_, replicas) = parameters.iter().find(|(name, _)| name == "replicas")?;
+            Some((replicas, parameters, text))
+        }
+        _ => None,
+    });
+    let Some((ArgumentValue::Change(by), given, text)) = first else { return Ok(()) };
     let bound = |wanted: &str| {
         given.iter().find_map(|(name, given)| match given {
-            ArgumentValue::Number(number) if name == wanted => Some(*number as i64),
+            ArgumentValue::Number(number) if name == wanted => Some(*number),
             _ => None,
         })
     };
-    let (min, max) = (bound("min").unwrap_or(0), bound("max").unwrap_or(i64::MAX));
-    let mut bounds = Vec::new();
-    if min > 0 {
-        bounds.push(format!(", at least {min}"));
-    }
-    if max < i64::MAX {
-        bounds.push(format!(", at most {max}"));
-    }
-    let bounds = bounds.concat();
-    let Some(now) = now else {
-        return Ok((json!(format!("{by:+}")), format!("from the current number{bounds}")));
+    let has_room = match *by > 0.0 {
+        true => bound("max").is_none_or(|max| f64::from(now) < max),
+        false => f64::from(now) > bound("min").unwrap_or(0.0),
     };
-    let wanted = (i64::from(now) + by).min(max).max(min.min(max));
-    // The limits must not reverse the direction, such as removing replicas for `+2`.
-    if (wanted - i64::from(now)).signum() != by.signum() {
-        return Err(UnresolvedStep::AtBound { step: text.into(), now });
-    }
-    let sign = if by < 0 { '-' } else { '+' };
-    Ok((json!(wanted), format!("{now} {sign} {}{bounds}", by.abs())))
+    if has_room { Ok(()) } else { Err(UnresolvedStep::AtBound { step: text.clone(), now }) }
 }
 
 fn target(text: &str, given: &ArgumentValue, event: &Event) -> Result<Target, UnresolvedStep> {

@@ -1,7 +1,7 @@
 //! A compiled healing rule.
 
 use super::predicate::Predicate;
-use super::proposal::{Prepared, ProposedSteps, UnresolvedStep, resolve};
+use super::proposal::{Prepared, ProposedSteps, UnresolvedStep, check_bounds, resolve};
 use crate::language::ast;
 use ledger::event::Event;
 
@@ -21,9 +21,9 @@ impl Rule {
     /// Completes the steps for an event.
     /// `replicas` is the current number of replicas of the event's workload.
     pub fn propose(&self, event: &Event, replicas: Option<u32>) -> Result<ProposedSteps, UnresolvedStep> {
-        let resolve = |steps: &[Prepared]| {
-            steps.iter().map(|step| resolve(step, event, replicas)).collect::<Result<Vec<_>, _>>()
-        };
+        replicas.map_or(Ok(()), |now| check_bounds(&self.then, now))?;
+        let resolve =
+            |steps: &[Prepared]| steps.iter().map(|step| resolve(step, event)).collect::<Result<Vec<_>, _>>();
         Ok(ProposedSteps {
             then: resolve(&self.then)?,
             verify: self.text.verify.as_ref().map(|verify| verify.value.clone()),

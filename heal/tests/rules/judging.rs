@@ -123,23 +123,34 @@ fn proposed(step: &str, now: Option<u32>) -> Result<String, String> {
 }
 
 #[test]
-fn a_relative_number_of_replicas_becomes_an_absolute_one_within_the_limits() {
+fn a_relative_number_of_replicas_stays_relative_until_its_step_runs() {
     let step = |words: &str| Ok(format!("scale prod-eu: shop/Deployment checkout, {words}"));
-    assert_eq!(scaled("replicas: +2, max: 12", Some(3)), step("replicas 5 (3 + 2, at most 12)"));
-    assert_eq!(scaled("replicas: +2, max: 12", Some(11)), step("replicas 12 (11 + 2, at most 12)"));
-    assert_eq!(scaled("replicas: -2, min: 2", Some(3)), step("replicas 2 (3 - 2, at least 2)"));
-    assert_eq!(scaled("replicas: -5", Some(3)), step("replicas 0 (3 - 5)"));
-    assert_eq!(scaled("replicas: 6, max: 12", Some(3)), step("replicas 6"));
-    // Without the current number of replicas, the gate applies the limits later.
-    let later = step("max 12, replicas \"+2\" (from the current number, at most 12)");
-    assert_eq!(scaled("replicas: +2, max: 12", None), later);
+    for now in [Some(3), Some(11), None] {
+        let more = step("max 12, replicas \"+2\" (from the current number)");
+        assert_eq!(scaled("replicas: +2, max: 12", now), more);
+        let fewer = step("min 2, replicas \"-2\" (from the current number)");
+        assert_eq!(scaled("replicas: -2, min: 2", now), fewer);
+        assert_eq!(scaled("replicas: 6, max: 12", now), step("replicas 6"));
+    }
 }
 
 #[test]
 fn the_replicas_of_the_events_workload_are_not_used_for_another_workload() {
-    let asked = proposed("scale(\"sts/db\", replicas: +2, max: 12)", Some(3));
-    let words = "max 12, replicas \"+2\" (from the current number, at most 12)";
+    let asked = proposed("scale(\"sts/db\", replicas: +2, max: 12)", Some(12));
+    let words = "max 12, replicas \"+2\" (from the current number)";
     assert_eq!(asked, Ok(format!("scale prod-eu: shop/sts db, {words}")));
+}
+
+#[test]
+fn a_rule_at_its_minimum_can_add_replicas_and_remove_them_later() {
+    let rules = load(
+        "on alert \"KubePodCrashLooping\" {
+           then [ scale(workload, replicas: +2, max: 9), wait 5m, scale(workload, replicas: -1, min: 3) ]
+           verify within 1m { rollout healthy }
+           else [ scale(workload, replicas: -1, min: 3) ]
+         }",
+    );
+    rules.all()[0].propose(&crash_loop(), Some(3)).unwrap();
 }
 
 #[test]

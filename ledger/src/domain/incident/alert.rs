@@ -168,6 +168,11 @@ impl Alert {
         !is_repetition && self.compare_severity(event) != Some(Ordering::Greater)
     }
 
+    /// Whether the alert also fires with a higher severity than that of `event`.
+    pub fn has_higher_severity_than(&self, event: &Event) -> bool {
+        self.compare_severity(event) == Some(Ordering::Less)
+    }
+
     /// Compares the severity of an event with `firing_severity`. Only for Alertmanager and Grafana,
     /// which report the beginning and the end of each severity separately.
     fn compare_severity(&self, event: &Event) -> Option<Ordering> {

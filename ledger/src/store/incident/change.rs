@@ -28,7 +28,7 @@ pub struct HistoryWindow {
 pub struct HealingState {
     pub incident: Incident,
     pub handling: Handling,
-    /// The oldest 20 active alerts of the incident, each with its last firing event.
+    /// The active alerts of the incident, as [`crate::Ledger::alerts`] returns them.
     pub alerts: Vec<(Alert, Event)>,
     /// The circuit breakers of the incident's target, one for each rule.
     pub breakers: Vec<CircuitBreaker>,
@@ -124,7 +124,9 @@ impl Ledger {
                 (select coalesce(json_agg(alert), '[]')::text from trouble as alert
                     where going_on and cluster = $3 and name = any ($6)) as "nodes_down!",
                 (select coalesce(json_agg(alert), '[]')::text from (select * from trouble as alert
-                    where incident = $7 and going_on order by began_at, fingerprint limit 20) as alert) as "alerts!""#,
+                    where incident = $7 and going_on
+                    order by row_number() over (partition by name order by began_at, fingerprint), began_at, fingerprint
+                    limit 20) as alert) as "alerts!""#,
             incident.group_key,
             utc(since.attempts.unwrap_or(now)),
             incident.cluster,

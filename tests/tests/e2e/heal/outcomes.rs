@@ -42,7 +42,8 @@ fn assert_asks_for_a_third_replica(request: &Request) {
     let ask = &request.ask;
     assert_eq!(ask.actor.as_str(), "alert:KubePodCrashLooping");
     assert_eq!((ask.target.kind.as_str(), ask.target.name.as_str()), ("Deployment", "checkout"));
-    assert_eq!(ask.parameters, json!({"replicas": 3}));
+    assert_eq!(ask.parameters, json!({"replicas": "+1", "max": 5}));
+    assert!(request.plan.summary.ends_with("to 3 replicas"), "{}", request.plan.summary);
     let why = ask.why.as_deref().expect("a reason");
     let rule = ask.healing_rule.as_ref().expect("a healing rule");
     for expected in [rule.as_str(), "rule \"one more\"", "incident "] {
