@@ -106,8 +106,11 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 
 {{- define "petrel.policy" -}}
 {{- /* In TOML, settings such as `timezone` must come before the first table. */ -}}
-{{- $settings := regexReplaceAll "(?ms)^\\[.*" .Values.policy "" }}
-{{- if not (regexMatch "(?m)^contact\\b" $settings) -}}
+{{- $settings := regexReplaceAll "(?ms)^[ \\t]*\\[.*" .Values.policy "" }}
+{{- if mod (len (regexFindAll "\"{3}|'{3}" $settings -1)) 2 }}
+{{- fail "policy: a line of a multi-line text begins with [, so the chart cannot find the first table. Change that line." }}
+{{- end }}
+{{- if not (regexMatch "(?m)^[ \\t]*contact\\b" $settings) -}}
 contact = {{ (first .Values.people).name | quote }}
 {{ end }}
 {{- $settings }}

@@ -15,6 +15,18 @@ fn a_wrong_value_is_refused_with_its_name() {
 }
 
 #[test]
+fn indented_rules_of_the_policy_come_after_the_rule_that_protects_petrel() {
+    let Some(helm) = Helm::find() else { return };
+    let objects = helm.render(r#"policy: "  contact = 'ann'\n  [[rule]]\n  name = 'indented'\n""#);
+    let policy = data_entry(&objects, "policy.toml");
+    let (before, after) = policy.split_once("Petrel does not change itself").expect("the chart's rule");
+    assert!(!before.contains("indented") && after.contains("indented"), "{policy}");
+    assert_eq!(policy.matches("contact =").count(), 1, "{policy}");
+    let error = helm.try_render(r#"policy: "contact = '''\n  [ops]\n'''""#).unwrap_err();
+    assert!(error.contains("multi-line text"), "{error}");
+}
+
+#[test]
 fn whole_numbers_of_any_size_stay_integers() {
     let Some(helm) = Helm::find() else { return };
     let objects = helm.render("{config: {intake: [{per_minute: 12000000, max_mib: 5, share: 0.5}]}}");
