@@ -242,6 +242,19 @@ async fn an_agent_learns_why_the_policy_now_refuses_its_plan() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_plan_cannot_be_requested_after_its_planned_start() {
+    let agent = Agent::new("mcp_late").await;
+    let (plan, start) = ledger::testing::eventually("a plan", async || {
+        let start = Timestamp::from_second(Timestamp::now().as_second() + 3).unwrap();
+        let command = format!("restart deploy/checkout -n shop --at {start}");
+        agent.call("plan_change", json!({ "command": command })).await.map(|text| (id(&text), start))
+    })
+    .await;
+    ledger::testing::eventually("its start", async || Timestamp::now() > start).await;
+    assert!(agent.request(plan).await.unwrap_err().contains("start is in the past"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_plan_cannot_be_requested_if_it_would_be_different_now() {
     let agent = Agent::new("mcp_changed").await;
     let replicas = agent.env.replicas();

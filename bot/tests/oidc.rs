@@ -12,7 +12,10 @@ use axum::{
 use bot::{app::App, serve};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{EntryFilter, Session, testing::PATIENCE};
-use reqwest::{Client, Response};
+use reqwest::{
+    Client, Response,
+    cookie::{CookieStore, Jar},
+};
 use sha2::{Digest, Sha256};
 use std::{
     future::ready,
@@ -98,8 +101,17 @@ impl Company {
     /// Signs in at the provider with a new browser. Returns the browser and the page that it
     /// reaches.
     async fn sign_in(&self, name: &str) -> (Client, String) {
-        let browser = Client::builder().cookie_store(true).build().unwrap();
-        let page = browser.get(format!("{}/sign-in/oidc?to=/policy", self.base)).send().await.unwrap();
+        self.sign_in_with(name, Arc::default(), "").await
+    }
+
+    /// Like [`Company::sign_in`], but only the first request has the cookies `first_cookies`.
+    async fn sign_in_with(&self, name: &str, jar: Arc<Jar>, first_cookies: &str) -> (Client, String) {
+        let client = || Client::builder().cookie_provider(jar.clone());
+        let first = client().redirect(reqwest::redirect::Policy::none()).build().unwrap();
+        let begin = first.get(format!("{}/sign-in/oidc?to=/policy", self.base));
+        let redirect = begin.header("cookie", first_cookies).send().await.unwrap();
+        let browser = client().build().unwrap();
+        let page = browser.get(redirect.headers()["location"].to_str().unwrap()).send().await.unwrap();
         let login = [("prompt", "login"), ("login", name), ("password", "x")];
         let page = browser.post(action(page).await).form(&login).send().await.unwrap();
         let page = browser.post(action(page).await).form(&[("prompt", "consent")]).send().await.unwrap();
@@ -140,6 +152,21 @@ async fn people_sign_in_with_the_identity_provider_and_get_their_groups_until_th
     let page =
         ann.get(format!("{}/policy", company.base)).header("accept", "text/html").send().await.unwrap();
     assert!(page.url().path().starts_with("/sign-in"), "{}", page.url());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sign_in_ends_the_session_that_it_replaces() {
+    let Some(company) = Company::new("oidc_replaced").await else { return };
+    let (jar, page) = (Arc::<Jar>::default(), format!("{}/policy", company.base));
+    let (ann, _) = company.sign_in_with("ann", jar.clone(), "").await;
+    let cookies = jar.cookies(&page.parse().unwrap()).unwrap();
+    let (other_device, _) = company.sign_in("ann").await;
+    // A browser omits the session cookie when it returns from the provider.
+    company.sign_in_with("bob", Arc::default(), cookies.to_str().unwrap()).await;
+    for (browser, path) in [(ann, "/sign-in"), (other_device, "/policy")] {
+        let page = browser.get(&page).header("accept", "text/html").send().await.unwrap();
+        assert_eq!(page.url().path(), path);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -204,7 +204,7 @@ async fn a_refused_operation_is_not_tried_again_although_its_label_is_missing() 
     let body = json!({"status": {"state": "refused", "conditions": [condition]}});
     let prod = cluster.0.app.clusters.get("prod-eu").unwrap();
     prod.patch_subresource(&reference("more"), "status", ledger::PatchKind::Merge, &body).await.unwrap();
-    workers::operations::reconcile_all(&cluster.0.app, "prod-eu").await.unwrap();
+    workers::operations::reconcile_all(&cluster.0.app, "prod-eu", Timestamp::MIN).await.unwrap();
     assert!(cluster.requests().await.is_empty());
 }
 
@@ -232,11 +232,16 @@ async fn operations_above_the_limit_of_a_user_wait() {
         cluster.0.apply(waiting.clone());
     }
     cluster.0.apply(more_replicas("unsigned"));
-    workers::operations::reconcile_all(app, "prod-eu").await.unwrap();
+    workers::operations::reconcile_all(app, "prod-eu", Timestamp::MIN).await.unwrap();
     assert_eq!(cluster.0.object(API, "Operation", "more-0")["status"], Value::Null);
     assert!(cluster.requests().await.is_empty());
     let last = cluster.0.object(API, "Operation", "unsigned");
     assert_eq!(last["status"]["state"], "refused", "waiting objects do not hide later ones");
+
+    // Objects that have waited too long never become requests.
+    workers::operations::reconcile_all(app, "prod-eu", Timestamp::MAX).await.unwrap();
+    assert_eq!(cluster.reaches("more-0", "refused").await["status"]["conditions"][0]["reason"], "Expired");
+    assert!(cluster.requests().await.is_empty());
 }
 
 #[test]

@@ -6,10 +6,14 @@ use crate::environment::{Environment, ROOM, app, ledger};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use bot::{
     cards::{Card, Tone, draw},
-    commands::answer::{IncomingCommand, answer_command},
+    commands::{
+        answer::{IncomingCommand, answer_command},
+        people,
+    },
     serve,
     workers::inbox,
 };
+use futures::FutureExt;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Actor, Arrival, ChatEvent, DeliveryLimits, LinkOffer, Passkey, Person, RedeemOutcome, RequestFilter,
@@ -351,13 +355,29 @@ async fn a_replayed_message_cannot_use_an_expired_code() {
 async fn a_person_is_notified_of_every_new_passkey() {
     let env = Environment::new("people_passkey").await;
     for _ in 0..2 {
-        bot::commands::people::notify_passkey(&env.app, &Person("bob".into())).await.unwrap();
+        people::notify_passkey(&env.app, &Person("bob".into())).await.unwrap();
     }
     eventually("two messages", async || {
         let cards = env.cards("ops", "bob").await;
         cards.iter().filter(|card| card.title.contains("A passkey was added")).count() == 2
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_thief_who_disconnects_does_not_prevent_the_warning() {
+    let env = Environment::new("people_disconnect").await;
+    let (code, thief) = (code(&env, "console:bob").await, "oidc:corp:eve".parse::<Actor>().unwrap());
+    let passkey = Passkey { id: "new".into(), key: vec![4; 65], counter: 0, added_at: Timestamp::now() };
+    // The server drops the future of a request when its client disconnects.
+    people::redeem(&env.app, &thief, &code).now_or_never();
+    people::add_passkey(&env.app, Person("bob".into()), thief, passkey, 0).now_or_never();
+    for warning in ["was linked to you", "A passkey was added"] {
+        eventually(warning, async || {
+            env.cards("ops", "bob").await.iter().any(|card| card.title.contains(warning))
+        })
+        .await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

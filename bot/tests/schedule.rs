@@ -31,6 +31,16 @@ async fn a_schedule_posts_the_answer_to_a_question_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_schedule_whose_runbook_is_gone_says_so() {
+    let env = Environment::with("schedule_invalid", NIGHTLY).await;
+    let mut scheduled = env.app.config.schedules[0].clone();
+    scheduled.line = "renamed-runbook deploy/checkout -n shop -c prod-eu".into();
+    let tick = "2026-11-21T03:00:00Z".parse().unwrap();
+    schedule::run(&env.app, &scheduled, tick, Timestamp::now()).await.unwrap();
+    env.titled("ops", "ann", "The schedule nightly could not run").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_schedule_that_cannot_run_says_so_once_a_day() {
     let config = NIGHTLY.replace("deploy/checkout", "deploy/gone");
     let env = Environment::with("schedule_gone", &config).await;

@@ -19,7 +19,7 @@ use crate::app::App;
 use actions::{
     cluster::{Cluster, Health},
     identity,
-    policy::{Access, IncidentAction, Policy, Principal},
+    policy::{Access, IncidentAction, Policy, Principal, Scope},
 };
 use futures::future::join_all;
 use jiff::Timestamp;
@@ -88,6 +88,24 @@ impl App {
             return true;
         }
         self.all_may_read(self.config.room(room).and_then(|settings| settings.groups.as_ref()), guard, now)
+    }
+
+    /// Whether everybody in a chat room may know the names of all clusters and their objects.
+    /// With impersonation, Kubernetes can hide some names from some people.
+    pub fn room_may_read_all_names(&self, room: &RoomId, now: Timestamp) -> bool {
+        let mut guard = Guard::everything();
+        for name in self.clusters.names() {
+            if self.clusters.get(&name).is_ok_and(|cluster| cluster.impersonates()) {
+                return false;
+            }
+            guard.needs.push(guard::cluster(&name));
+            guard.needs.push(Access {
+                query: permission::GET.into(),
+                cluster: name,
+                scope: Scope::AllNamespaces,
+            });
+        }
+        self.room_may_read(room, &guard, now)
     }
 
     /// Whether all members of these groups may read a guarded text. `None` stands for everybody in

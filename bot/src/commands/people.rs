@@ -14,11 +14,12 @@ use crate::app::App;
 use crate::cards::{Card, CardField, Tone, draw};
 use actions::{identity, secret::link_codes};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Actor, CodeHash, LedgerError, LinkOffer, Person, RedeemOutcome, RoomId};
+use ledger::{Actor, CodeHash, LedgerError, LinkOffer, Passkey, Person, RedeemOutcome, RoomId};
 use rand::Rng;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
+use tokio::task::JoinError;
 
 /// How long a code is valid.
 const LASTS: SignedDuration = SignedDuration::from_mins(10);
@@ -134,7 +135,22 @@ fn is_in_chat(actor: &Actor) -> bool {
 
 /// Links the unknown identity that has typed a code.
 pub async fn redeem(app: &App, actor: &Actor, code: &str) -> Result<Reply, LedgerError> {
-    let hash = hash(code);
+    let (app, actor, hash) = (app.clone(), actor.clone(), hash(code));
+    run_to_end(async move { link_and_notify(&app, &actor, hash).await }).await
+}
+
+/// Runs `work` in its own task, which continues if the client disconnects. Otherwise a thief could
+/// disconnect after a change is stored, but before Petrel warns the person.
+async fn run_to_end<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> T {
+    match tokio::spawn(work).await.map_err(JoinError::try_into_panic) {
+        Ok(result) => result,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The process is shutting down.
+        Err(Err(_)) => std::future::pending().await,
+    }
+}
+
+async fn link_and_notify(app: &App, actor: &Actor, hash: CodeHash) -> Result<Reply, LedgerError> {
     let wrong = |text: &str| {
         let text = Some(text.to_string());
         Reply::private_error(Card { text, ..Card::titled(Tone::Bad, "This identity was not linked") })
@@ -189,6 +205,26 @@ async fn notify(app: &App, offer: &LinkOffer, new: &Actor, key: &str) -> Result<
         false => room.clone().filter(|_| actor == by).or_else(|| direct_room(app, actor)),
     };
     send_to_person(app, person, &card, &format!("people:{key}"), room_of).await
+}
+
+/// Stores a passkey and notifies its person. Returns false if the passkey is already stored, or if
+/// the person no longer has `count` passkeys.
+pub async fn add_passkey(
+    app: &App,
+    person: Person,
+    by: Actor,
+    passkey: Passkey,
+    count: usize,
+) -> Result<bool, LedgerError> {
+    let app = app.clone();
+    run_to_end(async move {
+        let is_added = app.ledger.add_passkey(&person, &by, &passkey, count).await?;
+        if is_added {
+            notify_passkey(&app, &person).await?;
+        }
+        Ok(is_added)
+    })
+    .await
 }
 
 /// Notifies a person about a new passkey in all their chats, because a thief could have added it.
@@ -292,7 +328,10 @@ async fn handle_code_from_known_identity(
     }
     // The identity is already linked. After a crash, Petrel may handle the same command twice.
     match app.ledger.redeem_link(&hash, &caller.actor, Timestamp::now()).await? {
-        RedeemOutcome::Linked(_) => Ok(Reply::private(Card::titled(Tone::Good, title))),
+        RedeemOutcome::Linked(offer) => {
+            notify(app, &offer, &caller.actor, &hex::encode(hash)).await?;
+            Ok(Reply::private(Card::titled(Tone::Good, title)))
+        }
         RedeemOutcome::Known(_) | RedeemOutcome::Wrong | RedeemOutcome::TooMany => {
             app.ledger.invalidate_link_codes(&[hash], &caller.actor, caller.now).await?;
             let text = Some("`people unlink` removes an identity, from any of your chats.".into());

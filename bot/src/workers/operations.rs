@@ -8,7 +8,7 @@ use crate::commands::reply::Reply;
 use crate::interfaces::operations::object::{API, ENDED, FINALIZER, KIND, Operation, has_ended};
 use actions::cluster::{Cluster, ClusterError, WriteMode};
 use anyhow::{Result, bail};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use ledger::{ObjectRef, PatchKind, Request, RequestState, Ticker};
 use serde_json::{Value, json};
 use std::collections::HashSet;
@@ -17,6 +17,9 @@ use std::time::{Duration, Instant};
 /// Maximum number of new `Operation` objects per user and minute. Petrel handles further ones
 /// later.
 const PER_MINUTE: u32 = 100;
+/// Maximum age of an `Operation` that becomes a request. After a long outage, its creator no longer
+/// expects the change.
+const MAX_AGE: SignedDuration = SignedDuration::from_hours(1);
 /// Number of objects per page. An object can have 1.5 MiB, and a response at most 64 MiB.
 pub const PAGE: u32 = 20;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -33,7 +36,10 @@ async fn poll_regularly(app: &App, cluster: &str) {
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
     let mut logged = None;
     while ticker.next().await {
-        let error = reconcile_all(app, cluster).await.err().map(|error| error.to_string());
+        let error = reconcile_all(app, cluster, Timestamp::now() - MAX_AGE)
+            .await
+            .err()
+            .map(|error| error.to_string());
         if let Some(error) = &error {
             if logged != Some(error.clone()) {
                 tracing::warn!(cluster, error, "cannot read the Operations of a cluster; trying again");
@@ -44,8 +50,9 @@ async fn poll_regularly(app: &App, cluster: &str) {
     }
 }
 
-/// Handles each `Operation` object whose request has not ended.
-pub async fn reconcile_all(app: &App, cluster: &str) -> Result<(), ClusterError> {
+/// Handles each `Operation` object whose request has not ended. Creates no request for objects
+/// that were created before `oldest`.
+pub async fn reconcile_all(app: &App, cluster: &str, oldest: Timestamp) -> Result<(), ClusterError> {
     let cluster = app.clusters.get(cluster)?;
     let selector = format!("!{ENDED}");
     let mut logged = HashSet::new();
@@ -55,7 +62,7 @@ pub async fn reconcile_all(app: &App, cluster: &str) -> Result<(), ClusterError>
     loop {
         let (objects, next) = cluster.list_page(API, KIND, &selector, PAGE, token).await?;
         for object in objects {
-            let Err(error) = handle(app, &cluster, &object).await else { continue };
+            let Err(error) = handle(app, &cluster, &object, oldest).await else { continue };
             let (name, error) = (object["metadata"]["name"].as_str(), format!("{error:#}"));
             // All objects of a user above the rate limit have the same error.
             if !logged.insert(error.clone()) {
@@ -70,7 +77,7 @@ pub async fn reconcile_all(app: &App, cluster: &str) -> Result<(), ClusterError>
     }
 }
 
-async fn handle(app: &App, cluster: &Cluster, object: &Value) -> Result<()> {
+async fn handle(app: &App, cluster: &Cluster, object: &Value, oldest: Timestamp) -> Result<()> {
     let text = |name: &str| object["metadata"][name].as_str().map(str::to_string);
     let reference = ObjectRef {
         api_version: API.into(),
@@ -80,11 +87,13 @@ async fn handle(app: &App, cluster: &Cluster, object: &Value) -> Result<()> {
         uid: text("uid"),
     };
     let is_deleted = text("deletionTimestamp").is_some();
+    let is_old =
+        text("creationTimestamp").and_then(|at| at.parse().ok()).is_some_and(|at: Timestamp| at < oldest);
     let status = match Operation::read(object, cluster.name(), app.ledger.keys()) {
         // Never change a final status. A refused object may have no stored request, and Petrel must
         // not submit it again in its creator's name.
         _ if has_ended(object) => object["status"].clone(),
-        Ok(operation) => follow(app, &operation, is_deleted).await?,
+        Ok(operation) => follow(app, &operation, is_deleted, is_old).await?,
         Err(why) => ended("Invalid", &why),
     };
     let mut seen = object.clone();
@@ -106,13 +115,18 @@ async fn handle(app: &App, cluster: &Cluster, object: &Value) -> Result<()> {
 }
 
 /// Creates the request of an object if it does not exist. Returns the new status of the object.
-async fn follow(app: &App, operation: &Operation, is_deleted: bool) -> Result<Value> {
+async fn follow(app: &App, operation: &Operation, is_deleted: bool, is_old: bool) -> Result<Value> {
     let Operation { id, actor, line } = operation;
     let (key, now) = (format!("{actor}:{id}"), Timestamp::now());
     let request = match app.ledger.request_by_key(&key).await? {
         Some(request) => request,
         None if is_deleted => {
             return Ok(ended("Cancelled", "the Operation was deleted before it became a request"));
+        }
+        None if is_old => {
+            let why =
+                "Petrel did not handle this Operation within an hour; create a new one if you still need it";
+            return Ok(ended("Expired", why));
         }
         None if !app.rates.admit(actor.as_str(), 1, PER_MINUTE, Instant::now()) => {
             bail!("{actor} may create {PER_MINUTE} Operations per minute")

@@ -156,8 +156,11 @@ async fn run_line(
         Ok(ParsedCommand::Query(_) | ParsedCommand::Own(_)) => {
             return answer(app, scheduled, &key, now).await;
         }
-        // Unreachable, because Petrel does not start with a schedule that it cannot parse.
-        Err(_) => return Ok(()),
+        // The line was valid when Petrel started, but its runbook may have changed since.
+        Err(_) => {
+            let why = "Its command is no longer valid. Check whether its runbook or its cluster has changed.";
+            return report_not_run(app, scheduled, why, now).await;
+        }
     };
     let filter = RequestFilter {
         action: Some(line.action.to_string()),

@@ -104,3 +104,27 @@ async fn card_with_link(platform: &Platform, room: &str, link: &str) -> Card {
 fn find_by_link<'a>(cards: &'a [Card], link: &str) -> Option<&'a Card> {
     cards.iter().find(|card| card.link.as_deref() == Some(link))
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_room_gets_suggested_names_only_if_everybody_may_list_them() {
+    use crate::environment::{Shop, app, ledger};
+    let (shop, ledger) = (Shop::start().await, ledger("access_names").await);
+    for (refused, setting, may_read) in [
+        ("logs", "", true),
+        ("get", "", false),
+        ("clusters", "", false),
+        ("logs", "impersonate = true", false),
+    ] {
+        let policy = format!(
+            "person = [{{ name = 'bob', identities = ['discord:1:2'] }}]\n\
+             rule = [{{ name = 'no', action = 'query', decide = 'refuse', when = 'action == \"{refused}\"' }}]"
+        );
+        let app = app(ledger.clone(), &(shop.config() + setting), &policy);
+        let room = ledger::RoomId("discord:1:3".into());
+        assert_eq!(
+            app.room_may_read_all_names(&room, jiff::Timestamp::now()),
+            may_read,
+            "{refused} {setting}"
+        );
+    }
+}

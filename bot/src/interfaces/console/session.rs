@@ -211,28 +211,33 @@ impl FromRequestParts<App> for SessionUser {
     type Rejection = ErrorPage;
 
     async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<SessionUser, ErrorPage> {
-        let now = Timestamp::now();
-        let cookie = cookie_value(&parts.headers, cookie_name(app));
-        if let Some(secret) = cookie
-            && let Some(ledger::Session { actor, expires, .. }) = bearer::browser(app, secret, now).await?
-        {
-            let csrf = hex::encode(Sha256::digest(format!("form {secret}")));
-            return Ok(SessionUser { actor, csrf, session: bearer::browser_id(secret), expires });
-        }
-        let session = cookie.and_then(|cookie| {
-            CookieContent::verify(cookie, Purpose::Session, now, |person| token_of(app, person))
-        });
-        let Some((session, token)) = session else { return Err(sign_in_first(parts)) };
-        let actor = actor_of(&session.person)?;
-        // Accept only a browser's session. A stored session with a token belongs to a terminal.
-        let is_own = |stored: &ledger::Session| stored.actor == actor && stored.token.is_none();
-        let stored = app.ledger.session(&session.nonce, now).await?.filter(is_own);
-        // Use the exact expiry time from the database. A terminal that signs in through this
-        // browser session inherits that time, by which Petrel matches the two sessions at a
-        // sign-out.
-        let Some(ledger::Session { expires, .. }) = stored else { return Err(sign_in_first(parts)) };
-        Ok(SessionUser { actor, csrf: session.csrf(token), session: session.nonce, expires })
+        let Some(cookie) = cookie_of(app, &parts.headers) else { return Err(sign_in_first(parts)) };
+        user_of(app, cookie).await?.ok_or_else(|| sign_in_first(parts))
     }
+}
+
+/// Returns the value of a request's session cookie.
+pub(super) fn cookie_of<'a>(app: &App, headers: &'a HeaderMap) -> Option<&'a str> {
+    cookie_value(headers, cookie_name(app))
+}
+
+/// Returns the user of a session cookie, or `None` if the cookie is not valid.
+pub(super) async fn user_of(app: &App, cookie: &str) -> Result<Option<SessionUser>, ErrorPage> {
+    let now = Timestamp::now();
+    if let Some(ledger::Session { actor, expires, .. }) = bearer::browser(app, cookie, now).await? {
+        let csrf = hex::encode(Sha256::digest(format!("form {cookie}")));
+        return Ok(Some(SessionUser { actor, csrf, session: bearer::browser_id(cookie), expires }));
+    }
+    let session = CookieContent::verify(cookie, Purpose::Session, now, |person| token_of(app, person));
+    let Some((session, token)) = session else { return Ok(None) };
+    let actor = actor_of(&session.person)?;
+    // Accept only a browser's session. A stored session with a token belongs to a terminal.
+    let is_own = |stored: &ledger::Session| stored.actor == actor && stored.token.is_none();
+    let stored = app.ledger.session(&session.nonce, now).await?.filter(is_own);
+    // Use the exact expiry time from the database. A terminal that signs in through this browser
+    // session inherits that time, by which Petrel matches the two sessions at a sign-out.
+    let Some(ledger::Session { expires, .. }) = stored else { return Ok(None) };
+    Ok(Some(SessionUser { actor, csrf: session.csrf(token), session: session.nonce, expires }))
 }
 
 impl FromRequestParts<App> for Viewer {

@@ -137,6 +137,8 @@ pub(super) fn safe_redirect_path(to: Option<&str>) -> &str {
         path.starts_with('/')
             && !path.starts_with("//")
             && path.bytes().all(|b| b.is_ascii_graphic() && b != b'\\')
+            // A second sign-in would end the session and its terminals, without a click.
+            && !path.contains("/sign-in/")
     };
     to.filter(fits).unwrap_or("/")
 }
@@ -258,7 +260,7 @@ pub(super) async fn submit(
             return Ok(ask_instead(current.name(), &person, &proof, to).into_response());
         }
         // End the old session now, because the browser replaces its cookie.
-        session::end(&app, &current).await?;
+        app.ledger.end_session(&current.session, &[]).await?;
     }
     let cookie = session::begin(&app, &person, now).await?;
     let from = json!({ "address": client.to_string() });
@@ -301,6 +303,7 @@ mod tests {
     #[test]
     fn after_signing_in_a_person_reaches_only_pages_of_the_console() {
         assert_eq!(safe_redirect_path(Some("/requests?state=open")), "/requests?state=open");
+        assert_eq!(safe_redirect_path(Some("/./sign-in/oidc")), "/");
         for bad in
             ["https://evil.example", "//evil.example", "/\\evil.example", "javascript:x", "", "/a\r\nb", "/ü"]
         {

@@ -19,7 +19,6 @@ use super::{
     snowflake,
 };
 use crate::{
-    access::Guard,
     cards::{ButtonToken, Card, Code},
     config::discord::DIRECT,
     interfaces::platform::{ChatPlatform, DeliveryError},
@@ -118,11 +117,11 @@ impl Discord {
 
     /// Returns a public correction for a mistyped command in a mention, because people easily miss
     /// a direct message. The correction can contain names, so this returns `None` unless everybody
-    /// in the room may read all clusters.
+    /// in the room may read all of them.
     fn correction(&self, delivery: &Delivery, card: &Card) -> Option<(Delivery, Card)> {
         let is_mention = delivery.only_for.is_some() && delivery.reply.is_none();
         let short = short_correction(card).filter(|_| is_mention)?;
-        let may_read = self.app.room_may_read(&delivery.room, &Guard::everything(), Timestamp::now());
+        let may_read = self.app.room_may_read_all_names(&delivery.room, Timestamp::now());
         may_read.then(|| (Delivery { only_for: None, ..delivery.clone() }, short))
     }
 

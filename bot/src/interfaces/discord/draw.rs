@@ -49,6 +49,8 @@ const LINKS: usize = 1_500;
 /// The note in the footer of a shortened card.
 const CUT_WITH_LINK: &str = "Shortened; the title links to the whole card.";
 const CUT: &str = "Output shortened. Narrow the query, or open the console.";
+/// The first line of a shortened card that asks for approval. A note in the footer is easy to miss.
+const CUT_WARNING: &str = "**This card is shortened. Before you approve, read the request's page.**\n";
 
 /// Returns the body of a message. `address` returns the absolute URL of a console path.
 pub fn message(card: &Card, address: &dyn Fn(&str) -> String) -> Value {
@@ -108,7 +110,11 @@ fn embed(card: &Card, address: &dyn Fn(&str) -> String, room: usize) -> CreateEm
     let mut left = room - FOOTER - length(&title) - author.as_deref().map_or(0, length);
     left -= fields.iter().map(|(name, value)| length(name) + length(value)).sum::<usize>();
 
-    let description = describe(card, key_fields, address, left, &mut cut);
+    let mut description = describe(card, key_fields, address, left, &mut cut);
+    if cut && card.buttons.iter().any(|button| button.id == "approve") {
+        let left = left.min(DESCRIPTION).saturating_sub(length(CUT_WARNING));
+        description = format!("{CUT_WARNING}{}", describe(card, key_fields, address, left, &mut cut));
+    }
 
     let link = card.link.as_deref().map(address);
     let note = cut.then_some(if link.is_some() { CUT_WITH_LINK } else { CUT });
@@ -150,14 +156,13 @@ fn describe(
         description.add(|_| status);
     }
     if let Some(text) = &card.text {
+        *cut |= length(text) > description.left.min(TEXT);
         description.add(|left| markdown(text, left.min(TEXT)));
     }
     // Put important fields into the embed's description, because Discord shows an embed's fields
     // only below the diff.
     for CardField { label, value, .. } in key_fields {
-        description.add(|left| {
-            format!("**{label}**: {}", without_code(value, left.saturating_sub(20).min(FIELD_VALUE)))
-        });
+        description.field(label, value, cut);
     }
     if !card.steps.is_empty() && !is_short {
         description.add(|left| steps(&card.steps, left.min(STEPS), cut));
@@ -167,9 +172,7 @@ fn describe(
         description.add(|left| links(table, address, left.min(LINKS), cut));
     }
     if let Some(CardField { label, value: pod, .. }) = card.log_field().filter(|_| !is_short) {
-        description.add(|left| {
-            format!("**{label}**: {}", without_code(pod, left.saturating_sub(20).min(FIELD_VALUE)))
-        });
+        description.field(label, pod, cut);
     }
     if let Some(block) = card.code.as_ref().filter(|_| !is_short) {
         let is_diff = block.language == CodeLanguage::Diff;
@@ -197,9 +200,18 @@ impl EmbedParts {
         }
         let part = part(self.left - 1);
         if !part.is_empty() {
-            self.left -= length(&part) + 1;
+            self.left = self.left.saturating_sub(length(&part) + 1);
             self.parts.push(part);
         }
+    }
+
+    fn field(&mut self, label: &str, value: &str, cut: &mut bool) {
+        let label = format!("**{label}**: ");
+        *cut |= length(value) > self.left.saturating_sub(length(&label) + 1).min(FIELD_VALUE);
+        self.add(|left| {
+            let value = without_code(value, left.saturating_sub(length(&label)).min(FIELD_VALUE));
+            label + &value
+        });
     }
 
     fn block(&mut self, language: &str, text: &str, tail: bool, cut: &mut bool) {

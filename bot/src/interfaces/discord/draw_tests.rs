@@ -39,6 +39,20 @@ fn a_request_that_waits_for_approval() {
 }
 
 #[test]
+fn a_request_whose_diff_does_not_fit_begins_with_a_warning() {
+    let long = |label: &str| CardField::key(label, "x".repeat(1_100));
+    let reason = Card { fields: vec![long("Reason")], ..awaiting() };
+    assert!(drawn(&reason).contains(CUT_WARNING.trim()));
+    for count in 1..6 {
+        let fields = vec![long("Changed shortly before"); count];
+        let card = Card { fields, code: Some(Code::diff("+  a: 1\n".repeat(374))), ..awaiting() };
+        let message = message(&card, &str::to_string);
+        let description = message["embeds"][0]["description"].as_str().unwrap();
+        assert!(description.starts_with(CUT_WARNING) && length(description) <= DESCRIPTION, "{count}");
+    }
+}
+
+#[test]
 fn the_incident_below_a_request_has_its_own_buttons() {
     let page = Button {
         link: Some("/clusters/prod-eu".into()),

@@ -222,6 +222,9 @@ impl Agent {
     /// Checks that the agent may request a planned change. Fails if the same change still waits for
     /// approval or was denied recently, if the policy now refuses it, or if the plan is outdated.
     async fn may_request(&self, planned: &Request, now: Timestamp) -> Result<(), Stop> {
+        if planned.ask.not_before.is_some_and(|start| start <= now) {
+            return self.refuse(planned, "The planned start is in the past.".into(), now).await;
+        }
         if let Some(reason) = self.asked_before(planned, now).await? {
             return self.refuse(planned, reason, now).await;
         }

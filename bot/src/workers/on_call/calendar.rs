@@ -173,6 +173,8 @@ impl<'a> CalendarEvent<'a> {
         };
         let rule = one("RRULE").map(|rule| rule.value);
         let repeats = rule.and_then(|rule| Repeats::read(rule, default_zone));
+        let range = one("RECURRENCE-ID").filter(|id| id.parameters.contains("THISANDFUTURE"));
+        let range = range.map(|_| "RANGE=THISANDFUTURE");
         let title = one("SUMMARY").map(|title| title.value.replace("\\,", ",").replace("\\;", ";"));
         let attendees = all("ATTENDEE").filter(|attendee| !has_declined(attendee.parameters));
         let attendees = attendees.map(|attendee| {
@@ -187,7 +189,7 @@ impl<'a> CalendarEvent<'a> {
             zone,
             start,
             length,
-            unsupported_rule: rule.filter(|_| repeats.is_none()),
+            unsupported_rule: one("RDATE").map(|_| "RDATE").or(range).or(rule.filter(|_| repeats.is_none())),
             repeats,
             except: except.collect(),
             replaces: one("RECURRENCE-ID").and_then(|id| id.time(default_zone)),
@@ -414,6 +416,12 @@ DURATION:P1W";
             let now: DateTime<Utc> = now.parse().unwrap();
             shifts(&format!("BEGIN:VCALENDAR\n{ann}END:VCALENDAR\n"), [now; 2], Tz::UTC, |_| true).is_ok()
         };
+        for line in ["RDATE:20260608T080000Z", "RECURRENCE-ID;RANGE=THISANDFUTURE:20260101T080000Z"] {
+            assert!(
+                !is_readable(&format!("FREQ=MONTHLY;UNTIL=20260201T080000Z\n{line}"), "2026-06-08T08:00:00Z"),
+                "{line}"
+            );
+        }
         assert!(!is_readable("FREQ=MONTHLY", "2026-06-08T08:00:00Z"));
         assert!(!is_readable("FREQ=MONTHLY;UNTIL=20260601T080000Z", "2026-06-08T07:59:59Z"));
         assert!(is_readable("FREQ=MONTHLY;UNTIL=20260601T080000Z", "2026-06-08T08:00:00Z"));

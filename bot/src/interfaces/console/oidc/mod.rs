@@ -13,7 +13,6 @@ use super::{
     problem::ErrorPage,
     session::{self, cookie_value, is_https},
     sign_in::{self, Failures, Onward, safe_redirect_path, too_many_failures},
-    viewer::SessionUser,
 };
 use crate::{
     app::App,
@@ -62,6 +61,9 @@ struct SignInAttempt {
     secret: String,
     /// The path that the person wanted to open.
     to: String,
+    /// The session cookie at the start of the attempt, or an empty text. The browser omits that
+    /// cookie when it returns from the provider, because of `SameSite=Strict`.
+    old_session: String,
 }
 
 impl SignInAttempt {
@@ -81,9 +83,10 @@ impl SignInAttempt {
     }
 
     fn read(app: &App, headers: &HeaderMap) -> Option<SignInAttempt> {
-        let (secret, to) = cookie_value(headers, SignInAttempt::cookie_name(app))?.split_once('.')?;
-        let to = String::from_utf8(hex::decode(to).ok()?).ok()?;
-        Some(SignInAttempt { secret: secret.into(), to: safe_redirect_path(Some(&to)).into() })
+        let mut parts = cookie_value(headers, SignInAttempt::cookie_name(app))?.splitn(3, '.');
+        let (secret, to) = (parts.next()?.into(), String::from_utf8(hex::decode(parts.next()?).ok()?).ok()?);
+        let old_session = parts.next().unwrap_or_default().into();
+        Some(SignInAttempt { secret, to: safe_redirect_path(Some(&to)).into(), old_session })
     }
 }
 
@@ -100,12 +103,15 @@ async fn discover(oidc: &Oidc, known: &ProviderCache) -> Result<Provider, String
 pub(super) async fn begin(
     State(app): State<App>,
     Extension(all): Extension<ProviderCache>,
+    headers: HeaderMap,
     Query(query): Query<Onward>,
 ) -> Result<Response, ErrorPage> {
     let oidc = app.config.oidc.clone().ok_or(NONE)?;
     let to = safe_redirect_path(query.to.as_deref());
     let Ok(provider) = discover(&oidc, &all).await else { return Ok(failed(&oidc, to)) };
-    let attempt = SignInAttempt { secret: hex::encode(rand::random::<[u8; 32]>()), to: to.into() };
+    let old_session = session::cookie_of(&app, &headers).unwrap_or_default().into();
+    let attempt =
+        SignInAttempt { secret: hex::encode(rand::random::<[u8; 32]>()), to: to.into(), old_session };
     let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(attempt.derive("verifier")));
     let query = address::query([
         ("response_type", "code"),
@@ -118,7 +124,7 @@ pub(super) async fn begin(
         ("code_challenge_method", "S256"),
     ]);
     let first = if provider.authorization_endpoint.contains('?') { '&' } else { '?' };
-    let value = format!("{}.{}", attempt.secret, hex::encode(&attempt.to));
+    let value = format!("{}.{}.{}", attempt.secret, hex::encode(&attempt.to), attempt.old_session);
     let cookie = SignInAttempt::cookie(&app, &value, ATTEMPT_LASTS);
     let there = Redirect::to(&format!("{}{first}{query}", provider.authorization_endpoint));
     Ok(([(SET_COOKIE, cookie)], there).into_response())
@@ -155,7 +161,6 @@ pub(super) async fn handle_callback(
     State(app): State<App>,
     Extension(all): Extension<ProviderCache>,
     Extension(failures): Extension<Arc<Failures>>,
-    current: Result<SessionUser, ErrorPage>,
     ClientAddress(client): ClientAddress,
     headers: HeaderMap,
     Query(answer): Query<RedirectQuery>,
@@ -199,9 +204,10 @@ pub(super) async fn handle_callback(
             return Ok(failed(&oidc, &attempt.to));
         }
     };
-    if let Ok(current) = current {
+    let old_session = session::cookie_of(&app, &headers).unwrap_or(&attempt.old_session);
+    if let Some(current) = session::user_of(&app, old_session).await? {
         // End the old session now, because the browser replaces its cookie.
-        session::end(&app, &current).await?;
+        app.ledger.end_session(&current.session, &[]).await?;
     }
     if app.gate.who(&actor).await?.is_some() {
         running.succeed();

@@ -15,7 +15,7 @@ use super::viewer::Viewer;
 use crate::{
     app::App,
     cards::{Code, draw::plain_value, visible},
-    commands::people::notify_passkey,
+    commands::people::add_passkey,
 };
 use actions::gate::{Ballot, RunAnswer};
 use axum::extract::{Path, State};
@@ -167,11 +167,10 @@ pub(super) async fn add(
     let made = statement.new_key(&add.new_key, &challenge, &console);
     let (key, counter) = made.map_err(|why| ErrorPage::Bad(why.into()))?;
     let passkey = Passkey { id: add.new_id, key, counter, added_at: Timestamp::now() };
-    if !app.ledger.add_passkey(&person, &viewer.actor, &passkey, count).await? {
+    if !add_passkey(&app, person, viewer.actor, passkey, count).await? {
         let why = "This passkey is already registered, or your passkeys have changed. Reload the page.";
         return Err(ErrorPage::Bad(why.into()));
     }
-    notify_passkey(&app, &person).await?;
     Ok(Redirect::to("/passkeys"))
 }
 
