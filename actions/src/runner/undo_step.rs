@@ -115,7 +115,7 @@ impl Attempt<'_> {
         let result = loop {
             let is_under_repair = self.is_drill_under_repair().await?;
             match self.check_restorable(step).await? {
-                // Restoring an object that is being deleted would hide that its copy has the change.
+                // Wait for the deletion. An undo now would hide that a copy has the change.
                 RestoreCheck::AsLeftByRun(seen)
                     if self.must_undo()
                         && matches!(step, Step::Patch { .. })
