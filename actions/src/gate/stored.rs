@@ -3,7 +3,7 @@
 use crate::cluster::{Cluster, Clusters};
 use crate::policy::{Access, Facts, Obstacle, Policy, Principal, RequestFacts};
 use jiff::Timestamp;
-use ledger::{Activity, Ask, Decision, MaskedPlan, Refusal, Request, Start};
+use ledger::{Activity, Ask, Decision, MaskedPlan, Refusal, Request, Start, Wait};
 use std::collections::BTreeMap;
 
 /// Returns when a request may start if it is approved now.
@@ -19,10 +19,26 @@ pub fn start(
     }
     let who = requester(policy, request);
     let start = with_facts(clusters, &who, &request.ask, &request.plan, now, |facts| policy.start(facts))?;
-    if let Start::WithinLimits(_) = &start {
-        check_approval_suffices(clusters, policy, request, &who, now)?;
+    match &start {
+        Start::WithinLimits(_) => check_approval_suffices(clusters, policy, request, &who, now)?,
+        Start::After(wait) if request.ask.not_before.is_none() => check_wait(wait, request.created_at)?,
+        Start::After(_) => {}
     }
     Ok(start)
+}
+
+/// Fails if a freeze ends too long after the request. The policy limits each wait, but one freeze
+/// can follow another.
+fn check_wait(wait: &Wait, requested: Timestamp) -> Result<(), Refusal> {
+    const MAX_DAYS: i64 = 4;
+    if wait.at.is_none_or(|at| requested.duration_until(at).as_hours() < MAX_DAYS * 24) {
+        return Ok(());
+    }
+    let reason = format!(
+        "The request would have to wait until {}. That is more than {MAX_DAYS} days after it was made, so request the change again afterwards.",
+        wait.until
+    );
+    Err(Refusal::Policy { reason })
 }
 
 /// Fails if the request now needs more approval than it got: the policy file became stricter or no
@@ -143,4 +159,17 @@ pub fn with_facts<T>(
     let cluster_labels = cluster.as_ref().map_or(&no_labels, Cluster::labels);
     let activity = Activity::default();
     then(Facts { asked: RequestFacts { who, ask, cluster_labels, activity: &activity, now }, plan })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn freezes_that_follow_each_other_do_not_extend_an_approval_for_ever() {
+        let until = |at: &str| Wait { until: "the freeze ends".into(), at: at.parse().ok() };
+        let requested = "2026-12-19T23:50:00Z".parse().unwrap();
+        assert!(check_wait(&until("2026-12-23T00:00:00Z"), requested).is_ok());
+        assert!(check_wait(&until("2026-12-24T00:00:00Z"), requested).is_err());
+    }
 }

@@ -48,6 +48,8 @@ impl Policy {
         evaluation: &mut Evaluation<'_>,
     ) -> Option<Ruling> {
         let action_key = policy_action(request.ask);
+        // The refusal of a rule that would accept the request if it had a reason, for example.
+        let mut incomplete = None;
         for rule in self.rules.iter().filter(|rule| rule.actions.contains(action_key)) {
             // Like `first_match`, skip rules that allow without approval if a person must agree.
             if request.ask.approval_reason.is_some() && matches!(rule.then, Then::Allow) {
@@ -66,8 +68,13 @@ impl Policy {
             if matches == Some(true) {
                 return Some(ruling);
             }
+            if !matches!(rule.then, Then::Refuse { .. }) {
+                incomplete.get_or_insert(ruling);
+            }
         }
-        Some(default_refusal(request, request.ask.approval_reason.as_deref(), evaluation).into())
+        incomplete.or_else(|| {
+            Some(default_refusal(request, request.ask.approval_reason.as_deref(), evaluation).into())
+        })
     }
 
     pub(super) fn compute_ruling(

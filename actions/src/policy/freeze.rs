@@ -3,11 +3,28 @@
 
 use super::condition::CelCondition;
 use super::vocabulary::{local, moment};
-use chrono::{NaiveDateTime, TimeDelta};
+use chrono::{NaiveDateTime, SubsecRound, TimeDelta};
 use cron::Schedule;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Refusal, Wait};
 use std::collections::BTreeSet;
+
+/// Parses a cron schedule. Refuses numbers for weekdays: 1 would mean Sunday, but Kubernetes and
+/// crontab use it for Monday.
+pub fn parse_schedule(text: &str) -> Result<Schedule, String> {
+    let schedule = text.parse().map_err(|error: cron::error::Error| error.to_string().replace('\n', " "))?;
+    // A field can contain spaces, as in `9, 18`.
+    let spaced = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let tight = [",", "-", "/"]
+        .iter()
+        .fold(spaced, |text, mark| text.split(mark).map(str::trim).collect::<Vec<_>>().join(mark));
+    match tight.split(' ').nth(5) {
+        Some(weekday) if weekday.contains(|c: char| c.is_ascii_digit()) => {
+            Err("weekdays need names, such as Mon-Fri".into())
+        }
+        _ => Ok(schedule),
+    }
+}
 
 /// A period without changes.
 #[derive(Clone, Debug)]
@@ -80,20 +97,36 @@ impl Freeze {
     /// A window that starts in the skipped hour still starts.
     pub fn until(&self, now: Timestamp) -> Option<NaiveDateTime> {
         let now = local(now, self.zone);
-        // Find the latest start of the schedule, in local time. All freeze windows have the same
-        // length, so the latest one also ends last.
-        let next_second = now.and_utc() + TimeDelta::seconds(1);
-        let start = self.starts.as_ref()?.after(&next_second).next_back()?.naive_utc();
-        let end = start + self.lasts;
-        (end > now).then_some(end)
+        Some(self.latest_start(now)? + self.lasts)
+    }
+
+    /// Returns the start of the newest window that contains the local time `now`. All windows have
+    /// the same length, so it also ends last.
+    ///
+    /// This is a binary search that looks only forwards. Backwards, the `cron` crate misses starts
+    /// in the last year of a schedule.
+    fn latest_start(&self, now: NaiveDateTime) -> Option<NaiveDateTime> {
+        let (starts, now) = (self.starts.as_ref()?, now.trunc_subsecs(0));
+        let first_after = |time: NaiveDateTime| {
+            starts.after(&time.and_utc()).next().map(|start| start.naive_utc()).filter(|start| *start <= now)
+        };
+        let (mut latest, mut limit) = (first_after(now.checked_sub_signed(self.lasts)?)?, now);
+        while latest < limit {
+            let middle = latest + TimeDelta::seconds((limit - latest).num_seconds() / 2);
+            match first_after(middle) {
+                Some(later) => latest = later,
+                None => limit = middle,
+            }
+        }
+        Some(latest)
     }
 
     /// Returns the start and end of the current window, if there is one, and of all later windows.
     pub fn windows(&self, now: Timestamp) -> impl Iterator<Item = (Timestamp, Timestamp)> {
         let wall = local(now, self.zone).and_utc();
         let times = self.starts.iter().flat_map(move |starts| {
-            let current = starts.after(&(wall + TimeDelta::seconds(1))).next_back();
-            current.into_iter().chain(starts.after(&wall)).map(|start| start.naive_utc())
+            let current = self.latest_start(wall.naive_utc());
+            current.into_iter().chain(starts.after(&wall).map(|start| start.naive_utc()))
         });
         times
             .map(move |start| (moment(start, self.zone), moment(start + self.lasts, self.zone)))
@@ -159,6 +192,22 @@ mod tests {
         let in_force = InForce { freeze: &freeze, ends: freeze.until(friday.parse().unwrap()) };
         let refusal = in_force.wait(friday.parse().unwrap(), false).unwrap_err().to_string();
         assert!(refusal.contains("request the change again afterwards"), "{refusal}");
+    }
+
+    #[test]
+    fn a_window_lasts_beyond_the_last_year_of_its_schedule() {
+        let starts = Some("0 0 0 17,19 12 * 2026".parse().unwrap());
+        let freeze = Freeze { starts, lasts: TimeDelta::days(15), ..weekend() };
+        for now in ["2026-12-24T12:00:00Z", "2027-01-01T09:00:00Z"] {
+            assert_eq!(until(&freeze, now), Some("2027-01-03 00:00:00".to_string()));
+            assert_eq!(freeze.windows(now.parse().unwrap()).count(), 1);
+        }
+    }
+
+    #[test]
+    fn a_weekday_cannot_be_a_number() {
+        assert!(parse_schedule("0 0 9, 18 1 1 Mon-Fri 2030").is_ok());
+        assert!(parse_schedule("0 0 18 * * 5").unwrap_err().contains("weekdays need names"));
     }
 
     #[test]

@@ -33,6 +33,7 @@ pub(crate) use check::suggestion;
 pub use compiled::Policy;
 pub use compliance::Compliance;
 pub use decide::DEFAULT_RULE;
+pub use freeze::parse_schedule;
 pub use handle::PolicyHandle;
 pub(crate) use limits::refused_by;
 pub use planned::PlannedStart;

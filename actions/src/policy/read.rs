@@ -268,8 +268,7 @@ impl RuleReader<'_> {
     }
 
     fn schedule(&self, text: &Spanned<String>) -> Result<Schedule> {
-        text.get_ref().parse().map_err(|error: cron::error::Error| {
-            let why = error.to_string().replace('\n', " ");
+        super::parse_schedule(text.get_ref()).map_err(|why| {
             let message = format!(
                 "not a schedule ({why}); write second minute hour day month weekday, such as 0 0 18 * * Fri"
             );

@@ -56,7 +56,7 @@ fn before_planning_only_requests_are_refused_that_no_plan_could_save() {
         (restart_by("ann").activity(busy), Some("cap few")),
         (restart_by("ann").break_glass(), Some("break-glass")),
         (Case::new("console:ann", "scale"), Some("default")),
-        (scale_by_lead(), Some("default")),
+        (scale_by_lead(), Some("leads may, with a reason")),
         (scale_by_lead().why("sale"), None),
         (scale_by_lead().why("sale").namespace("kube-system"), None),
         (scale_by_lead().why("sale").at(noon), None),

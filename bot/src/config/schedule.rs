@@ -42,7 +42,7 @@ impl RawSchedule {
         let wrong = |why: String| format!("[[schedule]] {name}: {why}");
         let actor = format!("schedule:{name}");
         let actor = actor.parse::<Actor>().map_err(|_| wrong("the name must be one word".into()))?;
-        let cron = at.parse::<Schedule>().map_err(|error| {
+        let cron = actions::policy::parse_schedule(&at).map_err(|error| {
             wrong(format!(
                 "at = \"{at}\" is not a schedule ({error}); write \"0 0 7 * * Mon-Fri *\", seconds first"
             ))

@@ -5,7 +5,7 @@ use crate::language::ast::{Inspection, InspectionCheck, RuleCondition};
 use crate::language::problem::{Problem, Problems, safe_excerpt};
 use crate::language::suggest;
 use actions::inspection::{self, CHECKS};
-use cron::Schedule;
+use actions::policy::parse_schedule;
 
 pub(super) fn check(problems: &mut Problems, inspection: &Inspection) {
     let name = &inspection.name;
@@ -19,11 +19,12 @@ pub(super) fn check(problems: &mut Problems, inspection: &Inspection) {
             .push(Problem::error(name.span, "a built-in check has this name").help("choose another name"));
     }
     if let Some(every) = inspection.every.as_ref().map(|every| &every.value)
-        && every.value.parse::<Schedule>().is_err()
+        && parse_schedule(&every.value).is_err()
     {
         problems.push(
-            Problem::error(every.span, "this is not a schedule")
-                .help("write \"0 0 6 * * *\" for 6:00 UTC: second, minute, hour, day, month, weekday"),
+            Problem::error(every.span, "this is not a schedule").help(
+                "write \"0 0 6 * * Mon\" for 6:00 UTC: second, minute, hour, day, month, weekday by name",
+            ),
         );
     }
     for one in &inspection.checks {
