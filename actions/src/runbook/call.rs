@@ -11,12 +11,40 @@ use crate::cluster::{ClusterError, Verb, WriteMode};
 use crate::objects::{can_adopt, controller, diff_new, text, to_approve, would_adopt};
 use crate::{catalogue, host};
 use ledger::{
-    BlastRadius, Condition, Formula, ObjectRef, Plan, Read, Step, Target, UndoWhen, has_placeholder, readable,
+    BlastRadius, Condition, Formula, ObjectRef, Plan, Read, Step, Target, UndoWhen, action_name,
+    has_placeholder, readable,
 };
 use serde_json::{Map, Value, json};
 
 /// Maximum length of generated names. A Job's name is also a label of its pods (63 characters).
 const LONGEST_NAME: usize = 63;
+
+/// Whether one of two fields contains the other.
+fn overlap(one: &str, other: &str) -> bool {
+    // Actions find a container by its name in both lists.
+    let [one, other] = [one, other].map(|field| field.replace(".initContainers", ".containers"));
+    one.split('.').zip(other.split('.')).all(|(one, other)| one == other || one == "*" || other == "*")
+}
+
+/// Returns the field that an action sets, if the action does nothing when it has the wanted value.
+/// A `*` stands for any name.
+fn field_of(action: &str, parameters: &Map<String, Value>) -> Option<String> {
+    let only_key = |name: &str| {
+        let pairs = parameters.get(name).and_then(Value::as_object).filter(|pairs| pairs.len() == 1);
+        pairs.and_then(|pairs| pairs.keys().next()).map_or("*", String::as_str)
+    };
+    let container = parameters.get("container").and_then(Value::as_str).unwrap_or("*");
+    Some(match action {
+        action_name::SCALE => "spec.replicas".into(),
+        action_name::PAUSE | action_name::RESUME => "spec.paused".into(),
+        action_name::ROLLBACK => "spec.template".into(),
+        action_name::SET_IMAGE => format!("spec.template.spec.containers.{}.image", only_key("images")),
+        action_name::SET_RESOURCES => format!("spec.template.spec.containers.{container}.resources"),
+        action_name::CONFIG_SET => format!("data.{}", only_key("values")),
+        action_name::RESTORE | "scale-nodes" => "*".into(),
+        _ => return None,
+    })
+}
 
 type NamedFormula = (Option<String>, Formula);
 
@@ -274,6 +302,9 @@ impl Planner<'_> {
             _ => return invalid(format!("{name}(…): {target} is not a target")),
         };
         let parameters = self.action_parameters(name, action.definition(), given).await?;
+        let replicas = parameters.get("replicas").map(|replicas| replicas.to_string());
+        let is_relative = replicas.is_some_and(|text| text.contains(['+', '-']));
+        let field = field_of(action.name(), &parameters);
         let (named, parameters) =
             action.read(&target, &parameters).map_err(|why| PlanError::Invalid(why.into()))?;
         self.scope.may_read(&named.kind, namespace.as_deref(), &named.name)?;
@@ -287,11 +318,24 @@ impl Planner<'_> {
             parameters: &parameters,
             ..context
         };
+        let is_changed = field.as_ref().is_some_and(|field| self.is_changed_earlier(field, &target));
+        let too_late = || {
+            let (kind, object) = (&target.kind, &target.name);
+            invalid(format!(
+                "{name}(…) cannot see what an earlier step changes in {kind} {object}; use set(…) for both steps"
+            ))
+        };
+        if is_changed && is_relative {
+            return too_late();
+        }
         let plan = match action.plan(context).await {
+            // The wanted state may be gone when this step is due.
+            Err(PlanError::Nothing(_)) if is_changed => return too_late(),
             // The object already has the wanted state, so the runbook needs no step for it.
             Err(PlanError::Nothing(_)) => return Ok(Vec::new()),
             plan => plan?,
         };
+        self.written.extend(field.map(|field| (target.key(), field)));
         let is_temporary = plan.flow.undo == UndoWhen::Always;
         if is_temporary || plan.is_drill() || has_placeholder(&json!([plan.steps, plan.undo])) {
             return invalid(format!("{name}(…) cannot be a step of a runbook"));
@@ -317,6 +361,25 @@ impl Planner<'_> {
             self.can_dry_run = false;
         }
         Ok(planned)
+    }
+
+    /// Whether an earlier step changes this field of the target. Actions plan with the live object,
+    /// and not with the one that the earlier steps leave.
+    fn is_changed_earlier(&self, field: &str, target: &Target) -> bool {
+        let is_target = |object: &ObjectRef| {
+            object.kind.eq_ignore_ascii_case(&target.kind)
+                && (&object.name, &object.namespace) == (&target.name, &target.namespace)
+        };
+        let sets =
+            self.expected.iter().filter(|(object, _)| is_target(object)).flat_map(|(_, one)| &one.changes);
+        let mut sets = sets.filter(|change| change.changes_something()).map(|change| change.prior().0);
+        self.is_written_by_action(field, target) || sets.any(|earlier| overlap(&earlier, field))
+    }
+
+    /// Whether an earlier built-in action sets this field of the target.
+    pub fn is_written_by_action(&self, field: &str, target: &Target) -> bool {
+        let key = target.key();
+        self.written.iter().any(|(of, earlier)| *of == key && overlap(earlier, field))
     }
 
     /// Evaluates the arguments of the call `name`, and converts them to parameters of its action.

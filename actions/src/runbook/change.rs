@@ -2,7 +2,7 @@
 
 use crate::catalogue::change::is_plain_parent;
 use crate::json::{IF_EMPTY, escape};
-use crate::objects::to_approve;
+use crate::objects::{masked, to_approve};
 use ledger::{ObjectRef, PatchKind, Step, readable};
 use serde_json::{Map, Value, json};
 
@@ -114,24 +114,50 @@ impl FieldChange {
 
     /// Returns the field's path, such as `spec.replicas`, and its old value.
     pub fn prior(&self) -> (String, Value) {
+        (self.names().join("."), self.old.clone().unwrap_or_default())
+    }
+
+    fn names(&self) -> Vec<String> {
         let part = |part: &PathSegment| match part {
-            PathSegment::Field(name) => name.clone(),
-            PathSegment::Item(_, Some((_, name))) => name.clone(),
+            PathSegment::Field(name) | PathSegment::Item(_, Some((_, name))) => name.clone(),
             PathSegment::Item(index, None) => index.to_string(),
         };
-        let path: Vec<String> = self.path.iter().map(part).collect();
-        (path.join("."), self.old.clone().unwrap_or_default())
+        self.path.iter().map(part).collect()
+    }
+
+    /// Whether only the rest of `object` reveals a secret in this field, such as the word after
+    /// `--password`. The diff and the patch contain the field alone, so they would show the secret.
+    pub fn would_show_secret(&self, object: &Value) -> bool {
+        let at = |object: &Value| self.path.iter().try_fold(object, |at, part| part.of(at)).cloned();
+        let Some(plain) = at(object).filter(|value| !value.is_number() && !value.is_boolean()) else {
+            return false;
+        };
+        let (shown, mut object) = (self.masked_alone(&plain), object.clone());
+        *slot(&mut object, &self.path) = shown.clone();
+        at(&masked(&object)).is_some_and(|in_context| in_context != shown)
+    }
+
+    /// Hides the secrets in a value of this field.
+    pub fn masked_alone(&self, value: &Value) -> Value {
+        self.mask_value(value, masked)
+    }
+
+    /// Masks a value as a part of a patch operation, because masking needs the name of its field.
+    /// For a name such as `example.com/key`, both the whole name and its last part count.
+    fn mask_value(&self, value: &Value, mask: fn(&Value) -> Value) -> Value {
+        let names = self.names();
+        let whole: Vec<String> = names.iter().map(|name| escape(name)).collect();
+        [names, whole].iter().fold(value.clone(), |value, path| {
+            mask(&json!({"op": "replace", "path": format!("/{}", path.join("/")), "value": value}))["value"].take()
+        })
     }
 
     /// Returns the removed and the added line of the diff, without secrets.
     pub fn diff(&self) -> Vec<String> {
         let (field, old) = self.prior();
         let line = |sign: char, value: &Value| {
-            // `to_approve` needs the name of the field to recognise a secret. So pass the value as
-            // a patch operation, whose `path` contains that name.
-            let path = format!("/{}", field.replace('.', "/"));
-            let operation = to_approve(&json!({"op": "replace", "path": path, "value": readable(value)}));
-            format!("{sign}{}: {}\n", field.escape_debug(), operation["value"])
+            let shown = self.mask_value(&readable(value), to_approve);
+            format!("{sign}{}: {shown}\n", field.escape_debug())
         };
         let removed = (!old.is_null()).then(|| line('-', &old));
         let added = (!self.new.is_null()).then(|| line('+', &self.new));

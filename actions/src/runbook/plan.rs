@@ -34,6 +34,7 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
         blast: BlastRadius::default(),
         impact: Impact::default(),
         answers: BTreeSet::new(),
+        written: Vec::new(),
         may_fail: 0,
     };
     planner.bind_parameters(definition);
@@ -113,6 +114,8 @@ pub struct Planner<'a> {
     pub impact: Impact,
     /// Names of the step results that later steps can use.
     pub answers: BTreeSet<String>,
+    /// The fields that earlier built-in actions set, each after the key of its target.
+    pub written: Vec<(String, String)>,
     may_fail: u32,
 }
 

@@ -96,8 +96,10 @@ pub fn assemble(planned: Vec<PlannedStep>, target: &Target) -> Result<PlanParts,
         }
         if let Undo::Fields(object, changes) = &one.undo {
             let fields = prior.entry(format!("{} {}", object.kind, object.name)).or_insert(json!({}));
-            for (field, old) in changes.iter().filter(|change| !change.is_ours).map(FieldChange::prior) {
-                fields[field] = old;
+            for change in changes.iter().filter(|change| !change.is_ours) {
+                // Mask now, because `data.requirepass` no longer looks like the name of a secret.
+                let (field, old) = change.prior();
+                fields[field] = change.masked_alone(&old);
             }
         }
         steps.push(one.step);
@@ -105,13 +107,13 @@ pub fn assemble(planned: Vec<PlannedStep>, target: &Target) -> Result<PlanParts,
     let mut facts = vec![("Steps".into(), steps.len().to_string())];
     let seconds = longest(&steps);
     if seconds > 0 {
-        facts.push(("Takes at most".into(), duration(seconds)));
+        facts.push(("Can take".into(), duration(seconds)));
     }
     let prior = if prior.is_empty() { Value::Null } else { Value::Object(prior) };
     Ok(PlanParts { steps, diff, undo, prior, items, facts })
 }
 
-/// Returns the maximum duration in seconds. Consecutive waits run at the same time.
+/// Estimates how many seconds the waits can take. Of consecutive waits, only the longest counts.
 fn longest(steps: &[Step]) -> i64 {
     let waits = |step: &Step| match step {
         Step::Wait { within_s, .. } | Step::Drain { within_s, .. } => i64::from(*within_s),

@@ -6,22 +6,22 @@ use super::plan::{ExpectedObject, Planner};
 use super::planned::{PlannedStep, Undo};
 use super::value::RESERVED_KEY_ERROR;
 use crate::catalogue::{PlanError, Result, loss};
-use ledger::{Formula, ObjectRef, Step, has_placeholder};
+use ledger::{Formula, ObjectRef, Step, Target, has_placeholder};
 use serde_json::Value;
 
 impl Planner<'_> {
     /// Plans a `set` step: `set(pool.spec.replicas: 5, pool.spec.roles: ["broker"])`.
     pub async fn plan_set(&mut self, fields: &[(Formula, Formula)]) -> Result<Vec<PlannedStep>> {
         let Some((first, _)) = fields.first() else { return Ok(Vec::new()) };
-        let (value, object) = self.scope.object(split_path(first).0).await?;
+        let (live, object) = self.scope.object(split_path(first).0).await?;
         let assignments = self.assignments(fields).await?;
         let key = ObjectRef { uid: None, ..object.clone() };
         // Accept a missing object after a wait, because it may exist by then.
-        if value.is_null() && self.can_dry_run && !self.expected.contains_key(&key) {
+        if live.is_null() && self.can_dry_run && !self.expected.contains_key(&key) {
             return Err(PlanError::NotFound(format!("{} {} does not exist", object.kind, object.name)));
         }
         let expected = self.expected.entry(key).or_insert_with(|| ExpectedObject {
-            value,
+            value: live.clone(),
             is_new: false,
             changes: Vec::new(),
         });
@@ -29,6 +29,26 @@ impl Planner<'_> {
         let before = expected.value.clone();
         let changes = expected.apply(assignments)?;
         let (is_new, after) = (expected.is_new, expected.value.clone());
+        let (cluster, namespace) = (self.scope.context.target.cluster.clone(), object.namespace.clone());
+        let target =
+            Target { cluster, namespace, kind: object.kind.clone(), name: object.name.clone(), uid: None };
+        // This would restore a value, but approvers would see no change.
+        let mut unchanged = changes.iter().filter(|one| !one.changes_something()).map(|one| one.prior().0);
+        if let Some(field) = unchanged.find(|field| self.is_written_by_action(field, &target)) {
+            let why = format!(
+                "set(…) cannot see what an earlier step changes in {field}; use set(…) for both steps"
+            );
+            return Err(PlanError::Invalid(why));
+        }
+        // Earlier steps may have changed what reveals an old value as a secret.
+        let states = if before == live { vec![&live, &after] } else { vec![&live, &before, &after] };
+        if let Some(change) =
+            changes.iter().find(|one| states.iter().any(|state| one.would_show_secret(state)))
+        {
+            let why =
+                format!("the plan would show a secret in {}; move it to a Secret first", change.prior().0);
+            return Err(PlanError::Invalid(why));
+        }
         let steps = change::steps(&object, &changes).map_err(PlanError::Invalid)?;
         if !is_new {
             self.count_changed(&object, &before, &after, &changes).await?;

@@ -74,11 +74,13 @@ pub fn address(template: &str) -> Formula {
     parts.into_iter().reduce(join).unwrap_or_else(|| text(""))
 }
 
-/// Splits a text after a leading `$name`. A `$` without a letter after it is ordinary text.
+/// Splits a text after a leading `$name`. A `$` without a letter or `_` after it is ordinary text.
 fn name(text: &str) -> Option<(&str, &str)> {
     let behind = text.strip_prefix('$')?;
     let end = behind.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(behind.len());
-    behind.starts_with(|first: char| first.is_ascii_alphabetic()).then(|| behind.split_at(end))
+    behind
+        .starts_with(|first: char| first.is_ascii_alphabetic() || first == '_')
+        .then(|| behind.split_at(end))
 }
 
 fn value(name: &str, values: ValueLookup<'_>) -> Result<Value, String> {

@@ -145,6 +145,7 @@ impl<'a> Locator<'a> {
                         self.overridden_value(key.start())?;
                     } else {
                         let name: String = serde_json::from_str(key.as_str()).ok()?;
+                        self.key(key);
                         self.value(fields.get(&name)?)?;
                     }
                 }
@@ -156,6 +157,13 @@ impl<'a> Locator<'a> {
             }
             _ => self.literal(token, masked),
         }
+    }
+
+    /// Finds the secrets in a key, such as the password of a URL.
+    fn key(&mut self, key: Match<'a>) {
+        let (start, name) = (key.start() + 1, &key.as_str()[1..key.len() - 1]);
+        let secrets = find(name).into_iter();
+        self.found.extend(secrets.map(|secret| (start + secret.start..start + secret.end, &name[secret])));
     }
 
     /// Reads the value of the overridden field that begins at `start`, as plain text.

@@ -131,7 +131,15 @@ fn value_at(line: &str, separator: usize, above: Option<&str>) -> Option<Assigne
     }
     let literal = key.skip_to_value(after);
     let closing = closing(literal).filter(|closing| !key.is_ambiguous || *closing != "]");
-    let start = line.len() - literal.len() + closing.map_or(0, str::len);
+    // ODBC and JDBC quote a password with braces: `Uid=ann;Password={hunter2}`.
+    let is_password = key.name.eq_ignore_ascii_case("pwd")
+        || key.name.eq_ignore_ascii_case("password") && key.lead.trim_end().ends_with(';');
+    let is_odbc = !is_colon
+        && is_password
+        && literal.starts_with('{')
+        && without_encoder(literal).len() == literal.len();
+    let closing = if is_odbc { Some("}") } else { closing };
+    let start = line.len() - without_encoder(&literal[closing.map_or(0, str::len)..]).len();
     let rest = &line[start..];
     // Skip objects and hidden values. Searching for their end would make the total time quadratic.
     if rest.starts_with('{') || rest.starts_with(HIDDEN_PREFIX) {
@@ -146,6 +154,16 @@ fn value_at(line: &str, separator: usize, above: Option<&str>) -> Option<Assigne
     let is_prose = is_colon && closing.is_none() && is_prose(value);
     let is_secret = !is_number && !is_prose && !is_no_secret(value) && key.has_secret_format(value);
     Some(AssignedValue { range: end - value.len()..end, is_secret })
+}
+
+/// Removes the name of an encoder from a password, as in `{noop}hunter2` and `{SSHA}aHVudGVy`.
+fn without_encoder(value: &str) -> &str {
+    let Some(rest) = value.strip_prefix('{') else { return value };
+    let rest = rest.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "@_.-".contains(c));
+    let password = rest.strip_prefix('}').filter(|_| rest.len() + 1 < value.len());
+    // Other braces, as in a template or in JSON, are followed by the end of their value.
+    let goes_on = |text: &&str| text.starts_with(|c: char| !c.is_whitespace() && !"\"'\\;,&})]<".contains(c));
+    password.filter(goes_on).unwrap_or(value)
 }
 
 /// The left side of an assignment whose name may mean a secret.

@@ -38,15 +38,19 @@ impl CommandParser {
             *self = CommandParser::default();
         }
         let follows = std::mem::take(&mut self.is_next);
-        let name = word.rsplit('/').next().unwrap_or_default();
+        let name = word.rsplit(['/', '(', ';', '&', '|', '`']).next().unwrap_or_default();
         self.has_login |= WITH_LOGIN.contains(&name);
         let login = (self.has_login && word == "login").then_some(("login", "-p"));
         let program = OPTIONS.into_iter().find(|(program, _)| name.starts_with(program)).or(login);
-        if !follows && program.is_some() {
+        // In `-phunter2|mysql`, a word has both a password and the next program.
+        let has_option = self.program.is_some_and(|(_, option)| word.starts_with(option));
+        if !follows && !has_option && program.is_some() {
             self.program = program;
             return None;
         }
-        let (program, option) = self.program?;
+        let next = program.filter(|_| !follows).or(self.program);
+        let (program, option) = std::mem::replace(&mut self.program, next)?;
+        let option = if program == "curl" && word == "--user" { word } else { option };
         let value = if follows { word } else { word.strip_prefix(option)? };
         // Without a value, MySQL prompts for the password, so the next word is not the password.
         self.is_next = value.is_empty() && !matches!(program, "mysql" | "mariadb");
@@ -104,6 +108,12 @@ mod tests {
             ("mysql -e x | grep -private", "mysql -e x | grep -private"),
             ("docker login -u ann -p hunter2 r.io", "docker login -u ann -p (hidden) r.io"),
             ("docker login r.io && docker run -p 80:80 a", "docker login r.io && docker run -p 80:80 a"),
+            ("r=$(redis-cli -a hunter2 ping)", "r=$(redis-cli -a (hidden) ping)"),
+            ("cd /x;mysql -phunter2", "cd /x;mysql -p(hidden)"),
+            (r#"["curl","--user","ann:hunter2"]"#, r#"["curl","--user","ann:(hidden)"]"#),
+            ("mysqldump -phunter2|mysql", "mysqldump -p(hidden)|mysql"),
+            ("mysqldump -pabc1|sshpass -p hunter2", "mysqldump -p(hidden) -p (hidden)"),
+            ("password={noop}!hunter2", "password={noop}(hidden)"),
             ("mkdir -p data", "mkdir -p data"),
             ("mysql is gone, redis-cli -a hunter2", "mysql is gone, redis-cli -a (hidden)"),
         ] {

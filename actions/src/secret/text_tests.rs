@@ -127,6 +127,12 @@ fn secrets_are_hidden_in_the_formats_of_programming_languages_and_urls() {
     for place in [
         "params={'password': b'{}'}",
         "params={u'password': u'{}'}",
+        "spring.security.user.password={noop}{}",
+        "user=ann;password={noop}{}",
+        "password: {SSHA}{}",
+        "Uid=ann; Password={{}}",
+        "Server=db;Pwd={{}};Uid=ann",
+        "jdbc:sqlserver://db;user=ann;password={{}}",
         r#"let password = r"{}";"#,
         r#"password := "{}""#,
         r#"Config { password: Some("{}") }"#,

@@ -81,9 +81,12 @@ fn secret_in(word: &str) -> Option<usize> {
 /// Returns the length of the first shell word. An open quote extends to the end of the text.
 fn word_length(text: &str) -> usize {
     let mut quote = None;
-    for (at, c) in text.char_indices() {
+    let mut chars = text.char_indices();
+    while let Some((at, c)) = chars.next() {
         match quote {
-            Some(open) if c == open => quote = None,
+            None | Some('"') if c == '\\' => drop(chars.next()),
+            Some(close) if c == close || close == '”' && c == '“' => quote = None,
+            None if c == '“' || c == '„' => quote = Some('”'),
             None if c == '"' || c == '\'' => quote = Some(c),
             None if c.is_whitespace() => return at,
             _ => {}
@@ -105,6 +108,8 @@ mod tests {
             ("x --password hunter2 -c prod", "x --password (hidden) -c prod"),
             ("x --password 'two words' -n shop", "x --password (hidden) -n shop"),
             ("x SECRET=\"two words\" y", "x SECRET=(hidden) y"),
+            ("x SECRET=“two words” y", "x SECRET=(hidden) y"),
+            ("x SECRET=two\\ words y", "x SECRET=(hidden) y"),
             ("x SECRET='never closed y", "x SECRET=(hidden)"),
             ("x --why \"a=b apiKey=k v\" -n shop", "x --why \"a=b apiKey=(hidden) -n shop"),
             ("x --why 'use --token abc' y", "x --why 'use --token (hidden) y"),

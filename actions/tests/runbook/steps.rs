@@ -153,6 +153,64 @@ async fn an_action_brings_its_steps_and_its_verification() {
 }
 
 #[tokio::test]
+async fn an_action_that_restores_an_earlier_change_is_not_dropped_silently() {
+    let environment = Environment::shop().await;
+    let scale = |replicas: Formula| {
+        let arguments = vec![(None, at("it")), (Some("replicas".into()), replicas)];
+        Statement::Call { name: "scale".into(), arguments, binds: None }
+    };
+    let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "flags", "namespace": "shop"}, "data": {"A": "off"}});
+    environment.practice.apply(map);
+    let configure = |to: &str| {
+        let arguments = vec![
+            (None, value("cm/flags")),
+            (Some("key".into()), value("A")),
+            (Some("value".into()), value(to)),
+        ];
+        Statement::Call { name: "config_set".into(), arguments, binds: None }
+    };
+    for steps in [
+        vec![scale(value(0)), scale(at("it.spec.replicas"))],
+        vec![set("it.spec.replicas", value(0)), scale(at("it.spec.replicas"))],
+        vec![scale(value("+1")), scale(value("-1"))],
+        vec![step("pause", [at("it")]), step("resume", [at("it")])],
+        vec![scale(value(0)), set("it.spec.replicas", at("it.spec.replicas"))],
+        vec![configure("on"), configure("off")],
+    ] {
+        let why =
+            refused(&environment, &runbook("and-back", "Deployment", steps), "and-back deploy/checkout")
+                .await;
+        assert!(why.contains("cannot see what an earlier step changes"), "{why}");
+    }
+    let steps = vec![set("it.spec.minReadySeconds", value(30)), scale(at("it.spec.replicas"))];
+    plan(&environment, &runbook("other-field", "Deployment", steps), "other-field deploy/checkout")
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
+async fn the_diff_of_a_single_field_shows_no_secret() {
+    let environment = Environment::shop().await;
+    for key in ["db.pass", "requirepass", "example.com/key", "secret.reloader.example/reload"] {
+        environment.set("Deployment", "checkout", "/metadata/annotations", json!({key: "hunter2"}));
+        let steps = vec![set(&format!("it.metadata.annotations>{key}"), value("new"))];
+        let plan = plan(&environment, &runbook("set-it", "Deployment", steps), "set-it deploy/checkout")
+            .await
+            .unwrap();
+        let shown = serde_json::to_string(&catalogue::masked_plan(&plan, &test_keys()).plan).unwrap();
+        assert!(!shown.contains("hunter2"), "{shown}");
+    }
+
+    let args = json!(["--password", "hunter2,token=abcdef12"]);
+    environment.set("Deployment", "checkout", "/spec/template/spec/containers/0/args", args);
+    let field = |from, key| Formula::Field(Box::new(from), Box::new(key));
+    let word = field(field(field(at("it.spec.template.spec.containers"), value(0)), value("args")), value(1));
+    let replace = runbook("set-it", "Deployment", vec![Statement::Set(vec![(word, value("$(PASSWORD)"))])]);
+    let why = refused(&environment, &replace, "set-it deploy/checkout").await;
+    assert!(why.contains("would show a secret"), "{why}");
+}
+
+#[tokio::test]
 async fn approvers_see_no_secrets_of_the_planned_objects() {
     let environment = Environment::shop().await;
     environment.set("Deployment", "checkout", "/metadata/annotations", json!({"db-password": "hunter2"}));

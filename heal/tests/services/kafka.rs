@@ -6,9 +6,9 @@ use ledger::{RequestState, testing};
 use practice::Product;
 use serde_json::json;
 
-/// Creates a Kafka cluster in which no partition is under-replicated, but two have only one copy.
-/// Its operator does not carry out requested restarts.
-async fn environment(name: &str) -> Environment {
+/// Creates a Kafka cluster in which no partition is under-replicated, and `single_copies` have only
+/// one copy. Its operator does not carry out requested restarts.
+async fn environment(name: &str, single_copies: &'static str) -> Environment {
     let practice = practice("web").await;
     for definition in practice::definitions(Product::Strimzi) {
         practice.apply(definition);
@@ -23,8 +23,8 @@ async fn environment(name: &str) -> Environment {
         pool.is_some_and(|pool| pool["status"]["nodeIds"] == json!([3, 4, 5]))
     };
     testing::eventually("the brokers", is_ready).await;
-    let answer = |_: Method, address: &str, _| {
-        let value = if address.contains("replicascount") { "2" } else { "0" };
+    let answer = move |_: Method, address: &str, _| {
+        let value = if address.contains("replicascount") { single_copies } else { "0" };
         let sample = json!({"metric": {}, "value": [jiff::Timestamp::now().as_second(), value]});
         let is_selected = ["namespace", "default", "north"].iter().all(|word| address.contains(word));
         let result = if is_selected { json!([sample]) } else { json!([]) };
@@ -37,7 +37,7 @@ async fn environment(name: &str) -> Environment {
 
 #[tokio::test]
 async fn a_restart_waits_for_new_pods_if_strimzi_only_removes_the_annotation() {
-    let env = environment("kafka_forget").await;
+    let env = environment("kafka_forget", "0").await;
     let id = env.ask("kafka-restart events").await.unwrap();
     let view = env
         .until(id, |view| {
@@ -50,7 +50,31 @@ async fn a_restart_waits_for_new_pods_if_strimzi_only_removes_the_annotation() {
 
 #[tokio::test]
 async fn no_broker_is_rebuilt_while_a_partition_has_only_one_copy() {
-    let env = environment("kafka_one_copy").await;
+    let env = environment("kafka_one_copy", "2").await;
     let refused = env.ask("kafka-rebuild-broker pod/main-events-3").await.unwrap_err();
     assert!(refused.contains("Some partitions have only one copy."), "{refused}");
+}
+
+#[tokio::test]
+async fn a_stopped_rebuild_withdraws_its_request_and_keeps_its_lock_a_little_longer() {
+    let env = environment("kafka_stop_rebuild", "0").await;
+    // The simulated operator ignores this pod, like a real one that has not seen the request yet.
+    env.practice.apply(json!({
+        "apiVersion": "v1", "kind": "Pod", "spec": {"containers": [{"name": "kafka", "image": "x:1"}]},
+        "metadata": {"name": "broker", "namespace": "default", "labels": {"strimzi.io/cluster": "main"}},
+    }));
+    env.practice.settled().await;
+    let is_marked =
+        || env.get("Pod", "broker")["metadata"]["annotations"].get("strimzi.io/delete-pod-and-pvc").is_some();
+    let waits = |view: &ledger::RequestView| view.run.as_ref().is_some_and(|run| run.waits_for.is_some());
+    let id = env.ask("kafka-rebuild-broker pod/broker").await.unwrap();
+    env.until(id, waits).await;
+    assert!(is_marked());
+    env.ledger.cancel(id, &"console:ann".parse().unwrap(), None, None, jiff::Timestamp::now()).await.unwrap();
+    let cleanup = |view: &ledger::RequestView| {
+        view.steps.iter().filter(|step| step.phase == ledger::Phase::Stop).count()
+    };
+    let view = env.until(id, |view| view.request.state.is_final() || cleanup(view) == 2).await;
+    assert!(!is_marked());
+    assert!(!view.request.state.is_final(), "{:?}", view.request.note);
 }

@@ -147,6 +147,13 @@ fn a_secret_can_be_a_number() {
 }
 
 #[test]
+fn a_secret_in_a_key_of_a_json_text_is_hidden() {
+    let pools = r#"{"postgres://app:hunter2@db/shop": 10}"#;
+    let shown = masked(&json!({"kind": "ConfigMap", "data": {"pools": pools}}));
+    assert_eq!(shown["data"]["pools"], pools.replace("hunter2", "(hidden)"));
+}
+
+#[test]
 fn only_the_secrets_of_a_json_text_are_replaced() {
     for text in [
         r#"{"a": "$(reboot)", "a": "\u0061\/", "n": 1.0e0}"#,
