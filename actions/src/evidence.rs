@@ -68,8 +68,8 @@ pub(crate) async fn warnings(cluster: &Cluster, about: &ObjectRef, since: Timest
     };
     for event in found.events.iter().rev().filter(is_new) {
         let text = |field: &str| event[field].as_str().unwrap_or_default();
-        let message = redact(text("message")).replace('\n', " ");
-        let line = shorten::truncate_chars(&format!("{}: {message}", text("reason")), WIDE);
+        let line = format!("{}: {}", redact(text("reason")), redact(text("message"))).replace('\n', " ");
+        let line = shorten::truncate_chars(&line, WIDE);
         if said.insert((text("reason"), &event["involvedObject"]["uid"])) && !lines.contains(&line) {
             lines.push(line);
         }

@@ -34,6 +34,7 @@ mod otlp;
 mod people;
 mod platforms;
 mod refused;
+mod refused_event;
 mod releases;
 mod replay;
 mod runbook;

@@ -129,7 +129,7 @@ pub fn cluster_event(cluster: &str, event: &Value, now: Timestamp) -> ClusterEve
         namespace: name(&about["namespace"]),
         kind: name(&about["kind"]),
         name: name(&about["name"]),
-        reason: name(&event["reason"]),
+        reason: short(&redact(event["reason"].as_str().unwrap_or_default()), LONGEST_NAME),
         message: short(&message, LONGEST_MESSAGE),
         warning: event["type"] == "Warning",
         times: event_times(event),

@@ -90,6 +90,9 @@ pub(super) fn seen(
     let changes = items(&object["metadata"]["managedFields"]);
     let is_ours = |entry: &Value| entry["manager"] == FIELD_MANAGER;
     let configured = changes.clone().filter(|entry| configures(entry) && (is_new_step || !is_ours(entry)));
+    // An entry from the future would count as the author of every later change.
+    let configured = configured
+        .filter(|entry| is_ours(entry) || time(entry).is_none_or(|at| now.duration_until(at).as_mins() < 1));
     // Times only have whole seconds. If two are equal, Petrel's own change counts as the last one.
     let last = configured.max_by_key(|entry| (time(entry), is_ours(entry)));
     let manager = last.map(|entry| text(entry, "/manager")).unwrap_or_default();
@@ -229,8 +232,10 @@ mod tests {
             object["metadata"]["managedFields"] = managers;
             object["metadata"]["annotations"][STEP_ANNOTATION] =
                 "0193f0d2-7c1b-7000-8000-000000000001/1/act/0".into();
-            seen("prod", &object, &test_keys(), Timestamp::UNIX_EPOCH, true)
+            seen("prod", &object, &test_keys(), "2026-12-23T12:10:00Z".parse().unwrap(), true)
         };
+        let future = json!({"manager": "forged", "time": "2100-01-01T00:00:00Z"});
+        assert_eq!(by(json!([entry("helm", "", 1), future])).manager, "helm");
         let controller = entry("kube-controller-manager", "status", 9);
         let edited = by(json!([entry("petrel", "", 1), entry("kubectl-edit", "", 2), controller]));
         assert_eq!((edited.manager.as_str(), edited.request), ("kubectl-edit", None));

@@ -1,5 +1,6 @@
 //! Extracts the fields of an object that the inventory stores. Does no I/O.
 
+use super::object::LONGEST_NAME;
 use crate::json::{has_condition, items};
 use crate::objects::{amount, controller, redact, redact_image, requests, text};
 use crate::{gitops, owner};
@@ -29,7 +30,7 @@ pub(super) fn inventory_entry(cluster: &str, kind: &str, object: &Value) -> Opti
         cluster: cluster.into(),
         kind: kind.into(),
         namespace: metadata["namespace"].as_str().map(String::from),
-        name: metadata["name"].as_str()?.into(),
+        name: metadata["name"].as_str().filter(|name| name.len() <= LONGEST_NAME)?.into(),
         uid: metadata["uid"].as_str()?.parse::<Uuid>().ok()?,
         owner: owner_of(kind, object),
         labels: labels.collect(),
@@ -165,7 +166,7 @@ fn references(part: &Value, claims: &mut BTreeSet<String>, config_maps: &mut BTr
                         None
                     }
                 };
-                if let Some((name, names)) = name {
+                if let Some((name, names)) = name.filter(|(name, _)| name.len() <= LONGEST_NAME) {
                     names.insert(name.into());
                 }
             }

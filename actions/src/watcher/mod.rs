@@ -12,6 +12,7 @@ mod facts;
 mod feed;
 mod idle;
 mod inventory;
+mod object;
 mod problem;
 mod tracker;
 
@@ -33,6 +34,7 @@ use kube::Api;
 use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
 use kube::runtime::watcher;
 use ledger::{ClusterEvent, Keys, KnownDigest, SeenObject, SeenObjects};
+use object::{LONGEST_NAME, WatchedObject, unwrapped};
 use problem::{ObjectKey, ObjectKind};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -164,12 +166,13 @@ impl Watcher {
             let version = kind.api_version.rsplit('/').next().unwrap_or_default();
             let name = GroupVersionKind::gvk(kind.group(), version, kind.kind);
             let resource = ApiResource::from_gvk_with_plural(&name, kind.plural);
-            let api: Api<DynamicObject> = Api::all_with(client.clone(), &resource);
+            let api: Api<WatchedObject> = Api::all_with(client.clone(), &resource);
             let page = if kind.kind == "ConfigMap" { PAGE_OF_CONFIG_MAPS } else { PAGE };
             let config = watcher::Config::default().page_size(page).timeout(WATCH_S);
             let shows_problems = matches!(kind.kind, "Pod" | "Node" | "Event");
             let idle_timeout = if shows_problems { SHORT_IDLE_TIMEOUT } else { LONG_IDLE_TIMEOUT };
-            let start = move || watcher(api.clone(), config.clone()).boxed();
+            let start =
+                move || watcher(api.clone(), config.clone()).map(|event| event.map(unwrapped)).boxed();
             with_backoff(restart_if_idle(start, idle_timeout)).map(move |message| (watched, message)).boxed()
         };
         let (pods, others): (Vec<_>, Vec<_>) = kinds().partition(|kind| kind.kind == "Pod");
@@ -372,6 +375,7 @@ pub async fn find_workload(cluster: &Cluster, problem: &mut ObjectProblem, give_
         Ok(set) => {
             let owner =
                 controller(&set).and_then(|owner| Some((owner["kind"].as_str()?, owner["name"].as_str()?)));
+            let owner = owner.filter(|(kind, name)| kind.len().max(name.len()) <= LONGEST_NAME);
             problem.home.workload = owner.map(|(kind, name)| (kind.to_string(), name.to_string()));
         }
         Err(error) => {

@@ -4,8 +4,10 @@ use super::problem::{ObjectKey, ObjectKind, ObjectProblem, ProblemKey, ProblemKi
 use jiff::{SignedDuration, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Maximum number of open problems. Further problems are ignored until others end.
+/// Maximum number of open problems. Further ones are ignored until others end, except for nodes.
 const MAX_OPEN_PROBLEMS: usize = 5_000;
+/// Maximum number in one namespace, so that its users cannot hide the problems of others.
+const MAX_PER_NAMESPACE: usize = 2_000;
 /// The tracker ignores warnings older than this. Kubernetes repeats a warning while its problem
 /// lasts.
 const MAX_AGE: SignedDuration = SignedDuration::from_mins(2);
@@ -36,6 +38,7 @@ impl OpenProblem {
 pub(super) struct Tracker {
     open: BTreeMap<ObjectKey, BTreeMap<ProblemKey, OpenProblem>>,
     count: usize,
+    count_by_namespace: BTreeMap<String, usize>,
     /// Objects that the current list has returned so far.
     listed: BTreeMap<ObjectKind, BTreeSet<ObjectKey>>,
     /// The objects that recovered within the last [`MAX_AGE`], with the kinds of problems that
@@ -62,8 +65,11 @@ impl Tracker {
 
     fn put(&mut self, open: OpenProblem) {
         let key = open.problem.key.clone();
-        let replaced = self.open.entry(key.object_key()).or_default().insert(key, open);
-        self.count += usize::from(replaced.is_none());
+        let namespace = key.namespace.clone();
+        if self.open.entry(key.object_key()).or_default().insert(key, open).is_none() {
+            self.count += 1;
+            *self.count_by_namespace.entry(namespace).or_default() += 1;
+        }
     }
 
     /// Replaces the problems of an object with the given ones.
@@ -110,7 +116,10 @@ impl Tracker {
         if warned_at.is_some_and(|warned_at| self.is_outdated(&problem.key, warned_at, now)) {
             return None;
         }
-        if self.count >= MAX_OPEN_PROBLEMS {
+        let in_namespace = self.count_by_namespace.get(&problem.key.namespace).copied().unwrap_or_default();
+        if !problem.key.kind.is_of_node()
+            && (self.count >= MAX_OPEN_PROBLEMS || in_namespace >= MAX_PER_NAMESPACE)
+        {
             self.full = true;
             return None;
         }
@@ -202,6 +211,12 @@ impl Tracker {
             self.open.remove(object);
         }
         self.count -= ended.len();
+        if let Some(count) = self.count_by_namespace.get_mut(&object.namespace) {
+            *count -= ended.len();
+            if *count == 0 {
+                self.count_by_namespace.remove(&object.namespace);
+            }
+        }
         let reported = ended.into_iter().filter(|open| open.report_at.is_none());
         reported.map(|open| ProblemChange::Ended(open.problem)).collect()
     }
@@ -389,11 +404,14 @@ mod tests {
     #[test]
     fn the_number_of_problems_is_limited() {
         let mut tracker = Tracker::default();
-        for number in 0..MAX_OPEN_PROBLEMS + 10 {
+        for number in 0..MAX_PER_NAMESPACE + 10 {
             let name = format!("p{number}");
             tracker.see_object(&pod(&name), crash_loop(&name), at(0));
         }
-        assert_eq!((tracker.count, tracker.full), (MAX_OPEN_PROBLEMS, true));
+        assert_eq!((tracker.count, tracker.full), (MAX_PER_NAMESPACE, true));
+        let mut elsewhere = crash_loop("a").remove(0);
+        elsewhere.problem.key.namespace = "bank".into();
+        assert!(tracker.see_problem(elsewhere, at(0)).is_some());
         tracker.delete_object(&pod("p0"));
         assert_eq!(names(tracker.see_object(&pod("p5001"), crash_loop("p5001"), at(1))), ["+p5001"]);
     }

@@ -59,7 +59,10 @@ pub fn place(cluster: &str, source: &LogSource) -> String {
 }
 
 pub fn place_of(cluster: &str, namespace: &str, name: &str) -> String {
-    json!([cluster, namespace, name]).to_string()
+    const LONGEST_PART: usize = 512;
+    // An index of the database limits the length of the key.
+    let short = |text: &str| text[..text.floor_char_boundary(LONGEST_PART)].replace(char::is_control, " ");
+    json!([cluster, short(namespace), short(name)]).to_string()
 }
 
 impl Messages {

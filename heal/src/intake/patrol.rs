@@ -2,7 +2,7 @@
 
 use super::{
     batch::{Batch, IntakeContext, ReadError, RefusalKind, RefusedEvent},
-    fields::{MAX_ALERTS, bounded},
+    fields::{LONGEST_NAME, MAX_ALERTS, bounded},
     labels,
     messages::{self, Messages},
 };
@@ -76,6 +76,9 @@ pub async fn receive(
 fn event(finding: Finding, context: IntakeContext<'_>) -> Result<Event, String> {
     let Finding { id, rule, severity, source, per, labels, summary, lines, started, ended } = finding;
     let severity = Severity::new(severity).ok_or("the severity of the finding is not 1 to 5")?;
+    if rule.len() > LONGEST_NAME {
+        return Err(format!("the name of the rule has more than {LONGEST_NAME} bytes"));
+    }
     // Use only the fields that the agent sets.
     // The text of a log must not decide which object the event is about.
     let about =

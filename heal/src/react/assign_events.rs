@@ -68,7 +68,32 @@ impl EventAssigner {
             return Ok(0);
         }
         self.last_batch = Some(began);
-        Box::pin(assign_batch(healer, &self.owners, waiting, clock())).await
+        match Box::pin(assign_batch(healer, &self.owners, waiting, clock())).await {
+            Err(error) if error.is_bad_value() => Box::pin(self.assign_each(healer, clock)).await,
+            result => result,
+        }
+    }
+
+    /// Applies the next events one by one, and drops those that the database refuses. Otherwise one
+    /// event would block all later ones.
+    async fn assign_each(&self, healer: &Healer, clock: impl Fn() -> Timestamp) -> Result<u32> {
+        let mut count = 0;
+        for row in healer.ledger.waiting_events(BATCH_SIZE, clock()).await? {
+            let empty = WaitingEvent { id: row.id, event: None };
+            let applied = match assign_batch(healer, &self.owners, vec![row], clock()).await {
+                Err(error) if error.is_bad_value() => {
+                    tracing::error!(%error, "the database refuses an event, so Petrel drops it");
+                    assign_batch(healer, &self.owners, vec![empty], clock()).await?
+                }
+                result => result?,
+            };
+            // Another replica is applying events. Skipping this one would change their order.
+            if applied == 0 {
+                break;
+            }
+            count += applied;
+        }
+        Ok(count)
     }
 }
 

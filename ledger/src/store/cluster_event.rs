@@ -23,7 +23,11 @@ impl Ledger {
         for event in events.iter().filter(|event| event.last > now - MAX_EVENT_AGE) {
             let last = event.last.min(now);
             let (day, series) = (utc(last).date_naive().to_string(), series(event));
-            let mut row = json!(ClusterEvent { last, first: event.first.min(last), ..event.clone() });
+            let mut row = json!(ClusterEvent {
+                last,
+                first: event.first.max(Timestamp::UNIX_EPOCH).min(last),
+                ..event.clone()
+            });
             row["day"] = json!(day);
             row["series"] = json!(series);
             row["family"] = json!(family(&event.kind, &event.name));

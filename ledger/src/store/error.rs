@@ -87,6 +87,12 @@ impl LedgerError {
         }
     }
 
+    /// Whether PostgreSQL has refused a value, for example because it is too long for an index.
+    pub fn is_bad_value(&self) -> bool {
+        let LedgerError::Sql { source: sqlx::Error::Database(error), .. } = self else { return false };
+        error.code().is_some_and(|code| code.starts_with("22") || code.starts_with("54"))
+    }
+
     /// Whether a statement waited too long for a lock, or ran into a deadlock.
     pub(super) fn is_lock_timeout(&self) -> bool {
         let LedgerError::Sql { source: sqlx::Error::Database(error), .. } = self else { return false };

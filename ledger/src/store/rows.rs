@@ -42,7 +42,9 @@ pub(super) fn text<'de, D: Deserializer<'de>>(column: D) -> Result<String, D::Er
 
 /// Replaces the NUL character in JSON, because PostgreSQL cannot store it.
 pub(super) fn without_nul(json: &str) -> String {
-    json.replace("\\u0000", "\\ufffd")
+    // After an escaped backslash, `u0000` is ordinary text.
+    let parts: Vec<String> = json.split(r"\\").map(|part| part.replace(r"\u0000", r"\ufffd")).collect();
+    parts.join(r"\\")
 }
 
 impl Ledger {
@@ -65,5 +67,15 @@ impl Ledger {
             self.is_signed("vote", format_args!("of {} on {id}", row.vote.person), &fields, &row.signature)
         };
         self.parse_rows_or_ignore("vote", rows).into_iter().filter(is_signed).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_real_nul_characters_are_replaced() {
+        assert_eq!(without_nul(r"\u0000 \\u0000 \\\u0000"), r"\ufffd \\u0000 \\\ufffd");
     }
 }

@@ -94,9 +94,16 @@ impl Ledger {
         let event_ids = state.event_ids.clone();
         let changes = decide(state);
         let has_changed_incidents = !changes.incidents.is_empty();
-        write_incidents(&mut tx, &self.keys, stored_rows, &changes.incidents, now).await?;
-        write_alerts(&mut tx, &self.keys, &changes.alerts, now).await?;
-        record_all(&mut tx, &changes.entries, now).await?;
+        let written = async {
+            write_incidents(&mut tx, &self.keys, stored_rows, &changes.incidents, now).await?;
+            write_alerts(&mut tx, &self.keys, &changes.alerts, now).await?;
+            record_all(&mut tx, &changes.entries, now).await
+        };
+        if let Err(error) = written.await {
+            // Wait until the lock is free, because the caller retries a refused batch at once.
+            let _ = tx.rollback().await;
+            return Err(error);
+        }
         let query =
             sqlx::query!("/* incident.assign */ delete from event_waiting where id = any ($1)", &event_ids);
         query.execute(&mut *tx).await.map_err(db_error)?;

@@ -1,0 +1,107 @@
+//! Reads the objects of a watch. Their authors control some fields that the API server hardly
+//! checks. One odd value must neither fail a whole list, nor reach an index of the database.
+
+use jiff::Timestamp;
+use kube::Resource;
+use kube::core::{ApiResource, DynamicObject, DynamicResourceScope, ObjectMeta};
+use kube::runtime::watcher::Event;
+use serde::{Deserialize, Deserializer, de::Error};
+use serde_json::Value;
+use std::borrow::Cow;
+
+/// The usual limit of Kubernetes for names, in bytes. The inventory omits objects with longer ones.
+pub(super) const LONGEST_NAME: usize = 253;
+
+/// An object without overlong names, and without times that Petrel cannot represent.
+#[derive(Clone, Debug)]
+pub(super) struct WatchedObject(DynamicObject);
+
+impl<'de> Deserialize<'de> for WatchedObject {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<WatchedObject, D::Error> {
+        let mut data = Value::deserialize(from)?;
+        let fields = data.as_object_mut().ok_or_else(|| D::Error::custom("expected an object"))?;
+        let mut metadata = fields.remove("metadata").unwrap_or_default();
+        fields.retain(|name, _| name != "apiVersion" && name != "kind");
+        for time in entries(&mut metadata, "managedFields").filter_map(|entry| entry.get_mut("time")) {
+            if time.as_str().is_some_and(|text| text.parse::<Timestamp>().is_err()) {
+                time.take();
+            }
+        }
+        entries(&mut metadata, "ownerReferences").for_each(shorten_names);
+        // These fields exist only in events.
+        let references = fields.iter_mut().filter(|(name, _)| *name == "involvedObject" || *name == "source");
+        references.for_each(|(_, reference)| shorten_names(reference));
+        let metadata = ObjectMeta::deserialize(metadata).map_err(D::Error::custom)?;
+        Ok(WatchedObject(DynamicObject { types: None, metadata, data }))
+    }
+}
+
+fn entries<'a>(metadata: &'a mut Value, list: &str) -> impl Iterator<Item = &'a mut Value> {
+    metadata.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten()
+}
+
+/// Shortens the texts in a reference to another object.
+fn shorten_names(reference: &mut Value) {
+    for field in reference.as_object_mut().into_iter().flat_map(|fields| fields.values_mut()) {
+        if let Value::String(name) = field {
+            name.truncate(name.floor_char_boundary(LONGEST_NAME));
+        }
+    }
+}
+
+pub(super) fn unwrapped(event: Event<WatchedObject>) -> Event<DynamicObject> {
+    match event {
+        Event::Apply(object) => Event::Apply(object.0),
+        Event::Delete(object) => Event::Delete(object.0),
+        Event::InitApply(object) => Event::InitApply(object.0),
+        Event::Init => Event::Init,
+        Event::InitDone => Event::InitDone,
+    }
+}
+
+impl Resource for WatchedObject {
+    type DynamicType = ApiResource;
+    type Scope = DynamicResourceScope;
+
+    fn kind(of: &ApiResource) -> Cow<'_, str> {
+        DynamicObject::kind(of)
+    }
+
+    fn group(of: &ApiResource) -> Cow<'_, str> {
+        DynamicObject::group(of)
+    }
+
+    fn version(of: &ApiResource) -> Cow<'_, str> {
+        DynamicObject::version(of)
+    }
+
+    fn plural(of: &ApiResource) -> Cow<'_, str> {
+        DynamicObject::plural(of)
+    }
+
+    fn meta(&self) -> &ObjectMeta {
+        &self.0.metadata
+    }
+
+    fn meta_mut(&mut self) -> &mut ObjectMeta {
+        &mut self.0.metadata
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn odd_times_and_overlong_names_do_no_harm() {
+        let reference = json!({"apiVersion": "v1", "kind": "Job", "name": "é".repeat(2_000), "uid": "1"});
+        let managed = json!([{"manager": "late", "time": "9999-12-31T23:59:59Z"}]);
+        let metadata = json!({"name": "a", "managedFields": managed, "ownerReferences": [reference]});
+        let object = json!({"metadata": metadata, "involvedObject": reference});
+        assert!(DynamicObject::deserialize(&object).is_err());
+        let WatchedObject(read) = WatchedObject::deserialize(&object).unwrap();
+        assert_eq!(read.metadata.owner_references.unwrap()[0].name.len(), 252);
+        assert_eq!(read.data["involvedObject"]["name"], "é".repeat(126));
+    }
+}
