@@ -87,7 +87,7 @@ impl Series {
             .ok_or(NotASeries::NoStep)?[0]
             .unsigned_abs();
         let (first, last) = (samples[0].0, samples[samples.len() - 1].0);
-        let grid = last.abs_diff(first) / step + 1;
+        let grid = last.abs_diff(first).saturating_add(step / 2) / step + 1;
         if grid > 1_000 + 100 * samples.len() as u64 {
             let step = Duration::from_secs(step);
             return Err(NotASeries::Irregular { samples: samples.len(), grid, step });

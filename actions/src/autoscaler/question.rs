@@ -2,10 +2,12 @@
 
 use super::{Floors, spec};
 use crate::cluster::Cluster;
-use crate::metric::{MetricError, MetricScope, Prometheus, Range, SETTLED, resolution};
-use crate::objects::Quantity;
+use crate::metric::{
+    Measurement, MetricError, MetricScope, Prometheus, Range, SETTLED, check_age, resolution,
+};
+use crate::objects::{Quantity, lasting_containers, pods_of};
 use forecast::capacity::hpa::{HpaInput, NoProposal, Proposal, propose};
-use forecast::capacity::replay::Autoscaler;
+use forecast::capacity::replay::{Autoscaler, ScheduledMinimum};
 use forecast::capacity::{NoRelation, Relation, Replica};
 use forecast::{Forecast, Options, Series};
 use jiff::Timestamp;
@@ -102,7 +104,7 @@ pub(crate) async fn compute_proposal(
     let asked = ProposalInput { prometheus, workload, wish };
     let (load, relation, warnings) = asked.load().await?;
     let replicas = asked.replicas().await?.unwrap_or_else(|| wanted(object));
-    let (request, burst) = size(object).map_err(ProposalError::Invalid)?;
+    let (request, burst) = size(object, pods).map_err(ProposalError::Invalid)?;
     let pod = Replica { request, idle: relation.idle, burst, start_up: start_up(pods) };
     let least = wish.least.unwrap_or_else(|| match &current {
         // In production, propose at least 2, because draining a node stops a single replica.
@@ -111,6 +113,7 @@ pub(crate) async fn compute_proposal(
         None => 1,
     });
     let ahead = wish.horizon;
+    let delay = Duration::from_secs(wish.at.as_second().abs_diff(asked.range().0.end()));
     // The computation takes a quarter of a second, which would block the async threads.
     let answered = tokio::task::spawn_blocking(move || {
         propose(&HpaInput { load: &load, relation, pod, replicas, current, least, ahead })
@@ -118,13 +121,31 @@ pub(crate) async fn compute_proposal(
     let mut proposal = answered.await.map_err(|_| {
         ProposalError::Invalid("Petrel failed to compute the proposal; please report this as a bug".into())
     })??;
+    proposal.schedule = earlier(&proposal.schedule, delay);
     // Raise the proposed minimum to the lower limit `least`. The proposal may have copied a lower
     // minimum from the current autoscaler.
     let proposed = &mut proposal.proposed;
-    proposed.min = proposed.min.max(least);
+    proposed.min = proposed.min.max(least).max(proposal.schedule.first().map_or(0, |first| first.replicas));
     let old_max = hpa.as_ref().and_then(|hpa| spec::autoscaler(hpa, RESOURCE).ok()).map_or(0, |old| old.max);
     proposed.max = proposed.max.max(proposed.min).max(old_max);
     Ok(ExplainedProposal { hpa, proposal, relation, pod, least, warnings })
+}
+
+/// Moves a schedule that starts at the last sample, so that it starts at the request, `delay` later.
+/// Steps that are already due become one step, with their highest minimum. If the last of them is
+/// lower, it follows soon.
+fn earlier(schedule: &[ScheduledMinimum], delay: Duration) -> Vec<ScheduledMinimum> {
+    const SOON: Duration = Duration::from_mins(5);
+    let (due, later) = schedule.split_at(schedule.partition_point(|step| step.at <= delay));
+    let (Some(highest), Some(last)) = (due.iter().map(|step| step.replicas).max(), due.last()) else {
+        return schedule.to_vec();
+    };
+    let mut moved = vec![ScheduledMinimum { at: Duration::ZERO, replicas: highest }];
+    if last.replicas < highest && later.first().is_none_or(|next| next.at > delay + SOON) {
+        moved.push(ScheduledMinimum { at: SOON, ..*last });
+    }
+    moved.extend(later.iter().map(|step| ScheduledMinimum { at: step.at.saturating_sub(delay), ..*step }));
+    moved
 }
 
 /// The load forecast behind an autoscaler proposal.
@@ -136,6 +157,8 @@ pub(crate) struct LoadForecast {
     pub relation: Relation,
     /// The CPU request of one pod, in cores.
     pub request: f64,
+    /// Warnings from Prometheus that data may be missing.
+    pub warnings: Vec<String>,
 }
 
 /// Computes the load forecast again, as it was at the time of the request. Returns `None` if no
@@ -147,14 +170,15 @@ pub(crate) async fn recompute_forecast(
     wish: &ProposalOptions,
 ) -> Result<Option<LoadForecast>, ProposalError> {
     let asked = ProposalInput { prometheus: cluster.prometheus()?, workload, wish };
-    let (load, relation, _) = asked.load().await?;
-    let (request, _) = size(object).map_err(ProposalError::Invalid)?;
+    let (load, relation, warnings) = asked.load().await?;
+    let (request, _) =
+        size(object, &pods_of(cluster, workload, object).await?).map_err(ProposalError::Invalid)?;
     let (_, step) = asked.range();
     let steps = (wish.horizon.as_secs() / step.as_secs()) as usize;
     let worked = tokio::task::spawn_blocking(move || {
         let series = relation.demand(&load);
         let forecast = forecast::forecast(&series, &Options::horizon(steps)).ok()?;
-        Some(LoadForecast { series, forecast, relation, request })
+        Some(LoadForecast { series, forecast, relation, request, warnings })
     });
     worked.await.map_err(|_| {
         ProposalError::Invalid("Petrel failed to compute the forecast; please report this as a bug".into())
@@ -168,10 +192,10 @@ pub(crate) async fn points(
     metric: &str,
     range: Range,
     step: Duration,
-) -> Result<Vec<(i64, f64)>, MetricError> {
+) -> Result<Measurement<Vec<(i64, f64)>>, MetricError> {
     let prometheus = cluster.prometheus()?;
     let query = prometheus.metric(metric, scope(workload), step)?;
-    Ok(prometheus.line(&query.promql, range).await?.data)
+    prometheus.line(&query.promql, range).await
 }
 
 fn scope(workload: &ObjectRef) -> MetricScope<'_> {
@@ -203,26 +227,33 @@ impl ProposalInput<'_> {
 
     /// Returns the measured load, the resource usage per unit of load, and warnings.
     async fn load(&self) -> Result<(Series, Relation, Vec<String>), ProposalError> {
-        let (range, _) = self.range();
-        let none = |metric: &str| {
-            ProposalError::Invalid(format!(
-                "Prometheus has no sample of {metric} of {} {}; check that it is scraped",
-                self.workload.kind, self.workload.name
-            ))
-        };
         let (used, warnings) = self.points(RESOURCE).await?;
         let Some(metric) = &self.wish.load else {
-            let series = range.series(&used).ok_or_else(|| none(RESOURCE))?;
+            let series = self.series(RESOURCE, &used)?;
             return Ok((series, Relation::identity(), warnings));
         };
         let (load, replicas) =
             futures::future::try_join(self.points(metric), self.points("replicas")).await?;
         let relation = Relation::learn(&together(&load.0, &replicas.0, &used))?;
-        let series = range.series(&load.0).ok_or_else(|| none(metric))?;
+        let series = self.series(metric, &load.0)?;
         let mut all = warnings;
         all.extend(load.1.into_iter().chain(replicas.1));
         all.dedup();
         Ok((series, relation, all))
+    }
+
+    /// Converts the samples of a load to a series. Fails if they do not show the current load.
+    fn series(&self, metric: &str, points: &[(i64, f64)]) -> Result<Series, ProposalError> {
+        let (range, step) = self.range();
+        let of = format!("{metric} of {} {}", self.workload.kind, self.workload.name);
+        let newest = points.iter().rev().find(|(_, value)| value.is_finite());
+        let (Some(series), Some((newest, _))) = (range.series(points), newest) else {
+            let why = format!("Prometheus has no sample of {of}; check that it is scraped");
+            return Err(ProposalError::Invalid(why));
+        };
+        check_age(*newest, step, self.wish.at)
+            .map_err(|why| ProposalError::Invalid(format!("{of}: {why}")))?;
+        Ok(series)
     }
 
     /// Returns the number of replicas at the time of the request.
@@ -246,10 +277,9 @@ fn wanted(object: &Value) -> u32 {
 }
 
 /// Returns the CPU request of one pod, and its limit as a multiple of the request.
-fn size(object: &Value) -> Result<(f64, f64), String> {
-    let containers = object["spec"]["template"]["spec"]["containers"].as_array();
+fn size(object: &Value, pods: &[Value]) -> Result<(f64, f64), String> {
     let (mut request, mut limit) = (0.0, Some(0.0));
-    for container in containers.into_iter().flatten() {
+    for container in lasting_containers(object, pods) {
         let amount = |what: &str| {
             let text = container["resources"][what][RESOURCE].as_str()?;
             Some(text.parse::<Quantity>().ok()?.millis() as f64 / 1000.0)
@@ -308,9 +338,24 @@ mod tests {
                 {"name": "app", "resources": {"requests": {"cpu": "250m"}, "limits": {"cpu": "1"}}},
                 {"name": "side", "resources": second}]}}}})
         };
-        assert_eq!(size(&workload(json!({"limits": {"cpu": "250m"}}))), Ok((0.5, 2.5)));
-        assert_eq!(size(&workload(json!({"requests": {"cpu": "250m"}}))), Ok((0.5, UNLIMITED)));
-        assert!(size(&workload(json!({}))).unwrap_err().contains("container side has no CPU request"));
+        assert_eq!(size(&workload(json!({"limits": {"cpu": "250m"}})), &[]), Ok((0.5, 2.5)));
+        assert_eq!(size(&workload(json!({"requests": {"cpu": "250m"}})), &[]), Ok((0.5, UNLIMITED)));
+        assert!(size(&workload(json!({})), &[]).unwrap_err().contains("container side has no CPU request"));
+        let half = json!({"limits": {"cpu": "500m"}});
+        let pod = json!({"spec": {"containers": [{"name": "app", "resources": half}], "initContainers": [
+            {"name": "proxy", "restartPolicy": "Always", "resources": half},
+            {"name": "setup", "resources": half}]}});
+        assert_eq!(size(&workload(json!({"limits": {"cpu": "250m"}})), &[pod]), Ok((1.0, 1.75)));
+    }
+
+    #[test]
+    fn a_schedule_counts_from_the_request_and_not_from_the_last_sample() {
+        let schedule = |steps: &[(u64, u32)]| -> Vec<_> {
+            let step = |&(minutes, replicas)| ScheduledMinimum { at: Duration::from_mins(minutes), replicas };
+            steps.iter().map(step).collect()
+        };
+        let moved = earlier(&schedule(&[(0, 2), (30, 5), (60, 3), (120, 4)]), Duration::from_mins(61));
+        assert_eq!(moved, schedule(&[(0, 5), (5, 3), (59, 4)]));
     }
 
     #[test]

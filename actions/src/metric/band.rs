@@ -71,8 +71,8 @@ impl Prometheus {
     /// Returns `None` if the forecast is not reliable.
     pub async fn band(&self, promql: String, now: Timestamp) -> Result<Option<Band>, MetricError> {
         let history = self.past(promql, AHEAD, now).await?;
-        if !history.warnings.is_empty() {
-            return Ok(None);
+        if let Some(warning) = history.warnings.first() {
+            return Err(MetricError::Partial { warning: warning.clone() });
         }
         let forecast = move || {
             let (series, forecast) = history.forecast(AHEAD, now).ok()?;

@@ -29,6 +29,8 @@ pub enum MetricError {
         "the answer from Prometheus for cluster {cluster} is larger than {limit_mib} MiB; aggregate with sum() or max(), or ask for a shorter time: {query}"
     )]
     TooLarge { cluster: String, limit_mib: usize, query: String },
+    #[error("Prometheus returned a partial result: {warning}")]
+    Partial { warning: String },
     /// The query found several series, but must find a single one.
     #[error(
         "the query returned {count} series instead of one; aggregate with sum(), max() or avg(): {query}"

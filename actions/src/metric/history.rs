@@ -53,18 +53,34 @@ pub enum NoForecast {
 /// The newest sample may be at most this many steps old.
 const STALE_STEPS: u64 = 12;
 
+/// Fails if the `newest` sample, in Unix seconds, is too old to show the current load.
+pub(crate) fn check_age(newest: i64, step: Duration, now: Timestamp) -> Result<(), NoForecast> {
+    let age = now.as_second() - newest;
+    if age > (STALE_STEPS * step.as_secs()) as i64 {
+        return Err(NoForecast::Stale { age: duration(age) });
+    }
+    Ok(())
+}
+
 impl MetricHistory {
     /// Computes the forecast. Call this outside of async tasks, because it needs much CPU time.
     pub fn forecast(self, horizon: Duration, now: Timestamp) -> Result<(Series, Forecast), NoForecast> {
+        self.forecast_further(horizon, 0, now)
+    }
+
+    /// Computes a forecast that is `extra_steps` longer than `horizon`.
+    pub(crate) fn forecast_further(
+        self,
+        horizon: Duration,
+        extra_steps: usize,
+        now: Timestamp,
+    ) -> Result<(Series, Forecast), NoForecast> {
         let (_, step) = resolution(horizon);
         let (Some(series), Some(newest)) = (self.series, self.newest) else {
             return Err(NoForecast::Missing { promql: self.promql });
         };
-        let age = now.as_second() - newest;
-        if age > (STALE_STEPS * step.as_secs()) as i64 {
-            return Err(NoForecast::Stale { age: duration(age) });
-        }
-        let steps = (horizon.as_secs() / step.as_secs()) as usize;
+        check_age(newest, step, now)?;
+        let steps = (horizon.as_secs() / step.as_secs()) as usize + extra_steps;
         match forecast(&series, &Options::horizon(steps)) {
             Ok(forecast) => Ok((series, forecast)),
             // Report the limit as a duration, because people do not know the length of a step.

@@ -22,6 +22,7 @@ pub use band::{Band, UsualRange};
 pub use client::Prometheus;
 pub use config::{PrometheusConfig, QueryConfig};
 pub use error::MetricError;
+pub(crate) use history::check_age;
 pub use history::{MetricHistory, NoForecast, resolution};
 pub use look::PrometheusHealth;
 pub use range::{Range, SETTLED};

@@ -4,10 +4,12 @@ use super::question::{
     Answer, Plot, Query, QueryContext, QueryError, Result, option, place, reference, scope_of, target, typed,
 };
 use crate::cluster::{
-    Cluster, ClusterError, DAEMON_SETS, DEPLOYMENTS, NAMESPACES, Right, STATEFUL_SETS, Verb, may,
+    Cluster, ClusterError, DAEMON_SETS, DEPLOYMENTS, NAMESPACES, PODS, Right, STATEFUL_SETS, Verb, may,
 };
-use crate::metric::{MetricError, MetricHistory, MetricScope, NoForecast, account, amount, moment};
-use crate::objects::{Quantity, accept, duration};
+use crate::metric::{
+    MetricError, MetricHistory, MetricScope, NoForecast, Range, SETTLED, account, amount, moment, resolution,
+};
+use crate::objects::{Quantity, accept, duration, lasting_containers, pods_of};
 use crate::policy::Scope;
 use ::forecast::{Forecast, Series};
 use futures::future::BoxFuture;
@@ -52,7 +54,8 @@ impl Query for ForecastLoad {
     }
 
     fn rights(&self) -> Vec<Right> {
-        may([Verb::Get], [DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, NAMESPACES])
+        [may([Verb::Get], [DEPLOYMENTS, STATEFUL_SETS, DAEMON_SETS, NAMESPACES]), may([Verb::List], [PODS])]
+            .concat()
     }
 
     fn answer<'a>(&self, context: QueryContext<'a>) -> BoxFuture<'a, Result<Answer>> {
@@ -97,13 +100,16 @@ struct MeasuredTarget {
 async fn answer_forecast(cluster: &Cluster, question: LoadQuestion<'_>, now: Timestamp) -> Result<Answer> {
     let MeasuredTarget { object, history } = measure(cluster, question, now).await?;
     let LoadQuestion { metric, horizon, .. } = question;
+    // Without the pods, the answer only lacks the resources of injected sidecars.
+    let target = reference(question.target, question.namespace)?;
+    let pods = pods_of(cluster, &target, &object).await.unwrap_or_default();
     let text = |value: &Value| value.as_str().unwrap_or_default().to_string();
     let subject = ForecastSubject {
         metric: metric.to_string(),
         workload: format!("{} {}", text(&object["kind"]), text(&object["metadata"]["name"])),
         location: place(cluster, object["metadata"]["namespace"].as_str()),
         horizon,
-        total_resources: total_resources(&object, metric),
+        total_resources: total_resources(&object, &pods, metric),
     };
     // Use another thread, because tens of milliseconds of computing would block async tasks.
     let answer = tokio::task::spawn_blocking(move || subject.answer(history, now)).await;
@@ -169,10 +175,14 @@ pub async fn forecast_peak(
         return Err(NoForecast::Refused(why).into());
     }
     let newest = history.newest.unwrap_or_default();
-    let computed = tokio::task::spawn_blocking(move || history.forecast(horizon, now)).await;
+    // The history ends a few minutes ago, so the first steps of its forecast are already over.
+    let (length, step) = resolution(horizon);
+    let end = Range::before(now - SETTLED, length, step).end();
+    let past = (now.as_second().abs_diff(end) / step.as_secs()) as usize;
+    let computed = tokio::task::spawn_blocking(move || history.forecast_further(horizon, past, now)).await;
     let (series, forecast) = computed.map_err(|_| internal_error())??;
     let values = forecast.quantile(quantile);
-    let highest = peak_index(values.iter().copied()).ok_or_else(internal_error)?;
+    let highest = past + peak_index(values.iter().skip(past).copied()).ok_or_else(internal_error)?;
     let at = series.time_at(series.values().len() + highest).unwrap_or_default();
     Ok(ForecastValue { value: values[highest], at, newest })
 }
@@ -223,7 +233,7 @@ fn is_resource(metric: &str) -> bool {
     matches!(metric, "cpu" | "memory")
 }
 
-fn total_resources(workload: &Value, metric: &str) -> TotalResources {
+fn total_resources(workload: &Value, pods: &[Value], metric: &str) -> TotalResources {
     if !is_resource(metric) {
         return TotalResources::default();
     }
@@ -232,12 +242,11 @@ fn total_resources(workload: &Value, metric: &str) -> TotalResources {
         _ => &workload["spec"]["replicas"],
     };
     let replicas = replicas.as_u64().unwrap_or(1) as f64;
-    let containers = workload["spec"]["template"]["spec"]["containers"].as_array();
+    let containers = lasting_containers(workload, pods);
     // If one container has no limit, the whole workload has none.
     let sum = |section: &str| {
         let amounts = containers
-            .into_iter()
-            .flatten()
+            .iter()
             .map(|container| container["resources"][section][metric].as_str()?.parse::<Quantity>().ok());
         let sum: Quantity = amounts.collect::<Option<Vec<_>>>()?.into_iter().sum();
         Some(sum.millis() as f64 / 1000.0 * replicas).filter(|sum| *sum > 0.0)

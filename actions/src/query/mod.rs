@@ -23,6 +23,7 @@ mod top;
 pub use self::forecast::{ForecastValue, PeakQuestion, forecast_peak};
 pub use nodes::pools_that_run_out;
 pub(crate) use nodes::{NodesNeeded, need, nodes_of_pool};
+pub use pool::CONTROL_PLANE_LABELS;
 pub use question::{Answer, Plot, Query, QueryContext, QueryError, flag, option};
 
 pub fn queries() -> &'static [&'static dyn Query] {

@@ -168,12 +168,15 @@ async fn past(
     let range = Range::before(now, BACK, STEP);
     let mut all = none();
     for (place, resource) in ["cpu", "memory"].into_iter().enumerate() {
+        // kube-state-metrics also reports the requests of pods that have ended.
         let query = format!(
-            "sum by (node) (kube_pod_container_resource_requests{{{}resource=\"{resource}\",node!=\"\"}})",
-            prometheus.labels()
+            "sum by (node) (kube_pod_container_resource_requests{{{labels}resource=\"{resource}\",node!=\"\"}} \
+             unless on (namespace, pod) kube_pod_status_phase{{{labels}phase=~\"Succeeded|Failed\"}} == 1)",
+            labels = prometheus.labels()
         );
         let lines = match prometheus.range(&query, range).await {
-            Ok(answer) => answer.data,
+            Ok(answer) if answer.warnings.is_empty() => answer.data,
+            Ok(_) => return (none(), Some("Prometheus returned only a part of the history".into())),
             Err(error) => return (none(), Some(error.to_string())),
         };
         let hours = ((range.end() - range.start()) / range.step()) as usize + 1;

@@ -17,7 +17,8 @@ const POOL_LABELS: [&str; 7] = [
 ];
 pub(super) const ZONE: &str = "topology.kubernetes.io/zone";
 /// Nodes with these labels belong to the control plane and run no user pods.
-const CONTROL: [&str; 2] = ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"];
+pub const CONTROL_PLANE_LABELS: [&str; 2] =
+    ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"];
 
 /// A pool of similar nodes.
 pub(super) struct Pool {
@@ -39,7 +40,7 @@ pub(super) fn pools(nodes: &[Value], pods: &[Value]) -> Vec<Pool> {
     let mut by_name: BTreeMap<String, Vec<&Value>> = BTreeMap::new();
     for node in nodes {
         let labels = &node["metadata"]["labels"];
-        if CONTROL.iter().any(|label| labels.get(label).is_some()) {
+        if CONTROL_PLANE_LABELS.iter().any(|label| labels.get(label).is_some()) {
             continue;
         }
         by_name.entry(pool_of(labels).to_string()).or_default().push(node);

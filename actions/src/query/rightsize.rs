@@ -115,34 +115,34 @@ fn row(
     now: Timestamp,
 ) -> ResourceRow {
     let own = container["name"].as_str().unwrap_or_default();
-    let amount = |what: &str| {
+    let amount = |container: &Value, what: &str| {
         let text = container["resources"][what][name(resource)].as_str()?;
         Some(text.parse::<Quantity>().ok()?.millis() as f64 / 1000.0)
     };
-    let stands = (amount("requests"), amount("limits"));
+    let stands = (amount(container, "requests"), amount(container, "limits"));
     let mut seen = Histogram::new(resource);
     for (_, age, value) in used.iter().filter(|(name, ..)| name == own) {
         seen.add(*value, Duration::from_secs(*age));
     }
-    if resource == Resource::Memory && killed(pods, own, now).iter().any(|age| *age <= BACK) {
-        seen.out_of_memory(stands.1);
+    if resource == Resource::Memory {
+        for pod in pods.iter().filter(|pod| was_killed(pod, own, now)) {
+            // An old pod can have another limit than the template.
+            let then = items(&pod["spec"]["containers"]).find(|one| one["name"] == own);
+            seen.out_of_memory(amount(then.unwrap_or(container), "limits"));
+        }
     }
     let least = MIN_REQUESTS.iter().find(|(known, _)| *known == resource).map_or(0.0, |(_, least)| *least);
     let advice = advise(&seen, stands, least);
     ResourceRow { container: own.to_string(), resource, now: stands, samples: seen.samples(), advice }
 }
 
-/// Returns how long ago the containers of this name were killed for lack of memory.
-fn killed(pods: &[Value], container: &str, now: Timestamp) -> Vec<Duration> {
-    let statuses = pods.iter().flat_map(|pod| items(&pod["status"]["containerStatuses"]));
-    let own = statuses.filter(|status| status["name"] == container);
-    own.filter_map(|status| {
-        let ended = [&status["state"]["terminated"], &status["lastState"]["terminated"]];
-        let ended = ended.into_iter().find(|ended| ended["reason"] == "OOMKilled")?;
-        let at: Timestamp = ended["finishedAt"].as_str()?.parse().ok()?;
-        Duration::try_from(now.duration_since(at)).ok()
-    })
-    .collect()
+/// Whether a container of the pod was recently killed for lack of memory.
+fn was_killed(pod: &Value, container: &str, now: Timestamp) -> bool {
+    let own = items(&pod["status"]["containerStatuses"]).filter(|status| status["name"] == container);
+    let ends = own.flat_map(|status| [&status["state"]["terminated"], &status["lastState"]["terminated"]]);
+    ends.filter(|end| end["reason"] == "OOMKilled")
+        .filter_map(|end| end["finishedAt"].as_str()?.parse::<Timestamp>().ok())
+        .any(|at| Duration::try_from(now.duration_since(at)).is_ok_and(|age| age <= BACK))
 }
 
 fn to_answer(
@@ -286,6 +286,17 @@ mod tests {
             row(&container, Resource::Memory, &memory, &pods, now()),
         ];
         to_answer(&target(), "prod-eu/shop", "prod-eu", 3, &rows, &[])
+    }
+
+    #[test]
+    fn a_kill_at_an_old_limit_does_not_raise_the_new_limit() {
+        let container = |limit: &str| json!({"name": "app", "resources": {"limits": {"memory": limit}}});
+        let killed = json!({"terminated": {"reason": "OOMKilled", "finishedAt": "2026-11-21T11:00:00Z"}});
+        let pod = json!({"spec": {"containers": [container("256Mi")]},
+            "status": {"containerStatuses": [{"name": "app", "lastState": killed}]}});
+        let used: Vec<_> = (0..48).map(|hour| ("app".to_string(), hour * 3600, 1e8)).collect();
+        let advice = row(&container("1Gi"), Resource::Memory, &used, &[pod], now()).advice.unwrap();
+        assert_eq!(advice.request, 356.0 * 1_048_576.0);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use super::environment::{Environment, NAMESPACE, deployment};
 use crate::metric::standin::StandIn;
 use actions::catalogue::{AppliedProposal, PlanError};
+use actions::query::{PeakQuestion, forecast_peak};
 use forecast::capacity::watch::Bounds;
 use ledger::{Condition, Plan, PodChange, RequestState, Risk};
 use serde_json::{Value, json};
@@ -33,6 +34,15 @@ async fn surging(noise: f64, surge: Arc<AtomicBool>) -> StandIn {
 
 /// Like [`prometheus`], with a factor for the load at each time.
 async fn multiplied(noise: f64, factor: impl Fn(i64) -> f64 + Send + Sync + 'static) -> StandIn {
+    warning(noise, factor, Arc::default()).await
+}
+
+/// Like [`multiplied`], but warns about missing data while `is_partial` is set.
+async fn warning(
+    noise: f64,
+    factor: impl Fn(i64) -> f64 + Send + Sync + 'static,
+    is_partial: Arc<AtomicBool>,
+) -> StandIn {
     StandIn::start(move |line| {
         let cores = |at: i64, noise: f64| cores(at, noise) * factor(at);
         let number = |name: &str| -> i64 {
@@ -50,7 +60,8 @@ async fn multiplied(noise: f64, factor: impl Fn(i64) -> f64 + Send + Sync + 'sta
             r#"{{"resultType":"matrix","result":[{{"metric":{{}},"values":[{}]}}]}}"#,
             points.join(",")
         );
-        (200, format!(r#"{{"status":"success","data":{data}}}"#))
+        let warnings = if is_partial.load(SeqCst) { json!(["store eu-2 is down"]) } else { json!([]) };
+        (200, format!(r#"{{"status":"success","data":{data},"warnings":{warnings}}}"#))
     })
     .await
 }
@@ -370,6 +381,46 @@ async fn a_wrong_forecast_does_not_count_against_a_reactive_autoscaler() {
     let applied = AppliedProposal::begin(&env.cluster(), &request).await.unwrap().expect("a forecast");
     let seen = applied.measure(&env.cluster(), &Bounds::default(), hour).await.unwrap().expect("a forecast");
     assert_eq!(seen.error, None);
+}
+
+#[tokio::test]
+async fn a_part_of_the_measurements_does_not_count_against_a_proposal() {
+    let is_partial = Arc::new(AtomicBool::new(false));
+    let prometheus = warning(0.02, |_| 1.0, is_partial.clone()).await;
+    let env = Environment::with_prometheus("runner_hpa_partial", &prometheus.url).await;
+    shop(&env, Some(generous())).await;
+    let _runner = env.runner("w1").await;
+    let id = env.ask("hpa propose deploy/checkout").await;
+    env.ends(id, RequestState::Succeeded).await;
+    let (request, cluster) = (env.view(id).await.request, env.cluster());
+    let hour = request.updated_at + jiff::SignedDuration::from_hours(1);
+    let applied = AppliedProposal::begin(&cluster, &request).await.unwrap().expect("a forecast");
+    // The first answer with a warning is about the history, and the second about the last hour.
+    for partial in [true, false, true] {
+        is_partial.store(partial, SeqCst);
+        assert_eq!(applied.measure(&cluster, &Bounds::default(), hour).await.is_err(), partial);
+    }
+}
+
+#[tokio::test]
+async fn there_is_no_proposal_without_recent_samples() {
+    let last: jiff::Timestamp = "2026-11-20T11:00:00Z".parse().unwrap();
+    let prometheus = multiplied(0.02, move |at| if at > last.as_second() { f64::NAN } else { 1.0 }).await;
+    let env = Environment::with_prometheus("runner_hpa_stale", &prometheus.url).await;
+    shop(&env, None).await;
+    let refused = plan(&env, "hpa propose deploy/checkout", "2026-11-21T12:00:00Z").await.unwrap_err();
+    assert!(refused.to_string().contains("the newest sample is"), "{refused}");
+}
+
+#[tokio::test]
+async fn the_peak_for_an_autoscaler_lies_in_the_future() {
+    let env = Environment::with_prometheus("runner_hpa_peak", &prometheus(0.02).await.url).await;
+    shop(&env, None).await;
+    let (target, horizon) = ("deploy/checkout", std::time::Duration::from_mins(2));
+    let question = PeakQuestion { namespace: NAMESPACE, target, metric: "cpu", horizon, quantile: 0.5 };
+    let now = "2026-11-21T12:00:07Z".parse().unwrap();
+    let peak = forecast_peak(&env.cluster(), question, now).await.unwrap();
+    assert!((1..=120).contains(&(peak.at - now.as_second())), "{peak:?}");
 }
 
 #[tokio::test]

@@ -35,13 +35,23 @@ impl App {
     pub async fn objects_for(
         &self,
         who: &Principal,
-        mut filter: InventoryFilter,
+        filter: InventoryFilter,
         now: Timestamp,
     ) -> Result<Vec<KnownObject>, LedgerError> {
+        Ok(self.search_objects(who, filter, now).await?.0)
+    }
+
+    /// Like [`Self::objects_for`], but also returns whether the search stayed below its limit.
+    pub async fn search_objects(
+        &self,
+        who: &Principal,
+        mut filter: InventoryFilter,
+        now: Timestamp,
+    ) -> Result<(Vec<KnownObject>, bool), LedgerError> {
         let mut clusters = self.clusters_for(who, now).listed;
         clusters.retain(|name| filter.clusters.is_empty() || filter.clusters.contains(name));
         if clusters.is_empty() {
-            return Ok(Vec::new());
+            return Ok((Vec::new(), true));
         }
         let limit = filter.limit;
         if !clusters.iter().all(|name| self.sees_all(who, name, now)) {
@@ -49,6 +59,7 @@ impl App {
         }
         filter.clusters = clusters;
         let mut found = self.ledger.inventory(&filter).await?;
+        let is_complete = found.len() < filter.limit as usize;
         // Objects of the same kind and namespace need the same permission, so check only one of
         // them.
         let groups: BTreeMap<(Access, String), &KnownObject> =
@@ -62,7 +73,7 @@ impl App {
         let may: BTreeMap<(Access, String), bool> = keys.into_iter().zip(join_all(asked).await).collect();
         found.retain(|one| may.get(&(access(one), one.kind.clone())) == Some(&true));
         found.truncate(limit as usize);
-        Ok(found)
+        Ok((found, is_complete))
     }
 
     /// Whether `who` may see all objects of a cluster. Always false for a cluster with

@@ -6,7 +6,7 @@ mod report;
 use super::{
     grammar::{CLUSTER, NAMESPACE, OwnLine},
     reply::{Caller, CommandResult, Reply},
-    volumes::{MAX_OBJECTS, Volume, clusters, volumes},
+    volumes::{MAX_OBJECTS, Volume, clusters, objects, volumes},
 };
 use crate::{
     access::{Guard, inventory::access, permission},
@@ -42,10 +42,7 @@ pub async fn show(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
         return Ok(Reply::public(no_cluster_card(&notes, guard)));
     }
     let namespace = command.text(NAMESPACE);
-    let objects = app.objects_for(&caller.who, inventory_filter(&clusters), caller.now).await?;
-    if objects.len() == MAX_OBJECTS as usize {
-        notes.insert(0, format!("Only {MAX_OBJECTS} objects are counted; name a cluster with `-c`"));
-    }
+    let objects = objects(app, caller, inventory_filter(&clusters), &mut notes).await?;
     let users = app.ledger.claim_users(&clusters).await?;
     let (usage, mut needs) = measure_permitted(app, caller, &clusters, namespace, &mut notes).await;
     needs.extend(objects.iter().map(access));
@@ -117,12 +114,16 @@ async fn measure(app: &App, name: &str, now: Timestamp) -> Result<HashMap<String
     let cluster = app.clusters.get(name).map_err(|error| error.to_string())?;
     let prometheus = cluster.prometheus().map_err(|error| error.to_string())?;
     let each_pod = async |query: &str| {
-        let samples = prometheus.instant(query, now).await.map_err(|error| error.to_string())?.data;
+        let answer = prometheus.instant(query, now).await.map_err(|error| error.to_string())?;
+        // A saving that is computed from a part of the usage would be too high.
+        if !answer.warnings.is_empty() {
+            return Err(format!("No usage data for {name}, because Prometheus returned only a part of it"));
+        }
         let value = |sample: Sample| {
             let pod = format!("{name}/{}/{}", sample.labels.get("namespace")?, sample.labels.get("pod")?);
             sample.value.is_finite().then_some((pod, sample.value))
         };
-        Ok::<_, String>(samples.into_iter().filter_map(value).collect::<Vec<_>>())
+        Ok::<_, String>(answer.data.into_iter().filter_map(value).collect::<Vec<_>>())
     };
     let mut pods: HashMap<String, Usage> = HashMap::new();
     for resource in [Resource::Cpu, Resource::Memory] {

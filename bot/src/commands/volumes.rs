@@ -48,7 +48,7 @@ impl Volume<'_> {
 }
 
 pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResult {
-    let (clusters, notes, guard) = clusters(app, caller, command.text(CLUSTER)).await?;
+    let (clusters, mut notes, guard) = clusters(app, caller, command.text(CLUSTER)).await?;
     let filter = InventoryFilter {
         clusters: clusters.clone(),
         kinds: ["PersistentVolume", "PersistentVolumeClaim"].map(String::from).to_vec(),
@@ -58,7 +58,7 @@ pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     let (objects, users) = match clusters.is_empty() {
         true => (Vec::new(), Vec::new()),
         false => {
-            let objects = app.objects_for(&caller.who, filter, caller.now).await?;
+            let objects = objects(app, caller, filter, &mut notes).await?;
             (objects, app.ledger.claim_users(&clusters).await?)
         }
     };
@@ -93,6 +93,20 @@ pub(super) async fn clusters(
     Ok((clusters, notes, guard))
 }
 
+/// Returns the objects that the caller may see. Adds a note if there were too many to read.
+pub(super) async fn objects(
+    app: &App,
+    caller: &Caller,
+    filter: InventoryFilter,
+    notes: &mut Vec<String>,
+) -> Result<Vec<KnownObject>, LedgerError> {
+    let (objects, is_complete) = app.search_objects(&caller.who, filter, caller.now).await?;
+    if !is_complete {
+        notes.insert(0, format!("Petrel read only {MAX_OBJECTS} objects; name a cluster with `-c`"));
+    }
+    Ok(objects)
+}
+
 /// Lists each disk once, most expensive first.
 pub(super) fn volumes<'a>(
     objects: &'a [KnownObject],
@@ -113,8 +127,8 @@ pub(super) fn volumes<'a>(
         let (Some(other), is_claim) = (&details.bound_to, object.kind == "PersistentVolumeClaim") else {
             continue;
         };
-        // The list already contains this volume through its claim.
-        if !is_claim && details.phase.as_deref() != Some("Released") {
+        // A bound volume is listed through its claim. A pending claim can name the volume of others.
+        if details.phase.as_deref() != Some(if is_claim { "Bound" } else { "Released" }) {
             continue;
         }
         let own = format!("{}/{}", object.namespace.as_deref().unwrap_or_default(), object.name);
@@ -228,6 +242,7 @@ pub(super) mod tests {
             known("PersistentVolumeClaim", "scratch", Some("Pod/build-1"), disk("pv-scratch", "Bound")),
             known("PersistentVolumeClaim", "left", None, disk("pv-left", "Bound")),
             known("PersistentVolumeClaim", "new", None, json!({"phase": "Pending"})),
+            known("PersistentVolumeClaim", "copy", None, disk("pv-used", "Pending")),
             known("PersistentVolume", "pv-old", None, disk("shop/old", "Released")),
         ];
         let users = [

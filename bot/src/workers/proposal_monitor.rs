@@ -15,6 +15,7 @@ use actions::cluster::Cluster;
 use actions::gate::{Rejection, SubmitOutcome};
 use follow_up::FollowUp;
 use forecast::capacity::watch::WatchRecord;
+use futures::{StreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Actor, Ask, EntryFilter, LedgerError, Request, RequestFilter, RequestId, RequestOrigin, RequestState,
@@ -22,13 +23,14 @@ use ledger::{
 };
 use report::{ReportReason, failed_floor_card, measurements_entry, refused_rollback_card, report_card};
 use serde_json::{Value, json};
-use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 use std::time::Duration;
 
 /// Maximum interval between checks. A short `[watch] after` makes checks more frequent.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// Petrel checks several proposals at once, so that a slow Prometheus delays the others less.
+const CHECKS_AT_ONCE: usize = 8;
 /// Number of requests that Petrel reads at once.
 const PAGE_SIZE: u32 = 200;
 /// The maximum of `hpa propose --hours`.
@@ -134,17 +136,26 @@ pub async fn check_all(app: &App, monitors: &mut Monitors, now: Timestamp) -> Re
     let changes = recent_changes(app, now).await?;
     let ids: HashSet<RequestId> = changes.iter().map(|request| request.id).collect();
     monitors.by_request.retain(|id, _| ids.contains(id));
+    let mut checks = Vec::new();
     for request in changes.iter().filter(|request| request.has_succeeded) {
-        let check = ProposalCheck { app, request, now };
-        match check.run(monitors).await {
+        let mut known = monitors.by_request.remove(&request.id);
+        checks.push(Box::pin(async move {
+            let checked = ProposalCheck { app, request, now }.run(&mut known).await;
+            (request.id, known, checked)
+        }));
+    }
+    let (mut checks, mut result) = (stream::iter(checks).buffer_unordered(CHECKS_AT_ONCE), Ok(()));
+    while let Some((id, known, checked)) = checks.next().await {
+        monitors.by_request.extend(known.map(|monitor| (id, monitor)));
+        match checked {
             Ok(()) => {}
             Err(CheckError::Plan(error)) => {
-                tracing::info!(%error, request.id = %request.id, "cannot check an autoscaler now; trying again");
+                tracing::info!(%error, request.id = %id, "cannot check an autoscaler now; trying again");
             }
-            Err(CheckError::Ledger(error)) => return Err(error),
+            Err(CheckError::Ledger(error)) => result = Err(error),
         }
     }
-    Ok(())
+    result
 }
 
 /// Returns recent changes of autoscalers, including all whose original `minReplicas` Petrel may
@@ -171,11 +182,12 @@ async fn recent_changes(app: &App, now: Timestamp) -> Result<Vec<Request>, Ledge
 }
 
 impl ProposalCheck<'_> {
-    async fn run(&self, monitors: &mut Monitors) -> Result<(), CheckError> {
+    /// `known` is `None` before the first check of the proposal.
+    async fn run(&self, known: &mut Option<Option<Monitor>>) -> Result<(), CheckError> {
         let Ok(cluster) = self.app.clusters.get(&self.request.plan.target.cluster) else { return Ok(()) };
-        let slot = match monitors.by_request.entry(self.request.id) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => new.insert(self.new_monitor(&cluster).await?),
+        let slot = match known {
+            Some(slot) => slot,
+            None => known.insert(self.new_monitor(&cluster).await?),
         };
         let Some(monitor) = slot else { return Ok(()) };
         if self.advance(&cluster, monitor).await?.is_break() {

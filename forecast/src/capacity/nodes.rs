@@ -153,6 +153,8 @@ impl Growth {
         let slopes: Array1<f64> = pairs.map(|(i, j)| (peaks[j] - peaks[i]) / (j - i) as f64).collect();
         let slope = median(slopes.iter().copied());
         let level = median((0..count).map(|i| peaks[i] + slope * (count - 1 - i) as f64));
+        // If a fall has ended, the line continues below every real value, even below zero.
+        let level = level.max(peaks.fold(f64::INFINITY, |least, peak| least.min(*peak)));
         // Compute which of the sorted slopes is the upper confidence limit, with the normal
         // approximation of Kendall's S statistic.
         let n = count as f64;
@@ -265,6 +267,14 @@ mod tests {
         assert!(Growth::of(&used[..70], Duration::from_secs(3600)).is_none(), "not three whole days");
         let flat = Growth::of(&vec![5.0; 300], Duration::from_secs(3600)).unwrap();
         assert_eq!((flat.runs_out(6.0), flat.factor(Duration::from_secs(86_400 * 30))), ([None; 3], 1.0));
+    }
+
+    #[test]
+    fn a_shrinking_pool_does_not_grow() {
+        let used: Vec<f64> = (0..28).map(|day| (100.0 - 4.0 * f64::from(day)).max(10.0)).collect();
+        let used: Vec<f64> = used.iter().flat_map(|peak| [*peak; 24]).collect();
+        let growth = Growth::of(&used, Duration::from_secs(3600)).unwrap();
+        assert_eq!(growth.factor(Duration::from_secs(86_400 * 30)), 1.0, "{growth:?}");
     }
 
     proptest! {

@@ -52,7 +52,9 @@ impl Relation {
 
     /// Converts a load to the resource that it needs, without the usage of idle replicas.
     pub fn demand(&self, load: &Series) -> Series {
-        let values = load.values.mapv(|value| (value * self.per_load).clamp(0.0, 1e100));
+        // A ratio in PromQL is infinite after a division by zero. That is a gap, not a huge load.
+        let values = load.values.mapv(|value| if value.is_finite() { value } else { f64::NAN });
+        let values = values.mapv(|value| (value * self.per_load).clamp(0.0, 1e100));
         Series { values, ..*load }
     }
 
@@ -130,6 +132,11 @@ mod tests {
                 (load, replicas, idle * replicas + per_load * load)
             })
             .collect()
+    }
+
+    #[test]
+    fn an_infinite_load_is_a_gap() {
+        assert!(Relation::identity().demand(&Series::new(vec![f64::INFINITY])).values[0].is_nan());
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! `util/histogram.go`, `model/aggregations_config.go`, `logic/`).
 
 use ndarray::Array1;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The weight of a usage sample halves after this time.
@@ -53,7 +54,8 @@ pub struct Histogram {
     weights: Array1<f64>,
     total: f64,
     samples: usize,
-    oldest: Duration,
+    /// The ages in hours for which there is a sample.
+    hours: BTreeSet<u64>,
     most: f64,
     /// The lowest advice after an out-of-memory kill, or 0 if there was none.
     min_after_oom: f64,
@@ -68,7 +70,7 @@ impl Histogram {
             weights: Array1::zeros(buckets),
             total: 0.0,
             samples: 0,
-            oldest: Duration::ZERO,
+            hours: BTreeSet::new(),
             most: 0.0,
             min_after_oom: 0.0,
         }
@@ -84,7 +86,7 @@ impl Histogram {
         self.weights[bucket] += weight;
         self.total += weight;
         self.samples += 1;
-        self.oldest = self.oldest.max(age);
+        self.hours.insert(age.as_secs() / 3600);
         self.most = self.most.max(used);
     }
 
@@ -92,7 +94,7 @@ impl Histogram {
     /// The kill is not a sample, because one among thousands would not move the percentile.
     pub fn out_of_memory(&mut self, limit: Option<f64>) {
         let used = limit.unwrap_or(self.most);
-        self.min_after_oom = (used * BUMP).max(used + BUMP_BYTES);
+        self.min_after_oom = self.min_after_oom.max(used * BUMP).max(used + BUMP_BYTES);
     }
 
     /// Returns a percentile, rounded up to the end of its bucket.
@@ -148,10 +150,12 @@ pub const MIN_HISTORY: Duration = Duration::from_secs(24 * 3600);
 ///
 /// A CPU limit keeps its ratio to the request. A memory limit is above the highest usage.
 pub fn advise(seen: &Histogram, now: (Option<f64>, Option<f64>), least: f64) -> Option<SizeAdvice> {
-    if seen.oldest < MIN_HISTORY || seen.total < EPSILON {
+    // Count only hours with samples. The first and the last one may be almost empty.
+    let history = Duration::from_secs(seen.hours.len().saturating_sub(1) as u64 * 3600);
+    if history < MIN_HISTORY || seen.total < EPSILON {
         return None;
     }
-    let days = seen.oldest.as_secs_f64() / 86_400.0;
+    let days = history.as_secs_f64() / 86_400.0;
     let with_margin = |share: f64| (seen.percentile(share) * MARGIN).max(least).max(seen.min_after_oom);
     let request = with_margin(seen.resource.percentile());
     // Compute the confidence interval as the Vertical Pod Autoscaler does. It narrows as the
@@ -230,6 +234,8 @@ mod tests {
         let mut seen = Histogram::new(Resource::Cpu);
         (0..60).for_each(|minute| seen.add(0.5, Duration::from_secs(60 * minute)));
         assert_eq!(advise(&seen, (None, None), 0.01), None);
+        seen.add(0.5, HOUR * 48);
+        assert_eq!(advise(&seen, (None, None), 0.01), None, "also if some of it is old");
     }
 
     proptest! {

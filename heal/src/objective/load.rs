@@ -24,26 +24,29 @@ pub(super) struct WorkloadLoad {
 impl WorkloadLoad {
     /// Updates the load forecast every six hours. During an alert, ignores the values since its
     /// start (`reported`), so that the forecast does not learn the unusual load. A failed update is
-    /// not retried early, because each attempt reads weeks of data.
+    /// not retried early, because each attempt reads weeks of data. The exception is an alert
+    /// without any forecast, as after a restart. Then returns `false`, and the alert must stay.
     pub async fn forecast(
         &mut self,
         objective: &Objective,
         prometheus: &Prometheus,
         reported: Option<Timestamp>,
         now: Timestamp,
-    ) {
+    ) -> bool {
         let quarter = Timestamp::from_second(now.as_second().div_euclid(QUARTER) * QUARTER).unwrap_or(now);
         let origin = reported.unwrap_or(quarter);
         if self.origin.replace(origin) == Some(origin) {
-            return;
+            return true;
         }
-        let Ok([_, total]) = objective.promql(prometheus, STEP) else { return };
+        let Ok([_, total]) = objective.promql(prometheus, STEP) else { return true };
         match prometheus.band(total, origin).await {
             Ok(band) => self.band = band,
             Err(error) => {
-                tracing::warn!(%error, workload = %objective.target, "cannot forecast the request rate of a workload")
+                tracing::warn!(%error, workload = %objective.target, "cannot forecast the request rate of a workload");
+                self.origin.take_if(|_| reported.is_some() && self.band.is_none());
             }
         }
+        self.origin.is_some()
     }
 
     /// Returns the time at which the load became unusual, and the expected load. Returns `None` if

@@ -7,11 +7,9 @@ use super::known::ObjectiveState;
 use super::load::WorkloadLoad;
 use super::measure::measure;
 use crate::healer::Healer;
-use actions::metric::Prometheus;
 use actions::policy::ErrorBudgets;
 use futures::future::{join_all, pending};
 use jiff::Timestamp;
-use ledger::event::Event;
 use ledger::{MeasuredObjective, Result, Ticker, supervise};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -158,28 +156,19 @@ async fn measure_cluster(
         }
         if is_first {
             let load = loads.entry(objective.target.key()).or_default();
-            found.extend(unusual(objective, prometheus, load, record.recent[0].total, &active, now).await);
+            let fingerprint = event::load_fingerprint(objective);
+            let reported = active.iter().find(|one| one.fingerprint == fingerprint).map(|one| one.started);
+            if load.forecast(objective, prometheus, reported, now).await {
+                let rate = record.recent[0].total;
+                let unusual = load.judge(rate, reported, now);
+                found.extend(unusual.map(|unusual| event::load(objective, rate, unusual, now)));
+            } else {
+                unknown.insert(fingerprint);
+            }
         }
     }
     // Update the budgets first, because the cards of new incidents show them.
     read(healer).await;
     event::report(ledger, cluster, &active, found, &unknown, Timestamp::now()).await?;
     Ok(is_measured)
-}
-
-/// Returns an event if the load of a workload is outside of its forecast range.
-/// `rate` is the load in requests per second.
-async fn unusual(
-    objective: &Objective,
-    prometheus: &Prometheus,
-    load: &mut WorkloadLoad,
-    rate: f64,
-    active: &[Event],
-    now: Timestamp,
-) -> Option<Event> {
-    let fingerprint = event::load_fingerprint(objective);
-    let reported = active.iter().find(|event| event.fingerprint == fingerprint).map(|event| event.started);
-    load.forecast(objective, prometheus, reported, now).await;
-    let found = load.judge(rate, reported, now)?;
-    Some(event::load(objective, rate, found, now))
 }

@@ -8,7 +8,7 @@ use crate::catalogue::hpa::wish;
 use crate::catalogue::workload::LiveTarget;
 use crate::cluster::{Cluster, ClusterError};
 use crate::json::has_condition;
-use crate::metric::Range;
+use crate::metric::{MetricError, Range};
 use crate::objects::{pods_of, text};
 use forecast::capacity::Relation;
 use forecast::capacity::watch::{Bounds, WatchRecord, compare, forecast_at};
@@ -95,7 +95,10 @@ impl AppliedProposal {
         let Some(context) = proposed::proposal(cluster, &self.request) else { return Ok(None) };
         let wish = wish(&context);
         let found = autoscaler::recompute_forecast(cluster, &self.workload, &self.object, &wish).await?;
-        let Some(LoadForecast { series, forecast, relation, request: size }) = found else { return Ok(None) };
+        let Some(LoadForecast { series, forecast, relation, request: size, warnings }) = found else {
+            return Ok(None);
+        };
+        require_complete(&warnings)?;
         let (Some(step), Some(first)) = (series.step(), series.time_at(series.values().len())) else {
             return Ok(None);
         };
@@ -136,6 +139,7 @@ impl AppliedProposal {
         )
         .await
         .map_err(|error| PlanError::Invalid(error.to_string()))?;
+        require_complete(&[load.warnings, ready.warnings].concat())?;
         let at = |points: &[(i64, f64)], moment: i64| {
             points.binary_search_by_key(&moment, |point| point.0).map_or(f64::NAN, |index| points[index].1)
         };
@@ -144,9 +148,9 @@ impl AppliedProposal {
         let of = |value: &dyn Fn(i64) -> f64| moments.iter().map(|moment| value(*moment)).collect::<Vec<_>>();
         let expected =
             of(&|moment| forecast_at(&forecast.mean, forecast.step, (moment - forecast.first) as f64));
-        let came = of(&|moment| at(&load, moment) * forecast.relation.per_load);
+        let came = of(&|moment| at(&load.data, moment) * forecast.relation.per_load);
         let carries = (forecast.size * self.busy(bounds) - forecast.relation.idle).max(0.0);
-        let held = of(&|moment| at(&ready, moment) * carries);
+        let held = of(&|moment| at(&ready.data, moment) * carries);
         let record = compare(&expected, &came, &held, step);
         // A wrong forecast does not harm an autoscaler that has neither a schedule nor its metric.
         let uses_forecast = self.floors.is_some() || self.wanted["metrics"].get(1).is_some();
@@ -230,6 +234,12 @@ impl StartTimes {
         });
         took.max()
     }
+}
+
+/// Fails if Prometheus warns about missing data, which would look like a wrong forecast.
+fn require_complete(warnings: &[String]) -> Result<(), PlanError> {
+    let Some(warning) = warnings.first().cloned() else { return Ok(()) };
+    Err(PlanError::Invalid(MetricError::Partial { warning }.to_string()))
 }
 
 fn floors(request: &Request) -> Option<Floors> {

@@ -105,10 +105,10 @@ fn capacity_is_the_sum_of_all_replicas_and_unknown_without_requests() {
             {"resources": {"requests": {"cpu": "250m", "memory": "64Mi"}, "limits": {"cpu": "1"}}}, second]}}}})
     };
     let both = workload(json!({"resources": {"requests": {"cpu": "0.5"}, "limits": {"cpu": "500m"}}}));
-    assert_eq!(total_resources(&both, "cpu"), TotalResources { requests: Some(3.0), limits: Some(6.0) });
-    assert_eq!(total_resources(&both, "memory"), TotalResources::default());
-    assert_eq!(total_resources(&workload(json!({})), "cpu"), TotalResources::default());
-    assert_eq!(total_resources(&both, "qps"), TotalResources::default());
+    assert_eq!(total_resources(&both, &[], "cpu"), TotalResources { requests: Some(3.0), limits: Some(6.0) });
+    assert_eq!(total_resources(&both, &[], "memory"), TotalResources::default());
+    assert_eq!(total_resources(&workload(json!({})), &[], "cpu"), TotalResources::default());
+    assert_eq!(total_resources(&both, &[], "qps"), TotalResources::default());
 }
 
 #[test]

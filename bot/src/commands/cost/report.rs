@@ -8,6 +8,7 @@ use crate::{
 use actions::{
     metric::{amount, digits},
     objects::WORKLOADS,
+    query::CONTROL_PLANE_LABELS,
 };
 use forecast::capacity::rightsize::{MIN_HISTORY, Resource};
 use jiff::{SignedDuration, Timestamp};
@@ -336,6 +337,7 @@ impl Costs<'_> {
             let idle = clusters.entry(&node.cluster).or_default();
             match requested_gpus.get(&(node.cluster.as_str(), node.name.as_str())) {
                 Some(requested) => idle.free_gpus += count_gpus(capacity) - requested,
+                None if CONTROL_PLANE_LABELS.iter().any(|label| node.labels.contains_key(*label)) => {}
                 None => {
                     let [cores, bytes] = ["cpu", "memory"].map(|name| amount_of(capacity, name));
                     idle.nodes.push(&node.name);

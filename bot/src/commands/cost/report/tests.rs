@@ -35,7 +35,10 @@ fn savings_are_what_pods_do_not_need_and_what_nothing_uses() {
     new.created_at = "2026-05-01T11:00:00Z".parse().unwrap();
     let mut workload = known("Deployment", "web", None, json!({}));
     workload.labels.insert("example.org/team".into(), "payments".into());
+    let mut control_plane = known("Node", "cp", None, capacity.clone());
+    control_plane.labels.insert("node-role.kubernetes.io/control-plane".into(), String::new());
     let objects = [
+        control_plane,
         pod("web-1", "Deployment/web", "n1", web.clone()),
         pod("web-2", "Deployment/web", "n1", web),
         pod("agent-1", "DaemonSet/agent", "n2", json!({})),
@@ -47,7 +50,7 @@ fn savings_are_what_pods_do_not_need_and_what_nothing_uses() {
             "PersistentVolumeClaim",
             "old",
             None,
-            json!({"bound_to": "pv-1", "capacity": {"storage": 50.0 * GIB}}),
+            json!({"bound_to": "pv-1", "phase": "Bound", "capacity": {"storage": 50.0 * GIB}}),
         ),
     ];
     // The test prices make a core and a GiB of memory cost 1 per month each.
