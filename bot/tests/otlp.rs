@@ -180,6 +180,43 @@ async fn a_metric_is_an_event_while_a_rule_asks_for_its_value() {
 }
 
 #[tokio::test]
+async fn a_program_cannot_name_another_workload_with_the_labels_of_its_metric() {
+    let (app, _folder) = with_rules("otlp_foreign").await;
+    let body = |of_resource: &[(&str, &str)], of_point: &[(&str, &str)]| {
+        let attribute = |(key, value): &(&str, &str)| json!({"key": key, "value": {"stringValue": value}});
+        let point =
+            json!({"asDouble": 120.0, "attributes": of_point.iter().map(attribute).collect::<Vec<_>>()});
+        let metrics = json!([{"name": "queue.size", "gauge": {"dataPoints": [point]}}]);
+        json!({"resourceMetrics": [{"resource": resource(of_resource), "scopeMetrics": [{"metrics": metrics}]}]})
+    };
+    let foreign = [("exported_namespace", "bank"), ("deployment", "ledger")];
+    let refused = answer(&app, "metrics", &body(&[], &foreign)).await.to_string();
+    assert!(refused.contains("about another object"), "{refused}");
+    send(&app, "metrics", &body(&foreign, &[])).await;
+    send(&app, "metrics", &body(&[], &[("exported_pod", "ledger-0")])).await;
+    let mut padded = body(&[], &foreign[..1]);
+    let attributes = padded["resourceMetrics"][0]["resource"]["attributes"].as_array_mut().unwrap();
+    attributes
+        .splice(0..0, (0..200).map(|key| json!({"key": format!("z{key}"), "value": {"stringValue": "x"}})));
+    send(&app, "metrics", &padded).await;
+    send(&app, "metrics", &body(&[], &[("pod", "ledger-0"), ("node", "n1")])).await;
+    let subjects: Vec<String> = waiting(&app).await.iter().map(|event| event.subject.to_string()).collect();
+    assert_eq!(subjects, ["prod: shop Deployment checkout"; 4]);
+}
+
+#[tokio::test]
+async fn without_a_known_sender_only_the_labels_of_a_value_name_its_object() {
+    let (app, _folder) = with_rules("otlp_unknown_sender").await;
+    let attribute = |key: &str, value: &str| json!({"key": key, "value": {"stringValue": value}});
+    let resource = [attribute("deployment", "blue"), attribute("k8s.namespace.name", "shop")];
+    let point = json!({"asDouble": 120.0, "attributes": [attribute("statefulset", "db")]});
+    let metrics = json!([{"metrics": [{"name": "queue.size", "gauge": {"dataPoints": [point]}}]}]);
+    let body = json!({"resourceMetrics": [{"resource": {"attributes": resource}, "scopeMetrics": metrics}]});
+    send(&app, "metrics", &body).await;
+    assert_eq!(waiting(&app).await[0].subject.to_string(), "prod: shop StatefulSet db");
+}
+
+#[tokio::test]
 async fn invented_services_neither_fill_the_database_nor_keep_it_busy() {
     let (app, _folder) = with_rules("otlp_services").await;
     send(&app, "logs", &logs("payment 17 failed", &[])).await;

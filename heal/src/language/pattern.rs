@@ -38,7 +38,10 @@ pub fn whole(pattern: &str) -> Result<Regex, String> {
         .dfa_size_limit(MAX_REGEX_BYTES)
         .nest_limit(52)
         .build()
-        .map_err(|_| "too many or too large repetitions".into())
+        .map_err(|error| match error {
+            regex::Error::CompiledTooBig(_) => "too many or too large repetitions".into(),
+            _ => "remove the comment at its end".into(),
+        })
 }
 
 #[cfg(test)]

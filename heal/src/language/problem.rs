@@ -115,7 +115,8 @@ fn inside(span: Span, source: &str) -> std::ops::Range<usize> {
     start..line.min(source.len())
 }
 
-/// A list of at most [`MAX_PROBLEMS`] problems. Further problems are ignored.
+/// A list of at most [`MAX_PROBLEMS`] problems. A further error replaces a warning, because only
+/// an error prevents a file from loading. Other problems are then ignored.
 #[derive(Debug, Default)]
 pub(super) struct Problems(pub Vec<Problem>);
 
@@ -123,6 +124,10 @@ impl Problems {
     pub fn push(&mut self, problem: Problem) {
         if !self.full() {
             self.0.push(problem);
+        } else if problem.level == ProblemLevel::Error
+            && let Some(warning) = self.0.iter_mut().rfind(|known| known.level == ProblemLevel::Warning)
+        {
+            *warning = problem;
         }
     }
 

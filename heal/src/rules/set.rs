@@ -105,8 +105,12 @@ impl Rules {
                     );
                 }
                 places.entry(title.clone()).or_insert((file.name.as_str(), line));
-                // Invalid filters are ignored here, because `check` reports them.
                 let filter = text.on.value.filter.as_ref().map(Predicate::compile);
+                // `check` should have said why. Without its filter, the rule would match everything.
+                if matches!(filter, Some(None)) && problems.iter().all(|one| one.level != ProblemLevel::Error)
+                {
+                    problems.push(Problem::error(text.span, "the `where` of this rule is not valid"));
+                }
                 let then = Prepared::all(&text.then.value, catalogue);
                 let otherwise = text.otherwise.as_ref().map(|list| Prepared::all(&list.value, catalogue));
                 let otherwise = otherwise.unwrap_or_default();

@@ -116,3 +116,16 @@ fn invisible_characters_in_comments_are_reported_and_removed_by_the_formatter() 
     assert!(printed.starts_with("# nothing\n"), "{printed}");
     assert_eq!(parse(&printed), (file, Vec::new()));
 }
+
+#[test]
+fn many_warnings_do_not_hide_an_error() {
+    let warned = |number| format!("on alert \"W{number}\" {{\n  then [ restart(workload) ]\n}}\n");
+    let source = (0..MAX_PROBLEMS).map(warned).collect::<String>() + &filter("namespace =~ \"(\"");
+    assert!(report(&source).contains("this regular expression is not valid"));
+}
+
+#[test]
+fn a_regular_expression_is_checked_in_the_form_in_which_it_is_used() {
+    let found = report(&filter("namespace =~ \"(?x) shop | cart # our teams\""));
+    assert!(found.contains("remove the comment at its end"), "{found}");
+}

@@ -87,6 +87,15 @@ fn only_needed_parentheses_stay() {
 }
 
 #[test]
+fn failures_that_one_loop_allows_cannot_reach_another_loop() {
+    let each = |more: &str| format!("for each pod in pods(db){more} {{ exec(pod, [\"sync\"]) }}");
+    let (first, second) = (each(", 2 may fail"), each(""));
+    let clauses = "about \"x\"\n  target db: \"StatefulSet\"";
+    let found = report(&format!("runbook \"a-b\" {{\n  {clauses}\n  then [ {first}, {second} ]\n}}\n"));
+    assert!(found.contains("`may fail` would also apply to the other `for each`"), "{found}");
+}
+
+#[test]
 fn a_value_cannot_become_code_of_a_shell() {
     let found = |command: &str| {
         let clauses = "about \"x\"\n  target pod: \"Pod\"\n  param folder: text \"Folder\"";
@@ -97,6 +106,7 @@ fn a_value_cannot_become_code_of_a_shell() {
         r#"["bash", "-e", "/opt/clean.sh", "-c", folder]"#,
         r#"["python3", "-m", "http.server", "-d", folder]"#,
         r#"["tar", "-c", folder]"#,
+        r#"["perl", "-e", "print @ARGV", folder]"#,
     ] {
         assert_eq!(found(command), "");
     }
@@ -111,6 +121,8 @@ fn a_value_cannot_become_code_of_a_shell() {
         r#"["su", "app", "-s", "/bin/bash", "-c", folder]"#,
         r#"["python3", "-c", folder]"#,
         r#"["node", "--eval", folder]"#,
+        r#"["bash", "-ceuo", "pipefail", folder]"#,
+        r#"["perl", "-e", "use strict;", "-e", folder]"#,
     ] {
         let refused = found(command);
         assert!(refused.contains("the shell would execute these values as code"), "{command}: {refused}");

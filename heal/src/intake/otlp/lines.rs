@@ -5,7 +5,7 @@ use super::{
     message::{OtlpMessage, RejectedRecords, ResourceRecords, SEND_LESS, Signal},
     parts::decode,
     reader::{MAX_LOGS, NewLines},
-    resource::{members, of_resource, source, subject, text, time, value},
+    resource::{Producer, members, producer, source, text, time, value},
 };
 use crate::intake::IntakeContext;
 use jiff::{SignedDuration, Timestamp};
@@ -44,8 +44,7 @@ impl Records {
         group: ResourceRecords,
         context: IntakeContext<'_>,
     ) -> Result<(), String> {
-        let labels = of_resource(group.resource)?;
-        let (cluster, subject) = subject(&labels, context.scope)?;
+        let Producer { labels, cluster, subject } = producer(group.resource, context.scope)?;
         let mut source = source(&labels, subject);
         source.extend((signal == Signal::Traces).then(|| (SPANS.into(), "true".into())));
         let mut text = String::new();

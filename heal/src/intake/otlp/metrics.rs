@@ -4,11 +4,14 @@
 use super::{
     message::{MAX_RECORDS, OtlpMessage, RejectedRecords, ResourceRecords, SEND_LESS},
     parts::{decode, parts},
-    resource::{MAX_SERVICES, Services, find_workload, labels, of_resource, subject, time},
+    resource::{MAX_SERVICES, Producer, Services, find_workload, labels, producer, time},
 };
 use crate::{
     healer::Healer,
-    intake::{Batch, Deduplicate, IntakeContext, fields::bounded, kubernetes::watcher_event, store_events},
+    intake::{
+        self, AllowedClusters, Batch, Deduplicate, IntakeContext, fields::bounded, kubernetes::watcher_event,
+        store_events,
+    },
 };
 use jiff::{SignedDuration, Timestamp};
 use ledger::LedgerError;
@@ -90,14 +93,14 @@ pub(super) async fn receive(
     let (rules, mut news, mut count) = (healer.rules.current(), NewEvents::default(), 0);
     let mut services = Services::new();
     for ResourceRecords { resource, records } in message.groups {
-        let read = of_resource(resource).and_then(|own| Ok((subject(&own, context.scope)?.1, own)));
-        let (mut about, own) = match read {
-            Ok(read) => read,
+        let own = match producer(resource, context.scope) {
+            Ok(own) => own,
             Err(why) => {
                 news.rejected.add(records.iter().flat_map(points).count(), why);
                 continue;
             }
         };
+        let mut about = own.subject.clone();
         let wanted = |metric: Bytes| {
             let name = parts(metric.clone(), 1).flatten().next()?;
             let name = std::str::from_utf8(&name).ok().filter(|name| rules.has(Origin::Event, name))?;
@@ -105,7 +108,7 @@ pub(super) async fn receive(
         };
         let wanted: Vec<(String, Bytes)> = records.into_iter().filter_map(wanted).collect();
         if !wanted.is_empty()
-            && !find_workload(&healer.ledger, &mut services, &mut about, own.get("service")).await?
+            && !find_workload(&healer.ledger, &mut services, &mut about, own.labels.get("service")).await?
         {
             let count = wanted.iter().flat_map(|(_, metric)| points(metric)).count();
             news.rejected.add(count, format!("more than {MAX_SERVICES} services; {SEND_LESS}"));
@@ -192,23 +195,22 @@ impl Point {
     }
 }
 
-/// Converts a data point to an event, and returns it with its cluster. `own` are the labels of the
-/// OpenTelemetry resource, and `about` is the Kubernetes object that they name.
+/// Converts a data point to an event, and returns it with its cluster. `about` is the subject of
+/// the producer, with the workload of its service.
 fn event(
     name: &str,
     kind: usize,
     point: Bytes,
-    own: &BTreeMap<String, String>,
+    own: &Producer,
     about: &Subject,
     context: IntakeContext<'_>,
 ) -> Result<Option<(String, Event)>, String> {
     let Some(point) = Point::read(kind, point)? else { return Ok(None) };
     let mut all = labels(point.attributes);
-    all.extend(own.clone());
-    let (cluster, mut subject) = subject(&all, context.scope)?;
-    if subject.workload.is_none() && subject.pod.is_none() && subject.node.is_none() {
-        subject = about.clone();
-    }
+    let (cluster, subject) = (own.cluster.clone(), subject_of_point(name, &all, own, about)?);
+    all.extend(own.labels.clone());
+    // No label may name a cluster of another intake.
+    intake::labels::subject(&all, context.scope).map_err(|foreign| foreign.to_string())?;
     let series = all.iter().map(|(name, value)| (name.as_str(), value.as_str()));
     let fingerprint = Fingerprint::new(Origin::Event, name, &cluster, series);
     let text: Vec<String> = point.values.iter().map(|(name, value)| format!("{name} {value}")).collect();
@@ -237,6 +239,37 @@ fn event(
         fingerprint,
     };
     Ok(Some((cluster, event)))
+}
+
+/// Returns the object that a data point with these labels is about. A program chooses the labels of
+/// its points, so they cannot overrule the pod or workload that a collector has named.
+fn subject_of_point(
+    metric: &str,
+    point: &BTreeMap<String, String>,
+    own: &Producer,
+    about: &Subject,
+) -> Result<Subject, String> {
+    let named =
+        intake::labels::subject(point, AllowedClusters::Any(None)).map_err(|foreign| foreign.to_string())?;
+    let (has_pod, has_workload) = (named.pod.is_some(), named.workload.is_some());
+    let sender = own.subject.clone();
+    if sender.pod.is_none() && sender.workload.is_none() {
+        if about.workload.is_some() && !has_pod && !has_workload && named.node.is_none() {
+            return Ok(about.clone());
+        }
+        let (namespace, node) = (sender.namespace.or(named.namespace), sender.node.or(named.node));
+        return Ok(Subject { cluster: sender.cluster, namespace, node, ..named });
+    }
+    // An exporter such as kube-state-metrics reports on others. A rule must not act on the exporter.
+    let is_other = (has_pod || has_workload) && named.namespace != sender.namespace
+        || has_pod && named.pod != sender.pod
+        || has_workload && named.workload != sender.workload;
+    if named.namespace.is_some() && is_other {
+        return Err(format!(
+            "a value of {metric} is about another object than its sender; use an alert for it"
+        ));
+    }
+    Ok(sender)
 }
 
 /// Returns the event to store for a new value of a metric, or `None` if nothing has changed.

@@ -45,22 +45,39 @@ const POD_LABELS: [&str; 2] = ["k8s.pod.labels.", "k8s.pod.label."];
 /// Converts attributes to labels with the names that rules use. Many events repeat the attributes
 /// of their resource, so the number and length of labels are limited.
 pub(super) fn labels(attributes: Vec<KeyValue>) -> BTreeMap<String, String> {
-    let label = |KeyValue { key, value: any, .. }: KeyValue| {
-        let name = NAMES.iter().find(|(known, _)| *known == key).map_or(key, |(_, name)| name.to_string());
-        Some((name, truncate_bytes(&text(value(any?)), LONGEST_NAME)))
-    };
     let short = attributes.into_iter().filter(|one| one.key.len() <= LONGEST_NAME);
     short.take(MAX_LABELS).filter_map(label).collect()
 }
 
-/// Decodes a resource and returns its attributes as labels.
-pub(super) fn of_resource(resource: Bytes) -> Result<BTreeMap<String, String>, String> {
-    decode(resource).map(|resource: Resource| labels(resource.attributes))
+fn label(KeyValue { key, value: any, .. }: KeyValue) -> Option<(String, String)> {
+    let name = NAMES.iter().find(|(known, _)| *known == key).map_or(key, |(_, name)| name.to_string());
+    Some((name, truncate_bytes(&text(value(any?)), LONGEST_NAME)))
+}
+
+/// The program that has produced records. OpenTelemetry calls it a resource.
+pub(super) struct Producer {
+    pub labels: BTreeMap<String, String>,
+    pub cluster: String,
+    pub subject: Subject,
+}
+
+/// Decodes a resource. Only the attributes in [`NAMES`] name its cluster and object, because a
+/// collector can set those. A program can neither overrule them nor push them out with others.
+pub(super) fn producer(resource: Bytes, scope: AllowedClusters<'_>) -> Result<Producer, String> {
+    let Resource { attributes, .. } = decode(resource)?;
+    let is_known = |one: &KeyValue| NAMES.iter().any(|(known, _)| *known == one.key);
+    let (known, others): (Vec<_>, Vec<_>) = attributes.into_iter().partition(is_known);
+    let known: BTreeMap<String, String> = known.into_iter().filter_map(label).collect();
+    let (cluster, named) = subject(&known, scope)?;
+    let labels = labels(others).into_iter().chain(known).collect();
+    // No other label may name a cluster of another intake either.
+    subject(&labels, scope)?;
+    Ok(Producer { labels, cluster, subject: named })
 }
 
 /// Returns the cluster that the labels name, and the object in it.
 /// Fails if the intake may not report data about this cluster.
-pub(super) fn subject(
+fn subject(
     labels: &BTreeMap<String, String>,
     scope: AllowedClusters<'_>,
 ) -> Result<(String, Subject), String> {
@@ -125,7 +142,7 @@ pub(super) async fn find_workload(
 /// because Petrel does not learn from OpenTelemetry when a pod has ended.
 pub(super) fn source(labels: &BTreeMap<String, String>, subject: Subject) -> LogSource {
     let label = |name: &str| labels.get(name).cloned();
-    let mut source = label("pod").map(|pod| workload_of(&pod)).unwrap_or_default();
+    let mut source = subject.pod.as_deref().map(workload_of).unwrap_or_default();
     if let Some(workload) = subject.workload {
         source.insert("workload".into(), workload.name);
         source.insert("kind".into(), workload.kind);

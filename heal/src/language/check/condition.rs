@@ -1,6 +1,6 @@
 //! Checks the conditions after `when` and inside `verify`.
 
-use super::value::{DAY, SECOND, between, regex};
+use super::value::{DAY, SECOND, between, regex, whole_regex};
 use crate::language::ast::{Literal, Operator, RuleCondition};
 use crate::language::problem::{Problem, Problems, safe_excerpt};
 use crate::language::span::WithSpan;
@@ -94,7 +94,7 @@ fn comparison(problems: &mut Problems, operator: &WithSpan<Operator>, value: &Wi
         ),
         Literal::Text(text) => {
             if operator.value.is_pattern() {
-                regex(problems, value.span, text);
+                whole_regex(problems, value.span, text);
             }
         }
     }

@@ -1,6 +1,6 @@
 //! Checks the filters after `where`.
 
-use super::value::regex;
+use super::value::whole_regex;
 use crate::language::ast::{Attribute, EventFilter, Literal, Operator};
 use crate::language::format::attribute as attribute_text;
 use crate::language::problem::{Problem, Problems, safe_excerpt};
@@ -125,7 +125,7 @@ fn compare(
                         .help("write the number without quotes, or use `==` or `=~`"),
                 );
             } else if operator.value.is_pattern() {
-                regex(problems, value.span, text);
+                whole_regex(problems, value.span, text);
             }
         }
         Literal::Number(number) => {

@@ -1,7 +1,7 @@
 //! Checks the log rules in a rule file.
 
 use super::filter::{self, Attributes};
-use super::value::{DAY, SECOND, between, regex};
+use super::value::{DAY, SECOND, between, regex, whole_regex};
 use crate::language::ast::{ComparedValue, LogCondition, LogReport, ParsedLogRule};
 use crate::language::problem::{Problem, Problems};
 use patrol::report::{NEW_ERROR, NEW_WARNING};
@@ -77,7 +77,7 @@ fn condition(problems: &mut Problems, condition: &LogCondition) {
                         .help("write the value without quotes"),
                 ),
                 ComparedValue::Text(text) if operator.value.is_pattern() => {
-                    drop(regex(problems, value.span, text))
+                    whole_regex(problems, value.span, text);
                 }
                 ComparedValue::Text(_) => {}
                 _ if operator.value.is_pattern() => problems.push(

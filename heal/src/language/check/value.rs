@@ -29,7 +29,16 @@ pub(super) fn between(
 
 /// Compiles a regular expression, and reports an error if it is not valid.
 pub(super) fn regex(problems: &mut Problems, at: Span, text: &str) -> Option<regex::Regex> {
-    pattern::search(text)
+    valid(problems, at, pattern::search(text))
+}
+
+/// Checks the regular expression of `=~` or `!~`, which must match a whole text.
+pub(super) fn whole_regex(problems: &mut Problems, at: Span, text: &str) {
+    valid(problems, at, pattern::whole(text));
+}
+
+fn valid(problems: &mut Problems, at: Span, compiled: Result<regex::Regex, String>) -> Option<regex::Regex> {
+    compiled
         .map_err(|why| problems.push(Problem::error(at, "this regular expression is not valid").label(why)))
         .ok()
 }

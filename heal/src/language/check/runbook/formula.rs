@@ -164,7 +164,8 @@ impl Checker<'_> {
 /// `["timeout", "5", "sh", "-ec", code]`. Ignores string literals.
 fn executed(words: &[Term]) -> Option<&Term> {
     let (mut letters, mut is_code) = (None, false);
-    for word in words {
+    let mut words = words.iter();
+    while let Some(word) = words.next() {
         let Part::Text(text) = &word.value else {
             if is_code {
                 return Some(word);
@@ -173,12 +174,18 @@ fn executed(words: &[Term]) -> Option<&Term> {
         };
         if let Some(option) = text.strip_prefix('-') {
             is_code |= letters.is_some_and(|letters| is_for_code(option, letters));
+            // In `bash -ceo pipefail`, the next word belongs to `-o`, and the code follows it.
+            if is_code && letters == Some("c") && option.ends_with(['o', 'O']) {
+                words.next();
+            }
             continue;
         }
         // Ignore the version: treat `python3.12` as `python`.
         let name = text.rsplit('/').next().unwrap_or_default();
         let name = name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.');
         match INTERPRETERS.iter().find(|(known, _)| *known == name) {
+            // Some programs take more code after another `-e`.
+            _ if is_code && letters.is_some_and(|letters| letters.contains('e')) => is_code = false,
             // The words after the code, or after the file of a script, are only its arguments.
             _ if is_code => return None,
             None if letters.is_some() && text.contains(['/', '.']) => return None,

@@ -13,10 +13,11 @@ use std::collections::BTreeMap;
 
 pub(super) fn check(problems: &mut Problems, runbook: &ParsedRunbook, catalogue: &Catalogue) {
     let (names, answers) = (BTreeMap::new(), BTreeMap::new());
-    let mut checker = Checker { problems, catalogue, names, answers, is_temporary: false };
+    let mut checker = Checker { problems, catalogue, names, answers, is_temporary: false, loops: Vec::new() };
     checker.name(&runbook.name);
     checker.clauses(runbook);
     checker.steps(&runbook.then.value, false);
+    checker.failures_of_loops();
 }
 
 struct Checker<'a> {
@@ -29,11 +30,22 @@ struct Checker<'a> {
     answers: BTreeMap<String, bool>,
     /// Whether the runbook contains `revert after`.
     is_temporary: bool,
+    /// Each `for each` so far, with the position of its `may fail` if it has one.
+    loops: Vec<Option<Span>>,
 }
 
 impl Checker<'_> {
     fn error(&mut self, span: Span, message: impl Into<String>, help: impl Into<String>) {
         self.problems.push(Problem::error(span, message).help(help));
+    }
+
+    /// Refuses `may fail` beside another loop, because a run counts the failures of all its loops
+    /// together.
+    fn failures_of_loops(&mut self) {
+        if let Some(span) = self.loops.iter().find_map(|span| *span).filter(|_| self.loops.len() > 1) {
+            let help = "use only one `for each` in this runbook, or remove `may fail`";
+            self.error(span, "`may fail` would also apply to the other `for each`", help);
+        }
     }
 
     /// Adds a name that later formulas can use.

@@ -74,7 +74,8 @@ impl Checker<'_> {
                     self.error(span, "this step is not allowed inside `on stop`", help);
                 }
             }
-            ParsedStatement::Each { name, items, at_once, may_fail: _, steps } => {
+            ParsedStatement::Each { name, items, at_once, may_fail, steps } => {
+                self.loops.push(may_fail.as_ref().filter(|most| most.value > 0).map(|most| most.span));
                 self.formula(items);
                 self.known_before_the_run(items);
                 if let Some(zero) = at_once.as_ref().filter(|most| most.value == 0) {
