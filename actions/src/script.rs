@@ -1,5 +1,6 @@
 //! Runs the commands of healing rules in the sandbox, in a pod, or on a node's operating system.
-//! Petrel writes each command to the audit log, with a hash of its output.
+//! Petrel writes each command to the audit log before it starts, because a timeout or a crash can
+//! interrupt it. A second entry has the result, with a hash of the output.
 //! The output itself is not logged, because it may contain secrets.
 
 use crate::cluster::{Cluster, ClusterError, ExecLimits, ExecOutput};
@@ -16,6 +17,8 @@ use std::time::{Duration, Instant};
 
 /// Limits for commands in pods and on hosts. They equal the defaults of the sandbox.
 const BOUNDS: ExecLimits = ExecLimits { takes: Duration::from_secs(4), prints: 64 << 10 };
+/// The kind of the audit log entry before a command.
+const STARTED: &str = "script.started";
 
 #[derive(Debug, thiserror::Error)]
 pub enum ScriptError {
@@ -43,6 +46,7 @@ pub async fn run_in_sandbox(
 ) -> Result<String, ScriptError> {
     let words = shell_words::split(line)?;
     let now = Timestamp::now();
+    ledger.record(STARTED, actor.as_str(), None, &json!({"command": hide_typed(line)}), now).await?;
     let ran = match sandbox.run(&words).await {
         Ok(ran) => ran,
         Err(error) => {
@@ -77,12 +81,13 @@ pub async fn run_in_pod(
     let words = shell_words::split(line)?;
     let (now, began) = (Timestamp::now(), Instant::now());
     let pod = ObjectRef::new("v1", "Pod", Some(place.namespace), place.pod);
-    let ran = place.cluster.exec(&pod, place.container, &words, BOUNDS).await;
     let body = json!({
         "command": hide_typed(line), "cluster": place.cluster.name(), "namespace": place.namespace, "pod": place.pod,
-        "container": place.container, "duration_ms": began.elapsed().as_millis() as u64,
+        "container": place.container,
     });
-    ledger.record("script.ran", actor.as_str(), None, &with_result(body, &ran), now).await?;
+    ledger.record(STARTED, actor.as_str(), None, &body, now).await?;
+    let ran = place.cluster.exec(&pod, place.container, &words, BOUNDS).await;
+    ledger.record("script.ran", actor.as_str(), None, &with_result(body, &ran, began), now).await?;
     Ok(ran?.output()?)
 }
 
@@ -96,15 +101,16 @@ pub async fn run_on_host(
 ) -> Result<String, ScriptError> {
     let words = shell_words::split(line)?;
     let (now, began) = (Timestamp::now(), Instant::now());
+    let body = json!({"command": hide_typed(line), "cluster": cluster.name(), "node": node});
+    ledger.record(STARTED, actor.as_str(), None, &body, now).await?;
     let ran = host::run(cluster, node, &words, BOUNDS, None).await;
-    let duration_ms = began.elapsed().as_millis() as u64;
-    let body = json!({"command": hide_typed(line), "cluster": cluster.name(), "node": node, "duration_ms": duration_ms});
-    ledger.record("script.ran", actor.as_str(), None, &with_result(body, &ran), now).await?;
+    ledger.record("script.ran", actor.as_str(), None, &with_result(body, &ran, began), now).await?;
     Ok(ran?.output()?)
 }
 
 /// Adds the result of a command to its audit log entry: exit code and output hash, or the error.
-fn with_result<E: ToString>(mut body: Value, ran: &Result<ExecOutput, E>) -> Value {
+fn with_result<E: ToString>(mut body: Value, ran: &Result<ExecOutput, E>, began: Instant) -> Value {
+    body["duration_ms"] = (began.elapsed().as_millis() as u64).into();
     match ran {
         Ok(ran) => {
             body["code"] = ran.code.into();

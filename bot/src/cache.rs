@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::hash::Hash;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
+use tokio::sync::watch;
 
 /// The cache drops values that nobody has read for this long.
 const FORGOTTEN: Duration = Duration::from_secs(3600);
@@ -13,7 +14,7 @@ const FORGOTTEN: Duration = Duration::from_secs(3600);
 pub struct Cache<K, V>(Arc<Mutex<HashMap<K, CacheEntry<V>>>>);
 
 struct CacheEntry<V> {
-    value: Option<V>,
+    value: watch::Sender<Option<V>>,
     used: Instant,
     /// When the last read of the value started.
     read: Option<Instant>,
@@ -34,10 +35,10 @@ impl<K, V> Default for Cache<K, V> {
 impl<K, V> Cache<K, V>
 where
     K: Clone + Eq + Hash + Send + 'static,
-    V: Clone + Send + 'static,
+    V: Clone + Send + Sync + 'static,
 {
     /// Returns the cached value. If it is older than `fresh`, `read` replaces it in the background.
-    /// If there is no value yet, waits for `read`, but no longer than `patience`.
+    /// If there is no value yet, waits for the first read, but no longer than `patience`.
     pub async fn get(
         &self,
         key: K,
@@ -45,30 +46,36 @@ where
         patience: Duration,
         read: impl Future<Output = V> + Send + 'static,
     ) -> Option<V> {
-        let (value, is_due) = self.get_and_claim_refresh(&key, fresh);
-        if !is_due {
-            return value;
+        let (cell, is_due) = self.get_and_claim_refresh(&key, fresh);
+        let mut values = cell.subscribe();
+        let known = values.borrow().clone();
+        if is_due {
+            tokio::spawn(async move { cell.send_replace(Some(read.await)) });
         }
-        let cache = self.clone();
-        let reading = tokio::spawn(async move {
-            let new = read.await;
-            if let Some(entry) = cache.lock().get_mut(&key) {
-                entry.value = Some(new.clone());
-            }
-            new
-        });
-        match value {
-            Some(value) => Some(value),
-            None => tokio::time::timeout(patience, reading).await.ok()?.ok(),
+        if known.is_some() {
+            return known;
+        }
+        tokio::time::timeout(patience, values.wait_for(Option::is_some)).await.ok()?.ok()?.clone()
+    }
+
+    /// Drops a value whose last read is older than `age`, so that [`Cache::get`] waits for a new one.
+    pub fn expire(&self, key: &K, age: Duration) {
+        let mut all = self.lock();
+        if all.get(key).and_then(|entry| entry.read).is_some_and(|read| read.elapsed() >= age) {
+            all.remove(key);
         }
     }
 
-    /// Returns the cached value, and whether the caller must read a new one.
-    fn get_and_claim_refresh(&self, key: &K, fresh: Duration) -> (Option<V>, bool) {
+    /// Returns the cell of a value, and whether the caller must read a new one.
+    fn get_and_claim_refresh(&self, key: &K, fresh: Duration) -> (watch::Sender<Option<V>>, bool) {
         let now = Instant::now();
         let mut all = self.lock();
         all.retain(|_, entry| now.duration_since(entry.used) < FORGOTTEN);
-        let entry = all.entry(key.clone()).or_insert(CacheEntry { value: None, used: now, read: None });
+        let entry = all.entry(key.clone()).or_insert_with(|| CacheEntry {
+            value: watch::Sender::new(None),
+            used: now,
+            read: None,
+        });
         entry.used = now;
         let is_due = entry.read.is_none_or(|read| now.duration_since(read) >= fresh);
         if is_due {
@@ -109,6 +116,16 @@ mod tests {
         wait.await.unwrap();
         tokio::task::yield_now().await;
         assert_eq!(cache.get("a", HOUR, HOUR, async { 3 }).await, Some(2));
+    }
+
+    #[tokio::test]
+    async fn all_readers_wait_for_the_first_value_and_none_gets_an_expired_one() {
+        let cache = Cache::default();
+        let both =
+            tokio::join!(cache.get("a", HOUR, HOUR, async { 1 }), cache.get("a", HOUR, HOUR, async { 2 }));
+        assert_eq!(both, (Some(1), Some(1)));
+        cache.expire(&"a", Duration::ZERO);
+        assert_eq!(cache.get("a", HOUR, HOUR, async { 3 }).await, Some(3));
     }
 
     #[tokio::test]

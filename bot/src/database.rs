@@ -158,8 +158,8 @@ pub async fn migrate(source: &DatabaseSource) -> Result<()> {
 fn user(url: &str) -> Option<String> {
     let url = reqwest::Url::parse(url).ok()?;
     let parameter = url.query_pairs().find(|(name, _)| name == "user").map(|(_, value)| value.into_owned());
-    let before_host = (!url.username().is_empty()).then(|| url.username().to_string());
-    parameter.or(before_host)
+    let before_host = percent_encoding::percent_decode_str(url.username()).decode_utf8_lossy();
+    parameter.or((!before_host.is_empty()).then(|| before_host.into_owned()))
 }
 
 #[cfg(test)]
@@ -170,6 +170,7 @@ mod tests {
     fn the_database_role_is_read_like_in_postgres() {
         assert_eq!(user("postgres://petrel:pw@db:5432/petrel"), Some("petrel".into()));
         assert_eq!(user("postgres:///petrel?host=/run/pg&user=petrel"), Some("petrel".into()));
+        assert_eq!(user("postgres://petrel%40shop.iam:pw@db/petrel"), Some("petrel@shop.iam".into()));
         assert_eq!(user("postgres://db/petrel"), None);
     }
 }

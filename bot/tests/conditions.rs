@@ -151,6 +151,7 @@ async fn a_command_runs_in_a_pod_of_the_workload_and_its_output_is_not_in_the_au
     let entries = env.app.ledger.entries(&EntryFilter { limit: 10, ..EntryFilter::default() }).await.unwrap();
     let ran: Vec<_> = entries.iter().filter(|entry| entry.kind == "script.ran").collect();
     assert_eq!(ran.len(), 3);
+    assert_eq!(entries.iter().filter(|entry| entry.kind == "script.started").count(), 3);
     assert!(!ran.iter().any(|entry| entry.body.to_string().contains("97%")));
     assert!(ran.iter().any(|entry| entry.body["command"] == "df -h '/da ta'" && entry.body["code"] == 0));
 }

@@ -201,6 +201,7 @@ networkPolicy:
 
 monitoring:
   serviceMonitor: false          # needs the Prometheus operator
+  tokenSecret: ""                # if /metrics needs a token: a Secret with the key `metrics.token`
   alerts: false                  # alert rules for Petrel itself; needs the Prometheus operator
   dashboard: false               # a ConfigMap with a dashboard for Grafana's sidecar
   labels: {}                     # labels of these three objects, such as {release: prometheus}

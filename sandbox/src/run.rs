@@ -11,7 +11,7 @@ use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::io;
 use std::os::fd::OwnedFd;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -83,6 +83,8 @@ impl Default for Sandbox {
 pub enum Error {
     #[error("the script was not run, because required layers of the sandbox are missing: {} (see docs/SANDBOX.md)", .0.iter().map(|(layer, why)| format!("{layer}: {why}")).collect::<Vec<_>>().join("; "))]
     Missing(Vec<(Layer, String)>),
+    #[error("{} is inside a `write` folder, where a script could replace it with a link; remove it from [sandbox]", .0.display())]
+    Nested(PathBuf),
     #[error("cannot start the sandbox")]
     Start(#[source] io::Error),
     #[error("the sandbox failed: {0}")]
@@ -93,6 +95,10 @@ impl Sandbox {
     /// Runs a program with arguments, without a shell. Dropping the future kills the script.
     pub async fn run(&self, command: &[String]) -> Result<RunReport, Error> {
         let began = Instant::now();
+        let is_nested = |path: &Path| self.write.iter().any(|write| path != write && path.starts_with(write));
+        if let Some(path) = self.read.iter().chain(&self.write).find(|path| is_nested(path)) {
+            return Err(Error::Nested(path.clone()));
+        }
         let mut job = serde_json::to_vec(&self.job(command)).map_err(|error| Error::Start(error.into()))?;
         job.push(b'\n');
         let (mut child, mut incoming, outgoing) = self.begin(&job).await.map_err(Error::Start)?;

@@ -66,6 +66,17 @@ async fn a_read_folder_is_readable_and_a_write_folder_is_writable() {
 }
 
 #[tokio::test]
+async fn a_shared_folder_can_be_inside_another_one_unless_that_is_writable() {
+    let folder = open_folder();
+    let inner = folder.path().join("inner");
+    fs::create_dir(&inner).expect("a folder");
+    let sandbox = Sandbox { read: vec![inner.clone(), folder.path().into()], ..all_layers() };
+    let writer = Sandbox { read: vec![inner], write: vec![folder.path().into()], ..all_layers() };
+    assert!(matches!(writer.run(&["true".into()]).await, Err(sandbox::Error::Nested(_))));
+    assert_eq!(sh(&sandbox, &format!("ls {}", folder.path().display())).await.stdout.text(), "inner\n");
+}
+
+#[tokio::test]
 async fn a_script_cannot_run_a_file_that_it_wrote() {
     let folder = open_folder();
     let line = format!("cp /bin/true {0}/t; chmod 755 {0}/t; {0}/t", folder.path().display());

@@ -1,6 +1,7 @@
 //! A client for the HTTP API of a running Petrel.
 
 use super::login::token;
+use crate::cards::visible;
 use anyhow::{Context, Result, bail, ensure};
 use reqwest::StatusCode;
 use serde_json::Value;
@@ -16,7 +17,7 @@ pub(super) const NO_TOKEN: &str = "You are not signed in. Type `petrel login`.\n
 
 /// Returns the body of a response, or an error if the status is not successful.
 pub fn body_if_success((status, answer): (StatusCode, Value)) -> Result<Value> {
-    let text = |name| answer[name].as_str().unwrap_or_default();
+    let text = |name| visible::block(answer[name].as_str().unwrap_or_default());
     ensure!(status.is_success(), "{}: {}", text("title"), text("detail"));
     Ok(answer)
 }

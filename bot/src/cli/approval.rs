@@ -3,7 +3,7 @@
 
 use super::api::{PetrelClient, body_if_success, is_temporary};
 use super::{configured::ConfigArgs, output::print};
-use crate::{interfaces::api::proof, workers::checkpoint};
+use crate::{cards::visible, interfaces::api::proof, workers::checkpoint};
 use anstream::println;
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, Subcommand};
@@ -102,7 +102,7 @@ impl GateArgs {
             }
         }
         let text = |name: &str| approval[name].as_str().unwrap_or_default();
-        eprintln!("{}: {}", text("state"), text("note"));
+        eprintln!("{}: {}", text("state"), visible::line(text("note")));
         if text("state") != "approved" {
             return Ok(ExitCode::FAILURE);
         }

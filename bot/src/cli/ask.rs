@@ -1,7 +1,7 @@
 //! `petrel ask "<command>"`: sends a command through the API.
 
 use super::{api::PetrelClient, output::print};
-use crate::cards::{Card, StepLineState, draw};
+use crate::cards::{Card, StepLineState, draw, visible};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use serde_json::{Value, json};
@@ -86,7 +86,7 @@ impl CallArgs {
         }
         let (status, mut answer) = answered?;
         if !status.is_success() {
-            let text = |name| answer[name].as_str().unwrap_or_default();
+            let text = |name| visible::block(answer[name].as_str().unwrap_or_default());
             eprintln!("{}\n{}", text("title"), text("detail"));
             return Ok(ExitCode::from(if status.is_server_error() { 1 } else { 2 }));
         }
@@ -106,14 +106,18 @@ impl CallArgs {
                 .context("Petrel's response does not describe the request")?;
             let line = progress(&card);
             if line != shown && !self.json {
-                eprintln!("{line}");
+                eprintln!("{}", visible::line(&line));
                 shown = line;
             }
             tokio::time::sleep(POLL).await;
             answer["request"] = api.request(&id).await?;
         }
         self.show(&answer, &answer["request"]["card"])?;
+        let first = body["line"].as_str().or(body["words"][0].as_str()).unwrap_or_default();
+        let command = first.split_whitespace().next();
         Ok(match answer["request"]["state"].as_str() {
+            Some("cancelled") if command == Some("cancel") => ExitCode::SUCCESS,
+            Some("denied") if command == Some("deny") => ExitCode::SUCCESS,
             Some("refused" | "denied" | "expired" | "cancelled" | "failed" | "rolled_back" | "unknown") => {
                 ExitCode::FAILURE
             }

@@ -121,7 +121,12 @@ impl Fmt {
             if tidy == source {
                 continue;
             }
-            if self.check {
+            if !parse(&tidy).1.is_empty() {
+                let why =
+                    "a line would begin with a keyword; rename targets and values such as `rule` or `limit`";
+                print(&format!("cannot format {name}, because {why}\n"))?;
+                code = ExitCode::FAILURE;
+            } else if self.check {
                 print(&format!("{name} is not formatted; run `petrel heal fmt {name}`\n"))?;
                 code = ExitCode::FAILURE;
             } else {

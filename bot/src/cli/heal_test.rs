@@ -78,7 +78,7 @@ pub async fn run(file: &Path) -> Result<ExitCode> {
         bail!("{} has no runbooks. To test its rules, add --event FILE", file.display());
     }
     let cases = read_cases(&file.with_extension("test.yaml"))?;
-    let simulation = Simulation::start(&rules.runbooks, &cases).await?;
+    let simulation = Simulation::start(&rules.runbooks).await?;
     let verdict = tokio::select! {
         verdict = simulation.run_cases(&cases) => verdict,
         _ = tokio::signal::ctrl_c() => Ok(CaseOutcome::Failed),
@@ -102,12 +102,13 @@ struct Simulation {
     tasks: TaskTracker,
     database: database::OpenDatabase,
     cluster: Cluster,
+    answers: prometheus::Answers,
     _cluster_process: Child,
     _folder: tempfile::TempDir,
 }
 
 impl Simulation {
-    async fn start(runbooks: &[Runbook], cases: &[Case]) -> Result<Simulation> {
+    async fn start(runbooks: &[Runbook]) -> Result<Simulation> {
         // If Petrel runs as root, it starts Postgres as another user, who needs access to the
         // files.
         let reachable = Permissions::from_mode(0o711);
@@ -115,8 +116,8 @@ impl Simulation {
             tempfile::Builder::new().permissions(reachable).tempdir().context("cannot create a folder")?;
         let kubeconfig = folder.path().join("kubeconfig");
         let cluster_process = cluster::start(&kubeconfig).await?;
-        let answers = cases.iter().flat_map(|case| case.promql.clone()).collect();
-        let config = test_config(folder.path(), &kubeconfig, &prometheus::start(answers).await?)?;
+        let answers = prometheus::Answers::default();
+        let config = test_config(folder.path(), &kubeconfig, &prometheus::start(answers.clone()).await?)?;
         let mut approver_groups = BTreeSet::from(["approvers".to_string()]);
         let runbooks = runbooks.iter().map(|runbook| shorten_waits(runbook.clone(), &mut approver_groups));
         load_runbooks(runbooks.map(Runbook::load).collect());
@@ -126,7 +127,15 @@ impl Simulation {
         let tasks = TaskTracker::new();
         serve::start_workers(&app, &tasks);
         let cluster = app.clusters.get("test")?;
-        Ok(Simulation { app, tasks, database, cluster, _cluster_process: cluster_process, _folder: folder })
+        Ok(Simulation {
+            app,
+            tasks,
+            database,
+            cluster,
+            answers,
+            _cluster_process: cluster_process,
+            _folder: folder,
+        })
     }
 
     async fn stop(self) -> Result<()> {
@@ -152,6 +161,7 @@ impl Simulation {
     }
 
     async fn prepare_cluster(&self, case: &Case) -> Result<()> {
+        self.answers.store(case.promql.clone().into());
         let later_objects = case.later.iter().map(|change| &change.object);
         let all_objects: Vec<&Value> = case.objects.iter().chain(later_objects).collect();
         cluster::define_missing_kinds(&self.cluster, &all_objects).await?;

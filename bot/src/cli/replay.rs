@@ -22,6 +22,8 @@ const PAGE: u32 = 200;
 /// How long an earlier fix counts towards the limits of rules.
 const FIX_HISTORY_PERIOD: SignedDuration = SignedDuration::from_hours(7 * 24);
 const MAX_REMEMBERED: usize = 20_000;
+/// The action of a rule that makes no request.
+const ONLY_NOTIFIES: &str = "notifies people";
 /// Exit code if a rule would have reacted differently.
 const DIFFERENT: u8 = 2;
 
@@ -103,7 +105,8 @@ impl Replay {
                 }
             }
             after = page.last().map(|(incident, _)| incident.id);
-            if page.len() < PAGE as usize {
+            // A short page need not be the last, because it omits rows that Petrel cannot read.
+            if page.is_empty() {
                 break;
             }
         }
@@ -126,8 +129,13 @@ impl Replay {
 fn is_same(then: &Option<ReplayedReaction>, now: &Option<ReplayedReaction>) -> bool {
     match (then, now) {
         (None, None) => true,
+        // An incident that has ended does not say whether a rule has notified people.
+        (None, Some(now)) => now.action.as_deref() == Some(ONLY_NOTIFIES),
         (Some(then), Some(now)) => {
-            then.rule == now.rule && (then.action.is_none() || then.action == now.action)
+            // The step `scale_up` requests one of two actions, depending on its target.
+            let actions = (then.action.as_deref(), now.action.as_deref());
+            let scales_up = matches!(actions, (Some("scale" | "run-job"), Some("scale-up")));
+            then.rule == now.rule && (then.action.is_none() || then.action == now.action || scales_up)
         }
         _ => false,
     }
@@ -215,7 +223,7 @@ async fn replay_reaction(
     (None, why)
 }
 
-/// Returns the first action of a rule, with its name for the gate.
+/// Returns the name of the first action of a rule.
 fn action(steps: &[ProposedStep]) -> String {
     let asks = steps.iter().find_map(|step| match step {
         ProposedStep::Action { action, .. } if !matches!(action.as_str(), "notify" | "escalate") => {
@@ -223,11 +231,7 @@ fn action(steps: &[ProposedStep]) -> String {
         }
         _ => None,
     });
-    match asks.map(String::as_str) {
-        Some("scale_up") => "scale".into(),
-        Some(action) => action.replace('_', "-"),
-        None => "notifies people".into(),
-    }
+    asks.map_or(ONLY_NOTIFIES.into(), |action| action.replace('_', "-"))
 }
 
 /// Evaluates a rule's condition for a time in the past. This works only for PromQL conditions,

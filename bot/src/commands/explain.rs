@@ -40,7 +40,10 @@ pub async fn explain(
         }
         Ok(ParsedCommand::Own(_)) => {
             return one(
-                format!("Petrel answers this command itself, and shows only what {} may read.", who.person),
+                format!(
+                    "Petrel answers this command itself. It checks the rights of {} only then, so there is nothing to explain.",
+                    who.person
+                ),
                 true,
             );
         }

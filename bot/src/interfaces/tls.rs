@@ -12,6 +12,7 @@ use rustls::{RootCertStore, ServerConfig};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
@@ -99,22 +100,29 @@ impl ReloadingAcceptor {
         from: SocketAddr,
     ) -> Option<(TlsStream<TcpStream>, TlsPeer)> {
         let acceptor = TlsAcceptor::from(self.0.load_full());
-        match tokio::time::timeout(HELLO, acceptor.accept(stream)).await {
+        let why = match tokio::time::timeout(HELLO, acceptor.accept(stream)).await {
             Ok(Ok(stream)) => {
                 let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
                 let name = certificate.and_then(|certificate| common_name(certificate));
-                Some((stream, TlsPeer { name }))
+                return Some((stream, TlsPeer { name }));
             }
-            Ok(Err(error)) => {
-                tracing::info!(%error, %from, "the TLS handshake with a client failed");
-                None
-            }
-            Err(_) => {
-                tracing::info!(%from, "a client did not finish its TLS handshake in time");
-                None
-            }
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "it took too long".into(),
+        };
+        // Log at most one failure per second, so that strangers cannot flood the log.
+        static LAST_LOGGED: AtomicI64 = AtomicI64::new(0);
+        let second = jiff::Timestamp::now().as_second();
+        if LAST_LOGGED.swap(second, Ordering::Relaxed) != second {
+            tracing::info!(why, %from, "the TLS handshake with a client failed");
         }
+        None
     }
+}
+
+/// Whether the server's certificate has expired, or is not valid yet.
+pub fn is_out_of_date(files: &TlsFiles) -> bool {
+    let Ok(chain) = certificates(&files.cert_file) else { return false };
+    x509_parser::parse_x509_certificate(&chain[0]).is_ok_and(|(_, own)| !own.validity().is_valid())
 }
 
 /// Returns the subject's last common name, which is the most specific one.

@@ -57,6 +57,8 @@ impl Snapshots {
         let (asked, kind, namespace) = (cluster.clone(), kind.to_string(), namespace.map(String::from));
         let key = (key(cluster), kind.clone(), namespace.clone());
         let read = async move { asked.may_list(&kind, namespace.as_deref()).await.unwrap_or(false) };
+        // Somebody who returns after an hour must not get an answer with their old rights.
+        self.rights.expire(&key, 2 * RIGHTS_FRESH);
         self.rights.get(key, RIGHTS_FRESH, patience, read).await.unwrap_or(false)
     }
 
@@ -68,6 +70,9 @@ impl Snapshots {
     ) -> Option<Arc<Vec<ExpectedShortage>>> {
         let asked = cluster.clone();
         let read = async move { Arc::new(capacity::read(&asked).await) };
+        if cluster.user().is_some() {
+            self.capacity.expire(&key(cluster), CAPACITY_FRESH + RIGHTS_FRESH);
+        }
         self.capacity.get(key(cluster), CAPACITY_FRESH, patience, read).await
     }
 
@@ -81,6 +86,9 @@ impl Snapshots {
         let read = async move {
             helm::revisions(&asked, None, None).await.map(Arc::new).map_err(|error| error.to_string())
         };
+        if cluster.user().is_some() {
+            self.releases.expire(&key(cluster), 2 * RIGHTS_FRESH);
+        }
         self.releases.get(key(cluster), RELEASES_FRESH, patience, read).await
     }
 

@@ -189,8 +189,10 @@ async fn run_line(
     };
     if let Some(old) = renewed.filter(|old| old.state == RequestState::Awaiting) {
         match app.gate.explain(&ask, now).await? {
-            Explanation::Decided(plan, _) if plan.summary != old.plan.summary => {}
-            // There is no different plan, so keep the old request until it expires.
+            Explanation::Decided(plan, explained)
+                if plan.summary != old.plan.summary
+                    && !matches!(explained.decision, ledger::Decision::Refuse { .. }) => {}
+            // There is no different plan that the policy accepts, so keep the old request until it expires.
             Explanation::Decided(..) | Explanation::Refused(_) | Explanation::NoPlan(_) => return Ok(()),
         }
     }

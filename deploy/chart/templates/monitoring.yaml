@@ -11,7 +11,12 @@ spec:
   selector:
     matchLabels: {{- include "petrel.selector" . | nindent 6 }}
   endpoints:
-    - {port: metrics, path: /metrics}
+    - port: metrics
+      path: /metrics
+      {{- with .Values.monitoring.tokenSecret }}
+      authorization:
+        credentials: {name: {{ quote . }}, key: metrics.token}
+      {{- end }}
 {{- end }}
 {{- if .Values.monitoring.alerts }}
 ---

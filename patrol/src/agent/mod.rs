@@ -31,7 +31,6 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     sync::{Arc, atomic::Ordering},
     thread::{self, JoinHandle},
-    time::Duration,
 };
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -79,8 +78,7 @@ fn run_network(
 ) -> Result<(), String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.map_err(|error| error.to_string())?.block_on(async {
-        let http = reqwest::Client::builder().timeout(Duration::from_secs(30)).build();
-        let http = http.map_err(|error| petrel::describe(&error))?;
+        let http = petrel::client()?;
         let send = send_reports(&http, petrel.as_ref().map(|(to, _)| to), spool, shared);
         let rules = async {
             match &petrel {

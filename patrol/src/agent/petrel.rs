@@ -2,8 +2,8 @@
 
 use super::{shared::AgentState, spool::Spool};
 use crate::report::RuleSet;
-use reqwest::{Client, RequestBuilder, StatusCode};
-use std::{fs, sync::atomic::Ordering, time::Duration};
+use reqwest::{Client, RequestBuilder, StatusCode, redirect::Policy};
+use std::{fs, path::PathBuf, sync::atomic::Ordering, time::Duration};
 
 /// How often the agent asks for new rules.
 const RULES: Duration = Duration::from_secs(5);
@@ -18,12 +18,26 @@ pub struct Address {
     pub token: String,
 }
 
+/// Creates the client for Petrel. It follows no redirect, which would turn a POST into a GET. The
+/// agent would take its success for the receipt of the report.
+pub fn client() -> Result<Client, String> {
+    let http = Client::builder().redirect(Policy::none()).timeout(Duration::from_secs(30));
+    http.build().map_err(|error| describe(&error))
+}
+
 /// Sends unsent reports in order, until the agent has finished.
 pub async fn send(http: &Client, to: &Address, spool: &Spool, shared: &AgentState) {
     let mut pause = Duration::ZERO;
     loop {
         let path = spool.waiting().ok().and_then(|waiting| waiting.into_iter().next());
-        let Some((path, body)) = path.and_then(|path| Some((path.clone(), fs::read(path).ok()?))) else {
+        let read = |path: PathBuf| match fs::read(&path) {
+            Ok(body) => Some((path, body)),
+            Err(error) => {
+                tracing::error!(%error, path = %path.display(), "cannot read a report, so later ones wait; repair or delete it");
+                None
+            }
+        };
+        let Some((path, body)) = path.and_then(read) else {
             if shared.finished.load(Ordering::Relaxed) {
                 return;
             }
@@ -106,4 +120,27 @@ async fn answer(call: RequestBuilder, at: &Address) -> Result<Vec<u8>, (Option<S
 pub fn describe(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(error.source(), |error| error.source());
     causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::{BufRead, BufReader, Write};
+
+    #[tokio::test]
+    async fn a_redirect_is_not_taken_for_a_receipt() {
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let to = Address { url: format!("http://{}/", listener.local_addr().unwrap()), token: "x".into() };
+        std::thread::spawn(move || {
+            for status in ["302 Found\r\nlocation: /sign-in", "200 OK"] {
+                let (mut stream, _) = listener.accept().unwrap();
+                BufReader::new(&stream).lines().find(|line| line.as_ref().unwrap().is_empty());
+                write!(stream, "HTTP/1.1 {status}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n")
+                    .unwrap();
+            }
+        });
+        let (status, _) = answer(client().unwrap().post(&to.url), &to).await.unwrap_err();
+        assert_eq!(status, Some(StatusCode::FOUND));
+    }
 }

@@ -208,6 +208,9 @@ impl Reader {
         match CompiledRules::compile(&new.rules) {
             Ok(rules) => {
                 tracing::info!(rules = new.rules.len(), version = new.version, "loaded rules");
+                if !matches!(self.options.rules, RuleOrigin::Own(_)) {
+                    self.rules_file.save(&new);
+                }
                 self.rules = Arc::new(rules);
                 self.has_rules = true;
                 self.workers.load(&self.rules);
@@ -222,10 +225,7 @@ impl Reader {
         }
         let received = self.shared.rules.lock().unwrap_or_else(PoisonError::into_inner).take();
         match received {
-            Some(rules) => {
-                self.rules_file.save(&rules);
-                Some(rules)
-            }
+            Some(rules) => Some(rules),
             None if self.has_rules => None,
             // Petrel may not be reachable at the start, so use the rules of the last run.
             None => self.rules_file.load(),
@@ -409,6 +409,10 @@ impl Reader {
 
     /// Stores how far the logs were read. Store the findings first, or a crash would lose them.
     fn store_positions(&mut self) {
+        // Nothing is read without rules. With positions, the next start would report old lines.
+        if !self.has_rules {
+            return;
+        }
         let tails = self.tails.iter_mut();
         let tails = tails.filter_map(|tail| take(&mut tail.has_changed).then(|| tail.position()));
         let pipes = self.pipes.iter_mut();

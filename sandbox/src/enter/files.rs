@@ -19,8 +19,7 @@ pub fn restrict(job: &Job, own_root: bool) -> Result<Option<String>, String> {
     match status {
         RulesetStatus::FullyEnforced => Ok(None),
         RulesetStatus::PartiallyEnforced => Ok(Some(
-            "Landlock: this kernel enforces the rules for files, but not all rules for network and signals"
-                .into(),
+            "Landlock: this kernel enforces only some rules; see the limits in docs/SANDBOX.md".into(),
         )),
         RulesetStatus::NotEnforced => Err("Landlock is missing or not enabled in this kernel".into()),
     }

@@ -53,8 +53,10 @@ fn kernel(what: impl Display) -> impl FnOnce(rustix::io::Errno) -> RootError {
 pub fn build(job: &Job, with_proc: bool, remarks: &mut Vec<String>) -> Result<(), RootError> {
     // Resolve paths while the old root is active, so that symbolic links lead to the right place.
     let given = job.read.iter().map(|path| (path, false)).chain(job.write.iter().map(|path| (path, true)));
-    let given: Vec<(&PathBuf, PathBuf, bool)> =
+    let mut given: Vec<(&PathBuf, PathBuf, bool)> =
         given.map(|(path, write)| Ok((path, resolve(path)?, write))).collect::<Result<_, RootError>>()?;
+    // Mount parents first, because their mounts would hide those of their children.
+    given.sort_by_key(|(path, ..)| *path);
 
     // Mounts in the sandbox and on the host must not affect each other.
     mount_change("/", MountPropagationFlags::REC | MountPropagationFlags::PRIVATE)

@@ -167,7 +167,7 @@ pub async fn sandbox(config: &Config, report: &CheckReport) {
             report.warn("sandbox", &format!("the command `true` failed in the sandbox: {:?}", ran.ended), fix)
         }
         Err(sandbox::Error::Missing(layers)) => {
-            let layers: Vec<String> = layers.iter().map(|(layer, _)| layer.to_string()).collect();
+            let layers: Vec<String> = layers.iter().map(|(layer, why)| format!("{layer} ({why})")).collect();
             let fix = "only `exec` in rules and `script` in runbooks need them (docs/SANDBOX.md)";
             report.warn("sandbox", &format!("missing layers: {}", layers.join(", ")), fix);
         }

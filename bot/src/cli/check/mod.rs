@@ -7,7 +7,7 @@ mod report;
 mod secrets;
 
 use crate::config::{Config, Notice, Proof, TlsFiles};
-use crate::interfaces::tls::tls;
+use crate::interfaces::tls::{is_out_of_date, tls};
 use crate::interfaces::{console, discord, slack};
 use crate::workers::investigate;
 use anyhow::Result;
@@ -170,6 +170,10 @@ fn healing(config: &Config, report: &mut CheckReport) {
 
 fn certificates(what: &str, files: &TlsFiles, found: &str, page: &str, report: &mut CheckReport) {
     match tls(files) {
+        Ok(_) if is_out_of_date(files) => {
+            let why = "the certificate has expired, or is not valid yet";
+            report.error(what, why, &format!("{page} says how to create a new one"));
+        }
         Ok(_) => report.ok(what, found),
         Err(error) => {
             let why = error.source().map(|source| format!(": {source}")).unwrap_or_default();

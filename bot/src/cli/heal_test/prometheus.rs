@@ -1,16 +1,20 @@
 //! A simulated Prometheus for the tests of runbooks.
 
 use anyhow::Result;
+use arc_swap::ArcSwap;
 use axum::{Json, Router, extract::Query};
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
-/// Starts the server and returns its URL. `answers` maps a part of a query to the query's value.
-pub(super) async fn start(answers: BTreeMap<String, f64>) -> Result<String> {
+/// Maps a part of a query to the query's value. Each test case replaces the map.
+pub(super) type Answers = Arc<ArcSwap<BTreeMap<String, f64>>>;
+
+/// Starts the server and returns its URL.
+pub(super) async fn start(answers: Answers) -> Result<String> {
     let handler = move |Query(parameters): Query<BTreeMap<String, String>>| {
         let query = parameters.get("query").map_or("", String::as_str);
-        std::future::ready(Json(response(query, &answers)))
+        std::future::ready(Json(response(query, &answers.load())))
     };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     let url = format!("http://{}", listener.local_addr()?);

@@ -64,7 +64,8 @@ pub fn translate(text: &str) -> Result<ImportedConfig, String> {
                 room["commands"] = reads.collect::<Vec<_>>().into();
             }
             may_change |= kubectl.contains(&true);
-            let hears = sources.iter().any(|source| bound("sources", source));
+            let is_muted = channel["notification"]["disabled"] == true;
+            let hears = !is_muted && sources.iter().any(|source| bound("sources", source));
             room["notices"] = if hears { json!(["incidents", "approvals", "unknown"]) } else { json!([]) };
             rooms.push(room);
         }

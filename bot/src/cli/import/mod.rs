@@ -29,7 +29,14 @@ impl Import {
         let text =
             std::fs::read_to_string(&config).with_context(|| format!("cannot read {}", config.display()))?;
         let translated = botkube::translate(&text).map_err(|why| anyhow!("{}: {why}", config.display()))?;
-        for (name, text) in [("petrel.toml", &translated.config), ("policy.toml", &translated.policy)] {
+        let files = [("petrel.toml", &translated.config), ("policy.toml", &translated.policy)];
+        if let Some(file) = files.iter().map(|(name, _)| out.join(name)).find(|file| file.exists()) {
+            return Err(anyhow!(
+                "cannot write {}: it exists; choose another folder with --out",
+                file.display()
+            ));
+        }
+        for (name, text) in files {
             let file = out.join(name);
             let written = File::create_new(&file).and_then(|mut new| new.write_all(text.as_bytes()));
             written.with_context(|| format!("cannot write {}", file.display()))?;

@@ -139,7 +139,7 @@ impl DiscordRateLimit {
             // Responses can arrive out of order. An old response must neither raise the number of
             // remaining calls nor shorten the wait.
             window.remaining = window.remaining.min(known.remaining);
-            window.until = window.until.max(known.until.min(window.until + Duration::from_secs(1)));
+            window.until = window.until.max(known.until);
         }
         self.windows.insert(key, window);
     }
@@ -188,6 +188,8 @@ mod tests {
         let post = route("POST", "1");
         let refused = LimitHeaders { retry_after: Some(Duration::from_secs(2)), ..LimitHeaders::default() };
         limit.update(&post, 429, &refused, now);
+        let late = LimitHeaders { bucket: None, ..limits("b", 1, 100) };
+        limit.update(&post, 200, &late, now);
         assert_eq!(limit.acquire(&post, now), Err(RateLimitWait::Limit(Duration::from_secs(2))));
         assert_eq!(limit.acquire(&route("POST", "2"), now), Ok(()));
         limit.update(&post, 429, &LimitHeaders { global: true, ..refused }, now);

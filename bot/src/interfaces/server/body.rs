@@ -30,6 +30,8 @@ const SMALL: u64 = 16 * 1024;
 const MEDIUM: u64 = 64 * 1024;
 /// Each part of a body counts as at least this many bytes, because a tiny part also needs memory.
 const MIN_PART: usize = 64;
+/// Maximum number of smaller parts in a body. The limits of handlers count only their content.
+pub const MAX_TINY_PARTS: usize = 16 * 1024;
 
 /// Limits how many request bodies one server receives at the same time. Each request holds a
 /// semaphore permit, called a place, until it has a response.
@@ -113,6 +115,7 @@ pub struct LimitedBody {
     within: Duration,
     /// The number of bytes that have arrived, with at least [`MIN_PART`] for each part.
     received: u64,
+    tiny_parts: usize,
     places: Arc<BodyPermits>,
     /// The pending wait for a semaphore permit. `None` while the body does not wait.
     queue: Option<PollSemaphore>,
@@ -123,6 +126,8 @@ pub struct LimitedBody {
 pub enum BodyError {
     #[error("the body did not arrive within {} s", .0.as_secs())]
     TooSlow(Duration),
+    #[error("the body has too many tiny parts; send larger chunks")]
+    TooManyParts,
     #[error(transparent)]
     Broken(#[from] hyper::Error),
 }
@@ -136,7 +141,7 @@ impl LimitedBody {
     ) -> LimitedBody {
         let over = Box::pin(tokio::time::sleep(within));
         let (places, sender) = (places.clone(), sender.clone());
-        LimitedBody { body, over, within, received: 0, places, queue: None, sender }
+        LimitedBody { body, over, within, received: 0, tiny_parts: 0, places, queue: None, sender }
     }
 
     /// Whether the server may read more of the body now. Takes a permit from [`BodyPermits`] if the
@@ -176,8 +181,12 @@ impl HttpBody for LimitedBody {
         if self.try_acquire_permit(context)
             && let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(context)
         {
-            if let Some(Ok(frame)) = &frame {
-                self.received += frame.data_ref().map_or(0, |data| data.len().max(MIN_PART) as u64);
+            if let Some(data) = frame.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref()) {
+                self.received += data.len().max(MIN_PART) as u64;
+                self.tiny_parts += usize::from(data.len() < MIN_PART);
+            }
+            if self.tiny_parts > MAX_TINY_PARTS {
+                return Poll::Ready(Some(Err(BodyError::TooManyParts)));
             }
             // Copy each part of the body. Otherwise it would keep a whole read buffer in memory.
             let copy = |data: Bytes| Bytes::copy_from_slice(&data);

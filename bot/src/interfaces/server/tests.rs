@@ -1,7 +1,7 @@
 //! Tests the server with real sockets. Each client uses another address in 127.0.0.0/8, which are
 //! all loopback addresses on Linux.
 
-use super::body::{MEDIUM_PLACES, OWN_PLACES, PLACES};
+use super::body::{MAX_TINY_PARTS, MEDIUM_PLACES, OWN_PLACES, PLACES};
 use super::*;
 use axum::routing::{get, post};
 use std::net::Ipv4Addr;
@@ -133,6 +133,18 @@ async fn a_slow_body_is_refused_after_its_deadline() {
         } => answer,
     };
     assert!(answer.starts_with("HTTP/1.1 400") && answer.contains("did not arrive within"), "{answer}");
+}
+
+#[tokio::test]
+async fn a_body_of_very_many_tiny_parts_is_refused() {
+    let served = start(Timeouts::default(), ConnectionLimits::default()).await;
+    let head =
+        "POST /say HTTP/1.1\r\nhost: petrel\r\nconnection: close\r\ntransfer-encoding: chunked\r\n\r\n";
+    let parts = |count: usize| format!("{head}{}", "1\r\nx\r\n".repeat(count));
+    let few = read(served.connect(2, &format!("{}0\r\n\r\n", parts(1_000))).await).await;
+    assert!(few.ends_with("xxx"), "{few}");
+    let many = read(served.connect(2, &parts(MAX_TINY_PARTS + 1)).await).await;
+    assert!(many.contains("too many tiny parts"), "{many}");
 }
 
 #[tokio::test]

@@ -85,6 +85,14 @@ fn the_alerts_of_the_chart_watch_only_their_own_installation() {
 }
 
 #[test]
+fn the_service_monitor_sends_the_token_of_the_metrics() {
+    let Some(helm) = Helm::find() else { return };
+    let objects = helm.render("{monitoring: {serviceMonitor: true, tokenSecret: scrape}}");
+    let endpoint = &first_of_kind(&objects, "ServiceMonitor")["spec"]["endpoints"][0];
+    assert_eq!(endpoint["authorization"]["credentials"]["name"], "scrape");
+}
+
+#[test]
 fn secrets_of_a_backup_have_no_labels_that_an_upgrade_changes() {
     let Some(helm) = Helm::find() else { return };
     let objects = helm.render("{operations: {enabled: true}}");
