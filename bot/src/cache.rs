@@ -58,7 +58,7 @@ where
         tokio::time::timeout(patience, values.wait_for(Option::is_some)).await.ok()?.ok()?.clone()
     }
 
-    /// Drops a value whose last read is older than `age`, so that [`Cache::get`] waits for a new one.
+    /// Drops a value whose last read is older than `age`, so that `get` waits for a new one.
     pub fn expire(&self, key: &K, age: Duration) {
         let mut all = self.lock();
         if all.get(key).and_then(|entry| entry.read).is_some_and(|read| read.elapsed() >= age) {

@@ -131,7 +131,7 @@ pub(crate) async fn compute_proposal(
     Ok(ExplainedProposal { hpa, proposal, relation, pod, least, warnings })
 }
 
-/// Moves a schedule that starts at the last sample, so that it starts at the request, `delay` later.
+/// Moves the start of a schedule from the last sample to the request, which is `delay` later.
 /// Steps that are already due become one step, with their highest minimum. If the last of them is
 /// lower, it follows soon.
 fn earlier(schedule: &[ScheduledMinimum], delay: Duration) -> Vec<ScheduledMinimum> {

@@ -127,7 +127,7 @@ pub(super) fn volumes<'a>(
         let (Some(other), is_claim) = (&details.bound_to, object.kind == "PersistentVolumeClaim") else {
             continue;
         };
-        // A bound volume is listed through its claim. A pending claim can name the volume of others.
+        // A bound volume is listed through its claim. A pending claim can name any volume.
         if details.phase.as_deref() != Some(if is_claim { "Bound" } else { "Released" }) {
             continue;
         }

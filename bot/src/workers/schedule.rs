@@ -192,7 +192,7 @@ async fn run_line(
             Explanation::Decided(plan, explained)
                 if plan.summary != old.plan.summary
                     && !matches!(explained.decision, ledger::Decision::Refuse { .. }) => {}
-            // There is no different plan that the policy accepts, so keep the old request until it expires.
+            // The policy accepts no different plan, so keep the old request until it expires.
             Explanation::Decided(..) | Explanation::Refused(_) | Explanation::NoPlan(_) => return Ok(()),
         }
     }

@@ -260,7 +260,7 @@ fn subject_of_point(
         let (namespace, node) = (sender.namespace.or(named.namespace), sender.node.or(named.node));
         return Ok(Subject { cluster: sender.cluster, namespace, node, ..named });
     }
-    // An exporter such as kube-state-metrics reports on others. A rule must not act on the exporter.
+    // Exporters such as kube-state-metrics report on others. No rule may act on the exporter.
     let is_other = (has_pod || has_workload) && named.namespace != sender.namespace
         || has_pod && named.pod != sender.pod
         || has_workload && named.workload != sender.workload;

@@ -39,8 +39,7 @@ impl Checker<'_> {
         self.problems.push(Problem::error(span, message).help(help));
     }
 
-    /// Refuses `may fail` beside another loop, because a run counts the failures of all its loops
-    /// together.
+    /// Refuses `may fail` beside another loop, because a run adds up the failures of all loops.
     fn failures_of_loops(&mut self) {
         if let Some(span) = self.loops.iter().find_map(|span| *span).filter(|_| self.loops.len() > 1) {
             let help = "use only one `for each` in this runbook, or remove `may fail`";
