@@ -106,7 +106,7 @@ impl Rules {
                 }
                 places.entry(title.clone()).or_insert((file.name.as_str(), line));
                 let filter = text.on.value.filter.as_ref().map(Predicate::compile);
-                // `check` should have said why. Without its filter, the rule would match everything.
+                // `check` should have said why. Without a filter, the rule matches everything.
                 if matches!(filter, Some(None)) && problems.iter().all(|one| one.level != ProblemLevel::Error)
                 {
                     problems.push(Problem::error(text.span, "the `where` of this rule is not valid"));

@@ -210,8 +210,8 @@ pub(crate) fn new_versions(
             (configuration.at, configuration.manager) = (seen.object.changed_at, OWN_MANAGER.to_string());
         }
         // If the entry in `managedFields` is older than the stored version, it describes an earlier
-        // change. The author of this change is then unknown. `kubectl scale`, for example, leaves no
-        // entry with a time. Two real changes can have the same time only if that was just now.
+        // change. The author of this change is then unknown. `kubectl scale`, for example, leaves
+        // no entry with a time. Two real changes can have the same time only if that was just now.
         let is_same_entry =
             configuration.at == stored.at && seen.object.changed_at.duration_since(stored.at).as_secs() > 5;
         if (configuration.at < stored.at || is_same_entry) && configuration.request.is_none() {
