@@ -20,6 +20,8 @@ use std::io::Read;
 
 /// Maximum size of an uncompressed release in bytes.
 const MAX_RELEASE_BYTES: u64 = 32 << 20;
+/// Maximum number of objects in the manifest of a release.
+const MAX_DOCUMENTS: usize = 10_000;
 /// Maximum number of revisions in a list. Helm keeps ten of each release.
 const MAX_REVISIONS: u32 = 10_000;
 /// How many revisions are read at the same time.
@@ -221,7 +223,12 @@ fn parse_release(text: &[u8]) -> Option<Release> {
 /// server. The response is a Secret or a list of Secrets.
 pub(super) fn are_known(response: &[u8], knows: &dyn Fn(&Release) -> bool) -> bool {
     let Ok(response) = serde_json::from_slice::<Value>(response) else { return false };
-    let is_known = |secret: &Value| decode(secret).is_some_and(|release| knows(&release));
+    let is_known = |secret: &Value| {
+        // `helm rollback` chooses a revision by the name of its Secret, and ignores the number in it.
+        let name = text(secret, "/metadata/name");
+        decode(secret)
+            .is_some_and(|release| name.ends_with(&format!(".v{}", release.version)) && knows(&release))
+    };
     match response.get("items") {
         Some(secrets) => json::items(secrets).all(is_known),
         None => is_known(&response),
@@ -321,6 +328,7 @@ pub(super) fn parse_objects(manifest: &str) -> Result<Vec<(ObjectRef, Value)>> {
     let options = serde_saphyr::options! {
         // Accept duplicate keys like Helm, because charts often set a label twice.
         duplicate_keys: serde_saphyr::DuplicateKeyPolicy::LastWins,
+        budget: serde_saphyr::budget! { max_documents: MAX_DOCUMENTS },
         alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: MAX_ALIASED },
     };
     let read = || serde_saphyr::from_multiple_with_options(manifest, options);
@@ -369,7 +377,13 @@ mod tests {
         let mut packed = GzEncoder::new(Vec::new(), Compression::default());
         packed.write_all(text.as_bytes()).unwrap();
         let release = BASE64_STANDARD.encode(BASE64_STANDARD.encode(packed.finish().unwrap()));
-        json!({"data": {"release": release}})
+        json!({"metadata": {"name": "sh.helm.release.v1.web.v0"}, "data": {"release": release}})
+    }
+
+    #[test]
+    fn a_release_can_have_thousands_of_objects() {
+        let manifest = "---\n{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}\n".repeat(3_000);
+        assert_eq!(parse_objects(&manifest).unwrap().len(), 3_000);
     }
 
     #[test]
@@ -400,6 +414,7 @@ mod tests {
         for (response, expected) in [
             (approved.clone(), true),
             (other.clone(), false),
+            (secret(r#"{"manifest": "a", "version": 1}"#), false),
             (list(&[]), true),
             (list(&[&approved, &approved]), true),
             (list(&[&approved, &other]), false),

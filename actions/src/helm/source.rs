@@ -1,6 +1,7 @@
 //! Fetches charts from the sources in the configuration (`[[chart]]`), and from uploads.
 
 use crate::cluster::error_chain;
+use crate::compute::run_cpu_bound;
 use crate::json;
 use crate::json::items;
 use crate::outside::{body, is_loopback};
@@ -243,8 +244,7 @@ impl ChartClient {
         version: Option<&str>,
     ) -> Result<Vec<u8>, FetchError> {
         let index = self.get(&format!("{url}/index.yaml"), "*/*", MAX_INDEX_BYTES).await?;
-        let index: Index =
-            serde_saphyr::from_slice(&index).map_err(|_| FetchError::invalid("index.yaml is not valid"))?;
+        let index = Index::parse(&index)?;
         let versions =
             index.entries.get(name).ok_or_else(|| FetchError::invalid("the repository has no such chart"))?;
         let Some(found) = versions.iter().find(|known| Some(known.version.as_str()) == version) else {
@@ -398,6 +398,17 @@ struct Index {
     entries: std::collections::HashMap<String, Vec<Version>>,
 }
 
+impl Index {
+    fn parse(text: &[u8]) -> Result<Index, FetchError> {
+        // The parser's default limits allow only about 5,000 versions.
+        let options = serde_saphyr::options! {
+            budget: serde_saphyr::budget! { max_nodes: MAX_INDEX_BYTES / 8, max_events: MAX_INDEX_BYTES / 4 },
+        };
+        run_cpu_bound(text.len(), || serde_saphyr::from_slice_with_options(text, options))
+            .map_err(|_| FetchError::invalid("index.yaml is not valid"))
+    }
+}
+
 #[derive(Deserialize)]
 struct Version {
     version: String,
@@ -507,6 +518,13 @@ mod tests {
         let registry = without_layers.trim_start_matches("http://");
         let error = client.registry_chart(registry, "web", Some("v1")).await.unwrap_err();
         assert_eq!(error.to_string(), "the OCI manifest has no chart layer");
+    }
+
+    #[test]
+    fn an_index_can_list_thousands_of_versions() {
+        let version = format!("  - {{version: 1.0.0, keywords: [{}]}}\n", "a, ".repeat(50));
+        let index = Index::parse(format!("entries:\n  web:\n{}", version.repeat(6_000)).as_bytes());
+        assert_eq!(index.unwrap().entries["web"].len(), 6_000);
     }
 
     #[test]

@@ -171,12 +171,37 @@ impl Attempt<'_> {
     async fn cancelled_between(&self, by: &Actor) -> Exit {
         let note = messages::cancelled_between(&self.name_of(by).await, self.plan(), &self.records);
         // A cancellation must not silence the alert about a change that may have happened (G5).
-        let is_unknown =
-            |record: &StepRecord| record.state == StepState::Unknown && self.step_of(record).is_change();
-        Exit::Ended(match self.records.iter().any(is_unknown) {
-            true => RunOutcome::Unknown(note),
-            false => RunOutcome::Cancelled(note),
+        Exit::Ended(match self.unknown_change() {
+            Some(_) => RunOutcome::Unknown(note),
+            None => RunOutcome::Cancelled(note),
         })
+    }
+
+    /// Returns the record of a change of the plan that may or may not have happened.
+    fn unknown_change(&self) -> Option<&StepRecord> {
+        self.records.iter().find(|record| {
+            (record.phase, record.state) == (Phase::Act, StepState::Unknown)
+                && self.step_of(record).is_change()
+        })
+    }
+
+    /// Replaces the outcome by `Unknown` if a change may have happened, and no undo followed (G5).
+    /// For example, a `for each` has tolerated the step, or a parallel step has failed.
+    pub fn with_unknown_change(&self, ended: RunOutcome) -> RunOutcome {
+        let Some(record) = self.unknown_change().filter(|_| !self.is_undoing) else { return ended };
+        let so_far = match ended {
+            RunOutcome::Unknown(_) => return ended,
+            RunOutcome::Succeeded => "the run is done".into(),
+            RunOutcome::SucceededExcept(rest) => format!("the run is done, except for {rest}"),
+            RunOutcome::Failed(note)
+            | RunOutcome::FailedWith(_, note)
+            | RunOutcome::RolledBack(note)
+            | RunOutcome::Cancelled(note) => note,
+        };
+        let (index, why) = (record.index, recorded_why(Some(record)));
+        let key = effect::step_key(self.request(), Phase::Act, index);
+        let unknown = messages::unknown(self.plan(), Phase::Act, &self.records, index, &key, &why);
+        RunOutcome::Unknown(format!("{}. However, {unknown}", so_far.trim_end_matches('.')))
     }
 
     /// Executes a step for the first time, or again because a person chose a retry.
@@ -261,7 +286,17 @@ impl Attempt<'_> {
                 return self.resume_step(Phase::Act, index, step).await;
             }
         }
-        self.execute_step(index, step).await
+        // The object shows whether a patch or a deletion is in effect. Other changes may leave no trace.
+        let is_visible = matches!(step, Step::Patch { .. } | Step::Subresource { .. } | Step::Delete { .. });
+        let was_unknown =
+            self.record(Phase::Act, index).is_some_and(|record| record.state == StepState::Unknown);
+        self.retried_unknown = (was_unknown && step.is_change() && !is_visible).then_some(index);
+        Ok(match self.execute_step(index, step).await? {
+            StepResult::Failed(_) | StepResult::NotSent(_) if self.retried_unknown.is_some() => {
+                recorded_result(self.record(Phase::Act, index))
+            }
+            result => result,
+        })
     }
 
     /// Stores that a step with a stored intent has changed nothing.
@@ -279,7 +314,7 @@ impl Attempt<'_> {
 }
 
 /// Returns the stored outcome of a step that did not succeed.
-fn recorded_result(record: Option<&StepRecord>) -> StepResult {
+pub(super) fn recorded_result(record: Option<&StepRecord>) -> StepResult {
     let why = recorded_why(record);
     let outcome = record.and_then(StepOutcome::of).unwrap_or_default();
     match record.map(|record| record.state) {

@@ -37,6 +37,8 @@ pub(super) struct Attempt<'a> {
     pub records: Vec<StepRecord>,
     /// The request with the impact that its plan had at the check before the first change.
     pub with_current_impact: Option<Box<Request>>,
+    /// The step that this worker retries, although its earlier try may have worked.
+    pub retried_unknown: Option<u32>,
     /// True after the undo steps have begun.
     pub is_undoing: bool,
     /// True if verification or the undo gave up because the cluster did not respond. During the
@@ -207,7 +209,7 @@ pub(super) enum StepResult {
     Conflict(String),
     /// Petrel cannot determine whether the change happened.
     Unknown(String),
-    /// People refused to approve the rest of the plan.
+    /// People refused to approve the rest of the plan, or to restore the setting of a service.
     Denied(String),
     /// The run was cancelled by this identity. The step was not tried, or had changed nothing yet.
     Cancelled(Actor),

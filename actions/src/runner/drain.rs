@@ -6,6 +6,7 @@ use crate::json::items;
 use crate::objects::{pods_to_move, text};
 use crate::runner::attempt::{Attempt, StepResult, is_transient};
 use crate::runner::lease::{Backoff, Result};
+use crate::secret::HIDDEN;
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
 use ledger::{ObjectRef, Step, StepState};
@@ -16,6 +17,9 @@ use std::time::Duration;
 /// Maximum number of evictions at the same time.
 /// The API server makes sure that all together respect the disruption budgets.
 const AT_ONCE: usize = 8;
+/// Maximum number of pods that may arrive during a drain. The scheduler may notice a cordon late,
+/// but a controller that sets `nodeName` replaces evicted pods for ever.
+const MAX_ARRIVALS: usize = 3;
 /// Maximum number of pending pods to read after a drain.
 const MAX_PENDING: u32 = 5_000;
 
@@ -33,8 +37,19 @@ pub(super) struct DrainStep<'a> {
 enum Round {
     /// The numbers of remaining pods and of refused evictions. Contains no names (G13).
     Evicted { left: u32, refused: u32 },
+    /// An eviction has failed for this reason, and a retry may help.
+    Delayed(String),
     /// The drain must not continue, for this reason.
     Blocked(String),
+}
+
+/// The uids of the pods that a drain has found on its nodes.
+#[derive(Default)]
+struct FoundPods {
+    /// The pods of the first round.
+    first: Option<BTreeSet<String>>,
+    /// Later pods that do not tolerate the cordon.
+    arrivals: BTreeSet<String>,
 }
 
 impl Attempt<'_> {
@@ -42,12 +57,12 @@ impl Attempt<'_> {
     /// A drain can be repeated after a crash, because it evicts only the pods that are left.
     pub async fn drain(&self, cluster: &Cluster, step: DrainStep<'_>) -> Result<StepResult> {
         let mut backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(5));
-        let (mut shown, mut first_pods, until) = (String::new(), None, step.until);
+        let (mut shown, mut known, until) = (String::new(), FoundPods::default(), step.until);
         let must_stop = || self.lease.ensure_active().is_err() || self.lease.cancelled().is_some();
         loop {
             let may_evict = Timestamp::now() < until;
             let found = match schedulable(cluster, step.nodes, &must_stop).await {
-                Ok(None) => evict(cluster, step, &mut first_pods, may_evict, &must_stop).await,
+                Ok(None) => evict(cluster, step, &mut known, may_evict, &must_stop).await,
                 // Fail if a node is no longer cordoned. Evicted pods could return to it, and the
                 // drain would never end.
                 Ok(Some(name)) => Ok(Round::Blocked(format!("node {name} is no longer cordoned"))),
@@ -60,6 +75,7 @@ impl Attempt<'_> {
             let line = match found {
                 Ok(Round::Evicted { left: 0, .. }) => return Ok(StepResult::Done),
                 Ok(Round::Evicted { left, refused }) => in_words(left, refused),
+                Ok(Round::Delayed(why)) => why,
                 Ok(Round::Blocked(why)) => return Ok(StepResult::Failed(why)),
                 Err(error) if is_transient(&error) => error.to_string(),
                 Err(error) => return Ok(StepResult::Failed(error.to_string())),
@@ -128,11 +144,11 @@ async fn schedulable(
 /// true. Without `may_evict`, only counts the pods.
 ///
 /// Pods that tolerate a cordon come back after an eviction. So the drain evicts them only if the
-/// first round recorded their uids in `first_pods`.
+/// first round has found them.
 async fn evict(
     cluster: &Cluster,
     step: DrainStep<'_>,
-    first_pods: &mut Option<BTreeSet<String>>,
+    known: &mut FoundPods,
     may_evict: bool,
     must_stop: &(dyn Fn() -> bool + Sync),
 ) -> Result<Round, ClusterError> {
@@ -146,8 +162,13 @@ async fn evict(
     }
     let has_returned = |pod: &Value| step.interrupted_since.is_some_and(|at| is_created_since(pod, at));
     let first_pods =
-        first_pods.get_or_insert_with(|| pods.iter().filter(|pod| !has_returned(pod)).map(uid).collect());
+        known.first.get_or_insert_with(|| pods.iter().filter(|pod| !has_returned(pod)).map(uid).collect());
     pods.retain(|pod| first_pods.contains(&uid(pod)) || !tolerates_cordon(pod));
+    known.arrivals.extend(pods.iter().map(uid).filter(|uid| !first_pods.contains(uid)));
+    if known.arrivals.len() > MAX_ARRIVALS {
+        let why = "new pods keep arriving despite the cordon; check whether their workload sets nodeName";
+        return Ok(Round::Blocked(why.into()));
+    }
     let (left, mut refused, mut trouble) = (pods.len() as u32, 0, None);
     pods.retain(|pod| may_evict && pod["metadata"]["deletionTimestamp"].is_null());
     // Pods with `emptyDir` data or without a controller can arrive between plan and cordon.
@@ -164,9 +185,9 @@ async fn evict(
         })
         .collect();
     let evictions = stream::iter(pods)
-        .map(|pod| async move { if must_stop() { Ok(()) } else { cluster.evict(&pod).await } });
+        .map(|pod| async move { (if must_stop() { Ok(()) } else { cluster.evict(&pod).await }, pod) });
     let mut evictions = evictions.buffer_unordered(AT_ONCE);
-    while let Some(evicted) = evictions.next().await {
+    while let Some((evicted, pod)) = evictions.next().await {
         match evicted {
             // `NotFound` and `Conflict` count as success: the pod is gone, or a new pod has its
             // name.
@@ -177,11 +198,20 @@ async fn evict(
             Err(ClusterError::Budget { .. }) => refused += 1,
             // Continue with other pods.
             // For example, the API server cannot evict a pod with two budgets.
-            Err(error) if is_transient(&error) => trouble = Some(error),
-            Err(error) => return Err(error),
+            Err(error) if is_transient(&error) => trouble = Some(without_names(&error, &pod)),
+            Err(error) => return Ok(Round::Blocked(without_names(&error, &pod))),
         }
     }
-    trouble.map_or(Ok(Round::Evicted { left, refused }), Err)
+    Ok(trouble.map_or(Round::Evicted { left, refused }, Round::Delayed))
+}
+
+/// Returns the error of an eviction without the name and the namespace of its pod (G13).
+fn without_names(error: &ClusterError, pod: &ObjectRef) -> String {
+    tracing::debug!(%error, namespace = pod.namespace, pod = pod.name, "cannot evict a pod");
+    let (name, namespace) = (&pod.name, pod.namespace.as_deref().unwrap_or_default());
+    let quoted = |text: &str| format!("\"{text}\"");
+    let text = error.to_string().replace(&format!("Pod {name}"), "a pod");
+    text.replace(&quoted(name), HIDDEN).replace(&quoted(namespace), HIDDEN)
 }
 
 /// Creation times have a resolution of one second, so the same second counts as later.

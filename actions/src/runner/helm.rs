@@ -258,7 +258,8 @@ impl Attempt<'_> {
             Ok(()) => guard.authorize(method, path, body),
             Err(_) => Err(StatusCode::SERVICE_UNAVAILABLE),
         };
-        let accepts = |content: &Release| is_approved_revision(&self.plan().steps, content);
+        let accepts =
+            |content: &Release| is_approved_revision(&self.plan().steps, &self.plan().undo, content);
         match helm::change(as_requester, &authorize, &accepts, release, arguments, chart, &step.key).await {
             Ok(()) => HelmExit::Succeeded,
             Err(why) => HelmExit::Failed(why),
@@ -397,13 +398,21 @@ fn partly_uninstalled(why: &str) -> StepResult {
 
 /// Returns true if a Helm revision matches the approved plan: it is in the approved history, or has
 /// the content of the approved chart.
-fn is_approved_revision(steps: &[Step], content: &Release) -> bool {
+fn is_approved_revision(steps: &[Step], undo: &[Step], content: &Release) -> bool {
     let Some(Step::Helm { history, chart, .. }) = steps.first() else { return false };
     let digest = content.digest();
+    let is_restored = |number: u32| {
+        let rollback = ["rollback".to_string(), number.to_string()];
+        let mut all = steps.iter().chain(undo);
+        all.any(|step| matches!(step, Step::Helm { command, .. } if command.starts_with(&rollback)))
+    };
     match history.iter().find(|(number, _)| *number == content.version) {
         Some((_, approved)) => *approved == digest,
-        // Also accept a new revision with the content of an approved one, which a rollback creates.
-        None => helm::contains(chart, content) || history.iter().any(|(_, approved)| *approved == digest),
+        // Also accept the new revision that a rollback of the plan creates.
+        None => {
+            helm::contains(chart, content)
+                || history.iter().any(|(number, approved)| *approved == digest && is_restored(*number))
+        }
     }
 }
 
@@ -508,7 +517,7 @@ mod tests {
         let step = |chart: Value| Step::Helm {
             release: ObjectRef::new("helm.sh/v4", "HelmRelease", Some("shop"), "checkout"),
             revision: 3,
-            command: Vec::new(),
+            command: vec!["rollback".into(), "2".into()],
             chart,
             objects: Vec::new(),
             deletes: Vec::new(),
@@ -521,12 +530,13 @@ mod tests {
             (Value::Null, content(2, "new"), false),
             (Value::Null, content(3, "another"), false),
             (Value::Null, content(4, "old"), true),
+            (Value::Null, content(4, "new"), false),
             (Value::Null, content(4, made), false),
             (chart.clone(), content(4, made), true),
             (chart.clone(), content(4, &made.replace("Job", "Pod")), false),
             (chart, content(3, made), false),
         ] {
-            assert_eq!(is_approved_revision(&[step(chart)], &content), expected, "{content:?}");
+            assert_eq!(is_approved_revision(&[step(chart)], &[], &content), expected, "{content:?}");
         }
     }
 

@@ -5,6 +5,7 @@ use super::effect::step_key;
 use super::for_each::item_failed;
 use super::helm::HelmStep;
 use super::step::EXEC_LIMITS;
+use super::waiting::CANCELLED;
 use crate::cluster::Cluster;
 use crate::objects::{masked, redact};
 use crate::outside::CallError;
@@ -89,7 +90,7 @@ impl<'a> Attempt<'a> {
             Step::OnHost { at_once, .. } => Box::pin(self.run_on_hosts(index, *at_once)).await,
             step => {
                 let (result, answer) = match step {
-                    Step::Suspend { owner } => (Box::pin(self.suspend(phase, owner)).await?, None),
+                    Step::Suspend { owner } => (Box::pin(self.suspend(phase, index, owner)).await?, None),
                     Step::Helm { release, revision, command, chart, objects, deletes, .. } => {
                         let step = HelmStep {
                             phase,
@@ -216,23 +217,33 @@ impl<'a> Attempt<'a> {
             self.store_external_intent(Phase::Act, *next).await?;
         }
         self.lease.ensure_held()?;
-        let cluster = &self.cluster.clone();
-        let mut runs: Vec<BoxFuture<'_, (u32, Result<String, CallError>)>> = Vec::new();
+        let (cluster, lease) = (&self.cluster.clone(), self.lease);
+        let mut runs: Vec<BoxFuture<'_, (u32, StepResult, Option<String>)>> = Vec::new();
         for (next, node, command) in commands.iter().copied() {
             let key = effect::step_key(self.request(), Phase::Act, next);
-            runs.push(Box::pin(async move { (next, run_on_host(cluster, node, command, &key).await) }));
+            runs.push(Box::pin(async move {
+                if lease.cancelled().is_some() {
+                    return (next, StepResult::NotSent(CANCELLED.into()), None);
+                }
+                match run_on_host(cluster, node, command, &key).await {
+                    Ok(text) => {
+                        (next, StepResult::Done, Some(redact(&text).chars().take(LONGEST_OUTPUT).collect()))
+                    }
+                    Err(CallError::Lost(why)) => (next, StepResult::Unknown(why), None),
+                    Err(CallError::NotSent(why) | CallError::Failed(why)) => {
+                        (next, StepResult::Failed(why), None)
+                    }
+                }
+            }));
         }
         let mut runs = stream::iter(runs).buffer_unordered(HOSTS_AT_ONCE);
-        let (mut first, mut failures, mut is_unknown) = (StepResult::Done, Vec::new(), false);
-        while let Some((next, ran)) = runs.next().await {
-            let output = ran.as_ref().ok().map(|text| redact(text).chars().take(LONGEST_OUTPUT).collect());
-            let result = match ran {
-                Ok(_) => StepResult::Done,
-                Err(CallError::Lost(why)) => StepResult::Unknown(why),
-                Err(CallError::NotSent(why) | CallError::Failed(why)) => StepResult::Failed(why),
-            };
+        let (mut first, mut failures, mut is_unknown, mut unsent) = (StepResult::Done, Vec::new(), false, 0);
+        while let Some((next, result, output)) = runs.next().await {
             is_unknown |= matches!(result, StepResult::Unknown(_));
-            failures.extend(result.clone().failure_reason());
+            match &result {
+                StepResult::NotSent(_) => unsent += 1,
+                result => failures.extend(result.clone().failure_reason()),
+            }
             self.store_result(Phase::Act, next, &result, StepOutcome { output, ..StepOutcome::default() })
                 .await?;
             if next == index {
@@ -241,7 +252,10 @@ impl<'a> Attempt<'a> {
         }
         // If the plan has only these commands, end the run without asking people how to continue.
         if commands.len() == self.plan().steps.len() && !failures.is_empty() {
-            let note = messages::plain(&in_words(commands.len(), &failures));
+            let mut note = messages::plain(&in_words(commands.len(), &failures));
+            if unsent > 0 {
+                note = format!("{note}. {unsent} did not start, because {CANCELLED}");
+            }
             return Err(Exit::Ended(if is_unknown {
                 RunOutcome::Unknown(note)
             } else {

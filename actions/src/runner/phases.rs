@@ -43,6 +43,7 @@ pub(super) async fn execute(runner: &Runner, lease: &RunLease, claim: &Claim) ->
                     cluster,
                     records,
                     with_current_impact: None,
+                    retried_unknown: None,
                     is_undoing: false,
                     has_lost_cluster,
                     last_transient_error: Default::default(),
@@ -94,6 +95,7 @@ impl Attempt<'_> {
             Err(exit) => return Err(exit),
         };
         let ended = Box::pin(self.settle(ended)).await?;
+        let ended = self.with_unknown_change(ended);
         let ended = Box::pin(self.with_unfinished_hooks(ended)).await?;
         // Store the versions of changed objects before `disown` removes Petrel's field manager. The
         // field manager shows which request made the change.

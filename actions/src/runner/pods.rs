@@ -85,7 +85,11 @@ pub(super) fn stable(
     let mut worst = ConditionState::Holds;
     // Check only running pods, because evicted pods keep their ended containers for ever.
     for pod in pods.iter().filter(|pod| pod["status"]["phase"] == "Running") {
-        for status in items(&pod["status"]["containerStatuses"]) {
+        let sidecars =
+            || items(&pod["spec"]["initContainers"]).filter(|spec| spec["restartPolicy"] == "Always");
+        let of_sidecars = items(&pod["status"]["initContainerStatuses"])
+            .filter(|status| sidecars().any(|spec| spec["name"] == status["name"]));
+        for status in items(&pod["status"]["containerStatuses"]).chain(of_sidecars) {
             let (name, container) = (text(pod, "/metadata/name"), text(status, "/name"));
             let (name, container) = (name.unwrap_or("a pod"), container.unwrap_or("a container"));
             let restarts = status["restartCount"].as_i64().unwrap_or(0);
@@ -95,6 +99,7 @@ pub(super) fn stable(
                 continue;
             }
             let has_probe = items(&pod["spec"]["containers"])
+                .chain(sidecars())
                 .any(|spec| spec["name"] == container && spec["readinessProbe"].is_object());
             let started = text(status, "/state/running/startedAt").and_then(|at| at.parse().ok());
             let age = started.map(|at| Duration::try_from(now.duration_since(at)).unwrap_or_default());
@@ -262,6 +267,20 @@ mod tests {
         assert_eq!(not_crash_looping(&[&well], &mut Sightings::new(), at(0)), ConditionState::Holds);
         let starting = pod("p", "rs", "h", "t", waiting("ContainerCreating"), 0);
         assert_eq!(not_crash_looping(&[&starting], &mut Sightings::new(), at(0)), ConditionState::Holds);
+    }
+
+    #[test]
+    fn a_sidecar_must_keep_running_but_an_init_container_may_end() {
+        let is_stable = |policy: Value, state: Value| {
+            let spec = json!({"initContainers": [{"name": "proxy", "restartPolicy": policy}]});
+            let status =
+                json!({"phase": "Running", "initContainerStatuses": [{"name": "proxy", "state": state}]});
+            let (pod, now) =
+                (json!({"spec": spec, "status": status}), (Timestamp::UNIX_EPOCH, Duration::ZERO));
+            stable(&[&pod], &mut Sightings::new(), Duration::from_secs(15), now) == ConditionState::Holds
+        };
+        assert!(!is_stable(json!("Always"), json!({"running": {"startedAt": Timestamp::UNIX_EPOCH}})));
+        assert!(is_stable(Value::Null, json!({"terminated": {"exitCode": 0}})));
     }
 
     #[test]

@@ -64,7 +64,7 @@ impl Attempt<'_> {
         state: StepState,
         outcome: &StepOutcome,
     ) -> Result<()> {
-        let outcome = serde_json::to_value(outcome).expect("an outcome is valid JSON");
+        let (state, outcome) = self.ending(phase, index, state, outcome);
         let (ledger, fence, now) = (&self.runner.ledger, self.lease.fence(), now());
         let ending = StepEnding { state, outcome: &outcome, at: now };
         self.lease.write(|| ledger.finish_step(fence, phase, index, ending)).await?;
@@ -77,7 +77,7 @@ impl Attempt<'_> {
 
     /// Records the end of a step whose change Petrel never sent, such as a skipped step.
     pub async fn end_untried(&mut self, index: u32, state: StepState, why: &str) -> Result<()> {
-        let outcome = serde_json::to_value(StepOutcome::because(why)).expect("an outcome is valid JSON");
+        let (state, outcome) = self.ending(Phase::Act, index, state, &StepOutcome::because(why));
         let (ledger, fence, now) = (&self.runner.ledger, self.lease.fence(), now());
         let ending = StepEnding { state, outcome: &outcome, at: now };
         self.lease.write(|| ledger.end_untried_step(fence, index, ending)).await?;
@@ -92,6 +92,23 @@ impl Attempt<'_> {
             ended_at,
         });
         Ok(())
+    }
+
+    /// Returns the state and the outcome to store. A failed retry leaves an unknown step unknown (G5).
+    fn ending(
+        &self,
+        phase: Phase,
+        index: u32,
+        state: StepState,
+        outcome: &StepOutcome,
+    ) -> (StepState, Value) {
+        let json = |outcome: &StepOutcome| serde_json::to_value(outcome).expect("an outcome is valid JSON");
+        if (phase, state, Some(index)) != (Phase::Act, StepState::Failed, self.retried_unknown) {
+            return (state, json(outcome));
+        }
+        let why = outcome.why.as_deref().unwrap_or_default();
+        let why = format!("an earlier try may have worked, but the retry failed: {why}");
+        (StepState::Unknown, json(&StepOutcome::because(&why)))
     }
 
     pub fn record(&self, phase: Phase, index: u32) -> Option<&StepRecord> {
@@ -129,7 +146,10 @@ impl Attempt<'_> {
 
 /// If people denied this `approve` step, returns a text such as `denied by bob`, and the time.
 pub fn denial(record: &StepRecord) -> Option<(String, Timestamp)> {
-    StepOutcome::of(record).filter(|outcome| outcome.is_denied)?.why.zip(record.ended_at)
+    StepOutcome::of(record)
+        .filter(|outcome| outcome.is_denied && record.phase == Phase::Act)?
+        .why
+        .zip(record.ended_at)
 }
 
 /// Returns the reason for a failure from the step's record, or a general text if it has none.

@@ -11,7 +11,9 @@ use super::rollout::PARTITION;
 use super::written::WrittenValues;
 use crate::cluster::ClusterError;
 use crate::json::items;
-use crate::objects::{PodRevision, RESTARTED_AT, WORKLOADS, canonical, pods_of, revisions, text};
+use crate::objects::{
+    PodRevision, RESTARTED_AT, WORKLOADS, canonical, container_statuses, pods_of, revisions, text,
+};
 use jiff::Timestamp;
 use ledger::{Condition, ObjectRef, Phase, Step, action_name};
 use serde_json::Value;
@@ -185,10 +187,10 @@ fn is_new_pod_of(pod: &Value, revisions: &[PodRevision], began: Option<i64>) -> 
         && created.is_none_or(|at| Some(at.as_second()) >= began)
 }
 
-/// Returns true if a container that keeps running started between these times. Start times have a
-/// resolution of one second, so the first and the last second do not count.
+/// Returns true if a running container or init container started between these times. Start times
+/// have a resolution of one second, so the first and the last second do not count.
 fn has_started_between(pod: &Value, began: Timestamp, ended: Timestamp) -> bool {
-    let mut starts = items(&pod["status"]["containerStatuses"])
+    let mut starts = container_statuses(pod)
         .filter_map(|container| text(container, "/state/running/startedAt").parse::<Timestamp>().ok());
     pod["metadata"]["deletionTimestamp"].is_null()
         && !is_crashing(pod)

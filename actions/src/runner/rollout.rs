@@ -65,7 +65,10 @@ impl Attempt<'_> {
         match diagnosis {
             RolloutDiagnosis::Complete => ConditionState::Holds,
             RolloutDiagnosis::LostNodes(why) => ConditionState::Waiting(why),
-            RolloutDiagnosis::BlockedBy(blocking) if self.may_unblock(object) => {
+            // Nobody has approved the rollout of a template that somebody else has written since.
+            RolloutDiagnosis::BlockedBy(blocking)
+                if self.may_unblock(object) && !self.is_overwritten(object, workload) =>
+            {
                 ConditionState::Waiting(self.delete_blocking_pods(object, &blocking).await)
             }
             RolloutDiagnosis::BlockedBy(_) | RolloutDiagnosis::NoFinding => waiting,
@@ -280,13 +283,27 @@ fn check_partitioned_rollout(set: &Value, pods: &[Value]) -> ConditionState {
 /// `waited` is the time since the change.
 fn blocking_pod<'a>(set: &Value, pods: &'a [Value], waited: Duration, now: Timestamp) -> Option<&'a Value> {
     let spec = &set["spec"];
-    // With the policy `Parallel`, the controller never waits for a pod.
-    if spec["podManagementPolicy"] == "Parallel" || spec["updateStrategy"]["type"] == "OnDelete" {
+    if spec["updateStrategy"]["type"] == "OnDelete" {
         return None;
     }
-    // The StatefulSet controller handles pods in order. It creates the first missing pod only if
-    // all earlier pods are ready.
     let pods = pods_by_ordinal(set, pods);
+    // With the policy `Parallel`, the controller updates the last pod first, and waits until it is
+    // ready. A member of a quorum never gets ready while the others crash.
+    if spec["podManagementPolicy"] == "Parallel" {
+        let is_outdated = |pod: &Option<&Value>| pod.is_some_and(|pod| !is_updated(set, pod));
+        let index = pods.iter().rposition(is_outdated).filter(|at| *at as i64 >= number(set, PARTITION))?;
+        // Do not spread a new template whose own pods do not run.
+        let runs = |pod: &Value| {
+            let mut containers = items(&pod["status"]["containerStatuses"]);
+            pod["status"]["phase"] == "Running"
+                && !in_trouble(pod)
+                && containers.all(|one| one["state"]["running"].is_object())
+        };
+        let do_new_pods_run = pods[index + 1..].iter().all(|pod| pod.is_some_and(runs));
+        return pods[index].filter(|pod| do_new_pods_run && in_trouble(pod) && !is_terminating(pod));
+    }
+    // Otherwise, the controller handles pods in order. It creates the first missing pod only if all
+    // earlier pods are ready.
     let index = pods.iter().position(|pod| !pod.is_some_and(is_ready))?;
     let first = pods[index]?;
     let is_outdated = !is_updated(set, first) && index as i64 >= number(set, PARTITION);
@@ -294,8 +311,22 @@ fn blocking_pod<'a>(set: &Value, pods: &'a [Value], waited: Duration, now: Times
     // the controller replaces another member.
     let is_long_unready = readiness_changed_at(first).is_none_or(|since| since <= now - POD_START_TIMEOUT);
     let is_late = waited >= POD_START_TIMEOUT && is_long_unready;
-    let cannot_start = in_trouble(first) || !has_condition(first, "PodScheduled") || is_late;
-    (is_outdated && cannot_start && !is_terminating(first)).then_some(first)
+    let cannot_start = |pod: &Value| in_trouble(pod) || !has_condition(pod, "PodScheduled");
+    if !is_outdated || !(cannot_start(first) || is_late) || is_terminating(first) {
+        return None;
+    }
+    // Without the field `rollingUpdate`, the first `status.currentReplicas` pods return with their
+    // old revision. So the later pods of that revision must go first. Spare them if one runs,
+    // because the controller recreates them only after the earlier pods are ready.
+    let is_current = |pod: &&Value| text(pod, REVISION_HASH) == text(set, "/status/currentRevision");
+    let count = pods.iter().flatten().copied().filter(is_current).count();
+    if spec["updateStrategy"]["rollingUpdate"].is_null() && is_current(&first) && index + 1 < count {
+        let rest: Vec<&Value> = pods[index..].iter().flatten().copied().filter(is_current).collect();
+        let hangs = |pod: &Value| waited >= POD_START_TIMEOUT && pod["status"]["phase"] == "Pending";
+        let may_go = |pod: &&Value| (cannot_start(pod) || hangs(pod)) && !is_terminating(pod);
+        return rest.last().copied().filter(|_| rest.iter().skip(1).all(may_go));
+    }
+    Some(first)
 }
 
 /// The pods of a DaemonSet, without those on nodes that are down.

@@ -43,7 +43,6 @@ fn only_a_pod_of_an_earlier_revision_that_cannot_start_blocks_a_stateful_set() {
     assert!(blocking(&set, &going, 60).is_empty());
     assert!(blocking(&set, &pod("db-2", "new", false), 60).is_empty(), "it would not get another template");
     for (field, value) in [
-        ("podManagementPolicy", json!("Parallel")),
         ("updateStrategy", json!({"type": "OnDelete"})),
         ("updateStrategy", json!({"rollingUpdate": {"partition": 3}})),
         ("ordinals", json!({"start": 3})),
@@ -63,6 +62,48 @@ fn a_pod_that_cannot_start_blocks_a_stateful_set_also_if_later_pods_are_missing(
     };
     assert_eq!(blocking("db-0"), ["db-0"]);
     assert!(blocking("db-1").is_empty(), "the controller creates db-0 first");
+}
+
+fn crashing(name: &str, hash: &str) -> Value {
+    let mut pod = pod(name, hash, false);
+    pod["status"]["containerStatuses"] = json!([{"state": {"waiting": {"reason": "CrashLoopBackOff"}}}]);
+    pod
+}
+
+#[test]
+fn pods_that_would_return_with_their_old_revision_are_deleted_from_the_last_one() {
+    let blocking = |strategy: Value, pods: &[Value]| {
+        let status = json!({"currentRevision": "old", "updateRevision": "new"});
+        let set = json!({"spec": {"replicas": 3, "updateStrategy": strategy}, "status": status});
+        names(blocking_pod(&set, pods, Duration::from_secs(600), Timestamp::UNIX_EPOCH))
+    };
+    let (plain, both) =
+        (json!({"type": "RollingUpdate"}), [crashing("db-0", "old"), crashing("db-1", "old")]);
+    assert_eq!(blocking(json!({"rollingUpdate": {"partition": 0}}), &both), ["db-0"]);
+    assert_eq!(blocking(plain.clone(), &both), ["db-1"]);
+    assert_eq!(blocking(plain.clone(), &both[..1]), ["db-0"]);
+    let mut hanging = [pod("db-0", "old", false), pod("db-1", "old", false)];
+    hanging[1]["status"]["phase"] = json!("Pending");
+    assert_eq!(blocking(plain.clone(), &hanging), ["db-1"]);
+    let mixed = [crashing("db-0", "old"), pod("db-1", "old", false), crashing("db-2", "old")];
+    assert!(blocking(plain, &mixed).is_empty(), "db-2 would not return");
+}
+
+#[test]
+fn the_last_outdated_pod_blocks_a_parallel_stateful_set_if_it_crashes() {
+    let spec = json!({"replicas": 3, "podManagementPolicy": "Parallel"});
+    let set = json!({"spec": spec, "status": {"updateRevision": "new"}});
+    let blocking = |middle: Value, mut last: Value| {
+        last["status"]["phase"] = json!("Running");
+        let pods = [crashing("db-0", "old"), middle, last];
+        names(blocking_pod(&set, &pods, Duration::ZERO, Timestamp::UNIX_EPOCH))
+    };
+    assert_eq!(blocking(crashing("db-1", "old"), pod("db-2", "new", false)), ["db-1"]);
+    assert!(blocking(pod("db-1", "old", false), pod("db-2", "new", false)).is_empty());
+    assert!(blocking(crashing("db-1", "old"), crashing("db-2", "new")).is_empty());
+    let mut ended = pod("db-2", "new", false);
+    ended["status"]["containerStatuses"] = json!([{"state": {"terminated": {"exitCode": 1}}}]);
+    assert!(blocking(crashing("db-1", "old"), ended).is_empty());
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //! Others may have changed them since, so the runner first compares them.
 //! If the runner cannot tell who has changed a setting, it asks people (G7).
 
+use super::act::recorded_result;
 use super::question::DECISION_TIMEOUT;
 use super::records::recorded_why;
 use super::undo_step::{UndoStart, UndoStepResult};
@@ -59,13 +60,13 @@ impl Attempt<'_> {
     ) -> Result<UndoStepResult> {
         let known = match self.with_answers(undo) {
             Ok(known) => known,
-            Err(why) => return Ok(UndoStepResult::Refused(why)),
+            Err(why) => return Ok(UndoStepResult::Failed(why)),
         };
         let what = words::step(undo, &self.plan().target);
         let record = self.record(Phase::Undo, index);
         let result = match record.map(|record| record.state) {
             Some(StepState::Done | StepState::Skipped) => StepResult::Done,
-            Some(StepState::Failed) => StepResult::Failed(recorded_why(record)),
+            Some(StepState::Failed) => recorded_result(record),
             Some(StepState::Intended) => {
                 Box::pin(self.execute_external_step(Phase::Undo, index, &known)).await?
             }
@@ -75,10 +76,11 @@ impl Attempt<'_> {
                     Box::pin(self.execute_external_step(Phase::Undo, index, &known)).await?
                 }
                 Some(given) => {
-                    let why = messages::chosen(&format!("{what} was left out"), &given);
+                    let denied =
+                        StepResult::Denied(messages::chosen(&format!("{what} was left out"), &given));
                     self.store_external_intent(Phase::Undo, index).await?;
-                    self.finish(Phase::Undo, index, StepState::Failed, &StepOutcome::because(&why)).await?;
-                    StepResult::Failed(why)
+                    self.store_result(Phase::Undo, index, &denied, StepOutcome::default()).await?;
+                    denied
                 }
                 None => StepResult::Unknown(recorded_why(record)),
             },
@@ -106,7 +108,7 @@ impl Attempt<'_> {
         };
         Ok(match result {
             StepResult::Unknown(why) => UndoStepResult::Undecided(why),
-            result => result.failure_reason().map_or(UndoStepResult::Done, UndoStepResult::Refused),
+            result => result.into(),
         })
     }
 

@@ -14,12 +14,13 @@ use tokio::time::Instant;
 impl Attempt<'_> {
     /// Pauses a GitOps tool, or resumes it in the undo phase. Safe to repeat after a crash, because
     /// the tool's object `owner` records which requests need the pause.
-    pub async fn suspend(&self, phase: Phase, owner: &ObjectRef) -> Result<StepResult> {
+    pub async fn suspend(&self, phase: Phase, index: u32, owner: &ObjectRef) -> Result<StepResult> {
         let (resumes, request) = (phase == Phase::Undo, self.request().id);
         let what = format!("{} {}", owner.kind, owner.name);
         let began = Instant::now();
         let give_up = began + self.cluster_timeout();
-        let (mut backoff, mut is_open, mut reported) = (backoff(), false, ReportedError::default());
+        let (mut backoff, mut reported) = (backoff(), ReportedError::default());
+        let mut may_be_paused = self.is_left_over(phase, index);
         loop {
             if let Some(why) = self.why_must_not_send(phase).await? {
                 // An earlier attempt may have paused the GitOps tool. Return `Unknown`, so that the
@@ -53,7 +54,7 @@ impl Attempt<'_> {
                 Err(ClusterError::NotFound { .. }) if resumes => return Ok(StepResult::Done),
                 Err(error) => error,
             };
-            is_open |= matches!(error, ClusterError::Unreachable { .. });
+            may_be_paused |= matches!(error, ClusterError::Unreachable { .. });
             if self.may_retry(&error, began) && Instant::now() < give_up {
                 let is_conflict = matches!(error, ClusterError::Conflict { .. });
                 if !is_conflict {
@@ -62,7 +63,7 @@ impl Attempt<'_> {
                 self.lease.pause(backoff.next()).await?;
                 continue;
             }
-            return Ok(match (resumes, is_open) {
+            return Ok(match (resumes, may_be_paused) {
                 (true, _) => {
                     StepResult::Failed(format!("{what} is still paused: {error}. Resume it by hand"))
                 }

@@ -129,6 +129,7 @@ impl Attempt<'_> {
         Box::pin(self.wait_for_copies(missing, results)).await?;
         for UnresolvedRunStep { index, why } in std::mem::take(&mut results.undecided) {
             results.obstacles.push(self.ask_to_overwrite(index, why).await?);
+            results.has_failed = true;
         }
         Ok(())
     }

@@ -1,8 +1,8 @@
 //! Executes one undo step. Restores an object only if nobody else has changed it since (G7).
 
-use super::attempt::{Attempt, StepResult, UndoReason, backoff};
+use super::attempt::{Attempt, ObjectState, StepResult, UndoReason, backoff};
 use super::comparison::{RestoreCheck, object_name};
-use super::effect::StepOutcome;
+use super::effect::{ChangeEvidence, Intent, StepOutcome, classify};
 use super::lease::Result;
 use super::records::recorded_why;
 use crate::shorten::truncate_error;
@@ -75,6 +75,10 @@ impl Attempt<'_> {
             Some(StepState::Intended) if step.is_outside() => {
                 Box::pin(self.execute_external_step(Phase::Undo, index, step)).await?
             }
+            // Check the object again, because somebody may have begun to use it since the crash.
+            Some(StepState::Intended) if Box::pin(self.is_yet_to_delete(index, step)).await? => {
+                return self.restore_object(index, step, start).await;
+            }
             Some(StepState::Intended) => Box::pin(self.resume_step(Phase::Undo, index, step)).await?,
             // An earlier worker crashed after it stored the outcome, and before the run ended.
             Some(StepState::Failed) => StepResult::Failed(recorded_why(record)),
@@ -91,6 +95,21 @@ impl Attempt<'_> {
         Ok(result.into())
     }
 
+    /// Returns true if an earlier worker began to delete an object, and the object may be intact.
+    async fn is_yet_to_delete(&self, index: u32, step: &Step) -> Result<bool> {
+        let (Step::Delete { .. }, Some(record)) = (step, self.record(Phase::Undo, index)) else {
+            return Ok(false);
+        };
+        let Ok(intent) = serde_json::from_value::<Intent>(record.intent.clone()) else { return Ok(false) };
+        let seen = match self.read(step).await? {
+            ObjectState::Object(seen) => seen,
+            ObjectState::Missing => return Ok(false),
+            ObjectState::Unreadable(_) => return Ok(true),
+        };
+        Ok(classify(step, &intent, Some(&seen), record.intended_at, Timestamp::now())
+            == ChangeEvidence::NotYet)
+    }
+
     /// Stores that the run is undoing its changes, unless that is already stored.
     pub async fn begin_undo(&self, start: &mut UndoStart<'_>) -> Result<()> {
         if !start.is_stored {
@@ -102,7 +121,7 @@ impl Attempt<'_> {
         Ok(())
     }
 
-    /// Executes an undo step for the first time, unless somebody else has changed its object.
+    /// Executes an undo step that has had no effect yet, unless somebody else has changed its object.
     async fn restore_object(
         &mut self,
         index: u32,
@@ -144,17 +163,23 @@ impl Attempt<'_> {
             }
             self.lease.pause(backoff.next()).await?;
         };
-        self.end_conflicted_undo_step(index).await?;
+        self.end_open_undo_step(index, &result).await?;
         Ok(result)
     }
 
-    /// Ends the record that a try with a conflict has left open, if there was such a try.
-    async fn end_conflicted_undo_step(&mut self, index: u32) -> Result<()> {
-        if self.record(Phase::Undo, index).is_some() {
-            let outcome = StepOutcome::because("the object was changed by someone else");
-            self.finish(Phase::Undo, index, StepState::Failed, &outcome).await?;
+    /// Ends the record that a conflict or a crash has left open, if there is one.
+    async fn end_open_undo_step(&mut self, index: u32, result: &UndoStepResult) -> Result<()> {
+        if self.record(Phase::Undo, index).is_none() {
+            return Ok(());
         }
-        Ok(())
+        let why = match result {
+            UndoStepResult::Done => {
+                return self.finish(Phase::Undo, index, StepState::Done, &StepOutcome::default()).await;
+            }
+            UndoStepResult::Failed(why) => why,
+            _ => "the object was changed by someone else",
+        };
+        self.finish(Phase::Undo, index, StepState::Failed, &StepOutcome::because(why)).await
     }
 
     fn result_for_missing_object(&self, step: &Step) -> UndoStepResult {

@@ -27,7 +27,7 @@ const LOOK_AGAIN: SignedDuration = SignedDuration::from_secs(10);
 /// How long after the approval has expired a worker still completes a first change that has begun.
 const RESUME_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(60);
 
-const CANCELLED: &str = "somebody has cancelled the run";
+pub(super) const CANCELLED: &str = "somebody has cancelled the run";
 
 impl Attempt<'_> {
     /// Ends this attempt if the run must not make its first change now.

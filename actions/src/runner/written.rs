@@ -257,6 +257,9 @@ pub(super) fn contains(seen: &Value, wanted: &Value) -> bool {
                 seen.iter().any(|item| item.get("name") == wanted.get("name") && contains(item, wanted))
             })
         }
+        // The API server rewrites the quantity 1.5 as `1500m`. So `1.1` and `1.10` are other texts,
+        // such as versions.
+        (Value::String(text), Value::String(_)) if text.contains('.') => seen == wanted,
         _ => seen == wanted || quantity(seen).is_some_and(|seen| Some(seen) == quantity(wanted)),
     }
 }
@@ -368,5 +371,11 @@ mod tests {
         let formula = ledger::placeholder(&ledger::Formula::Value(1.into()));
         assert!(contains(&json!({"$": "new"}), &formula));
         assert!(!contains(&json!({"$": "new"}), &json!({"$": "old"})));
+    }
+
+    #[test]
+    fn versions_are_not_compared_as_quantities() {
+        assert!(!contains(&json!("1.1"), &json!("1.10")));
+        assert!(contains(&json!("1100m"), &json!("1.10")) && contains(&json!("0.6"), &json!(0.6)));
     }
 }

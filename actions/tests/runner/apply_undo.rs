@@ -1,11 +1,11 @@
 //! Tests the undo of `apply`.
 
 use super::apply::{applied, apply, data, planned, settings, verifying};
-use super::environment::{Environment, NAMESPACE, deployment, eventually};
+use super::environment::{Environment, NAMESPACE, broken_webhook, deployment, eventually};
 use actions::gate::SubmitOutcome;
 use k8s_openapi::api::{apps::v1::Deployment, core::v1::Pod};
 use kube::api::{Api, Patch, PatchParams};
-use ledger::{RequestState, Risk};
+use ledger::{Phase, RequestState, Risk, Step};
 use serde_json::json;
 use std::time::Duration;
 
@@ -63,6 +63,31 @@ async fn an_undo_deletes_a_new_workload_that_was_autoscaled_and_keeps_a_bound_cl
     assert!(note.contains("Undone. Petrel kept PersistentVolumeClaim data, because"), "{note}");
     assert_eq!(env.get("Deployment", "web"), None);
     assert!(env.practice.get("v1", kind, Some(NAMESPACE), "data").is_some());
+}
+
+#[tokio::test]
+async fn an_undo_keeps_a_new_object_that_somebody_edits_after_a_crash() {
+    let env = Environment::new("runner_apply_crashed_undo").await;
+    env.deployment("checkout", 1).await;
+    // The webhook delays the deletion until the worker is dead.
+    env.practice.apply(broken_webhook("DELETE", "configmaps"));
+    let first = env.runner("w1").await;
+    let id = verifying(&env, &[settings(json!({"A": "1"})), deployment("checkout", 1, "crash")]).await;
+    eventually("the deletion to begin", || async {
+        let view = env.view(id).await;
+        let is_deletion =
+            |index: u32| matches!(view.request.plan.undo[index as usize].as_ref(), Step::Delete { .. });
+        view.steps.iter().any(|step| step.phase == Phase::Undo && is_deletion(step.index))
+    })
+    .await;
+    drop(first);
+    let mut edited = env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "settings").expect("it");
+    edited["data"]["A"] = json!("2");
+    env.practice.apply(edited);
+    let _second = env.runner("w2").await;
+    let (_, note) = env.end(id).await;
+    assert!(note.contains("has changed ConfigMap settings in the meantime"), "{note}");
+    assert_eq!(data(&env), Some(json!({"A": "2"})));
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! Tests where Helm charts may come from, and that they read nothing from other places.
 
-use super::release::{Helm, WORKLOAD};
+use super::release::{Helm, LEVEL, WORKLOAD};
 use crate::metric::standin::{Reply, StandIn};
 use actions::helm::{self, Settings, Source};
 use serde_json::{Value, json};
@@ -75,6 +75,18 @@ async fn charts_come_only_from_approved_sources_and_read_nothing_in_the_cluster(
         assert!(refused.contains(why), "{refused}");
     }
     assert!(helm.env.effects().is_empty(), "planning changes nothing");
+}
+
+#[tokio::test]
+async fn lookup_is_refused_also_after_a_failed_installation() {
+    let Some(helm) = Helm::new("release_failed_lookup").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    helm.succeeds(&format!("helm-install web {}", helm.upload("1.0.0", WORKLOAD).await)).await;
+    helm.mark(1, "failed");
+    let refused = helm.env.refused(&format!("helm-upgrade web {}", helm.upload("2.0.0", LOOKUP).await)).await;
+    assert!(refused.contains("with `lookup`"), "{refused}");
+    let plain = helm.upload("3.0.0", &format!("{WORKLOAD}---{LEVEL}")).await;
+    helm.succeeds(&format!("helm-upgrade web {plain}")).await;
 }
 
 #[tokio::test]

@@ -36,7 +36,7 @@ async fn a_pod_that_cannot_be_evicted_does_not_keep_the_others() {
     eventually("the other pod to leave", || async { apps_on(&env, "node-1").await == ["cart"] }).await;
     let progress = || async { env.view(id).await.run?.progress };
     let line = eventually("the reason", progress).await;
-    assert!(line.contains("more than one PodDisruptionBudget"), "{line}");
+    assert!(line.contains("more than one PodDisruptionBudget") && !line.contains("cart"), "{line}");
 }
 
 #[tokio::test]
@@ -149,6 +149,16 @@ async fn cordoned(name: &str, deployment: Value) -> Environment {
     env.practice.apply(node);
     env.practice.settled().await;
     env
+}
+
+#[tokio::test]
+async fn a_drain_stops_if_a_workload_is_pinned_to_its_node() {
+    let mut pinned = deployment("checkout", 4, "shop/app:1");
+    pinned["spec"]["template"]["spec"]["nodeName"] = json!("node-1");
+    let env = cordoned("runner_drain_pinned", pinned).await;
+    let _runner = env.runner("w1").await;
+    let note = env.ends(env.ask("drain node/node-1").await, RequestState::Failed).await;
+    assert!(note.contains("new pods keep arriving"), "{note}");
 }
 
 #[tokio::test]

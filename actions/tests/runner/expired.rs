@@ -93,7 +93,8 @@ async fn a_loop_that_tolerates_failures_does_not_continue_after_its_first_change
         let claim = claimed_with(&env, SignedDuration::from_mins(2), as_loop).await;
         intend(&env, &claim).await;
         let _runner = env.runner("w2").await;
-        let note = env.ends(claim.request.id, RequestState::Failed).await;
+        let state = if begins_with_call { RequestState::Unknown } else { RequestState::Failed };
+        let note = env.ends(claim.request.id, state).await;
         assert!(note.contains("its approval expired"), "{note}");
         assert_eq!(note.contains("may have been done"), begins_with_call, "{note}");
         assert_eq!(env.effects(), []);

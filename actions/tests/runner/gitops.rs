@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::Api;
 use kube::api::{Patch, PatchParams};
-use ledger::{Ask, RequestId, RequestOrigin, RequestState};
+use ledger::{Ask, Phase, RequestId, RequestOrigin, RequestState};
 use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::task::JoinHandle;
@@ -265,6 +265,24 @@ async fn no_sync_stays_paused_after_crashes_and_failures() {
     let id = env.ask("set-image deploy/checkout app=crash --for 1h").await;
     env.ends(id, RequestState::RolledBack).await;
     assert_eq!((env.image("checkout").as_str(), sync(&env)), ("shop/app:1", before));
+}
+
+#[tokio::test]
+async fn a_pause_that_a_dead_worker_began_is_unknown_if_the_cluster_refuses_the_next() {
+    let env = Environment::new("runner_pause_refused").await;
+    application(&env, json!({})).await;
+    let id = env.ask("scale deploy/checkout 4 --for 1h").await;
+    let (ledger, now) = (&env.ledger, Timestamp::now());
+    let claim = ledger.claim_runs("dead", Duration::ZERO, 1, now).await.unwrap().remove(0);
+    ledger.intend_step(&claim.fence, Phase::Act, 0, &json!({"key": ""}), now).await.unwrap();
+    let (kubeconfig, mut rights) = (env.config.kubeconfig.clone().expect("a file"), all_rights());
+    let limited = kubeconfig.with_file_name("limited");
+    rights.retain(|right| right.resource.1 != "applications" || right.verb.to_string() != "patch");
+    std::fs::write(&limited, with_rights(&env.practice, &rights)).expect("a kubeconfig");
+    let env = env.configured(|config| config.kubeconfig = Some(limited));
+    let _runner = env.runner("w2").await;
+    let (_, note) = env.end(id).await;
+    assert!(note.contains("Application store may be paused"), "{note}");
 }
 
 #[tokio::test]

@@ -18,8 +18,8 @@ use actions::{
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
 use ledger::{
-    Flow, Formula, FormulaOperation::*, QuestionKind, RequestId, RequestState, RunChoice, Step, StepState,
-    placeholder,
+    Flow, Formula, FormulaOperation::*, Item, QuestionKind, RequestId, RequestState, RunChoice, Step,
+    StepState, placeholder,
 };
 use serde_json::{Value, json};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -123,6 +123,47 @@ async fn a_put_without_an_answer_is_sent_again() {
     assert_eq!((state, count(&stand_in, "PUT")), (RequestState::Succeeded, 3), "{note}");
 }
 
+fn flush() -> Step {
+    Step::Http {
+        method: "POST".into(),
+        address: Formula::Value("es/_flush".into()),
+        body: Value::Null,
+        answer: None,
+    }
+}
+
+#[tokio::test]
+async fn a_tolerated_step_without_an_answer_ends_the_run_as_unknown() {
+    let stand_in = StandIn::start(|_| (0, String::new())).await;
+    let env = plans::environment("outside_tolerated").await;
+    let env = env.configured(|config| config.endpoints = vec![service(&stand_in.url)]);
+    let items = [0, 1].map(|step| Item { name: format!("item {step}"), steps: vec![step] }).into();
+    let id = plans::ask(&env, vec![flush()], Flow { items, may_fail: 1, ..Flow::default() }).await;
+    let _runner = env.runner("w1").await;
+    let note = env.ends(id, RequestState::Unknown).await;
+    assert!(note.starts_with("the run is done. However, it is unknown whether step 2"), "{note}");
+}
+
+#[tokio::test]
+async fn a_failed_retry_does_not_hide_that_the_first_call_may_have_worked() {
+    let calls = AtomicU32::new(0);
+    let status = move || if calls.fetch_add(1, Ordering::Relaxed) == 0 { 0 } else { 403 };
+    let stand_in = StandIn::start(move |_| (status(), String::new())).await;
+    let env = plans::environment("outside_retry").await;
+    let env = env.configured(|config| config.endpoints = vec![service(&stand_in.url)]);
+    let id = plans::ask(&env, vec![flush()], Flow::default()).await;
+    let _runner = env.runner("w1").await;
+    asked(&env, id).await;
+    answer(&env, id, "ann", RunChoice::Retry, None).await;
+    eventually("the second question", || async {
+        let asks = env.view(id).await.run?.asks()?.asks.clone();
+        matches!(asks, QuestionKind::Failure { why } if why.contains("403")).then_some(())
+    })
+    .await;
+    env.cancel(id).await;
+    env.ends(id, RequestState::Unknown).await;
+}
+
 #[tokio::test]
 async fn a_call_whose_body_has_no_value_fails_at_once() {
     let env = plans::environment("outside_no_value").await;
@@ -216,14 +257,15 @@ async fn a_missing_part_of_an_answer_fails_at_once() {
 /// each read of the setting, given the numbers of changes and reads so far.
 async fn changed_setting(
     name: &str,
+    undo_status: u16,
     shows: impl Fn(u32, u32) -> (u16, Value) + Send + Sync + 'static,
 ) -> (Environment, RequestId, StandIn, RunnerTask) {
     let (changes, looks) = (AtomicU32::new(0), AtomicU32::new(0));
     let stand_in = StandIn::start(move |line| match line.split(' ').next() {
-        Some("PUT") => {
-            changes.fetch_add(1, Ordering::Relaxed);
-            (200, "{}".into())
-        }
+        Some("PUT") => match changes.fetch_add(1, Ordering::Relaxed) {
+            0 => (200, "{}".into()),
+            _ => (undo_status, "{}".into()),
+        },
         Some("GET") => {
             let (status, body) =
                 shows(changes.load(Ordering::Relaxed), looks.fetch_add(1, Ordering::Relaxed));
@@ -253,7 +295,7 @@ async fn changed_setting(
 #[tokio::test]
 async fn a_setting_of_a_service_is_taken_back_after_a_failure() {
     let shows = |changes, _| (200, if changes == 1 { json!({"enable": "primaries"}) } else { json!({}) });
-    let (env, id, stand_in, _runner) = changed_setting("outside_undo", shows).await;
+    let (env, id, stand_in, _runner) = changed_setting("outside_undo", 200, shows).await;
     let diff = env.view(id).await.request.plan.diff;
     assert!(diff.contains("-{\"enable\":null}\n+{\"enable\":\"primaries\"}\n"), "{diff}");
     let (state, note) = env.end(id).await;
@@ -262,9 +304,17 @@ async fn a_setting_of_a_service_is_taken_back_after_a_failure() {
 }
 
 #[tokio::test]
+async fn a_setting_that_the_service_refuses_to_restore_ends_as_unknown() {
+    let shows = |_, _| (200, json!({"enable": "primaries"}));
+    let (env, id, _stand_in, _runner) = changed_setting("outside_undo_refused", 403, shows).await;
+    let note = env.ends(id, RequestState::Unknown).await;
+    assert!(note.contains("answered 403"), "{note}");
+}
+
+#[tokio::test]
 async fn a_setting_that_somebody_else_has_changed_since_stays() {
     let shows = |_, looks| (200, json!({"enable": if looks == 0 { "primaries" } else { "none" }}));
-    let (env, id, stand_in, _runner) = changed_setting("outside_theirs", shows).await;
+    let (env, id, stand_in, _runner) = changed_setting("outside_theirs", 200, shows).await;
     let (state, note) = env.end(id).await;
     assert_eq!((state, count(&stand_in, "PUT")), (RequestState::Failed, 1), "{note}");
     assert!(note.contains("somebody else has changed what"), "{note}");
@@ -276,7 +326,7 @@ async fn people_decide_about_a_setting_that_the_service_does_not_show() {
         [(RunChoice::Undo, RequestState::RolledBack, 2), (RunChoice::Skip, RequestState::Failed, 1)]
     {
         let name = format!("outside_hidden_{}", choice.as_str());
-        let (env, id, stand_in, _runner) = changed_setting(&name, |_, _| (405, json!({}))).await;
+        let (env, id, stand_in, _runner) = changed_setting(&name, 200, |_, _| (405, json!({}))).await;
         let asks = asked(&env, id).await.asks;
         assert!(matches!(&asks, QuestionKind::Overwrite { why } if why.contains("405")), "{asks:?}");
         answer(&env, id, "ann", choice, Some("nobody else uses it")).await;
@@ -311,6 +361,35 @@ async fn a_command_runs_on_all_nodes_with_a_result_for_each() {
     assert_eq!(printed(1), Value::Null);
     let why = env.refused(&format!("run-on {} reboot", names[0])).await;
     assert!(why.contains("\"reboot\" may not run on"), "{why}");
+}
+
+/// Petrel connects to 50 hosts at a time. These hosts accept the connection, and never answer.
+#[tokio::test]
+async fn a_cancellation_stops_the_commands_that_have_not_started() {
+    let Some(machine) = Machine::start().await else { return };
+    let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let names = (0..55).map(|number| format!("db-{number}")).collect::<Vec<_>>().join(",");
+    let mut hosts = machine.config(&names, &["pwd"]);
+    let address = silent.local_addr().unwrap();
+    hosts.address = Some(address.to_string());
+    // Petrel connects only to hosts whose key it knows.
+    let file = hosts.known_hosts.as_ref().unwrap();
+    let known = std::fs::read_to_string(file).unwrap();
+    let (_, key) = known.split_once(' ').unwrap();
+    std::fs::write(file, format!("[127.0.0.1]:{} {key}", address.port())).unwrap();
+    let env = Environment::new("outside_cancel").await.configured(|config| config.hosts = vec![hosts]);
+    let id = env.ask(&format!("run-on {names} pwd")).await;
+    let _runner = env.runner("w1").await;
+    let mut open = Vec::new();
+    while open.len() < 50 {
+        open.push(silent.accept().await.unwrap());
+    }
+    env.cancel(id).await;
+    // The worker learns of the cancellation a moment later.
+    tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+    drop((silent, open));
+    let note = env.ends(id, RequestState::Failed).await;
+    assert!(note.starts_with("50 of 55 commands failed") && note.contains("5 did not start"), "{note}");
 }
 
 #[tokio::test]

@@ -151,17 +151,27 @@ impl Helm {
 
     /// Changes the stored manifest of a revision of the release `web`.
     fn forge_manifest(&self, number: u32, forge: impl FnOnce(&str) -> String) {
-        self.forge_field(number, "manifest", forge);
+        self.forge_field(number, "/manifest", forge);
+    }
+
+    /// Sets the status of a revision of the release `web`.
+    pub fn mark(&self, number: u32, status: &str) {
+        self.forge_field(number, "/info/status", |_| status.into());
+        let name = format!("sh.helm.release.v1.web.v{number}");
+        let mut secret = self.env.practice.get("v1", "Secret", Some(NAMESPACE), &name).expect("a revision");
+        secret["metadata"]["labels"]["status"] = status.into();
+        self.env.practice.apply(secret);
     }
 
     /// Changes a text field of a stored revision of the release `web`.
-    fn forge_field(&self, number: u32, field: &str, forge: impl FnOnce(&str) -> String) {
+    fn forge_field(&self, number: u32, pointer: &str, forge: impl FnOnce(&str) -> String) {
         let name = format!("sh.helm.release.v1.web.v{number}");
         let mut secret = self.env.practice.get("v1", "Secret", Some(NAMESPACE), &name).expect("a revision");
         let inner = BASE64_STANDARD.decode(secret["data"]["release"].as_str().expect("a text"));
         let packed = BASE64_STANDARD.decode(inner.expect("base64")).expect("base64");
         let mut release: Value = serde_json::from_reader(GzDecoder::new(packed.as_slice())).expect("JSON");
-        release[field] = forge(release[field].as_str().expect("a text")).into();
+        let field = release.pointer_mut(pointer).expect("a field");
+        *field = forge(field.as_str().expect("a text")).into();
         let mut packed = GzEncoder::new(Vec::new(), Compression::default());
         serde_json::to_writer(&mut packed, &release).expect("JSON");
         let inner = BASE64_STANDARD.encode(packed.finish().expect("gzip"));
@@ -376,10 +386,10 @@ data: {LEVEL: info}
 
     // The upgrade adds the object's only custom annotation. Its undo must keep Helm's annotations,
     // also with client-side apply.
-    helm.forge_field(2, "apply_method", |_| "csa".into());
+    helm.forge_field(2, "/apply_method", |_| "csa".into());
     let shown = preview(&format!("helm-upgrade web {chart} --set team=true")).await;
     assert!(shown.contains("team: shop") && !shown.contains("after a failure: ConfigMap"), "{shown}");
-    helm.forge_field(2, "apply_method", |_| "ssa".into());
+    helm.forge_field(2, "/apply_method", |_| "ssa".into());
 
     // The upgrade takes over a field that the stored revision lacks. Its undo returns to the
     // default, which matters only if somebody has set the field by hand.
