@@ -30,7 +30,30 @@ impl PodOwner {
         if let Some(ordinal) = self.blocking_ordinal(pod) {
             warnings.push(format!("{kind} {name} replaces no later pod until {name}-{ordinal} is ready"));
         }
+        // Pods below the partition of a StatefulSet return with their old template.
+        let spec = &self.object["spec"];
+        let [start, partition] =
+            [&spec["ordinals"]["start"], &spec["updateStrategy"]["rollingUpdate"]["partition"]]
+                .map(|number| number.as_u64().unwrap_or(0));
+        let keeps_template = ordinal(pod).is_some_and(|ordinal| ordinal < start + partition);
+        let has_unready_newer = self.pods.iter().any(|other| !is_ready(other) && self.is_newer(other, pod));
+        if is_ready(pod) && has_unready_newer && !keeps_template {
+            warnings.push(format!(
+                "Pod {deleted} may return with the new template of {kind} {name}, which has an unready pod"
+            ));
+        }
         warnings
+    }
+
+    /// Returns true if `other` has a newer template than `pod`. Always false for a Deployment, whose
+    /// pods return with their own template.
+    fn is_newer(&self, other: &Value, pod: &Value) -> bool {
+        let label = |pod: &Value, name: &str| text(pod, &format!("/metadata/labels/{name}"));
+        let [other_hash, hash] = [other, pod].map(|pod| label(pod, "controller-revision-hash"));
+        // Only the pods of a DaemonSet have this label.
+        let generation = |pod: &Value| label(pod, "pod-template-generation").parse::<u64>().ok();
+        other_hash != hash
+            && (self.object["status"]["updateRevision"] == other_hash || generation(other) > generation(pod))
     }
 
     /// Warns about the replacement, and records the other pods that are already not ready.
@@ -80,7 +103,7 @@ impl PodOwner {
         if self.object["kind"] != "StatefulSet" || spec["podManagementPolicy"] == "Parallel" {
             return None;
         }
-        let ordinal = |pod: &Value| text(pod, "/metadata/name").rsplit('-').next()?.parse::<u64>().ok();
+
         let ready: BTreeSet<u64> = self.pods.iter().filter(|pod| is_ready(pod)).filter_map(ordinal).collect();
         (spec["ordinals"]["start"].as_u64().unwrap_or(0)..ordinal(pod)?)
             .find(|earlier| !ready.contains(earlier))
@@ -93,6 +116,10 @@ impl PodOwner {
         self.object["spec"]["updateStrategy"]["type"] == "OnDelete"
             && updated.unwrap_or(0) < self.pods.len() as u64
     }
+}
+
+fn ordinal(pod: &Value) -> Option<u64> {
+    text(pod, "/metadata/name").rsplit('-').next()?.parse().ok()
 }
 
 fn is_ready(pod: &Value) -> bool {
@@ -126,6 +153,19 @@ mod tests {
         assert!(set.outage_warnings(&set.pods[0]).is_empty() && set.outage_warnings(&set.pods[1]).is_empty());
         set.object["spec"]["podManagementPolicy"] = json!("Parallel");
         assert!(set.outage_warnings(&set.pods[2]).is_empty());
+    }
+
+    #[test]
+    fn a_healthy_pod_may_return_with_the_template_of_a_stuck_rollout() {
+        let mut set = stateful_set(&["True", "True", "False"]);
+        for (pod, hash) in set.pods.iter_mut().zip(["old", "new", "new"]) {
+            pod["metadata"]["labels"] = json!({"controller-revision-hash": hash});
+        }
+        set.object["status"] = json!({"updateRevision": "new"});
+        assert!(set.outage_warnings(&set.pods[0])[0].contains("may return with the new template"));
+        assert!(set.outage_warnings(&set.pods[1]).is_empty());
+        set.object["spec"]["updateStrategy"] = json!({"rollingUpdate": {"partition": 1}});
+        assert!(set.outage_warnings(&set.pods[0]).is_empty());
     }
 
     #[test]

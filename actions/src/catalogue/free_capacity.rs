@@ -19,7 +19,7 @@ const ONE_BY_ONE: usize = 32;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FreeCapacity {
-    /// The nodes have room for at least this many more pods. Counting stops when there is enough.
+    /// The count has found room for this many more pods. Counting stops when there is enough.
     For(u32),
     /// The free capacity is unknown, for this reason.
     Unknown(String),
@@ -29,11 +29,12 @@ impl FreeCapacity {
     /// Checks whether the nodes have room for `wanted` more pods like this one.
     /// Starts with a few nodes, because a large cluster has many pods and usually enough room.
     pub async fn on(cluster: &Cluster, pod_spec: &Value, wanted: u32) -> FreeCapacity {
-        if let Some(why) = unsupported_constraint(pod_spec) {
-            return FreeCapacity::Unknown(why.into());
-        }
         match tokio::time::timeout(PATIENCE, read(cluster, pod_spec, wanted)).await {
-            Ok(Ok(capacity)) => capacity,
+            // A rule that the count ignores can only reduce the room, so a shortage is certain.
+            Ok(Ok(capacity)) => match unsupported_constraint(pod_spec) {
+                Some(why) if capacity.holds(wanted) => FreeCapacity::Unknown(why.into()),
+                _ => capacity,
+            },
             Ok(Err(ClusterError::Forbidden { message })) => {
                 FreeCapacity::Unknown(format!("cannot read nodes and pods: {message}"))
             }
@@ -88,13 +89,21 @@ where
     Ok(FreeCapacity::For(free.saturating_add(count(pod_spec, rest, &running))))
 }
 
-/// Returns why free capacity cannot be computed: the pod has affinity or topology spread rules.
+/// Returns why free capacity cannot be computed, if the pod has a rule that the count ignores.
 fn unsupported_constraint(pod_spec: &Value) -> Option<&'static str> {
     let affinity = &pod_spec["affinity"];
     let required = "requiredDuringSchedulingIgnoredDuringExecution";
     let has = |kind: &str| affinity[kind][required].as_array().is_some_and(|terms| !terms.is_empty());
     if has("podAntiAffinity") || has("podAffinity") {
         return Some("its pods have affinity rules about other pods");
+    }
+    let terms = &affinity["nodeAffinity"][required]["nodeSelectorTerms"];
+    if items(terms).any(|term| term["matchFields"].is_array()) {
+        return Some("its pods choose nodes by name");
+    }
+    let mut ports = items(&pod_spec["containers"]).flat_map(|container| items(&container["ports"]));
+    if ports.any(|port| port["hostPort"].is_number() || pod_spec["hostNetwork"] == true) {
+        return Some("its pods use ports of their nodes");
     }
     let spreads = items(&pod_spec["topologySpreadConstraints"]);
     let must_spread = spreads.into_iter().any(|spread| spread["whenUnsatisfiable"] == "DoNotSchedule");
@@ -226,6 +235,13 @@ mod tests {
                 {"matchExpressions": [{"key": "disk", "operator": "In", "values": [disk]}]}]}}}})
         };
         assert_eq!((fits(near("ssd")), fits(near("hdd"))), (4, 0));
+    }
+
+    #[test]
+    fn with_ports_of_the_node_the_room_is_unknown() {
+        let is_unknown =
+            |port: Value| unsupported_constraint(&json!({"containers": [{"ports": [port]}]})).is_some();
+        assert!(is_unknown(json!({"hostPort": 80})) && !is_unknown(json!({"containerPort": 80})));
     }
 
     #[test]

@@ -23,6 +23,8 @@ pub struct Transition<'a> {
     pub operation: HelmOperation,
     pub old: &'a Release,
     pub new: &'a Release,
+    /// The values of further revisions from which live objects may come.
+    pub recent_values: Value,
     /// How many objects `helm` tried to read from the cluster while it rendered the chart. `helm`
     /// itself reads each added object once. A higher number means that the chart calls the template
     /// function `lookup`, and Petrel refuses the chart. With `None`, Petrel skips this check.
@@ -65,8 +67,8 @@ pub async fn compare(
         check_owners(context, &new_in_templates).await?;
     }
 
-    let bytes = old.size_in_bytes() + new.size_in_bytes();
-    let copies = run_cpu_bound(bytes, || Secrets::of([&old.config, &new.config]));
+    let bytes = old.size_in_bytes() + new.size_in_bytes() + transition.recent_values.to_string().len();
+    let copies = run_cpu_bound(bytes, || Secrets::of([&old.config, &transition.recent_values, &new.config]));
     let changes = predict_changes(context, operation, &old_objects, &new_objects, apply_method).await;
     let changes = changes.map_err(|error| without_copies(error, &copies))?;
     let mut diff =

@@ -14,6 +14,13 @@ use ledger::{Flow, UndoWhen};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
+/// [`recent_values`] reads at most this many revisions. Helm keeps as many by default.
+const MAX_RECENT_REVISIONS: usize = 10;
+/// [`recent_values`] reads no further revision once it has this many bytes.
+const MAX_RECENT_VALUES: usize = 4 << 20;
+const LEFT_BEHIND: &str = "the last revision is not deployed, so Helm may leave objects of recent revisions \
+                           behind; look for them afterwards";
+
 /// The parameters of `helm-install` and `helm-upgrade`.
 #[derive(Deserialize)]
 pub struct ChartParameters {
@@ -65,11 +72,40 @@ pub async fn plan(context: PlanContext<'_>, operation: HelmOperation) -> Result<
         operation,
         old: installed.as_ref().map_or(&empty, |installed| &installed.content),
         new: change.after.as_ref().unwrap_or(&empty),
+        recent_values: recent_values(&context, &history).await?,
         api_reads: change.api_reads,
         apply_method: change.apply_method,
     };
-    let comparison = compare(&context, &release, transition).await?;
+    let mut comparison = compare(&context, &release, transition).await?;
+    // Helm deletes only the objects of the one revision that it replaces. For a rollback, that is
+    // the newest one, so a single failure leaves nothing behind.
+    if history.len() > 1 && count_failed(&history) > usize::from(operation == HelmOperation::Rollback) {
+        comparison.blast.notes.push(LEFT_BEHIND.into());
+    }
     Ok(assemble_plan(&context, &release, &history, change, comparison))
+}
+
+/// Counts the revisions after the last deployed one. `history` begins with the newest revision.
+fn count_failed(history: &[HistoryEntry]) -> usize {
+    history.iter().take_while(|entry| entry.revision.status != DEPLOYED).count()
+}
+
+/// Returns the values of the last deployed revision and of the newest other ones, because live
+/// objects can come from each of them.
+async fn recent_values(context: &PlanContext<'_>, history: &[HistoryEntry]) -> Result<Value> {
+    let failed = count_failed(history);
+    let (mut all, mut bytes) = (Vec::new(), 0);
+    // Begin with the deployed revision, so that the limit does not leave it out.
+    let others = history[..failed].iter().chain(history.iter().skip(failed + 1));
+    for entry in history.get(failed).into_iter().chain(others).take(MAX_RECENT_REVISIONS) {
+        let values = entry.revision.summary(context.cluster, |content| content.config).await?;
+        bytes += values.to_string().len();
+        all.push(values);
+        if bytes > MAX_RECENT_VALUES {
+            break;
+        }
+    }
+    Ok(all.into())
 }
 
 /// Returns a plan with one Helm step, and an undo step if the change has one.
@@ -225,9 +261,6 @@ async fn upgrade(
     let dry_run = upgrade_arguments(before, "--reset-then-reuse-values");
     let RenderedChart { release: after, chart, api_reads } =
         render(context, release, &dry_run, &parameters, before).await?;
-    // Do not count Helm's reads to detect `lookup` unless the last revision is deployed. Otherwise
-    // Helm compares with an earlier revision, and the expected number of reads is unknown.
-    let api_reads = api_reads.filter(|_| before.info.status == DEPLOYED);
     let (from, to) = (before.chart_name(), after.chart_name());
     let change = if from == to { format!("values of {to}") } else { format!("{from} to {to}") };
     Ok(ReleaseChange {

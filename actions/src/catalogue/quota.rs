@@ -30,7 +30,7 @@ fn is_exceeded(quota: &Value, pod_spec: &Value) -> bool {
     let mut limits = quota["status"]["hard"].as_object().into_iter().flatten();
     !has_scopes(quota)
         && limits.any(|(name, hard)| {
-            usage(pod_spec, name, 1).is_some() && amount(&quota["status"]["used"][name]) > amount(hard)
+            usage(pod_spec, name, 1) > 0 && amount(&quota["status"]["used"][name]) > amount(hard)
         })
 }
 
@@ -103,19 +103,20 @@ fn shortage(quota: &Value, pod_spec: &Value, added: u32) -> Option<String> {
 
 /// Returns a note if a quota has no room to replace this many pods of spec `old` with spec `new`.
 fn growth_shortage(quota: &Value, old: &Value, new: &Value, replaced: u32) -> Option<String> {
-    describe_shortage(quota, replaced, "larger", |name| Some(usage(new, name, 0)? - usage(old, name, 0)?))
+    describe_shortage(quota, replaced, "larger", |name| usage(new, name, 0) - usage(old, name, 0))
 }
 
 /// Returns how much a pod uses of the quota resource `name`, in thousandths of a unit. Returns
-/// `unset` if the pod does not set the resource, and `None` if Petrel does not check the resource.
-fn usage(pod_spec: &Value, name: &str, unset: i128) -> Option<i128> {
-    let each = match name.split_once('.').unwrap_or(("requests", name)) {
-        ("requests", "pods" | "count/pods") => Some(1000),
-        ("requests", resource @ ("cpu" | "memory")) => requests(pod_spec).get(resource).copied(),
-        ("limits", resource @ ("cpu" | "memory")) => limits(pod_spec).get(resource).copied(),
-        _ => return None,
+/// `unset` for CPU or memory that the pod does not set.
+fn usage(pod_spec: &Value, name: &str, unset: i128) -> i128 {
+    let (amounts, resource) = match name.split_once('.').unwrap_or(("requests", name)) {
+        ("requests", "pods" | "count/pods") => return 1000,
+        ("requests", resource) => (requests(pod_spec), resource),
+        ("limits", resource) => (limits(pod_spec), resource),
+        _ => return 0,
     };
-    Some(each.unwrap_or(unset))
+    let default = if matches!(resource, "cpu" | "memory") { unset } else { 0 };
+    amounts.get(resource).copied().unwrap_or(default)
 }
 
 /// Returns a note if a quota has no room for this many pods. The note names the scarcest resource.
@@ -124,14 +125,14 @@ fn describe_shortage(
     quota: &Value,
     pods: u32,
     adjective: &str,
-    need: impl Fn(&str) -> Option<i128>,
+    need: impl Fn(&str) -> i128,
 ) -> Option<String> {
     if has_scopes(quota) {
         return None;
     }
     let room_in = |name: &str| {
         let free = amount(&quota["status"]["hard"][name]) - amount(&quota["status"]["used"][name]);
-        free.max(0).checked_div(need(name)?.max(0))
+        free.max(0).checked_div(need(name).max(0))
     };
     let names = quota["status"]["hard"].as_object()?.keys();
     let (room, resource) = names.filter_map(|name| Some((room_in(name.as_str())?, name))).min()?;
@@ -154,7 +155,8 @@ mod tests {
 
     #[test]
     fn a_quota_without_room_is_named_with_its_scarcest_resource() {
-        let resources = json!({"requests": {"cpu": "500m"}, "limits": {"memory": "1Gi"}});
+        let resources =
+            json!({"requests": {"cpu": "500m"}, "limits": {"memory": "1Gi", "nvidia.com/gpu": "1"}});
         let pod = json!({"containers": [{"resources": resources}]});
         for (name, hard, used, room) in [
             ("pods", "4", "3", Some(1)),
@@ -163,6 +165,8 @@ mod tests {
             ("requests.cpu", "2", "3", Some(0)),
             ("limits.memory", "4Gi", "3Gi", Some(1)),
             ("limits.cpu", "2", "2", Some(0)),
+            ("requests.nvidia.com/gpu", "2", "1", Some(1)),
+            ("requests.storage", "1Gi", "2Gi", None),
             ("services", "1", "1", None),
         ] {
             let status = json!({"hard": {"count/pods": "9", name: hard}, "used": {name: used}});

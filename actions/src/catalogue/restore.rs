@@ -165,13 +165,33 @@ fn restored(
             Ok(Value::Object(new))
         }
         (Value::Array(live), Value::Array(now), Value::Array(wanted)) => {
-            let item = |(index, wanted): (usize, &Value)| {
-                let name = wanted["name"].as_str();
-                let at = name.map_or(Some(index), |name| now.iter().position(|item| item["name"] == name));
+            let mut keeps_by_position = false;
+            let item = |(index, item): (usize, &Value)| {
+                let name = item["name"].as_str();
+                let is_unique = |name: &&str| {
+                    [now, wanted]
+                        .iter()
+                        .all(|list| list.iter().filter(|one| one["name"] == *name).count() <= 1)
+                };
+                let unique_name = name.filter(is_unique);
+                let at =
+                    unique_name.map_or(Some(index), |name| now.iter().position(|one| one["name"] == name));
                 let [live, now] = [live, now].map(|list| at.and_then(|at| list.get(at)).unwrap_or(&NONE));
-                restored(live, now, wanted, &below(name.unwrap_or("list")), kept)
+                let kept_before = kept.len();
+                let new = restored(live, now, item, &below(name.unwrap_or("list")), kept);
+                keeps_by_position |= unique_name.is_none() && kept.len() > kept_before;
+                new
             };
-            wanted.iter().enumerate().map(item).collect()
+            let new = wanted.iter().enumerate().map(item).collect::<Result<Value, String>>()?;
+            // If more than the secrets has changed, a position can hold another secret, as in
+            // `--token T` and `--password P`.
+            if keeps_by_position {
+                let [now, wanted] = [now, wanted].map(|list| json!(list).to_string());
+                if split_at_secrets(&now).texts != split_at_secrets(&wanted).texts {
+                    return Err(below("list"));
+                }
+            }
+            Ok(new)
         }
         (Value::String(live), Value::String(now), Value::String(wanted))
             if wanted.contains(SECRET_HASH_PREFIX) =>
@@ -237,6 +257,21 @@ mod tests {
         assert_eq!(new, Ok((url("hunter2", "db1"), vec![])));
         let new = back(&url("hunter2", "db2"), &now, &url("(hidden a1.ffffffff)", "db1"));
         assert_eq!(new, Err("url".into()), "another password, perhaps for another host");
+    }
+
+    #[test]
+    fn a_secret_never_takes_the_place_of_another() {
+        let (token, password) = ("(hidden a1.2b2b2b2b)", "(hidden a1.1f3c9a2b)");
+        let wanted = json!(["--password", password]);
+        let (live, now) =
+            (json!(["--token", "T", "--password", "P"]), json!(["--token", token, "--password", password]));
+        assert_eq!(back(&live, &now, &wanted), Err("list".into()));
+        let rotated = back(&json!(["--password", "T"]), &json!(["--password", token]), &wanted);
+        assert_eq!(rotated, Ok((json!(["--password", "T"]), vec!["list".into()])));
+        let twice = |values: [&str; 3]| json!(values.map(|value| json!({"name": "A", "value": value})));
+        let new =
+            back(&twice(["T", "P", "2"]), &twice([token, password, "2"]), &twice([token, password, "1"]));
+        assert_eq!(new, Ok((twice(["T", "P", "1"]), vec![])));
     }
 
     #[test]

@@ -44,12 +44,13 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let source = &subject.object;
     let name = job_name(&subject.reference.name, context.request);
     let object = ObjectRef::new("batch/v1", "Job", subject.reference.namespace.as_deref(), &name);
+    let cron_job = cron_job_of(&subject).await?;
     let body = if subject.reference.kind == "CronJob" {
         from_cron_job(source, &name)
     } else {
         let mut job = rerun_manifest(source, &name);
-        if let Some(cron_job) = cron_job_of(&subject).await? {
-            set_owner(&mut job, &cron_job);
+        if let Some(cron_job) = &cron_job {
+            set_owner(&mut job, cron_job);
         }
         job
     };
@@ -62,17 +63,20 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let unless_running = context.parameters["unless_running"] == true;
     let jobs =
         subject.cluster.list("batch/v1", "Job", object.namespace.as_deref(), None, None, MAX_JOBS).await;
-    match jobs.map(|jobs| running(&subject.reference.kind, source, &jobs)) {
+    // All Jobs of a CronJob are runs of the same work.
+    let (kind, work) =
+        cron_job.as_ref().map_or((subject.reference.kind.as_str(), source), |owner| ("CronJob", owner));
+    match jobs.map(|jobs| running(work, source, &jobs)) {
         Ok(running) if running.is_empty() => {}
         Ok(running) if unless_running => {
             return Err(PlanError::Nothing(format!(
-                "{} is already running: {}",
-                subject.kind_and_name(),
+                "{kind} {} is already running: {}",
+                text(work, "/metadata/name"),
                 running.join(", ")
             )));
         }
         Ok(running) => {
-            let policy = text(source, "/spec/concurrencyPolicy");
+            let policy = text(work, "/spec/concurrencyPolicy");
             blast.notes.push(format!(
                 "the job is already running ({}); this starts a second run{}",
                 running.join(", "),
@@ -109,17 +113,14 @@ async fn cron_job_of(job: &LiveTarget) -> Result<Option<Value>> {
     }
 }
 
-/// Returns the names of running Jobs of a CronJob, or of running repetitions of a Job.
-/// Includes Jobs that people started, which are not in the CronJob's `status.active`.
-fn running(kind: &str, source: &Value, jobs: &[Value]) -> Vec<String> {
+/// Returns the names of running Jobs that `work` owns, or that repeat the Job `source`.
+/// Includes Jobs that people started, which are not in a CronJob's `status.active`.
+fn running(work: &Value, source: &Value, jobs: &[Value]) -> Vec<String> {
     let ended = |job: &Value| has_condition(job, "Complete") || has_condition(job, "Failed");
-    let is_run = |job: &Value| match kind {
+    let is_run = |job: &Value| {
         // `kubectl create job --from` makes the CronJob an owner, but not the controller.
-        "CronJob" => {
-            let owners = job["metadata"]["ownerReferences"].as_array();
-            owners.into_iter().flatten().any(|owner| owner["uid"] == source["metadata"]["uid"])
-        }
-        _ => first_run(job) == first_run(source),
+        items(&job["metadata"]["ownerReferences"]).any(|owner| owner["uid"] == work["metadata"]["uid"])
+            || source["kind"] == "Job" && first_run(job) == first_run(source)
     };
     let running = jobs.iter().filter(|job| is_run(job) && !ended(job));
     running.map(|job| text(job, "/metadata/name")).collect()
@@ -258,7 +259,7 @@ mod tests {
         let job = |name: &str, owner: &str, run_of: Option<&str>, ended: Option<&str>| {
             let conditions = ended.map_or(json!([]), |how| json!([{"type": how, "status": "True"}]));
             let annotations = run_of.map_or(json!({}), |first| json!({RUN_OF: first}));
-            json!({"metadata": {"name": name, "ownerReferences": [{"uid": owner}], "annotations": annotations}, "status": {"conditions": conditions}})
+            json!({"kind": "Job", "metadata": {"name": name, "ownerReferences": [{"uid": owner}], "annotations": annotations}, "status": {"conditions": conditions}})
         };
         let jobs = [
             job("scheduled", "cj", None, None),
@@ -269,10 +270,10 @@ mod tests {
             job("migrate-2", "other", Some("migrate"), None),
         ];
         let cron_job = json!({"metadata": {"name": "nightly", "uid": "cj"}});
-        assert_eq!(running("CronJob", &cron_job, &jobs), ["scheduled", "by-hand"]);
-        assert_eq!(running("Job", &jobs[4], &jobs), ["migrate-2"], "it is run once more");
-        assert_eq!(running("Job", &jobs[5], &jobs), ["migrate-2"]);
-        assert!(running("Job", &jobs[2], &jobs).is_empty());
+        assert_eq!(running(&cron_job, &cron_job, &jobs), ["scheduled", "by-hand"]);
+        assert_eq!(running(&jobs[4], &jobs[4], &jobs), ["migrate-2"], "it is run once more");
+        assert_eq!(running(&jobs[5], &jobs[5], &jobs), ["migrate-2"]);
+        assert!(running(&jobs[2], &jobs[2], &jobs).is_empty());
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use super::{free_capacity::FreeCapacity, prelude::*, quota, workload::budgets};
 use crate::cluster::{ClusterError, NODES};
 use crate::json::{has_condition, items};
-use crate::objects::{container_statuses, in_trouble};
+use crate::objects::{container_statuses, in_trouble, requests};
 use futures::{
     TryFutureExt,
     future::{try_join, try_join3},
@@ -138,10 +138,12 @@ async fn impact(
         budgets.add_to_blast(&pods, &mut blast);
         if wanted == 0 { Risk::High } else { Risk::Medium }
     } else {
-        // Take the size of a new pod from a running pod if possible. The template lacks defaults
-        // and injected sidecars.
-        let like = pods.first().map_or(&subject.template()["spec"], |pod| &pod["spec"]);
-        let room = FreeCapacity::on(&subject.cluster, like, blast.pods).await;
+        let like = spec_of_new_pod(&subject.object, &pods);
+        let mut room = FreeCapacity::on(&subject.cluster, like, blast.pods).await;
+        // Check the template, because every scheduled pod has a `nodeName`.
+        if room.holds(blast.pods) && subject.template()["spec"]["nodeName"].is_string() {
+            room = FreeCapacity::Unknown("its pods must all run on one node".into());
+        }
         if room.holds(blast.pods) {
             blast.facts.push(("Capacity".into(), "the nodes have room for all new pods".into()));
         }
@@ -177,6 +179,21 @@ async fn impact(
         blast.notes.push(format!("{wanted} replicas are {} times the current number", wanted / now));
     }
     Ok((blast, risk))
+}
+
+/// Returns a spec with the size of a new pod. Prefers that of a running pod, because the template
+/// lacks defaults and injected sidecars. Skips outdated pods of a StatefulSet that are too small.
+fn spec_of_new_pod<'a>(workload: &'a Value, pods: &'a [Value]) -> &'a Value {
+    let template = &workload["spec"]["template"]["spec"];
+    let is_updated = |pod: &&Value| {
+        pod["metadata"]["labels"]["controller-revision-hash"] == workload["status"]["updateRevision"]
+    };
+    let is_large_enough = |pod: &&Value| {
+        let own = requests(&pod["spec"]);
+        requests(template).iter().all(|(resource, amount)| own.get(resource) >= Some(amount))
+    };
+    let like = pods.iter().find(is_updated).or_else(|| pods.iter().find(is_large_enough));
+    like.map_or(template, |pod| &pod["spec"])
 }
 
 /// Returns true if a pod crash-loops, cannot start, or stays unready. A crash loop also counts
@@ -225,6 +242,15 @@ fn risk_of_more(now: u32, wanted: u32, room: &FreeCapacity) -> Risk {
 #[cfg(test)]
 mod tests {
     use super::{super::action::typed, *};
+
+    #[test]
+    fn an_outdated_pod_gives_the_size_of_new_pods_unless_the_template_is_larger() {
+        let spec = |cpu: &str| json!({"containers": [{"resources": {"requests": {"cpu": cpu}}}]});
+        let set = json!({"spec": {"template": {"spec": spec("2")}}, "status": {"updateRevision": "new"}});
+        for (old, expected) in [("1", "2"), ("3", "3")] {
+            assert_eq!(*spec_of_new_pod(&set, &[json!({"spec": spec(old)})]), spec(expected));
+        }
+    }
 
     #[test]
     fn a_relative_change_stops_at_its_limits_and_never_reverses() {

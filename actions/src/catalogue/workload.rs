@@ -187,7 +187,6 @@ impl LiveTarget {
             ));
             blast.pods = blast.pods.saturating_sub(partition as u32);
         }
-        let spec = &self.object["spec"];
         let count = |field: &str| self.object["status"][field].as_u64().unwrap_or(0);
         if blast.total_pods > self.replicas() && count("updatedReplicas") < count("replicas") {
             blast.notes.push(format!(
@@ -198,11 +197,10 @@ impl LiveTarget {
             ));
         }
         let ready = count("readyReplicas");
-        let waits = self.reference.kind == "StatefulSet" && spec["podManagementPolicy"] != "Parallel";
+        let waits = self.reference.kind == "StatefulSet";
         if waits && !self.updates_on_delete() && ready < u64::from(self.replicas()) {
             blast.notes.push(
-                "Petrel deletes the pods that are not ready, because a StatefulSet would wait for them"
-                    .into(),
+                "Petrel may delete pods that are not ready, because a StatefulSet would wait for them".into(),
             );
         }
         if self.is_paused() || self.updates_on_delete() {

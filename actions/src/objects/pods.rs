@@ -147,7 +147,8 @@ pub fn belongs_to(pod: &Value, workload: &ObjectRef, object: &Value) -> bool {
 
 /// Returns the resources that the scheduler reserves for a pod, in thousandths of a unit.
 /// The result is the sum of all containers, or the largest init container if that is more.
-/// Includes the runtime's overhead. Sidecars count as containers.
+/// Includes the runtime's overhead. Sidecars count as containers. A container without a request
+/// requests its limit, which Kubernetes fills in only in pods, and not in templates.
 pub fn requests(pod_spec: &Value) -> BTreeMap<String, i128> {
     total(pod_spec, "requests")
 }
@@ -173,9 +174,13 @@ pub fn limits(pod_spec: &Value) -> BTreeMap<String, i128> {
 /// Adds up a pod's resources. `field` is `requests` or `limits`.
 fn total(pod_spec: &Value, field: &str) -> BTreeMap<String, i128> {
     let each = |list: &str, stays: bool| {
-        items(&pod_spec[list])
-            .filter(move |container| (container["restartPolicy"] == "Always") == stays)
-            .map(|container| amounts(&container["resources"][field]))
+        items(&pod_spec[list]).filter(move |container| (container["restartPolicy"] == "Always") == stays).map(
+            |container| {
+                let mut all = amounts(&container["resources"]["limits"]);
+                all.extend(amounts(&container["resources"][field]));
+                all
+            },
+        )
     };
     let mut together: BTreeMap<String, i128> = BTreeMap::new();
     for container in each("containers", false).chain(each("initContainers", true)) {
@@ -285,5 +290,12 @@ mod tests {
         sidecar["restartPolicy"] = "Always".into();
         let spec = json!({"containers": [container("1"), container("500m")], "initContainers": [container("2"), sidecar], "overhead": {"cpu": "50m"}});
         assert_eq!(requests(&spec)["cpu"], 2050);
+    }
+
+    #[test]
+    fn a_container_without_a_request_requests_its_limit() {
+        let resources = json!({"requests": {"cpu": "1"}, "limits": {"cpu": "2", "nvidia.com/gpu": "1"}});
+        let found = requests(&json!({"containers": [{"resources": resources}]}));
+        assert_eq!((found["cpu"], found["nvidia.com/gpu"]), (1000, 1000));
     }
 }

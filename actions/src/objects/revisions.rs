@@ -56,9 +56,8 @@ pub async fn revisions(cluster: &Cluster, workload: &Value) -> Result<Vec<PodRev
     let namespace = workload["metadata"]["namespace"].as_str();
     let selector = Selector::of(&workload["spec"]["selector"]).unwrap_or_default().to_string();
     let is_deployment = workload["kind"] == "Deployment";
-    let (kind, labels) =
-        if is_deployment { ("ReplicaSet", Some(selector.as_str())) } else { ("ControllerRevision", None) };
-    let history = cluster.list("apps/v1", kind, namespace, labels, None, MAX_REVISIONS).await?;
+    let kind = if is_deployment { "ReplicaSet" } else { "ControllerRevision" };
+    let history = cluster.list("apps/v1", kind, namespace, Some(&selector), None, MAX_REVISIONS).await?;
     let mut revisions: Vec<PodRevision> = history
         .iter()
         .filter(|object| controller(object).is_some_and(|owner| owner["uid"] == workload["metadata"]["uid"]))

@@ -61,6 +61,8 @@ impl Compliance {
             Ok(ComplianceVerdict { allow: true, .. }) => None,
             Ok(ComplianceVerdict { reason, .. }) => {
                 let reason: String = reason.as_str().unwrap_or_default().trim().chars().take(500).collect();
+                // The database cannot store NUL.
+                let reason = reason.replace('\0', " ");
                 Some(format!("The compliance check refuses this. {reason}").trim_end().to_string())
             }
             Err(why) if self.optional_in.contains(cluster) => {

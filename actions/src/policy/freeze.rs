@@ -13,8 +13,8 @@ use std::collections::BTreeSet;
 /// crontab use it for Monday.
 pub fn parse_schedule(text: &str) -> Result<Schedule, String> {
     let schedule = text.parse().map_err(|error: cron::error::Error| error.to_string().replace('\n', " "))?;
-    // A field can contain spaces, as in `9, 18`.
-    let spaced = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    // A field can contain spaces, as in `9, 18`. The next field can directly follow `*` or `?`.
+    let spaced = text.replace(['*', '?'], "* ").split_whitespace().collect::<Vec<_>>().join(" ");
     let tight = [",", "-", "/"]
         .iter()
         .fold(spaced, |text, mark| text.split(mark).map(str::trim).collect::<Vec<_>>().join(mark));
@@ -207,6 +207,7 @@ mod tests {
     #[test]
     fn a_weekday_cannot_be_a_number() {
         assert!(parse_schedule("0 0 9, 18 1 1 Mon-Fri 2030").is_ok());
+        assert!(parse_schedule("0 */5 18 * * Fri 2030").is_ok() && parse_schedule("0 0 18 * *5").is_err());
         assert!(parse_schedule("0 0 18 * * 5").unwrap_err().contains("weekdays need names"));
     }
 

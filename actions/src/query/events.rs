@@ -6,6 +6,7 @@ use super::question::{
 use crate::cluster::*;
 use crate::objects::{cluster_event, duration, events_about};
 use crate::policy::Scope;
+use crate::shorten::truncate_chars;
 use clap::{Arg, ArgMatches};
 use futures::future::BoxFuture;
 use jiff::{SignedDuration, Timestamp};
@@ -14,6 +15,8 @@ use serde_json::Value;
 
 /// Options that search Petrel's database instead of the cluster.
 const FILTERS: [&str; 3] = ["since", "reason", "text"];
+/// A longer reason would widen every row of the table.
+const MAX_REASON_CHARS: usize = 60;
 /// Maximum number of stored events in an answer, without and with `--all`.
 const DEFAULT_EVENTS: u32 = 30;
 const MAX_EVENTS: u32 = 100;
@@ -133,8 +136,8 @@ fn answer(
     }
     let row = |event: &ClusterEvent| {
         let object = format!("{}/{}", event.kind.to_lowercase(), event.name);
-        let cells =
-            [seen(event, now), severity(event).into(), event.reason.clone(), object, event.message.clone()];
+        let reason = truncate_chars(&event.reason, MAX_REASON_CHARS);
+        let cells = [seen(event, now), severity(event).into(), reason, object, event.message.clone()];
         wide.then(|| event.namespace.clone()).into_iter().chain(cells).collect()
     };
     let rows: Vec<Vec<String>> = events.iter().map(row).collect();

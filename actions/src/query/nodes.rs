@@ -187,7 +187,9 @@ async fn past(
             let sums = &mut all[pool][place];
             sums.resize(hours, f64::NAN);
             for (at, value) in line.points.iter().filter(|(_, value)| value.is_finite()) {
-                let slot = &mut sums[((at - range.start()) / range.step()) as usize];
+                let Some(slot) = sums.get_mut(((at - range.start()) / range.step()) as usize) else {
+                    continue;
+                };
                 *slot = if slot.is_nan() { *value } else { *slot + value };
             }
         }

@@ -50,6 +50,7 @@ impl Planner<'_> {
             return Err(PlanError::Invalid(why));
         }
         let steps = change::steps(&object, &changes).map_err(PlanError::Invalid)?;
+        loss::warn_of_new_retention(&object, &before, &after, &mut self.blast);
         if !is_new {
             self.count_changed(&object, &before, &after, &changes).await?;
             if object.kind == "Service" && object.api_version == "v1" {

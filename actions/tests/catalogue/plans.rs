@@ -271,6 +271,11 @@ async fn run_job_unless_running_notices_a_job_that_somebody_started_manually() {
     assert_eq!(refused.to_string(), "nothing to do: CronJob nightly-report is already running: by-hand");
     let notes = environment.plan("run-job cj/nightly-report").await.unwrap().blast.notes;
     assert!(notes.iter().any(|note| note.starts_with("the job is already running (by-hand)")), "{notes:?}");
+    let other = environment.plan("run-job cj/nightly-report").await.unwrap();
+    environment.take(&other.steps).await;
+    let line = format!("run-job job/{} --unless-running", other.steps[0].object().unwrap().name);
+    let refused = environment.plan(&line).await.unwrap_err().to_string();
+    assert!(refused.contains("by-hand"), "{refused}");
 }
 
 #[tokio::test]

@@ -70,6 +70,28 @@ async fn submit(env: &Environment, action: &str, who: &str, parameters: Value) -
 }
 
 #[tokio::test]
+async fn a_plan_hides_the_password_of_a_failed_revision_and_warns_about_its_objects() {
+    let Some(helm) = Helm::new("charts_failed_secret").await else { return };
+    let (env, chart) = (&helm.env, helm.upload("1.0.0", COPIES).await);
+    let request = |outcome| match outcome {
+        SubmitOutcome::Request { request, .. } => request,
+        other => panic!("{other:?}"),
+    };
+    let runner = env.runner("w1").await;
+    env.ends(request(install(env, "ann", &chart, "password: first-one").await).id, RequestState::Succeeded)
+        .await;
+    let values = format!("password: {SECRET}");
+    env.ends(request(upgrade(env, &chart, &values).await).id, RequestState::Succeeded).await;
+    runner.stop().await;
+    helm.mark(1, "deployed");
+    helm.mark(2, "failed");
+    let plan = request(upgrade(env, &chart, "password: third-one").await).plan.clone();
+    let (diff, notes) = (&plan.diff, plan.blast.notes.join("; "));
+    assert!(diff.contains("-  login: app (hidden") && !diff.contains(SECRET), "{diff}");
+    assert!(notes.contains("Helm may leave objects"), "{notes}");
+}
+
+#[tokio::test]
 async fn a_chart_cannot_hide_objects_in_a_list() {
     let Some(helm) = Helm::new("charts_items").await else { return };
     let hidden = "{apiVersion: v1, kind: ConfigMap, items: [{metadata: {name: unseen}}], \

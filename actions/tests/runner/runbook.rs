@@ -129,11 +129,17 @@ async fn a_cleanup_never_makes_the_first_change() {
     assert_eq!(env.replicas("checkout"), 2);
 }
 
-#[tokio::test]
-async fn a_temporary_change_cannot_create_a_stateful_set_that_deletes_its_claims() {
+/// Returns the body of a StatefulSet with volume claims.
+fn with_claims() -> Value {
     let mut set = deployment("db", 1, "shop/app:1");
     let storage = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
     set["spec"]["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": storage}]);
+    set
+}
+
+#[tokio::test]
+async fn a_temporary_change_cannot_create_a_stateful_set_that_deletes_its_claims() {
+    let mut set = with_claims();
     set["spec"]["persistentVolumeClaimRetentionPolicy"] = json!({"whenDeleted": "Delete"});
     let steps = vec![step("create", [value("StatefulSet"), value(set)])];
     let runbook = Runbook { lasts: Some(value(60)), ..runbook("add-db", "Deployment", steps) };
@@ -141,6 +147,19 @@ async fn a_temporary_change_cannot_create_a_stateful_set_that_deletes_its_claims
     env.deployment("checkout", 1).await;
     let refusal = env.refused("add-db deploy/checkout").await;
     assert!(refusal.contains("this change cannot be temporary"), "{refusal}");
+}
+
+#[tokio::test]
+async fn a_temporary_change_cannot_change_when_a_stateful_set_deletes_its_claims() {
+    let steps = vec![
+        bound("db", step("create", [value("StatefulSet"), value(with_claims())])),
+        set("db.spec.persistentVolumeClaimRetentionPolicy", value(json!({"whenDeleted": "Delete"}))),
+    ];
+    let runbook = Runbook { lasts: Some(value(60)), ..runbook("retain-db", "Deployment", steps) };
+    let (env, _file) = environment("runbook_retention", runbook).await;
+    env.deployment("checkout", 1).await;
+    let refusal = env.refused("retain-db deploy/checkout").await;
+    assert!(refusal.contains("StatefulSet db gets another retention policy"), "{refusal}");
 }
 
 #[tokio::test]

@@ -41,6 +41,19 @@ pub fn record_autoscaler_loss(workload: &Value, blast: &mut BlastRadius) -> Opti
         .then(|| record_data_loss("when the HPA removes pods, the StatefulSet deletes their claims", blast))
 }
 
+/// Adds a warning if a step of a runbook changes when a StatefulSet deletes its volume claims.
+/// [`warn`] checks each step alone, so it misses what later steps and the undo do with the change.
+pub fn warn_of_new_retention(object: &ObjectRef, before: &Value, after: &Value, blast: &mut BlastRadius) {
+    let [old, new] = [before, after].map(|set| &set["spec"]["persistentVolumeClaimRetentionPolicy"]);
+    if object.kind == "StatefulSet" && old != new && !after["spec"]["volumeClaimTemplates"].is_null() {
+        let what = format!(
+            "StatefulSet {} gets another retention policy, so a later step or an undo may delete its volume claims",
+            object.name
+        );
+        demand_approval(record_data_loss(&what, blast), blast);
+    }
+}
+
 /// Adds a warning that a person must read before the change runs.
 pub fn demand_approval(warning: String, blast: &mut BlastRadius) {
     blast.notes.push(warning.clone());
