@@ -143,6 +143,7 @@ impl App {
             }
             let start = DateTime::from_timestamp(now.as_second(), 0).unwrap_or_default();
             let times = scheduled.at.after(&start.with_timezone(&scheduled.zone));
+            let times = times.filter(|time| !scheduled.is_repetition(time.to_utc()));
             let times = times.filter_map(|time| Timestamp::from_second(time.timestamp()).ok());
             let mut times: Vec<Timestamp> = times.take_while(|at| *at < until).take(MAX_TIMES + 1).collect();
             let mut text = format!("{}: {}", scheduled.name, hide_typed(&line.canonical));

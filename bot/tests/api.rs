@@ -308,6 +308,19 @@ async fn without_an_answer_the_command_line_tells_its_key() {
 }
 
 #[tokio::test]
+async fn the_command_line_prints_no_control_characters_of_an_error() {
+    let problem =
+        async || (StatusCode::BAD_REQUEST, axum::Json(json!({"title": "Wrong", "detail": "a\u{1b}[2Jb"})));
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(axum::serve(listener, axum::Router::new().fallback(problem)).into_future());
+    let mut ask = tokio::process::Command::new(env!("CARGO_BIN_EXE_petrel"));
+    ask.args(["ask", "--url", &url, "whoami"]).env("PETREL_TOKEN", token("ann"));
+    let errors = String::from_utf8(ask.output().await.unwrap().stderr).unwrap();
+    assert!(errors.contains("Wrong") && !errors.contains('\u{1b}'), "{errors:?}");
+}
+
+#[tokio::test]
 async fn an_action_can_be_requested_with_typed_parameters() {
     let env = Environment::new("api_typed").await;
     let ask = async |parameters: Value| {

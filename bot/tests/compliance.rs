@@ -38,7 +38,7 @@ rule = [
 async fn answer(State(left): State<Arc<AtomicI32>>, Json(asked): Json<Value>) -> Json<Value> {
     assert_eq!((&asked["person"], &asked["plan"]["action"]), (&json!("ann"), &json!("restart")));
     let allow = left.fetch_sub(1, SeqCst) > 0;
-    Json(json!({ "allow": allow, "reason": (!allow).then_some("No change ticket.") }))
+    Json(json!({ "allow": allow, "reason": (!allow).then_some("No change ticket.\0") }))
 }
 
 async fn restart(app: &App, at: Timestamp) -> Request {

@@ -186,6 +186,14 @@ async fn sign_ins_of_people_whom_the_policy_does_not_know_make_one_log_entry_per
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_site_cannot_begin_a_sign_in() {
+    let Some(company) = Company::new("oidc_other_site").await else { return };
+    let link = Client::new().get(format!("{}/sign-in/oidc", company.base));
+    let page = link.header("sec-fetch-site", "same-site").send().await.unwrap();
+    assert_eq!(page.url().path(), "/sign-in");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nobody_can_finish_an_attempt_to_sign_in_that_another_browser_began() {
     let Some(company) = Company::new("oidc_forged").await else { return };
     let there = Client::builder().redirect(reqwest::redirect::Policy::none()).build().unwrap();

@@ -112,7 +112,7 @@ impl Chart<'_> {
         let end = now + self.forecast.mean.len();
         let (near, far) = (self.forecast.interval(0.8), self.forecast.interval(0.95));
         let history = thinned(self.series.values(), first);
-        let (low, high) = self.range(&history, far.lower.iter().chain(&far.upper));
+        let (low, high) = drawable(self.range(&history, far.lower.iter().chain(&far.upper)))?;
         area.fill(&colours.background)?;
         let words = |size: u32| ("sans-serif", size).into_font().color(&colours.text);
         let has_times = self.series.time_at(first).is_some();
@@ -215,6 +215,13 @@ impl Chart<'_> {
         let days = from.duration_until(to).as_hours() / 24;
         time.to_zoned(self.zone.clone()).strftime(if days <= 2 { "%H:%M" } else { "%b %d %H:%M" }).to_string()
     }
+}
+
+/// Fails for an axis that is too long. plotters would search for its labels for ever.
+pub(super) fn drawable<E: std::error::Error + Send + Sync>(
+    (low, high): (f64, f64),
+) -> Result<(f64, f64), DrawingAreaErrorKind<E>> {
+    if high - low < 1e300 { Ok((low, high)) } else { Err(DrawingAreaErrorKind::LayoutError) }
 }
 
 /// Adds the time zone to the title of a chart if it is UTC. Any other zone is the reader's own.

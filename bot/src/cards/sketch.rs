@@ -2,7 +2,7 @@
 //! and the time of detection.
 
 use crate::cards::chart::{
-    ChartError, Colours, Theme, adaptive, caption, encode, ensure_font_registered, short,
+    ChartError, Colours, Theme, adaptive, caption, drawable, encode, ensure_font_registered, short,
 };
 use jiff::{Timestamp, tz::TimeZone};
 use plotters::coord::Shift;
@@ -65,7 +65,7 @@ impl Sketch {
             (Some(first), Some(last)) => (first.0, last.0.max(first.0 + 1)),
             _ => (0, 1),
         };
-        let (low, high) = self.range();
+        let (low, high) = drawable(self.range())?;
         area.fill(&colours.background)?;
         let words = |size: u32| ("sans-serif", size).into_font().color(&colours.text);
         let mut chart = ChartBuilder::on(area)
@@ -131,6 +131,11 @@ mod tests {
             detected: 1_795_248_000 + 1800,
             zone: TimeZone::UTC,
         }
+    }
+
+    #[test]
+    fn the_largest_number_gives_an_error_instead_of_an_endless_loop() {
+        assert!(sketch(vec![(0, 1.0), (60, f64::MAX)]).adaptive_svg().is_err());
     }
 
     #[test]

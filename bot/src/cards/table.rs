@@ -4,6 +4,9 @@ use super::visible;
 use serde::{Deserialize, Serialize};
 use std::iter;
 
+/// Maximum width to which Petrel pads a cell or a label. One long text must not widen all rows.
+pub(super) const MAX_PADDING: usize = 120;
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Table {
     pub header: Vec<String>,
@@ -33,7 +36,7 @@ impl Table {
         let mut widths = vec![0; rows.iter().map(Vec::len).max().unwrap_or(0)];
         for row in &rows {
             for (width, cell) in widths.iter_mut().zip(row) {
-                *width = cell.chars().count().max(*width);
+                *width = cell.chars().count().max(*width).min(MAX_PADDING);
             }
         }
         let line = |row: &Vec<String>| {
@@ -60,6 +63,12 @@ impl Table {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_huge_cell_does_not_widen_the_other_rows() {
+        let table = Table::new(&["A", "B"], [vec!["a".repeat(70_000), "b".into()]], []).unwrap();
+        assert!(table.columns().len() < 71_000);
+    }
 
     #[test]
     fn rows_with_possible_markup_have_no_link() {

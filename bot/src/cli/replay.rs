@@ -271,3 +271,20 @@ fn line(when: &str, place: &str, what: &str, then: &str, now: &str) -> String {
     );
     format!("{}\n", text.trim_end())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn reaction(action: &str) -> Option<ReplayedReaction> {
+        Some(ReplayedReaction { rule: "busy".into(), action: Some(action.into()), text: String::new() })
+    }
+
+    #[test]
+    fn unchanged_rules_that_scale_up_or_only_notify_are_no_difference() {
+        assert!(is_same(&reaction("run-job"), &reaction("scale-up")));
+        assert!(is_same(&None, &reaction(ONLY_NOTIFIES)));
+        assert!(!is_same(&reaction("restart"), &reaction("scale-up")));
+        assert!(!is_same(&None, &reaction("restart")));
+    }
+}

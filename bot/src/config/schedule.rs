@@ -2,7 +2,8 @@
 
 use super::value::duration;
 use crate::commands::grammar::{ParseContext, ParsedCommand, parse};
-use cron::Schedule;
+use chrono::{DateTime, Utc};
+use cron::{Schedule, TimeUnitSpec};
 use jiff::SignedDuration;
 use ledger::{Actor, RoomId};
 use serde::Deserialize;
@@ -22,6 +23,15 @@ pub struct ScheduledCommand {
     pub room: RoomId,
     /// The command with `-c` and `-n`, because the room's defaults do not apply.
     pub line: String,
+}
+
+impl ScheduledCommand {
+    /// Whether the clock shows this time for the second time, because summer time has ended. A
+    /// schedule for all hours also runs in the repeated hour.
+    pub fn is_repetition(&self, time: DateTime<Utc>) -> bool {
+        let first = time.with_timezone(&self.zone).naive_local().and_local_timezone(self.zone).earliest();
+        !self.at.hours().is_all() && first.is_some_and(|first| first.with_timezone(&Utc) < time)
+    }
 }
 
 #[derive(Deserialize)]

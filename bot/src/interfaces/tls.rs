@@ -146,3 +146,21 @@ async fn reread(tls: Arc<ArcSwap<ServerConfig>>, files: TlsFiles, stop: Cancella
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_certificate_is_out_of_date_after_its_last_day() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let files = TlsFiles { cert_file: file.path().into(), key_file: "".into(), client_ca_file: None };
+        for (year, expected) in [(2020, true), (2999, false)] {
+            let mut parameters = rcgen::CertificateParams::default();
+            parameters.not_after = rcgen::date_time_ymd(year, 1, 1);
+            let certificate = parameters.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
+            std::fs::write(&file, certificate.pem()).unwrap();
+            assert_eq!(is_out_of_date(&files), expected, "{year}");
+        }
+    }
+}

@@ -71,7 +71,7 @@ pub async fn work(app: App, chat: Arc<dyn ChatPlatform>) {
             let (app, chat, last_drawn) = (app.clone(), chat.clone(), last_drawn.clone());
             tasks.spawn(async move {
                 let room = delivery.room.clone();
-                // A panic while drawing a card must not end the worker. The card's claim expires.
+                // A panic must not end the worker. The card's claim expires.
                 let deliver =
                     deliver(&app, &*chat, &last_drawn, &delivery, claimed_at).instrument(span(&delivery));
                 let pause = AssertUnwindSafe(deliver).catch_unwind().await;
@@ -172,7 +172,11 @@ async fn deliver(
     claimed_at: Instant,
 ) -> Option<Duration> {
     let started = Instant::now();
-    let (stored, pause) = match draw_and_send(app, chat, last_drawn, delivery, claimed_at).await {
+    // Count a panic as a failure, so that the retries slow down and end.
+    let sent =
+        AssertUnwindSafe(draw_and_send(app, chat, last_drawn, delivery, claimed_at)).catch_unwind().await;
+    let panicked = |_| Err(DeliveryError::later("a bug prevents this card; see Petrel's log"));
+    let (stored, pause) = match sent.unwrap_or_else(panicked) {
         Ok(sent) => {
             app.metrics.chat.delivery_duration.observe(started.elapsed().as_secs_f64());
             (store_success(app, delivery, sent).await, None)

@@ -15,7 +15,6 @@ use crate::config::ScheduledCommand;
 use actions::gate::{Explanation, Rejection, SubmitOutcome};
 use actions::secret::hide_typed;
 use chrono::{DateTime, TimeDelta, Utc};
-use cron::TimeUnitSpec;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Actor, DecisionOutcome, LedgerError, Request, RequestFilter, RequestId, RequestOrigin, RequestState,
@@ -68,17 +67,9 @@ fn due(
     let times = scheduled.at.after(&from.with_timezone(&scheduled.zone)).map(|time| time.with_timezone(&Utc));
     times
         .take_while(|time| *time <= now)
-        .filter(|time| *time > from && !is_repetition(scheduled, *time))
+        .filter(|time| *time > from && !scheduled.is_repetition(*time))
         .filter(|time| *time + delay(&scheduled.name, *time, scheduled.jitter) <= now)
         .last()
-}
-
-/// Whether the clock shows this time for the second time, because summer time has ended. A schedule
-/// for all hours also runs in the repeated hour.
-fn is_repetition(scheduled: &ScheduledCommand, time: DateTime<Utc>) -> bool {
-    let clock = time.with_timezone(&scheduled.zone).naive_local();
-    let first = clock.and_local_timezone(scheduled.zone).earliest();
-    !scheduled.at.hours().is_all() && first.is_some_and(|first| first.with_timezone(&Utc) < time)
 }
 
 /// Returns the random delay of a scheduled time, between 0 and `jitter`. All replicas compute the

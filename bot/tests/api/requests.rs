@@ -92,6 +92,16 @@ async fn a_vote_reveals_nothing_to_an_approver_who_may_not_read_the_request() {
 }
 
 #[tokio::test]
+async fn a_cancellation_is_a_success_for_the_command_line() {
+    let env = Environment::new("api_cancel_exit").await;
+    let id = env.request(testing::allow()).await.id.to_string();
+    let mut cancel = tokio::process::Command::new(env!("CARGO_BIN_EXE_petrel"));
+    cancel.args(["ask", "--url", &env.base, "cancel", &id]).env("PETREL_TOKEN", token("ann"));
+    let output = cancel.output().await.unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+#[tokio::test]
 async fn a_request_that_a_person_may_not_read_does_not_exist_for_them() {
     let env = Environment::new("api_cancel").await;
     let request = env.request(testing::allow()).await;

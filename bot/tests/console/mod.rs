@@ -111,6 +111,21 @@ async fn a_forged_form_has_no_effect() {
 }
 
 #[tokio::test]
+async fn a_sibling_subdomain_can_link_to_a_room_but_not_load_it_unseen() {
+    let console = Console::new("console_sibling").await;
+    let bob = console.sign_in("bob").await;
+    for (kind, status) in [("image", StatusCode::FORBIDDEN), ("document", StatusCode::OK)] {
+        let request = HttpRequest::get("/rooms/ops")
+            .header("sec-fetch-site", "same-site")
+            .header("sec-fetch-dest", kind);
+        assert_eq!(bob.send(request, Body::empty()).await.status(), status, "{kind}");
+    }
+    let prefetch =
+        HttpRequest::get("/rooms/ops").header("sec-fetch-site", "none").header("sec-purpose", "prefetch");
+    assert_eq!(bob.send(prefetch, Body::empty()).await.status(), StatusCode::FORBIDDEN);
+}
+
+#[tokio::test]
 async fn one_person_cannot_send_commands_without_end() {
     let console = Console::new("console_rate").await;
     let ann = console.sign_in("ann").await;

@@ -4,7 +4,7 @@
 use crate::cards::{
     card::{Card, StepLineState},
     field::CardField,
-    table::Table,
+    table::{MAX_PADDING, Table},
     visible,
 };
 use std::fmt::Write;
@@ -20,7 +20,8 @@ pub fn text(card: &Card, address: impl Fn(&str) -> String) -> String {
     if let Some(text) = &card.text {
         let _ = writeln!(out, "{text}");
     }
-    let width = card.fields.iter().map(|field| field.label.chars().count()).max().unwrap_or(0);
+    let width =
+        card.fields.iter().map(|field| field.label.chars().count()).max().unwrap_or(0).min(MAX_PADDING);
     for CardField { label, value, .. } in &card.fields {
         let _ = writeln!(out, "  {label:width$}  {value}");
     }
@@ -55,6 +56,14 @@ pub fn text(card: &Card, address: impl Fn(&str) -> String) -> String {
 mod tests {
     use super::*;
     use crate::cards::card::{Code, Tone};
+
+    #[test]
+    fn a_huge_label_does_not_widen_the_other_fields() {
+        let fields =
+            ["a".repeat(70_000), "b".into()].map(|label| CardField::from((label, "True".to_string())));
+        let card = Card { fields: fields.into(), ..Card::titled(Tone::Neutral, "Node") };
+        assert!(text(&card, str::to_string).len() < 71_000);
+    }
 
     #[test]
     fn a_diff_cannot_reverse_its_text() {

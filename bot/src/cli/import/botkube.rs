@@ -300,6 +300,13 @@ communications:
     }
 
     #[test]
+    fn a_muted_channel_gets_no_notices() {
+        let muted = BOTKUBE.replace("name: ops-eu,", "name: ops-eu, notification: {disabled: true},");
+        let silent_rooms = |text: &str| translate(text).unwrap().config.matches("notices = []").count();
+        assert_eq!([silent_rooms(BOTKUBE), silent_rooms(&muted)], [1, 2]);
+    }
+
+    #[test]
     fn groups_can_be_a_map_and_unknown_rights_are_listed() {
         let rbac = json!({"groups": {"ops": {"create": true, "rules": [{"verbs": ["patch"]}]}}});
         let group = |mapping: &str, name: &str| json!({"type": mapping, "static": {"values": [name]}});

@@ -33,6 +33,9 @@
   };
   localise(document);
 
+  // Identifies the request and the plan that the form of a button is about.
+  const planOf = (form) => ["request", "digest"].map((name) => form.elements.namedItem(name).value).join();
+
   // --- Replacing an element. Keeps the opened details, the typed text and the focus.
   const replace = (old, fresh) => {
     for (const opened of all("details[data-keep][open]", old)) {
@@ -42,8 +45,7 @@
     let focus = null;
     for (const form of all("form[data-button]", old)) {
       // A page can show several requests with the same buttons.
-      const request = (one) => one.elements.namedItem("request").value;
-      const same = all(`form[data-button="${CSS.escape(form.dataset.button)}"]`, fresh).find((one) => request(one) === request(form));
+      const same = all(`form[data-button="${CSS.escape(form.dataset.button)}"]`, fresh).find((one) => planOf(one) === planOf(form));
       if (!same) continue;
       for (const field of all("input:not([type=hidden]), button", form)) {
         const twin = same.elements.namedItem(field.name);
@@ -224,7 +226,7 @@
   // --- Live updates.
   const source = find("[data-events]");
   const messages = find("#messages");
-  const buttons = (root) => all(".button", root).map((button) => button.textContent).join();
+  const buttons = (root) => all(".button", root).map((button) => button.textContent).concat(all("form[data-button]", root).map(planOf)).join();
   const scroller = find(".stream"), unseen = find("[data-unseen]");
   const isAtEnd = () => scroller.scrollTop > -5;
   // True if the page has scrolled to the beginning of a long message, and the reader has not moved.

@@ -211,6 +211,13 @@ impl FromRequestParts<App> for SessionUser {
     type Rejection = ErrorPage;
 
     async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<SessionUser, ErrorPage> {
+        // Browsers send the cookie also if a sibling subdomain loads an image or prefetches a page.
+        // That must not mark a room as read.
+        let is_embedded =
+            header(parts, "sec-fetch-site") == "same-site" && header(parts, "sec-fetch-dest") != "document";
+        if is_embedded || super::form::is_prefetch(&parts.headers) {
+            return Err(ErrorPage::Forged);
+        }
         let Some(cookie) = cookie_of(app, &parts.headers) else { return Err(sign_in_first(parts)) };
         user_of(app, cookie).await?.ok_or_else(|| sign_in_first(parts))
     }

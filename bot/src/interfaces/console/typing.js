@@ -98,8 +98,16 @@
   let past = lines.length, draft = "";
   const put = (text) => { input.value = text; input.setSelectionRange(text.length, text.length); };
 
+  // For each form, the command that has failed and its idempotency key. Only a retry of the same
+  // command uses the key again, because the server ignores a command with a used key.
+  const failures = new WeakMap();
   // Sends a typed command or the command of a button. Returns whether the server has accepted it.
   const send = async (form, text) => {
+    const key = form.elements.namedItem("key"), why = form.elements.namedItem("why")?.value;
+    const failed = failures.get(form);
+    if (failed?.text === text && failed.why === why) key.value = failed.key;
+    const attempt = { text, why, key: key.value };
+    failures.delete(form);
     const pending = find("#pending").content.firstElementChild.cloneNode(true);
     find("[data-line]", pending).textContent = text;
     find(".welcome")?.remove();
@@ -121,6 +129,7 @@
       }
       return true;
     } catch (error) {
+      if (!failures.has(form)) failures.set(form, attempt);
       find(".said", pending)?.append(fault(error));
       pending.classList.remove("pending");
       pending.removeAttribute("data-pending");
@@ -134,16 +143,17 @@
     options.close();
     lines.push(text);
     past = lines.length;
-    const key = composer.elements.namedItem("key"), used = key.value, sent = send(composer, text);
+    const sent = send(composer, text);
     put("");
-    // Keep the idempotency key, so that a retry does not run the command twice.
-    if (!await sent && !input.value) { put(text); key.value = used; }
+    if (!await sent && !input.value) put(text);
   });
   document.addEventListener("submit", (event) => {
     const form = event.target;
     if (!form.matches("form.command")) return;
     event.preventDefault();
-    send(form, form.elements.namedItem("text").value);
+    if (form.classList.contains("busy")) return;
+    form.classList.add("busy");
+    send(form, form.elements.namedItem("text").value).finally(() => form.classList.remove("busy"));
     if (form.elements.namedItem("why") === document.activeElement) input.focus();
     form.closest("[data-whisper]")?.remove(); // Remove the error message.
   });

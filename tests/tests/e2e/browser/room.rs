@@ -28,6 +28,33 @@ async fn a_mistyped_command_is_corrected_with_one_click() {
     ann.close().await;
 }
 
+#[tokio::test]
+async fn after_a_lost_answer_only_the_same_command_counts_as_a_retry() {
+    const LOSE_ANSWERS: &str = "
+        const send = window.fetch;
+        window.keys = [];
+        window.fetch = async (address, options) => {
+            const answer = await send(address, options);
+            if (options?.method !== 'POST' || !options.body?.has?.('text')) return answer;
+            keys.push(options.body.get('key'));
+            throw new TypeError();
+        };";
+    let Some((ann, _env)) = start_in_room("ann", DESKTOP, &[CHECKOUT]).await else { return };
+    ann.run_script(LOSE_ANSWERS).await;
+    // After each failure, the command line shows the command again.
+    for (sent, typed) in ["help", "", " scale"].into_iter().enumerate() {
+        ann.run_script(&format!(
+            "const form = document.querySelector('form[data-composer]');
+             form.elements.namedItem('text').value += '{typed}';
+             form.requestSubmit();"
+        ))
+        .await;
+        ann.wait_for_script("the failure", &format!("return keys.length > {sent}")).await;
+    }
+    assert_eq!(ann.run_script("return keys[0] === keys[1] && keys[1] !== keys[2]").await, true);
+    ann.close().await;
+}
+
 /// The link must work even if the sign-in page is already open.
 async fn sign_in_with_a_link(browser: &Browser, env: &Environment, name: &str) {
     browser.open(&url(env, "/sign-in")).await;

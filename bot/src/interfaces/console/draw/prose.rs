@@ -54,8 +54,11 @@ fn parts(text: &str) -> Vec<TextPart<'_>> {
             at += length;
             begin = at;
         } else {
-            // Continue after the current word.
-            let word = rest.find(|c: char| !is_in_word(c)).unwrap_or(rest.len());
+            // Continue after the current word. Skip all of a refused address, or a long one would
+            // take quadratic time.
+            let is_address = is_web(rest);
+            let is_end = |c: char| if is_address { c.is_whitespace() } else { !is_in_word(c) };
+            let word = rest.find(is_end).unwrap_or(rest.len());
             at += word + rest[word..].chars().next().map_or(0, char::len_utf8);
         }
     }
@@ -68,9 +71,15 @@ fn is_in_word(c: char) -> bool {
     c.is_alphanumeric() || "-_/:.=@".contains(c)
 }
 
+fn is_web(text: &str) -> bool {
+    text.starts_with("https://") || text.starts_with("http://")
+}
+
 fn link_at(text: &str) -> Option<(TextPart<'_>, usize)> {
-    let is_web = text.starts_with("https://") || text.starts_with("http://");
-    let word = text.split_whitespace().next().filter(|_| is_web)?;
+    if !is_web(text) {
+        return None;
+    }
+    let word = text.split_whitespace().next()?;
     let address = word.trim_end_matches(['.', ',', ';', ':', '!', '?', ')', ']', '"', '\'']);
     // Accept only ASCII, because letters of other alphabets can imitate a known URL.
     let is_plain = address.bytes().all(|byte| byte.is_ascii_graphic() && !b"<>\"'`\\{}|^".contains(&byte));
@@ -91,6 +100,14 @@ mod tests {
     use super::*;
     use TextPart::{Id, Link, Text};
     use proptest::prelude::*;
+
+    /// Quadratic time would exceed the test's time limit.
+    #[test]
+    fn a_long_text_without_spaces_takes_linear_time() {
+        for text in [",".repeat(1_000_000), "http://<,".repeat(100_000)] {
+            assert!(parts(&text) == [Text(&text)]);
+        }
+    }
 
     #[test]
     fn links_ids_and_times_are_found_in_a_sentence() {

@@ -108,6 +108,10 @@ pub(super) async fn begin(
 ) -> Result<Response, ErrorPage> {
     let oidc = app.config.oidc.clone().ok_or(NONE)?;
     let to = safe_redirect_path(query.to.as_deref());
+    // A sign-in ends the browser's session, so another site must not start it without a click.
+    if !super::form::same_origin(&headers) || super::form::is_prefetch(&headers) {
+        return Ok(Redirect::to(&format!("/sign-in?{}", address::query([("to", to)]))).into_response());
+    }
     let Ok(provider) = discover(&oidc, &all).await else { return Ok(failed(&oidc, to)) };
     let old_session = session::cookie_of(&app, &headers).unwrap_or_default().into();
     let attempt =

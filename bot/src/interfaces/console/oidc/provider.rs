@@ -97,10 +97,14 @@ impl Provider {
         claims.retain(|_, value| !value.is_null());
         let is_complete =
             ["email", oidc.groups_claim.as_str()].into_iter().all(|name| claims.contains_key(name));
-        if let (Some(address), Some(token), false) =
-            (&self.userinfo_endpoint, tokens.access_token, is_complete)
+        let needs_more = !is_complete || !claims.contains_key("email_verified");
+        if let (Some(address), Some(token), true) = (&self.userinfo_endpoint, tokens.access_token, needs_more)
         {
-            let more: Map<String, Value> = read(http.get(address).bearer_auth(token)).await?;
+            let more: Map<String, Value> = match read(http.get(address).bearer_auth(token)).await {
+                // Without `email_verified`, people can still sign in with their subject.
+                Err(_) if is_complete => return Ok(claims),
+                more => more?,
+            };
             if more.get("sub") != claims.get("sub") {
                 return Err("the user info and the ID token have different subjects".into());
             }
