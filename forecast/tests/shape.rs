@@ -203,6 +203,8 @@ fn samples_with_jitter_and_holes_become_a_regular_series_with_gaps() {
 
 #[test]
 fn samples_without_a_regular_step_are_refused() {
+    let early = Series::from_samples([(0, 1.0), (60, 2.0), (120, 3.0), (179, 4.0)]).unwrap();
+    assert_eq!(early.values().to_vec(), [1.0, 2.0, 3.0, 4.0], "an early last sample has its own step");
     assert_eq!(Series::from_samples([(5, 1.0), (5, 2.0)]), Err(NotASeries::NoStep));
     let scattered = Series::from_samples([(0, 1.0), (1, 2.0), (90_000, 3.0)]);
     assert!(matches!(scattered, Err(NotASeries::Irregular { samples: 3, .. })), "{scattered:?}");

@@ -27,6 +27,16 @@ async fn found(ledger: &Ledger, search: EventSearch) -> Vec<String> {
 }
 
 #[tokio::test]
+async fn an_event_with_an_extreme_date_is_stored() {
+    let (ledger, _) = fresh("cluster_event_date").await;
+    let now = Timestamp::now();
+    let ancient = ClusterEvent { first: Timestamp::MIN, ..event("Pod", "db-0", "Pulled", "", now) };
+    ledger.store_cluster_events(&[ancient], now).await.unwrap();
+    let search = EventSearch::of("prod", now - SignedDuration::from_hours(1), 10);
+    assert_eq!(found(&ledger, search).await, ["db-0 x1"]);
+}
+
+#[tokio::test]
 async fn events_are_found_by_workload_reason_and_words_and_a_repeated_one_once() {
     let (ledger, _) = fresh("cluster_event").await;
     let now = Timestamp::now();

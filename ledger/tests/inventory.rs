@@ -148,6 +148,17 @@ async fn a_tool_that_wrote_before_the_previous_version_is_not_the_author() {
 }
 
 #[tokio::test]
+async fn a_change_that_leaves_no_entry_of_its_own_has_no_author() {
+    let (ledger, _) = fresh("inventory_scale").await;
+    store(&ledger, vec![seen("Deployment", "cart", 1, deployment("cart:1", 2), 5)], &[], 5).await;
+    let mut changed = seen("Deployment", "cart", 1, deployment("cart:2", 2), 60);
+    changed.configurations[0].at = at(5);
+    store(&ledger, vec![changed], &[], 60).await;
+    let versions = ledger.versions(&VersionFilter::of(&cart(), 9)).await.unwrap();
+    assert_eq!((versions[0].manager.as_str(), versions[0].at), ("", at(60)));
+}
+
+#[tokio::test]
 async fn a_version_is_stored_only_if_the_configuration_has_changed() {
     let (ledger, _) = fresh("inventory_versions").await;
     let change = async |uid, image: &str, replicas, is_scaled, second| {
@@ -242,6 +253,20 @@ async fn only_signed_versions_are_approved_or_can_be_restored() {
     forge(4, &format!("request = '{request}'")).await;
     assert_eq!((signed(4).await, approved().await), (None, None));
     assert!(ledger.forged_rows() > 0);
+}
+
+#[tokio::test]
+async fn an_object_that_the_database_refuses_does_not_block_the_others() {
+    let (ledger, _) = fresh("inventory_refused").await;
+    // An index cannot contain such a long name, and random text does not compress.
+    let long: String = (0..500).map(|_| Uuid::new_v4().simple().to_string()).collect();
+    let seen = vec![seen("Deployment", &long, 1, json!({}), 0), seen("Deployment", "cart", 2, json!({}), 0)];
+    let lease = ledger.take_lease("watcher", "first", LEASE).await.unwrap().unwrap();
+    let batch = SeenObjects { seen, gone: Vec::new() };
+    assert!(ledger.store_inventory(&lease, "prod-eu", &batch, at(0)).await.unwrap_err().is_bad_value());
+    ledger.mark_inventory_current("prod-eu", &[], at(0)).await.unwrap();
+    let known = ledger.known_digests("prod-eu", at(0)).await.unwrap();
+    assert_eq!(known.iter().map(|one| one.uid).collect::<Vec<_>>(), [Uuid::from_u128(2)]);
 }
 
 #[tokio::test]

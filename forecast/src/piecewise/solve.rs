@@ -53,7 +53,7 @@ impl Design {
             let expected = fitted.values(0, values.len());
             Zip::from(&mut tamed).and(values).and(&expected).for_each(|t, v, e| *t = v - e);
             let noise = robust_deviation(tamed.view());
-            if noise <= 0.0 {
+            if noise <= 0.0 || noise.is_nan() {
                 return fitted;
             }
             let bound = HUBER * noise;

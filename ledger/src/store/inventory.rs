@@ -75,8 +75,32 @@ pub struct WatchedCluster {
 
 impl Ledger {
     /// Stores objects that the watcher of a cluster has seen. Repeating the call changes nothing.
-    /// Fails if another process has taken the watcher's lease.
+    /// Fails if another process has taken the watcher's lease. If the database refuses a value in
+    /// one object, stores the other objects, and then fails.
     pub async fn store_inventory(
+        &self,
+        lease: &Lease,
+        cluster: &str,
+        batch: &SeenObjects,
+        now: Timestamp,
+    ) -> Result<()> {
+        let refusal = match self.store_batch(lease, cluster, batch, now).await {
+            Err(error) if error.is_bad_value() => error,
+            result => return result,
+        };
+        let each = batch.seen.iter().map(|one| SeenObjects { seen: vec![one.clone()], gone: Vec::new() });
+        let parts: Vec<_> =
+            each.chain([SeenObjects { seen: Vec::new(), gone: batch.gone.clone() }]).collect();
+        for part in parts {
+            match Box::pin(self.store_batch(lease, cluster, &part, now)).await {
+                Err(error) if error.is_bad_value() => {}
+                result => result?,
+            }
+        }
+        Err(refusal)
+    }
+
+    async fn store_batch(
         &self,
         lease: &Lease,
         cluster: &str,

@@ -116,6 +116,21 @@ impl Node {
     }
 }
 
+#[test]
+fn invalid_rules_from_petrel_do_not_replace_the_stored_ones() {
+    let mut node = Node::new();
+    let reader = node.reader();
+    let valid = reader.take_new_rules().unwrap();
+    let mut invalid = valid.clone();
+    (invalid.version, invalid.rules[0].pattern) = ("2".into(), Some("(".into()));
+    reader.options.rules = RuleOrigin::Petrel;
+    for rules in [valid, invalid] {
+        *reader.shared.rules.lock().unwrap() = Some(rules);
+        reader.load_rules();
+    }
+    assert_eq!(reader.rules_file.load().unwrap().version, "1");
+}
+
 fn compress(path: &Path) {
     let new = File::create(format!("{}.gz", path.display())).unwrap();
     let mut encoder = GzEncoder::new(new, Compression::fast());
