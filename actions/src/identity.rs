@@ -7,7 +7,7 @@ use ledger::{Actor, Ledger, LedgerError, Person};
 
 /// Returns the person of an identity, or `None` for strangers.
 /// The policy file comes first, then the links that people made with `people link`.
-/// A link counts only while the policy file names its person.
+/// Only the links of [`linked`] count.
 ///
 /// The result includes the groups that the identity provider sent for this session.
 pub async fn who(policy: &Policy, ledger: &Ledger, actor: &Actor) -> Result<Option<Principal>, LedgerError> {
@@ -16,7 +16,10 @@ pub async fn who(policy: &Policy, ledger: &Ledger, actor: &Actor) -> Result<Opti
     let actor = owner.as_ref().unwrap_or(actor);
     let who = match policy.who(actor) {
         Some(who) => Some(who),
-        None => ledger.person_of(actor).await?.and_then(|person| policy.person(&person)),
+        None => match ledger.person_of(actor).await? {
+            Some(person) if linked(policy, ledger, &person).await?.contains(actor) => policy.person(&person),
+            _ => None,
+        },
     };
     match who {
         Some(who) if matches!(actor.kind(), "oidc" | "email") => {
@@ -25,6 +28,19 @@ pub async fn who(policy: &Policy, ledger: &Ledger, actor: &Actor) -> Result<Opti
         }
         who => Ok(who),
     }
+}
+
+/// Returns the linked identities of a person, oldest first. A link counts only while the identity
+/// that got its code belongs to that person. So removing a stolen identity from the policy file
+/// also suspends the links that it has made.
+pub async fn linked(policy: &Policy, ledger: &Ledger, person: &Person) -> Result<Vec<Actor>, LedgerError> {
+    let links = ledger.links(person).await?.into_iter();
+    Ok(links.filter(|link| belongs_to(policy, &link.by, person)).map(|link| link.actor).collect())
+}
+
+/// Returns true if the policy file assigns an identity to this person.
+pub fn belongs_to(policy: &Policy, actor: &Actor, person: &Person) -> bool {
+    policy.who(actor).is_some_and(|who| who.person == *person)
 }
 
 /// Returns the cluster with the credentials for this person.

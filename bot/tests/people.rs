@@ -173,6 +173,25 @@ async fn a_stolen_code_is_noticed_links_no_further_identities_and_is_undone_with
     assert!(out.contains("is in the policy file"), "{out}");
     types(&env, "slack:T1:UBOB", &format!("people unlink {thief}")).await;
     assert!(types(&env, thief, "get pods -n shop -c prod-eu").await.contains("Petrel does not know"));
+    env.titled("ops", "bob", "was unlinked from you").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_link_and_a_code_end_with_the_identity_that_made_them() {
+    let env = Environment::new("people_removed").await;
+    let (ledger, now, lasts) = (&env.app.ledger, Timestamp::now(), SignedDuration::from_mins(1));
+    // Simulate that this identity of bob has left the policy file since it asked for its codes.
+    let actor = "slack:T1:UOLD".parse().unwrap();
+    let offer = LinkOffer { person: Person("bob".into()), actor, room: None, key: "k".into() };
+    ledger.offer_link(&offer, &[1; 32], lasts, now).await.unwrap();
+    ledger.redeem_link(&[1; 32], &NEW.parse().unwrap(), now).await.unwrap();
+    assert!(types(&env, NEW, "whoami").await.contains("Petrel does not know"));
+    assert!(types(&env, "console:bob", "people").await.contains("does not count"));
+
+    let offer = LinkOffer { key: "k2".into(), ..offer };
+    ledger.offer_link(&offer, &Sha256::digest("AAAABBBBCCCC").into(), lasts, now).await.unwrap();
+    let late = types(&env, "discord:G1:666", "people link AAAA-BBBB-CCCC").await;
+    assert!(late.contains("has lost its place in the policy file"), "{late}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -281,7 +300,7 @@ async fn a_machine_with_a_chat_identity_cannot_link() {
     // was a person.
     let offer = LinkOffer {
         person: Person("robot".into()),
-        actor: "console:robot".parse().unwrap(),
+        actor: "schedule:robot".parse().unwrap(),
         room: None,
         key: "k".into(),
     };

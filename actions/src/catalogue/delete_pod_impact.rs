@@ -45,8 +45,8 @@ impl PodOwner {
         warnings
     }
 
-    /// Returns true if `other` has a newer template than `pod`. Always false for a Deployment, whose
-    /// pods return with their own template.
+    /// Returns true if `other` has a newer template than `pod`. Always false for a Deployment,
+    /// whose pods return with their own template.
     fn is_newer(&self, other: &Value, pod: &Value) -> bool {
         let label = |pod: &Value, name: &str| text(pod, &format!("/metadata/labels/{name}"));
         let [other_hash, hash] = [other, pod].map(|pod| label(pod, "controller-revision-hash"));

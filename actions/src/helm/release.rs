@@ -224,7 +224,7 @@ fn parse_release(text: &[u8]) -> Option<Release> {
 pub(super) fn are_known(response: &[u8], knows: &dyn Fn(&Release) -> bool) -> bool {
     let Ok(response) = serde_json::from_slice::<Value>(response) else { return false };
     let is_known = |secret: &Value| {
-        // `helm rollback` chooses a revision by the name of its Secret, and ignores the number in it.
+        // `helm rollback` chooses a revision by the name of its Secret, not by the number in it.
         let name = text(secret, "/metadata/name");
         decode(secret)
             .is_some_and(|release| name.ends_with(&format!(".v{}", release.version)) && knows(&release))

@@ -286,7 +286,7 @@ impl Attempt<'_> {
                 return self.resume_step(Phase::Act, index, step).await;
             }
         }
-        // The object shows whether a patch or a deletion is in effect. Other changes may leave no trace.
+        // The object shows whether a patch or a deletion worked. Other changes may leave no trace.
         let is_visible = matches!(step, Step::Patch { .. } | Step::Subresource { .. } | Step::Delete { .. });
         let was_unknown =
             self.record(Phase::Act, index).is_some_and(|record| record.state == StepState::Unknown);

@@ -94,7 +94,7 @@ impl Attempt<'_> {
         Ok(())
     }
 
-    /// Returns the state and the outcome to store. A failed retry leaves an unknown step unknown (G5).
+    /// Returns the state and outcome to store. A failed retry leaves an unknown step unknown (G5).
     fn ending(
         &self,
         phase: Phase,

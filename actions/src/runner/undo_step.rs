@@ -121,7 +121,7 @@ impl Attempt<'_> {
         Ok(())
     }
 
-    /// Executes an undo step that has had no effect yet, unless somebody else has changed its object.
+    /// Executes an undo step that has no effect yet, unless somebody else has changed its object.
     async fn restore_object(
         &mut self,
         index: u32,

@@ -176,11 +176,15 @@ async fn link_and_notify(app: &App, actor: &Actor, hash: CodeHash) -> Result<Rep
         }
         RedeemOutcome::Known(person) => {
             return Ok(wrong(&format!(
-                "This identity is linked to {person}, who is no longer in the policy file. Add the identity to another \
-                 person there."
+                "This identity has a link to {person} that no longer counts. Add the identity to the policy file. \
+                 If {person} is still in that file, they can instead type `people unlink {actor}`. Then use a new code."
             )));
         }
     };
+    if !identity::belongs_to(&app.policy.current(), &offer.actor, &offer.person) {
+        app.ledger.unlink(&offer.person, actor, actor, Timestamp::now()).await?;
+        return Ok(wrong("The identity that got this code has lost its place in the policy file."));
+    }
     notify(app, &offer, actor, &hex::encode(hash)).await?;
     let LinkOffer { person, actor: by, .. } = offer;
     let text = Some(format!(
@@ -247,7 +251,7 @@ pub async fn send_to_person(
     key: &str,
     room_of: impl Fn(&Actor) -> Option<RoomId>,
 ) -> Result<(), LedgerError> {
-    for actor in &actors_of(app, person).await? {
+    for actor in &valid_actors_of(app, person).await? {
         if let Some(room) = room_of(actor) {
             app.ledger.post(&format!("{key}:{actor}"), &room, Some(actor), card).await?;
         }
@@ -259,6 +263,12 @@ pub async fn send_to_person(
 pub async fn actors_of(app: &App, person: &Person) -> Result<BTreeSet<Actor>, LedgerError> {
     let links = app.ledger.links(person).await?;
     Ok(named(app, person).into_iter().chain(links.into_iter().map(|link| link.actor)).collect())
+}
+
+/// Like [`actors_of`], but without links that no longer count.
+async fn valid_actors_of(app: &App, person: &Person) -> Result<BTreeSet<Actor>, LedgerError> {
+    let linked = identity::linked(&app.policy.current(), &app.ledger, person).await?;
+    Ok(named(app, person).into_iter().chain(linked).collect())
 }
 
 /// Returns the room for messages to an identity. `None` if its platform is not configured.
@@ -350,6 +360,12 @@ async fn list(app: &App, caller: &Caller) -> Result<Reply, LedgerError> {
         let who = app.policy.current().who(&link.actor);
         let said = match who.filter(|who| who.person != *person) {
             Some(who) => format!("linked, but the policy file assigns it to {}", who.person),
+            None if [&link.actor, &link.by]
+                .iter()
+                .all(|one| !identity::belongs_to(&app.policy.current(), one, person)) =>
+            {
+                format!("does not count, because {} linked it and is no longer yours", link.by)
+            }
             None => format!("linked by {} on {}", link.by, draw::time(link.at)),
         };
         fields.push((link.actor.to_string(), said));
@@ -373,6 +389,20 @@ async fn unlink(app: &App, caller: &Caller, identity: &str) -> Result<Reply, Led
     }
     if !app.ledger.unlink(person, &actor, &caller.actor, caller.now).await? {
         return wrong(format!("{actor} is not linked to you"));
+    }
+    // Warn the person, because a thief could remove their other chats.
+    let text = format!(
+        "{} has removed it. If that was not you, tell the people who maintain the policy file at once.",
+        caller.actor
+    );
+    let card =
+        Card { text: Some(text), ..Card::titled(Tone::Urgent, format!("{actor} was unlinked from you")) };
+    let mut others = valid_actors_of(app, person).await?;
+    others.insert(actor.clone());
+    others.remove(&caller.actor);
+    for (other, room) in others.iter().filter_map(|other| Some((other, direct_room(app, other)?))) {
+        let key = format!("unlinked:{}:{other}", caller.key);
+        app.ledger.post(&key, &room, Some(other), &draw::json(&card)).await?;
     }
     let now = match identity::who(&app.policy.current(), &app.ledger, &actor).await? {
         Some(who) => format!("The policy file assigns this identity to {}.", who.person),

@@ -68,7 +68,7 @@ async fn a_person_who_is_missing_in_the_policy_file_sees_nothing() {
 }
 
 #[tokio::test]
-async fn a_code_from_a_chat_links_an_identity_to_a_person() {
+async fn a_code_links_a_console_identity_to_a_person() {
     let console = Console::new("console_link").await;
     let eve = console.sign_in("eve").await;
     let csrf = eve.csrf().await;
@@ -77,8 +77,8 @@ async fn a_code_from_a_chat_links_an_identity_to_a_person() {
     };
     let offer = LinkOffer {
         person: Person("bob".into()),
-        actor: "slack:T1:UBOB".parse().unwrap(),
-        room: Some(RoomId("slack:T1:C1".into())),
+        actor: "console:bob".parse().unwrap(),
+        room: Some(RoomId("console:ops".into())),
         key: "k".into(),
     };
     let hash: CodeHash =

@@ -87,7 +87,7 @@ pub fn same_origin(headers: &HeaderMap) -> bool {
     }
 }
 
-/// Returns true if the browser loads a page in advance. Such a request can claim that the person has
+/// Returns true if the browser loads a page in advance. Such a request can claim that a person has
 /// typed the address, although another page has caused it.
 pub fn is_prefetch(headers: &HeaderMap) -> bool {
     headers.contains_key("sec-purpose")
