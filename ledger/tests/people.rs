@@ -92,6 +92,17 @@ async fn the_same_identity_may_send_its_code_again_after_a_crash() {
 }
 
 #[tokio::test]
+async fn signing_out_ends_only_the_own_link_code() {
+    let (ledger, _) = fresh("sign_out").await;
+    offered(&ledger, 1).await;
+    assert!(ledger.offer_link(&offer("bob", "b1"), &[2; 32], TEN_MINUTES, at(0)).await.unwrap());
+    ledger.end_session("session", &[actor("ann")]).await.unwrap();
+    assert_eq!(ledger.redeem_link(&[1; 32], &slack("U1"), at(1)).await.unwrap(), RedeemOutcome::Wrong);
+    let of_bob = ledger.redeem_link(&[2; 32], &slack("U2"), at(1)).await.unwrap();
+    assert!(matches!(of_bob, RedeemOutcome::Linked(_)));
+}
+
+#[tokio::test]
 async fn expired_replaced_and_blocked_codes_are_refused() {
     let (ledger, _) = fresh("late").await;
     let redeem = async |n: u8, user: &str, seconds: i64| {

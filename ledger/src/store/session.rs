@@ -116,11 +116,13 @@ impl Ledger {
         })
     }
 
-    /// Ends a session on all replicas, and the other sessions of these identities.
+    /// Ends a session on all replicas, and the other sessions and link codes of these identities.
     pub async fn end_session(&self, id: &str, actors: &[Actor]) -> Result<()> {
         let actors: Vec<String> = actors.iter().map(Actor::to_string).collect();
         let query = sqlx::query!(
-            "/* session.end */ insert into ended_session (id, expires_at)
+            "/* session.end */ with codes as (
+                 update link_offer set used_by = actor, used_at = now() where actor = any($2) and used_at is null)
+             insert into ended_session (id, expires_at)
              select id, expires_at from session where id = $1 or actor = any($2)
              on conflict do nothing",
             id,
