@@ -74,6 +74,7 @@ async fn answer(
         // GitLab answers 404 unless the path is a folder.
         ("GET", "/tree") if uri.query().is_some_and(|query| query.contains("&path=.shop&")) => files,
         ("GET", "/contents/.shop/checkout.yaml" | "/files/.shop%2Fcheckout.yaml") => content,
+        ("GET", "/branches/main") => json!({"name": "main"}),
         ("GET", "/commits/main") => json!({"sha": "c0", "commit": {"tree": {"sha": "t0"}}}),
         ("POST", "/git/trees") if body["base_tree"] == "t0" => {
             it.proposed = body["tree"][0]["content"].as_str().map(String::from);
@@ -197,6 +198,18 @@ async fn the_merge_of_a_pull_request_on_github_makes_a_temporary_change_permanen
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_merge_of_a_merge_request_on_gitlab_makes_a_temporary_change_permanent() {
     merge("gitlab").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wrong_branch_on_gitlab_is_not_mistaken_for_missing_manifests() {
+    let (address, _repository) = host().await;
+    let (config, _folder) = config_with_token_file("gitlab", &address);
+    let env =
+        Environment::with("git_branch", &config.replace("[[git]]\n", "[[git]]\nbranch = \"mian\"\n")).await;
+    let card = env.ask("scale deploy/checkout 6 --for 1h").await;
+    assert_eq!(env.click("bob", "approve", &card).await, None);
+    let said = env.click("ann", "pull-request", &env.card("ops", "In effect").await).await.unwrap();
+    assert!(said.contains("cannot read the branch mian"), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

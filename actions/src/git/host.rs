@@ -92,7 +92,12 @@ impl Repository<'_> {
                 "/repository/tree?ref={base}&path={path}&recursive={recursive}&per_page=100&page={page}"
             );
             let some = match self.get(&address).await {
-                Err(error) if error.contains("answered 404") => Vec::new(),
+                Err(error) if error.contains("answered 404") => {
+                    // GitLab also answers 404 for an unknown project or branch.
+                    let branch = self.get(&format!("/repository/branches/{base}")).await;
+                    branch.map_err(|error| format!("cannot read the branch {}: {error}", self.base))?;
+                    Vec::new()
+                }
                 answer => answer?.as_array().cloned().unwrap_or_default(),
             };
             let is_last = some.len() < 100;
