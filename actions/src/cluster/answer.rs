@@ -34,7 +34,10 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
     let message = if whole.len() > MAX_MESSAGE_BYTES { TOO_LARGE.into() } else { whole.clone() };
     let has_cause = |reason: &str| items(&answer["details"]["causes"]).any(|cause| cause["reason"] == reason);
     let budget = || whole.contains("disruption budget") || has_cause("DisruptionBudget");
+    // An admission webhook chooses any status for its refusal. Only 429 and 5xx ask for a retry.
+    let is_denied = whole.starts_with("admission webhook \"") && whole.contains("\" denied the request");
     match status {
+        401 | 404 | 409 if is_denied => ClusterError::Forbidden { message },
         404 if reason.is_empty() => {
             ClusterError::NotFound { what: format!("{what} (the cluster does not serve this kind)") }
         }
@@ -55,12 +58,14 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
         403 => ClusterError::Forbidden { message },
         400 | 413 | 415 | 422 => ClusterError::Invalid { message },
         429 if budget() => ClusterError::Budget { message },
-        // After a server error, a write may have happened, unless an admission webhook failed. The
-        // API server calls these webhooks before it stores a change.
-        500.. if writes && !whole.contains("failed calling webhook") => ClusterError::Unreachable {
-            cluster: cluster.to_string(),
-            why: format!("{what}: {message} ({status})"),
-        },
+        // After a server error, a write may have happened, unless it comes from an admission
+        // webhook. The API server calls these webhooks before it stores a change.
+        500.. if writes && !is_denied && !whole.contains("failed calling webhook") => {
+            ClusterError::Unreachable {
+                cluster: cluster.to_string(),
+                why: format!("{what}: {message} ({status})"),
+            }
+        }
         _ => ClusterError::Other {
             cluster: cluster.to_string(),
             message: format!("{what}: {message} ({status})"),
@@ -229,6 +234,21 @@ mod tests {
         }
         let webhook = "Internal error occurred: failed calling webhook \"x\": context deadline exceeded";
         assert!(matches!(of(500, "InternalError", webhook, true), ClusterError::Other { .. }));
+    }
+
+    #[test]
+    fn a_refusal_of_a_webhook_keeps_its_message_with_every_status() {
+        let message = "admission webhook \"gate.example.com\" denied the request: no owner";
+        for (status, reason) in
+            [(401, ""), (404, ""), (404, "NotFound"), (409, "Conflict"), (429, ""), (500, "InternalError")]
+        {
+            let error = of(status, reason, message, true);
+            assert!(error.to_string().contains(message) && !error.is_unauthenticated(), "{error}");
+            match status {
+                429 | 500 => assert!(matches!(error, ClusterError::Other { .. }), "{error}"),
+                _ => assert!(matches!(error, ClusterError::Forbidden { .. }), "{error}"),
+            }
+        }
     }
 
     #[test]

@@ -132,7 +132,7 @@ impl Cluster {
     pub fn is_production(&self) -> bool {
         is_production(self.labels())
     }
-    pub(super) fn timeout(&self) -> Duration {
+    pub(crate) fn timeout(&self) -> Duration {
         Duration::from_secs(self.0.config.timeout_s.max(1))
     }
 }

@@ -17,7 +17,8 @@ use ledger::{
 use serde_json::Value;
 use std::time::Duration;
 
-/// Maximum time for planning. People in a chat should not have to wait longer.
+/// Maximum time for planning, unless the cluster has a longer timeout. People in a chat should not
+/// have to wait longer.
 pub(super) const PLAN_DEADLINE: Duration = Duration::from_secs(10);
 
 /// A request that the gate has not stored yet, with everything that planning needs.
@@ -73,15 +74,14 @@ impl Submission<'_> {
             approved: None,
             ledger: Some(&gate.ledger),
         };
-        let Ok((planned, warnings)) = tokio::time::timeout(
-            PLAN_DEADLINE,
-            cluster::with_warnings(catalogue::plan_with_warnings(action, context)),
-        )
-        .await
-        else {
-            let (name, limit) = (cluster.name(), PLAN_DEADLINE.as_secs());
+        let limit = PLAN_DEADLINE.max(cluster.timeout());
+        let planning = cluster::with_warnings(catalogue::plan_with_warnings(action, context));
+        let Ok((planned, warnings)) = tokio::time::timeout(limit, planning).await else {
+            let (cluster, limit) = (cluster.name(), limit.as_secs());
+            tracing::warn!(cluster, action = action.name(), limit, "planning took too long");
             return Err(Unplanned::Rejected(Rejection::Unavailable(format!(
-                "cluster {name} did not respond within {limit} s; check it with `clusters`, then try again"
+                "planning took more than {limit} s. Check cluster {cluster} with `clusters`. If it answers, \
+                 an admission webhook may hang: repair the webhook, or raise the cluster's timeout_s"
             ))));
         };
         let mut plan = planned?;

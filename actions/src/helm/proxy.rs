@@ -10,8 +10,8 @@ use http_body_util::{BodyExt, Limited};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
 use kube::client::Body;
-use serde_json::json;
-use std::{convert::Infallible, io, time::Duration};
+use serde_json::{Value, json};
+use std::{convert::Infallible, io, sync::OnceLock, time::Duration};
 use tokio::net::TcpListener;
 use uuid::Uuid;
 
@@ -32,6 +32,8 @@ pub type RevisionFilter<'a> = &'a (dyn Fn(&Release) -> bool + Sync);
 pub struct ApiProxy {
     listener: TcpListener,
     secret: String,
+    /// The API server's message for the first deletion that it has refused.
+    refused_deletion: OnceLock<String>,
 }
 
 impl ApiProxy {
@@ -39,11 +41,16 @@ impl ApiProxy {
         Ok(ApiProxy {
             listener: TcpListener::bind("127.0.0.1:0").await?,
             secret: format!("/{}", Uuid::new_v4().simple()),
+            refused_deletion: OnceLock::new(),
         })
     }
 
     pub fn address(&self) -> io::Result<String> {
         Ok(format!("http://{}{}", self.listener.local_addr()?, self.secret))
+    }
+
+    pub fn refused_deletion(&self) -> Option<&str> {
+        self.refused_deletion.get().map(String::as_str)
     }
 
     /// Forwards calls to the API server until the future is dropped.
@@ -95,12 +102,29 @@ impl ApiProxy {
         if is_history {
             parts.headers.insert(ACCEPT, JSON);
         }
+        let deletes = parts.method == Method::DELETE;
         let answer = cluster.forward(parts.method, path, &parts.headers, body.to_vec()).await;
         Ok(match answer {
             Ok(answer) if is_history && answer.status().is_success() => checked(answer, knows).await,
+            Ok(answer) if deletes && !answer.status().is_success() => self.remember_refusal(answer).await,
             Ok(answer) => answer,
             Err(error) => refusal(StatusCode::BAD_GATEWAY, &error.to_string()),
         })
+    }
+
+    /// Keeps the reason of a refused deletion, and returns the same response.
+    async fn remember_refusal(&self, answer: Response<Body>) -> Response<Body> {
+        let (parts, body) = answer.into_parts();
+        let Ok(body) = Limited::new(body, MAX_BODY_BYTES).collect().await else {
+            return refusal(StatusCode::BAD_GATEWAY, "the answer of the API server is unreadable");
+        };
+        let body = body.to_bytes();
+        let status: Value = crate::json::read(&body).unwrap_or_default();
+        // For `helm`, a missing object is not an error.
+        if let Some(message) = status["message"].as_str().filter(|_| parts.status != StatusCode::NOT_FOUND) {
+            self.refused_deletion.get_or_init(|| message.to_string());
+        }
+        Response::from_parts(parts, Body::from(body.to_vec()))
     }
 }
 

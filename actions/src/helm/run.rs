@@ -307,7 +307,14 @@ async fn run(
     };
     match status.map_err(failed)?.code() {
         Some(0) => Ok(printed),
-        code => Err(failure_reason(code, &String::from_utf8_lossy(&complaints), bytes)),
+        code => {
+            let why = failure_reason(code, &String::from_utf8_lossy(&complaints), bytes);
+            // `helm uninstall` does not say why it cannot delete an object.
+            Err(match proxy.refused_deletion().filter(|_| why.contains("failed to delete release")) {
+                Some(refusal) => format!("{why}: {}", without_objects(refusal)),
+                None => why,
+            })
+        }
     }
 }
 

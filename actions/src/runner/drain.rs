@@ -82,7 +82,14 @@ impl Attempt<'_> {
             };
             if Timestamp::now() >= until {
                 // Prefer the status of the last round that tried to evict. It says why pods remain.
-                let line = if may_evict || shown.is_empty() { line } else { shown };
+                let line = match &self.claim.run.progress {
+                    _ if may_evict => line,
+                    _ if !shown.is_empty() => shown,
+                    Some(earlier) if step.interrupted_since.is_some() && *earlier != line => {
+                        format!("{line}. The last status before an interruption was: {earlier}")
+                    }
+                    _ => line,
+                };
                 return Ok(StepResult::Failed(format!("time is up: {line}")));
             }
             if line != shown {

@@ -50,6 +50,14 @@ async fn scale_says_how_many_pods_it_adds_and_whether_the_nodes_have_room() {
     assert_eq!((many.blast.words().as_str(), many.risk), ("adds 498 pods (2 → 500)", Risk::High));
     assert!(!many.blast.facts.contains(&room), "{:?}", many.blast);
     assert!(many.blast.notes.concat().contains("will wait for other nodes"), "{:?}", many.blast);
+
+    let mut spec = environment.object("Deployment", "web")["spec"]["template"]["spec"].clone();
+    spec["nodeName"] = json!("node-1");
+    environment.set("Deployment", "web", "/spec/template/spec", spec);
+    environment.practice.settled().await;
+    let pinned = environment.plan("scale deploy/web 4").await.unwrap();
+    assert!(!pinned.blast.facts.contains(&room), "{:?}", pinned.blast);
+    assert!(pinned.blast.notes.concat().contains("must all run on one node"), "{:?}", pinned.blast);
 }
 
 #[tokio::test]

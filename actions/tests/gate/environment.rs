@@ -58,7 +58,7 @@ pub struct Environment {
     pub ledger: Ledger,
     pub practice: Practice,
     pub now: Timestamp,
-    _folder: TempDir,
+    folder: TempDir,
 }
 
 impl Environment {
@@ -85,7 +85,13 @@ impl Environment {
         let policy = Policy::parse("test.toml", &format!("{PEOPLE}\n{rules}")).unwrap();
         let clusters = Clusters::new(vec![config("lab", &kubeconfig, 5), dead]);
         let gate = Gate { ledger: ledger.clone(), clusters, policy: PolicyHandle::fixed(policy) };
-        Environment { gate, ledger, practice, now: Timestamp::now(), _folder: folder }
+        Environment { gate, ledger, practice, now: Timestamp::now(), folder }
+    }
+
+    /// Connects to `lab` again, with another `timeout_s`.
+    pub fn set_timeout(&mut self, seconds: u64) {
+        let kubeconfig = self.folder.path().join("kubeconfig");
+        self.gate.clusters = Clusters::new(vec![config("lab", &kubeconfig, seconds)]);
     }
 
     /// Submits a request. Panics if the gate stores no request.

@@ -3,6 +3,7 @@
 use super::environment::{Environment, RULES, ask, ballot};
 use crate::runbook::write::{at, call, define, runbook, set, text, value};
 use crate::runner::compute::block_queue;
+use crate::runner::environment::broken_webhook;
 use actions::catalogue::load_runbooks;
 use actions::gate::{Explanation, Rejection, SubmitOutcome};
 use actions::runbook::{Runbook, Statement};
@@ -367,6 +368,25 @@ async fn a_request_for_a_dead_cluster_is_answered_in_time() {
         "{answer:?}"
     );
     assert!(start.elapsed() < Duration::from_secs(12), "{:?}", start.elapsed());
+}
+
+#[tokio::test]
+async fn a_longer_timeout_lets_planning_wait_for_a_webhook_that_hangs() {
+    let mut env = Environment::new("hanging_webhook", RULES).await;
+    let mut webhook = broken_webhook("UPDATE", "deployments");
+    webhook["webhooks"][0]["timeoutSeconds"] = json!(11);
+    webhook["webhooks"][0]["failurePolicy"] = json!("Ignore");
+    env.practice.apply(webhook);
+    let restart = || ask("console:joe", "restart", "checkout", json!({}));
+
+    env.set_timeout(10);
+    let answer = env.gate.submit(restart(), &RequestOrigin::Other, env.now).await.unwrap();
+    assert!(
+        matches!(&answer, SubmitOutcome::Rejected(Rejection::Unavailable(why)) if why.contains("webhook")),
+        "{answer:?}"
+    );
+    env.set_timeout(60);
+    env.request(restart()).await;
 }
 
 #[tokio::test]

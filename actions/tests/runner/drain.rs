@@ -66,9 +66,10 @@ async fn a_drain_that_another_worker_continues_after_its_time_limit_evicts_no_po
     let now = Timestamp::now();
     let claims = env.ledger.claim_runs("dead", Duration::ZERO, 1, now).await.expect("a claim");
     env.ledger.intend_step(&claims[0].fence, Phase::Act, 0, &json!({}), now).await.expect("an intent");
+    env.ledger.store_progress(&claims[0].fence, "a webhook refuses", now).await.expect("a status");
     let _runner = env.runner("w1").await;
     let note = env.ends(id, RequestState::Failed).await;
-    assert!(note.contains("time is up"), "{note}");
+    assert!(note.contains("time is up") && note.contains("a webhook refuses"), "{note}");
     assert!(env.effects().iter().all(|call| call.subresource != "eviction"));
 }
 

@@ -241,6 +241,7 @@ async fn an_uninstall_that_fails_halfway_says_so() {
         let id = helm.env.ask("helm-uninstall web").await;
         let note = helm.env.ends(id, RequestState::Unknown).await;
         assert!(note.contains("partly uninstalled: "), "{note}");
+        assert!(is_gone || note.contains("gate.example.com"), "{note}");
         assert_eq!(helm.history().await.is_empty(), is_gone, "{note}");
     }
 }
