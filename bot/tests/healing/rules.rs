@@ -46,6 +46,18 @@ async fn escalations(sim: &Simulation) -> usize {
 }
 
 #[tokio::test]
+async fn the_card_keeps_the_reason_of_a_failed_plan_while_the_rule_waits() {
+    let mut sim = Simulation::with_firing_alert("healing_no_plan").await;
+    sim.fail_healings().await;
+    sim.reconcile().await;
+    sim.advance_minutes(1);
+    sim.fire_alert().await;
+    sim.reconcile().await;
+    let text = bot::cards::draw::text(&sim.incident_card().await, str::to_string);
+    assert!(text.contains("waits: ") && text.contains("A step could not start: "), "{text}");
+}
+
+#[tokio::test]
 async fn a_rule_is_blocked_after_three_ineffective_healings_until_a_person_unblocks_it() {
     let mut sim = Simulation::with_firing_alert("healing_brake").await;
     sim.fail_healings().await;

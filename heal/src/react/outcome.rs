@@ -180,13 +180,15 @@ fn follow_up(
         }
         StepEvent::RequestEnded { end, note, view } => {
             handling.note = Some(note.clone());
-            handling.unplanned = None;
+            (handling.unplanned, handling.plan_error) = (None, None);
             ending.acted |= *end == StepEnd::Done;
             ending.rolled_back |= *end == StepEnd::Failed && view.request.state == RequestState::RolledBack;
         }
         StepEvent::Ended { note, about, .. } | StepEvent::Abandoned { note, about } => {
             if note.is_some() {
                 (handling.note, handling.unplanned) = (note.clone(), about.clone());
+                let has_failed = matches!(event, StepEvent::Ended { end: StepEnd::Failed, .. });
+                handling.plan_error = note.clone().filter(|_| has_failed);
             }
             for healing in &mut state.incident.healings {
                 healing.has_no_request |= execution.task == Task::Ask { request: healing.request };

@@ -65,7 +65,12 @@ pub fn incident(
     }
     // Put the reason first, because rooms collapse the fix and all fields after it.
     if let Some((_, why)) = reason {
-        card.insert_guarded(0, GuardedField::WhyFixesStopped, upper(why), needs());
+        let (mut why, mut needs) = (upper(why), needs());
+        if let Some(error) = handling.plan_error.as_ref().filter(|error| !why.contains(&upper(error))) {
+            why = format!("{why}. A step could not start: {error}");
+            needs.push(unplanned(incident, handling));
+        }
+        card.insert_guarded(0, GuardedField::WhyFixesStopped, why, needs);
     }
     if let Some(pod) = log.and_then(|seen| seen.pod.clone()) {
         let needs = vec![guard::incident_log(&incident.group)];

@@ -23,6 +23,9 @@ pub struct Handling {
     /// permission to see this target, because `note` and `stop_reason` can describe it (G13).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unplanned: Option<(String, Target)>,
+    /// Why planning failed for the step in `unplanned`. Unlike `note`, it stays while rules wait.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub plan_error: Option<String>,
     /// Reasons for which people were notified. Petrel notifies once per reason.
     pub called: BTreeSet<String>,
     /// The last request for the incident. The incident's card shows it.
