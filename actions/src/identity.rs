@@ -3,7 +3,7 @@
 use crate::cluster::{Cluster, ClusterError};
 use crate::policy::{Policy, Principal};
 use jiff::Timestamp;
-use ledger::{Actor, Ledger, LedgerError, Person};
+use ledger::{Actor, Ledger, LedgerError, Link, Person};
 
 /// Returns the person of an identity, or `None` for strangers.
 /// The policy file comes first, then the links that people made with `people link`.
@@ -35,12 +35,19 @@ pub async fn who(policy: &Policy, ledger: &Ledger, actor: &Actor) -> Result<Opti
 /// also suspends the links that it has made.
 pub async fn linked(policy: &Policy, ledger: &Ledger, person: &Person) -> Result<Vec<Actor>, LedgerError> {
     let links = ledger.links(person).await?.into_iter();
-    Ok(links.filter(|link| belongs_to(policy, &link.by, person)).map(|link| link.actor).collect())
+    let counts =
+        |link: &Link| belongs_to(policy, &link.by, person) && !belongs_to_other(policy, &link.actor, person);
+    Ok(links.filter(counts).map(|link| link.actor).collect())
 }
 
 /// Returns true if the policy file assigns an identity to this person.
 pub fn belongs_to(policy: &Policy, actor: &Actor, person: &Person) -> bool {
     policy.who(actor).is_some_and(|who| who.person == *person)
+}
+
+/// Returns true if the policy file assigns an identity to another person, which overrides a link.
+pub fn belongs_to_other(policy: &Policy, actor: &Actor, person: &Person) -> bool {
+    policy.who(actor).is_some_and(|who| who.person != *person)
 }
 
 /// Returns the cluster with the credentials for this person.

@@ -48,7 +48,9 @@ const EXIT_INTERRUPTED: i32 = 130;
 const BACKLOG: u32 = 65_535;
 
 pub fn router(app: App) -> axum::Router {
-    let mut router = console::router().merge(api::router()).merge(mcp::router()).merge(webhooks::router());
+    let check_session = middleware::from_fn_with_state(app.clone(), api::check_session_after_body);
+    let for_terminals = api::router().merge(mcp::router()).route_layer(check_session);
+    let mut router = console::router().merge(for_terminals).merge(webhooks::router());
     if app.config.metrics.listen.is_none() {
         router = router.merge(metrics::router());
     }

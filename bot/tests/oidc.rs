@@ -361,3 +361,31 @@ async fn a_person_signs_in_a_terminal_which_ends_with_their_session() {
     assert_eq!(app.ledger.entries(&filter).await.unwrap().len(), 1);
     assert!(app.ledger.session(id, Timestamp::now()).await.unwrap().is_none());
 }
+
+#[tokio::test]
+async fn a_call_of_a_terminal_fails_if_its_person_signs_out_while_it_arrives() {
+    let app = app(ledger("terminal_slow_body").await, TERMINAL, POLICY);
+    let mcp = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"whoami","arguments":{}}}"#;
+    for (path, body) in [("/api/v1/ask", r#"{"line": "whoami"}"#), ("/mcp", mcp)] {
+        let cat = Browser::sign_in(serve::router(app.clone()), "cat").await;
+        let (csrf, secret) = (cat.csrf().await, format!("petrel_{path}"));
+        let id = hex::encode(Sha256::digest(&secret));
+        cat.post("/terminal", &[("csrf", &csrf), ("id", &id)], "text/html").await;
+        for signs_out in [false, true] {
+            let (tab, csrf) = (cat.clone(), csrf.clone());
+            let body = futures::stream::once(async move {
+                if signs_out {
+                    tab.post("/sign-out", &[("csrf", &csrf)], "text/html").await;
+                }
+                Ok::<_, std::io::Error>(body)
+            });
+            let call = Request::post(path)
+                .header("authorization", format!("Bearer {secret}"))
+                .header("host", "localhost")
+                .header("content-type", "application/json")
+                .header("accept", "application/json, text/event-stream");
+            let page = Browser::page(cat.send(call, Body::from_stream(body)).await).await;
+            assert_eq!(page.status, if signs_out { 401 } else { 200 }, "{path}: {}", page.text);
+        }
+    }
+}

@@ -3,6 +3,7 @@
 
 use crate::browser::Browser;
 use crate::environment::{Environment, ROOM, app, ledger};
+use axum::{body::Body, http::Request};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use bot::{
     cards::{Card, Tone, draw},
@@ -10,6 +11,7 @@ use bot::{
         answer::{IncomingCommand, answer_command},
         people,
     },
+    interfaces::discord::{self, interaction::Sender},
     serve,
     workers::inbox,
 };
@@ -17,7 +19,8 @@ use futures::FutureExt;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Actor, Arrival, ChatEvent, DeliveryLimits, LinkOffer, Passkey, Person, RedeemOutcome, RequestFilter,
-    RequestId, RequestState, RoomId, testing::eventually,
+    RequestId, RequestState, RoomId,
+    testing::{self, eventually},
 };
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair};
@@ -26,6 +29,12 @@ use sha2::{Digest, Sha256};
 use std::{collections::BTreeSet, time::Duration};
 
 const NEW: &str = "discord:G1:77";
+const CONSOLE: &str = r#"
+[[room]]
+id = "console:ops"
+[console]
+person = [{ person = "bob", token_env = "bob" }, { person = "eve", token_env = "eve" }]
+"#;
 
 /// Types a command in a chat. Returns the private answer as text.
 pub async fn types(env: &Environment, who: &str, line: &str) -> String {
@@ -211,6 +220,9 @@ async fn the_policy_file_overrides_links() {
     assert!(types(&env, "console:eve", "whoami").await.contains("You are eve"));
     let bobs = types(&env, "console:bob", "people").await;
     assert!(bobs.contains("linked, but the policy file assigns it to eve"), "{bobs}");
+    let (policy, bob) = (env.app.policy.current(), &offer.person);
+    assert!(!people::actors_of(&env.app, bob).await.unwrap().contains(&eve), "bob would sign eve out");
+    assert_eq!(actions::identity::linked(&policy, ledger, bob).await.unwrap(), []);
 
     // Petrel ignores a link to a person who is not in the policy file.
     let gone = LinkOffer { person: Person("zoe".into()), key: "z".into(), ..offer };
@@ -450,10 +462,7 @@ async fn a_linked_identity_cannot_add_the_first_passkey() {
     let config = "[server]\npublic_url = \"http://localhost\"\n[[room]]\nid = \"console:ops\"\n\
         [console]\nperson = [{ person = \"eve\", token_env = \"eve\" }]\n";
     let app = app(ledger("people_linked_passkey").await, config, SEVERAL_CHATS);
-    let (actor, now) = ("console:bob".parse().unwrap(), Timestamp::now());
-    let offer = LinkOffer { person: Person("bob".into()), actor, room: None, key: "k".into() };
-    app.ledger.offer_link(&offer, &[1; 32], SignedDuration::from_mins(1), now).await.unwrap();
-    app.ledger.redeem_link(&[1; 32], &"console:eve".parse().unwrap(), now).await.unwrap();
+    link_to_bob(&app.ledger, &"console:eve".parse().unwrap()).await;
 
     let thief = Browser::sign_in(serve::router(app), "eve").await;
     let csrf = thief.csrf().await;
@@ -462,4 +471,58 @@ async fn a_linked_identity_cannot_add_the_first_passkey() {
     let fields: Vec<_> = names.map(|name| (name, "")).chain([("csrf", csrf.as_str())]).collect();
     let page = thief.post("/passkeys", &fields, "text/html").await;
     assert!(page.text.contains("add console:eve to the policy file"), "{}", page.text);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_session_that_ends_during_the_command_gets_no_code() {
+    let (ledger, owner_url) = testing::fresh("people_sign_out").await;
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let bob = Browser::sign_in(serve::router(app(ledger, CONSOLE, SEVERAL_CHATS)), "bob").await;
+    let csrf = bob.csrf().await;
+    let form = [("csrf", csrf.as_str()), ("key", "12345678"), ("room", "ops"), ("text", "people link")];
+    let (link, sign_out) =
+        (bob.post("/say", &form, "application/json"), bob.post("/sign-out", &form[..1], "text/html"));
+    let page = testing::interrupt_command(&owner_url, link, sign_out).await;
+    assert_eq!(page.status, 401, "{}", page.text);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_person_who_is_unlinked_while_their_form_arrives_reads_nothing() {
+    let app = app(ledger("people_slow_form").await, CONSOLE, SEVERAL_CHATS);
+    let (eve, ledger) = ("console:eve".parse().unwrap(), app.ledger.clone());
+    link_to_bob(&ledger, &eve).await;
+    let browser = Browser::sign_in(serve::router(app), "eve").await;
+    let csrf = browser.csrf().await;
+    let body = futures::stream::once(async move {
+        ledger.unlink(&Person("bob".into()), &eve, &eve, Timestamp::now()).await.unwrap();
+        Ok::<_, std::io::Error>(format!("csrf={csrf}&key=12345678&room=ops&text=whoami"))
+    });
+    let form = Request::post("/say").header("content-type", "application/x-www-form-urlencoded");
+    assert_eq!(browser.send(form, Body::from_stream(body)).await.status(), 403);
+}
+
+#[tokio::test]
+async fn in_direct_messages_on_discord_the_policy_file_comes_before_a_link() {
+    let config = "[discord]\napplication_id = \"900\"\ntoken_env = \"DISCORD\"\nguilds = [\"100\"]\n";
+    let app = app(ledger("people_direct").await, config, SEVERAL_CHATS);
+    link_to_bob(&app.ledger, &"discord:dm:2".parse().unwrap()).await;
+    let sender = Sender { guild: None, channel: "1".into(), user: "2".into() };
+    assert_eq!(discord::actor(&app, &sender).await.unwrap().as_str(), "discord:100:2");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_command_in_a_warning_removes_an_identity_with_a_quotation_mark() {
+    let env = Environment::new("people_quote").await;
+    let line = format!("people link {}", code(&env, "console:bob").await);
+    env.event("oidc:corp:o'brien", "console:ops", ChatEvent::Line { text: line }).await;
+    let warning = env.titled("ops", "bob", "was linked to you").await.text.unwrap();
+    let answer = types(&env, "console:bob", warning.split('`').nth(1).unwrap()).await;
+    assert!(answer.contains("o'brien was unlinked"), "{answer}");
+}
+
+async fn link_to_bob(ledger: &ledger::Ledger, new: &Actor) {
+    let (actor, now) = ("console:bob".parse().unwrap(), Timestamp::now());
+    let offer = LinkOffer { person: Person("bob".into()), actor, room: None, key: "k".into() };
+    ledger.offer_link(&offer, &[1; 32], SignedDuration::from_mins(1), now).await.unwrap();
+    ledger.redeem_link(&[1; 32], new, now).await.unwrap();
 }

@@ -55,6 +55,28 @@ pub async fn lose_entries_after(owner_url: &str, seq: i64) {
     execute_as_owner(owner_url, statements).await;
 }
 
+/// Runs `command` until it wants to write to the inbox. Then runs `meanwhile`, and lets `command`
+/// continue.
+pub async fn interrupt_command<T>(
+    owner_url: &str,
+    command: impl Future<Output = T>,
+    meanwhile: impl Future,
+) -> T {
+    let owner = sqlx::PgPool::connect(owner_url).await.expect("a connection");
+    let mut lock = owner.begin().await.expect("a transaction");
+    sqlx::query("lock table inbox in exclusive mode").execute(&mut *lock).await.expect("a lock");
+    let interrupt = async {
+        let waits = "select exists (select from pg_locks where relation = 'inbox'::regclass and not granted
+                     and database = (select oid from pg_database where datname = current_database()))";
+        let is_waiting =
+            async || sqlx::query_scalar::<_, bool>(waits).fetch_one(&owner).await.expect("locks");
+        eventually("the command to wait", is_waiting).await;
+        meanwhile.await;
+        lock.commit().await.expect("a commit");
+    };
+    tokio::join!(command, interrupt).0
+}
+
 async fn execute_as_owner(owner_url: &str, statements: String) {
     let mut owner = PgConnection::connect(owner_url).await.expect("connect as the owner");
     sqlx::raw_sql(AssertSqlSafe(statements)).execute(&mut owner).await.expect("valid statements");

@@ -12,7 +12,7 @@ use super::grammar::{OwnLine, attached, bare};
 use super::reply::{Caller, CommandResult, Reply};
 use crate::app::App;
 use crate::cards::{Card, CardField, Tone, draw};
-use actions::{identity, secret::link_codes};
+use actions::{catalogue::quote, identity, secret::link_codes};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Actor, CodeHash, LedgerError, LinkOffer, Passkey, Person, RedeemOutcome, RoomId};
 use rand::Rng;
@@ -177,7 +177,8 @@ async fn link_and_notify(app: &App, actor: &Actor, hash: CodeHash) -> Result<Rep
         RedeemOutcome::Known(person) => {
             return Ok(wrong(&format!(
                 "This identity has a link to {person} that no longer counts. Add the identity to the policy file. \
-                 If {person} is still in that file, they can instead type `people unlink {actor}`. Then use a new code."
+                 If {person} is still in that file, they can instead type `people unlink {}`. Then use a new code.",
+                quote(actor.as_str())
             )));
         }
     };
@@ -199,7 +200,8 @@ async fn notify(app: &App, offer: &LinkOffer, new: &Actor, key: &str) -> Result<
     let card = draw::json(&Card {
         text: Some(format!(
             "Votes and requests of this identity now count as yours. If you did not do this, type \
-             `people unlink {new}` at once, and tell the people who maintain the policy file."
+             `people unlink {}` at once, and tell the people who maintain the policy file.",
+            quote(new.as_str())
         )),
         ..Card::titled(Tone::Urgent, format!("{new} was linked to you"))
     });
@@ -261,8 +263,10 @@ pub async fn send_to_person(
 
 /// Returns all identities of a person: those in the policy file, and linked ones.
 pub async fn actors_of(app: &App, person: &Person) -> Result<BTreeSet<Actor>, LedgerError> {
-    let links = app.ledger.links(person).await?;
-    Ok(named(app, person).into_iter().chain(links.into_iter().map(|link| link.actor)).collect())
+    let (policy, links) = (app.policy.current(), app.ledger.links(person).await?);
+    let linked = links.into_iter().map(|link| link.actor);
+    let linked = linked.filter(|actor| !identity::belongs_to_other(&policy, actor, person));
+    Ok(named(app, person).into_iter().chain(linked).collect())
 }
 
 /// Like [`actors_of`], but without links that no longer count.

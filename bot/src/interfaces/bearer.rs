@@ -30,7 +30,7 @@ pub fn find<'a, T>(all: &'a [T], token: impl Fn(&T) -> &SecretString, sent: &str
 }
 
 /// The prefix of session secrets. Petrel searches the database only for tokens with this prefix.
-const SESSION: &str = "petrel_";
+pub const SESSION: &str = "petrel_";
 
 /// Creates the secret of a new session.
 pub fn new_secret() -> String {

@@ -119,16 +119,26 @@ impl Ledger {
     /// Ends a session on all replicas, and the other sessions and link codes of these identities.
     pub async fn end_session(&self, id: &str, actors: &[Actor]) -> Result<()> {
         let actors: Vec<String> = actors.iter().map(Actor::to_string).collect();
+        self.end_link_codes(&actors).await?;
         let query = sqlx::query!(
-            "/* session.end */ with codes as (
-                 update link_offer set used_by = actor, used_at = now() where actor = any($2) and used_at is null)
-             insert into ended_session (id, expires_at)
+            "/* session.end */ insert into ended_session (id, expires_at)
              select id, expires_at from session where id = $1 or actor = any($2)
              on conflict do nothing",
             id,
             &actors[..]
         );
-        query.execute(&self.pool).await.map(drop).map_err(sql("end a session"))
+        query.execute(&self.pool).await.map_err(sql("end a session"))?;
+        // The session may have stored another code meanwhile. If it stores one even later, it finds
+        // that it has ended, and does not show the code.
+        self.end_link_codes(&actors).await
+    }
+
+    async fn end_link_codes(&self, actors: &[String]) -> Result<()> {
+        let query = sqlx::query!(
+            "update link_offer set used_by = actor, used_at = now() where actor = any($1) and used_at is null",
+            actors
+        );
+        query.execute(&self.pool).await.map(drop).map_err(sql("end link codes"))
     }
 
     /// Whether a session has ended: its row is gone, or the person has signed out since it began.

@@ -6,12 +6,17 @@ use crate::{
     interfaces::{bearer, server::KnownSender},
 };
 use actions::policy::Principal;
-use axum::extract::FromRequestParts;
+use axum::body::{Body, Bytes};
+use axum::extract::{FromRequestParts, Request, State};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use futures::{StreamExt, stream};
 use jiff::Timestamp;
 use ledger::Actor;
 use std::time::Instant;
+use tokio::sync::oneshot;
 use utoipa::Modify;
 use utoipa::openapi::OpenApi;
 use utoipa::openapi::security::{HttpAuthScheme, HttpBuilder, SecurityScheme};
@@ -39,6 +44,33 @@ impl FromRequestParts<App> for Bearer {
         KnownSender::confirm(&parts.extensions, actor.as_str());
         Ok(Bearer(actor))
     }
+}
+
+/// Refuses a call if the terminal's session has ended before the last byte of the body. Handlers
+/// check the token before the body, and a thief could delay the body until after a sign-out.
+pub async fn check_session_after_body(State(app): State<App>, request: Request, next: Next) -> Response {
+    let is_terminal = |token: &&str| {
+        token.starts_with(bearer::SESSION)
+            && bearer::find(&app.config.api, |known| &known.token, token).is_none()
+            && bearer::find(&app.config.agents, |known| &known.token, token).is_none()
+    };
+    let Some(token) = bearer::token_from_headers(request.headers()).filter(is_terminal).map(String::from)
+    else {
+        return next.run(request).await;
+    };
+    let (refuse, mut refusal) = oneshot::channel();
+    let check = stream::once(async move {
+        let problem = match bearer::session(&app, &token, Timestamp::now()).await {
+            Ok(Some(_)) => return Ok(Bytes::new()),
+            Ok(None) => unknown(),
+            Err(error) => error.into(),
+        };
+        let _ = refuse.send(problem);
+        Err(axum::Error::new("the session is not valid"))
+    });
+    let response =
+        next.run(request.map(|body| Body::from_stream(body.into_data_stream().chain(check)))).await;
+    refusal.try_recv().map_or(response, IntoResponse::into_response)
 }
 
 /// Counts a call and its command for the rate limit of an identity. Returns an error above the

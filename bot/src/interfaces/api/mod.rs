@@ -19,6 +19,7 @@ mod wire;
 
 pub use action::ActionBody;
 pub use approvals::{Approval, ApprovalBody};
+pub use auth::check_session_after_body;
 pub use health::while_starting;
 pub use problem::ApiProblem;
 pub use wire::*;

@@ -61,8 +61,8 @@ impl<T: DeserializeOwned, By: SignedIn> FromRequest<App> for VerifiedForm<T, By>
         KnownSender::confirm(&parts.extensions, by.actor().as_str());
         let body = Bytes::from_request(Request::from_parts(parts.clone(), body), app);
         let body = body.await.map_err(|error| ErrorPage::Bad(error.to_string()))?;
-        // Check the session again, because it may have ended while the body arrived.
-        SessionUser::from_request_parts(&mut parts, app).await?;
+        // Check again, because the person may have lost their access while the body arrived.
+        let by = By::from_request_parts(&mut parts, app).await?;
         let form =
             axum::Form::<FormWithToken<T>>::from_request(Request::from_parts(parts, body.into()), app).await;
         let axum::Form(form) = form.map_err(|error| ErrorPage::Bad(error.to_string()))?;

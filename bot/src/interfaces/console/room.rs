@@ -188,12 +188,20 @@ async fn receive(
 }
 
 /// Handles an event. Returns the private answer, if there is one.
-async fn handle(app: &App, inbound: Option<ClaimedEvent>) -> Result<Option<Card>, ErrorPage> {
+async fn handle(
+    app: &App,
+    viewer: &Viewer,
+    inbound: Option<ClaimedEvent>,
+) -> Result<Option<Card>, ErrorPage> {
     let Some(inbound) = inbound else { return Ok(None) };
-    let app = app.clone();
+    let for_task = app.clone();
     // Use a separate task, which continues if the browser closes the connection.
-    match tokio::spawn(async move { inbox::handle(&app, &inbound).await }).await {
+    match tokio::spawn(async move { inbox::handle(&for_task, &inbound).await }).await {
         Ok(InboxOutcome::Shown) => Ok(None),
+        // A sign-out during the command may have missed this new link code.
+        Ok(InboxOutcome::Private(card)) if card.has_secret && viewer.renewed(app).await?.is_none() => {
+            Err(ErrorPage::SignedOut)
+        }
         Ok(InboxOutcome::Private(card)) => Ok(Some(card)),
         Err(_) => Err(ErrorPage::Died),
     }
@@ -305,7 +313,7 @@ pub(super) async fn send(
     let shown = people::without_code(text);
     let line = app.ledger.store_room_line(&key, room, &viewer.actor, shown, &guard, now).await?;
     let request = inbound.as_ref().map(|inbound| RequestId(inbound.id.0));
-    Ok(Sent { line, request, whisper: handle(app, inbound).await? })
+    Ok(Sent { line, request, whisper: handle(app, viewer, inbound).await? })
 }
 
 /// Returns the room's page after a command, for browsers without JavaScript.
@@ -357,7 +365,7 @@ pub(super) async fn click(
     }
     let event = ChatEvent::Click { button: form.button, subject, digest: form.digest, reason, typed };
     let inbound = receive(&app, &viewer, &key, &room, &event, Timestamp::now()).await?;
-    let private = handle(&app, inbound).await?;
+    let private = handle(&app, &viewer, inbound).await?;
     if wants_json(&headers) {
         return Ok(Json(json!({ "notice": private.map(|card| notice(&card).into_string()) })).into_response());
     }

@@ -39,6 +39,7 @@ pub use check::check;
 use client::Discord;
 pub use endpoint::router;
 use ledger::supervise;
+pub use receive::actor;
 use std::sync::Arc;
 use tokio_util::task::TaskTracker;
 

@@ -49,7 +49,8 @@ impl InteractionOutcome {
 }
 
 /// Returns the identity of a sender. A direct message has no guild, so Petrel tries
-/// `discord:dm:<id>` first, and then the same account in each configured guild.
+/// `discord:dm:<id>` first, and then the same account in each configured guild. The policy file
+/// comes before all links.
 pub async fn actor(app: &App, from: &Sender) -> Result<Actor, LedgerError> {
     let name = |guild: &str| format!("discord:{guild}:{}", from.user).parse::<Actor>();
     let guilds = app.config.discord.iter().flat_map(|config| &config.guilds);
@@ -57,7 +58,9 @@ pub async fn actor(app: &App, from: &Sender) -> Result<Actor, LedgerError> {
         Some(guild) => vec![name(guild)],
         None => std::iter::once(name(DIRECT)).chain(guilds.map(|guild| name(guild))).collect(),
     };
-    let candidates: Vec<Actor> = candidates.into_iter().flatten().collect();
+    let mut candidates: Vec<Actor> = candidates.into_iter().flatten().collect();
+    let policy = app.policy.current();
+    candidates.sort_by_key(|actor| policy.who(actor).is_none());
     for actor in &candidates {
         if app.gate.who(actor).await?.is_some() {
             return Ok(actor.clone());

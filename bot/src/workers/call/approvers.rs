@@ -108,9 +108,7 @@ async fn reached_at(
         return Ok(named);
     }
     let policy = app.policy.current();
-    let linked = actions::identity::linked(&policy, &app.ledger, person).await?.into_iter();
-    // Skip identities that the policy file assigns to another person.
-    Ok(linked.filter(|actor| policy.who(actor).is_none()).find(is_in_chat))
+    Ok(actions::identity::linked(&policy, &app.ledger, person).await?.into_iter().find(is_in_chat))
 }
 
 #[cfg(test)]
