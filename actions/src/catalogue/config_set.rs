@@ -1,5 +1,6 @@
 //! `config-set` changes values of a ConfigMap and restarts the workloads that read them.
 
+use super::object_change::add_missing;
 use super::{draft::unblock, object_change::hidden_command_warning, prelude::*};
 use crate::cluster::CONFIG_MAPS;
 use crate::objects::{RESTARTED_AT, listed, text};
@@ -191,8 +192,8 @@ async fn add_restart(workload: &LiveTarget, at: &str, plan: &mut Plan) -> Result
     plan.blast.pods += blast.pods;
     plan.blast.total_pods += blast.total_pods;
     plan.blast.budgets.extend(blast.budgets);
-    plan.blast.notes.extend(blast.notes);
-    plan.blast.serious_warnings.extend(blast.serious_warnings);
+    add_missing(&mut plan.blast.notes, blast.notes);
+    add_missing(&mut plan.blast.serious_warnings, blast.serious_warnings);
     plan.risk = Risk::High;
     Ok(())
 }

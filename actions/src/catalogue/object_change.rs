@@ -255,7 +255,7 @@ pub(super) fn add_pods(blast: &mut BlastRadius, change: PodChange, pods: u32, to
     blast.total_pods = blast.total_pods.saturating_add(total_pods);
 }
 
-fn add_missing(all: &mut Vec<String>, more: Vec<String>) {
+pub(super) fn add_missing(all: &mut Vec<String>, more: Vec<String>) {
     let new: Vec<String> = more.into_iter().filter(|one| !all.contains(one)).collect();
     all.extend(new);
 }

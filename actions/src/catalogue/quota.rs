@@ -19,19 +19,17 @@ pub async fn warn_of_more(cluster: &Cluster, workload: &Value, pod_spec: &Value,
 /// Returns a warning for each quota that is already exceeded, and so refuses to replace a pod.
 pub async fn replacement_warnings(cluster: &Cluster, pod: &Value, blast: &mut BlastRadius) -> Vec<String> {
     let quotas = list(cluster, "ResourceQuota", pod, blast).await;
-    let warning = |quota: &Value| {
-        format!("quota {} is exceeded, so Kubernetes may refuse the new pod", text(quota, "/metadata/name"))
-    };
-    quotas.iter().filter(|quota| is_exceeded(quota, &pod["spec"])).map(warning).collect()
+    quotas.iter().filter_map(|quota| replacement_warning(quota, &pod["spec"])).collect()
 }
 
-/// Returns true if a resource that the pod uses is above its limit in the quota.
-fn is_exceeded(quota: &Value, pod_spec: &Value) -> bool {
-    let mut limits = quota["status"]["hard"].as_object().into_iter().flatten();
-    !has_scopes(quota)
-        && limits.any(|(name, hard)| {
-            usage(pod_spec, name, 1) > 0 && amount(&quota["status"]["used"][name]) > amount(hard)
-        })
+/// Returns a warning if a resource that the pod uses is above its limit in the quota.
+fn replacement_warning(quota: &Value, pod_spec: &Value) -> Option<String> {
+    let limits = quota["status"]["hard"].as_object().filter(|_| !has_scopes(quota))?;
+    let (resource, _) = limits.iter().find(|(resource, hard)| {
+        usage(pod_spec, resource, 1) > 0 && amount(&quota["status"]["used"][resource]) > amount(hard)
+    })?;
+    let name = text(quota, "/metadata/name");
+    Some(format!("quota {name} ({resource}) is exceeded, so Kubernetes may refuse new pods"))
 }
 
 /// A quota with scopes counts only some pods, so it may not apply to the new ones.
@@ -73,15 +71,17 @@ pub async fn warn_of_limit_ranges(cluster: &Cluster, workload: &Value, blast: &m
     }
 }
 
-/// Adds a note for each quota that has no room for the surge pods of a rollout.
+/// Warns of each quota that is exceeded, or has no room for the surge pods of a rollout.
 /// `workload` is the object after the change. `blast` counts the pods that the rollout replaces.
 pub async fn warn_of_surge(cluster: &Cluster, workload: &Value, blast: &mut BlastRadius) {
-    let added = surge(workload, blast.pods);
-    if added == 0 {
+    if blast.pods == 0 {
         return;
     }
+    let (added, pod_spec) = (surge(workload, blast.pods), &workload["spec"]["template"]["spec"]);
     for quota in list(cluster, "ResourceQuota", workload, blast).await {
-        if let Some(note) = shortage(&quota, &workload["spec"]["template"]["spec"], added) {
+        if let Some(warning) = replacement_warning(&quota, pod_spec) {
+            blast.add_serious_warning(warning);
+        } else if let Some(note) = shortage(&quota, pod_spec, added) {
             blast.notes.push(format!("{note}, so the rollout may be slow or stop"));
         }
     }
@@ -149,8 +149,8 @@ mod tests {
     #[test]
     fn a_full_quota_allows_a_replacement_but_an_exceeded_one_does_not() {
         let quota = |used: &str| json!({"status": {"hard": {"pods": "2"}, "used": {"pods": used}}});
-        assert!(!is_exceeded(&quota("2"), &json!({})));
-        assert!(is_exceeded(&quota("3"), &json!({})));
+        assert!(replacement_warning(&quota("2"), &json!({})).is_none());
+        assert!(replacement_warning(&quota("3"), &json!({})).is_some());
     }
 
     #[test]

@@ -100,6 +100,12 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let dry_run = Draft::new(&subject, PatchKind::Merge, change);
     let impact = impact(&subject, now, wanted, context.at).err_into::<PlanError>();
     let ((blast, risk), draft) = try_join(impact, dry_run).await?;
+    if let Some(stored) = draft.after["spec"]["replicas"].as_u64().filter(|count| *count != u64::from(wanted))
+    {
+        return Err(PlanError::Invalid(format!(
+            "an admission webhook or policy of the cluster would set the replicas to {stored} instead of {wanted}"
+        )));
+    }
     let object = subject.reference.clone();
     let replicas = Condition::Replicas { object: object.clone(), count: wanted };
     let conditions = if blast.was_failing {

@@ -132,7 +132,24 @@ impl LiveTarget {
     pub async fn dry_run(&self, kind: PatchKind, change: &Value) -> Result<Value, ClusterError> {
         let mut body = change.clone();
         body["metadata"]["resourceVersion"] = self.resource_version().into();
-        self.cluster.try_patch(&self.reference, kind, &body).await
+        let mut after = self.cluster.try_patch(&self.reference, kind, &body).await?;
+        if !WORKLOADS.contains(&self.reference.kind.as_str()) {
+            return Ok(after);
+        }
+        // Leave out what admission webhooks write into the workload's own annotations. It can be the
+        // current time, so that no two plans would have the same digest.
+        let set = &change["metadata"]["annotations"];
+        if let Some(annotations) = after.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut) {
+            let old = &self.object["metadata"]["annotations"];
+            annotations.retain(|key, value| {
+                if set.get(key).is_none() {
+                    *value = old[key].clone();
+                }
+                !value.is_null()
+            });
+        }
+
+        Ok(after)
     }
 
     /// Returns the autoscalers of this workload: name, minimum and maximum.

@@ -34,10 +34,15 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
     let message = if whole.len() > MAX_MESSAGE_BYTES { TOO_LARGE.into() } else { whole.clone() };
     let has_cause = |reason: &str| items(&answer["details"]["causes"]).any(|cause| cause["reason"] == reason);
     let budget = || whole.contains("disruption budget") || has_cause("DisruptionBudget");
-    // An admission webhook chooses any status for its refusal. Only 429 and 5xx ask for a retry.
-    let is_denied = whole.starts_with("admission webhook \"") && whole.contains("\" denied the request");
+    let other = || ClusterError::Other {
+        cluster: cluster.to_string(),
+        message: format!("{what}: {message} ({status})"),
+        status: Some(status),
+    };
+    let is_denied = is_denied_by_webhook(&whole);
     match status {
-        401 | 404 | 409 if is_denied => ClusterError::Forbidden { message },
+        // An admission webhook can refuse with any status, which then lacks its usual meaning.
+        401 | 404 | 409 if is_denied => other(),
         404 if reason.is_empty() => {
             ClusterError::NotFound { what: format!("{what} (the cluster does not serve this kind)") }
         }
@@ -66,12 +71,12 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
                 why: format!("{what}: {message} ({status})"),
             }
         }
-        _ => ClusterError::Other {
-            cluster: cluster.to_string(),
-            message: format!("{what}: {message} ({status})"),
-            status: Some(status),
-        },
+        _ => other(),
     }
+}
+
+pub fn is_denied_by_webhook(message: &str) -> bool {
+    message.starts_with("admission webhook \"") && message.contains("\" denied the request")
 }
 
 /// Removes the copies of whole objects from an error. If a patched field has the wrong type, the
@@ -243,11 +248,8 @@ mod tests {
             [(401, ""), (404, ""), (404, "NotFound"), (409, "Conflict"), (429, ""), (500, "InternalError")]
         {
             let error = of(status, reason, message, true);
-            assert!(error.to_string().contains(message) && !error.is_unauthenticated(), "{error}");
-            match status {
-                429 | 500 => assert!(matches!(error, ClusterError::Other { .. }), "{error}"),
-                _ => assert!(matches!(error, ClusterError::Forbidden { .. }), "{error}"),
-            }
+            assert!(error.to_string().contains(message), "{error}");
+            assert!(matches!(error, ClusterError::Other { .. }), "{error}");
         }
     }
 

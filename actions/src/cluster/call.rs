@@ -85,6 +85,7 @@ impl Cluster {
 
     async fn exchange(&self, call: ApiCall<'_>) -> Result<Vec<u8>> {
         let (_turn, client) = self.ready(call.timeout).await?;
+        let is_read = call.method == http::Method::GET;
         let mut request = self
             .in_the_name_of_user(http::Request::builder())
             .method(call.method)
@@ -116,7 +117,10 @@ impl Cluster {
             }
             Ok(Err(error)) => return Err(self.record_call_error(&error)),
             Err(_) => {
-                return Err(self.record_unreachable(format!("no answer within {} s", call.timeout.as_secs())));
+                let hint = if is_dry_run { "; an admission webhook may be hanging" } else { "" };
+                let why = format!("no answer within {} s{hint}", call.timeout.as_secs());
+                // A write can wait for a webhook, so its timeout must not block all other calls.
+                return Err(if is_read { self.record_unreachable(why) } else { self.unreachable(why) });
             }
         };
         self.record_response();

@@ -28,7 +28,7 @@ pub struct ClusterConfig {
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
     /// Timeout of one call, in seconds. Watches and logs have their own timeouts.
-    /// A value above 10 also gives planning more time.
+    /// Planning may take as long, but at least 10 s and at most 45 s.
     #[serde(default = "ten")]
     pub timeout_s: u64,
     /// If true, Petrel creates incidents for problems of pods and nodes in this cluster.

@@ -23,7 +23,7 @@ pub enum ClusterError {
         /// The reason from the server: `Conflict` or `AlreadyExists`.
         reason: String,
     },
-    /// The credentials are wrong or do not allow the call, or an admission webhook refuses it.
+    /// Status 401 or 403: the credentials are wrong or do not allow the call.
     #[error("the cluster does not allow this: {message}")]
     Forbidden { message: String },
     /// Status 403: nothing can be created in a namespace that is being deleted, not even evictions.

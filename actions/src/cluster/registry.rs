@@ -132,7 +132,13 @@ impl Cluster {
     pub fn is_production(&self) -> bool {
         is_production(self.labels())
     }
-    pub(crate) fn timeout(&self) -> Duration {
+    pub(super) fn timeout(&self) -> Duration {
         Duration::from_secs(self.0.config.timeout_s.max(1))
+    }
+
+    /// Returns the maximum time for planning a request. The upper limit leaves time to answer
+    /// `petrel ask`, which waits for 60 s.
+    pub fn planning_timeout(&self) -> Duration {
+        self.timeout().clamp(Duration::from_secs(10), Duration::from_secs(45))
     }
 }

@@ -1,7 +1,7 @@
 //! Removes the namespace from a request for a cluster-scoped target, such as a Node. Otherwise the
 //! requester could choose which namespace the policy checks.
 
-use super::plan::{PLAN_DEADLINE, PlannedRequest, Submission, Unplanned};
+use super::plan::{PlannedRequest, Submission, Unplanned};
 use crate::catalogue;
 
 impl Submission<'_> {
@@ -34,7 +34,8 @@ impl Submission<'_> {
         if self.policy.hides(self.who, &ask.target.cluster, cluster.labels(), self.now) {
             return None;
         }
-        let found = tokio::time::timeout(PLAN_DEADLINE, cluster.kind_of(kind)).await.ok()?.ok()?;
+        let found =
+            tokio::time::timeout(cluster.planning_timeout(), cluster.kind_of(kind)).await.ok()?.ok()?;
         Some(found.namespaced)
     }
 }

@@ -15,11 +15,6 @@ use ledger::{
     RequestId,
 };
 use serde_json::Value;
-use std::time::Duration;
-
-/// Maximum time for planning, unless the cluster has a longer timeout. People in a chat should not
-/// have to wait longer.
-pub(super) const PLAN_DEADLINE: Duration = Duration::from_secs(10);
 
 /// A request that the gate has not stored yet, with everything that planning needs.
 pub(super) struct Submission<'a> {
@@ -74,14 +69,14 @@ impl Submission<'_> {
             approved: None,
             ledger: Some(&gate.ledger),
         };
-        let limit = PLAN_DEADLINE.max(cluster.timeout());
+        let limit = cluster.planning_timeout();
         let planning = cluster::with_warnings(catalogue::plan_with_warnings(action, context));
         let Ok((planned, warnings)) = tokio::time::timeout(limit, planning).await else {
             let (cluster, limit) = (cluster.name(), limit.as_secs());
             tracing::warn!(cluster, action = action.name(), limit, "planning took too long");
             return Err(Unplanned::Rejected(Rejection::Unavailable(format!(
-                "planning took more than {limit} s. Check cluster {cluster} with `clusters`. If it answers, \
-                 an admission webhook may hang: repair the webhook, or raise the cluster's timeout_s"
+                "planning took more than {limit} s. Check cluster {cluster} with `clusters`. If the cluster answers, \
+                 an admission webhook may be hanging: repair the webhook, or raise the cluster's timeout_s (up to 45)"
             ))));
         };
         let mut plan = planned?;

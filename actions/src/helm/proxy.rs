@@ -2,7 +2,7 @@
 //! The proxy's address contains a secret, so that no other program on this machine can use it.
 
 use super::release::{Release, are_known};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, is_denied_by_webhook};
 use futures::{StreamExt, stream::FuturesUnordered};
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderValue, Method, Request, Response, StatusCode};
@@ -112,7 +112,7 @@ impl ApiProxy {
         })
     }
 
-    /// Keeps the reason of a refused deletion, and returns the same response.
+    /// Keeps the reason of a refused deletion, and returns the response for `helm`.
     async fn remember_refusal(&self, answer: Response<Body>) -> Response<Body> {
         let (parts, body) = answer.into_parts();
         let Ok(body) = Limited::new(body, MAX_BODY_BYTES).collect().await else {
@@ -120,9 +120,14 @@ impl ApiProxy {
         };
         let body = body.to_bytes();
         let status: Value = crate::json::read(&body).unwrap_or_default();
-        // For `helm`, a missing object is not an error.
-        if let Some(message) = status["message"].as_str().filter(|_| parts.status != StatusCode::NOT_FOUND) {
+        let message = status["message"].as_str().unwrap_or_default();
+        let is_not_found = parts.status == StatusCode::NOT_FOUND;
+        if !message.is_empty() && (!is_not_found || is_denied_by_webhook(message)) {
             self.refused_deletion.get_or_init(|| message.to_string());
+            if is_not_found {
+                // After a 404, `helm` would count the object as deleted.
+                return refusal(StatusCode::FORBIDDEN, message);
+            }
         }
         Response::from_parts(parts, Body::from(body.to_vec()))
     }

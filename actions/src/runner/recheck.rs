@@ -2,6 +2,7 @@
 //! The approval has not expired, no freeze is active, and the plan is still the approved one.
 
 use crate::catalogue::{PlanContext, PlanError};
+use crate::cluster::ClusterError;
 use crate::policy::{Facts, RequestFacts, refused_by};
 use crate::runner::attempt::{Attempt, backoff, is_transient};
 use crate::runner::lease::{Exit, Result};
@@ -20,6 +21,9 @@ use tokio::time::Instant;
 const COMPLIANCE_LASTS: SignedDuration = SignedDuration::from_mins(5);
 /// How long Petrel trusts the impact in a plan if the object of its first change stays the same.
 pub(super) const IMPACT_LASTS: SignedDuration = SignedDuration::from_secs(30);
+
+/// Maximum number of plans for one request. Without a limit, a request could be planned for ever.
+const MAX_PLANS: u32 = 5;
 
 /// The result of the check before the first change.
 enum Recheck {
@@ -77,7 +81,15 @@ impl Attempt<'_> {
                     tracing::warn!("a newer version of Petrel knows this action; leaving the run to it");
                     return Err(Exit::Left);
                 }
-                Err(PlanError::Cluster(error)) if is_transient(&error) => error.to_string(),
+                Err(PlanError::Cluster(
+                    error @ ClusterError::Other { status: Some(401 | 404 | 409), .. },
+                )) => {
+                    return Err(fail_unstarted(&error.to_string(), "Check this admission webhook."));
+                }
+                // The cluster refuses Petrel's credentials for a moment when people replace them.
+                Err(PlanError::Cluster(error)) if is_transient(&error) || error.is_unauthenticated() => {
+                    error.to_string()
+                }
                 Err(PlanError::Unavailable(why)) => why,
                 Err(PlanError::Nothing(why)) => {
                     return Err(Exit::Ended(RunOutcome::Cancelled(format!("nothing was done: {why}"))));
@@ -242,6 +254,12 @@ impl Attempt<'_> {
         if request.ask.not_before.is_some() {
             let why = "the cluster has changed since the approval, and the plan would be different now";
             return Err(fail_unstarted(why, messages::REQUEST_AGAIN));
+        }
+        if request.revision >= MAX_PLANS {
+            let why = format!("the plan has changed {MAX_PLANS} times");
+            let advice = "Check whether a controller keeps changing the target, or an admission webhook adds a \
+                          new value to each change.";
+            return Err(fail_unstarted(&why, advice));
         }
         let ask = &request.ask;
         let masked = catalogue::masked_plan(plan, ledger.keys());

@@ -7,7 +7,7 @@ use super::json_patch::{fit_undo, is_named_in};
 use super::lease::{Backoff, Result};
 use super::recheck::IMPACT_LASTS;
 use super::reported_error::ReportedError;
-use super::written::WrittenValues;
+use super::written::{WrittenValues, is_discarded};
 use crate::catalogue::change::is_plain_parent;
 use crate::cluster::{Cluster, ClusterError, ExecLimits, WriteMode};
 use crate::live;
@@ -264,6 +264,11 @@ impl Attempt<'_> {
             _ => self.send_undo(context, step).await,
         };
         match sent {
+            Ok(Some(seen)) if context.phase == Phase::Act && is_discarded(self.plan(), step, &seen) => {
+                let why =
+                    "the cluster accepted the change, but kept the old values; check its admission webhooks";
+                AfterCall::End(context.give_up(why.into()))
+            }
             Ok(seen) => AfterCall::End(EndedStep { result: StepResult::Done, seen }),
             // The change may have arrived, although its answer did not.
             Err(error @ ClusterError::Unreachable { .. }) => {

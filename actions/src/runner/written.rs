@@ -7,7 +7,7 @@ use super::json_patch::{FieldLocation, ItemNames};
 use crate::catalogue::change::{are_unique, merge_key};
 use crate::json::{IF_EMPTY, escape, items};
 use crate::objects::quantity;
-use ledger::{Keys, PatchKind, Step};
+use ledger::{Keys, PatchKind, Plan, Step};
 use serde_json::{Value, json};
 
 /// Keeps the signatures of mutated values apart from other signatures of the same key.
@@ -31,6 +31,26 @@ struct WrittenField {
     found: Value,
     /// True if `found` is the value that the patch writes.
     is_same: bool,
+}
+
+/// Returns true if the response to a plan's first patch still has all the old values of the spec.
+/// Only a plan whose `prior` is a patch of that spec can tell.
+pub(super) fn is_discarded(plan: &Plan, step: &Step, stored: &Value) -> bool {
+    let Step::Patch { kind: kind @ (PatchKind::Merge | PatchKind::Strategic), body, .. } = step else {
+        return false;
+    };
+    // The old version of a list also matches a longer list, so it proves nothing.
+    if *kind == PatchKind::Merge && !lists("", &plan.prior).is_empty() {
+        return false;
+    }
+    let has_spec_of = |patch: &Value| {
+        let spec = json!({"spec": patch["spec"]});
+        let fields = fields(*kind, "", &spec, stored);
+        patch["spec"].is_object().then(|| !fields.is_empty() && fields.iter().all(|field| field.is_same))
+    };
+    plan.steps.first() == Some(step)
+        && has_spec_of(&plan.prior) == Some(true)
+        && has_spec_of(body) == Some(false)
 }
 
 impl WrittenValues {

@@ -133,6 +133,18 @@ async fn a_rollback_of_a_stuck_rollout_does_not_count_the_pods_that_stay() {
 }
 
 #[tokio::test]
+async fn a_rollout_without_surge_pods_warns_of_an_exceeded_quota() {
+    let environment = Environment::shop().await;
+    environment.practice.apply(json!({"apiVersion": "v1", "kind": "ResourceQuota",
+        "metadata": {"name": "full", "namespace": "shop"}, "spec": {"hard": {"pods": "1"}}}));
+    let quota = ledger::ObjectRef::new("v1", "ResourceQuota", Some("shop"), "full");
+    let status = json!({"status": {"hard": {"pods": "1"}, "used": {"pods": "7"}}});
+    environment.cluster.patch_subresource(&quota, "status", ledger::PatchKind::Merge, &status).await.unwrap();
+    let blast = environment.plan("restart sts/db").await.unwrap().blast;
+    assert!(blast.serious_warnings.concat().contains("quota full (pods) is exceeded"), "{blast:?}");
+}
+
+#[tokio::test]
 async fn a_rollback_counts_the_first_pod_of_a_release_before_it_exists() {
     let environment = Environment::shop().await;
     environment.practice.apply(json!({"apiVersion": "v1", "kind": "ResourceQuota",

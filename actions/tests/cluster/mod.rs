@@ -4,6 +4,7 @@ mod exec;
 mod watch;
 
 use crate::environment::{Environment, config};
+use crate::runner::environment::broken_webhook;
 use actions::cluster::{Cluster, ClusterError, Clusters, WriteMode};
 use ledger::{ObjectRef, PatchKind, testing::eventually};
 use serde_json::{Value, json};
@@ -160,6 +161,21 @@ async fn calls_to_a_dead_cluster_fail_at_once_until_a_probe_succeeds() {
     assert_eq!(error.to_string(), texts[2], "a new text would edit the cards that show it");
     environment.practice.faults().refuse(false);
     eventually("an answer", async || environment.cluster.get(&checkout()).await).await;
+}
+
+#[tokio::test]
+async fn writes_that_wait_for_a_webhook_do_not_block_other_calls() {
+    let environment = Environment::shop().await;
+    let mut webhook = broken_webhook("UPDATE", "deployments");
+    webhook["webhooks"][0]["timeoutSeconds"] = json!(30);
+    environment.practice.apply(webhook);
+    let impatient = environment.also(&environment.practice.kubeconfig(), 3);
+    let (object, patch) = (checkout(), json!({"spec": {"replicas": 1}}));
+    let write = || impatient.patch(&object, PatchKind::Merge, &patch, WriteMode::Real);
+    let (first, ..) = tokio::join!(write(), write(), write());
+    assert!(matches!(first, Err(ClusterError::Unreachable { .. })), "{first:?}");
+    let read = impatient.get(&object).await;
+    assert!(!matches!(read, Err(ClusterError::CircuitOpen { .. })), "{read:?}");
 }
 
 #[tokio::test]

@@ -379,13 +379,15 @@ async fn a_longer_timeout_lets_planning_wait_for_a_webhook_that_hangs() {
     env.practice.apply(webhook);
     let restart = || ask("console:joe", "restart", "checkout", json!({}));
 
-    env.set_timeout(10);
-    let answer = env.gate.submit(restart(), &RequestOrigin::Other, env.now).await.unwrap();
-    assert!(
-        matches!(&answer, SubmitOutcome::Rejected(Rejection::Unavailable(why)) if why.contains("webhook")),
-        "{answer:?}"
-    );
-    env.set_timeout(60);
+    for seconds in [2, 10] {
+        env.set_timeout(seconds);
+        let answer = env.gate.submit(restart(), &RequestOrigin::Other, env.now).await.unwrap();
+        assert!(
+            matches!(&answer, SubmitOutcome::Rejected(Rejection::Unavailable(why)) if why.contains("webhook")),
+            "{answer:?}"
+        );
+    }
+    env.set_timeout(45);
     env.request(restart()).await;
 }
 

@@ -4,6 +4,7 @@ use super::environment::{Environment, NAMESPACE, WEBHOOK, broken_webhook, deploy
 use jiff::{SignedDuration, Timestamp};
 use ledger::{RequestId, RequestState};
 use serde_json::json;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 const FREEZE: &str = "[[freeze]]\nname = 'f'\nfrom = '0 0 0 * * *'\nlasts = '24h'\n";
@@ -139,4 +140,74 @@ async fn a_rollout_that_would_now_stop_all_pods_gets_a_new_plan() {
         assert!(request.plan.blast.notes.iter().any(|note| note.contains(warning)), "{line}");
         runner.stop().await;
     }
+}
+
+fn next_stamp() -> String {
+    static WRITES: AtomicU32 = AtomicU32::new(0);
+    WRITES.fetch_add(1, Ordering::Relaxed).to_string()
+}
+
+#[tokio::test]
+async fn a_webhook_that_writes_a_new_annotation_each_time_does_not_change_the_plan() {
+    let env = Environment::new("first_stamped").await;
+    env.deployment("checkout", 2).await;
+    env.practice.mutate_writes(|object| object["metadata"]["annotations"]["at"] = next_stamp().into());
+    let _runner = env.runner("w1").await;
+    for line in ["scale deploy/checkout 3", "restart deploy/checkout"] {
+        let id = ask_earlier(&env, line).await;
+        env.ends(id, RequestState::Succeeded).await;
+        assert_eq!(env.view(id).await.request.revision, 1);
+    }
+}
+
+#[tokio::test]
+async fn a_request_whose_plan_keeps_changing_ends() {
+    let env = Environment::new("first_endless").await.with_rules("");
+    env.deployment("checkout", 2).await;
+    env.practice.mutate_writes(|object| object["metadata"]["labels"]["at"] = next_stamp().into());
+    let id = ask_earlier(&env, "scale deploy/checkout 3").await;
+    let _runner = env.runner("w1").await;
+    let note = env.ends(id, RequestState::Failed).await;
+    assert!(note.contains("the plan has changed 5 times"), "{note}");
+    assert_eq!(env.effects(), []);
+}
+
+#[tokio::test]
+async fn a_change_that_a_webhook_discards_does_not_succeed() {
+    for (name, line) in
+        [("image", "set-image deploy/checkout app=shop/app:2"), ("restart", "restart deploy/checkout")]
+    {
+        let env = Environment::new(&format!("first_discarded_{name}")).await;
+        env.deployment("checkout", 2).await;
+        let id = env.ask(line).await;
+        env.practice.mutate_writes(|object| {
+            object["spec"]["template"]["spec"]["containers"][0]["image"] = "shop/app:1".into();
+            object["spec"]["template"]["metadata"].as_object_mut().unwrap().remove("annotations");
+        });
+        let _runner = env.runner("w1").await;
+        let note = env.ends(id, RequestState::Failed).await;
+        assert!(note.contains("kept the old values"), "{note}");
+    }
+}
+
+#[tokio::test]
+async fn scale_is_refused_if_a_webhook_chooses_another_number() {
+    let env = Environment::new("first_capped").await;
+    env.deployment("checkout", 2).await;
+    env.practice.mutate_writes(|object| object["spec"]["replicas"] = 3.into());
+    let why = env.refused("scale deploy/checkout 5").await;
+    assert!(why.contains("to 3 instead of 5"), "{why}");
+}
+
+#[tokio::test]
+async fn an_approved_request_waits_while_the_token_of_its_cluster_is_replaced() {
+    let env = Environment::new("first_token").await;
+    env.deployment("checkout", 2).await;
+    let id = env.ask("scale deploy/checkout 3").await;
+    env.practice.faults().fail_share(1.0, 401);
+    let _runner = env.runner("w1").await;
+    let progress = eventually("the reason", async || env.view(id).await.run?.progress).await;
+    assert!(progress.contains("(401)"), "{progress}");
+    env.practice.faults().clear();
+    env.ends(id, RequestState::Succeeded).await;
 }

@@ -22,7 +22,7 @@ use actions::{
 use futures::FutureExt;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Actor, Ask, Decision, Lease, LedgerError, Person, Phase, Refusal, Request, RequestFilter, RequestId,
+    Actor, Ask, Decision, Lease, LedgerError, Phase, Refusal, Request, RequestFilter, RequestId,
     RequestOrigin, RequestState, RequestView, Step, entry_kind,
 };
 use serde_json::{Map, Value, json};
@@ -34,8 +34,6 @@ const DENIAL_LASTS: SignedDuration = SignedDuration::from_hours(24);
 /// Maximum number of earlier requests that Petrel compares with a plan. With the default limits, an
 /// agent makes fewer requests in a day.
 const MAX_COMPARED: u32 = 1_000;
-/// Duration of the lease that lets only one of a person's agents make a request at a time.
-const AGENT_LEASE_DURATION: Duration = Duration::from_secs(30);
 const TURN_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Clone)]
@@ -186,7 +184,7 @@ impl Agent {
                 app.view_for(&who, request.id, now).await?.ok_or(Refusal::NoSuchRequest)?.request.id
             }
             None => {
-                let turn = self.acquire_lease(&planned.ask.person).await?;
+                let turn = self.acquire_lease(&planned.ask).await?;
                 let made = self.make(planned, key, now).await;
                 app.ledger.release_lease(&turn).await?;
                 made?
@@ -199,10 +197,13 @@ impl Agent {
 
     /// Takes a lease, so that concurrent calls for the same person cannot request the same change
     /// several times.
-    async fn acquire_lease(&self, person: &Person) -> Result<Lease, LedgerError> {
-        let (name, holder) = (format!("agent of {person}"), RequestId::new().to_string());
+    async fn acquire_lease(&self, ask: &Ask) -> Result<Lease, LedgerError> {
+        let (name, holder) = (format!("agent of {}", ask.person), RequestId::new().to_string());
+        // The lease must outlast two plannings: one for the comparison, and one for the request.
+        let cluster = self.app.gate.clusters.get(&ask.target.cluster);
+        let lasts = cluster.map_or(Duration::from_secs(30), |cluster| cluster.planning_timeout() * 3);
         loop {
-            if let Some(lease) = self.app.ledger.take_lease(&name, &holder, AGENT_LEASE_DURATION).await? {
+            if let Some(lease) = self.app.ledger.take_lease(&name, &holder, lasts).await? {
                 return Ok(lease);
             }
             sleep(TURN_PAUSE).await;
