@@ -262,6 +262,18 @@ async fn a_slow_message_delays_no_other_intake() {
     assert_eq!(call(&app, request.body(body).unwrap()).await, (200, "{}".into()));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_large_message_is_read_in_the_queue_of_its_intake() {
+    let app = app("otlp_queue", INTAKE).await;
+    let unblock = crate::environment::block_queue(Some("intake collector"));
+    let large = logs(&"order placed ".repeat(4_000), &[]);
+    let sending = tokio::spawn(async move { send(&app, "logs", &large).await });
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    assert!(!sending.is_finished());
+    drop(unblock);
+    sending.await.unwrap();
+}
+
 #[tokio::test]
 async fn answers_are_as_in_the_specification() {
     let app = app("otlp_answers", INTAKE).await;

@@ -8,7 +8,7 @@ use std::{borrow::Cow, sync::LazyLock};
 /// Matches an escaped ASCII character. Group 1 is its hexadecimal code. Also matches `\/`, which
 /// has no code. In a URL inside another URL, `%25` stands for the `%` itself.
 static ESCAPE: LazyLock<Regex> =
-    LazyLock::new(|| regex(r"(?:%(?:25){0,2}|\\{1,4}u00)([2-7][0-9A-Fa-f])|\\{1,7}/"));
+    LazyLock::new(|| regex(r"(?:%(?:25){0,2}|\\{1,4}(?:u00|x))([2-7][0-9A-Fa-f])|\\{1,7}/"));
 
 /// Matches a colour or another control sequence of a terminal, also after a program has quoted it.
 static COLOUR: LazyLock<Regex> = LazyLock::new(|| {
@@ -65,7 +65,7 @@ pub fn decode_colours(original: &str) -> Option<DecodedText> {
     Some(DecodedText { text, positions })
 }
 
-/// Decodes the escape sequences of URLs and JSON. Returns `None` if the text contains none.
+/// Decodes the escape sequences of URLs, JSON and nginx. Returns `None` if the text contains none.
 pub fn decode(original: &str) -> Option<DecodedText> {
     if !original.contains(['%', '\\']) {
         return None;

@@ -1,5 +1,6 @@
 //! The log messages of one workload: when each message first appeared, and how often.
 
+use super::fields::LONGEST_NAME;
 use jiff::{SignedDuration, Timestamp};
 use patrol::{
     patterns::{MAX_PATTERNS, merge, nearest, pattern},
@@ -65,6 +66,11 @@ pub fn place_of(cluster: &str, namespace: &str, name: &str) -> String {
     json!([cluster, short(namespace), short(name)]).to_string()
 }
 
+/// Shortens a release or an id from an agent, because each message can have a copy of it.
+fn stored_name(name: &str) -> &str {
+    &name[..name.floor_char_boundary(LONGEST_NAME)]
+}
+
 impl Messages {
     /// Reads the messages from their stored form. If this fails, Petrel learns them again.
     pub fn read(stored: Option<Value>) -> Messages {
@@ -80,12 +86,13 @@ impl Messages {
     /// answer.
     pub fn record_and_check_new(&mut self, found: &Finding, now: Timestamp) -> bool {
         let text = pattern(found.per.get("message").map_or("", String::as_str));
+        let id = stored_name(&found.id);
         let is_recent = |message: &LogMessage| now.duration_since(message.first).as_hours() == 0;
         let at = match self.find(&text) {
             // A recently added warning still counts as new. The agent reports a warning only after
             // it has repeated, and by then Petrel already knows its pattern.
             Some(at) if found.rule != NEW_ERROR && is_recent(&self.messages[at]) => at,
-            Some(at) => return self.messages[at].finding.as_ref() == Some(&found.id),
+            Some(at) => return self.messages[at].finding.as_deref() == Some(id),
             None => self.add(text, found.rule == NEW_ERROR, found.started, &found.source),
         };
         let reported = |message: &&LogMessage| message.finding.is_some() && is_recent(message);
@@ -93,9 +100,9 @@ impl Messages {
         let is_learned = self.is_learned(self.messages[at].first);
         let finding = &mut self.messages[at].finding;
         if finding.is_none() && is_learned && has_room {
-            *finding = Some(found.id.clone());
+            *finding = Some(id.into());
         }
-        finding.as_ref() == Some(&found.id)
+        finding.as_deref() == Some(id)
     }
 
     /// Whether Petrel had already learned the usual messages of the workload at this time.
@@ -108,10 +115,10 @@ impl Messages {
     /// Adds the messages of a report from log patrol.
     pub fn learn(&mut self, Patterns { source, patterns }: &Patterns, now: Timestamp) {
         let first = patterns.iter().map(|pattern| pattern.first).min().unwrap_or(now);
-        if let Some(release) = source.get("release")
+        if let Some(release) = source.get("release").map(|name| stored_name(name))
             && !self.releases.iter().any(|(known, _)| known == release)
         {
-            self.releases.push((release.clone(), first));
+            self.releases.push((release.into(), first));
             self.releases.sort_by_key(|(_, first)| *first);
             let old = self.releases.len().saturating_sub(RELEASES);
             self.releases.drain(..old);
@@ -172,7 +179,7 @@ impl Messages {
                 self.messages.swap_remove(oldest);
             }
         }
-        let release = source.get("release").cloned();
+        let release = source.get("release").map(|name| stored_name(name).into());
         let message = LogMessage { text, is_error, first, release, counts: BTreeMap::new(), finding: None };
         self.messages.push(message);
         self.messages.len() - 1
@@ -210,6 +217,14 @@ mod tests {
             started: at(0),
             ended: None,
         }
+    }
+
+    #[test]
+    fn a_long_release_or_id_is_not_stored_whole() {
+        let (mut known, long) = (Messages::default(), "x".repeat(100_000));
+        known.learn(&wrote(&long, "order <*> placed", 7, at(-60)), at(0));
+        assert!(known.record_and_check_new(&error(&long, "cannot reach stripe"), at(20)));
+        assert!(known.write().to_string().len() < 2_000);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use super::{
     labels,
     messages::{self, Messages},
 };
-use actions::json;
+use actions::{compute::run_cpu_bound, json};
 use ledger::event::{Event, EventState, Evidence, Fingerprint, Origin, Severity};
 use ledger::{Ledger, LedgerError};
 use patrol::{
@@ -20,6 +20,8 @@ use std::collections::BTreeMap;
 pub const LINES: &str = "lines";
 
 const WHAT: &str = "report of log patrol";
+/// Comparing a pattern with all known ones takes about as long as parsing this many bytes.
+const PATTERN_COST: usize = 256;
 
 pub fn read(body: &[u8]) -> Result<Report, ReadError> {
     let report: Report = json::read(body).map_err(|source| ReadError::Json { what: WHAT, source })?;
@@ -50,7 +52,8 @@ pub async fn receive(
         by_workload.entry(messages::place(cluster, &patterns.source)).or_default().1.push(patterns);
     }
     for (place, (new, patterns)) in by_workload {
-        let change = |known| {
+        let count = new.len() + patterns.iter().map(|log| log.patterns.len()).sum::<usize>();
+        let learn = |known| {
             let mut known = Messages::read(known);
             // Check which findings are new before learning the report's patterns. Afterwards, all
             // their messages would count as known.
@@ -61,6 +64,7 @@ pub async fn receive(
             patterns.iter().for_each(|patterns| known.learn(patterns, context.received));
             (known.write(), new)
         };
+        let change = |known| run_cpu_bound(count * PATTERN_COST, || learn(known));
         findings.extend(ledger.change_log_messages(&place, context.received, change).await?);
     }
     let mut batch = Batch::default();

@@ -3,6 +3,7 @@
 use super::batch::{Batch, RefusalKind, RefusedEvent};
 use super::counter::EventLabels;
 use crate::healer::Healer;
+use actions::compute::run_cpu_bound;
 use actions::secret::{HIDDEN, hide, is_secret_name};
 use jiff::Timestamp;
 use ledger::event::{Event, EventState, Origin};
@@ -47,8 +48,10 @@ pub async fn store_events(
             "refused events about clusters that this intake does not list"
         );
     }
-    let events: Vec<NewEvent> =
-        batch.events.into_iter().map(|event| prepare_for_storage(intake, deduplicate, event, now)).collect();
+    let texts = batch.events.iter().flat_map(|event| event.labels.iter().chain(&event.annotations));
+    let bytes = texts.map(|(name, text)| name.len() + text.len()).sum();
+    let prepare = |event| prepare_for_storage(intake, deduplicate, event, now);
+    let events: Vec<NewEvent> = run_cpu_bound(bytes, || batch.events.into_iter().map(prepare).collect());
     let new = if events.is_empty() { 0 } else { healer.ledger.receive_events(intake, &events, now).await? };
     let known = events.len() as u64 - new;
     let (foreign, refused) = (foreign.len() as u64, batch.refused.len() as u64);

@@ -15,6 +15,7 @@ use crate::config::{Intake, IntakeKind, Proof};
 use crate::interfaces::bearer;
 use crate::metrics::WebhookRefusalReason;
 use accept::{WebhookRefusal, accept, refuse, unavailable, unreadable};
+use actions::compute::in_queue_of;
 use axum::extract::{Path, Query, Request, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -85,10 +86,24 @@ async fn rules(
 /// Checks a message and stores its events. Returns the numbers of new, known and refused events.
 async fn store(app: &App, intake: &Intake, request: Request) -> Result<Value, Box<WebhookRefusal>> {
     let (headers, body) = accept(app, intake, request).await?;
+    in_queue_of(&queue_name(intake), store_body(app, intake, &headers, &body)).await
+}
+
+/// Returns the owner of the queue for an intake's long computations.
+fn queue_name(intake: &Intake) -> String {
+    format!("intake {}", intake.name)
+}
+
+async fn store_body(
+    app: &App,
+    intake: &Intake,
+    headers: &HeaderMap,
+    body: &[u8],
+) -> Result<Value, Box<WebhookRefusal>> {
     let now = Timestamp::now();
     let scope = AllowedClusters::Intake { name: &intake.name, clusters: &intake.clusters };
     let context = IntakeContext { scope, received: now };
-    let batch = read_batch(app, intake, &headers, &body, context).await?;
+    let batch = read_batch(app, intake, headers, body, context).await?;
     let left_out = batch.truncated;
     if left_out > 0 {
         tracing::warn!(

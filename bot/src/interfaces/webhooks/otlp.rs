@@ -7,6 +7,7 @@ use crate::{
     config::{Intake, IntakeKind},
     metrics::WebhookRefusalReason,
 };
+use actions::compute::in_queue_of;
 use axum::{
     body::{Body, Bytes},
     extract::{Path, Request, State},
@@ -91,8 +92,8 @@ async fn store(
     let message = OtlpMessage::read(signal, encoding, body).map_err(unreadable)?;
     let scope = AllowedClusters::Intake { name: &intake.name, clusters: &intake.clusters };
     let context = IntakeContext { scope, received: Timestamp::now() };
-    let received = otlp::receive(&app.healer, &intake.name, &mut logs, message, id, context).await;
-    let rejected = received.map_err(unavailable)?;
+    let received = otlp::receive(&app.healer, &intake.name, &mut logs, message, id, context);
+    let rejected = in_queue_of(&super::queue_name(intake), received).await.map_err(unavailable)?;
     if rejected.count > 0 {
         let RejectedRecords { count, why } = &rejected;
         tracing::warn!(intake = intake.name, count, why, "rejected some records of an OpenTelemetry message");

@@ -11,6 +11,7 @@ use crate::{
     intake::{AllowedClusters, Deduplicate, IntakeContext, patrol, store_events},
 };
 use ::patrol::report::Report;
+use actions::compute::run_cpu_bound;
 use jiff::{SignedDuration, Timestamp};
 use ledger::LedgerError;
 use ledger::event::EventState;
@@ -43,7 +44,9 @@ pub(super) async fn read(
         // Yield, so that a large message does not block other tasks.
         tokio::task::yield_now().await;
         let doc = memory.docs.get(&name);
-        let RuleResults { cluster, report, changed, known } = own.read(&name, doc, &lines, id, now);
+        let bytes = lines.iter().map(|lines| lines.text.len()).sum();
+        let RuleResults { cluster, report, changed, known } =
+            run_cpu_bound(bytes, || own.read(&name, doc, &lines, id, now));
         if doc.is_none() && matches!(changed, Some(Some(_))) {
             // Reject the lines if there is no room to store the state of another log. Without a
             // stored state, the log's findings would never end.

@@ -41,6 +41,8 @@ const NAMES: [(&str, &str); 11] = [
 pub(super) const MAX_SERVICES: usize = 1_000;
 /// The prefixes that collectors use for the labels of pods.
 const POD_LABELS: [&str; 2] = ["k8s.pod.labels.", "k8s.pod.label."];
+/// Maximum size of all labels of a pod. Each finding of a log has a copy of them.
+const POD_LABEL_BYTES: usize = 4 << 10;
 
 /// Converts attributes to labels with the names that rules use. Many events repeat the attributes
 /// of their resource, so the number and length of labels are limited.
@@ -159,9 +161,13 @@ pub(super) fn source(labels: &BTreeMap<String, String>, subject: Subject) -> Log
         }
     }
     let of_pod = |name: &str| POD_LABELS.iter().find_map(|start| name.strip_prefix(start)).map(String::from);
-    source.extend(
-        labels.iter().filter_map(|(name, value)| Some((format!("labels.{}", of_pod(name)?), value.clone()))),
-    );
+    let mut room = POD_LABEL_BYTES;
+    for (name, value) in labels.iter().filter_map(|(name, value)| Some((of_pod(name)?, value))) {
+        if let Some(left) = room.checked_sub(name.len() + value.len()) {
+            room = left;
+            source.insert(format!("labels.{name}"), value.clone());
+        }
+    }
     // Senders choose these texts freely, and Petrel stores them.
     for (name, value) in &mut source {
         *value = if is_secret_name(name) { HIDDEN.into() } else { hide(value) };
@@ -215,5 +221,11 @@ mod tests {
         let labels = labels.map(|(name, value)| (name.to_string(), value.to_string())).into();
         let source = format!("{:?}", source(&labels, Subject::default()));
         assert!(source.contains("postgres://app") && !source.contains("hunter2"), "{source}");
+    }
+
+    #[test]
+    fn the_labels_of_a_pod_have_a_limited_size() {
+        let labels = (0..120).map(|at| (format!("k8s.pod.labels.l{at:03}"), "x".repeat(252))).collect();
+        assert_eq!(source(&labels, Subject::default()).len(), 16);
     }
 }
