@@ -110,7 +110,7 @@ impl<'a> Attempt<'a> {
 
     /// Returns true if a call that has been failing since `began` should be retried. The undo of a
     /// temporary change or a drill also retries calls that the cluster refused, for a limited time.
-    /// A token rotation can cause such refusals. Each transient error restarts that time.
+    /// Each transient error restarts that time.
     pub fn may_retry(&self, error: &ClusterError, began: Instant) -> bool {
         let is_refusal = matches!(error, ClusterError::Forbidden { .. } | ClusterError::Invalid { .. });
         if is_transient(error) {
@@ -272,6 +272,7 @@ pub(super) fn is_transient(error: &ClusterError) -> bool {
             true
         }
         ClusterError::Conflict { reason, .. } => reason == OUTDATED_VERSION,
-        _ => false,
+        // A cluster refuses Petrel's token while people replace it.
+        _ => error.is_unauthenticated(),
     }
 }

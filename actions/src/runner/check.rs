@@ -56,7 +56,7 @@ impl ConditionVerdict {
     /// Returns the verdict after a failed call to the cluster.
     fn inconclusive(why: String, error: &ClusterError) -> ConditionVerdict {
         let state = ConditionState::Inconclusive(why);
-        ConditionVerdict { state, is_cluster_unreachable: is_transient(error) || error.is_unauthenticated() }
+        ConditionVerdict { state, is_cluster_unreachable: is_transient(error) }
     }
 
     fn cannot_list(what: &str, error: &ClusterError) -> ConditionVerdict {

@@ -86,10 +86,7 @@ impl Attempt<'_> {
                 )) => {
                     return Err(fail_unstarted(&error.to_string(), "Check this admission webhook."));
                 }
-                // The cluster refuses Petrel's credentials for a moment when people replace them.
-                Err(PlanError::Cluster(error)) if is_transient(&error) || error.is_unauthenticated() => {
-                    error.to_string()
-                }
+                Err(PlanError::Cluster(error)) if is_transient(&error) => error.to_string(),
                 Err(PlanError::Unavailable(why)) => why,
                 Err(PlanError::Nothing(why)) => {
                     return Err(Exit::Ended(RunOutcome::Cancelled(format!("nothing was done: {why}"))));

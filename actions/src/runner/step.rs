@@ -7,7 +7,7 @@ use super::json_patch::{fit_undo, is_named_in};
 use super::lease::{Backoff, Result};
 use super::recheck::IMPACT_LASTS;
 use super::reported_error::ReportedError;
-use super::written::{WrittenValues, is_discarded};
+use super::written::{WrittenValues, is_discarded, is_undo_overruled};
 use crate::catalogue::change::is_plain_parent;
 use crate::cluster::{Cluster, ClusterError, ExecLimits, WriteMode};
 use crate::live;
@@ -268,6 +268,13 @@ impl Attempt<'_> {
                 let why =
                     "the cluster accepted the change, but kept the old values; check its admission webhooks";
                 AfterCall::End(context.give_up(why.into()))
+            }
+            // The context has the previous object only in an undo.
+            Ok(Some(seen))
+                if context.seen.as_ref().is_some_and(|before| is_undo_overruled(step, before, &seen)) =>
+            {
+                let why = "the cluster accepted the undo, but did not store its values; check its admission webhooks";
+                AfterCall::End(EndedStep { result: StepResult::Failed(why.into()), seen: None })
             }
             Ok(seen) => AfterCall::End(EndedStep { result: StepResult::Done, seen }),
             // The change may have arrived, although its answer did not.

@@ -6,7 +6,7 @@
 use super::json_patch::{FieldLocation, ItemNames};
 use crate::catalogue::change::{are_unique, merge_key};
 use crate::json::{IF_EMPTY, escape, items};
-use crate::objects::quantity;
+use crate::objects::{WORKLOADS, quantity};
 use ledger::{Keys, PatchKind, Plan, Step};
 use serde_json::{Value, json};
 
@@ -51,6 +51,19 @@ pub(super) fn is_discarded(plan: &Plan, step: &Step, stored: &Value) -> bool {
     plan.steps.first() == Some(step)
         && has_spec_of(&plan.prior) == Some(true)
         && has_spec_of(body) == Some(false)
+}
+
+/// Returns true if an undo patch has left the spec as it was `before`, although it has other
+/// values. Also returns true if a workload has got another number of replicas.
+pub(super) fn is_undo_overruled(step: &Step, before: &Value, stored: &Value) -> bool {
+    let (Step::Patch { object, .. }, Some(values)) = (step, WrittenValues::of(step, stored)) else {
+        return false;
+    };
+    let (is_unchanged, is_workload) =
+        (before["spec"] == stored["spec"], WORKLOADS.contains(&object.kind.as_str()));
+    values.different().any(|field| {
+        is_unchanged && is_within(&field.path, "/spec") || is_workload && field.path == "/spec/replicas"
+    })
 }
 
 impl WrittenValues {

@@ -211,3 +211,21 @@ async fn an_approved_request_waits_while_the_token_of_its_cluster_is_replaced() 
     env.practice.faults().clear();
     env.ends(id, RequestState::Succeeded).await;
 }
+
+#[tokio::test]
+async fn a_drain_waits_while_the_token_of_its_cluster_is_replaced() {
+    let env = Environment::new("first_token_drain").await;
+    env.deployment("checkout", 3).await;
+    env.practice.apply(json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
+        "metadata": {"name": "none", "namespace": NAMESPACE},
+        "spec": {"maxUnavailable": 0, "selector": {"matchLabels": {"app": "checkout"}}}}));
+    env.practice.settled().await;
+    let (_runner, id) = (env.runner("w1").await, env.ask("drain node/node-1").await);
+    let progress = async |text: &str| env.view(id).await.run?.progress.filter(|line| line.contains(text));
+    eventually("the budget", async || progress("disruption budgets").await).await;
+    env.practice.faults().fail_share(1.0, 401);
+    eventually("the refused token", async || progress("(401)").await).await;
+    env.practice.faults().clear();
+    env.practice.delete("policy/v1", "PodDisruptionBudget", Some(NAMESPACE), "none");
+    env.ends(id, RequestState::Succeeded).await;
+}

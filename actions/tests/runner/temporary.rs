@@ -30,6 +30,25 @@ async fn a_temporary_change_is_taken_back_at_its_end_after_a_failure_and_when_it
 }
 
 #[tokio::test]
+async fn an_undo_that_a_webhook_overrules_ends_as_unknown() {
+    for (name, line) in [
+        ("replicas", "scale deploy/checkout 4 --for 1h"),
+        ("image", "set-image deploy/checkout app=shop/app:2 --for 1h"),
+    ] {
+        let env = environment(&format!("steps_overruled_{name}")).await;
+        let (_runner, id) = (env.runner("w1").await, env.ask(line).await);
+        paused(&env, id).await;
+        env.practice.mutate_writes(match name {
+            "replicas" => |object| object["spec"]["replicas"] = 3.into(),
+            _ => |object| object["spec"]["template"]["spec"]["containers"][0]["image"] = "shop/app:2".into(),
+        });
+        env.cancel(id).await;
+        let note = env.ends(id, RequestState::Unknown).await;
+        assert!(note.contains("did not store its values"), "{note}");
+    }
+}
+
+#[tokio::test]
 async fn a_temporary_change_of_a_deleted_deployment_does_not_stay() {
     let env = environment("steps_temporary_deleted").await;
     let _runner = env.runner("w1").await;
