@@ -58,7 +58,7 @@ pub enum ClusterError {
 impl ClusterError {
     /// Returns true if the cluster rejected the credentials, and false if they only lack a right.
     pub fn is_unauthenticated(&self) -> bool {
-        matches!(self, ClusterError::Forbidden { message } if message.ends_with(UNAUTHENTICATED))
+        matches!(self, ClusterError::Forbidden { message } if message.ends_with(UNAUTHENTICATED) && !message.starts_with("admission webhook"))
     }
 
     /// Returns true if the cluster is down or overloaded, so the same call can succeed later.

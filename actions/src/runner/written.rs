@@ -53,8 +53,8 @@ pub(super) fn is_discarded(plan: &Plan, step: &Step, stored: &Value) -> bool {
         && has_spec_of(body) == Some(false)
 }
 
-/// Returns true if an undo patch has left the spec as it was `before`, although it has other
-/// values. Also returns true if a workload has got another number of replicas.
+/// Returns true if an undo patch has left the spec as it was `before`, although the patch has
+/// other values. Also returns true if a workload has got another number of replicas.
 pub(super) fn is_undo_overruled(step: &Step, before: &Value, stored: &Value) -> bool {
     let (Step::Patch { object, .. }, Some(values)) = (step, WrittenValues::of(step, stored)) else {
         return false;

@@ -86,6 +86,10 @@ fn search(text: &str) -> Vec<Range<usize>> {
         }
         offset += line.len();
     }
+    if text.contains(r"\x22") {
+        // nginx escapes quotes in this way. The replacement has the same length.
+        in_lines(&text.replace(r"\x22", r#"\\\""#), "\n", 0, &mut found);
+    }
     in_escaped_words(text, &mut found);
     form::pairs(text, &mut found);
     form::tokens(text, &mut found);

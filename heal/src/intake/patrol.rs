@@ -2,7 +2,7 @@
 
 use super::{
     batch::{Batch, IntakeContext, ReadError, RefusalKind, RefusedEvent},
-    fields::{LONGEST_NAME, MAX_ALERTS, bounded},
+    fields::{LONGEST_NAME, LONGEST_VALUE, MAX_ALERTS, bounded, truncate_bytes},
     labels,
     messages::{self, Messages},
 };
@@ -14,14 +14,17 @@ use patrol::{
     rule::LogSource,
 };
 use std::collections::BTreeMap;
+use tokio::sync::Semaphore;
 
 /// The annotation that contains the log lines of a finding.
 /// Petrel shows it only to people who may read logs.
 pub const LINES: &str = "lines";
 
 const WHAT: &str = "report of log patrol";
-/// Comparing a pattern with all known ones takes about as long as parsing this many bytes.
-const PATTERN_COST: usize = 256;
+/// Learning this many patterns takes too long for an async task.
+const MANY_PATTERNS: usize = 128;
+/// Limits the reports with many patterns, because each waits with a connection to the database.
+static LARGE_REPORTS: Semaphore = Semaphore::const_new(2);
 
 pub fn read(body: &[u8]) -> Result<Report, ReadError> {
     let report: Report = json::read(body).map_err(|source| ReadError::Json { what: WHAT, source })?;
@@ -64,7 +67,9 @@ pub async fn receive(
             patterns.iter().for_each(|patterns| known.learn(patterns, context.received));
             (known.write(), new)
         };
-        let change = |known| run_cpu_bound(count * PATTERN_COST, || learn(known));
+        let is_large = count >= MANY_PATTERNS;
+        let _permit = if is_large { Some(LARGE_REPORTS.acquire().await) } else { None };
+        let change = |known| if is_large { run_cpu_bound(usize::MAX, || learn(known)) } else { learn(known) };
         findings.extend(ledger.change_log_messages(&place, context.received, change).await?);
     }
     let mut batch = Batch::default();
@@ -105,7 +110,8 @@ fn event(finding: Finding, context: IntakeContext<'_>) -> Result<Event, String> 
     );
     let node = source.get("node").map_or("", String::as_str);
     let annotations = [("summary".to_string(), summary.clone()), (LINES.to_string(), lines.join("\n"))];
-    let evidence = Evidence { title: "summary".into(), text: summary, link: false };
+    let evidence =
+        Evidence { title: "summary".into(), text: truncate_bytes(&summary, LONGEST_VALUE), link: false };
     Ok(Event {
         id: format!("{node}/{id}"),
         source: if source.contains_key("node") { format!("patrol/{node}") } else { "otlp".into() },

@@ -49,7 +49,8 @@ pub async fn store_events(
         );
     }
     let texts = batch.events.iter().flat_map(|event| event.labels.iter().chain(&event.annotations));
-    let bytes = texts.map(|(name, text)| name.len() + text.len()).sum();
+    let ids = batch.events.iter().map(|event| (&event.id, &event.source));
+    let bytes = texts.chain(ids).map(|(first, second)| first.len() + second.len()).sum();
     let prepare = |event| prepare_for_storage(intake, deduplicate, event, now);
     let events: Vec<NewEvent> = run_cpu_bound(bytes, || batch.events.into_iter().map(prepare).collect());
     let new = if events.is_empty() { 0 } else { healer.ledger.receive_events(intake, &events, now).await? };

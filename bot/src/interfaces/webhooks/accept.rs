@@ -127,6 +127,11 @@ pub(super) async fn accept(
     Ok((headers, body))
 }
 
+/// Returns the owner of the queue for an intake's long computations.
+pub(super) fn queue_name(intake: &Intake) -> String {
+    format!("intake {}", intake.name)
+}
+
 /// Explains the rate limit to the sender of a message that counts as `cost` messages.
 fn rate_limit_text(per_minute: impl std::fmt::Display, cost: usize) -> String {
     let size = match cost {

@@ -14,8 +14,8 @@ use crate::app::App;
 use crate::config::{Intake, IntakeKind, Proof};
 use crate::interfaces::bearer;
 use crate::metrics::WebhookRefusalReason;
-use accept::{WebhookRefusal, accept, refuse, unavailable, unreadable};
-use actions::compute::in_queue_of;
+use accept::{WebhookRefusal, accept, queue_name, refuse, unavailable, unreadable};
+use actions::compute::{in_queue_of, run_cpu_bound};
 use axum::extract::{Path, Query, Request, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -89,11 +89,6 @@ async fn store(app: &App, intake: &Intake, request: Request) -> Result<Value, Bo
     in_queue_of(&queue_name(intake), store_body(app, intake, &headers, &body)).await
 }
 
-/// Returns the owner of the queue for an intake's long computations.
-fn queue_name(intake: &Intake) -> String {
-    format!("intake {}", intake.name)
-}
-
 async fn store_body(
     app: &App,
     intake: &Intake,
@@ -140,7 +135,7 @@ async fn read_batch(
 ) -> Result<Batch, Box<WebhookRefusal>> {
     match intake.kind {
         IntakeKind::Alertmanager | IntakeKind::Grafana => {
-            alertmanager::read(body, context).map_err(unreadable)
+            run_cpu_bound(body.len(), || alertmanager::read(body, context)).map_err(unreadable)
         }
         IntakeKind::CloudEvents => read_cloud_event(&intake.proof, headers, body, context),
         IntakeKind::Patrol => {

@@ -1,7 +1,7 @@
 //! Receives OpenTelemetry data at `POST /hook/otlp/<name>/v1/logs`, `/metrics` and `/traces`.
 //! Implements <https://opentelemetry.io/docs/specs/otlp/#otlphttp>.
 
-use super::accept::{WebhookRefusal, accept, refuse, unavailable, unreadable};
+use super::accept::{WebhookRefusal, accept, queue_name, refuse, unavailable, unreadable};
 use crate::{
     app::App,
     config::{Intake, IntakeKind},
@@ -93,7 +93,7 @@ async fn store(
     let scope = AllowedClusters::Intake { name: &intake.name, clusters: &intake.clusters };
     let context = IntakeContext { scope, received: Timestamp::now() };
     let received = otlp::receive(&app.healer, &intake.name, &mut logs, message, id, context);
-    let rejected = in_queue_of(&super::queue_name(intake), received).await.map_err(unavailable)?;
+    let rejected = in_queue_of(&queue_name(intake), received).await.map_err(unavailable)?;
     if rejected.count > 0 {
         let RejectedRecords { count, why } = &rejected;
         tracing::warn!(intake = intake.name, count, why, "rejected some records of an OpenTelemetry message");

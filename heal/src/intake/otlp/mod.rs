@@ -17,6 +17,7 @@ pub use reader::{Intakes, LogReader, NewLines};
 
 use super::IntakeContext;
 use crate::healer::Healer;
+use actions::compute::run_cpu_bound;
 use jiff::Timestamp;
 use ledger::{LedgerError, Ticker};
 use std::time::Duration;
@@ -37,7 +38,9 @@ pub async fn receive(
     if message.signal == Signal::Metrics {
         return metrics::receive(healer, intake, message, context).await;
     }
-    logs::read(healer, intake, logs, Records::read(message, context), id, context.received).await
+    let parts = message.groups.iter().flat_map(|group| group.records.iter().chain([&group.resource]));
+    let records = run_cpu_bound(parts.map(|part| part.len()).sum(), || Records::read(message, context));
+    logs::read(healer, intake, logs, records, id, context.received).await
 }
 
 /// Ends findings and alerts when no more data arrives. Runs until the process stops.
