@@ -209,3 +209,28 @@ async fn agents_of_log_patrol_get_the_rules_and_report_each_new_error_message_on
     assert_eq!(event.subject.cluster.as_deref(), Some("prod"), "a log line cannot name another cluster");
     assert_eq!((event.name.as_str(), event.subject.pod.as_deref()), (NEW_ERROR, Some("checkout-0")));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reports_that_wait_for_each_other_leave_connections_for_others() {
+    let intake =
+        "[[intake]]\nname = \"slow\"\nkind = \"patrol\"\ntoken_env = \"NODES\"\nclusters = [\"staging\"]\n";
+    let app = app("intake_waiting", intake).await;
+    let unblock = environment::block_queue(Some("intake slow"));
+    let mut reports = Vec::new();
+    for count in [200, 1, 1, 1, 1] {
+        let pattern =
+            Pattern { text: "order placed".into(), count: 1, is_error: false, first: Timestamp::now() };
+        let log =
+            Patterns { source: [("workload".into(), "cart".into())].into(), patterns: vec![pattern; count] };
+        let body = json!(Report { findings: Vec::new(), patterns: vec![log] }).to_string();
+        let request =
+            Request::post("/hook/patrol/slow").header("authorization", format!("Bearer {}", token("NODES")));
+        let (app, request) = (app.clone(), request.body(Body::from(body)).unwrap());
+        reports.push(tokio::spawn(async move { call(&app, request).await.0 }));
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+    }
+    app.ledger.waiting_events(10, Timestamp::now()).await.expect("a free connection");
+    assert!(!reports[0].is_finished());
+    drop(unblock);
+    assert_eq!(reports.remove(0).await.unwrap(), 200);
+}

@@ -55,8 +55,7 @@ pub async fn lose_entries_after(owner_url: &str, seq: i64) {
     execute_as_owner(owner_url, statements).await;
 }
 
-/// Runs `command` until it wants to write to the inbox. Then runs `meanwhile`, and lets `command`
-/// continue.
+/// Runs `command` until it wants to write to the inbox. It waits there while `meanwhile` runs.
 pub async fn interrupt_command<T>(
     owner_url: &str,
     command: impl Future<Output = T>,

@@ -136,8 +136,8 @@ impl LiveTarget {
         if !WORKLOADS.contains(&self.reference.kind.as_str()) {
             return Ok(after);
         }
-        // Leave out what admission webhooks write into the workload's own annotations. It can be the
-        // current time, so that no two plans would have the same digest.
+        // Leave out what admission webhooks write into the workload's own annotations. If they
+        // write the current time, no two plans would have the same digest.
         let set = &change["metadata"]["annotations"];
         if let Some(annotations) = after.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut) {
             let old = &self.object["metadata"]["annotations"];

@@ -74,6 +74,11 @@ pub(crate) fn merged(mut found: Vec<Range<usize>>) -> Vec<Range<usize>> {
     found
 }
 
+/// How nginx and JSON escape quotes and white space. Each replacement has the same length, so that
+/// positions stay valid.
+const ESCAPED_SEPARATORS: [(&str, &str); 5] =
+    [(r"\x22", r#"\\\""#), (r"\x09", "    "), (r"\x0A", "   \n"), (r"\x0D", "    "), (r":\t", ":  ")];
+
 /// Returns the positions of secrets in any order. They can overlap, but none is empty.
 fn search(text: &str) -> Vec<Range<usize>> {
     let mut found = Vec::new();
@@ -86,9 +91,11 @@ fn search(text: &str) -> Vec<Range<usize>> {
         }
         offset += line.len();
     }
-    if text.contains(r"\x22") {
-        // nginx escapes quotes in this way. The replacement has the same length.
-        in_lines(&text.replace(r"\x22", r#"\\\""#), "\n", 0, &mut found);
+    if ESCAPED_SEPARATORS.iter().any(|(escape, _)| text.contains(escape)) {
+        let plain =
+            ESCAPED_SEPARATORS.iter().fold(text.to_string(), |text, (from, to)| text.replace(from, to));
+        in_lines(&plain, "\n", 0, &mut found);
+        form::tokens(&plain, &mut found);
     }
     in_escaped_words(text, &mut found);
     form::pairs(text, &mut found);

@@ -150,6 +150,8 @@ fn secrets_are_hidden_in_the_formats_of_programming_languages_and_urls() {
         "jdbc:oracle:thin:app/{}@db:1521",
         r"body={\x22password\x22:\x22{}\x22}",
         r"body={\x22password\x22: \x22{}\x22}",
+        r"body={\x22password\x22:\x09\x22{}\x22}",
+        r#"{\"password\":\t\"{}\"}"#,
         "größe next=%2Fcb%3Ftoken%3D{}%26page%3D1 ok",
         "next=%252Fcb%253Ftoken%253D{}",
         "url=postgres%3A%2F%2Fapp%3A{}%40db",

@@ -14,6 +14,7 @@ use patrol::{
     rule::LogSource,
 };
 use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::Semaphore;
 
 /// The annotation that contains the log lines of a finding.
@@ -23,8 +24,9 @@ pub const LINES: &str = "lines";
 const WHAT: &str = "report of log patrol";
 /// Learning this many patterns takes too long for an async task.
 const MANY_PATTERNS: usize = 128;
-/// Limits the reports with many patterns, because each waits with a connection to the database.
-static LARGE_REPORTS: Semaphore = Semaphore::const_new(2);
+/// Lets two reports of each cluster use a database connection at a time. They can wait for each
+/// other, and would otherwise use up the connections.
+static TURNS: Mutex<BTreeMap<String, Arc<Semaphore>>> = Mutex::new(BTreeMap::new());
 
 pub fn read(body: &[u8]) -> Result<Report, ReadError> {
     let report: Report = json::read(body).map_err(|source| ReadError::Json { what: WHAT, source })?;
@@ -54,6 +56,12 @@ pub async fn receive(
     for patterns in report.patterns {
         by_workload.entry(messages::place(cluster, &patterns.source)).or_default().1.push(patterns);
     }
+    let turns = TURNS
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .entry(cluster.into())
+        .or_insert_with(|| Arc::new(Semaphore::new(2)))
+        .clone();
     for (place, (new, patterns)) in by_workload {
         let count = new.len() + patterns.iter().map(|log| log.patterns.len()).sum::<usize>();
         let learn = |known| {
@@ -68,7 +76,7 @@ pub async fn receive(
             (known.write(), new)
         };
         let is_large = count >= MANY_PATTERNS;
-        let _permit = if is_large { Some(LARGE_REPORTS.acquire().await) } else { None };
+        let _turn = turns.acquire().await;
         let change = |known| if is_large { run_cpu_bound(usize::MAX, || learn(known)) } else { learn(known) };
         findings.extend(ledger.change_log_messages(&place, context.received, change).await?);
     }
