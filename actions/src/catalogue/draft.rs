@@ -5,7 +5,7 @@ use super::action::{PlanContext, PlanError, Result};
 use super::workload::LiveTarget;
 use super::{change, loss, quota};
 use crate::cluster::ClusterError;
-use crate::objects::{configured, diff, diff_without_replicas, image_change};
+use crate::objects::{WORKLOADS, configured, diff, diff_without_replicas, image_change};
 use futures::TryFutureExt;
 use futures::future::try_join;
 use ledger::{BlastRadius, Condition, PatchKind, Plan, Risk, Step, Verify};
@@ -70,6 +70,28 @@ impl Draft {
         Ok(Draft { blast, conditions, within_s, ..draft })
     }
 
+    /// Warns if the dry run changes a workload's pods in a way that the change does not ask for.
+    /// Returns true if it does.
+    fn warn_of_mutations(&mut self, subject: &LiveTarget) -> bool {
+        let (old, new) = (&subject.object["spec"], &self.after["spec"]);
+        let is_workload = WORKLOADS.contains(&subject.reference.kind.as_str());
+        let is_mutated =
+            |field: &str| is_workload && self.change["spec"].get(field).is_none() && old[field] != new[field];
+        let (template, replicas) = (is_mutated("template"), is_mutated("replicas"));
+        if template {
+            let warning =
+                "an admission webhook or policy also changes the pod template, which can replace all pods";
+            self.blast.add_serious_warning(warning.into());
+        }
+        if replicas {
+            let (old, new) = (&old["replicas"], &new["replicas"]);
+            self.blast.add_serious_warning(format!(
+                "an admission webhook or policy also changes the replicas from {old} to {new}"
+            ));
+        }
+        template || replicas
+    }
+
     /// Returns the plan. Its undo steps restore exactly the changed fields, and remove added ones.
     pub fn plan(mut self, context: PlanContext<'_>, subject: &LiveTarget) -> Result<Plan> {
         let diff = match self.about_replicas {
@@ -81,6 +103,9 @@ impl Draft {
             return Err(PlanError::Nothing(why));
         }
         if loss::warn(&subject.reference, &subject.object, &self.after, &mut self.blast) {
+            self.risk = Some(Risk::High);
+        }
+        if self.warn_of_mutations(subject) {
             self.risk = Some(Risk::High);
         }
         if subject.updates_on_delete()

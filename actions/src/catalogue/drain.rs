@@ -30,7 +30,7 @@ const DEFINITION: Definition = Definition {
     risk: Risk::High,
     rights: &[
         (&[Get, List, Patch], &[NODES]),
-        (&[List], &[PODS, DISRUPTION_BUDGETS]),
+        (&[List], &[PODS, DISRUPTION_BUDGETS, QUOTAS]),
         (&[Create], &[POD_EVICTIONS]),
     ],
 };
@@ -60,6 +60,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         BlastRadius { pods: pods.len() as u32, total_pods: pods.len() as u32, ..BlastRadius::default() };
     blast.facts.push(count_fact("Node", nodes.len()));
     budgets(cluster, None).await?.add_eviction_note(&pods, &mut blast);
+    super::quota::warn_of_evictions(cluster, &pods, &mut blast).await;
     blast.notes.extend(silent(&nodes, &pods));
     let (lost, force) = (lost_in_drain(&pods), parameters["force"] == true);
     if !lost.is_empty() && !force {

@@ -9,6 +9,8 @@ use serde_json::Value;
 
 /// Maximum number of objects of one kind that are read in a namespace.
 const MAX_OBJECTS: u32 = 100;
+/// Maximum number of quotas that are read in a whole cluster.
+const MAX_IN_CLUSTER: u32 = 10_000;
 
 /// Adds a note for each quota that has no room for `blast.pods` more pods of a workload.
 pub async fn warn_of_more(cluster: &Cluster, workload: &Value, pod_spec: &Value, blast: &mut BlastRadius) {
@@ -20,6 +22,25 @@ pub async fn warn_of_more(cluster: &Cluster, workload: &Value, pod_spec: &Value,
 pub async fn replacement_warnings(cluster: &Cluster, pod: &Value, blast: &mut BlastRadius) -> Vec<String> {
     let quotas = list(cluster, "ResourceQuota", pod, blast).await;
     quotas.iter().filter_map(|quota| replacement_warning(quota, &pod["spec"])).collect()
+}
+
+/// Warns if a quota is exceeded in the namespace of any of these pods. Names neither, because some
+/// readers of the request may not see all namespaces (G13).
+pub async fn warn_of_evictions(cluster: &Cluster, pods: &[Value], blast: &mut BlastRadius) {
+    let refuses = |quota: &Value| {
+        let mut own =
+            pods.iter().filter(|pod| pod["metadata"]["namespace"] == quota["metadata"]["namespace"]);
+        own.any(|pod| replacement_warning(quota, &pod["spec"]).is_some())
+    };
+    match cluster.list("v1", "ResourceQuota", None, None, None, MAX_IN_CLUSTER).await {
+        Ok(quotas) if quotas.iter().any(refuses) => {
+            blast.add_serious_warning("a quota is exceeded, so Kubernetes may not replace some pods".into());
+        }
+        Ok(_) => {}
+        Err(error) => {
+            blast.notes.push(format!("it is unknown whether a ResourceQuota refuses new pods: {error}"))
+        }
+    }
 }
 
 /// Returns a warning if a resource that the pod uses is above its limit in the quota.

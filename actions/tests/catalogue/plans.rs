@@ -133,7 +133,7 @@ async fn a_rollback_of_a_stuck_rollout_does_not_count_the_pods_that_stay() {
 }
 
 #[tokio::test]
-async fn a_rollout_without_surge_pods_warns_of_an_exceeded_quota() {
+async fn a_drain_and_a_rollout_without_surge_pods_warn_of_an_exceeded_quota() {
     let environment = Environment::shop().await;
     environment.practice.apply(json!({"apiVersion": "v1", "kind": "ResourceQuota",
         "metadata": {"name": "full", "namespace": "shop"}, "spec": {"hard": {"pods": "1"}}}));
@@ -142,6 +142,24 @@ async fn a_rollout_without_surge_pods_warns_of_an_exceeded_quota() {
     environment.cluster.patch_subresource(&quota, "status", ledger::PatchKind::Merge, &status).await.unwrap();
     let blast = environment.plan("restart sts/db").await.unwrap().blast;
     assert!(blast.serious_warnings.concat().contains("quota full (pods) is exceeded"), "{blast:?}");
+    let blast = environment.plan("drain node/node-1 --force").await.unwrap().blast;
+    assert!(blast.serious_warnings.concat().contains("a quota is exceeded"), "{blast:?}");
+}
+
+#[tokio::test]
+async fn a_plan_warns_if_a_webhook_changes_more_pods_than_the_action() {
+    let environment = Environment::shop().await;
+    environment.practice.mutate_writes(|object| {
+        object["spec"]["template"]["spec"]["containers"][0]["image"] = json!("mirror/app:1");
+        object["spec"]["replicas"] = json!(4);
+    });
+    for (line, warning) in
+        [("scale deploy/checkout 4", "the pod template"), ("restart deploy/checkout", "replicas from 3 to 4")]
+    {
+        let plan = environment.plan(line).await.unwrap();
+        assert!(plan.blast.serious_warnings.concat().contains(warning), "{:?}", plan.blast);
+        assert_eq!(plan.risk, Risk::High);
+    }
 }
 
 #[tokio::test]
