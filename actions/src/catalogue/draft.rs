@@ -70,26 +70,25 @@ impl Draft {
         Ok(Draft { blast, conditions, within_s, ..draft })
     }
 
-    /// Warns if the dry run changes a workload's pods in a way that the change does not ask for.
-    /// Returns true if it does.
-    fn warn_of_mutations(&mut self, subject: &LiveTarget) -> bool {
+    /// Returns warnings if the dry run changes a workload's pods in a way that the change does not
+    /// ask for.
+    pub fn mutation_warnings(&self, subject: &LiveTarget) -> Vec<String> {
         let (old, new) = (&subject.object["spec"], &self.after["spec"]);
         let is_workload = WORKLOADS.contains(&subject.reference.kind.as_str());
-        let is_mutated =
-            |field: &str| is_workload && self.change["spec"].get(field).is_none() && old[field] != new[field];
-        let (template, replicas) = (is_mutated("template"), is_mutated("replicas"));
-        if template {
-            let warning =
-                "an admission webhook or policy also changes the pod template, which can replace all pods";
-            self.blast.add_serious_warning(warning.into());
+        let is_mutated = |path: &str| {
+            is_workload
+                && self.change["spec"].pointer(path).is_none()
+                && old.pointer(path) != new.pointer(path)
+        };
+        let (mut warnings, name) = (Vec::new(), subject.kind_and_name());
+        let start = "an admission webhook or policy also changes";
+        if is_mutated("/template") || is_mutated("/template/spec") {
+            warnings.push(format!("{start} the pod template of {name}, which can replace all pods"));
         }
-        if replicas {
-            let (old, new) = (&old["replicas"], &new["replicas"]);
-            self.blast.add_serious_warning(format!(
-                "an admission webhook or policy also changes the replicas from {old} to {new}"
-            ));
+        if is_mutated("/replicas") {
+            warnings.push(format!("{start} {name} from {} to {} replicas", old["replicas"], new["replicas"]));
         }
-        template || replicas
+        warnings
     }
 
     /// Returns the plan. Its undo steps restore exactly the changed fields, and remove added ones.
@@ -105,7 +104,8 @@ impl Draft {
         if loss::warn(&subject.reference, &subject.object, &self.after, &mut self.blast) {
             self.risk = Some(Risk::High);
         }
-        if self.warn_of_mutations(subject) {
+        for warning in self.mutation_warnings(subject) {
+            self.blast.add_serious_warning(warning);
             self.risk = Some(Risk::High);
         }
         if subject.updates_on_delete()

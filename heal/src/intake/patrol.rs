@@ -5,6 +5,7 @@ use super::{
     fields::{LONGEST_NAME, LONGEST_VALUE, MAX_ALERTS, bounded, truncate_bytes},
     labels,
     messages::{self, Messages},
+    scope::AllowedClusters,
 };
 use actions::{compute::run_cpu_bound, json};
 use ledger::event::{Event, EventState, Evidence, Fingerprint, Origin, Severity};
@@ -24,7 +25,7 @@ pub const LINES: &str = "lines";
 const WHAT: &str = "report of log patrol";
 /// Learning this many patterns takes too long for an async task.
 const MANY_PATTERNS: usize = 128;
-/// Lets two reports of each cluster use a database connection at a time. They can wait for each
+/// Lets two reports of each intake use a database connection at a time. They can wait for each
 /// other, and would otherwise use up the connections.
 static TURNS: Mutex<BTreeMap<String, Arc<Semaphore>>> = Mutex::new(BTreeMap::new());
 
@@ -56,10 +57,14 @@ pub async fn receive(
     for patterns in report.patterns {
         by_workload.entry(messages::place(cluster, &patterns.source)).or_default().1.push(patterns);
     }
+    let intake = match context.scope {
+        AllowedClusters::Intake { name, .. } => name,
+        AllowedClusters::Any(_) => "",
+    };
     let turns = TURNS
         .lock()
         .unwrap_or_else(PoisonError::into_inner)
-        .entry(cluster.into())
+        .entry(intake.into())
         .or_insert_with(|| Arc::new(Semaphore::new(2)))
         .clone();
     for (place, (new, patterns)) in by_workload {
