@@ -176,14 +176,11 @@ async fn add_restart(workload: &LiveTarget, at: &str, plan: &mut Plan) -> Result
     let mut blast = workload.blast().await?;
     workload.add_rollout_notes(&mut blast);
     super::quota::warn_of_surge(&workload.cluster, &workload.object, &mut blast).await;
-    let change = |at: Value| json!({"spec": {"template": {"metadata": {"annotations": {RESTARTED_AT: at}}}}});
-    for warning in
-        Draft::new(workload, PatchKind::Merge, change(at.into())).await?.mutation_warnings(workload)
-    {
-        blast.add_serious_warning(warning);
-    }
-    let patch =
-        |at| Step::Patch { object: workload.reference.clone(), kind: PatchKind::Merge, body: change(at) };
+    let patch = |at: Value| Step::Patch {
+        object: workload.reference.clone(),
+        kind: PatchKind::Merge,
+        body: json!({"spec": {"template": {"metadata": {"annotations": {RESTARTED_AT: at}}}}}),
+    };
     plan.steps.push(patch(at.into()));
     plan.undo.push(patch(workload.template()["metadata"]["annotations"][RESTARTED_AT].clone()));
     let (conditions, within_s) =

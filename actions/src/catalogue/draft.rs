@@ -70,9 +70,8 @@ impl Draft {
         Ok(Draft { blast, conditions, within_s, ..draft })
     }
 
-    /// Returns warnings if the dry run changes a workload's pods in a way that the change does not
-    /// ask for.
-    pub fn mutation_warnings(&self, subject: &LiveTarget) -> Vec<String> {
+    /// Returns warnings if the dry run changes a workload's pods beyond the requested change.
+    fn mutation_warnings(&self, subject: &LiveTarget) -> Vec<String> {
         let (old, new) = (&subject.object["spec"], &self.after["spec"]);
         let is_workload = WORKLOADS.contains(&subject.reference.kind.as_str());
         let is_mutated = |path: &str| {

@@ -149,11 +149,6 @@ async fn a_drain_and_a_rollout_without_surge_pods_warn_of_an_exceeded_quota() {
 #[tokio::test]
 async fn a_plan_warns_if_a_webhook_changes_more_pods_than_the_action() {
     let environment = Environment::shop().await;
-    environment.practice.apply(json!({"apiVersion": "v1", "kind": "ConfigMap",
-        "metadata": {"name": "level", "namespace": "shop"}, "data": {"a": "1"}}));
-    let source = json!([{"configMapRef": {"name": "level"}}]);
-    environment.set("Deployment", "checkout", "/spec/template/spec/containers/0/envFrom", source);
-    environment.practice.settled().await;
     environment.practice.mutate_writes(|object| {
         if object["kind"] == "Deployment" {
             object["spec"]["template"]["spec"]["containers"][0]["image"] = json!("mirror/app:1");
@@ -163,7 +158,7 @@ async fn a_plan_warns_if_a_webhook_changes_more_pods_than_the_action() {
     for (line, warning) in [
         ("scale deploy/checkout 4", "the pod template"),
         ("restart deploy/checkout", "from 3 to 4 replicas"),
-        ("config-set configmap/level a=2", "the pod template of Deployment checkout"),
+        ("restart deploy/checkout", "the pod template of Deployment checkout"),
     ] {
         let plan = environment.plan(line).await.unwrap();
         assert!(plan.blast.serious_warnings.concat().contains(warning), "{:?}", plan.blast);
