@@ -86,8 +86,15 @@ pub async fn receive(
         findings.extend(ledger.change_log_messages(&place, context.received, change).await?);
     }
     let mut batch = Batch::default();
-    for (index, finding) in findings.into_iter().enumerate() {
-        match event(finding, context) {
+    // Converting a finding hides the secrets in its long texts.
+    let bytes = findings.iter().flat_map(|finding| {
+        let fields = [&finding.source, &finding.per, &finding.labels].into_iter().flat_map(BTreeMap::values);
+        fields.chain(&finding.lines).chain([&finding.summary]).map(String::len)
+    });
+    let events: Vec<_> =
+        run_cpu_bound(bytes.sum(), || findings.into_iter().map(|one| event(one, context)).collect());
+    for (index, event) in events.into_iter().enumerate() {
+        match event {
             Ok(event) => batch.events.push(event),
             Err(why) => batch.refused.push(RefusedEvent { index, reason: RefusalKind::Malformed, why }),
         }

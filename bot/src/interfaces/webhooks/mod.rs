@@ -137,9 +137,12 @@ async fn read_batch(
         IntakeKind::Alertmanager | IntakeKind::Grafana => {
             run_cpu_bound(body.len(), || alertmanager::read(body, context)).map_err(unreadable)
         }
-        IntakeKind::CloudEvents => read_cloud_event(&intake.proof, headers, body, context),
+        IntakeKind::CloudEvents => {
+            run_cpu_bound(body.len(), || read_cloud_event(&intake.proof, headers, body, context))
+        }
         IntakeKind::Patrol => {
-            let report = heal::intake::patrol::read(body).map_err(unreadable)?;
+            let report =
+                run_cpu_bound(body.len(), || heal::intake::patrol::read(body)).map_err(unreadable)?;
             heal::intake::patrol::receive(&app.ledger, report, context).await.map_err(unavailable)
         }
         IntakeKind::Otlp => {
