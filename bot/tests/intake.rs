@@ -8,6 +8,8 @@ use jiff::{SignedDuration, Timestamp};
 use patrol::report::{Finding, NEW_ERROR, Pattern, Patterns, Report};
 use ring::hmac;
 use serde_json::{Value, json};
+use std::time::Duration;
+use tokio::task::JoinHandle;
 use tower::ServiceExt;
 
 const CONFIG: &str = r#"
@@ -212,25 +214,55 @@ async fn agents_of_log_patrol_get_the_rules_and_report_each_new_error_message_on
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reports_that_wait_for_each_other_leave_connections_for_others() {
-    let intake =
-        "[[intake]]\nname = \"slow\"\nkind = \"patrol\"\ntoken_env = \"NODES\"\nclusters = [\"staging\"]\n";
-    let app = app("intake_waiting", intake).await;
+    let intakes = ["slow", "other"].map(|name| intake_of_staging(name, "patrol"));
+    let app = app("intake_waiting", &intakes.concat()).await;
+    let send = |intake: &str, workload: &str, count| {
+        let pattern =
+            Pattern { text: "order placed".into(), count: 1, is_error: false, first: Timestamp::now() };
+        let log = Patterns {
+            source: [("workload".into(), workload.into())].into(),
+            patterns: vec![pattern; count],
+        };
+        let report = json!(Report { findings: Vec::new(), patterns: vec![log] });
+        send_in_background(&app, &format!("patrol/{intake}"), &report)
+    };
     let unblock = environment::block_queue(Some("intake slow"));
     let mut reports = Vec::new();
     for count in [200, 1, 1, 1, 1] {
-        let pattern =
-            Pattern { text: "order placed".into(), count: 1, is_error: false, first: Timestamp::now() };
-        let log =
-            Patterns { source: [("workload".into(), "cart".into())].into(), patterns: vec![pattern; count] };
-        let body = json!(Report { findings: Vec::new(), patterns: vec![log] }).to_string();
-        let request =
-            Request::post("/hook/patrol/slow").header("authorization", format!("Bearer {}", token("NODES")));
-        let (app, request) = (app.clone(), request.body(Body::from(body)).unwrap());
-        reports.push(tokio::spawn(async move { call(&app, request).await.0 }));
-        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+        reports.push(send("slow", "cart", count));
+        tokio::time::sleep(Duration::from_millis(200)).await;
     }
     app.ledger.waiting_events(10, Timestamp::now()).await.expect("a free connection");
+    assert_eq!(send("other", "checkout", 1).await.unwrap(), 200, "another intake has its own turns");
     assert!(!reports[0].is_finished());
     drop(unblock);
     assert_eq!(reports.remove(0).await.unwrap(), 200);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn large_alerts_and_events_are_read_in_the_queue_of_their_intake() {
+    let intakes = intake_of_staging("alerts", "alertmanager") + &intake_of_staging("events", "cloudevents");
+    let app = app("intake_queue", &intakes).await;
+    // Petrel refuses this message, so only reading it can wait for the queue.
+    let unreadable = json!("a".repeat(40_000));
+    for (path, queue) in [("alertmanager/alerts", "intake alerts"), ("cloudevents/events", "intake events")] {
+        let unblock = environment::block_queue(Some(queue));
+        let sending = send_in_background(&app, path, &unreadable);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert!(!sending.is_finished(), "{path}");
+        drop(unblock);
+        assert_eq!(sending.await.unwrap(), 400, "{path}");
+    }
+}
+
+fn intake_of_staging(name: &str, kind: &str) -> String {
+    format!("[[intake]]\nname = '{name}'\nkind = '{kind}'\ntoken_env = 'NODES'\nclusters = ['staging']\n")
+}
+
+/// Sends a message to an intake from [`intake_of_staging`]. The task returns the HTTP status.
+fn send_in_background(app: &App, path: &str, message: &Value) -> JoinHandle<u16> {
+    let request =
+        Request::post(format!("/hook/{path}")).header("authorization", format!("Bearer {}", token("NODES")));
+    let (app, request) = (app.clone(), request.body(Body::from(message.to_string())).unwrap());
+    tokio::spawn(async move { call(&app, request).await.0 })
 }

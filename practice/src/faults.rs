@@ -14,6 +14,8 @@ pub struct Faults {
     fail_code: AtomicU16,
     fail_share_ppm: AtomicU32,
     spare_reads: AtomicBool,
+    /// The HTTP status with which an admission webhook denies all mutating calls, or 0.
+    deny_writes: AtomicU16,
     drop_answers: AtomicU32,
     drop_watches: watch::Sender<u64>,
     expire_watches: watch::Sender<u64>,
@@ -68,6 +70,7 @@ impl Default for Faults {
             fail_code: AtomicU16::new(500),
             fail_share_ppm: AtomicU32::new(0),
             spare_reads: AtomicBool::new(false),
+            deny_writes: AtomicU16::new(0),
             drop_answers: AtomicU32::new(0),
             drop_watches: watch::Sender::new(0),
             expire_watches: watch::Sender::new(0),
@@ -97,6 +100,10 @@ impl Faults {
     /// Limits the failures of `fail_next` and `fail_share` to mutating calls.
     pub fn spare_reads(&self, on: bool) {
         self.spare_reads.store(on, SeqCst);
+    }
+    /// Denies all mutating calls with this status, like an admission webhook. 0 ends the fault.
+    pub fn deny_writes(&self, code: u16) {
+        self.deny_writes.store(code, SeqCst);
     }
     /// The next `n` mutating calls take effect, but their connection breaks before the answer.
     pub fn drop_answers(&self, n: u32) {
@@ -132,6 +139,7 @@ impl Faults {
         self.fail_next(0, 500);
         self.fail_share(0.0, 500);
         self.spare_reads(false);
+        self.deny_writes(0);
         self.drop_answers(0);
         self.watches_gone(false);
         self.lose_route(None);
@@ -179,6 +187,9 @@ impl Faults {
         } else {
             Fate::Handle
         }
+    }
+    pub(crate) fn denial_code(&self) -> Option<u16> {
+        Some(self.deny_writes.load(SeqCst)).filter(|code| *code != 0)
     }
     pub(crate) fn take_dropped_answer(&self) -> bool {
         take_one(&self.drop_answers)

@@ -133,6 +133,10 @@ async fn handle(cluster: Arc<Cluster>, mut request: Request<Incoming>) -> io::Re
     if let Fate::Fail(code) = cluster.faults.meet(parts.method.is_safe()).await {
         return Ok(refusal(&Failure::fault(code)));
     }
+    if let Some(code) = cluster.faults.denial_code().filter(|_| !parts.method.is_safe()) {
+        let message = r#"admission webhook "gate.example.com" denied the request: not now"#.into();
+        return Ok(refusal(&Failure { message, ..Failure::fault(code) }));
+    }
     let text = |name: header::HeaderName| header_text(&parts.headers, &name);
     let authorization = Some(text(header::AUTHORIZATION)).filter(|value| !value.is_empty());
     let of_account = |failure| {

@@ -43,6 +43,9 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let annotations = json!({RESTARTED_AT: at});
     let change = json!({"spec": {"template": {"metadata": {"annotations": annotations}}}});
     let mut draft = Draft::rollout(&subject, PatchKind::Merge, change).await?;
+    if draft.after["spec"]["template"] == *subject.template() {
+        return Err(PlanError::Invalid("an admission webhook or policy discards the restart".into()));
+    }
     if draft.blast.pods == 0 && draft.blast.total_pods > 0 {
         let why = format!("the rolling update partition of {} excludes all pods", subject.kind_and_name());
         return Err(PlanError::Invalid(why));

@@ -159,3 +159,20 @@ fn refusal(status: StatusCode, message: &str) -> Response<Body> {
     response.headers_mut().insert(CONTENT_TYPE, JSON);
     response
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_webhook_that_refuses_with_404_does_not_make_an_object_look_deleted() {
+        let proxy = ApiProxy::open().await.unwrap();
+        let status =
+            async |message| proxy.remember_refusal(refusal(StatusCode::NOT_FOUND, message)).await.status();
+        assert_eq!(status(r#"services "web" not found"#).await, StatusCode::NOT_FOUND);
+        assert_eq!(proxy.refused_deletion(), None);
+        let denied = r#"admission webhook "gate.example.com" denied the request: not now"#;
+        assert_eq!(status(denied).await, StatusCode::FORBIDDEN);
+        assert_eq!(proxy.refused_deletion(), Some(denied));
+    }
+}

@@ -191,6 +191,33 @@ async fn a_change_that_a_webhook_discards_does_not_succeed() {
 }
 
 #[tokio::test]
+async fn a_restart_is_refused_if_a_webhook_discards_it() {
+    let env = Environment::new("first_no_restart").await;
+    env.deployment("checkout", 2).await;
+    env.practice.mutate_writes(|object| {
+        object["spec"]["template"]["metadata"].as_object_mut().unwrap().remove("annotations");
+    });
+    let why = env.refused("restart deploy/checkout").await;
+    assert!(why.contains("discards the restart"), "{why}");
+}
+
+#[tokio::test]
+async fn a_request_fails_at_once_if_a_webhook_refuses_its_last_check() {
+    for code in [401, 404, 409] {
+        let env = Environment::new(&format!("first_denied_{code}")).await;
+        env.deployment("checkout", 2).await;
+        let id = ask_earlier(&env, "scale deploy/checkout 3").await;
+        env.practice.faults().deny_writes(code);
+        let _runner = env.runner("w1").await;
+        let note = env.ends(id, RequestState::Failed).await;
+        assert!(
+            note.contains("denied the request") && note.contains("Check this admission webhook"),
+            "{note}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn scale_is_refused_if_a_webhook_chooses_another_number() {
     let env = Environment::new("first_capped").await;
     env.deployment("checkout", 2).await;
