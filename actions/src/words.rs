@@ -2,7 +2,7 @@
 
 use crate::objects::{WORKLOADS, duration, masked};
 use ledger::{
-    Condition, Formula, FormulaOperation, ObjectRef, PatchKind, Read, Step, Target, has_placeholder,
+    Condition, Formula, FormulaOperation, ObjectRef, PatchKind, Phase, Read, Step, Target, has_placeholder,
 };
 use serde_json::{Value, json};
 
@@ -46,6 +46,14 @@ pub fn step(step: &Step, target: &Target) -> String {
         Step::Http { method, address, .. } => format!("call {method} {}", formula_text(address)),
         Step::Suspend { owner } => format!("pause the sync of {}", name(owner)),
         Step::Helm { release, command, .. } => format!("{} {}", command[0], name(release)),
+    }
+}
+
+/// Describes a step like [`step`], but for its phase. An undo resumes a sync instead of pausing it.
+pub fn step_in(phase: Phase, step: &Step, target: &Target) -> String {
+    match (phase, step) {
+        (Phase::Undo, Step::Suspend { owner }) => format!("resume the sync of {}", name(owner, target)),
+        _ => self::step(step, target),
     }
 }
 
@@ -209,6 +217,13 @@ mod tests {
         let plan = testing::plan("checkout");
         let object = plan.steps[0].object().unwrap().clone();
         assert_eq!(conditions(&[Condition::Replicas { object, count: 0 }], &plan.target), "scaled to 0");
+    }
+
+    #[test]
+    fn the_undo_of_a_pause_resumes_the_sync() {
+        let (pause, target) = (Step::Suspend { owner: testing::object("apps") }, testing::target("checkout"));
+        assert!(step_in(Phase::Act, &pause, &target).starts_with("pause the sync"));
+        assert!(step_in(Phase::Undo, &pause, &target).starts_with("resume the sync"));
     }
 
     #[test]

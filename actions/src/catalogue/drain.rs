@@ -56,6 +56,10 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     if pods.is_empty() && !nodes.iter().any(|node| is_open(&node)) {
         return Err(PlanError::Nothing(format!("there are no pods to move on {}", nodes_in_words(&names))));
     }
+    let reference = |pod: &Value| {
+        ObjectRef::new("v1", "Pod", pod["metadata"]["namespace"].as_str(), text(pod, "/metadata/name"))
+    };
+    super::step_rights::check_evictions(cluster, pods.iter().map(reference).collect()).await?;
     let mut blast =
         BlastRadius { pods: pods.len() as u32, total_pods: pods.len() as u32, ..BlastRadius::default() };
     blast.facts.push(count_fact("Node", nodes.len()));

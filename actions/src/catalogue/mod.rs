@@ -52,6 +52,7 @@ mod scale;
 mod scale_nodes;
 mod set_image;
 mod set_resources;
+pub(crate) mod step_rights;
 mod support;
 mod temporary;
 mod workload;

@@ -20,9 +20,14 @@ type FieldPath = Vec<String>;
 
 /// Plans an action. If another request has changed one of its objects temporarily, the plan warns
 /// about that. So does the answer that there is nothing to do, which also names a queued request.
+/// With impersonation, fails if the requester or Petrel lacks a right for the plan.
 pub async fn plan_with_warnings(action: &dyn Action, context: PlanContext<'_>) -> Result<Plan> {
     let targets = || action.changes(context.target, context.parameters).into_iter().map(reference);
-    match action.plan(context).await {
+    let planned = action.plan(context).await;
+    if let Ok(plan) = &planned {
+        super::step_rights::check_steps(context.cluster, plan).await?;
+    }
+    match planned {
         Ok(plan) if plan.flow.undo == UndoWhen::Always || plan.is_drill() => Ok(plan),
         Ok(mut plan) => {
             let warnings = warnings(&context, || targets().chain(plan.objects()).collect()).await?;

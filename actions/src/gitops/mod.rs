@@ -125,7 +125,7 @@ pub async fn paused_source(cluster: &Cluster, paused: &ObjectRef) -> Option<Mani
 async fn settings(cluster: &Cluster, object: &ObjectRef) -> Option<Value> {
     let seen = cluster.get(object).await.ok()?;
     let owner = Owner::of(&seen)?;
-    owner.source(cluster, object, &seen).await
+    owner.source(cluster, object, &seen).await.ok()?
 }
 
 /// Reads the GitRepository of a Kustomization.
@@ -192,8 +192,10 @@ async fn predict_revert(cluster: &Cluster, object: &ObjectRef, change: &Value) -
         return Some(RevertPrediction { warning, in_manifests: false, within_s: None });
     }
     let owner = Owner::of(&seen)?;
-    let source = owner.source(cluster, object, &seen).await;
-    owner.predict_revert(source.as_ref(), &seen, change)
+    match owner.source(cluster, object, &seen).await {
+        Ok(source) => owner.predict_revert(source.as_ref(), &seen, change),
+        Err(_) => Owner { is_certain: true, ..owner }.predict_revert(None, &seen, change),
+    }
 }
 
 /// Returns the warning for an object that an operator has created from a custom resource.

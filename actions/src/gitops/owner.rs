@@ -1,7 +1,7 @@
 //! Finds the GitOps tool that manages an object, and predicts when it reverts a change.
 
 use super::fields::{differs, may_override, overrides};
-use crate::cluster::{Cluster, is_dns_subdomain};
+use crate::cluster::{Cluster, ClusterError, is_dns_subdomain};
 use crate::json::items;
 use jiff::SignedDuration;
 use ledger::{ObjectRef, api_group};
@@ -44,6 +44,12 @@ impl Tool {
             Tool::HelmRelease => &["helm-controller"],
             Tool::Helm => &["helm"],
         }
+    }
+
+    /// Returns true if the `managedFields` of an object name this tool.
+    fn has_written(self, object: &Value) -> bool {
+        let mut entries = items(&object["metadata"]["managedFields"]);
+        entries.any(|entry| self.managers().iter().any(|manager| entry["manager"] == *manager))
     }
 }
 
@@ -121,30 +127,45 @@ impl Owner {
     }
 
     /// Reads the Application, Kustomization or HelmRelease.
-    /// Returns `None` if that resource is unreadable or does not manage `object`, or if several
+    /// Returns `None` if that resource is missing or does not manage `object`, or if several
     /// Applications claim `object`. `seen` is the current state of the object.
-    pub async fn source(&self, cluster: &Cluster, object: &ObjectRef, seen: &Value) -> Option<Value> {
-        let source = self.read_source(cluster, object).await?;
-        (!deploys_elsewhere(self.tool, &source, seen)).then_some(source)
+    ///
+    /// Fails if the resource is unreadable, unless a shared label is the only sign of the tool.
+    pub async fn source(
+        &self,
+        cluster: &Cluster,
+        object: &ObjectRef,
+        seen: &Value,
+    ) -> Result<Option<Value>, ClusterError> {
+        match self.read_source(cluster, object).await {
+            Ok(source) => Ok(source.filter(|source| !deploys_elsewhere(self.tool, source, seen))),
+            Err(ClusterError::NotFound { .. }) => Ok(None),
+            Err(error) if self.is_certain || self.tool.has_written(seen) => Err(error),
+            Err(_) => Ok(None),
+        }
     }
 
     /// Reads the Application, Kustomization or HelmRelease that lists an object with this name.
-    async fn read_source(&self, cluster: &Cluster, object: &ObjectRef) -> Option<Value> {
+    async fn read_source(
+        &self,
+        cluster: &Cluster,
+        object: &ObjectRef,
+    ) -> Result<Option<Value>, ClusterError> {
         let (api_version, kind) = match self.tool {
             Tool::ArgoCd => {
                 let (namespace, name) = (self.namespace.as_deref(), format!("metadata.name={}", self.name));
                 let version = "argoproj.io/v1alpha1";
                 let found = cluster
                     .list(version, "Application", namespace, None, Some(&name), MAX_APPLICATIONS)
-                    .await;
-                return only_manager(found.ok()?, object);
+                    .await?;
+                return Ok(only_manager(found, object));
             }
             Tool::Kustomization => ("kustomize.toolkit.fluxcd.io/v1", "Kustomization"),
             Tool::HelmRelease => ("helm.toolkit.fluxcd.io/v2", "HelmRelease"),
-            Tool::Helm => return None,
+            Tool::Helm => return Ok(None),
         };
         let source = ObjectRef::new(api_version, kind, self.namespace.as_deref(), &self.name);
-        cluster.get(&source).await.ok().filter(|source| flux_manages(source, object))
+        Ok(Some(cluster.get(&source).await?).filter(|source| flux_manages(source, object)))
     }
 
     /// Returns when the tool will revert a change of the object, or `None` if the change stays.
@@ -316,9 +337,8 @@ pub fn may_be_remote(source: &Value) -> bool {
 /// `false` proves nothing, because everybody who can edit the object can forge `managedFields`.
 fn deploys_elsewhere(tool: Tool, source: &Value, object: &Value) -> bool {
     let entries = &object["metadata"]["managedFields"];
-    let has_written = |manager: &&str| items(entries).any(|entry| entry["manager"] == *manager);
     // Without `managedFields`, Petrel cannot tell who has written to the object.
-    may_be_remote(source) && items(entries).next().is_some() && !tool.managers().iter().any(has_written)
+    may_be_remote(source) && items(entries).next().is_some() && !tool.has_written(object)
 }
 
 /// Returns when Flux applies its manifests again, as text and in seconds.

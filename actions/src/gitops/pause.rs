@@ -115,12 +115,12 @@ pub async fn to_pause(
     });
     let Some(owner) = owner else { return Ok(None) };
     let would = if owner.reverts(&seen, change) == Some("may") { "may" } else { "would" };
-    let Some(source) = owner.source(cluster, object, &seen).await else {
+    let unreadable = |error| format!("{owner} {would} revert this, and Petrel cannot pause it: {error}");
+    let Some(source) = owner.source(cluster, object, &seen).await.map_err(unreadable)? else {
         return match owner.is_certain {
             true => Err(format!(
                 "{owner} {would} revert this, and Petrel cannot pause it: its settings are in or for \
-                 another cluster, Petrel may not read them, they do not list this object, or they are \
-                 ambiguous"
+                 another cluster, they do not list this object, or they are ambiguous"
             )),
             false => Ok(None),
         };
@@ -182,7 +182,7 @@ pub async fn reverts_after_pause(cluster: &Cluster, plan: &Plan) -> bool {
         let (object, change) = plan.steps.iter().find_map(change)?;
         let seen = cluster.get(object).await.ok()?;
         let owner = Owner::of(&seen)?;
-        let source = owner.source(cluster, object, &seen).await;
+        let source = owner.source(cluster, object, &seen).await.ok()?;
         let mut resumed = source.filter(|source| !PauseRecord::of(source).by.is_empty())?;
         let (pointer, paused) = setting(resumed["kind"].as_str()?);
         *resumed.pointer_mut(pointer)? = (!paused).into();

@@ -64,7 +64,7 @@ fn list_changes(steps: &[Step], target: &Target, phase: Phase, records: &[StepRe
     }
     let parts = changes.into_iter().map(|(index, step)| {
         let state = describe_state(step, state_of(index));
-        format!("step {} of {total} ({}) {state}", index + 1, words::step(step, target))
+        format!("step {} of {total} ({}) {state}", index + 1, words::step_in(phase, step, target))
     });
     plain(&parts.collect::<Vec<_>>().join("; "))
 }
@@ -331,7 +331,7 @@ pub(super) fn unknown(
         "it is unknown whether step {} of {} ({}) took place: {}.{describe} {}",
         index + 1,
         steps.len(),
-        plain(&words::step(step, &plan.target)),
+        plain(&words::step_in(phase, step, &plan.target)),
         plain(why.trim_end_matches('.')),
         how_to_check(step, phase, key),
     );

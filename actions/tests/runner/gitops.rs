@@ -312,6 +312,26 @@ async fn a_temporary_change_is_refused_if_nobody_can_pause_the_sync() {
 }
 
 #[tokio::test]
+async fn an_unreadable_application_counts_if_argo_cd_has_written_the_labelled_object() {
+    let env = Environment::new("runner_unreadable_app").await;
+    application(&env, json!({})).await;
+    let label = json!({"labels": {"app.kubernetes.io/instance": "store"}});
+    apply(&env, "argocd-controller", "search", label.clone()).await;
+    apply(&env, "kubectl", "manual", label).await;
+    let mut rights = all_rights();
+    rights.retain(|right| right.resource.1 != "applications");
+    let limited = env.config.kubeconfig.as_ref().expect("a file").with_file_name("limited");
+    std::fs::write(&limited, with_rights(&env.practice, &rights)).expect("a kubeconfig");
+    let env = env.configured(|config| config.kubeconfig = Some(limited));
+
+    let refused = env.refused("scale deploy/search 3 --for 1h").await;
+    assert!(refused.contains(r#"cannot list resource "applications""#), "{refused}");
+    let notes = warnings(&env, "scale deploy/search 3").await;
+    assert!(notes.concat().contains("Argo CD (application store) will revert this"), "{notes:?}");
+    assert_eq!(warnings(&env, "scale deploy/manual 3 --for 1h").await, [""; 0]);
+}
+
+#[tokio::test]
 async fn a_sync_to_another_cluster_is_not_paused() {
     let env = Environment::new("runner_destination").await;
     let managed = ["checkout", "search"]

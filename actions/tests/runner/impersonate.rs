@@ -1,10 +1,12 @@
 //! Tests runs in the name of the requester, in a cluster with `impersonate = true`.
 
-use super::environment::{Environment, NAMESPACE, eventually};
+use super::environment::{Environment, NAMESPACE, deployment, eventually};
 use super::plans;
+use crate::environment::{all_rights, with_rights};
 use crate::runbook::write::{at, call, runbook, set, step, value};
 use actions::{
     catalogue::load_runbooks,
+    cluster::{RbacResource, Verb, may},
     gate::{Explanation, Rejection, SubmitOutcome},
     runbook::Statement,
 };
@@ -185,4 +187,55 @@ async fn a_runbook_with_a_command_gets_no_plan_unless_the_requester_may_run_comm
     let explained = env.gate().explain(&ask, Timestamp::now()).await.unwrap();
     let Explanation::NoPlan(why) = explained else { panic!("{explained:?}") };
     assert!(why.contains("permission to run commands"), "{why}");
+}
+
+#[tokio::test]
+async fn a_plan_needs_the_rights_for_steps_without_a_dry_run_too() {
+    load_runbooks(vec![runbook("remove", "ConfigMap", vec![step("delete", [at("it")])]).load()]);
+    let rule = "[[rule]]\nname = 'remove'\naction = 'remove'\ndecide = 'allow'\n";
+    let env = environment("runner_all_rights").await.with_rules(rule);
+    let grant = |rules: Value| {
+        env.practice.apply(json!({"apiVersion": RBAC, "kind": "ClusterRole", "metadata": {"name": "read"},
+            "rules": [{"apiGroups": ["*"], "resources": ["*"], "verbs": ["get", "list"]},
+                {"apiGroups": ["*"], "resources": ["configmaps", "nodes"], "verbs": ["patch"]}, rules]}))
+    };
+    env.practice.apply(json!({"apiVersion": "v1", "kind": "ConfigMap",
+        "metadata": {"name": "web", "namespace": NAMESPACE}, "data": {"A": "1"}}));
+    let mut web = deployment("web", 3, "shop/app:1");
+    web["spec"]["template"]["spec"]["containers"][0]["envFrom"] = json!([{"configMapRef": {"name": "web"}}]);
+    env.practice.apply(web);
+    env.practice.settled().await;
+    forbid(&env);
+    for (line, verb, resource, right) in [
+        ("config-set cm/web A=2", "patch", "deployments", "`patch Deployment`"),
+        ("remove cm/web", "delete", "configmaps", "`delete ConfigMap`"),
+        ("drain node/node-1", "create", "pods/eviction", "`create Pod/eviction`"),
+    ] {
+        let ask = env.planned(line, |_| {}).await.ask;
+        let explain = async || env.gate().explain(&ask, Timestamp::now()).await.unwrap();
+        grant(json!({"apiGroups": ["*"], "resources": [resource], "verbs": ["watch"]}));
+        let refused = explain().await;
+        assert!(matches!(&refused, Explanation::NoPlan(why) if why.contains(right)), "{line}: {refused:?}");
+        grant(json!({"apiGroups": ["*"], "resources": [resource], "verbs": [verb]}));
+        let planned = explain().await;
+        assert!(matches!(planned, Explanation::Decided(..)), "{line}: {planned:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_change_is_refused_if_petrel_could_not_check_or_undo_it() {
+    let env = environment("runner_own_rights").await;
+    let ask = env.planned("scale deploy/checkout 4", |_| {}).await.ask;
+    let limited = env.config.kubeconfig.as_ref().expect("a file").with_file_name("limited");
+    let mut env = env;
+    for (verb, right) in [(Verb::Get, "`get Deployment`"), (Verb::Patch, "`patch Deployment`")] {
+        let mut rights = all_rights();
+        rights.retain(|right| (right.verb, right.resource.1) != (verb, "deployments"));
+        rights.extend(may([Verb::Impersonate], [RbacResource("", "users"), RbacResource("", "groups")]));
+        std::fs::write(&limited, with_rights(&env.practice, &rights)).expect("a kubeconfig");
+        env = env.configured(|config| config.kubeconfig = Some(limited.clone()));
+        let explained = env.gate().explain(&ask, Timestamp::now()).await.unwrap();
+        let Explanation::NoPlan(why) = explained else { panic!("{explained:?}") };
+        assert!(why.contains(&format!("Petrel's own account needs the right {right}")), "{why}");
+    }
 }

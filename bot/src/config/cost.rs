@@ -56,13 +56,20 @@ impl Prices {
     /// Formats an amount, such as `1240 USD` or `0.35 USD`.
     pub fn words(&self, amount: f64) -> String {
         let places = if amount < 10.0 { 2 } else { 0 };
-        format!("{amount:.places$} {}", self.currency)
+        // Adding zero turns -0.0, the sum of no amounts, into 0.0.
+        format!("{:.places$} {}", amount + 0.0, self.currency)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_costs_have_no_minus_sign() {
+        let prices = toml::from_str::<Prices>("currency = 'EUR'").unwrap();
+        assert_eq!(prices.words(std::iter::empty::<f64>().sum()), "0.00 EUR");
+    }
 
     #[test]
     fn a_storage_class_can_have_its_own_price() {

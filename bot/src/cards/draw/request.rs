@@ -21,8 +21,8 @@ use crate::{
 use actions::{objects::yaml, words};
 use jiff::Timestamp;
 use ledger::{
-    Decision, QuestionKind, Request, RequestState, RequestView, RunChoice, RunQuestion, Step, StepRecord,
-    SubjectId,
+    Decision, Phase, QuestionKind, Request, RequestState, RequestView, RunChoice, RunQuestion, Step,
+    StepRecord, SubjectId,
 };
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -106,7 +106,8 @@ pub fn details(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
         match plan.undo.as_slice() {
             [] => "not possible".into(),
             undo => {
-                let steps = undo.iter().map(|step| words::step(step.for_display(), &plan.target));
+                let steps =
+                    undo.iter().map(|step| words::step_in(Phase::Undo, step.for_display(), &plan.target));
                 steps.collect::<Vec<_>>().join(", ")
             }
         },

@@ -80,7 +80,8 @@ fn prefix(phase: Phase) -> &'static str {
 
 /// Describes a step, such as `undo: change Deployment checkout`.
 pub fn step(plan: &MaskedPlan, record: &StepRecord) -> String {
-    let step = plan.step(record.phase, record.index).map(|step| words::step(step, &plan.target));
+    let step =
+        plan.step(record.phase, record.index).map(|step| words::step_in(record.phase, step, &plan.target));
     format!("{}{}", prefix(record.phase), step.unwrap_or_default())
 }
 

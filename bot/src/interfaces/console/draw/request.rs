@@ -20,8 +20,8 @@ use heal::react::incident_of;
 use jiff::Timestamp;
 use ledger::incident::Incident;
 use ledger::{
-    Decision, Entry, IncidentId, MaskedPlan, MaskedStep, Request, RequestId, RequestState, RequestView, Risk,
-    RoomId, Step, StepState, SubjectId, Target, Verdict, entry_kind,
+    Decision, Entry, IncidentId, MaskedPlan, MaskedStep, Phase, Request, RequestId, RequestState,
+    RequestView, Risk, RoomId, Step, StepState, SubjectId, Target, Verdict, entry_kind,
 };
 use maud::{Markup, html};
 
@@ -243,13 +243,13 @@ pub fn plan(plan: &MaskedPlan, with_diff: bool) -> Markup {
             }
             @if with_diff && !plan.diff.is_empty() { (code(CodeLanguage::Diff, &plan.diff)) }
             h3 { "Steps" }
-            (steps("steps", &plan.steps, &plan.target))
+            (steps(Phase::Act, &plan.steps, &plan.target))
             @if !plan.verify.conditions.is_empty() {
                 h3 { "Checks, for up to " (span(plan.verify.within_s.into())) }
                 p { (visible::line(&words::conditions(&plan.verify.conditions, &plan.target))) }
             }
             h3 { "Undo" }
-            @if plan.undo.is_empty() { p { "This change cannot be undone." } } @else { (steps("undo", &plan.undo, &plan.target)) }
+            @if plan.undo.is_empty() { p { "This change cannot be undone." } } @else { (steps(Phase::Undo, &plan.undo, &plan.target)) }
         }
     }
 }
@@ -262,12 +262,17 @@ fn risk_meaning(risk: Risk) -> &'static str {
     }
 }
 
-fn steps(key: &str, steps: &[MaskedStep], target: &Target) -> Markup {
+fn steps(phase: Phase, steps: &[MaskedStep], target: &Target) -> Markup {
+    let key = if phase == Phase::Undo { "undo" } else { "steps" };
+    let describe = |step: &Step| match phase {
+        Phase::Undo if matches!(step, Step::Suspend { .. }) => words::step_in(phase, step, target),
+        _ => words::whole_step(step, target),
+    };
     html! {
         ol.plan-steps {
             @for (index, step) in steps.iter().enumerate() {
                 li {
-                    @let line = words::whole_step(step.for_display(), target);
+                    @let line = describe(step.for_display());
                     @match step_body(step.for_display()) {
                         Some(body) => details data-keep={ (key) "-" (index) } {
                             summary { (visible::line(&line)) }
