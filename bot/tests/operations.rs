@@ -3,6 +3,7 @@
 
 use crate::environment::{Environment, actor, token};
 use actions::cluster::WriteMode;
+use actions::compute::in_queue_of;
 use actions::gate::Ballot;
 use axum::{
     body::Body,
@@ -13,11 +14,13 @@ use bot::{
     interfaces::operations::{self, manifest},
     workers,
 };
+use futures::FutureExt;
 use http_body_util::BodyExt;
 use jiff::Timestamp;
 use ledger::{DecisionOutcome, ObjectRef, RequestFilter, RequestState, Verdict, testing::eventually};
 use secrecy::ExposeSecret;
 use serde_json::{Value, json};
+use std::future::pending;
 use std::time::Instant;
 use tower::ServiceExt;
 
@@ -26,7 +29,7 @@ const API: &str = "petrel.dev/v1";
 const POLICY: &str = r#"
 person = [
     { name = "ann", identities = ["console:ann", "kubernetes:prod-eu:ann@example.org"], groups = ["sre"] },
-    { name = "bob", identities = ["console:bob"], groups = ["sre"] },
+    { name = "bob", identities = ["console:bob", "kubernetes:prod-eu:bob"], groups = ["sre"] },
 ]
 rule = [
     { name = "all", action = "*", decide = "approve", from = ["sre"] },
@@ -89,6 +92,18 @@ impl Cluster {
         let status = answer.status();
         let body = answer.into_body().collect().await.unwrap().to_bytes();
         if status.is_success() { Ok(serde_json::from_slice(&body).unwrap()) } else { Err(status) }
+    }
+
+    async fn reconcile(&self, oldest: Timestamp) {
+        let submissions = &mut Default::default();
+        workers::operations::reconcile_all(&self.0.app, "prod-eu", oldest, submissions).await.unwrap();
+    }
+
+    async fn delete(&self, name: &str) {
+        let uid = self.0.object(API, "Operation", name)["metadata"]["uid"].as_str().map(String::from);
+        let (prod, object) =
+            (self.0.app.clusters.get("prod-eu").unwrap(), ObjectRef { uid, ..reference(name) });
+        prod.delete(&object, None, WriteMode::Real).await.unwrap();
     }
 
     async fn reaches(&self, name: &str, state: &str) -> Value {
@@ -204,7 +219,7 @@ async fn a_refused_operation_is_not_tried_again_although_its_label_is_missing() 
     let body = json!({"status": {"state": "refused", "conditions": [condition]}});
     let prod = cluster.0.app.clusters.get("prod-eu").unwrap();
     prod.patch_subresource(&reference("more"), "status", ledger::PatchKind::Merge, &body).await.unwrap();
-    workers::operations::reconcile_all(&cluster.0.app, "prod-eu", Timestamp::MIN).await.unwrap();
+    cluster.reconcile(Timestamp::MIN).await;
     assert!(cluster.requests().await.is_empty());
 }
 
@@ -213,12 +228,48 @@ async fn deleting_an_operation_cancels_its_request() {
     let cluster = Cluster::new("operations_deleted").await;
     let admitted = cluster.admit("ann@example.org", more_replicas("more"), Value::Null).await.unwrap();
     cluster.0.apply(admitted);
-    let object = cluster.reaches("more", "awaiting").await;
-    let reference =
-        ObjectRef { uid: object["metadata"]["uid"].as_str().map(String::from), ..reference("more") };
-    cluster.0.app.clusters.get("prod-eu").unwrap().delete(&reference, None, WriteMode::Real).await.unwrap();
+    cluster.reaches("more", "awaiting").await;
+    cluster.delete("more").await;
     eventually("the end of the object", async || cluster.find("more").await.is_none()).await;
     assert_eq!(cluster.requests().await[0].state, RequestState::Cancelled);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_plan_delays_neither_deletions_nor_other_users() {
+    let cluster = Cluster::new("operations_slow").await;
+    let create = async |user: &str, name: &str| {
+        cluster.0.apply(cluster.admit(user, more_replicas(name), Value::Null).await.unwrap());
+    };
+    create("ann@example.org", "old").await;
+    cluster.reaches("old", "awaiting").await;
+    // Fill the queue in which Petrel plans for bob.
+    let mut full: Vec<_> =
+        (0..100).map(|_| Box::pin(in_queue_of("kubernetes:prod-eu:bob", pending::<()>()))).collect();
+    assert!(full.iter_mut().all(|task| task.now_or_never().is_none()));
+    create("bob", "a-slow").await;
+    cluster.delete("old").await;
+    eventually("the end of the object", async || cluster.find("old").await.is_none()).await;
+    create("ann@example.org", "new").await;
+    cluster.reaches("new", "awaiting").await;
+
+    // An object that is being planned stays until Petrel has cancelled its request.
+    cluster.delete("a-slow").await;
+    cluster.0.apply(more_replicas("unsigned"));
+    cluster.reaches("unsigned", "refused").await;
+    assert_eq!(cluster.find("a-slow").await.unwrap()["status"], Value::Null);
+    drop(full);
+    eventually("the end of the object", async || cluster.find("a-slow").await.is_none()).await;
+    let of_bob = cluster.requests().await.into_iter().find(|request| request.ask.person.0 == "bob");
+    assert_eq!(of_bob.unwrap().state, RequestState::Cancelled);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_operation_cannot_apply_a_file() {
+    let cluster = Cluster::new("operations_file").await;
+    let mut object = more_replicas("file");
+    object["spec"]["action"] = json!({"apply": {"target": "vault", "manifests": "kind: ConfigMap"}});
+    let refused = cluster.admit("ann@example.org", object, Value::Null).await.unwrap_err();
+    assert!(refused.contains("an Operation cannot run apply"), "{refused}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -232,14 +283,14 @@ async fn operations_above_the_limit_of_a_user_wait() {
         cluster.0.apply(waiting.clone());
     }
     cluster.0.apply(more_replicas("unsigned"));
-    workers::operations::reconcile_all(app, "prod-eu", Timestamp::MIN).await.unwrap();
+    cluster.reconcile(Timestamp::MIN).await;
     assert_eq!(cluster.0.object(API, "Operation", "more-0")["status"], Value::Null);
     assert!(cluster.requests().await.is_empty());
     let last = cluster.0.object(API, "Operation", "unsigned");
     assert_eq!(last["status"]["state"], "refused", "waiting objects do not hide later ones");
 
     // Objects that have waited too long never become requests.
-    workers::operations::reconcile_all(app, "prod-eu", Timestamp::MAX).await.unwrap();
+    cluster.reconcile(Timestamp::MAX).await;
     assert_eq!(cluster.reaches("more-0", "refused").await["status"]["conditions"][0]["reason"], "Expired");
     assert!(cluster.requests().await.is_empty());
 }

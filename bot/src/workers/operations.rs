@@ -9,10 +9,11 @@ use crate::interfaces::operations::object::{API, ENDED, FINALIZER, KIND, Operati
 use actions::cluster::{Cluster, ClusterError, WriteMode};
 use anyhow::{Result, bail};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{ObjectRef, PatchKind, Request, RequestState, Ticker};
+use ledger::{Actor, ObjectRef, PatchKind, Request, RequestId, RequestState, Ticker};
 use serde_json::{Value, json};
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
+use tokio_util::task::AbortOnDropHandle;
 
 /// Maximum number of new `Operation` objects per user and minute. Petrel handles further ones
 /// later.
@@ -25,6 +26,43 @@ pub const PAGE: u32 = 20;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay before retrying if the cluster does not respond, or does not know the kind `Operation`.
 const AFTER_ERROR: Duration = Duration::from_secs(5);
+/// How long one pass over the objects waits for the plans of one user.
+const WAIT_PER_USER: Duration = Duration::from_secs(1);
+
+/// The new objects that Petrel is turning into requests, one for each user at a time. They run in
+/// tasks of their own, so that a slow plan delays neither deletions nor other users.
+#[derive(Default)]
+pub struct Submissions {
+    tasks: HashMap<RequestId, (Actor, AbortOnDropHandle<Result<Reply>>)>,
+    /// When the current pass stops waiting for each user.
+    deadlines: HashMap<Actor, Instant>,
+}
+
+impl Submissions {
+    fn may_start(&self, actor: &Actor) -> bool {
+        self.deadlines.get(actor).is_none_or(|deadline| Instant::now() < *deadline)
+            && self.tasks.values().all(|(other, task)| other != actor || task.is_finished())
+    }
+
+    fn start(&mut self, app: App, id: RequestId, actor: Actor, key: String, text: String) {
+        let owner = actor.clone();
+        let task = tokio::spawn(async move {
+            let (actor, key, text, now) = (&actor, &key, &text, Timestamp::now());
+            let incoming = IncomingCommand { id, actor, room: None, key, text, now, sent_at: None };
+            Ok(answer_command(&app, incoming).await?)
+        });
+        self.tasks.insert(id, (owner, AbortOnDropHandle::new(task)));
+    }
+
+    /// Returns the reply to a submission, or `None` if this pass can no longer wait for it.
+    async fn reply(&mut self, id: RequestId) -> Result<Option<Reply>> {
+        let Some((actor, task)) = self.tasks.get_mut(&id) else { return Ok(None) };
+        let deadline = *self.deadlines.entry(actor.clone()).or_insert(Instant::now() + WAIT_PER_USER);
+        let Ok(reply) = tokio::time::timeout_at(deadline.into(), task).await else { return Ok(None) };
+        self.tasks.remove(&id);
+        reply?.map(Some)
+    }
+}
 
 /// Handles the `Operation` objects of a cluster, in one replica at a time.
 pub async fn work(app: App, cluster: String) {
@@ -34,9 +72,9 @@ pub async fn work(app: App, cluster: String) {
 
 async fn poll_regularly(app: &App, cluster: &str) {
     let mut ticker = Ticker::new(POLL_INTERVAL, &app.stop);
-    let mut logged = None;
+    let (mut logged, mut submissions) = (None, Submissions::default());
     while ticker.next().await {
-        let error = reconcile_all(app, cluster, Timestamp::now() - MAX_AGE)
+        let error = reconcile_all(app, cluster, Timestamp::now() - MAX_AGE, &mut submissions)
             .await
             .err()
             .map(|error| error.to_string());
@@ -52,17 +90,25 @@ async fn poll_regularly(app: &App, cluster: &str) {
 
 /// Handles each `Operation` object whose request has not ended. Creates no request for objects
 /// that were created before `oldest`.
-pub async fn reconcile_all(app: &App, cluster: &str, oldest: Timestamp) -> Result<(), ClusterError> {
+pub async fn reconcile_all(
+    app: &App,
+    cluster: &str,
+    oldest: Timestamp,
+    submissions: &mut Submissions,
+) -> Result<(), ClusterError> {
     let cluster = app.clusters.get(cluster)?;
     let selector = format!("!{ENDED}");
     let mut logged = HashSet::new();
     let mut token = None;
+    submissions.deadlines.clear();
+    let finished = submissions.tasks.iter().filter(|(_, (_, task))| task.is_finished());
+    let finished: Vec<RequestId> = finished.map(|(id, _)| *id).collect();
     // Read all pages, so that the waiting objects of one user cannot hide later ones.
     // Keep only one page in memory, because users decide how many objects exist.
     loop {
         let (objects, next) = cluster.list_page(API, KIND, &selector, PAGE, token).await?;
         for object in objects {
-            let Err(error) = handle(app, &cluster, &object, oldest).await else { continue };
+            let Err(error) = handle(app, &cluster, &object, oldest, submissions).await else { continue };
             let (name, error) = (object["metadata"]["name"].as_str(), format!("{error:#}"));
             // All objects of a user above the rate limit have the same error.
             if !logged.insert(error.clone()) {
@@ -71,13 +117,21 @@ pub async fn reconcile_all(app: &App, cluster: &str, oldest: Timestamp) -> Resul
             tracing::warn!(cluster = cluster.name(), name, error, "cannot handle an Operation; trying again");
         }
         if next.is_none() {
+            // Drop the replies that no object has needed, for example because its request exists.
+            submissions.tasks.retain(|id, (_, task)| !(finished.contains(id) && task.is_finished()));
             return Ok(());
         }
         token = next;
     }
 }
 
-async fn handle(app: &App, cluster: &Cluster, object: &Value, oldest: Timestamp) -> Result<()> {
+async fn handle(
+    app: &App,
+    cluster: &Cluster,
+    object: &Value,
+    oldest: Timestamp,
+    submissions: &mut Submissions,
+) -> Result<()> {
     let text = |name: &str| object["metadata"][name].as_str().map(str::to_string);
     let reference = ObjectRef {
         api_version: API.into(),
@@ -93,7 +147,10 @@ async fn handle(app: &App, cluster: &Cluster, object: &Value, oldest: Timestamp)
         // Never change a final status. A refused object may have no stored request, and Petrel must
         // not submit it again in its creator's name.
         _ if has_ended(object) => object["status"].clone(),
-        Ok(operation) => follow(app, &operation, is_deleted, is_old).await?,
+        Ok(operation) => match follow(app, &operation, is_deleted, is_old, submissions).await? {
+            Some(status) => status,
+            None => return Ok(()),
+        },
         Err(why) => ended("Invalid", &why),
     };
     let mut seen = object.clone();
@@ -114,42 +171,54 @@ async fn handle(app: &App, cluster: &Cluster, object: &Value, oldest: Timestamp)
     Ok(())
 }
 
-/// Creates the request of an object if it does not exist. Returns the new status of the object.
-async fn follow(app: &App, operation: &Operation, is_deleted: bool, is_old: bool) -> Result<Value> {
+/// Creates the request of an object if it does not exist. Returns the new status of the object, or
+/// `None` while the object waits for its plan.
+async fn follow(
+    app: &App,
+    operation: &Operation,
+    is_deleted: bool,
+    is_old: bool,
+    submissions: &mut Submissions,
+) -> Result<Option<Value>> {
     let Operation { id, actor, line } = operation;
-    let (key, now) = (format!("{actor}:{id}"), Timestamp::now());
-    let request = match app.ledger.request_by_key(&key).await? {
-        Some(request) => request,
-        None if is_deleted => {
-            return Ok(ended("Cancelled", "the Operation was deleted before it became a request"));
+    let key = format!("{actor}:{id}");
+    if let Some(request) = app.ledger.request_by_key(&key).await? {
+        return follow_request(app, &request, is_deleted).await.map(Some);
+    }
+    // A submission that has begun can still create a request, so its object must not end yet.
+    if !submissions.tasks.contains_key(id) {
+        if is_deleted {
+            return Ok(Some(ended("Cancelled", "the Operation was deleted before it became a request")));
         }
-        None if is_old => {
+        if is_old {
             let why =
                 "Petrel did not handle this Operation within an hour; create a new one if you still need it";
-            return Ok(ended("Expired", why));
+            return Ok(Some(ended("Expired", why)));
         }
-        None if !app.rates.admit(actor.as_str(), 1, PER_MINUTE, Instant::now()) => {
-            bail!("{actor} may create {PER_MINUTE} Operations per minute")
+        if !submissions.may_start(actor) {
+            return Ok(None);
         }
-        None => {
-            let text = match line {
-                Ok(line) => line,
-                Err(why) => return Ok(ended("Invalid", why)),
-            };
-            let incoming =
-                IncomingCommand { id: *id, actor, room: None, key: &key, text, now, sent_at: None };
-            match answer_command(app, incoming).await? {
-                Reply::Request(request) => *request,
-                Reply::Refused(refusal) => return Ok(ended("Refused", &refusal.to_string())),
-                Reply::Public(card)
-                | Reply::Private(card)
-                | Reply::PrivateError(card)
-                | Reply::PublicError(card) => {
-                    return Ok(ended("NotPossible", &card.title));
-                }
-            }
+        if !app.rates.admit(actor.as_str(), 1, PER_MINUTE, Instant::now()) {
+            bail!("{actor} may create {PER_MINUTE} Operations per minute");
         }
-    };
+        match line {
+            Ok(line) => submissions.start(app.clone(), *id, actor.clone(), key, line.clone()),
+            Err(why) => return Ok(Some(ended("Invalid", why))),
+        }
+    }
+    let Some(reply) = submissions.reply(*id).await? else { return Ok(None) };
+    Ok(Some(match reply {
+        Reply::Request(request) => follow_request(app, &request, is_deleted).await?,
+        Reply::Refused(refusal) => ended("Refused", &refusal.to_string()),
+        Reply::Public(card) | Reply::Private(card) | Reply::PrivateError(card) | Reply::PublicError(card) => {
+            ended("NotPossible", &card.title)
+        }
+    }))
+}
+
+/// Cancels the request of a deleted object. Returns the status of the object.
+async fn follow_request(app: &App, request: &Request, is_deleted: bool) -> Result<Value> {
+    let now = Timestamp::now();
     if is_deleted && !request.state.is_final() && request.cancel.is_none() {
         // Cancel in Petrel's own name, because Petrel does not know who deleted the object.
         let why = Some("somebody deleted its Operation");
@@ -158,7 +227,7 @@ async fn follow(app: &App, operation: &Operation, is_deleted: bool, is_old: bool
     let view = app.ledger.view(request.id).await?;
     let message = view.and_then(|view| request::request(app, &view, now).text);
     Ok(status(
-        &request,
+        request,
         &message.unwrap_or_default(),
         &app.config.address(&format!("/requests/{}", request.id)),
     ))

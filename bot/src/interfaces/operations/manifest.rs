@@ -96,7 +96,7 @@ fn texts(names: &[&str]) -> Map<String, Value> {
 /// them.
 fn actions() -> Value {
     let definitions = catalogue().into_iter().map(|action| action.definition());
-    // Omit actions that need a file, because people can apply manifests with kubectl itself.
+    // Omit actions that take a file, because the webhook refuses them.
     let definitions = definitions.filter(|definition| definition.file().is_none());
     let fields: Map<String, Value> = definitions.map(|one| (one.name.to_string(), schema(one))).collect();
     json!({"action": {

@@ -90,12 +90,17 @@ fn line(object: &Value, cluster: &str) -> Result<String, String> {
     let Some(Value::String(target)) = parameters.remove("target") else {
         return Err(format!("spec.action.{name} needs a target, such as deploy/checkout"));
     };
+    let definition = actions::catalogue::action(name).map(|action| action.definition());
     // Refuse commands for other clusters. Each cluster defines its own user names, so a name from
     // this cluster proves nothing in another one.
-    let all = actions::catalogue::action(name).map_or(&[][..], |action| action.definition().parameters);
+    let all = definition.map_or(&[][..], |definition| definition.parameters);
     let next = all.iter().find(|parameter| parameter.kind == actions::catalogue::Kind::NextClusters);
     if let Some(next) = next.filter(|next| parameters.contains_key(&next.field())) {
         return Err(format!("remove `{}`: an Operation changes only its own cluster", next.name));
+    }
+    // A file can contain secrets, and can name objects in other namespaces.
+    if definition.is_some_and(|definition| definition.file().is_some()) {
+        return Err(format!("an Operation cannot run {name}; request it in chat, the console or the API"));
     }
     let namespace = object["metadata"]["namespace"].as_str().map(str::to_string);
     let action = ActionBody { name: name.clone(), target, cluster: cluster.into(), namespace, parameters };
