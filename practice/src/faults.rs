@@ -9,6 +9,7 @@ use tokio::sync::watch;
 /// the fault `refuse`.
 #[derive(Debug)]
 pub struct Faults {
+    calls: AtomicU64,
     latency_us: AtomicU64,
     fail_next: AtomicU32,
     fail_code: AtomicU16,
@@ -65,6 +66,7 @@ pub(crate) enum Fate {
 impl Default for Faults {
     fn default() -> Self {
         Faults {
+            calls: AtomicU64::new(0),
             latency_us: AtomicU64::new(0),
             fail_next: AtomicU32::new(0),
             fail_code: AtomicU16::new(500),
@@ -83,6 +85,10 @@ impl Default for Faults {
 }
 
 impl Faults {
+    /// Returns how many calls the API server has got, with or without a fault.
+    pub fn calls(&self) -> u64 {
+        self.calls.load(SeqCst)
+    }
     /// Delays every call to the API server.
     pub fn latency(&self, by: Duration) {
         self.latency_us.store(by.as_micros() as u64, SeqCst);
@@ -176,6 +182,7 @@ impl Faults {
 
     /// Waits for the simulated latency, then decides whether the call fails.
     pub(crate) async fn meet(&self, is_read: bool) -> Fate {
+        self.calls.fetch_add(1, SeqCst);
         let latency = self.latency_us.load(SeqCst);
         if latency > 0 {
             tokio::time::sleep(Duration::from_micros(latency)).await;

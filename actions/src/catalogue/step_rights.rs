@@ -2,54 +2,75 @@
 //! Dry runs do not suffice there: some steps have none, and Petrel's own account makes the undo.
 
 use crate::cluster::{Cluster, ClusterError, Verb};
-use ledger::{ObjectRef, Plan, Step};
+use futures::{StreamExt, stream};
+use ledger::{ObjectRef, Plan, Step, UndoWhen};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// A verb, a subresource (or an empty text) and an object.
 pub(crate) type NeededRight<'a> = (Verb, &'a str, ObjectRef);
 
-/// The same right for several objects of one kind and namespace.
+/// Maximum number of concurrent questions to the cluster in one list of rights or objects.
+const AT_ONCE: usize = 4;
+
+/// The same right for several objects of one kind.
 pub(crate) struct RightForObjects<'a> {
     verb: Verb,
     subresource: &'a str,
-    /// The kind and the namespace, without a name.
-    all_of_kind: ObjectRef,
-    names: BTreeSet<String>,
+    /// The kind, without a namespace and a name.
+    kind: ObjectRef,
+    /// The names of the objects in each namespace.
+    names: BTreeMap<Option<String>, BTreeSet<String>>,
 }
 
 impl<'a> RightForObjects<'a> {
     pub fn group(rights: impl IntoIterator<Item = NeededRight<'a>>) -> Vec<Self> {
-        let mut names: BTreeMap<_, BTreeSet<String>> = BTreeMap::new();
+        let mut groups = BTreeMap::new();
         for (verb, subresource, object) in rights {
-            let all_of_kind = ObjectRef { name: String::new(), uid: None, ..object };
-            names.entry((verb, subresource, all_of_kind)).or_default().insert(object.name);
+            let kind = ObjectRef::new(object.api_version, object.kind, None, "");
+            let group = groups.entry((verb, subresource, kind.clone()));
+            let group = group.or_insert(Self { verb, subresource, kind, names: BTreeMap::new() });
+            group.names.entry(object.namespace).or_default().insert(object.name);
         }
-        let group =
-            |((verb, subresource, all_of_kind), names)| Self { verb, subresource, all_of_kind, names };
-        names.into_iter().map(group).collect()
+        groups.into_values().collect()
     }
 
+    /// Asks for the whole cluster first, then for each namespace, and then for each object. A plan
+    /// can have hundreds of objects.
     pub async fn is_granted(&self, cluster: &Cluster) -> Result<bool, ClusterError> {
-        // Ask for the whole namespace first, because a plan can have hundreds of objects.
-        if cluster.may_do(self.verb, &self.all_of_kind, self.subresource).await? {
+        let may = |namespace: &Option<String>, name: &str| {
+            let object = ObjectRef { namespace: namespace.clone(), name: name.into(), ..self.kind.clone() };
+            async move { cluster.may_do(self.verb, &object, self.subresource).await }
+        };
+        if self.names.len() > 1 && may(&None, "").await? {
             return Ok(true);
         }
-        for name in &self.names {
-            let object = ObjectRef { name: name.clone(), ..self.all_of_kind.clone() };
-            if !cluster.may_do(self.verb, &object, self.subresource).await? {
-                return Ok(false);
-            }
-        }
-        Ok(true)
+        let in_namespace = |(namespace, names): (&Option<String>, &BTreeSet<String>)| {
+            let (all, each) = (may(namespace, ""), names.iter().map(|name| may(namespace, name)).collect());
+            async move { Ok(all.await? || are_all_true(each).await?) }
+        };
+        are_all_true(self.names.iter().map(in_namespace).collect()).await
     }
+}
+
+/// Runs a few checks at a time, and stops at the first one that fails or returns false.
+async fn are_all_true(
+    checks: Vec<impl Future<Output = Result<bool, ClusterError>>>,
+) -> Result<bool, ClusterError> {
+    let mut results = stream::iter(checks).buffered(AT_ONCE);
+    while let Some(result) = results.next().await {
+        if !result? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Writes, for example, `create Pod/exec`. Names no objects, which the reader may not know (G13).
 impl fmt::Display for RightForObjects<'_> {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let slash = if self.subresource.is_empty() { "" } else { "/" };
-        write!(out, "{} {}{slash}{}", self.verb, self.all_of_kind.kind, self.subresource)
+        write!(out, "{} {}{slash}{}", self.verb, self.kind.kind, self.subresource)
     }
 }
 
@@ -74,14 +95,26 @@ pub(super) async fn check_steps(cluster: &Cluster, plan: &Plan) -> Result<(), Cl
     }
     let rights = plan.steps.iter().flat_map(Step::with_inner).filter_map(right_of);
     require(cluster, RightForObjects::group(rights)).await?;
-    let own = plan.steps.iter().flat_map(own_rights).chain(plan.undo.iter().filter_map(right_of));
+    let undo = plan.undo.iter().filter(|step| !is_never_deleted(plan, step));
+    let own = plan.steps.iter().flat_map(own_rights).chain(undo.filter_map(right_of));
     require(&cluster.as_petrel(), RightForObjects::group(own)).await
 }
 
-/// Returns the rights that Petrel's own account needs to check a step, or to end its pause.
+/// Returns true if the runner always skips this undo step, because the deletion could lose data.
+pub(crate) fn is_never_deleted(plan: &Plan, undo: &Step) -> bool {
+    let Step::Delete { object, .. } = undo else { return false };
+    plan.flow.undo != UndoWhen::Always
+        && matches!(object.kind.as_str(), "Namespace" | "CustomResourceDefinition")
+}
+
+/// Returns the rights that Petrel's own account needs to check a step, to end its pause, or to
+/// run its cleanup.
 fn own_rights(step: &Step) -> Vec<NeededRight<'_>> {
     match step {
         Step::Suspend { owner } => [Verb::Get, Verb::Patch].map(|verb| (verb, "", owner.clone())).into(),
+        Step::OnStop { steps, .. } => {
+            steps.iter().flat_map(own_rights).chain(steps.iter().filter_map(right_of)).collect()
+        }
         Step::Helm { release, .. } => {
             vec![(Verb::List, "", ObjectRef::new("v1", "Secret", release.namespace.as_deref(), ""))]
         }
@@ -91,8 +124,7 @@ fn own_rights(step: &Step) -> Vec<NeededRight<'_>> {
 
 /// Fails if an impersonated requester may not evict one of these pods.
 pub(super) async fn check_evictions(cluster: &Cluster, pods: Vec<ObjectRef>) -> Result<(), ClusterError> {
-    let all_pods = ObjectRef::new("v1", "Pod", None, "");
-    if cluster.user().is_none() || cluster.may_do(Verb::Create, &all_pods, "eviction").await? {
+    if cluster.user().is_none() {
         return Ok(());
     }
     require(cluster, RightForObjects::group(pods.into_iter().map(|pod| (Verb::Create, "eviction", pod))))
@@ -100,8 +132,10 @@ pub(super) async fn check_evictions(cluster: &Cluster, pods: Vec<ObjectRef>) -> 
 }
 
 async fn require(cluster: &Cluster, rights: Vec<RightForObjects<'_>>) -> Result<(), ClusterError> {
-    for right in rights {
-        match right.is_granted(cluster).await {
+    let answers: Vec<_> = rights.iter().map(|right| right.is_granted(cluster)).collect();
+    let mut answers = stream::iter(answers).buffered(AT_ONCE).zip(stream::iter(&rights));
+    while let Some((answer, right)) = answers.next().await {
+        match answer {
             // Skip a kind that the cluster does not serve, because an earlier step can define it.
             Ok(true) | Err(ClusterError::NotFound { .. }) => {}
             Ok(false) => {

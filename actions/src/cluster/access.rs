@@ -120,9 +120,12 @@ impl Cluster {
     pub async fn may_do(&self, verb: Verb, object: &ObjectRef, part: &str) -> Result<bool, ClusterError> {
         let served = self.locate_kind(&object.api_version, &object.kind).await?;
         let group = ledger::api_group(&served.api_version);
+        // The API server checks the rights for an existing Namespace inside that namespace.
+        let is_namespace = (group, served.plural.as_str()) == ("", "namespaces") && verb != Verb::Create;
+        let namespace = if is_namespace { Some(&object.name) } else { object.namespace.as_ref() };
         self.is_allowed(json!({
             "verb": verb.to_string(), "group": group, "resource": served.plural, "subresource": part,
-            "namespace": object.namespace, "name": object.name,
+            "namespace": namespace, "name": object.name,
         }))
         .await
     }

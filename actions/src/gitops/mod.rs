@@ -192,10 +192,8 @@ async fn predict_revert(cluster: &Cluster, object: &ObjectRef, change: &Value) -
         return Some(RevertPrediction { warning, in_manifests: false, within_s: None });
     }
     let owner = Owner::of(&seen)?;
-    match owner.source(cluster, object, &seen).await {
-        Ok(source) => owner.predict_revert(source.as_ref(), &seen, change),
-        Err(_) => Owner { is_certain: true, ..owner }.predict_revert(None, &seen, change),
-    }
+    let source = owner.source(cluster, object, &seen).await.ok().flatten();
+    owner.predict_revert(source.as_ref(), &seen, change)
 }
 
 /// Returns the warning for an object that an operator has created from a custom resource.

@@ -122,7 +122,7 @@ impl Owner {
             .or_else(|| owner(Tool::Helm, None, annotation("meta.helm.sh/release-name")?))
             .or_else(|| {
                 let argo_cd = owner(Tool::ArgoCd, None, label("app.kubernetes.io/instance")?)?;
-                Some(Owner { is_certain: false, ..argo_cd })
+                Some(Owner { is_certain: Tool::ArgoCd.has_written(object), ..argo_cd })
             })
     }
 
@@ -130,7 +130,7 @@ impl Owner {
     /// Returns `None` if that resource is missing or does not manage `object`, or if several
     /// Applications claim `object`. `seen` is the current state of the object.
     ///
-    /// Fails if the resource is unreadable, unless a shared label is the only sign of the tool.
+    /// Fails if the resource is unreadable, unless the owner is uncertain.
     pub async fn source(
         &self,
         cluster: &Cluster,
@@ -140,7 +140,7 @@ impl Owner {
         match self.read_source(cluster, object).await {
             Ok(source) => Ok(source.filter(|source| !deploys_elsewhere(self.tool, source, seen))),
             Err(ClusterError::NotFound { .. }) => Ok(None),
-            Err(error) if self.is_certain || self.tool.has_written(seen) => Err(error),
+            Err(error) if self.is_certain => Err(error),
             Err(_) => Ok(None),
         }
     }

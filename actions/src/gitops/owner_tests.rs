@@ -217,9 +217,10 @@ fn replicas_that_the_tool_ignores_stay() {
 
 #[test]
 fn a_label_alone_does_not_prove_argo_cd() {
-    let object = checkout("argocd-controller", json!({"labels": {"app.kubernetes.io/instance": "shop"}}));
-    assert_eq!(said(&object, None, scale()), None);
-    assert!(said(&object, Some(json!({})), scale()).is_some());
+    let written_by = |manager| checkout(manager, json!({"labels": {"app.kubernetes.io/instance": "shop"}}));
+    assert_eq!(said(&written_by("kubectl"), None, scale()), None);
+    assert!(said(&written_by("kubectl"), Some(json!({})), scale()).is_some());
+    assert!(said(&written_by("argocd-controller"), None, scale()).is_some());
 }
 
 #[test]

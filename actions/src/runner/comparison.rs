@@ -7,6 +7,7 @@ use super::effect::{self, Intent, StepOutcome};
 use super::lease::Result;
 use super::step::UNSCALED;
 use super::written::WrittenValues;
+use crate::catalogue::step_rights::is_never_deleted;
 use crate::gitops;
 use crate::objects::{WORKLOADS, can_adopt, has_adopted, would_adopt};
 use jiff::Timestamp;
@@ -127,7 +128,7 @@ impl Attempt<'_> {
         match object.kind.as_str() {
             // A temporary change must remove everything that it has created (G6).
             _ if self.is_temporary() => false,
-            "Namespace" | "CustomResourceDefinition" => true,
+            _ if is_never_deleted(self.plan(), step) => true,
             "StatefulSet" => seen["spec"]["persistentVolumeClaimRetentionPolicy"]["whenDeleted"] == "Delete",
             // Runbooks create claims and volumes for their own use, for example for a snapshot.
             _ if !self.applies_file() => false,

@@ -312,12 +312,15 @@ async fn a_temporary_change_is_refused_if_nobody_can_pause_the_sync() {
 }
 
 #[tokio::test]
-async fn an_unreadable_application_counts_if_argo_cd_has_written_the_labelled_object() {
+async fn a_missing_or_unreadable_application_counts_if_argo_cd_has_written_the_labelled_object() {
     let env = Environment::new("runner_unreadable_app").await;
     application(&env, json!({})).await;
     let label = json!({"labels": {"app.kubernetes.io/instance": "store"}});
     apply(&env, "argocd-controller", "search", label.clone()).await;
     apply(&env, "kubectl", "manual", label).await;
+    let refused = env.refused("scale deploy/search 3 --for 1h").await;
+    assert!(refused.contains("its settings are in or for another cluster"), "{refused}");
+
     let mut rights = all_rights();
     rights.retain(|right| right.resource.1 != "applications");
     let limited = env.config.kubeconfig.as_ref().expect("a file").with_file_name("limited");

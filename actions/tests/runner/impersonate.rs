@@ -6,7 +6,7 @@ use crate::environment::{all_rights, with_rights};
 use crate::runbook::write::{at, call, runbook, set, step, value};
 use actions::{
     catalogue::load_runbooks,
-    cluster::{RbacResource, Verb, may},
+    cluster::{KubernetesUser, RbacResource, Verb, may},
     gate::{Explanation, Rejection, SubmitOutcome},
     runbook::Statement,
 };
@@ -225,17 +225,77 @@ async fn a_plan_needs_the_rights_for_steps_without_a_dry_run_too() {
 #[tokio::test]
 async fn a_change_is_refused_if_petrel_could_not_check_or_undo_it() {
     let env = environment("runner_own_rights").await;
-    let ask = env.planned("scale deploy/checkout 4", |_| {}).await.ask;
+    let cleanup = Statement::OnStop(None, vec![step("delete", [at("it")])]);
+    load_runbooks(vec![
+        runbook("tidy", "Deployment", vec![set("it.spec.replicas", value(3)), cleanup]).load(),
+    ]);
+    let env = env.with_rules("[[rule]]\nname = 'tidy'\naction = 'tidy'\ndecide = 'allow'\n");
+    env.practice.apply(json!({"apiVersion": RBAC, "kind": "ClusterRole", "metadata": {"name": "change"},
+        "rules": [{"apiGroups": ["*"], "resources": ["deployments"], "verbs": ["patch", "delete"]}]}));
+    let scale = env.planned("scale deploy/checkout 4", |_| {}).await.ask;
+    let tidy = env.planned("tidy deploy/checkout", |_| {}).await.ask;
     let limited = env.config.kubeconfig.as_ref().expect("a file").with_file_name("limited");
     let mut env = env;
-    for (verb, right) in [(Verb::Get, "`get Deployment`"), (Verb::Patch, "`patch Deployment`")] {
+    for (ask, verb) in [(&scale, Verb::Get), (&scale, Verb::Patch), (&tidy, Verb::Delete)] {
         let mut rights = all_rights();
         rights.retain(|right| (right.verb, right.resource.1) != (verb, "deployments"));
         rights.extend(may([Verb::Impersonate], [RbacResource("", "users"), RbacResource("", "groups")]));
         std::fs::write(&limited, with_rights(&env.practice, &rights)).expect("a kubeconfig");
         env = env.configured(|config| config.kubeconfig = Some(limited.clone()));
-        let explained = env.gate().explain(&ask, Timestamp::now()).await.unwrap();
+        let explained = env.gate().explain(ask, Timestamp::now()).await.unwrap();
         let Explanation::NoPlan(why) = explained else { panic!("{explained:?}") };
-        assert!(why.contains(&format!("Petrel's own account needs the right {right}")), "{why}");
+        assert!(why.contains(&format!("Petrel's own account needs the right `{verb} Deployment`")), "{why}");
     }
+}
+
+#[tokio::test]
+async fn a_role_binding_can_grant_the_rights_for_its_own_namespace() {
+    let env = environment("runner_own_namespace").await;
+    env.practice.apply(json!({"apiVersion": RBAC, "kind": "ClusterRole", "metadata": {"name": "change"},
+        "rules": [{"apiGroups": [""], "resources": ["namespaces"], "verbs": ["patch", "create"]}]}));
+    let ann = KubernetesUser { name: "ann".into(), groups: vec!["oncall".into()] };
+    let cluster = env.cluster().acting_as(ann);
+    let may = async |verb, name| {
+        cluster.may_do(verb, &ObjectRef::new("v1", "Namespace", None, name), "").await.unwrap()
+    };
+    assert!(may(Verb::Patch, NAMESPACE).await);
+    assert!(!may(Verb::Patch, "default").await && !may(Verb::Create, NAMESPACE).await);
+}
+
+#[tokio::test]
+async fn a_file_with_many_new_namespaces_needs_few_checks_and_no_right_to_delete_them() {
+    let env = environment("runner_many_namespaces").await;
+    env.practice.apply(json!({"apiVersion": RBAC, "kind": "ClusterRole", "metadata": {"name": "read"},
+        "rules": [{"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]}]}));
+    let objects = (0..20).flat_map(|number| {
+        let name = format!("team-{number}");
+        [
+            json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}),
+            json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a", "namespace": name}}),
+        ]
+    });
+    let manifests = objects.map(|object| object.to_string()).collect::<Vec<_>>().join("\n---\n");
+    let ask = ledger::Ask {
+        action: "apply".into(),
+        target: ledger::Target::new("prod", None, "Namespace", NAMESPACE),
+        parameters: json!({"manifests": manifests}),
+        ..env.planned("scale deploy/checkout 4", |_| {}).await.ask
+    };
+    let mut rights = all_rights();
+    assert!(!rights.iter().any(|right| (right.verb, right.resource.1) == (Verb::Delete, "namespaces")));
+    rights.extend(may([Verb::Create], [RbacResource("", "namespaces")]));
+    rights.extend(may([Verb::Impersonate], [RbacResource("", "users"), RbacResource("", "groups")]));
+    let limited = env.config.kubeconfig.as_ref().expect("a file").with_file_name("limited");
+    std::fs::write(&limited, with_rights(&env.practice, &rights)).expect("a kubeconfig");
+    let (mut env, mut calls) = (env, Vec::new());
+    for impersonate in [false, true] {
+        env = env.configured(|config| {
+            (config.kubeconfig, config.impersonate) = (Some(limited.clone()), impersonate)
+        });
+        let before = env.practice.faults().calls();
+        let explained = env.gate().explain(&ask, Timestamp::now()).await.unwrap();
+        assert!(matches!(explained, Explanation::Decided(..)), "{explained:?}");
+        calls.push(env.practice.faults().calls() - before);
+    }
+    assert!(calls[1] < calls[0] + 20, "{calls:?}");
 }
