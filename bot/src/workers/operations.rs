@@ -29,6 +29,13 @@ const AFTER_ERROR: Duration = Duration::from_secs(5);
 /// How long one pass over the objects waits for the plans of one user.
 const WAIT_PER_USER: Duration = Duration::from_secs(1);
 
+struct Lifecycle {
+    created: Timestamp,
+    /// True if the object is too old to become a request.
+    is_old: bool,
+    is_deleted: bool,
+}
+
 /// The new objects that Petrel is turning into requests, one for each user at a time. They run in
 /// tasks of their own, so that a slow plan delays neither deletions nor other users.
 #[derive(Default)]
@@ -36,11 +43,26 @@ pub struct Submissions {
     tasks: HashMap<RequestId, (Actor, AbortOnDropHandle<Result<Reply>>)>,
     /// When the current pass stops waiting for each user.
     deadlines: HashMap<Actor, Instant>,
+    /// The creation time of each user's oldest object that the current pass has left waiting.
+    waiting: HashMap<Actor, Timestamp>,
+    /// The same for the previous pass. Newer objects must wait for these.
+    next_in_line: HashMap<Actor, Timestamp>,
 }
 
 impl Submissions {
-    fn may_start(&self, actor: &Actor) -> bool {
-        self.deadlines.get(actor).is_none_or(|deadline| Instant::now() < *deadline)
+    fn begin_pass(&mut self) {
+        self.deadlines.clear();
+        self.next_in_line = std::mem::take(&mut self.waiting);
+    }
+
+    fn leave_waiting(&mut self, actor: &Actor, created: Timestamp) {
+        let oldest = self.waiting.entry(actor.clone()).or_insert(created);
+        *oldest = created.min(*oldest);
+    }
+
+    fn may_start(&self, actor: &Actor, created: Timestamp) -> bool {
+        self.next_in_line.get(actor).is_none_or(|next| created <= *next)
+            && self.deadlines.get(actor).is_none_or(|deadline| Instant::now() < *deadline)
             && self.tasks.values().all(|(other, task)| other != actor || task.is_finished())
     }
 
@@ -100,7 +122,7 @@ pub async fn reconcile_all(
     let selector = format!("!{ENDED}");
     let mut logged = HashSet::new();
     let mut token = None;
-    submissions.deadlines.clear();
+    submissions.begin_pass();
     let finished = submissions.tasks.iter().filter(|(_, (_, task))| task.is_finished());
     let finished: Vec<RequestId> = finished.map(|(id, _)| *id).collect();
     // Read all pages, so that the waiting objects of one user cannot hide later ones.
@@ -141,13 +163,13 @@ async fn handle(
         uid: text("uid"),
     };
     let is_deleted = text("deletionTimestamp").is_some();
-    let is_old =
-        text("creationTimestamp").and_then(|at| at.parse().ok()).is_some_and(|at: Timestamp| at < oldest);
+    let created = text("creationTimestamp").and_then(|at| at.parse().ok()).unwrap_or_else(Timestamp::now);
+    let lifecycle = Lifecycle { created, is_old: created < oldest, is_deleted };
     let status = match Operation::read(object, cluster.name(), app.ledger.keys()) {
         // Never change a final status. A refused object may have no stored request, and Petrel must
         // not submit it again in its creator's name.
         _ if has_ended(object) => object["status"].clone(),
-        Ok(operation) => match follow(app, &operation, is_deleted, is_old, submissions).await? {
+        Ok(operation) => match follow(app, &operation, lifecycle, submissions).await? {
             Some(status) => status,
             None => return Ok(()),
         },
@@ -176,8 +198,7 @@ async fn handle(
 async fn follow(
     app: &App,
     operation: &Operation,
-    is_deleted: bool,
-    is_old: bool,
+    Lifecycle { created, is_old, is_deleted }: Lifecycle,
     submissions: &mut Submissions,
 ) -> Result<Option<Value>> {
     let Operation { id, actor, line } = operation;
@@ -195,10 +216,12 @@ async fn follow(
                 "Petrel did not handle this Operation within an hour; create a new one if you still need it";
             return Ok(Some(ended("Expired", why)));
         }
-        if !submissions.may_start(actor) {
+        if !submissions.may_start(actor, created) {
+            submissions.leave_waiting(actor, created);
             return Ok(None);
         }
         if !app.rates.admit(actor.as_str(), 1, PER_MINUTE, Instant::now()) {
+            submissions.leave_waiting(actor, created);
             bail!("{actor} may create {PER_MINUTE} Operations per minute");
         }
         match line {
@@ -260,4 +283,22 @@ fn condition(status: &str, reason: &str, message: &str, at: Option<Timestamp>) -
         condition["lastTransitionTime"] = at.to_string().into();
     }
     condition
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn newer_objects_wait_for_the_oldest_waiting_object_of_their_user() {
+        let [ann, bob]: [Actor; 2] = ["console:ann", "console:bob"].map(|actor| actor.parse().unwrap());
+        let [old, new] = [1, 2].map(|second| Timestamp::from_second(second).unwrap());
+        let mut submissions = Submissions::default();
+        [new, old, new].into_iter().for_each(|created| submissions.leave_waiting(&ann, created));
+        submissions.begin_pass();
+        assert!(!submissions.may_start(&ann, new));
+        assert!(submissions.may_start(&ann, old) && submissions.may_start(&bob, new));
+        submissions.begin_pass();
+        assert!(submissions.may_start(&ann, new));
+    }
 }
