@@ -116,7 +116,8 @@ fn own_rights(step: &Step) -> Vec<NeededRight<'_>> {
             steps.iter().flat_map(own_rights).chain(steps.iter().filter_map(right_of)).collect()
         }
         Step::Helm { release, .. } => {
-            vec![(Verb::List, "", ObjectRef::new("v1", "Secret", release.namespace.as_deref(), ""))]
+            let history = ObjectRef::new("v1", "Secret", release.namespace.as_deref(), "");
+            [Verb::Get, Verb::List].map(|verb| (verb, "", history.clone())).into()
         }
         _ => step.object().map(|object| (Verb::Get, "", object.clone())).into_iter().collect(),
     }
@@ -152,4 +153,31 @@ async fn require(cluster: &Cluster, rights: Vec<RightForObjects<'_>>) -> Result<
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn petrel_must_read_the_history_of_a_release_and_end_a_pause() {
+        let object = ledger::testing::object("web");
+        let rights = |step| {
+            let groups = RightForObjects::group(own_rights(&step));
+            groups.iter().map(ToString::to_string).collect::<Vec<_>>()
+        };
+        let helm = Step::Helm {
+            release: object.clone(),
+            revision: 1,
+            command: vec!["uninstall".into()],
+            chart: json!(null),
+            objects: Vec::new(),
+            deletes: Vec::new(),
+            history: Vec::new(),
+        };
+        assert_eq!(rights(helm), ["get Secret", "list Secret"]);
+        let owner = ObjectRef { kind: "Application".into(), ..object };
+        assert_eq!(rights(Step::Suspend { owner }), ["get Application", "patch Application"]);
+    }
 }

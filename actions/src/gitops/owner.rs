@@ -109,6 +109,13 @@ impl Owner {
         let is_left_alone = option("kustomize.toolkit.fluxcd.io/reconcile", "disabled")
             || option("kustomize.toolkit.fluxcd.io/ssa", "Ignore")
             || option("kustomize.toolkit.fluxcd.io/ssa", "IfNotPresent");
+        let by_shared_label = || {
+            let (namespace, name) = qualified(label("app.kubernetes.io/instance")?);
+            Some(Owner {
+                is_certain: Tool::ArgoCd.has_written(object),
+                ..owner(Tool::ArgoCd, namespace, name)?
+            })
+        };
         let tracked = annotation("argocd.argoproj.io/tracking-id").and_then(|id| application(id, object));
         tracked
             .and_then(|(namespace, name)| owner(Tool::ArgoCd, namespace, name))
@@ -119,11 +126,10 @@ impl Owner {
                 let (namespace, name) = qualified(label("argocd.argoproj.io/instance")?);
                 owner(Tool::ArgoCd, namespace, name)
             })
+            // An object keeps Helm's annotations when Argo CD takes it over.
+            .or_else(|| by_shared_label().filter(|owner| owner.is_certain))
             .or_else(|| owner(Tool::Helm, None, annotation("meta.helm.sh/release-name")?))
-            .or_else(|| {
-                let argo_cd = owner(Tool::ArgoCd, None, label("app.kubernetes.io/instance")?)?;
-                Some(Owner { is_certain: Tool::ArgoCd.has_written(object), ..argo_cd })
-            })
+            .or_else(by_shared_label)
     }
 
     /// Reads the Application, Kustomization or HelmRelease.

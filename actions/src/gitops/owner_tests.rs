@@ -224,6 +224,16 @@ fn a_label_alone_does_not_prove_argo_cd() {
 }
 
 #[test]
+fn the_shared_label_can_name_a_namespace_and_outranks_helm_if_argo_cd_has_written() {
+    let marks = json!({"labels": {"app.kubernetes.io/instance": "team_shop"},
+        "annotations": {"meta.helm.sh/release-name": "shop"}});
+    let owner = |manager| Owner::of(&checkout(manager, marks.clone())).unwrap();
+    let Owner { tool, namespace, name, .. } = owner("argocd-controller");
+    assert_eq!((tool, namespace.as_deref(), name.as_str()), (Tool::ArgoCd, Some("team"), "shop"));
+    assert_eq!(owner("helm").tool, Tool::Helm);
+}
+
+#[test]
 fn exactly_one_application_must_confirm_that_it_manages_an_object() {
     let object = ObjectRef::new("apps/v1", "Deployment", Some("shop"), "checkout");
     let listing = |field: &str, value: Value| {
