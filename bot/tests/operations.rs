@@ -21,7 +21,7 @@ use ledger::{DecisionOutcome, ObjectRef, RequestFilter, RequestState, Verdict, t
 use secrecy::ExposeSecret;
 use serde_json::{Value, json};
 use std::future::pending;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tower::ServiceExt;
 
 const API: &str = "petrel.dev/v1";
@@ -97,6 +97,8 @@ impl Cluster {
     async fn reconcile(&self, oldest: Timestamp) {
         let submissions = &mut Default::default();
         workers::operations::reconcile_all(&self.0.app, "prod-eu", oldest, submissions).await.unwrap();
+        // Give submissions time to create their requests. Dropping them stops them.
+        tokio::time::sleep(Duration::from_millis(500)).await;
     }
 
     async fn delete(&self, name: &str) {
@@ -252,15 +254,13 @@ async fn a_slow_plan_delays_neither_deletions_nor_other_users() {
     create("ann@example.org", "new").await;
     cluster.reaches("new", "awaiting").await;
 
-    // An object that is being planned stays until Petrel has cancelled its request.
+    // A deletion stops the plan, so the object never becomes a request.
     cluster.delete("a-slow").await;
-    cluster.0.apply(more_replicas("unsigned"));
-    cluster.reaches("unsigned", "refused").await;
-    assert_eq!(cluster.find("a-slow").await.unwrap()["status"], Value::Null);
-    drop(full);
     eventually("the end of the object", async || cluster.find("a-slow").await.is_none()).await;
-    let of_bob = cluster.requests().await.into_iter().find(|request| request.ask.person.0 == "bob");
-    assert_eq!(of_bob.unwrap().state, RequestState::Cancelled);
+    create("bob", "b-next").await;
+    drop(full);
+    cluster.reaches("b-next", "awaiting").await;
+    assert_eq!(cluster.requests().await.iter().filter(|request| request.ask.person.0 == "bob").count(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -11,8 +11,10 @@ use anyhow::{Result, bail};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Actor, ObjectRef, PatchKind, Request, RequestId, RequestState, Ticker};
 use serde_json::{Value, json};
-use std::collections::{HashMap, HashSet};
+use std::collections::{HashMap, HashSet, hash_map::Entry};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::sync::Mutex;
 use tokio_util::task::AbortOnDropHandle;
 
 /// Maximum number of new `Operation` objects per user and minute. Petrel handles further ones
@@ -26,63 +28,44 @@ pub const PAGE: u32 = 20;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay before retrying if the cluster does not respond, or does not know the kind `Operation`.
 const AFTER_ERROR: Duration = Duration::from_secs(5);
-/// How long one pass over the objects waits for the plans of one user.
-const WAIT_PER_USER: Duration = Duration::from_secs(1);
 
-struct Lifecycle {
-    created: Timestamp,
-    /// True if the object is too old to become a request.
-    is_old: bool,
-    is_deleted: bool,
-}
-
-/// The new objects that Petrel is turning into requests, one for each user at a time. They run in
-/// tasks of their own, so that a slow plan delays neither deletions nor other users.
+/// The new objects that Petrel is turning into requests. Each has a task of its own, so that a slow
+/// plan delays neither deletions nor other users.
 #[derive(Default)]
 pub struct Submissions {
-    tasks: HashMap<RequestId, (Actor, AbortOnDropHandle<Result<Reply>>)>,
-    /// When the current pass stops waiting for each user.
-    deadlines: HashMap<Actor, Instant>,
-    /// The creation time of each user's oldest object that the current pass has left waiting.
-    waiting: HashMap<Actor, Timestamp>,
-    /// The same for the previous pass. Newer objects must wait for these.
-    next_in_line: HashMap<Actor, Timestamp>,
+    /// Removing a task stops it.
+    tasks: HashMap<RequestId, AbortOnDropHandle<Result<Reply>>>,
+    /// Lets one task of each user plan at a time. The task that has waited longest is next.
+    turns: HashMap<Actor, Arc<Mutex<()>>>,
+    /// The open objects that the current pass over all objects has found.
+    seen: HashSet<RequestId>,
 }
 
 impl Submissions {
-    fn begin_pass(&mut self) {
-        self.deadlines.clear();
-        self.next_in_line = std::mem::take(&mut self.waiting);
-    }
-
-    fn leave_waiting(&mut self, actor: &Actor, created: Timestamp) {
-        let oldest = self.waiting.entry(actor.clone()).or_insert(created);
-        *oldest = created.min(*oldest);
-    }
-
-    fn may_start(&self, actor: &Actor, created: Timestamp) -> bool {
-        self.next_in_line.get(actor).is_none_or(|next| created <= *next)
-            && self.deadlines.get(actor).is_none_or(|deadline| Instant::now() < *deadline)
-            && self.tasks.values().all(|(other, task)| other != actor || task.is_finished())
-    }
-
     fn start(&mut self, app: App, id: RequestId, actor: Actor, key: String, text: String) {
-        let owner = actor.clone();
+        let turn = self.turns.entry(actor.clone()).or_default().clone();
         let task = tokio::spawn(async move {
+            let _turn = turn.lock().await;
             let (actor, key, text, now) = (&actor, &key, &text, Timestamp::now());
             let incoming = IncomingCommand { id, actor, room: None, key, text, now, sent_at: None };
             Ok(answer_command(&app, incoming).await?)
         });
-        self.tasks.insert(id, (owner, AbortOnDropHandle::new(task)));
+        self.tasks.insert(id, AbortOnDropHandle::new(task));
     }
 
-    /// Returns the reply to a submission, or `None` if this pass can no longer wait for it.
-    async fn reply(&mut self, id: RequestId) -> Result<Option<Reply>> {
-        let Some((actor, task)) = self.tasks.get_mut(&id) else { return Ok(None) };
-        let deadline = *self.deadlines.entry(actor.clone()).or_insert(Instant::now() + WAIT_PER_USER);
-        let Ok(reply) = tokio::time::timeout_at(deadline.into(), task).await else { return Ok(None) };
-        self.tasks.remove(&id);
-        reply?.map(Some)
+    /// Returns the reply to a submission, or `None` unless it has finished.
+    async fn take_reply(&mut self, id: RequestId) -> Result<Option<Reply>> {
+        match self.tasks.entry(id) {
+            Entry::Occupied(task) if task.get().is_finished() => task.remove().await?.map(Some),
+            _ => Ok(None),
+        }
+    }
+
+    /// Removes the tasks of objects that have ended or disappeared.
+    fn end_pass(&mut self) {
+        let seen = std::mem::take(&mut self.seen);
+        self.tasks.retain(|id, _| seen.contains(id));
+        self.turns.retain(|_, turn| Arc::strong_count(turn) > 1);
     }
 }
 
@@ -122,9 +105,6 @@ pub async fn reconcile_all(
     let selector = format!("!{ENDED}");
     let mut logged = HashSet::new();
     let mut token = None;
-    submissions.begin_pass();
-    let finished = submissions.tasks.iter().filter(|(_, (_, task))| task.is_finished());
-    let finished: Vec<RequestId> = finished.map(|(id, _)| *id).collect();
     // Read all pages, so that the waiting objects of one user cannot hide later ones.
     // Keep only one page in memory, because users decide how many objects exist.
     loop {
@@ -139,8 +119,7 @@ pub async fn reconcile_all(
             tracing::warn!(cluster = cluster.name(), name, error, "cannot handle an Operation; trying again");
         }
         if next.is_none() {
-            // Drop the replies that no object has needed, for example because its request exists.
-            submissions.tasks.retain(|id, (_, task)| !(finished.contains(id) && task.is_finished()));
+            submissions.end_pass();
             return Ok(());
         }
         token = next;
@@ -163,13 +142,13 @@ async fn handle(
         uid: text("uid"),
     };
     let is_deleted = text("deletionTimestamp").is_some();
-    let created = text("creationTimestamp").and_then(|at| at.parse().ok()).unwrap_or_else(Timestamp::now);
-    let lifecycle = Lifecycle { created, is_old: created < oldest, is_deleted };
+    let is_old =
+        text("creationTimestamp").and_then(|at| at.parse().ok()).is_some_and(|at: Timestamp| at < oldest);
     let status = match Operation::read(object, cluster.name(), app.ledger.keys()) {
         // Never change a final status. A refused object may have no stored request, and Petrel must
         // not submit it again in its creator's name.
         _ if has_ended(object) => object["status"].clone(),
-        Ok(operation) => match follow(app, &operation, lifecycle, submissions).await? {
+        Ok(operation) => match follow(app, &operation, is_deleted, is_old, submissions).await? {
             Some(status) => status,
             None => return Ok(()),
         },
@@ -198,30 +177,32 @@ async fn handle(
 async fn follow(
     app: &App,
     operation: &Operation,
-    Lifecycle { created, is_old, is_deleted }: Lifecycle,
+    is_deleted: bool,
+    is_old: bool,
     submissions: &mut Submissions,
 ) -> Result<Option<Value>> {
     let Operation { id, actor, line } = operation;
     let key = format!("{actor}:{id}");
+    submissions.seen.insert(*id);
     if let Some(request) = app.ledger.request_by_key(&key).await? {
         return follow_request(app, &request, is_deleted).await.map(Some);
     }
-    // A submission that has begun can still create a request, so its object must not end yet.
-    if !submissions.tasks.contains_key(id) {
-        if is_deleted {
-            return Ok(Some(ended("Cancelled", "the Operation was deleted before it became a request")));
-        }
-        if is_old {
-            let why =
-                "Petrel did not handle this Operation within an hour; create a new one if you still need it";
-            return Ok(Some(ended("Expired", why)));
-        }
-        if !submissions.may_start(actor, created) {
-            submissions.leave_waiting(actor, created);
+    if is_deleted || is_old {
+        // End the object only in the next pass, because the database may be storing its request
+        // just now.
+        if submissions.tasks.remove(id).is_some() {
             return Ok(None);
         }
+        return Ok(Some(if is_deleted {
+            ended("Cancelled", "the Operation was deleted before it became a request")
+        } else {
+            let why =
+                "Petrel did not handle this Operation within an hour; create a new one if you still need it";
+            ended("Expired", why)
+        }));
+    }
+    if !submissions.tasks.contains_key(id) {
         if !app.rates.admit(actor.as_str(), 1, PER_MINUTE, Instant::now()) {
-            submissions.leave_waiting(actor, created);
             bail!("{actor} may create {PER_MINUTE} Operations per minute");
         }
         match line {
@@ -229,7 +210,7 @@ async fn follow(
             Err(why) => return Ok(Some(ended("Invalid", why))),
         }
     }
-    let Some(reply) = submissions.reply(*id).await? else { return Ok(None) };
+    let Some(reply) = submissions.take_reply(*id).await? else { return Ok(None) };
     Ok(Some(match reply {
         Reply::Request(request) => follow_request(app, &request, is_deleted).await?,
         Reply::Refused(refusal) => ended("Refused", &refusal.to_string()),
@@ -283,22 +264,4 @@ fn condition(status: &str, reason: &str, message: &str, at: Option<Timestamp>) -
         condition["lastTransitionTime"] = at.to_string().into();
     }
     condition
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn newer_objects_wait_for_the_oldest_waiting_object_of_their_user() {
-        let [ann, bob]: [Actor; 2] = ["console:ann", "console:bob"].map(|actor| actor.parse().unwrap());
-        let [old, new] = [1, 2].map(|second| Timestamp::from_second(second).unwrap());
-        let mut submissions = Submissions::default();
-        [new, old, new].into_iter().for_each(|created| submissions.leave_waiting(&ann, created));
-        submissions.begin_pass();
-        assert!(!submissions.may_start(&ann, new));
-        assert!(submissions.may_start(&ann, old) && submissions.may_start(&bob, new));
-        submissions.begin_pass();
-        assert!(submissions.may_start(&ann, new));
-    }
 }
