@@ -40,6 +40,9 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     }
     // Include milliseconds: a restart must also work twice within the same second.
     let at = context.at.strftime("%Y-%m-%dT%H:%M:%S%.3fZ").to_string();
+    if subject.template()["metadata"]["annotations"][RESTARTED_AT] == at {
+        return Err(PlanError::Nothing("this restart has already been made".into()));
+    }
     let annotations = json!({RESTARTED_AT: at});
     let change = json!({"spec": {"template": {"metadata": {"annotations": annotations}}}});
     let mut draft = Draft::rollout(&subject, PatchKind::Merge, change).await?;

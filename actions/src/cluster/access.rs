@@ -120,12 +120,14 @@ impl Cluster {
     pub async fn may_do(&self, verb: Verb, object: &ObjectRef, part: &str) -> Result<bool, ClusterError> {
         let served = self.locate_kind(&object.api_version, &object.kind).await?;
         let group = ledger::api_group(&served.api_version);
-        // The API server checks the rights for an existing Namespace inside that namespace.
-        let is_namespace = (group, served.plural.as_str()) == ("", "namespaces") && verb != Verb::Create;
-        let namespace = if is_namespace { Some(&object.name) } else { object.namespace.as_ref() };
+        // The API server ignores the name of a new object. It checks the rights for an existing
+        // Namespace inside that namespace.
+        let name = if verb == Verb::Create && part.is_empty() { "" } else { &object.name };
+        let is_namespace = (group, served.plural.as_str()) == ("", "namespaces");
+        let namespace = if is_namespace { Some(name) } else { object.namespace.as_deref() };
         self.is_allowed(json!({
             "verb": verb.to_string(), "group": group, "resource": served.plural, "subresource": part,
-            "namespace": namespace, "name": object.name,
+            "namespace": namespace, "name": name,
         }))
         .await
     }

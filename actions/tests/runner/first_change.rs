@@ -202,6 +202,22 @@ async fn a_restart_is_refused_if_a_webhook_discards_it() {
 }
 
 #[tokio::test]
+async fn a_restart_that_a_restored_database_has_forgotten_is_not_repeated() {
+    let env = Environment::new("first_restored").await;
+    env.deployment("checkout", 2).await;
+    let at = Timestamp::now() - SignedDuration::from_mins(1);
+    let id = env.submit(&env.planned_at("restart deploy/checkout", at, |_| {}).await).await;
+    let mut restarted = deployment("checkout", 2, "shop/app:1");
+    let time = at.strftime("%Y-%m-%dT%H:%M:%S%.3fZ").to_string();
+    restarted["spec"]["template"]["metadata"]["annotations"] =
+        json!({"kubectl.kubernetes.io/restartedAt": time});
+    env.practice.apply(restarted);
+    let _runner = env.runner("w1").await;
+    let note = env.ends(id, RequestState::Cancelled).await;
+    assert!(note.contains("this restart has already been made"), "{note}");
+}
+
+#[tokio::test]
 async fn a_request_fails_at_once_if_a_webhook_refuses_its_last_check() {
     for code in [401, 404, 409] {
         let env = Environment::new(&format!("first_denied_{code}")).await;

@@ -249,10 +249,11 @@ async fn a_change_is_refused_if_petrel_could_not_check_or_undo_it() {
 }
 
 #[tokio::test]
-async fn a_role_binding_can_grant_the_rights_for_its_own_namespace() {
+async fn petrel_asks_for_rights_as_the_api_server_checks_them() {
     let env = environment("runner_own_namespace").await;
     env.practice.apply(json!({"apiVersion": RBAC, "kind": "ClusterRole", "metadata": {"name": "change"},
-        "rules": [{"apiGroups": [""], "resources": ["namespaces"], "verbs": ["patch", "create"]}]}));
+        "rules": [{"apiGroups": [""], "resources": ["namespaces"], "verbs": ["patch", "create"]},
+            {"apiGroups": [""], "resources": ["configmaps"], "resourceNames": ["web"], "verbs": ["patch", "create"]}]}));
     let ann = KubernetesUser { name: "ann".into(), groups: vec!["oncall".into()] };
     let cluster = env.cluster().acting_as(ann);
     let may = async |verb, name| {
@@ -260,6 +261,9 @@ async fn a_role_binding_can_grant_the_rights_for_its_own_namespace() {
     };
     assert!(may(Verb::Patch, NAMESPACE).await);
     assert!(!may(Verb::Patch, "default").await && !may(Verb::Create, NAMESPACE).await);
+    let web = ObjectRef::new("v1", "ConfigMap", Some(NAMESPACE), "web");
+    assert!(cluster.may_do(Verb::Patch, &web, "").await.unwrap());
+    assert!(!cluster.may_do(Verb::Create, &web, "").await.unwrap(), "resourceNames never allow `create`");
 }
 
 #[tokio::test]
