@@ -216,11 +216,16 @@ async fn nobody_acts_as_somebody_else() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refused_operation_is_not_tried_again_although_its_label_is_missing() {
     let cluster = Cluster::new("operations_refused").await;
-    cluster.0.apply(cluster.admit("ann@example.org", more_replicas("more"), Value::Null).await.unwrap());
+    let mut object = cluster.admit("ann@example.org", more_replicas("more"), Value::Null).await.unwrap();
+    // The label hides the object from the worker until the object has its status.
+    object["metadata"]["labels"] = json!({"petrel.dev/ended": "true"});
+    cluster.0.apply(object);
     let condition = json!({"type": "Succeeded", "status": "False", "reason": "NotPossible", "message": ""});
     let body = json!({"status": {"state": "refused", "conditions": [condition]}});
-    let prod = cluster.0.app.clusters.get("prod-eu").unwrap();
-    prod.patch_subresource(&reference("more"), "status", ledger::PatchKind::Merge, &body).await.unwrap();
+    let (prod, merge) = (cluster.0.app.clusters.get("prod-eu").unwrap(), ledger::PatchKind::Merge);
+    prod.patch_subresource(&reference("more"), "status", merge, &body).await.unwrap();
+    let no_label = json!({"metadata": {"labels": null}});
+    prod.patch(&reference("more"), merge, &no_label, WriteMode::Real).await.unwrap();
     cluster.reconcile(Timestamp::MIN).await;
     assert!(cluster.requests().await.is_empty());
 }
@@ -254,13 +259,36 @@ async fn a_slow_plan_delays_neither_deletions_nor_other_users() {
     create("ann@example.org", "new").await;
     cluster.reaches("new", "awaiting").await;
 
-    // A deletion stops the plan, so the object never becomes a request.
-    cluster.delete("a-slow").await;
-    eventually("the end of the object", async || cluster.find("a-slow").await.is_none()).await;
+    // A deleted object that waits for its turn never becomes a request. One that is being planned
+    // stays until Petrel has cancelled its request.
     create("bob", "b-next").await;
+    cluster.0.apply(more_replicas("unsigned"));
+    cluster.reaches("unsigned", "refused").await;
+    cluster.delete("b-next").await;
+    eventually("the end of the waiting object", async || cluster.find("b-next").await.is_none()).await;
+    cluster.delete("a-slow").await;
     drop(full);
-    cluster.reaches("b-next", "awaiting").await;
-    assert_eq!(cluster.requests().await.iter().filter(|request| request.ask.person.0 == "bob").count(), 1);
+    eventually("the end of the planned object", async || cluster.find("a-slow").await.is_none()).await;
+    let of_bob = cluster.requests().await.into_iter().filter(|request| request.ask.person.0 == "bob");
+    assert_eq!(of_bob.map(|request| request.state).collect::<Vec<_>>(), [RequestState::Cancelled]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_outage_of_the_cluster_does_not_end_waiting_operations() {
+    let cluster = Cluster::new("operations_outage").await;
+    let mut full: Vec<_> =
+        (0..100).map(|_| Box::pin(in_queue_of("kubernetes:prod-eu:bob", pending::<()>()))).collect();
+    assert!(full.iter_mut().all(|task| task.now_or_never().is_none()));
+    cluster.0.apply(cluster.admit("bob", more_replicas("more"), Value::Null).await.unwrap());
+    cluster.0.apply(more_replicas("unsigned"));
+    cluster.reaches("unsigned", "refused").await;
+
+    cluster.0.shop.practice.faults().fail_share(1.0, 403);
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    drop(full);
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    cluster.0.shop.practice.faults().clear();
+    cluster.reaches("more", "awaiting").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

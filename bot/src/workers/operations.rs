@@ -14,8 +14,8 @@ use serde_json::{Value, json};
 use std::collections::{HashMap, HashSet, hash_map::Entry};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::Mutex;
-use tokio_util::task::AbortOnDropHandle;
+use tokio::{sync::Mutex, task::JoinHandle};
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// Maximum number of new `Operation` objects per user and minute. Petrel handles further ones
 /// later.
@@ -33,32 +33,54 @@ const AFTER_ERROR: Duration = Duration::from_secs(5);
 /// plan delays neither deletions nor other users.
 #[derive(Default)]
 pub struct Submissions {
-    /// Removing a task stops it.
-    tasks: HashMap<RequestId, AbortOnDropHandle<Result<Reply>>>,
+    tasks: HashMap<RequestId, Submission>,
     /// Lets one task of each user plan at a time. The task that has waited longest is next.
     turns: HashMap<Actor, Arc<Mutex<()>>>,
     /// The open objects that the current pass over all objects has found.
     seen: HashSet<RequestId>,
 }
 
+struct Submission {
+    /// Returns `None` if it was stopped before its turn.
+    task: JoinHandle<Result<Option<Reply>>>,
+    /// Dropping this stops a task that still waits. A task that has begun always finishes, because
+    /// it may be storing its request, or may have to record a command that planning has run.
+    keep_waiting: Option<DropGuard>,
+}
+
 impl Submissions {
     fn start(&mut self, app: App, id: RequestId, actor: Actor, key: String, text: String) {
         let turn = self.turns.entry(actor.clone()).or_default().clone();
+        let stop = CancellationToken::new();
+        let keep_waiting = Some(stop.clone().drop_guard());
         let task = tokio::spawn(async move {
-            let _turn = turn.lock().await;
+            let _turn = tokio::select! {
+                biased;
+                () = stop.cancelled() => return Ok(None),
+                turn = turn.lock() => turn,
+            };
             let (actor, key, text, now) = (&actor, &key, &text, Timestamp::now());
             let incoming = IncomingCommand { id, actor, room: None, key, text, now, sent_at: None };
-            Ok(answer_command(&app, incoming).await?)
+            Ok(Some(answer_command(&app, incoming).await?))
         });
-        self.tasks.insert(id, AbortOnDropHandle::new(task));
+        self.tasks.insert(id, Submission { task, keep_waiting });
     }
 
-    /// Returns the reply to a submission, or `None` unless it has finished.
+    /// Returns the reply to a submission, or `None` if it has not finished or was stopped.
     async fn take_reply(&mut self, id: RequestId) -> Result<Option<Reply>> {
         match self.tasks.entry(id) {
-            Entry::Occupied(task) if task.get().is_finished() => task.remove().await?.map(Some),
+            Entry::Occupied(one) if one.get().task.is_finished() => {
+                let Submission { task, keep_waiting } = one.remove();
+                Ok(task.await??.filter(|_| keep_waiting.is_some()))
+            }
             _ => Ok(None),
         }
+    }
+
+    /// Stops all tasks after the cluster has failed to answer. Their plans would fail too, and
+    /// Petrel would miss deletions. A later pass starts them again, unless their request exists.
+    fn stop_all(&mut self) {
+        self.tasks.values_mut().for_each(|submission| submission.keep_waiting = None);
     }
 
     /// Removes the tasks of objects that have ended or disappeared.
@@ -108,7 +130,10 @@ pub async fn reconcile_all(
     // Read all pages, so that the waiting objects of one user cannot hide later ones.
     // Keep only one page in memory, because users decide how many objects exist.
     loop {
-        let (objects, next) = cluster.list_page(API, KIND, &selector, PAGE, token).await?;
+        let (objects, next) = cluster
+            .list_page(API, KIND, &selector, PAGE, token)
+            .await
+            .inspect_err(|_| submissions.stop_all())?;
         for object in objects {
             let Err(error) = handle(app, &cluster, &object, oldest, submissions).await else { continue };
             let (name, error) = (object["metadata"]["name"].as_str(), format!("{error:#}"));
@@ -187,28 +212,24 @@ async fn follow(
     if let Some(request) = app.ledger.request_by_key(&key).await? {
         return follow_request(app, &request, is_deleted).await.map(Some);
     }
-    if is_deleted || is_old {
-        // End the object only in the next pass, because the database may be storing its request
-        // just now.
-        if submissions.tasks.remove(id).is_some() {
-            return Ok(None);
+    match submissions.tasks.get_mut(id) {
+        Some(submission) if is_deleted || is_old => submission.keep_waiting = None,
+        Some(_) => {}
+        None if is_deleted => {
+            return Ok(Some(ended("Cancelled", "the Operation was deleted before it became a request")));
         }
-        return Ok(Some(if is_deleted {
-            ended("Cancelled", "the Operation was deleted before it became a request")
-        } else {
+        None if is_old => {
             let why =
                 "Petrel did not handle this Operation within an hour; create a new one if you still need it";
-            ended("Expired", why)
-        }));
-    }
-    if !submissions.tasks.contains_key(id) {
-        if !app.rates.admit(actor.as_str(), 1, PER_MINUTE, Instant::now()) {
-            bail!("{actor} may create {PER_MINUTE} Operations per minute");
+            return Ok(Some(ended("Expired", why)));
         }
-        match line {
+        None if !app.rates.admit(actor.as_str(), 1, PER_MINUTE, Instant::now()) => {
+            bail!("{actor} may create {PER_MINUTE} Operations per minute")
+        }
+        None => match line {
             Ok(line) => submissions.start(app.clone(), *id, actor.clone(), key, line.clone()),
             Err(why) => return Ok(Some(ended("Invalid", why))),
-        }
+        },
     }
     let Some(reply) = submissions.take_reply(*id).await? else { return Ok(None) };
     Ok(Some(match reply {
