@@ -8,6 +8,7 @@ use crate::runner::attempt::{Attempt, backoff, is_transient};
 use crate::runner::lease::{Exit, Result};
 use crate::runner::reported_error::ReportedError;
 use crate::runner::{effect, messages, rollback};
+use crate::secret::hide;
 use crate::{catalogue, gate, gitops, helm, identity};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
@@ -59,7 +60,7 @@ impl Attempt<'_> {
         loop {
             self.lease.ensure_active()?;
             self.ensure_may_change(index).await?;
-            let error = match Box::pin(self.check_plan(step)).await {
+            let error = match Box::pin(self.check_plan(step)).await.map_err(hide_secrets) {
                 Ok(Recheck::Holds(seen)) => {
                     if reported.exists() {
                         self.clear_progress().await?;
@@ -76,7 +77,7 @@ impl Attempt<'_> {
                     Box::pin(self.replan(&plan, Timestamp::now())).await?;
                     return Err(Exit::Replanned);
                 }
-                Ok(Recheck::Outdated(why)) => return Err(Exit::Ended(RunOutcome::Cancelled(why))),
+                Ok(Recheck::Outdated(why)) => return Err(Exit::Ended(RunOutcome::Cancelled(hide(&why)))),
                 Ok(Recheck::UnknownAction) => {
                     tracing::warn!("a newer version of Petrel knows this action; leaving the run to it");
                     return Err(Exit::Left);
@@ -312,6 +313,19 @@ impl Attempt<'_> {
     }
 }
 
+/// Hides the secrets in a planning error, which can quote parameters and objects of the cluster.
+fn hide_secrets(error: PlanError) -> PlanError {
+    match error {
+        PlanError::Unavailable(why) => PlanError::Unavailable(hide(&why)),
+        PlanError::Nothing(why) => PlanError::Nothing(hide(&why)),
+        // The cluster's client has masked the answers in these errors, and their kind matters.
+        PlanError::Cluster(error) if is_transient(&error) || matches!(error, ClusterError::Other { .. }) => {
+            PlanError::Cluster(error)
+        }
+        error => PlanError::Invalid(hide(&error.to_string())),
+    }
+}
+
 /// Returns the end of a run that fails before its first change.
 fn fail_unstarted(why: &str, advice: &str) -> Exit {
     Exit::Ended(RunOutcome::Failed(messages::nothing_done(why, advice)))
@@ -356,5 +370,21 @@ fn without_request(activity: Activity, request: &Request, now: Timestamp) -> Act
         action_running: activity.action_running.saturating_sub(1),
         cluster_running: activity.cluster_running.saturating_sub(1),
         target_busy: activity.target_busy.filter(|busy| *busy != request.id),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn planning_errors_lose_their_secrets() {
+        let forbidden = |message| ClusterError::Forbidden { message }.into();
+        for error in
+            [PlanError::Invalid, PlanError::NotFound, PlanError::Nothing, PlanError::Unavailable, forbidden]
+        {
+            let text = hide_secrets(error("postgres://app:hunter2@db".into())).to_string();
+            assert!(text.contains("app:(hidden)@db"), "{text}");
+        }
     }
 }

@@ -1,6 +1,8 @@
 //! Tests what can happen between an approval and the first change (G2, G3).
 
 use super::environment::{Environment, NAMESPACE, WEBHOOK, broken_webhook, deployment, eventually};
+use crate::runbook::write::{at, call, runbook, set};
+use actions::catalogue::load_runbooks;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{RequestId, RequestState};
 use serde_json::json;
@@ -215,6 +217,26 @@ async fn a_restart_that_a_restored_database_has_forgotten_is_not_repeated() {
     let _runner = env.runner("w1").await;
     let note = env.ends(id, RequestState::Cancelled).await;
     assert!(note.contains("this restart has already been made"), "{note}");
+}
+
+#[tokio::test]
+async fn an_error_of_the_last_check_shows_no_secret() {
+    let amount = call("quantity", [at("it.data.n")]);
+    load_runbooks(vec![
+        runbook("copy", "ConfigMap", vec![set("it.data.copy", call("text", [amount]))]).load(),
+    ]);
+    let env = Environment::new("first_secret").await;
+    let store = |n: &str| {
+        env.practice.apply(json!({"apiVersion": "v1", "kind": "ConfigMap",
+            "metadata": {"name": "web", "namespace": NAMESPACE}, "data": {"n": n}}))
+    };
+    env.deployment("checkout", 1).await;
+    store("1");
+    let id = ask_earlier(&env, "copy cm/web").await;
+    store("postgres://app:hunter2@db/shop");
+    let _runner = env.runner("w1").await;
+    let note = env.ends(id, RequestState::Failed).await;
+    assert!(note.contains("it.data.n is not a quantity") && !note.contains("hunter2"), "{note}");
 }
 
 #[tokio::test]

@@ -108,7 +108,9 @@ pub(super) fn call(name: &str, arguments: &[Formula], values: &[Value]) -> Resul
         // Convert quantities to numbers, so that `0.5` and `500m` are equal.
         ("quantity", [value]) => {
             let text = value.as_str().map_or_else(|| value.to_string(), str::to_string);
-            let quantity = text.parse::<Quantity>().map_err(|error| error.to_string())?;
+            // Name the formula and not its value, which can be a secret.
+            let unreadable = |_| format!("{} is not a quantity, such as 250m or 128Mi", arguments[0]);
+            let quantity = text.parse::<Quantity>().map_err(unreadable)?;
             let amount = quantity.to_string().parse().ok().and_then(number);
             Value::Number(amount.ok_or_else(|| format!("{} is too large", arguments[0]))?)
         }

@@ -101,6 +101,13 @@ fn numbers_texts_and_lists_can_be_added_and_subtracted() {
 }
 
 #[test]
+fn the_error_for_a_quantity_does_not_quote_a_live_value() {
+    let live = [(read("b"), json!("hunter2"))].into_iter().collect();
+    let error = call("quantity", [Formula::Read(read("b"))]).value(&live).unwrap_err();
+    assert_eq!(error, "now(Node b) is not a quantity, such as 250m or 128Mi");
+}
+
+#[test]
 fn now_reads_whatever_object_has_the_name_then() {
     let formula = call("now", [name("new")]).fold(&names).unwrap();
     assert_eq!(formula, Formula::Read(read("b")));
