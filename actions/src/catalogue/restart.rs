@@ -41,7 +41,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     // Include milliseconds: a restart must also work twice within the same second.
     let at = context.at.strftime("%Y-%m-%dT%H:%M:%S%.3fZ").to_string();
     if subject.template()["metadata"]["annotations"][RESTARTED_AT] == at {
-        return Err(PlanError::Nothing("this restart has already been made".into()));
+        return Err(PlanError::Nothing("the workload already has this restart".into()));
     }
     let annotations = json!({RESTARTED_AT: at});
     let change = json!({"spec": {"template": {"metadata": {"annotations": annotations}}}});

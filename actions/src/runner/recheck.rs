@@ -319,9 +319,7 @@ fn hide_secrets(error: PlanError) -> PlanError {
         PlanError::Unavailable(why) => PlanError::Unavailable(hide(&why)),
         PlanError::Nothing(why) => PlanError::Nothing(hide(&why)),
         // The cluster's client has masked the answers in these errors, and their kind matters.
-        PlanError::Cluster(error) if is_transient(&error) || matches!(error, ClusterError::Other { .. }) => {
-            PlanError::Cluster(error)
-        }
+        PlanError::Cluster(error) if is_transient(&error) => PlanError::Cluster(error),
         error => PlanError::Invalid(hide(&error.to_string())),
     }
 }

@@ -216,7 +216,7 @@ async fn a_restart_that_a_restored_database_has_forgotten_is_not_repeated() {
     env.practice.apply(restarted);
     let _runner = env.runner("w1").await;
     let note = env.ends(id, RequestState::Cancelled).await;
-    assert!(note.contains("this restart has already been made"), "{note}");
+    assert!(note.contains("the workload already has this restart"), "{note}");
 }
 
 #[tokio::test]

@@ -43,8 +43,8 @@ pub struct Submissions {
 struct Submission {
     /// Returns `None` if it was stopped before its turn.
     task: JoinHandle<Result<Option<Reply>>>,
-    /// Dropping this stops a task that still waits. A task that has begun always finishes, because
-    /// it may be storing its request, or may have to record a command that planning has run.
+    /// Dropping this stops a task that still waits. A task that has begun continues, because it
+    /// may be storing its request, or may have to record a command that planning has run.
     keep_waiting: Option<DropGuard>,
 }
 
@@ -130,10 +130,13 @@ pub async fn reconcile_all(
     // Read all pages, so that the waiting objects of one user cannot hide later ones.
     // Keep only one page in memory, because users decide how many objects exist.
     loop {
-        let (objects, next) = cluster
-            .list_page(API, KIND, &selector, PAGE, token)
-            .await
-            .inspect_err(|_| submissions.stop_all())?;
+        let is_first_page = token.is_none();
+        let page = cluster.list_page(API, KIND, &selector, PAGE, token).await;
+        // A later page can fail because of its size, although the cluster answers.
+        if is_first_page && page.is_err() {
+            submissions.stop_all();
+        }
+        let (objects, next) = page?;
         for object in objects {
             let Err(error) = handle(app, &cluster, &object, oldest, submissions).await else { continue };
             let (name, error) = (object["metadata"]["name"].as_str(), format!("{error:#}"));
