@@ -9,6 +9,7 @@
 //! After the approval, it applies a new chart with the rendered manifests as text (see `chart`).
 
 mod chart;
+mod fetch;
 mod health;
 pub(crate) mod names;
 mod proxy;
@@ -19,11 +20,11 @@ mod stored;
 mod values;
 
 pub(crate) use chart::{contains, release as approved_release, removed_by_uninstall};
+pub(crate) use fetch::{FetchError, fetch};
 pub use health::{health, object_names};
 pub(crate) use release::{HistoryEntry, Hook, history, objects};
 pub use release::{Release, Revision, newest, revisions};
 pub(crate) use run::{RenderedChart, change, normalized, render, render_permit, sanitize_error};
-pub(crate) use source::{FetchError, fetch};
 pub use source::{Settings, Source, configure, qualified_chart_name};
 pub(crate) use stored::check_stored;
 pub(crate) use values::{check_copies, is_harmless, protect_secrets, unambiguous};

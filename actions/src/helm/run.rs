@@ -4,10 +4,10 @@ use super::chart::{
     LARGEST_MANIFESTS, MANIFESTS, VALUES, approved, archive, check_places, manifests, only_values, reader,
     schema, too_large, unambiguous_json,
 };
+use super::fetch::HelmChart;
 use super::proxy::{ApiProxy, CallFilter, RevisionFilter};
 use super::release::{REPLACES, Release};
 use super::source;
-use super::source::HelmChart;
 use crate::cluster::{Cluster, without_objects};
 use crate::compute::mask_or_omit;
 use crate::json;

@@ -4,10 +4,10 @@
 //! encoding, so hiding the output is not enough.
 
 use super::chart::{parsed, unambiguous_json};
+use super::fetch::HelmChart;
 use super::names::SUPERSEDED;
 use super::release::Release;
 use super::run::given_values;
-use super::source::HelmChart;
 use crate::cluster::Cluster;
 use crate::objects::{Secrets, masked};
 use serde_json::Value;

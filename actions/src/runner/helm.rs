@@ -1,29 +1,25 @@
 //! Executes steps that change a Helm release.
 //! The history of the release in the cluster shows what has happened, even after a crash.
 
-use super::effect::{is_terminating, step_key};
+use super::effect::step_key;
 use super::helm_guard::CallGuard;
-use super::messages::{self, plain};
+use super::messages;
 use super::step::CAN_ARRIVE_FOR;
-use crate::catalogue::helm_undo_differs;
 use crate::cluster::{Cluster, ClusterError};
-use crate::helm::names::{DEPLOYED, HOOK_ANNOTATION, UNINSTALLING};
+use crate::helm::names::{DEPLOYED, UNINSTALLING};
 use crate::helm::{self, Release, Revision};
-use crate::json::has_condition;
-use crate::objects::{Secrets, is_live};
+use crate::objects::Secrets;
 use crate::runner::attempt::{Attempt, StepResult, backoff, is_transient};
 use crate::runner::lease::Result;
 use crate::runner::reported_error::ReportedError;
 use http::{Method, StatusCode};
 use jiff::Timestamp;
-use ledger::{ObjectRef, Phase, RunFailure, RunOutcome, Step, StepState};
+use ledger::{ObjectRef, Phase, Step};
 use serde_json::Value;
 use std::time::Duration;
 use tokio::time::Instant;
 
 const DEFINITIONS_NOTE: &str = ". The CustomResourceDefinitions of the chart may remain";
-const STATE_DIFFERS: &str = "Petrel rolled the release back, but the stored revision differs from the earlier \
-                             state of the cluster. The diff shows how, under \"after a failure\". Check these objects.";
 
 /// The fields of a [`Step::Helm`], with the step's place in the run.
 pub(super) struct HelmStep<'a> {
@@ -41,7 +37,7 @@ pub(super) struct HelmStep<'a> {
 }
 
 /// The result of [`Attempt::read_with_retries`].
-enum ReadOutcome<T> {
+pub(super) enum ReadOutcome<T> {
     Read(T),
     /// The last error from the cluster.
     Unreadable(ClusterError),
@@ -130,102 +126,13 @@ impl Attempt<'_> {
         }
     }
 
-    /// Checks the objects that a Helm change has deleted and its undo should have restored. Returns
-    /// the problem and advice, if any. `helm` also reports success for an object that is still
-    /// terminating, such as a volume claim that a pod mounts.
-    pub async fn check_helm_undo(&self) -> Result<Option<String>> {
-        let plan = self.plan();
-        let (
-            Some(Step::Helm { deletes, .. }),
-            Some(Step::Helm { release, command, deletes: undo_deletes, .. }),
-        ) = (plan.steps.first(), plan.undo.first())
-        else {
-            return Ok(None);
-        };
-        // The command is `rollback REVISION`. The undo of an installation has no revision, and
-        // restores nothing.
-        let Some(revision) = command.get(1) else { return Ok(None) };
-        let retry_until = Instant::now() + self.cluster_timeout();
-        let mut problems = Vec::new();
-        // Both steps may delete the objects of hooks.
-        for object in deletes.iter().filter(|object| !undo_deletes.contains(object)) {
-            let found = self.read_with_retries(retry_until, || self.cluster.find(object)).await?;
-            if let Some(problem) = why_not_restored(object, found) {
-                problems.push(format!("{} {} {problem}", object.kind, object.name));
-            }
-        }
-        let message = format!(
-            "Petrel rolled the release back, but {}. Nobody can stop a deletion, so save any data now. \
-             When an object is gone, create it again with `helm-rollback {} --to {revision}`.",
-            plain(&problems.join("; ")),
-            release.name
-        );
-        if problems.is_empty() {
-            return Ok(helm_undo_differs(plan).then(|| STATE_DIFFERS.into()));
-        }
-        Ok(Some(message))
-    }
-
-    /// Adds unfinished hooks to the outcome of a Helm change that did not succeed. Their Jobs and
-    /// pods outlive `helm` and its undo, so such a run has not restored the previous state.
-    pub async fn with_unfinished_hooks(&self, mut outcome: RunOutcome) -> Result<RunOutcome> {
-        match &mut outcome {
-            RunOutcome::Succeeded | RunOutcome::SucceededExcept(_) => {}
-            RunOutcome::RolledBack(note)
-            | RunOutcome::FailedWith(RunFailure::UnverifiedUndone | RunFailure::UnverifiedUnhealthy, note) => {
-                let hooks = self.unfinished_hooks(Instant::now() + self.cluster_timeout()).await?;
-                if !hooks.is_empty() {
-                    return Ok(RunOutcome::Unknown(messages::unfinished_hooks(note, &hooks)));
-                }
-            }
-            RunOutcome::Failed(note)
-            | RunOutcome::Unknown(note)
-            | RunOutcome::Cancelled(note)
-            | RunOutcome::FailedWith(_, note) => {
-                // Do not retry, because the run may already have waited for a lost cluster.
-                let hooks = self.unfinished_hooks(Instant::now()).await?;
-                if !hooks.is_empty() {
-                    *note = messages::unfinished_hooks(note, &hooks);
-                }
-            }
-        }
-        Ok(outcome)
-    }
-
-    /// Returns a text for each Job or pod of a hook that may still run, such as
-    /// `hook Job shop/migrate has not finished`.
-    async fn unfinished_hooks(&self, retry_until: Instant) -> Result<Vec<String>> {
-        let mut hooks = Vec::new();
-        let (Some(Step::Helm { deletes, .. }), Some(record)) =
-            (self.plan().steps.first(), self.record(Phase::Act, 0))
-        else {
-            return Ok(hooks);
-        };
-        // `deletes` contains the objects of all hooks that the step or its undo can run.
-        for object in deletes {
-            if !matches!(object.kind.as_str(), "Job" | "Pod") {
-                continue;
-            }
-            let problem = match self.read_with_retries(retry_until, || self.cluster.find(object)).await? {
-                ReadOutcome::Read(Some(live)) if is_unfinished_hook(&live) => "has not finished".to_string(),
-                ReadOutcome::Unreadable(error) if record.state != StepState::Failed => {
-                    format!("cannot be checked: {error}")
-                }
-                _ => continue,
-            };
-            let namespace = object.namespace.as_deref().unwrap_or_default();
-            hooks.push(format!("hook {} {namespace}/{} {problem}", object.kind, object.name));
-        }
-        Ok(hooks)
-    }
-
     /// Repeats a read while the cluster does not respond, and shows the reason on the card.
     /// An `Err` ends the attempt.
     ///
     /// Unlike [`Attempt::read`], this takes a deadline, so that several reads can share one. It
     /// does not retry refusals, because only the undo of a temporary change or a drill needs that.
     /// It also waits if verification has already lost the cluster.
-    async fn read_with_retries<T, F>(
+    pub(super) async fn read_with_retries<T, F>(
         &self,
         retry_until: Instant,
         read: impl Fn() -> F,
@@ -326,23 +233,6 @@ impl Attempt<'_> {
             _ => false,
         }
     }
-}
-
-/// Returns the problem of an object that an undo should have restored, such as `is gone`.
-fn why_not_restored(object: &ObjectRef, found: ReadOutcome<Option<Value>>) -> Option<String> {
-    match found {
-        ReadOutcome::Read(Some(live)) => is_terminating(&live).then(|| "is still being deleted".to_string()),
-        // Kubernetes can delete a Job as soon as it ends.
-        ReadOutcome::Read(None) if object.kind == "Job" => None,
-        ReadOutcome::Read(None) => Some("is gone".to_string()),
-        ReadOutcome::Unreadable(error) => Some(format!("cannot be checked: {error}")),
-    }
-}
-
-/// Returns true if a Job or a pod belongs to a hook, and still runs or waits to run.
-fn is_unfinished_hook(live: &Value) -> bool {
-    let has_ended = !is_live(live) || has_condition(live, "Complete") || has_condition(live, "Failed");
-    live["metadata"]["annotations"][HOOK_ANNOTATION].is_string() && !has_ended
 }
 
 /// Returns the result of a step, or `None` if `helm` must run now.
@@ -474,24 +364,6 @@ mod tests {
         });
         let revision = Revision { namespace, release, number, status: status.into(), at: None };
         NewestRevision { revision, content: serde_json::from_value(content).unwrap() }
-    }
-
-    #[test]
-    fn a_hook_is_unfinished_until_its_job_or_pod_has_ended() {
-        let metadata = json!({"annotations": {"helm.sh/hook": "pre-upgrade"}});
-        let condition = |name: &str| json!({"conditions": [{"type": name, "status": "True"}]});
-        for (status, is_unfinished) in [
-            (Value::Null, true),
-            (json!({"active": 1, "failed": 2}), true),
-            (condition("Complete"), false),
-            (condition("Failed"), false),
-            (json!({"phase": "Pending"}), true),
-            (json!({"phase": "Succeeded"}), false),
-        ] {
-            let live = json!({"metadata": metadata, "status": status});
-            assert_eq!(is_unfinished_hook(&live), is_unfinished, "{status}");
-        }
-        assert!(!is_unfinished_hook(&json!({"status": {"active": 1}})), "not a hook");
     }
 
     #[test]

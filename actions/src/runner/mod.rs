@@ -20,6 +20,7 @@ mod halt;
 mod health;
 mod helm;
 mod helm_guard;
+mod helm_outcome;
 mod json_patch;
 mod keys;
 mod lease;
