@@ -1,29 +1,23 @@
 //! The metrics at `/metrics`: counters and durations of this process, and gauges that each call of
 //! `/metrics` reads from the database.
 
+mod database;
+mod register;
+
+use database::DatabaseGauges;
 use heal::intake::EventCounter;
-use ledger::{Gauges, RequestState};
+use ledger::Gauges;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::encoding::text::encode_registry;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
-use prometheus_client::registry::{Metric, Registry, Unit};
+use prometheus_client::registry::{Registry, Unit};
+use register::{add, gauge_value, register_age, register_duration};
 use serde::Serialize;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct StateLabels {
-    state: String,
-}
-
-impl StateLabels {
-    fn of(state: impl Into<String>) -> StateLabels {
-        StateLabels { state: state.into() }
-    }
-}
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct PlatformLabels {
@@ -113,9 +107,6 @@ impl Drop for ChatConnection {
         self.0.dec();
     }
 }
-
-/// The histogram buckets in seconds. The alert rules use the buckets of 1 s and 3 s.
-const BUCKETS: [f64; 12] = [0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 3.0, 10.0, 30.0];
 
 impl Default for Metrics {
     fn default() -> Self {
@@ -279,113 +270,6 @@ impl AuditMetrics {
     }
 }
 
-/// The gauges that show the values of [`Gauges`].
-struct DatabaseGauges {
-    requests: Family<StateLabels, Gauge>,
-    runs: Family<StateLabels, Gauge>,
-    unknown_runs: Gauge,
-    overdue_undos: Gauge,
-    undelivered_cards: Gauge,
-    given_up_cards: Gauge,
-    /// Its exported name is `petrel_unhandled_events`.
-    unhandled_inbox_messages: Gauge,
-    waiting_events: Gauge,
-    late_cards: Gauge,
-    late_commands: Gauge,
-    late_events: Gauge,
-    late_runs: Gauge,
-    open_incidents: Gauge,
-    blocked_rules: Gauge,
-    storms: Gauge,
-    unsealed_age: Gauge<f64, AtomicU64>,
-    forged_rows: Gauge,
-}
-
-impl DatabaseGauges {
-    fn register(registry: &mut Registry) -> DatabaseGauges {
-        DatabaseGauges {
-            requests: add(registry, "requests", "Open requests, by state"),
-            runs: add(registry, "runs", "Runs that wait for a worker (queued) or have one (held)"),
-            unknown_runs: add(
-                registry,
-                "unknown_runs",
-                "Runs of the last day whose result Petrel could not determine",
-            ),
-            overdue_undos: add(
-                registry,
-                "overdue_undos",
-                "Drills and temporary changes whose time is over, and whose undo keeps failing",
-            ),
-            undelivered_cards: add(registry, "undelivered_cards", "Cards that wait for their delivery"),
-            given_up_cards: add(
-                registry,
-                "given_up_cards",
-                "Cards that could not be delivered within the last day",
-            ),
-            unhandled_inbox_messages: add(
-                registry,
-                "unhandled_events",
-                "Typed lines and clicks that wait to be handled",
-            ),
-            waiting_events: add(registry, "waiting_events", "Events that wait to be assigned to incidents"),
-            late_cards: add(registry, "late_cards", "Cards that have been due or failing for over a minute"),
-            late_commands: add(
-                registry,
-                "late_commands",
-                "Commands and clicks that have waited for over a minute",
-            ),
-            late_events: add(
-                registry,
-                "late_events",
-                "Events from intakes that have waited for over a minute",
-            ),
-            late_runs: add(
-                registry,
-                "late_runs",
-                "Runs that were queued over a minute ago and wait for a worker",
-            ),
-            open_incidents: add(registry, "open_incidents", "Open incidents"),
-            blocked_rules: add(registry, "blocked_rules", "Blocked rules; a person must unblock them"),
-            storms: add(registry, "storms", "Clusters with an alert storm"),
-            unsealed_age: register_age(
-                registry,
-                "unsealed_entry_age",
-                "Age of the oldest entry of the audit log that is not sealed",
-            ),
-            forged_rows: add(
-                registry,
-                "forged_rows",
-                "Database rows without a valid signature, which Petrel ignored",
-            ),
-        }
-    }
-
-    fn set(&self, gauges: &Gauges) {
-        for (state, count) in &gauges.open_requests {
-            self.requests
-                .get_or_create(&StateLabels::of(RequestState::as_str(*state)))
-                .set(gauge_value(*count));
-        }
-        self.runs.get_or_create(&StateLabels::of("queued")).set(gauge_value(gauges.queued_runs));
-        self.runs.get_or_create(&StateLabels::of("held")).set(gauge_value(gauges.held_runs));
-        self.unknown_runs.set(gauge_value(gauges.unknown_runs));
-        self.overdue_undos.set(gauge_value(gauges.overdue_undos));
-        self.undelivered_cards.set(gauge_value(gauges.undelivered_cards));
-        self.given_up_cards.set(gauge_value(gauges.given_up_cards));
-        self.unhandled_inbox_messages.set(gauge_value(gauges.unhandled_inbox_messages));
-        self.waiting_events.set(gauge_value(gauges.waiting_events));
-        self.late_cards.set(gauge_value(gauges.late_cards));
-        self.late_commands.set(gauge_value(gauges.late_commands));
-        self.late_events.set(gauge_value(gauges.late_events));
-        self.late_runs.set(gauge_value(gauges.late_runs));
-        self.open_incidents.set(gauge_value(gauges.open_incidents));
-        self.blocked_rules.set(gauge_value(gauges.blocked_rules));
-        self.storms.set(gauge_value(gauges.storms));
-        self.unsealed_age.set(gauges.unsealed_age_s);
-        self.forged_rows.set(gauge_value(gauges.forged_rows));
-    }
-}
-
 /// The metrics about inspections. Their names do not begin with `petrel_`. The names and labels
 /// stay, because `docs/INSPECTIONS.md` publishes them and dashboards of users can depend on them.
 struct InspectionMetrics {
@@ -411,28 +295,6 @@ fn registry_text(registry: &Registry) -> String {
     // Writing to a String cannot fail.
     let _ = encode_registry(&mut text, registry);
     text
-}
-
-fn gauge_value(count: impl TryInto<i64>) -> i64 {
-    count.try_into().unwrap_or(i64::MAX)
-}
-
-fn register_duration(registry: &mut Registry, name: &str, help: &str) -> Histogram {
-    let metric = Histogram::new(BUCKETS);
-    registry.register_with_unit(name, help, Unit::Seconds, metric.clone());
-    metric
-}
-
-fn register_age(registry: &mut Registry, name: &str, help: &str) -> Gauge<f64, AtomicU64> {
-    let metric = Gauge::default();
-    registry.register_with_unit(name, help, Unit::Seconds, metric.clone());
-    metric
-}
-
-fn add<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
-    let metric = M::default();
-    registry.register(name, help, metric.clone());
-    metric
 }
 
 impl Metrics {
@@ -531,6 +393,7 @@ impl Metrics {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ledger::RequestState;
 
     #[tokio::test]
     async fn a_background_worker_that_panics_is_counted() {
