@@ -4,7 +4,7 @@
 use super::action::{Action, PlanContext, PlanError};
 use super::overlap::check_overlap;
 use super::parameter::{Kind, Parameter};
-use crate::gitops;
+use crate::gitops::{self, PauseError};
 use crate::objects::duration;
 use ledger::{Condition, Flow, Plan, Step, UndoWhen, Verify};
 use serde_json::Value;
@@ -38,7 +38,10 @@ pub async fn apply_time_limit(context: PlanContext<'_>, plan: Plan) -> Result<Pl
     super::loss::check_temporary(&plan.blast).map_err(PlanError::Invalid)?;
     check_overlap(&context, &plan).await?;
     let paused = gitops::to_pause(context.cluster, &plan, context.request).await;
-    let paused = paused.map_err(PlanError::Invalid)?;
+    let paused = paused.map_err(|error| match error {
+        PauseError::Impossible(why) => PlanError::Invalid(why),
+        PauseError::Unavailable(why) => PlanError::Unavailable(why),
+    })?;
     let pause = paused.iter().map(|owner| Step::Suspend { owner: owner.clone() });
     let wait = |conditions, within_s| Step::Wait { conditions, within_s };
     let mut blast = plan.blast;

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-pub use pause::{pause, resume, reverts_after_pause, sync_condition, to_pause};
+pub use pause::{PauseError, pause, resume, reverts_after_pause, sync_condition, to_pause};
 
 /// Maximum time to look for warnings, because people wait for the plan.
 const WITHIN: Duration = Duration::from_secs(2);
@@ -101,13 +101,15 @@ pub async fn sources(cluster: &Cluster, object: &ObjectRef) -> Vec<ManifestSourc
     }
     let spec = &found["spec"];
     let all = items(&spec["sources"]).chain([&spec["source"]]).filter(|source| source["repoURL"].is_string());
-    all.map(|source| ManifestSource {
-        address: text(&source["repoURL"]),
-        revision: text(&source["targetRevision"]),
-        path: text(&source["path"]),
-        fetched_at: None,
-    })
-    .collect()
+    // A source without a path is a chart, or only lends its files to a chart.
+    all.filter(|source| source["path"].is_string())
+        .map(|source| ManifestSource {
+            address: text(&source["repoURL"]),
+            revision: text(&source["targetRevision"]),
+            path: text(&source["path"]),
+            fetched_at: None,
+        })
+        .collect()
 }
 
 /// Returns the location of the manifests that a paused Flux Kustomization or HelmRelease will

@@ -74,6 +74,11 @@ pub struct RevertPrediction {
     pub within_s: Option<u32>,
 }
 
+/// Returns true if a retry can succeed. A cluster refuses Petrel's token while people replace it.
+pub fn is_outage(error: &ClusterError) -> bool {
+    error.is_unavailable() || error.is_unauthenticated()
+}
+
 /// Maximum of [`RevertPrediction::within_s`].
 /// Petrel does not wait longer for a tool to revert a change.
 const MAX_WAIT_S: u32 = 600;
@@ -136,7 +141,7 @@ impl Owner {
     /// Returns `None` if that resource is missing or does not manage `object`, or if several
     /// Applications claim `object`. `seen` is the current state of the object.
     ///
-    /// Fails if the resource is unreadable, unless the owner is uncertain.
+    /// Fails if the resource is unreadable. For an uncertain owner, fails only during an outage.
     pub async fn source(
         &self,
         cluster: &Cluster,
@@ -146,7 +151,7 @@ impl Owner {
         match self.read_source(cluster, object).await {
             Ok(source) => Ok(source.filter(|source| !deploys_elsewhere(self.tool, source, seen))),
             Err(ClusterError::NotFound { .. }) => Ok(None),
-            Err(error) if self.is_certain => Err(error),
+            Err(error) if self.is_certain || is_outage(&error) => Err(error),
             Err(_) => Ok(None),
         }
     }

@@ -4,9 +4,9 @@
 //! The annotation stores the requests that need the pause, and the setting before the pause.
 //! When the last request ends, Petrel restores the setting.
 
-use super::owner::{IN_CLUSTER, Owner, Tool, may_be_remote, without};
-use super::{above, change, predict_revert};
-use crate::cluster::Cluster;
+use super::owner::{IN_CLUSTER, Owner, Tool, is_outage, may_be_remote, without};
+use super::{above, change, operated};
+use crate::cluster::{Cluster, ClusterError};
 use crate::json::items;
 use crate::objects::controller;
 use ledger::{Condition, Formula, FormulaOperation, ObjectRef, PatchKind, Plan, Read, RequestId, Step};
@@ -100,6 +100,20 @@ pub fn resume(owner: &Value, kind: &str, request: RequestId) -> Option<Value> {
     Some(body)
 }
 
+/// Why Petrel cannot pause a tool. The texts are shown to people.
+pub enum PauseError {
+    Impossible(String),
+    /// The cluster is down or busy. A retry can succeed.
+    Unavailable(String),
+}
+
+impl PauseError {
+    fn from_cluster(context: &str, error: &ClusterError) -> PauseError {
+        let why = format!("{context}: {error}");
+        if is_outage(error) { PauseError::Unavailable(why) } else { PauseError::Impossible(why) }
+    }
+}
+
 /// Returns the Application, Kustomization or HelmRelease that would revert the change of a plan.
 /// Petrel must pause it. Returns `None` if nothing reverts the change.
 /// Fails if a pause is impossible.
@@ -107,21 +121,24 @@ pub async fn to_pause(
     cluster: &Cluster,
     plan: &Plan,
     request: RequestId,
-) -> Result<Option<ObjectRef>, String> {
+) -> Result<Option<ObjectRef>, PauseError> {
     let Some((object, change)) = plan.steps.iter().find_map(change) else { return Ok(None) };
-    let seen = cluster.get(object).await.map_err(|error| error.to_string())?;
+    let seen = cluster.get(object).await;
+    let seen = seen.map_err(|error| PauseError::from_cluster("cannot read the target", &error))?;
     let owner = Owner::of(&seen).filter(|owner| {
         owner.tool != Tool::Helm && controller(&seen).is_none() && owner.reverts(&seen, change).is_some()
     });
     let Some(owner) = owner else { return Ok(None) };
     let would = if owner.reverts(&seen, change) == Some("may") { "may" } else { "would" };
-    let unreadable = |error| format!("{owner} {would} revert this, and Petrel cannot pause it: {error}");
-    let Some(source) = owner.source(cluster, object, &seen).await.map_err(unreadable)? else {
+    let reverts = format!("{owner} {would} revert this");
+    let impossible = |why: &str| Err(PauseError::Impossible(format!("{reverts}, and {why}")));
+    let failed = |error| PauseError::from_cluster(&format!("{reverts}, and Petrel cannot pause it"), &error);
+    let Some(source) = owner.source(cluster, object, &seen).await.map_err(failed)? else {
         return match owner.is_certain {
-            true => Err(format!(
-                "{owner} {would} revert this, and Petrel cannot pause it: its settings are in or for \
-                 another cluster, they do not list this object, or they are ambiguous"
-            )),
+            true => impossible(
+                "Petrel cannot pause it: its settings are in or for another cluster, they do not list this \
+                 object, or they are ambiguous",
+            ),
             false => Ok(None),
         };
     };
@@ -136,43 +153,59 @@ pub async fn to_pause(
     }
     // Trust only the source, because people who can edit the object can forge all of its metadata.
     if may_be_remote(&source) {
-        return Err(format!(
-            "{owner} {would} revert this, and Petrel does not pause it, because it may deploy to another \
-             cluster; if it deploys to this cluster, give the {} the annotation {IN_CLUSTER}=true",
+        return impossible(&format!(
+            "Petrel does not pause it, because it may deploy to another cluster; \
+             if it deploys to this cluster, give the {} the annotation {IN_CLUSTER}=true",
             found.kind
         ));
     }
-    if let Some(body) = pause(&source, &found.kind, request)? {
-        let refused = |error| format!("{owner} {would} revert this, and cannot be paused: {error}");
-        cluster.try_patch(&found, PatchKind::Merge, &body).await.map_err(refused)?;
+    if let Some(body) = pause(&source, &found.kind, request).map_err(PauseError::Impossible)? {
+        cluster.try_patch(&found, PatchKind::Merge, &body).await.map_err(failed)?;
         let spec = json!({"spec": body["spec"]});
         // Check whether an ApplicationSet owns the Application. The ApplicationSet would revert the
         // pause, unless it ignores differences in the paused field.
         let set = match above(&source, &found) {
-            Some(set) => cluster.get(&set).await.unwrap_or_default(),
+            Some(set) => default_unless_outage(cluster.get(&set).await).map_err(failed)?,
             None => Value::Null,
         };
         let left = without(&spec, &set["spec"]["ignoreApplicationDifferences"], &source);
         if left.pointer(setting(&found.kind).0).is_some()
-            && let Some(outlook) = predict_revert(cluster, &found, &spec).await
+            && let Some(warning) = why_pause_ends(cluster, &source, &spec).await.map_err(failed)?
         {
-            return Err(format!(
-                "{owner} {would} revert this, and a pause would not last: {}",
-                outlook.warning
-            ));
+            return impossible(&format!("a pause would not last: {warning}"));
         }
         // An ApplicationSet also removes unknown annotations. The first temporary change that ends
         // would then end the pause for all others.
         if set["kind"] == "ApplicationSet"
             && !items(&set["spec"]["preservedFields"]["annotations"]).any(|one| one == HELD)
         {
-            return Err(format!(
-                "{owner} {would} revert this, and its ApplicationSet would remove Petrel's record of the \
-                 pause; add {HELD} to spec.preservedFields.annotations of the ApplicationSet"
+            return impossible(&format!(
+                "its ApplicationSet would remove Petrel's record of the pause; \
+                 add {HELD} to spec.preservedFields.annotations of the ApplicationSet"
             ));
         }
     }
     Ok(Some(found))
+}
+
+/// Returns a warning if an operator or another GitOps tool would revert the pause of `source`.
+async fn why_pause_ends(
+    cluster: &Cluster,
+    source: &Value,
+    pause: &Value,
+) -> Result<Option<String>, ClusterError> {
+    let object = ObjectRef::of(source);
+    if controller(source).is_some() {
+        return Ok(operated(cluster, &object, source.clone(), pause).await);
+    }
+    let Some(parent) = Owner::of(source) else { return Ok(None) };
+    let settings = default_unless_outage(parent.source(cluster, &object, source).await)?;
+    Ok(parent.predict_revert(settings.as_ref(), source, pause).map(|prediction| prediction.warning))
+}
+
+/// Treats a missing or forbidden object as empty, but keeps the error of an outage.
+fn default_unless_outage<T: Default>(read: Result<T, ClusterError>) -> Result<T, ClusterError> {
+    read.or_else(|error| if is_outage(&error) { Err(error) } else { Ok(T::default()) })
 }
 
 /// Returns true if Petrel has paused a tool that will revert the change of a plan soon after the

@@ -1,6 +1,6 @@
 //! Tests changes of objects that Argo CD, Flux or Helm manage.
 
-use super::environment::{Environment, NAMESPACE, deployment, eventually};
+use super::environment::{Environment, NAMESPACE, WEBHOOK, broken_webhook, deployment, eventually};
 use super::plans::writes;
 use crate::environment::{all_rights, with_rights};
 use actions::gate::{Explanation, SubmitOutcome};
@@ -332,6 +332,42 @@ async fn a_missing_or_unreadable_application_counts_if_argo_cd_has_written_the_l
     let notes = warnings(&env, "scale deploy/search 3").await;
     assert!(notes.concat().contains("Argo CD (application store) will revert this"), "{notes:?}");
     assert_eq!(warnings(&env, "scale deploy/manual 3 --for 1h").await, [""; 0]);
+}
+
+/// Stores an approved request that is so old that the runner plans it again.
+async fn ask_a_minute_ago(env: &Environment, line: &str) -> RequestId {
+    env.submit(&env.planned_at(line, Timestamp::now() - Duration::from_mins(1), |_| {}).await).await
+}
+
+#[tokio::test]
+async fn a_temporary_change_waits_for_the_end_of_an_outage_that_prevents_the_pause() {
+    let env = Environment::new("runner_pause_outage").await;
+    application(&env, json!({})).await;
+    let id = ask_a_minute_ago(&env, "scale deploy/checkout 4 --for 1h").await;
+    env.practice.apply(broken_webhook("UPDATE", "applications"));
+    let _runner = env.runner("w1").await;
+    eventually("the card to say why nothing happens", || async {
+        let view = env.view(id).await;
+        assert!(!view.request.state.is_final(), "{:?}", view.request.note);
+        view.run?.progress.filter(|line| line.contains("Petrel cannot pause it"))
+    })
+    .await;
+    assert!(env.practice.delete(WEBHOOK.0, WEBHOOK.1, None, "gate"));
+    eventually("the change", || async { env.replicas("checkout") == 4 }).await;
+    assert_eq!(sync(&env)["enabled"], false);
+}
+
+#[tokio::test]
+async fn an_error_of_the_check_before_the_first_change_shows_no_secret() {
+    let env = Environment::new("runner_recheck_secret").await;
+    application(&env, json!({})).await;
+    apply(&env, "kubectl", "search", json!({})).await;
+    let id = ask_a_minute_ago(&env, "scale deploy/search 4 --for 1h").await;
+    let label = json!({"labels": {"app.kubernetes.io/instance": "xoxb-1234567890-abcdefghij"}});
+    apply(&env, "argocd-controller", "search", label).await;
+    let _runner = env.runner("w1").await;
+    let note = env.ends(id, RequestState::Failed).await;
+    assert!(note.contains("Petrel cannot pause it") && !note.contains("abcdefghij"), "{note}");
 }
 
 #[tokio::test]
