@@ -101,6 +101,17 @@ impl Cluster {
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
 
+    async fn create_with_status(&self, name: &str, status: Value) {
+        let mut object = self.admit("ann@example.org", more_replicas(name), Value::Null).await.unwrap();
+        // The label hides the object from the worker until the object has its status.
+        object["metadata"]["labels"] = json!({"petrel.dev/ended": "true"});
+        self.0.apply(object);
+        let (prod, merge) = (self.0.app.clusters.get("prod-eu").unwrap(), ledger::PatchKind::Merge);
+        prod.patch_subresource(&reference(name), "status", merge, &json!({"status": status})).await.unwrap();
+        let no_label = json!({"metadata": {"labels": null}});
+        prod.patch(&reference(name), merge, &no_label, WriteMode::Real).await.unwrap();
+    }
+
     async fn delete(&self, name: &str) {
         let uid = self.0.object(API, "Operation", name)["metadata"]["uid"].as_str().map(String::from);
         let (prod, object) =
@@ -128,6 +139,14 @@ impl Cluster {
 fn reference(name: &str) -> ObjectRef {
     let (api_version, kind) = (API.into(), "Operation".into());
     ObjectRef { api_version, kind, namespace: Some("shop".into()), name: name.into(), uid: None }
+}
+
+/// Blocks the plans of bob until the result is dropped.
+fn fill_queue_of_bob() -> impl Sized {
+    let mut full: Vec<_> =
+        (0..100).map(|_| Box::pin(in_queue_of("kubernetes:prod-eu:bob", pending::<()>()))).collect();
+    assert!(full.iter_mut().all(|task| task.now_or_never().is_none()));
+    full
 }
 
 fn more_replicas(name: &str) -> Value {
@@ -216,18 +235,58 @@ async fn nobody_acts_as_somebody_else() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refused_operation_is_not_tried_again_although_its_label_is_missing() {
     let cluster = Cluster::new("operations_refused").await;
-    let mut object = cluster.admit("ann@example.org", more_replicas("more"), Value::Null).await.unwrap();
-    // The label hides the object from the worker until the object has its status.
-    object["metadata"]["labels"] = json!({"petrel.dev/ended": "true"});
-    cluster.0.apply(object);
     let condition = json!({"type": "Succeeded", "status": "False", "reason": "NotPossible", "message": ""});
-    let body = json!({"status": {"state": "refused", "conditions": [condition]}});
-    let (prod, merge) = (cluster.0.app.clusters.get("prod-eu").unwrap(), ledger::PatchKind::Merge);
-    prod.patch_subresource(&reference("more"), "status", merge, &body).await.unwrap();
-    let no_label = json!({"metadata": {"labels": null}});
-    prod.patch(&reference("more"), merge, &no_label, WriteMode::Real).await.unwrap();
+    cluster.create_with_status("more", json!({"state": "refused", "conditions": [condition]})).await;
     cluster.reconcile(Timestamp::MIN).await;
     assert!(cluster.requests().await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_operation_is_not_submitted_again_if_the_database_has_lost_its_request() {
+    let cluster = Cluster::new("operations_lost").await;
+    let status = json!({"request": ledger::RequestId::new(), "state": "verifying"});
+    cluster.create_with_status("more", status).await;
+    let object = cluster.reaches("more", "unknown").await;
+    assert_eq!(object["status"]["conditions"][0]["reason"], "Lost");
+    assert!(cluster.requests().await.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_operation_is_not_tried_again_while_its_status_cannot_be_written() {
+    let cluster = Cluster::new("operations_unwritable").await;
+    let mut object = more_replicas("more");
+    object["spec"]["action"]["scale"]["target"] = "deploy/missing".into();
+    cluster.0.faults().deny_writes(403);
+    cluster.0.apply(cluster.admit("ann@example.org", object, Value::Null).await.unwrap());
+    eventually("the refusal", async || !cluster.0.records("ask.rejected").await.is_empty()).await;
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    cluster.0.faults().clear();
+    cluster.reaches("more", "refused").await;
+    assert_eq!(cluster.0.records("ask.rejected").await.len(), 1);
+
+    let calls = cluster.0.shop.practice.audit();
+    let write = calls.iter().rfind(|call| call.body["status"]["state"] == "refused").unwrap();
+    assert!(write.body["metadata"]["resourceVersion"].is_string(), "a late write must conflict");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_stops_keeps_its_lease_until_its_plans_have_ended() {
+    let cluster = Cluster::new("operations_stop").await;
+    let full = fill_queue_of_bob();
+    cluster.0.apply(cluster.admit("bob", more_replicas("more"), Value::Null).await.unwrap());
+    cluster.0.apply(more_replicas("unsigned"));
+    cluster.reaches("unsigned", "refused").await;
+
+    cluster.0.app.stop.cancel();
+    let ledger = &cluster.0.app.ledger;
+    let take_lease = async || {
+        ledger.take_lease("operations prod-eu", "other", Duration::from_secs(9)).await.unwrap().is_some()
+    };
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert!(!take_lease().await);
+    drop(full);
+    eventually("the end of the lease", take_lease).await;
+    assert_eq!(cluster.requests().await.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -249,10 +308,7 @@ async fn a_slow_plan_delays_neither_deletions_nor_other_users() {
     };
     create("ann@example.org", "old").await;
     cluster.reaches("old", "awaiting").await;
-    // Fill the queue in which Petrel plans for bob.
-    let mut full: Vec<_> =
-        (0..100).map(|_| Box::pin(in_queue_of("kubernetes:prod-eu:bob", pending::<()>()))).collect();
-    assert!(full.iter_mut().all(|task| task.now_or_never().is_none()));
+    let full = fill_queue_of_bob();
     create("bob", "a-slow").await;
     cluster.delete("old").await;
     eventually("the end of the object", async || cluster.find("old").await.is_none()).await;
@@ -276,9 +332,7 @@ async fn a_slow_plan_delays_neither_deletions_nor_other_users() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_outage_of_the_cluster_does_not_end_waiting_operations() {
     let cluster = Cluster::new("operations_outage").await;
-    let mut full: Vec<_> =
-        (0..100).map(|_| Box::pin(in_queue_of("kubernetes:prod-eu:bob", pending::<()>()))).collect();
-    assert!(full.iter_mut().all(|task| task.now_or_never().is_none()));
+    let full = fill_queue_of_bob();
     cluster.0.apply(cluster.admit("bob", more_replicas("more"), Value::Null).await.unwrap());
     cluster.0.apply(more_replicas("unsigned"));
     cluster.reaches("unsigned", "refused").await;

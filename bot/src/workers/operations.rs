@@ -8,6 +8,7 @@ use crate::commands::reply::Reply;
 use crate::interfaces::operations::object::{API, ENDED, FINALIZER, KIND, Operation, has_ended};
 use actions::cluster::{Cluster, ClusterError, WriteMode};
 use anyhow::{Result, bail};
+use futures::future::join_all;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Actor, ObjectRef, PatchKind, Request, RequestId, RequestState, Ticker};
 use serde_json::{Value, json};
@@ -36,6 +37,9 @@ pub struct Submissions {
     tasks: HashMap<RequestId, Submission>,
     /// Lets one task of each user plan at a time. The task that has waited longest is next.
     turns: HashMap<Actor, Arc<Mutex<()>>>,
+    /// The final status of objects that got no request. If Petrel cannot write the status, it must
+    /// not submit the object again.
+    refusals: HashMap<RequestId, Value>,
     /// The open objects that the current pass over all objects has found.
     seen: HashSet<RequestId>,
 }
@@ -83,10 +87,18 @@ impl Submissions {
         self.tasks.values_mut().for_each(|submission| submission.keep_waiting = None);
     }
 
-    /// Removes the tasks of objects that have ended or disappeared.
+    /// Stops the tasks that wait, and waits for those that have begun.
+    async fn finish(mut self) {
+        self.stop_all();
+        // The next holder of the lease finds their requests, or submits their objects again.
+        join_all(self.tasks.into_values().map(|submission| submission.task)).await;
+    }
+
+    /// Forgets objects that have ended or disappeared.
     fn end_pass(&mut self) {
         let seen = std::mem::take(&mut self.seen);
         self.tasks.retain(|id, _| seen.contains(id));
+        self.refusals.retain(|id, _| seen.contains(id));
         self.turns.retain(|_, turn| Arc::strong_count(turn) > 1);
     }
 }
@@ -113,6 +125,8 @@ async fn poll_regularly(app: &App, cluster: &str) {
         }
         logged = error;
     }
+    // Keep the lease meanwhile. Another replica would end a deleted object without a request.
+    submissions.finish().await;
 }
 
 /// Handles each `Operation` object whose request has not ended. Creates no request for objects
@@ -169,14 +183,11 @@ async fn handle(
         name: text("name").unwrap_or_default(),
         uid: text("uid"),
     };
-    let is_deleted = text("deletionTimestamp").is_some();
-    let is_old =
-        text("creationTimestamp").and_then(|at| at.parse().ok()).is_some_and(|at: Timestamp| at < oldest);
     let status = match Operation::read(object, cluster.name(), app.ledger.keys()) {
         // Never change a final status. A refused object may have no stored request, and Petrel must
         // not submit it again in its creator's name.
         _ if has_ended(object) => object["status"].clone(),
-        Ok(operation) => match follow(app, &operation, is_deleted, is_old, submissions).await? {
+        Ok(operation) => match follow(app, &operation, object, oldest, submissions).await? {
             Some(status) => status,
             None => return Ok(()),
         },
@@ -184,7 +195,8 @@ async fn handle(
     };
     let mut seen = object.clone();
     if seen["status"] != status {
-        let body = json!({ "status": status });
+        // Send the version, so that a patch that arrives late cannot replace a newer status.
+        let body = json!({"metadata": {"resourceVersion": text("resourceVersion")}, "status": status});
         seen = cluster.patch_subresource(&reference, "status", PatchKind::Merge, &body).await?;
     }
     if has_ended(&seen) {
@@ -205,15 +217,28 @@ async fn handle(
 async fn follow(
     app: &App,
     operation: &Operation,
-    is_deleted: bool,
-    is_old: bool,
+    object: &Value,
+    oldest: Timestamp,
     submissions: &mut Submissions,
 ) -> Result<Option<Value>> {
     let Operation { id, actor, line } = operation;
     let key = format!("{actor}:{id}");
+    let time = |name: &str| object["metadata"][name].as_str()?.parse::<Timestamp>().ok();
+    let is_deleted = time("deletionTimestamp").is_some();
+    let is_old = time("creationTimestamp").is_some_and(|at| at < oldest);
     submissions.seen.insert(*id);
     if let Some(request) = app.ledger.request_by_key(&key).await? {
         return follow_request(app, &request, is_deleted).await.map(Some);
+    }
+    // A failover or a restore can lose a request whose change Petrel has already made.
+    if object["status"]["request"].is_string() {
+        let why = "the database has lost this request; check its target before you create a new Operation";
+        let mut status = ended("Lost", why);
+        status["state"] = RequestState::Unknown.as_str().into();
+        return Ok(Some(status));
+    }
+    if let Some(status) = submissions.refusals.get(id) {
+        return Ok(Some(status.clone()));
     }
     match submissions.tasks.get_mut(id) {
         Some(submission) if is_deleted || is_old => submission.keep_waiting = None,
@@ -235,13 +260,15 @@ async fn follow(
         },
     }
     let Some(reply) = submissions.take_reply(*id).await? else { return Ok(None) };
-    Ok(Some(match reply {
-        Reply::Request(request) => follow_request(app, &request, is_deleted).await?,
+    let status = match reply {
+        Reply::Request(request) => return follow_request(app, &request, is_deleted).await.map(Some),
         Reply::Refused(refusal) => ended("Refused", &refusal.to_string()),
         Reply::Public(card) | Reply::Private(card) | Reply::PrivateError(card) | Reply::PublicError(card) => {
             ended("NotPossible", &card.title)
         }
-    }))
+    };
+    submissions.refusals.insert(*id, status.clone());
+    Ok(Some(status))
 }
 
 /// Cancels the request of a deleted object. Returns the status of the object.
