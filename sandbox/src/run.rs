@@ -22,6 +22,8 @@ use tokio::process::{Child, Command};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
+/// Maximum length of a chain of symbolic links in a shared path.
+const MAX_LINKS: u32 = 8;
 /// How long to wait for the outer process after the deadline. It can hang, for example on a mount
 /// of a dead file server.
 const EXTRA_TIME: Duration = Duration::from_secs(5);
@@ -83,7 +85,7 @@ impl Default for Sandbox {
 pub enum Error {
     #[error("the script was not run, because required layers of the sandbox are missing: {} (see docs/SANDBOX.md)", .0.iter().map(|(layer, why)| format!("{layer}: {why}")).collect::<Vec<_>>().join("; "))]
     Missing(Vec<(Layer, String)>),
-    #[error("{} is inside a `write` folder, where a script could replace it with a link; remove it from [sandbox]", .0.display())]
+    #[error("{} leads through a `write` folder, where a script could replace a part of it with a link; remove it from [sandbox]", .0.display())]
     Nested(PathBuf),
     #[error("cannot start the sandbox")]
     Start(#[source] io::Error),
@@ -91,14 +93,41 @@ pub enum Error {
     Lost(String),
 }
 
+/// Returns true if `path`, or a link on its way, has a part inside one of the canonical `folders`.
+/// Also returns true for a chain of more than `links_left` links.
+fn leads_through(path: &Path, folders: &[PathBuf], links_left: u32) -> bool {
+    path.ancestors().any(|part| {
+        let Some(Ok(parent)) = part.parent().map(Path::canonicalize) else { return false };
+        // Join the name, because `read_link` follows a link whose path ends with a slash.
+        let target = parent.join(part.file_name().unwrap_or_default()).read_link();
+        folders.iter().any(|folder| parent.starts_with(folder))
+            || target
+                .is_ok_and(|to| links_left == 0 || leads_through(&parent.join(to), folders, links_left - 1))
+    })
+}
+
 impl Sandbox {
+    /// Fails if a script could redirect a shared path.
+    async fn check_shared_paths(&self) -> Result<(), Error> {
+        if self.write.is_empty() {
+            return Ok(());
+        }
+        let (read, write) = (self.read.clone(), self.write.clone());
+        // Use another thread, because a path on a dead file server blocks.
+        let find = tokio::task::spawn_blocking(move || {
+            let writable: Vec<PathBuf> = write.iter().filter_map(|path| path.canonicalize().ok()).collect();
+            read.into_iter().chain(write).find(|path| leads_through(path, &writable, MAX_LINKS))
+        });
+        let late = |_| Error::Lost("a folder in `read` or `write` does not answer".into());
+        let nested =
+            timeout(EXTRA_TIME, find).await.map_err(late)?.map_err(|error| Error::Start(error.into()))?;
+        nested.map_or(Ok(()), |path| Err(Error::Nested(path)))
+    }
+
     /// Runs a program with arguments, without a shell. Dropping the future kills the script.
     pub async fn run(&self, command: &[String]) -> Result<RunReport, Error> {
         let began = Instant::now();
-        let is_nested = |path: &Path| self.write.iter().any(|write| path != write && path.starts_with(write));
-        if let Some(path) = self.read.iter().chain(&self.write).find(|path| is_nested(path)) {
-            return Err(Error::Nested(path.clone()));
-        }
+        self.check_shared_paths().await?;
         let mut job = serde_json::to_vec(&self.job(command)).map_err(|error| Error::Start(error.into()))?;
         job.push(b'\n');
         let (mut child, mut incoming, outgoing) = self.begin(&job).await.map_err(Error::Start)?;

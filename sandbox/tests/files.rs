@@ -122,3 +122,18 @@ async fn inherited_files_are_closed() {
     let code = "opendir(my $d, '/proc/self/fd'); print join ' ', sort grep /\\d/, readdir $d";
     assert_eq!(perl(&all_layers(), code).await.stdout.text(), "0 1 2 3");
 }
+
+#[tokio::test]
+async fn a_shared_path_cannot_lead_through_a_writable_folder_by_a_link() {
+    let folder = open_folder();
+    let [out, current, alias] = ["out", "current", "alias"].map(|name| folder.path().join(name));
+    fs::create_dir(&out).expect("a folder");
+    // A script has already replaced its folder with a link that leads out again.
+    for (to, link) in [("/etc", &out.join("current")), ("out/current", &current), ("out", &alias)] {
+        std::os::unix::fs::symlink(to, link).expect("a link");
+    }
+    for (read, write) in [(current, out.clone()), (out.join("current"), alias)] {
+        let sandbox = Sandbox { read: vec![read], write: vec![write], ..all_layers() };
+        assert!(matches!(sandbox.run(&["true".into()]).await, Err(sandbox::Error::Nested(_))));
+    }
+}
