@@ -103,7 +103,14 @@ pub async fn run_on_host(
     let (now, began) = (Timestamp::now(), Instant::now());
     let body = json!({"command": hide_typed(line), "cluster": cluster.name(), "node": node});
     ledger.record(STARTED, actor.as_str(), None, &body, now).await?;
-    let ran = host::run(cluster, node, &words, BOUNDS, None).await;
+    let run = async {
+        host::check(cluster, node, &words).map_err(CallError::Failed)?;
+        // An alert can name any machine, and SSH may also reach those of other clusters.
+        let machine = host::machine(cluster, &ObjectRef::new("v1", "Node", None, node)).await;
+        machine.map_err(|error| CallError::NotSent(error.to_string()))?;
+        host::run(cluster, node, &words, BOUNDS, None).await
+    };
+    let ran = Box::pin(run).await;
     ledger.record("script.ran", actor.as_str(), None, &with_result(body, &ran, began), now).await?;
     Ok(ran?.output()?)
 }

@@ -31,7 +31,17 @@ done"#;
 /// Only its owner can read an archive, because the log may be private. If a log cannot be emptied,
 /// the script removes its archive. Otherwise a retry would skip the log and succeed. The script
 /// empties a log with `true`, because a failed redirection of `:` ends a POSIX shell.
+///
+/// Whoever may write to the folder can replace a name with a link at any time. So the script opens
+/// a log only once, and renames its archive with `mv -T`, unless `mv` is too old for that.
 pub const ROTATE: &str = r#"stamp=$1; shift; rc=0; umask 077
+case $(mv --help 2>&1) in *-T*) as_file=-T;; *) as_file=;; esac
+compress() (
+  log=/proc/self/fd/3
+  [ "$(stat -L -c %d:%i $log)" = "$(stat -c %d -- "$f"):$inode" ] || { echo "$f is another file now" >&2; exit 1; }
+  (set -C; gzip -c <&3 > "$to.part") && mv $as_file -- "$to.part" "$to" || { rm -f -- "$to.part"; exit 1; }
+  true > $log || { rm -f -- "$to"; exit 1; }
+)
 while [ $# -ge 3 ]; do
   act=$1; inode=$2; f=./$3; to="./$3.$stamp.gz"; shift 3
   [ -f "$f" ] && [ ! -L "$f" ] || continue
@@ -41,11 +51,7 @@ while [ $# -ge 3 ]; do
   elif [ -e "$to.part" ]; then
     echo "$to.part exists: another rotation is running or was interrupted" >&2; rc=1
   elif [ ! -e "$to" ]; then
-    if (set -C; gzip -c < "$f" > "$to.part") && mv -- "$to.part" "$to"; then
-      true > "$f" || { rm -f -- "$to"; rc=1; }
-    else
-      rm -f -- "$to.part"; rc=1
-    fi
+    compress 3< "$f" || rc=1
   fi
 done
 exit $rc"#;

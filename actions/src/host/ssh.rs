@@ -105,16 +105,22 @@ async fn execute(
     command: &[String],
     bounds: ExecLimits,
 ) -> Result<ExecOutput, CallError> {
+    let channel = timeout(CONNECT, session.channel_open_session()).await;
+    let late =
+        |_| CallError::NotSent(format!("the machine opened no session within {} s", CONNECT.as_secs()));
     let not_sent = |error: russh::Error| CallError::NotSent(error.to_string());
-    let mut channel = session.channel_open_session().await.map_err(not_sent)?;
-    channel.exec(true, line(command)).await.map_err(not_sent)?;
-    let read = timeout(bounds.takes, read(&mut channel, bounds.prints)).await;
+    let mut channel = channel.map_err(late)?.map_err(not_sent)?;
+    let run = async {
+        channel.exec(true, line(command)).await.map_err(not_sent)?;
+        read(&mut channel, bounds.prints).await
+    };
+    let read = timeout(bounds.takes, run).await;
     let late =
         |_| CallError::Lost(format!("the command was still running after {} s", bounds.takes.as_secs()));
     let executed = read.map_err(late).flatten();
     if executed.is_err() {
         // Try to stop the command. Ignore errors, because the machine may be unreachable.
-        let _ = channel.signal(Sig::KILL).await;
+        let _ = timeout(CONNECT, channel.signal(Sig::KILL)).await;
     }
     executed
 }
@@ -146,8 +152,10 @@ async fn read(channel: &mut Channel<Msg>, prints: usize) -> Result<ExecOutput, C
 
 /// Returns a shell command in which every word is quoted.
 /// `shell_words::join` does not quote braces, which some shells expand.
+/// Backslashes stand outside the quotes, because fish reads them as escapes inside.
 fn line(command: &[String]) -> String {
-    let quoted = command.iter().map(|word| format!("'{}'", word.replace('\'', r"'\''")));
+    let escape = |c: char| if matches!(c, '\'' | '\\') { format!(r"'\{c}'") } else { c.to_string() };
+    let quoted = command.iter().map(|word| format!("'{}'", word.chars().map(escape).collect::<String>()));
     quoted.collect::<Vec<_>>().join(" ")
 }
 
@@ -165,6 +173,11 @@ mod tests {
             let done = std::process::Command::new(shell).args(["-c", &line(&words)]).output().unwrap();
             assert_eq!(String::from_utf8(done.stdout).unwrap(), format!("{}\n", words[2..].join("\n")));
         }
+    }
+
+    #[test]
+    fn no_backslash_is_inside_quotes() {
+        assert_eq!(line(&[r"a\".into(), "; id #".into()]), r"'a'\\'' '; id #'");
     }
 
     proptest! {

@@ -72,9 +72,10 @@ impl FieldChange {
         Ok(FieldChange { path, existing_depth, old, new, is_ours: false })
     }
 
-    /// Merges a later change of the same field into this change.
+    /// Merges a later change of the same field into this change, for their common undo. The undo
+    /// must remove the keys that either has added, because the run can end between them.
     pub fn followed_by(&mut self, later: &FieldChange) {
-        self.new = later.new.clone();
+        self.new = with_keys_of(&self.new, &later.new);
     }
 
     fn endpoint(&self, object: &ObjectRef) -> PatchEndpoint {
@@ -209,11 +210,6 @@ impl FieldChange {
     /// Adds this change to a merge patch.
     /// Merges list items by name, which only built-in Kubernetes types support.
     fn merge(&self, direction: Direction, patch: &mut Value) {
-        let nothing = Value::Null;
-        let (from, to) = match direction {
-            Direction::Apply => (self.old.as_ref(), &self.new),
-            Direction::Undo => (Some(&self.new), self.old.as_ref().unwrap_or(&nothing)),
-        };
         let mut at = patch;
         for part in &self.path {
             at = match part {
@@ -234,7 +230,13 @@ impl FieldChange {
                 }
             };
         }
-        *at = replacing(from, to);
+        *at = match direction {
+            Direction::Apply => replacing(self.old.as_ref(), &self.new),
+            // The patch already has the keys that later changes have added inside this field.
+            Direction::Undo => {
+                replacing(Some(&with_keys_of(&self.new, at)), self.old.as_ref().unwrap_or(&Value::Null))
+            }
+        };
     }
 }
 
@@ -277,10 +279,12 @@ fn patch_steps(
         }
         let (object, is_in_list) = (object.clone(), here.iter().any(|change| change.list_index().is_some()));
         // Use a JSON patch for lists, because a merge patch would replace the whole list.
-        // A merge patch also cannot remove a new parent only if it is empty.
-        let removes_struct =
-            matches!(direction, Direction::Undo) && here.iter().any(|one| one.creates_struct());
-        if endpoint == PatchEndpoint::Object && (is_in_list || removes_struct) {
+        // A merge patch also cannot remove unknown keys, or a new parent only if it is empty.
+        let cannot_merge = |one: &&FieldChange| {
+            one.creates_struct() || one.old.as_ref().is_some_and(|old| has_unknown_keys(old, &one.new))
+        };
+        let is_exact_undo = matches!(direction, Direction::Undo) && here.iter().any(cannot_merge);
+        if endpoint == PatchEndpoint::Object && (is_in_list || is_exact_undo) {
             let mut operations = Vec::new();
             here.iter().for_each(|change| change.operations(direction, &mut operations));
             steps.push(Step::Patch { object, kind: PatchKind::Json, body: operations.into() });
@@ -339,6 +343,22 @@ fn slot<'v>(object: &'v mut Value, path: &[PathSegment]) -> &'v mut Value {
     })
 }
 
+/// Returns a value that has the keys of both values, at every depth.
+fn with_keys_of(one: &Value, other: &Value) -> Value {
+    let Value::Object(fields) = one else { return other.clone() };
+    let mut all = fields.clone();
+    for (key, value) in other.as_object().into_iter().flatten() {
+        all.insert(key.clone(), with_keys_of(&one[key], value));
+    }
+    all.into()
+}
+
+/// Returns true if `new` replaces a map in `old` with a value that only the run computes.
+fn has_unknown_keys(old: &Value, new: &Value) -> bool {
+    let (Value::Object(_), Value::Object(fields)) = (old, new) else { return false };
+    fields.contains_key("$") || fields.iter().any(|(key, value)| has_unknown_keys(&old[key], value))
+}
+
 /// Returns a merge patch that replaces an object.
 /// The patch sets removed fields to null, because merge patches keep all other fields.
 fn replacing(from: Option<&Value>, to: &Value) -> Value {
@@ -369,5 +389,34 @@ mod tests {
             let [Step::Subresource { body, .. }] = planned.as_slice() else { panic!("not one resize") };
             assert_eq!(body["spec"]["containers"][0]["name"], "web");
         }
+    }
+
+    #[test]
+    fn the_undo_of_a_map_removes_the_keys_that_any_step_has_added() {
+        let old = json!({"app": "web"});
+        let undo = |first: Value, later: Option<(&[&str], Value)>| {
+            let mut service = json!({"selector": old});
+            let mut changes = vec![FieldChange::apply(&mut service, &["selector".into()], first).unwrap()];
+            if let Some((path, value)) = later {
+                let keys: Vec<Value> = path.iter().map(|key| json!(key)).collect();
+                match FieldChange::apply(&mut service, &keys, value).unwrap() {
+                    later if later.is_same_field(&changes[0]) => changes[0].followed_by(&later),
+                    later => changes.push(later),
+                }
+            }
+            let object = ObjectRef::new("v1", "Service", Some("shop"), "web");
+            let Step::Patch { body, .. } = undo_steps(&object, &changes).unwrap().remove(0) else { panic!() };
+            body
+        };
+        let expected = json!({"selector": {"app": "web", "track": null}});
+        assert_eq!(
+            undo(json!({"app": "web", "track": "canary"}), Some((&["selector"], old.clone()))),
+            expected
+        );
+        assert_eq!(undo(json!({"app": "new"}), Some((&["selector", "track"], "canary".into()))), expected);
+        assert_eq!(
+            undo(json!({"$": "computed"}), None),
+            json!([{"op": "replace", "path": "/selector", "value": old}])
+        );
     }
 }

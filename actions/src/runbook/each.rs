@@ -30,9 +30,6 @@ impl Planner<'_> {
                 let mut steps = self.plan_statements(steps).await?;
                 for one in &mut steps {
                     one.items = vec![label.clone()];
-                    if let Step::OnHost { at_once: limit, .. } = &mut one.step {
-                        *limit = at_once;
-                    }
                 }
                 lists.push(steps);
                 self.can_dry_run = false;
@@ -80,6 +77,12 @@ fn interleave(lists: Vec<Vec<PlannedStep>>) -> Vec<PlannedStep> {
         }
         if row.is_empty() {
             return planned;
+        }
+        // Commands on hosts run together only with the rest of their row.
+        for (rest, one) in (1..).zip(row.iter_mut().rev()) {
+            if let Step::OnHost { at_once, .. } = &mut one.step {
+                *at_once = rest;
+            }
         }
         planned.extend(row);
     }

@@ -214,6 +214,9 @@ impl Attempt<'_> {
         loop {
             let seen = if is_first_change {
                 Box::pin(self.recheck_before_step(index, step)).await?
+            } else if step.is_marker() {
+                // A marker belongs to the step before it, even if somebody has stopped the run.
+                None
             } else {
                 if let Some(by) = self.lease.cancelled() {
                     return Ok(StepResult::Cancelled(by));

@@ -2,7 +2,7 @@
 //! Petrel cannot read back their effect. If a change gets no answer, its result is unknown.
 
 use super::effect::step_key;
-use super::for_each::item_failed;
+use super::for_each::{item_failed, may_fail};
 use super::helm::HelmStep;
 use super::step::EXEC_LIMITS;
 use super::waiting::CANCELLED;
@@ -251,7 +251,8 @@ impl<'a> Attempt<'a> {
             }
         }
         // If the plan has only these commands, end the run without asking people how to continue.
-        if commands.len() == self.plan().steps.len() && !failures.is_empty() {
+        let is_tolerated = may_fail(&self.plan().flow, &self.records, index + commands.len() as u32 - 1);
+        if commands.len() == self.plan().steps.len() && !failures.is_empty() && !is_tolerated {
             let mut note = messages::plain(&in_words(commands.len(), &failures));
             if unsent > 0 {
                 note = format!("{note}. {unsent} did not start, because {CANCELLED}");
@@ -286,11 +287,10 @@ impl<'a> Attempt<'a> {
     fn commands(&self, index: u32, at_once: u32) -> Vec<NodeCommand<'a>> {
         let plan = self.plan();
         let mut commands: Vec<NodeCommand<'a>> = Vec::new();
-        for (next, step) in (0..).zip(&plan.steps).skip(index as usize) {
+        for (next, step) in (0..).zip(&plan.steps).skip(index as usize).take(at_once.max(1) as usize) {
             let Step::OnHost { node, command, .. } = step else { break };
             // Commands for the same node run one after the other.
-            let is_next = commands.iter().any(|(_, other, _)| *other == node);
-            if is_next || commands.len() >= at_once.max(1) as usize {
+            if commands.iter().any(|(_, other, _)| *other == node) {
                 break;
             }
             let is_open = || self.record(Phase::Act, next).is_none();

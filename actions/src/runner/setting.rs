@@ -37,7 +37,7 @@ impl Attempt<'_> {
     /// without a call if the plan has no undo for the step.
     pub async fn is_visible(&self, phase: Phase, index: u32) -> bool {
         let Some(step) = self.plan().step(phase, index) else { return false };
-        if phase != Phase::Act || !self.plan().undo.iter().any(|undo| is_same_setting(undo, step)) {
+        if phase != Phase::Act || !self.plan().undo.iter().any(|undo| self.plan().takes_back(undo, step)) {
             return false;
         }
         let Ok(step) = self.with_answers(step) else { return false };
@@ -112,7 +112,7 @@ impl Attempt<'_> {
         })
     }
 
-    /// Compares the setting with everything that this run has written to the same address.
+    /// Compares the setting with everything that this run has written to it.
     /// Waits while the service does not respond.
     async fn compare(&self, undo: &Step, known: &Step) -> Result<Setting> {
         let Step::Http { address, body: old, .. } = known else {
@@ -151,12 +151,12 @@ impl Attempt<'_> {
         }
     }
 
-    /// Returns the records of this run's writes to the address of an undo step, oldest first.
+    /// Returns the records of this run's writes to the setting of an undo step, oldest first.
     fn written_like(&self, undo: &Step) -> Vec<&StepRecord> {
         let is_like = |record: &&StepRecord| {
             let step = self.plan().step(record.phase, record.index);
             matches!(record.state, StepState::Done | StepState::Unknown)
-                && step.is_some_and(|step| is_same_setting(undo, step))
+                && step.is_some_and(|step| self.plan().takes_back(undo, step))
         };
         let mut all: Vec<&StepRecord> = self.records.iter().filter(is_like).collect();
         all.sort_by_key(|record| (record.phase != Phase::Act, record.index));
@@ -175,15 +175,6 @@ impl Attempt<'_> {
         }
         Ok(format!("{why}, and nobody decided in time whether to undo the change"))
     }
-}
-
-/// Returns true if two steps write to the same address of a service.
-fn is_same_setting(one: &Step, other: &Step) -> bool {
-    let address = |step: &Step| match step {
-        Step::Http { method, address, .. } if method != "GET" => Some(address.clone()),
-        _ => None,
-    };
-    address(one).is_some_and(|own| address(other) == Some(own))
 }
 
 /// Merges two JSON values. Where they differ, the second value takes precedence.

@@ -76,6 +76,14 @@ impl Attempt<'_> {
                     }
                 }
             }
+            // This worker continues an undo. For an earlier worker, the block did not apply, or its
+            // objects were missing.
+            if is_new && self.records.iter().any(|record| record.phase == Phase::Undo) {
+                if when.is_none() {
+                    continue;
+                }
+                return Ok(Some("Petrel skipped a cleanup, because the undo had already begun".into()));
+            }
             for (index, step) in steps {
                 if let Some(why) = Box::pin(self.clean_up_step(index, step)).await? {
                     let step = words::step(step, &self.plan().target);

@@ -2,7 +2,10 @@
 
 mod pod;
 
-use crate::{environment::config, runner::environment::eventually};
+use crate::{
+    environment::config,
+    runner::environment::{Environment, eventually},
+};
 use actions::{
     cluster::{Cluster, Clusters, ExecLimits, ExecOutput},
     host::{HostConfig, run},
@@ -190,4 +193,16 @@ async fn a_connection_that_ends_before_the_command_leaves_its_result_open() {
     // The parent process of the shell is the SSH server's process for this connection.
     let lost = machine.run(&["sh", "-c", "kill -9 $PPID"]).await.unwrap_err();
     assert!(matches!(lost, CallError::Lost(_)), "{lost:?}");
+}
+
+#[tokio::test]
+async fn a_rule_runs_no_command_on_a_machine_that_is_not_in_its_cluster() {
+    let Some(machine) = Machine::start().await else { return };
+    let hosts = vec![machine.config("*", &["printf"])];
+    let env = Environment::new("host_foreign").await.configured(|config| config.hosts = hosts);
+    let (cluster, actor) = (env.cluster(), "alert:DiskFull".parse().unwrap());
+    let run_on = |node| actions::script::run_on_host(&env.ledger, &cluster, node, &actor, "printf ok");
+    assert_eq!(run_on("node-1").await.unwrap(), "ok");
+    let error = run_on("prod-db-1").await.unwrap_err().to_string();
+    assert!(error.contains("does not exist"), "{error}");
 }

@@ -1,15 +1,19 @@
 //! Tests commands on nodes without SSH. The simulated pods run the commands on this machine.
 
 use super::{BOUNDS, config};
+use crate::runbook::write::{at, call, each, runbook, step, value};
 use crate::{environment::with_rights, runner::environment::Environment};
 use actions::{
+    catalogue::load_runbooks,
     cluster::{Cluster, Clusters},
     host::{HostConfig, rights, run},
     outside::CallError,
+    runbook::Statement,
 };
-use ledger::{RequestState, StepState, testing::eventually};
+use ledger::{Formula, RequestId, RequestState, StepState, testing::eventually};
 use practice::{Executed, Practice, PracticeConfig};
 use serde_json::json;
+use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::{process::Command, task::Poll, time::Duration};
 
 const NAMESPACE: &str = "kube-system";
@@ -157,4 +161,41 @@ async fn the_program_of_a_dead_worker_is_unknown_and_its_pod_is_deleted() {
     assert!(note.contains("Petrel stopped before it had an answer"), "{note}");
     assert_eq!(jobs("create").len(), 1);
     nothing_is_left(&env.cluster()).await;
+}
+
+fn exec_on(name: Formula) -> Statement {
+    step("exec", [call("object", [value("Node"), name]), value(["sh"])])
+}
+
+/// Requests a runbook that runs a command on two nodes at once, and then the steps `later`.
+/// The runbook tolerates one failure. The first `failures` commands fail.
+async fn ask_for_loop(name: &str, failures: u32, later: Option<Statement>) -> (Environment, RequestId) {
+    let env = Environment::new(name).await.configured(|config| config.hosts = vec![host("debian:13")]);
+    env.deployment("checkout", 1).await;
+    let calls = AtomicU32::new(0);
+    env.practice.on_exec(move |_| {
+        Some(Executed { code: (calls.fetch_add(1, SeqCst) < failures).into(), ..Executed::default() })
+    });
+    let on_both = each("name", value(["node-1", "node-2"]), 5, vec![exec_on(at("name"))]);
+    load_runbooks(vec![runbook(name, "Deployment", [on_both].into_iter().chain(later).collect()).load()]);
+    let id = env.ask(&format!("{name} deploy/checkout")).await;
+    (env, id)
+}
+
+#[tokio::test]
+async fn a_command_after_a_loop_waits_for_the_commands_of_the_loop() {
+    let (env, id) = ask_for_loop("promote", 2, Some(exec_on(value("node-3")))).await;
+    let _runner = env.runner("w1").await;
+    let steps = eventually("the end of the loop", async || {
+        let steps = env.view(id).await.steps;
+        (steps.len() >= 2 && steps.iter().all(|step| step.state != StepState::Intended)).then_some(steps)
+    });
+    assert_eq!(steps.await.iter().map(|step| step.state).collect::<Vec<_>>(), [StepState::Failed; 2]);
+}
+
+#[tokio::test]
+async fn a_loop_tolerates_a_failure_although_all_its_commands_run_at_once() {
+    let (env, id) = ask_for_loop("tolerant", 1, None).await;
+    let _runner = env.runner("w1").await;
+    env.ends(id, RequestState::Succeeded).await;
 }

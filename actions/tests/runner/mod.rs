@@ -8,6 +8,7 @@ mod approvals;
 mod cancel;
 mod chart_sources;
 mod charts;
+mod cleanup;
 pub mod compute;
 mod crash;
 mod delay;

@@ -29,18 +29,18 @@ fn service(url: &str) -> EndpointConfig {
 }
 
 /// Creates a cluster with a Deployment, and a runbook for it that calls the service `es`.
-async fn environment(name: &str, service_at: &str, runbook: Runbook) -> Environment {
+pub async fn environment(name: &str, service_at: &str, runbook: Runbook) -> Environment {
     load_runbooks(vec![runbook.load()]);
     let env = Environment::new(name).await.configured(|config| config.endpoints = vec![service(service_at)]);
     env.deployment("checkout", 1).await;
     env
 }
 
-fn http(method: &str, address: &str) -> Statement {
+pub fn http(method: &str, address: &str) -> Statement {
     step("http", [value(method), value(address)])
 }
 
-fn count(stand_in: &StandIn, method: &str) -> usize {
+pub fn count(stand_in: &StandIn, method: &str) -> usize {
     stand_in.asked().iter().filter(|head| head.starts_with(method)).count()
 }
 

@@ -164,19 +164,28 @@ impl<S: AsRef<Step>> Plan<S> {
     /// applies once the run has passed its `OnStop` step, unless the run is complete. Step indexes
     /// refer to [`Phase::Stop`].
     pub fn on_stop(&self, records: &[StepRecord]) -> Vec<StopBlock<'_>> {
-        let is_over = |index: u32| {
-            records.iter().any(|record| {
-                (record.phase, record.index) == (Phase::Act, index)
-                    && matches!(record.state, StepState::Done | StepState::Skipped)
-            })
+        let is = |state: StepState, index: u32| {
+            records.iter().any(|one| (one.phase, one.index, one.state) == (Phase::Act, index, state))
+        };
+        // In a `for each`, the steps of other items come between a step and its `OnStop`.
+        let follows_done_step = |index: u32| {
+            let is_work = |step: &u32| self.step(Phase::Act, *step).is_some_and(|step| !step.is_marker());
+            let is_in_loop = |step: u32| self.flow.items.iter().any(|item| item.steps.contains(&step));
+            let own = self.flow.items.iter().filter(|item| item.steps.contains(&index));
+            let earlier =
+                own.flat_map(|item| item.steps.iter().copied()).filter(|step| *step < index).filter(is_work);
+            earlier.clone().all(|step| is(StepState::Done, step))
+                && earlier.max().is_some_and(|last| (last..index).all(is_in_loop))
         };
         let (mut passed, mut first) = (Vec::new(), 0);
-        if (0..self.steps.len() as u32).all(is_over) {
+        if (0..self.steps.len() as u32)
+            .all(|index| is(StepState::Done, index) || is(StepState::Skipped, index))
+        {
             return passed;
         }
         for (index, step) in (0..).zip(&self.steps) {
             let Step::OnStop { when, steps } = step.as_ref() else { continue };
-            if is_over(index) {
+            if is(StepState::Done, index) || follows_done_step(index) {
                 passed.push((when.as_ref(), (first..).zip(steps).collect()));
             }
             first += steps.len() as u32;
@@ -219,8 +228,19 @@ impl<S: AsRef<Step>> Plan<S> {
             .unwrap_or(self.undo.len());
         let taken = (0..self.steps.len()).filter(|index| done(*index));
         let taken: Vec<&Step> = taken.map(|index| self.steps[index].as_ref()).collect();
-        let takes_back = |step: &S| taken.iter().any(|taken| step.as_ref().takes_back(taken));
-        (0..end).filter(|index| takes_back(&self.undo[*index])).collect()
+        let is_needed = |undo: &Step| taken.iter().any(|taken| self.takes_back(undo, taken));
+        (0..end).filter(|index| is_needed(self.undo[*index].as_ref())).collect()
+    }
+
+    /// Whether the step `undo` reverts the change of the step `done`.
+    pub fn takes_back(&self, undo: &Step, done: &Step) -> bool {
+        // A service can have many settings at one address. A call that writes other fields than the
+        // undo does not count if it has its own undo, or if this undo has its own call.
+        let is_pair = |undo: &Step, step: &Step| undo.has_same_target(step) && undo.shares_fields(step);
+        let has_own_undo = || self.undo.iter().any(|other| is_pair(other.as_ref(), done));
+        let has_own_call =
+            || self.steps.iter().any(|step| step.as_ref() != undo && is_pair(undo, step.as_ref()));
+        is_pair(undo, done) || undo.has_same_target(done) && !has_own_undo() && !has_own_call()
     }
 }
 

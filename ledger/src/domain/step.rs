@@ -100,7 +100,7 @@ pub enum Step {
         node: ObjectRef,
         /// Program and arguments. They are not interpreted by a shell.
         command: Vec<String>,
-        /// How many commands may run at the same time, including those of the next steps.
+        /// How many steps, beginning with this one, may run at the same time.
         at_once: u32,
     },
     /// Calls a configured service. The runner repeats only GET and PUT if there is no answer.
@@ -219,10 +219,31 @@ impl Step {
         }
     }
 
-    /// Whether this undo step reverts the change of the step `done`.
-    pub(super) fn takes_back(&self, done: &Step) -> bool {
+    /// Whether the step only marks a position in the plan.
+    pub fn is_marker(&self) -> bool {
+        matches!(self, Step::NoUndo | Step::OnStop { .. })
+    }
+
+    /// Returns false if both steps call a service, and their bodies have no field in common.
+    pub(super) fn shares_fields(&self, other: &Step) -> bool {
+        fn overlap(one: &Value, other: &Value) -> bool {
+            let (Value::Object(one), Value::Object(other)) = (one, other) else { return true };
+            let is_placeholder = one.contains_key("$") || other.contains_key("$");
+            is_placeholder
+                || one.iter().any(|(key, own)| other.get(key).is_some_and(|value| overlap(own, value)))
+        }
+        match (self, other) {
+            (Step::Http { body, .. }, Step::Http { body: other, .. }) => overlap(body, other),
+            _ => true,
+        }
+    }
+
+    /// Whether this undo step changes the same object, release or address as the step `done`.
+    pub(super) fn has_same_target(&self, done: &Step) -> bool {
         match (self, done) {
-            (Step::Http { address, .. }, Step::Http { address: called, .. }) => address == called,
+            (Step::Http { address, .. }, Step::Http { method, address: called, .. }) => {
+                address == called && method != "GET"
+            }
             (Step::Suspend { owner }, Step::Suspend { owner: paused }) => owner == paused,
             (Step::Helm { release, .. }, Step::Helm { release: changed, .. }) => release == changed,
             _ => self.object().zip(done.object()).is_some_and(|(own, changed)| own.is_same(changed)),

@@ -141,19 +141,36 @@ fn a_log_that_cannot_be_compressed_loses_no_line() {
     assert_eq!(fs::read_to_string(folder.join("app.log")).unwrap(), "lines of app.log\n");
 }
 
-#[test]
-fn a_log_that_cannot_be_emptied_gets_no_archive() {
-    let dir = tempfile::tempdir().unwrap();
-    let folder = dir.path();
+/// Rotates `app.log`, and runs a command when the archive is complete. Returns the exit code.
+fn rotate_and_interfere(folder: &Path, interference: &str) -> i32 {
     file(folder, "app.log", 0);
     let inode = fs::metadata(folder.join("app.log")).unwrap().ino().to_string();
     let words = ["S", "rotate", inode.as_str(), "app.log"].map(String::from);
-    // Permissions do not stop root, so the log becomes a folder just before the script empties it.
-    let obstacle = r#"mv() { command mv "$@" && rm app.log && mkdir app.log; }"#;
-    let script = format!("{obstacle}\n{ROTATE}");
-    let (code, _, said) = run(&command(&script, &folder.display().to_string(), words.into_iter()));
-    assert_eq!(code, 1, "{said}");
-    assert_eq!(names(folder), ["app.log"]);
+    let script =
+        format!("mv() {{ [ \"$1\" = --help ] || {{ {interference}; }}; command mv \"$@\"; }}\n{ROTATE}");
+    run(&command(&script, &folder.display().to_string(), words.into_iter())).0
+}
+
+#[test]
+fn a_log_that_cannot_be_emptied_gets_no_archive() {
+    let dir = tempfile::tempdir().unwrap();
+    // Permissions do not stop root, so close the log just before the script empties it.
+    assert_eq!(rotate_and_interfere(dir.path(), "exec 3<&-"), 1);
+    assert_eq!(names(dir.path()), ["app.log"]);
+}
+
+#[test]
+fn a_link_that_appears_during_the_compression_is_not_followed() {
+    let dir = tempfile::tempdir().unwrap();
+    let (folder, other) = (dir.path().join("logs"), dir.path().join("other"));
+    for new in [&folder, &other] {
+        fs::create_dir(new).unwrap();
+    }
+    file(&other, "keys", 0);
+    let swap = "rm app.log; ln -s ../other/keys app.log; ln -s ../other app.log.S.gz";
+    assert_eq!(rotate_and_interfere(&folder, swap), 0);
+    assert_eq!(names(&other), ["keys"]);
+    assert_eq!(fs::read_to_string(other.join("keys")).unwrap(), "lines of keys\n");
 }
 
 #[test]

@@ -1,0 +1,113 @@
+//! Tests which `on stop` blocks and which undo steps of services apply when a run ends early.
+
+use super::environment::{Environment, eventually};
+use super::outside::{count, environment, http};
+use super::plans::{answer, asked};
+use crate::{metric::standin::StandIn, runbook::write::*};
+use actions::runbook::{Runbook, Statement};
+use ledger::{FormulaOperation::Equal, RequestId, RequestState, RunChoice};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
+use std::time::Duration;
+
+fn on_stop_delete() -> Statement {
+    Statement::OnStop(None, vec![http("DELETE", "es/task")])
+}
+
+/// Returns a step that sets a key to `x`. Its undo removes the key.
+fn setting(key: &'static str) -> Statement {
+    let arguments = vec![
+        (None, value("PUT")),
+        (None, value("es/settings")),
+        (None, object([(key, value("x"))])),
+        (Some("undo".into()), object([(key, value(Value::Null))])),
+    ];
+    Statement::Call { name: "http".into(), arguments, binds: None }
+}
+
+/// Requests a runbook that is undone after a failure.
+async fn ask(name: &str, service: &StandIn, steps: Vec<Statement>) -> (Environment, RequestId) {
+    let runbook = Runbook { undo_on_failure: true, ..runbook(name, "Deployment", steps) };
+    let env = environment(&name.replace('-', "_"), &service.url, runbook).await;
+    let id = env.ask(&format!("{name} deploy/checkout")).await;
+    (env, id)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_stop_during_a_step_runs_the_cleanup_behind_that_step() {
+    let may_answer = Arc::new(AtomicBool::new(false));
+    let (gate, is_called) = (may_answer.clone(), Arc::new(AtomicBool::new(false)));
+    let called = is_called.clone();
+    let service = StandIn::start(move |_| {
+        called.store(true, SeqCst);
+        tokio::task::block_in_place(|| {
+            while !gate.load(SeqCst) {
+                std::thread::sleep(Duration::from_millis(10));
+            }
+        });
+        (200, "{}".into())
+    })
+    .await;
+    let steps = vec![http("POST", "es/task"), on_stop_delete(), wait(600, value(false))];
+    let (env, id) = ask("stop-in-step", &service, steps).await;
+    let _runner = env.runner("w1").await;
+    eventually("the call", async || is_called.load(SeqCst)).await;
+    env.cancel(id).await;
+    // Give the runner time to notice the cancellation.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    may_answer.store(true, SeqCst);
+    let (_, note) = env.end(id).await;
+    assert_eq!(count(&service, "DELETE"), 1, "{note}");
+}
+
+#[tokio::test]
+async fn a_loop_cleans_up_exactly_the_items_whose_step_is_done() {
+    // The loop tolerates one failure. With `at_once = 4`, the run ends before any `on stop`.
+    for at_once in [1, 4] {
+        let posts = AtomicU32::new(0);
+        let service = StandIn::start(move |line| {
+            let fails = line.starts_with("POST") && posts.fetch_add(1, SeqCst) % 2 == 1;
+            (if fails { 400 } else { 200 }, "{}".into())
+        })
+        .await;
+        let steps =
+            vec![each("n", value([1, 2, 3, 4]), at_once, vec![http("POST", "es/task"), on_stop_delete()])];
+        let (env, id) = ask(&format!("stop-loop-{at_once}"), &service, steps).await;
+        let _runner = env.runner("w1").await;
+        asked(&env, id).await;
+        env.cancel(id).await;
+        let (_, note) = env.end(id).await;
+        assert_eq!((count(&service, "POST"), count(&service, "DELETE")), (4, 2), "{at_once}: {note}");
+    }
+}
+
+#[tokio::test]
+async fn the_undo_leaves_a_setting_alone_that_the_run_has_not_reached() {
+    let service = StandIn::start(|line| {
+        (if line.starts_with("POST") { 400 } else { 200 }, json!({"a": "x", "b": "theirs"}).to_string())
+    })
+    .await;
+    let (env, id) =
+        ask("two-settings", &service, vec![setting("a"), http("POST", "es/fail"), setting("b")]).await;
+    let _runner = env.runner("w1").await;
+    env.ends(id, RequestState::RolledBack).await;
+    assert_eq!(count(&service, "PUT"), 2, "one change and its undo");
+}
+
+#[tokio::test]
+async fn a_cleanup_does_not_run_if_its_condition_becomes_true_during_the_undo() {
+    let service = StandIn::start(|line| {
+        (if line.starts_with("PUT") || line.starts_with("DELETE") { 200 } else { 400 }, "{}".into())
+    })
+    .await;
+    let is_scaled = op(now("it.spec.replicas"), Equal, value(5));
+    let cleanup = Statement::OnStop(Some(is_scaled), vec![http("DELETE", "es/task")]);
+    let (env, id) = ask("late-cleanup", &service, vec![setting("a"), cleanup, http("POST", "es/fail")]).await;
+    let _runner = env.runner("w1").await;
+    asked(&env, id).await;
+    env.deployment("checkout", 5).await;
+    answer(&env, id, "ann", RunChoice::Undo, Some("nobody else uses it")).await;
+    let (_, note) = env.end(id).await;
+    assert_eq!((count(&service, "DELETE"), count(&service, "PUT")), (0, 2), "{note}");
+}
