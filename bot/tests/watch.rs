@@ -220,11 +220,13 @@ async fn a_floor_that_a_person_set_is_kept() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_maximum_that_a_person_raised_is_kept_and_the_minimum_is_still_restored() {
+async fn a_maximum_and_a_metric_of_a_person_are_kept_and_the_minimum_is_still_restored() {
     let mut shop = Shop::new("watch_maximum").await;
     let mut hpa = shop.hpa();
     let raised = hpa["spec"]["maxReplicas"].as_u64().unwrap() + 20;
     hpa["spec"]["maxReplicas"] = raised.into();
+    let memory = json!({"name": "memory", "target": {"type": "Utilization", "averageUtilization": 90}});
+    hpa["spec"]["metrics"].as_array_mut().unwrap().push(json!({"type": "Resource", "resource": memory}));
     shop.env.apply(hpa);
     shop.surge.store(shop.begun.as_second(), SeqCst);
     shop.look(1).await;
@@ -236,4 +238,19 @@ async fn a_maximum_that_a_person_raised_is_kept_and_the_minimum_is_still_restore
     assert_eq!(hpa["metadata"]["annotations"].get(FLOORS), None);
     assert_eq!(hpa["spec"]["minReplicas"], 2);
     assert_eq!(hpa["spec"]["maxReplicas"], raised);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_schedule_does_not_end_while_another_change_of_its_autoscaler_can_be_undone() {
+    let mut shop = Shop::new("watch_undo").await;
+    // The rollout of a slow image keeps the next change in its verification.
+    let mut deployment = shop.env.object("apps/v1", "Deployment", "checkout");
+    deployment["spec"]["template"]["spec"]["containers"][0]["image"] = "slow:1".into();
+    shop.env.apply(deployment);
+    assert_eq!(shop.env.post("ann", "hpa rollback deploy/checkout").await, None);
+    let card = shop.env.titled("ops", "ann", "Restore HPA").await;
+    assert_eq!(shop.env.click("bob", "approve", &card).await, None);
+    eventually("the change", async || shop.hpa()["metadata"]["annotations"].get(FLOORS).is_none()).await;
+    shop.look(0).await;
+    assert_eq!(shop.env.records("watch.ended").await, []);
 }

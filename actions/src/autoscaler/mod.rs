@@ -10,4 +10,6 @@ pub(crate) use question::{
     ExplainedProposal, LoadForecast, ProposalError, ProposalOptions, RESOURCE, compute_proposal, points,
     ready_after, recompute_forecast,
 };
-pub(crate) use spec::{PREVIOUS, autoscaler, by_forecast, changed, measured, new_hpa, of_workload, previous};
+pub(crate) use spec::{
+    PREVIOUS, autoscaler, by_forecast, changed, measured, new_hpa, of_workload, previous, replica_bounds,
+};

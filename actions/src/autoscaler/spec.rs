@@ -37,9 +37,17 @@ pub(crate) fn by_forecast(name: &str, workload: &ObjectRef, load: &str, carries:
 
 /// Returns the metrics of an HPA without Petrel's forecasts.
 pub(crate) fn measured(hpa: &Value) -> Vec<Value> {
-    let is_forecast =
-        |metric: &&Value| metric["external"]["metric"]["selector"]["matchLabels"]["workload"].is_string();
+    let is_forecast = |metric: &&Value| {
+        let labels = &metric["external"]["metric"]["selector"]["matchLabels"];
+        ["workload", "kind", "metric"].iter().all(|name| labels[name].is_string())
+    };
     items(&hpa["spec"]["metrics"]).filter(|metric| !is_forecast(metric)).cloned().collect()
+}
+
+/// Returns the minimum and the maximum of an HPA.
+pub(crate) fn replica_bounds(hpa: &Value) -> [u32; 2] {
+    let number = |field: &str| hpa["spec"][field].as_u64().and_then(|count| u32::try_from(count).ok());
+    ["minReplicas", "maxReplicas"].map(|field| number(field).unwrap_or(1))
 }
 
 /// Returns the bounds and the target of an HPA.
@@ -54,11 +62,11 @@ pub(crate) fn autoscaler(hpa: &Value, resource: &str) -> Result<Autoscaler, Stri
     let Some(percent) = percent.filter(|_| metric["resource"]["name"] == resource) else {
         return Err(format!("the HPA does not scale by the utilisation of {resource}"));
     };
-    let number = |field: &str| spec[field].as_u64().and_then(|count| u32::try_from(count).ok()).unwrap_or(1);
+    let [min, max] = replica_bounds(hpa);
     let behavior = &spec["behavior"];
     Ok(Autoscaler {
-        min: number("minReplicas"),
-        max: number("maxReplicas"),
+        min,
+        max,
         target: u32::try_from(percent).unwrap_or(u32::MAX),
         up: rules(&behavior["scaleUp"], ScalingRules::up()),
         down: rules(&behavior["scaleDown"], ScalingRules::down()),
@@ -154,6 +162,14 @@ mod tests {
             ScalingRules { window: Duration::from_secs(60), policies: vec![policy], select: Select::Min }
         );
         assert_eq!(read.up, ScalingRules::up());
+    }
+
+    #[test]
+    fn an_external_metric_of_somebody_else_is_no_forecast() {
+        let workload = ObjectRef::new("apps/v1", "Deployment", Some("shop"), "checkout");
+        let theirs = json!({"external": {"metric": {"selector": {"matchLabels": {"workload": "checkout"}}}}});
+        let hpa = json!({"spec": {"metrics": [by_forecast("load", &workload, "cpu", 1.0), theirs]}});
+        assert_eq!(measured(&hpa), [theirs]);
     }
 
     #[test]

@@ -69,7 +69,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         undo["metadata"]["annotations"][FLOORS] = floors.text().into();
     }
     let (object, after) = dry_run(&subject, hpa, &body).await?;
-    let then = autoscaler::autoscaler(&after, autoscaler::RESOURCE).map_err(PlanError::Invalid)?;
+    // Read only the bounds, because the schedule goes on if somebody changes the metrics (G6).
+    let bounds = autoscaler::replica_bounds(&after);
     let replicas = subject.replicas();
     let patch = |body: Value| Step::Patch { object: object.clone(), kind: PatchKind::Merge, body };
     let end = if is_last { "; the schedule is over" } else { "" };
@@ -85,7 +86,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let warning = super::loss::record_autoscaler_loss(&subject.object, &mut blast);
     blast.notes.extend(warning);
     let verify = Verify {
-        conditions: conditions(&subject, &object, &then, &mut blast.notes).await?,
+        conditions: conditions(&subject, &object, bounds, &mut blast.notes).await?,
         within_s: subject.rollout_within_s(due),
     };
     let summary = format!(

@@ -136,7 +136,7 @@ async fn propose(context: PlanContext<'_>) -> Result<Plan> {
         loss::demand_approval(warning, &mut blast);
         risk = Risk::High;
     }
-    let mut conditions = conditions(&subject, &object, wanted, &mut blast.notes).await?;
+    let mut conditions = conditions(&subject, &object, [wanted.min, wanted.max], &mut blast.notes).await?;
     // An HPA reads no metrics while its workload has 0 replicas.
     conditions.extend(reads_forecast.filter(|_| replicas > 0));
     let summary =
@@ -293,7 +293,7 @@ async fn create(
 pub(super) async fn conditions(
     subject: &LiveTarget,
     object: &ObjectRef,
-    wanted: &Autoscaler,
+    [min, max]: [u32; 2],
     notes: &mut Vec<String>,
 ) -> Result<Vec<Condition>, ClusterError> {
     let field = |pointer: &str, equals: u32| Condition::Field {
@@ -301,8 +301,7 @@ pub(super) async fn conditions(
         pointer: pointer.into(),
         equals: equals.into(),
     };
-    let mut conditions =
-        vec![field("/spec/minReplicas", wanted.min.max(1)), field("/spec/maxReplicas", wanted.max.max(1))];
+    let mut conditions = vec![field("/spec/minReplicas", min.max(1)), field("/spec/maxReplicas", max.max(1))];
     if subject.replicas() > 0 {
         // Expect the HPA to scale only if the cluster has the metrics API, without which no HPA
         // works.
@@ -378,7 +377,8 @@ async fn rollback(context: PlanContext<'_>) -> Result<Plan> {
         loss::demand_approval(warning, &mut plan.blast);
         plan.risk = Risk::High;
     }
-    plan.verify.conditions = conditions(&subject, &object, &then, &mut plan.blast.notes).await?;
+    plan.verify.conditions =
+        conditions(&subject, &object, [then.min, then.max], &mut plan.blast.notes).await?;
     Ok(plan)
 }
 

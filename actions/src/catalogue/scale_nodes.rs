@@ -139,6 +139,14 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let now = pool_owner.wanted;
     let asked = context.parameters["nodes"].as_u64().map(|nodes| nodes as u32);
     let wanted = asked.unwrap_or_else(|| need.then.max(now));
+    // The nodes of a MachineDeployment in a management cluster belong to another cluster.
+    if need.is_elsewhere && asked.is_none_or(|asked| asked < now) {
+        return Err(PlanError::Invalid(format!(
+            "the nodes of {} are not in this cluster, so Petrel cannot tell how many it needs; it can only \
+             grow to a number that you name",
+            subject.kind_and_name()
+        )));
+    }
     if wanted == now {
         let for_days =
             if asked.is_none() { format!(" for {days} days, headroom included") } else { String::new() };
@@ -162,7 +170,9 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let mut draft = Draft::new(subject, PatchKind::Merge, change).await?;
     draft.summary = format!("scale {} from {now} to {wanted} nodes", subject.kind_and_name());
     draft.about_replicas = true;
-    draft.blast = blast(&need, now, wanted, days);
+    if !need.is_elsewhere {
+        draft.blast = blast(&need, now, wanted, days);
+    }
     draft.risk = Some(if wanted < now { Risk::High } else { Risk::Medium });
     draft.conditions = pool_owner.there.iter().map(status).collect();
     draft.within_s = WITHIN_S;

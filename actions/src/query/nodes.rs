@@ -59,6 +59,8 @@ pub(crate) struct NodesNeeded {
     pub now: u32,
     /// The number of nodes for the pods after the expected growth.
     pub then: u32,
+    /// True if the pool has nodes, but none in this cluster. The numbers then mean nothing.
+    pub is_elsewhere: bool,
     /// The reasons for these numbers, as pairs of label and value.
     pub facts: Vec<(String, String)>,
 }
@@ -90,7 +92,12 @@ pub(crate) async fn need(
     if outlook.misfits > 0 {
         facts.push(("Pods too large for these nodes".into(), outlook.misfits.to_string()));
     }
-    Ok(NodesNeeded { now: outlook.needed.0, then: outlook.needed.1, facts })
+    Ok(NodesNeeded {
+        now: outlook.needed.0,
+        then: outlook.needed.1,
+        is_elsewhere: ours.is_empty() && !names.is_empty(),
+        facts,
+    })
 }
 
 /// Returns the node pools whose cpu or memory will probably run out within `ahead`.

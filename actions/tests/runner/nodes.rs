@@ -107,6 +107,19 @@ async fn a_pool_never_shrinks_below_what_its_pods_need_nor_against_the_autoscale
 }
 
 #[tokio::test]
+async fn a_pool_whose_nodes_are_in_another_cluster_can_only_grow_to_a_given_number() {
+    let env = pool("runner_nodes_elsewhere").await;
+    for index in 1..=3 {
+        assert!(env.practice.delete(GROUP, "Machine", Some(NAMESPACE), &format!("workers-{index}")));
+        machine(&env, 100 + index);
+    }
+    for line in ["scale-nodes md/workers", "scale-nodes md/workers 1"] {
+        assert!(env.refused(line).await.contains("are not in this cluster"), "{line}");
+    }
+    assert_eq!(env.planned("scale-nodes md/workers 5", |_| {}).await.plan.blast.facts, []);
+}
+
+#[tokio::test]
 async fn a_configured_pool_is_scaled_through_its_own_object() {
     const EKS: &str = "eks.services.k8s.aws/v1alpha1";
     let env = pool("runner_nodes_config").await.configured(|config| {

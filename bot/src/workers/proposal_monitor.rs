@@ -236,6 +236,11 @@ impl ProposalCheck<'_> {
     async fn advance(&self, cluster: &Cluster, monitor: &mut Monitor) -> Result<ControlFlow<()>, CheckError> {
         self.check_open_requests(&mut monitor.open_requests).await?;
         let Some(hpa) = monitor.proposal.hpa(cluster).await? else {
+            // The undo of a running request can bring the proposal back. Read the autoscaler again,
+            // because such a request may have just ended.
+            if self.is_target_changing().await? || monitor.proposal.hpa(cluster).await?.is_some() {
+                return Ok(ControlFlow::Continue(()));
+            }
             self.record_autoscaler_change(monitor).await?;
             return Ok(ControlFlow::Break(()));
         };
@@ -261,6 +266,16 @@ impl ProposalCheck<'_> {
             self.request_floor(monitor, due).await?;
         }
         Ok(ControlFlow::Continue(()))
+    }
+
+    async fn is_target_changing(&self) -> Result<bool, LedgerError> {
+        let filter = RequestFilter {
+            states: vec![RequestState::Running, RequestState::Verifying],
+            targets: vec![self.request.plan.target.key()],
+            limit: 1,
+            ..RequestFilter::default()
+        };
+        Ok(!self.app.ledger.requests(&filter).await?.is_empty())
     }
 
     /// Describes the exceeded limit, unless Petrel has already reacted to one. Returns `None` if
