@@ -49,11 +49,16 @@ async fn a_canary_measures_only_its_service_and_has_no_next_step_if_it_is_blue_g
         "metadata": metadata, "spec": {"hosts": ["shop"], "http": http}}));
     practice.apply(json!({"apiVersion": "argoproj.io/v1alpha1", "kind": "Rollout",
         "metadata": metadata, "spec": {"strategy": {"blueGreen": {"activeService": "shop"}}}}));
+    let http = json!([{"route": [to("old", 90), to("new", 10)]}]);
+    practice.apply(json!({"apiVersion": "networking.istio.io/v1", "kind": "VirtualService",
+        "metadata": {"name": "begun", "namespace": "default"}, "spec": {"hosts": ["shop"], "http": http}}));
     let sample = json!({"metric": {}, "value": [jiff::Timestamp::now().as_second(), "0"]});
     let body = json!({"status": "success", "data": {"resultType": "vector", "result": [sample]}});
     let url = super::serve(move |_, _, _| (Default::default(), Default::default(), body.clone())).await;
     let env = Environment::new("canary_service", practice, ("prometheus", &url)).await;
 
+    let refused = env.ask("canary-istio virtualservice/begun --version v2").await.unwrap_err();
+    assert!(refused.contains("weight of the new version to 0"), "{refused}");
     let id = env.ask("canary-istio virtualservice/shop --version v2").await.unwrap();
     let steps = format!("{:?}", env.until(id, |_| true).await.request.plan.steps);
     assert!(steps.contains("destination_service_name='new'") && steps.contains("north"), "{steps}");
