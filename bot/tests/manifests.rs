@@ -2,7 +2,7 @@
 //! approval.
 
 use crate::browser::Browser;
-use crate::environment::{Environment, ROOM, block_queue, served};
+use crate::environment::{Environment, POLICY, ROOM, block_queue, served};
 use axum::Router;
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::get;
@@ -119,6 +119,21 @@ async fn people_restore_or_accept_a_change_that_nobody_approved() {
     assert_eq!(env.post("ann", "versions deploy/checkout").await, None);
     let versions = env.titled("ops", "ann", "Versions of Deployment checkout").await.table.expect("a table");
     assert!(versions.rows.iter().any(|row| row[2].starts_with("ann, request")), "{versions:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn people_who_may_make_only_changes_of_low_risk_cannot_accept_a_difference() {
+    let rules = r#"{ name = "small", action = "*", when = 'plan.risk == "low"', decide = "allow" },
+        { name = "the rest needs one", when = '"oncall" in actor.groups',"#;
+    let policy = POLICY.replace(r#"{ name = "the rest needs one","#, rules);
+    let env = Environment::under(&policy, "manifests_low_risk", ROOM).await;
+    env.is_known().await;
+    assert_eq!(env.post("ann", "restart deploy/checkout").await, None);
+    env.card("ops", "Succeeded").await;
+    change_by_hand(&env, "shop/checkout:by-hand").await;
+    let said = env.said("eve", "drift accept deploy/checkout -n shop -c prod-eu").await;
+    assert!(env.records("drift.accepted").await.is_empty(), "{said}");
+    env.answer("ann", "drift accept deploy/checkout -n shop -c prod-eu", &["ann accepted"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -23,6 +23,7 @@ impl ManifestChange {
 
 struct Patch<'a> {
     object: &'a ObjectRef,
+    kind: PatchKind,
     body: &'a Value,
 }
 
@@ -34,6 +35,17 @@ pub fn of_plan(plan: &MaskedPlan) -> Result<(ObjectRef, Vec<ManifestChange>), St
     let Some(patch) = last_patch(&plan.steps).filter(|_| changes_one_object) else {
         return Err("Petrel can edit manifests only if the request sets fields of a single object".into());
     };
+    let mut fields = patch.body.as_object().into_iter().flat_map(|fields| fields.keys());
+    if fields.any(|name| name != "spec" && name != "metadata")
+        || !patch.body["metadata"]["labels"].is_null()
+        || patch.body["spec"].is_null()
+    {
+        return Err("Petrel changes only the `spec` of a manifest; edit the manifests by hand".into());
+    }
+    // A merge patch also removes the items that its lists leave out.
+    if patch.kind == PatchKind::Merge && has_list(&patch.body["spec"]) {
+        return Err("this change replaces a whole list; edit the manifests by hand".into());
+    }
     let (mut new, mut old) = (BTreeMap::new(), BTreeMap::new());
     collect_fields(&patch.body["spec"], &mut vec!["spec".into()], &mut new)?;
     if new.values().filter_map(Value::as_str).any(has_hidden_value) {
@@ -53,11 +65,15 @@ pub fn of_plan(plan: &MaskedPlan) -> Result<(ObjectRef, Vec<ManifestChange>), St
 /// Returns the last merge patch or strategic merge patch among the steps.
 fn last_patch(steps: &[MaskedStep]) -> Option<Patch<'_>> {
     steps.iter().rev().find_map(|step| match step.for_display() {
-        Step::Patch { object, kind: PatchKind::Merge | PatchKind::Strategic, body } => {
-            Some(Patch { object, body })
+        Step::Patch { object, kind: kind @ (PatchKind::Merge | PatchKind::Strategic), body } => {
+            Some(Patch { object, kind: *kind, body })
         }
         _ => None,
     })
+}
+
+fn has_list(value: &Value) -> bool {
+    value.is_array() || value.as_object().is_some_and(|fields| fields.values().any(has_list))
 }
 
 /// Collects the fields that a patch sets. Paths contain the names of list items, not their index.
@@ -86,12 +102,17 @@ fn collect_fields(
             result = Err("this change is too complex for Petrel; edit the manifests by hand".into());
             continue;
         }
-        // Skip the name of a list item, because it is already part of the path.
-        if name != "name" || !part.is_string() {
-            path.push(name.into());
-            result = result.and(collect_fields(part, path, found));
-            path.pop();
+        // The name of a list item is already part of the path.
+        if name == "name" && part.is_string() {
+            // Any other name refers to an object. Kustomize and Helm often generate such names.
+            if path.last().is_none_or(|item| part != item) {
+                result = Err(format!("this changes {}.name; edit the manifests by hand", path.join(".")));
+            }
+            continue;
         }
+        path.push(name.into());
+        result = result.and(collect_fields(part, path, found));
+        path.pop();
     }
     result
 }
@@ -107,6 +128,31 @@ mod tests {
         let mut found = BTreeMap::new();
         assert!(collect_fields(&undo, &mut Vec::new(), &mut found).is_err());
         assert_eq!(found, BTreeMap::from([(vec!["image".to_string()], json!("app:1"))]));
+    }
+
+    #[test]
+    fn a_change_that_the_manifests_would_get_only_in_part_is_refused() {
+        let changes = |kind, body: Value| {
+            let object = ObjectRef::new("apps/v1", "Deployment", Some("shop"), "checkout");
+            let plan = ledger::Plan {
+                steps: vec![Step::Patch { object, kind, body }],
+                ..ledger::testing::plan("checkout")
+            };
+            of_plan(&ledger::testing::masked_plan(&plan).plan).map(|(_, changes)| changes.len())
+        };
+        let image = json!({"spec": {"containers": [{"name": "app", "image": "app:1"}]}});
+        assert_eq!(changes(PatchKind::Strategic, image.clone()), Ok(1));
+        for (kind, body) in [
+            (
+                PatchKind::Strategic,
+                json!({"spec": {"volumes": [{"name": "cfg", "configMap": {"name": "v1"}}]}}),
+            ),
+            (PatchKind::Merge, image),
+            (PatchKind::Merge, json!({"data": {"LEVEL": "debug"}})),
+            (PatchKind::Merge, json!({"metadata": {"labels": {"a": "b"}}, "spec": {"replicas": 2}})),
+        ] {
+            assert!(changes(kind, body.clone()).is_err_and(|why| why.contains("by hand")), "{body}");
+        }
     }
 
     #[test]

@@ -313,6 +313,8 @@ fn insertion_point<'c>(
     let offset = fields.last()?.at;
     let fits = is_manifest_of(&document.root, object)
         && !path.is_empty()
+        // A new field would replace the whole field that `<<` inherits.
+        && node.get("<<").is_none()
         && !path.iter().any(|name| NAMED_LISTS.contains(&name.as_str()))
         // Add fields only to YAML with one field per line, not to `{a: 1}`.
         && text[..offset].rsplit('\n').next()?.chars().all(|c| " -".contains(c));

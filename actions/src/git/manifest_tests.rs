@@ -174,3 +174,11 @@ fn values_of_a_chart_have_names_of_their_own() {
     assert_eq!(after.as_deref(), Ok("values.yaml\nimage: other/app:2\n"));
     assert!(edited(&whole, &[sidecar("envoy:1.30")], &names).unwrap_err().contains("by hand"));
 }
+
+#[test]
+fn no_field_is_added_to_a_map_that_inherits_fields() {
+    let manifest =
+        "kind: Deployment\nmetadata: &common {name: checkout}\nspec:\n  <<: *common\n  paused: false\n";
+    assert!(edited(&[("a.yaml", manifest)], &[replicas(6)], &[]).is_err());
+    assert!(edited(&[("a.yaml", &manifest.replace("<<", "other"))], &[replicas(6)], &[]).is_ok());
+}

@@ -132,14 +132,13 @@ impl App {
             let Some(one) = watched.iter().find(|one| one.cluster == *name) else {
                 return Some(format!("Petrel has not read {name} yet"));
             };
-            let missing = one.missing.join(", ");
-            let incomplete = || format!("Not shown: {missing}, which Petrel cannot watch in {name}");
-            age_note(name, one.at, now).or_else(|| (!missing.is_empty()).then(incomplete))
+            age_note(name, one.at, now).or_else(|| gap_note(name, &one.missing))
         };
         Ok(clusters.iter().filter_map(note).collect())
     }
 
-    /// Begins the text of a card with a note if the inventory of these clusters is out of date.
+    /// Begins the text of a card with a note if the inventory of these clusters is out of date or
+    /// incomplete.
     pub async fn with_staleness_note(
         &self,
         card: Card,
@@ -147,17 +146,26 @@ impl App {
         now: Timestamp,
     ) -> Result<Card, LedgerError> {
         let watched = self.ledger.watched_clusters().await?;
-        let oldest = watched.iter().filter(|one| clusters.contains(&one.cluster)).map(|one| one.at).min();
+        let watched = watched.iter().filter(|one| clusters.contains(&one.cluster));
         // Name the cluster only if the card's guard checks it. Otherwise the name could reach
         // readers who may not know the cluster.
         let name = match clusters {
             [only] if card.guard.needs.iter().any(|access| access.cluster == *only) => only.as_str(),
             _ => "one cluster",
         };
-        let Some(note) = oldest.and_then(|at| age_note(name, at, now)) else { return Ok(card) };
+        let age = watched.clone().map(|one| one.at).min().and_then(|at| age_note(name, at, now));
+        let Some(note) = age.or_else(|| watched.clone().find_map(|one| gap_note(name, &one.missing))) else {
+            return Ok(card);
+        };
         let text = format!("{note}. {}", card.text.as_deref().unwrap_or_default());
         Ok(Card { text: Some(text.trim_end().into()), ..card })
     }
+}
+
+/// Returns a note if Petrel cannot watch some kinds in a cluster.
+fn gap_note(cluster: &str, missing: &[String]) -> Option<String> {
+    (!missing.is_empty())
+        .then(|| format!("Not shown: {}, which Petrel cannot watch in {cluster}", missing.join(", ")))
 }
 
 /// Returns a note if Petrel has not read a cluster recently.

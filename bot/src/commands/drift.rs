@@ -10,10 +10,10 @@ use crate::app::App;
 use crate::cards::{Button, ButtonAction, ButtonStyle, Card, CardField, Code, Table, Tone, draw};
 use actions::catalogue;
 use actions::objects::{KindAndName, diff};
-use actions::policy::RequestFacts;
+use actions::policy::{Facts, RequestFacts};
 use ledger::{
-    Activity, Ask, Decision, Digest, Drift, DriftFilter, ObjectVersion, Refusal, SubjectId, Target,
-    action_name,
+    Activity, Ask, BlastRadius, Decision, Digest, Drift, DriftFilter, Flow, MaskedPlan, ObjectVersion,
+    Refusal, Risk, SubjectId, Target, Verify, action_name,
 };
 use serde_json::json;
 use uuid::Uuid;
@@ -205,8 +205,10 @@ async fn accept(app: &App, caller: &Caller, drift: &Drift) -> CommandResult {
         activity: &activity,
         now: caller.now,
     };
-    if let Some(Decision::Refuse { reason, .. }) =
-        policy.refusal_before_planning(asked).map(|one| one.decision)
+    let decision = policy.decide(Facts { asked, plan: &risky_restore(&ask) }).decision;
+    // No pull request can accept a difference.
+    if !decision.needs_pull_request()
+        && let Decision::Refuse { reason, .. } = decision
     {
         return Err(Refusal::Policy { reason }.into());
     }
@@ -226,6 +228,27 @@ async fn accept(app: &App, caller: &Caller, drift: &Drift) -> CommandResult {
         }),
         false => Reply::private_error(Card::titled(Tone::Bad, "This version does not exist any more")),
     })
+}
+
+/// Returns a plan with the highest risk of `restore`, for rules of the policy that test the plan.
+/// A real plan is not always possible, for example for a Job.
+fn risky_restore(ask: &Ask) -> MaskedPlan {
+    MaskedPlan {
+        action: ask.action.clone(),
+        parameters: ask.parameters.clone(),
+        target: ask.target.clone(),
+        resource_version: String::new(),
+        summary: String::new(),
+        steps: Vec::new(),
+        diff: String::new(),
+        image_change: None,
+        blast: BlastRadius::default(),
+        risk: Risk::High,
+        prior: serde_json::Value::Null,
+        undo: Vec::new(),
+        flow: Flow::default(),
+        verify: Verify { conditions: Vec::new(), within_s: 0 },
+    }
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use actions::inspection::Advice;
 use jiff::Timestamp;
 use ledger::event::{Event, EventState, Evidence, Fingerprint, Origin, Severity, Subject, Workload};
 use ledger::{Ledger, NewEvent, Result};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Findings of at least this severity become events.
@@ -72,12 +73,13 @@ pub async fn report(
     for (result, group) in results.iter().flat_map(|one| one.findings.iter().map(move |group| (one, group))) {
         for found in group.objects.iter().filter(|found| !accepted.contains(&found.id)) {
             present.insert(found.id);
-            if group.advice.severity >= SERIOUS && !reported.contains(&found.id) && new.len() < MAX_NEW_EVENTS
-            {
-                new.push(watcher_event(event(cluster, &result.check, &group.advice, found, now)));
+            if group.advice.severity >= SERIOUS && !reported.contains(&found.id) {
+                new.push(event(cluster, &result.check, &group.advice, found, now));
             }
         }
     }
+    new.sort_by_key(|event| Reverse(event.severity));
+    let new: Vec<NewEvent> = new.into_iter().take(MAX_NEW_EVENTS).map(watcher_event).collect();
     ledger.receive_events(&source(cluster), &new, now).await?;
     let is_gone = |event: &Event| {
         event.labels.get(CHECK).is_some_and(|check| is_done(check)) && !present.contains(&event.fingerprint)

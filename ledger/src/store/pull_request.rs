@@ -80,14 +80,16 @@ impl Ledger {
     }
 
     /// Claims up to 20 open pull requests whose state must be checked. Older pull requests are
-    /// checked less often.
+    /// checked less often, unless a merge would end a temporary change.
     pub async fn due_pull_requests(&self) -> Result<Vec<(RequestId, PullRequest)>> {
         let query = sqlx::query_scalar!(
             r#"/* pull_request.due */ with due as (
                 select request from pull_request where due_at <= now() order by due_at limit 20
                 for no key update skip locked)
              update pull_request p
-             set due_at = now() + least(interval '10 minutes', greatest(interval '2 seconds', (now() - opened_at) / 20))
+             set due_at = now() + least(greatest(interval '2 seconds', (now() - opened_at) / 20), case
+                 when exists (select from run u where u.request = p.request and u.ended_at is null)
+                 then interval '30 seconds' else interval '10 minutes' end)
              from due where p.request = due.request
              returning row_to_json(p)::text as "row!""#
         );
