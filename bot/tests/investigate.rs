@@ -227,6 +227,8 @@ async fn a_model_finds_a_cause_and_asks_others_for_a_change_in_the_name_of_its_p
     let request = env.titled("ops", "bob", "Scale Deployment checkout").await;
     let requester = request.fields.iter().find(|field| field.label == "Requested by").unwrap();
     assert_eq!(requester.value, "ann, asked through the model acme/small-1");
+    let stored = env.app.ledger.view(request.subject.unwrap().as_request()).await.unwrap();
+    assert!(!format!("{stored:?}").contains("many orders"), "the model's reason can quote logs");
     let vote = async |person: &str| {
         let (request, actor) = (request.subject.unwrap().as_request(), actor(person));
         let ballot = Ballot {
@@ -296,6 +298,22 @@ async fn an_answer_needs_the_rights_for_the_planning_errors_that_the_model_has_r
     let stored = case.env.app.ledger.investigation_answers(case.incident).await.unwrap().remove(0);
     let answer: Card = serde_json::from_value(stored).unwrap();
     assert!(answer.guard.needs.contains(&guard::requests("prod-eu")), "{}", case.sent());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_answer_needs_the_rights_for_the_errors_of_queries_that_the_model_has_read() {
+    let case = Case::new("investigate_bad_query", TOKEN, "").await;
+    case.env.apply(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "payroll"}}));
+    case.env.apply(
+        json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "pay", "namespace": "payroll"},
+        "spec": {"containers": [{"name": "bonus-export", "image": "pay:1"}]}}),
+    );
+    let logs = json!({"target": "pod/pay", "container": "x", "namespace": "payroll", "cluster": "prod-eu"});
+    case.script([Turn::Call(vec![("logs", logs)])]);
+    case.why("ann", "Answer of the model").await;
+    assert!(case.sent().contains("bonus-export"), "{}", case.sent());
+    let stored = case.env.app.ledger.investigation_answers(case.incident).await.unwrap().remove(0);
+    assert!(stored["guard"].to_string().contains("payroll"), "{stored}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -189,7 +189,12 @@ impl Ledger {
         if ended.rows_affected() > 0
             && let Some(room) = &asked.room
         {
-            let key = format!("investigation:{}", asked.key);
+            // A key that begins like that of the command lets Slack answer where Petrel is not a
+            // member. In Discord, such an answer could replace the card of the model's request.
+            let key = match room.platform() {
+                "slack" => format!("{}:answer", asked.key),
+                _ => format!("investigation:{}", asked.key),
+            };
             post_card(&mut *tx, &self.keys, FixedCard { key: &key, room, only_for, content: said }).await?;
         }
         tx.commit().await.map_err(db_error)?;

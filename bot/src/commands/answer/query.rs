@@ -84,7 +84,12 @@ async fn reply_to_query(
             Reply::public(card)
         }
         Err(QueryError::Invalid(why)) => {
-            let card = Card { footer: Some(literal(canonical)), ..Card::titled(Tone::Bad, why) };
+            // The error can name objects. A language model that reads it needs the guard.
+            let card = Card {
+                footer: Some(literal(canonical)),
+                guard: access.into(),
+                ..Card::titled(Tone::Bad, why)
+            };
             let suggestion = private_suggestion(app, caller, canonical, &card).await;
             suggestion.unwrap_or_else(|| Reply::private_error(card))
         }

@@ -44,8 +44,8 @@ pub struct Agent {
     /// The name of the agent on cards, such as `agent claude`.
     pub name: String,
     pub budget: AgentLimits,
-    /// An idempotency key that limits the agent to a single request. If `None`, each plan can
-    /// become a request.
+    /// The idempotency key of the single request of an investigation. If `None`, the agent is an
+    /// MCP client, and each plan can become a request.
     pub only_request: Option<String>,
 }
 
@@ -151,7 +151,13 @@ impl Agent {
         }
         let key = format!("{}:{}", self.actor, RequestId::new());
         let caller = Caller { actor: self.actor.clone(), who, room: None, key, now, sent_at: None };
-        let ask = ask_from_person(&app.policy.current(), &caller, line, command)?;
+        let mut ask = ask_from_person(&app.policy.current(), &caller, line, command)?;
+        // The model's reason can quote logs, which some readers of the request may not see (G13).
+        if let Some(action) = actions::catalogue::action(&ask.action).filter(|_| self.only_request.is_some())
+        {
+            ask.why = Some("a language model proposes this for an incident".into());
+            ask.line = action.definition().line(&ask.target, &ask.parameters);
+        }
         let approval_reason = Some(format!("asked through {}", self.name));
         let id =
             self.submit(Ask { dry_run: true, approval_reason, ..ask }, &RequestOrigin::Other, now).await?;

@@ -157,10 +157,11 @@ impl ModelConversation<'_> {
                 return Ok(Conclusion::Unknown(why));
             }
             // Stop tool calls before a limit is reached, so that the model can still write its
-            // answer.
+            // answer. The results make the next message larger. A token has about four characters.
+            let results = ((CALLS * MAX_TOOL_RESULT_CHARS / 4) as i64).min(self.model.tokens / 8);
             let may_call = round < ROUNDS
                 && useless < USELESS
-                && self.used.tokens + 2 * size <= self.model.tokens
+                && self.used.tokens + 2 * size + results <= self.model.tokens
                 && Instant::now() + left / 4 < until;
             if !may_call {
                 self.end_calls();

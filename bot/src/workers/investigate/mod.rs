@@ -5,7 +5,12 @@ mod card;
 mod client;
 mod conversation;
 
-use crate::{access::only_for_you, app::App, cards::draw, config::LanguageModel};
+use crate::{
+    access::{is_direct_channel, only_for_you},
+    app::App,
+    cards::draw,
+    config::LanguageModel,
+};
 use client::ModelClient;
 use conversation::{Conclusion, investigate};
 use jiff::Timestamp;
@@ -108,7 +113,12 @@ async fn answer(
     let card = card::card(app, model, asked.incident, &found);
     let (now, proposal) = (Timestamp::now(), found.proposal.as_ref().map(|request| request.id));
     if let (Some(request), Some(room)) = (proposal, &asked.room) {
-        app.ledger.show_request_in_room(request, room).await?;
+        if is_direct_channel(room) {
+            // Name the recipient, so that the card shows what that person may read.
+            app.ledger.send_request_to_person(request, &asked.actor).await?;
+        } else {
+            app.ledger.show_request_in_room(request, room).await?;
+        }
     }
     let is_for_room =
         asked.room.as_ref().is_some_and(|room| app.room_may_read_all_parts(room, &card.guard, now));
