@@ -1,7 +1,10 @@
 //! Tests the scheduled commands of `[[schedule]]`.
 
-use crate::environment::Environment;
-use bot::{cards::Card, workers::schedule};
+use crate::environment::{Environment, actor, ops};
+use bot::{
+    cards::{Card, Tone, draw},
+    workers::schedule,
+};
 use chrono::{DateTime, TimeDelta, Utc};
 use jiff::Timestamp;
 use ledger::{RequestFilter, RequestState, testing::eventually};
@@ -51,6 +54,20 @@ async fn a_schedule_that_cannot_run_says_so_once_a_day() {
     let card = env.titled("ops", "ann", "The schedule nightly could not run").await;
     assert!(card.text.is_some_and(|why| why.contains("does not exist")));
     assert_eq!(env.cards("ops", "ann").await.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scheduled_query_posts_its_error_once_a_day() {
+    let config = NIGHTLY.replace("scale deploy/checkout 9", "get deploy");
+    let env = Environment::with("schedule_query_fails", &config).await;
+    let (app, now) = (&env.app, Timestamp::now());
+    env.faults().fail_share(1.0, 403);
+    for tick in ["2026-11-21T03:00:00Z", "2026-11-21T04:00:00Z"] {
+        schedule::run(app, &app.config.schedules[0], tick.parse().unwrap(), now).await.unwrap();
+    }
+    app.ledger.post("end", &ops(), None, &draw::json(&Card::titled(Tone::Good, "end"))).await.unwrap();
+    env.titled("ops", "ann", "end").await;
+    assert_eq!(app.ledger.room(&ops(), &actor("ann"), None, 9).await.unwrap().len(), 2);
 }
 
 struct Nightly {
@@ -107,6 +124,7 @@ async fn a_schedule_keeps_one_card_with_its_newest_proposal() {
     nightly.next().await;
     let second = nightly.card_from(replicas + 1).await;
     assert_ne!(first.subject, second.subject);
+    assert!(nightly.env.result("ops").await.contains("needs approval"), "an edit notifies nobody");
     // Petrel cancels the old request a moment after it has changed the card.
     let both = [RequestState::Awaiting, RequestState::Cancelled];
     eventually("the end of the old request", async || nightly.states().await == both).await;

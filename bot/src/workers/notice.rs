@@ -56,17 +56,14 @@ async fn post(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
     };
     let request = &view.request;
     let cluster = &request.plan.target.cluster;
-    let mut rooms: BTreeSet<&RoomId> = app.config.rooms_for_notice(due.notice, cluster).collect();
+    let rooms: BTreeSet<&RoomId> = app.config.rooms_for_notice(due.notice, cluster).collect();
     match due.notice {
         // Skip the notice, because the request no longer waits for approval.
         Notice::Approvals if request.state != RequestState::Awaiting => {}
         // Show the request's own card, which Petrel keeps up to date.
         Notice::Approvals | Notice::BreakGlass => {
             if due.notice == Notice::Approvals && is_edit(app, request).await? {
-                let line = draw::needs_approval(request, &app.labels(cluster));
-                let key = format!("{}:{}:approval", request.id, due.revision);
-                tell_rooms(app, request.id.0, &key, &draw::json(&line)).await?;
-                tell_approvers(app, &view, &key, &line).await?;
+                ask_again(app, &view, &format!("{}:{}:approval", request.id, due.revision)).await?;
             }
             for room in rooms {
                 app.ledger.show_request_in_room(due.request, room).await?;
@@ -93,19 +90,33 @@ async fn post(app: &App, due: &DueNotice) -> Result<(), LedgerError> {
                 tell_requester(app, request, &key, line).await?;
             }
         }
-        // Post a new message, also in the room of the request. A person must act, and chats notify
-        // nobody when Petrel edits a card.
+        // Post a new message, also in the rooms that show the request. A person must act, and
+        // chats notify nobody when Petrel edits a card.
         Notice::Unknown => {
             let alarm = draw::alarm(&view, &app.labels(cluster), Timestamp::now());
             let (key, card) = (format!("unknown:{}:{}", due.request, due.revision), draw::json(&alarm));
-            rooms.extend(&request.ask.room);
-            for room in rooms {
+            let shown = rooms_that_show(app, request.id.0).await?;
+            for room in rooms.into_iter().chain(&request.ask.room).chain(&shown).collect::<BTreeSet<_>>() {
                 app.ledger.post(&format!("{key}:{room}"), room, None, &card).await?;
             }
             tell_requester(app, request, &key, alarm).await?;
         }
     }
     app.ledger.mark_notice_posted(due).await
+}
+
+/// Tells the rooms and the approvers who have a request's card that it needs their approval now.
+pub async fn ask_again(app: &App, view: &RequestView, key: &str) -> Result<(), LedgerError> {
+    let request = &view.request;
+    let line = draw::needs_approval(request, &app.labels(&request.plan.target.cluster));
+    tell_rooms(app, request.id.0, key, &draw::json(&line)).await?;
+    tell_approvers(app, view, key, &line).await
+}
+
+/// Returns the rooms that show the card of a request or an incident to all their members.
+async fn rooms_that_show(app: &App, about: Uuid) -> Result<Vec<RoomId>, LedgerError> {
+    let shown = app.ledger.shown_in(about).await?.into_iter();
+    Ok(shown.filter(CardDestination::is_public).map(|destination| destination.room).collect())
 }
 
 /// Posts a run's question in rooms, and tells the approvers and the requester.
@@ -116,13 +127,13 @@ async fn post_question(app: &App, due: &DueNotice, view: &RequestView) -> Result
     let question = draw::question(view, &app.labels(cluster), Timestamp::now());
     let card = draw::json(&question);
     let key = format!("question:{}:{}", due.request, asked.as_deref().unwrap_or_default());
-    let rooms: BTreeSet<&RoomId> =
-        app.config.rooms_for_notice(Notice::Approvals, cluster).chain(&request.ask.room).collect();
-    let shown = app.ledger.shown_in(request.id.0).await?;
-    for room in rooms {
+    let shown = rooms_that_show(app, request.id.0).await?;
+    let rooms =
+        app.config.rooms_for_notice(Notice::Approvals, cluster).chain(&request.ask.room).chain(&shown);
+    for room in rooms.collect::<BTreeSet<_>>() {
         // Post only a short line if the room already has the request's card, which has the
         // buttons.
-        if shown.iter().any(|destination| destination.is_public() && destination.room == *room) {
+        if shown.contains(room) {
             app.ledger.post(&format!("{key}:{room}"), room, None, &card).await?;
         } else {
             app.ledger.show_request_in_room(request.id, room).await?;
@@ -189,8 +200,7 @@ async fn is_awaited(app: &App, view: &RequestView) -> Result<bool, LedgerError> 
 /// Posts one line in each room that shows the card of a request or an incident. An edit of the card
 /// would notify nobody.
 pub async fn tell_rooms(app: &App, about: Uuid, key: &str, line: &Value) -> Result<(), LedgerError> {
-    let shown = app.ledger.shown_in(about).await?;
-    for CardDestination { room, .. } in shown.iter().filter(|destination| destination.is_public()) {
+    for room in &rooms_that_show(app, about).await? {
         app.ledger.post(&format!("{NEWS}{key}:{room}"), room, None, line).await?;
     }
     Ok(())

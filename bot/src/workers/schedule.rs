@@ -193,7 +193,17 @@ async fn run_line(
             let why = request.note.unwrap_or_default();
             report_not_run(app, scheduled, &format!("{why} Change the policy or the schedule."), now).await
         }
-        SubmitOutcome::Request { request, .. } => show(app, scheduled, &request, &earlier, now).await,
+        SubmitOutcome::Request { request, .. } => {
+            show(app, scheduled, &request, &earlier, now).await?;
+            // A renewed request only edits the old card, and chats notify nobody about edits.
+            if renewed.is_some()
+                && request.state == RequestState::Awaiting
+                && let Some(view) = app.ledger.view(request.id).await?
+            {
+                super::notice::ask_again(app, &view, &daily_key(scheduled, "renewed", now)).await?;
+            }
+            Ok(())
+        }
         SubmitOutcome::Rejected(Rejection::NoChange(why)) => {
             tracing::info!(why, schedule = scheduled.name, "a scheduled command has nothing to do");
             Ok(())
@@ -207,8 +217,13 @@ async fn run_line(
     }
 }
 
-/// Posts the reason why a command did not run. Posts it once a day, because a schedule can run
-/// every minute.
+/// Returns the key of a message that Petrel posts once a day, because a schedule can run every
+/// minute.
+fn daily_key(scheduled: &ScheduledCommand, kind: &str, now: Timestamp) -> String {
+    format!("schedule/{}/{kind}/{}", scheduled.name, now.strftime("%F"))
+}
+
+/// Posts the reason why a command did not run.
 async fn report_not_run(
     app: &App,
     scheduled: &ScheduledCommand,
@@ -223,8 +238,7 @@ async fn report_not_run(
         guard: guard(app, room, line),
         ..Card::titled(Tone::Bad, format!("The schedule {name} could not run"))
     };
-    let key = format!("schedule/{name}/not-run/{}", now.strftime("%F"));
-    app.ledger.post(&key, room, None, &draw::json(&card)).await.map(drop)
+    app.ledger.post(&daily_key(scheduled, "not-run", now), room, None, &draw::json(&card)).await.map(drop)
 }
 
 /// Runs a command that changes nothing, and posts its answer once for each key.
@@ -238,8 +252,10 @@ async fn answer(
     let incoming =
         IncomingCommand { id: RequestId::new(), actor, room: None, key, text: line, now, sent_at: None };
     let why = match answer_command(app, incoming).await? {
-        Reply::Public(card) | Reply::PublicError(card) => {
-            return app.ledger.post(key, room, None, &draw::json(&card)).await.map(drop);
+        Reply::Public(card) => return app.ledger.post(key, room, None, &draw::json(&card)).await.map(drop),
+        Reply::PublicError(card) => {
+            let key = daily_key(scheduled, "not-run", now);
+            return app.ledger.post(&key, room, None, &draw::json(&card)).await.map(drop);
         }
         Reply::Private(card) | Reply::PrivateError(card) => card.title,
         Reply::Refused(refusal) => refusal.to_string(),
