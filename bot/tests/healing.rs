@@ -1,6 +1,7 @@
 //! Tests healing with a real database and a simulated clock. The submodules share [`Simulation`].
 
 mod interventions;
+mod limits;
 mod maintenance;
 mod rules;
 mod watchers;

@@ -21,7 +21,8 @@ const SHAPES: usize = 448;
 /// The message patterns of one log.
 #[derive(Debug, Default)]
 pub struct MessagePatterns {
-    patterns: Vec<String>,
+    /// Each pattern, and whether its messages are errors.
+    patterns: Vec<(String, bool)>,
     /// Caches the pattern of a message, by a hash of the message without its numbers.
     shapes: HashMap<u64, Option<u8>>,
 }
@@ -37,13 +38,19 @@ pub enum PatternMatch {
 
 impl MessagePatterns {
     /// Finds the pattern of a message, or adds a new one. `hide` replaces the secrets in a text.
-    pub fn find_or_add(&mut self, message: &[u8], hide: fn(&str) -> String) -> PatternMatch {
+    /// Calls `is_error` only for a message with new words, because finding the level takes time.
+    pub fn find_or_add(
+        &mut self,
+        message: &[u8],
+        is_error: impl FnOnce() -> bool,
+        hide: fn(&str) -> String,
+    ) -> PatternMatch {
         let line = &message[..memchr(b'\n', message).unwrap_or(message.len())];
         let shape = shape(line);
         if let Some(known) = self.shapes.get(&shape) {
             return known.map_or(PatternMatch::None, |at| PatternMatch::Known(at.into()));
         }
-        let found = self.add(&String::from_utf8_lossy(line), hide);
+        let found = self.add(&String::from_utf8_lossy(line), is_error(), hide);
         if self.shapes.len() == SHAPES {
             self.shapes.clear();
         }
@@ -57,8 +64,14 @@ impl MessagePatterns {
         found
     }
 
-    fn add(&mut self, line: &str, hide: fn(&str) -> String) -> PatternMatch {
-        let find = |message: &str| nearest(self.patterns.iter().map(String::as_str), message);
+    fn add(&mut self, line: &str, is_error: bool, hide: fn(&str) -> String) -> PatternMatch {
+        let find = |message: &str| {
+            nearest(
+                self.patterns.iter().map(|(text, is_error)| (text.as_str(), *is_error)),
+                message,
+                is_error,
+            )
+        };
         let mut message = pattern(line);
         let mut known = find(&message);
         // Hide secrets before a line becomes a pattern, because a pattern can lack the name or the
@@ -72,12 +85,12 @@ impl MessagePatterns {
         }
         match known {
             Some(at) => {
-                merge(&mut self.patterns[at], &message);
+                merge(&mut self.patterns[at].0, &message);
                 PatternMatch::Known(at)
             }
             None if self.is_full() => PatternMatch::None,
             None => {
-                self.patterns.push(message);
+                self.patterns.push((message, is_error));
                 PatternMatch::New(self.patterns.len() - 1)
             }
         }
@@ -90,7 +103,7 @@ impl MessagePatterns {
 
     /// Returns a pattern without the variable parts at its start, such as a time.
     pub fn text(&self, at: usize) -> &str {
-        self.patterns[at].trim_start_matches("<*> ")
+        self.patterns[at].0.trim_start_matches("<*> ")
     }
 }
 
@@ -131,8 +144,14 @@ fn shape(line: &[u8]) -> u64 {
 }
 
 /// Returns the number of the most similar pattern, or `None` if no pattern is similar enough.
-pub fn nearest<'p>(patterns: impl Iterator<Item = &'p str>, message: &str) -> Option<usize> {
-    let similar = patterns.enumerate().filter_map(|(at, known)| Some((similarity(known, message)?, at)));
+/// Errors match only errors, so that `payment succeeded` cannot hide `payment failed`.
+pub fn nearest<'p>(
+    patterns: impl Iterator<Item = (&'p str, bool)>,
+    message: &str,
+    is_error: bool,
+) -> Option<usize> {
+    let same_level = patterns.enumerate().filter(|(_, (_, is_known_error))| *is_known_error == is_error);
+    let similar = same_level.filter_map(|(at, (known, _))| Some((similarity(known, message)?, at)));
     similar.max_by(|a, b| a.0.total_cmp(&b.0).then(b.1.cmp(&a.1))).map(|(_, at)| at)
 }
 
@@ -171,7 +190,7 @@ mod tests {
     #[test]
     fn messages_that_differ_in_numbers_and_names_have_one_pattern() {
         let mut known = MessagePatterns::default();
-        let mut find = |message: &str| known.find_or_add(message.as_bytes(), str::to_string);
+        let mut find = |message: &str| known.find_or_add(message.as_bytes(), || false, str::to_string);
         assert_eq!(find("order 17 of ann placed in 3ms"), PatternMatch::New(0));
         assert_eq!(find("order 18 of ann placed in 12ms"), PatternMatch::Known(0));
         assert_eq!(find("order 19 of bob placed in 1ms"), PatternMatch::Known(0));
@@ -191,14 +210,24 @@ mod tests {
     }
 
     #[test]
+    fn an_error_does_not_match_a_similar_message_of_another_level() {
+        let mut known = MessagePatterns::default();
+        for (index, (end, is_error)) in [("succeeded", false), ("failed", true)].into_iter().enumerate() {
+            let message = format!("payment for order 17 {end}");
+            let found = known.find_or_add(message.as_bytes(), || is_error, str::to_string);
+            assert_eq!(found, PatternMatch::New(index));
+        }
+    }
+
+    #[test]
     fn a_pattern_does_not_keep_a_secret_whose_name_it_replaces() {
         let hide = |text: &str| match text.split_once("s3_password: ") {
             Some((before, _)) => format!("{before}s3_password: (hidden)"),
             None => text.to_string(),
         };
         let mut known = MessagePatterns::default();
-        assert_eq!(known.find_or_add(b"wrong s3_password: swordfish", hide), PatternMatch::New(0));
-        assert_eq!(known.find_or_add(b"wrong s3_password: sesame", hide), PatternMatch::Known(0));
+        assert_eq!(known.find_or_add(b"wrong s3_password: swordfish", || false, hide), PatternMatch::New(0));
+        assert_eq!(known.find_or_add(b"wrong s3_password: sesame", || false, hide), PatternMatch::Known(0));
         assert_eq!(known.text(0), "wrong <*> (hidden)");
     }
 
@@ -207,9 +236,9 @@ mod tests {
         let mut known = MessagePatterns::default();
         for number in 0..10_000_u32 {
             let word: String = number.to_string().bytes().map(|digit| char::from(digit + 49)).collect();
-            known.find_or_add(format!("{word} {word}").as_bytes(), str::to_string);
+            known.find_or_add(format!("{word} {word}").as_bytes(), || false, str::to_string);
         }
-        assert_eq!(known.find_or_add(b"one more", str::to_string), PatternMatch::None);
+        assert_eq!(known.find_or_add(b"one more", || false, str::to_string), PatternMatch::None);
         assert_eq!(known.patterns.len(), MAX_PATTERNS);
         assert!(known.shapes.len() <= SHAPES);
     }

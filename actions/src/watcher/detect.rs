@@ -24,8 +24,8 @@ const LONGEST_MESSAGE: usize = 1024;
 
 /// Returns the problems that a pod's status shows.
 pub(super) fn in_pod(pod: &Value, now: Timestamp) -> Vec<Sighting> {
-    let has_ended = matches!(text(pod, "/status/phase"), "Succeeded" | "Failed");
-    if has_ended || pod["metadata"]["deletionTimestamp"].is_string() {
+    let phase = text(pod, "/status/phase");
+    if phase == "Succeeded" || pod["metadata"]["deletionTimestamp"].is_string() {
         return Vec::new();
     }
     let sighting = |kind, part: &str, message: &str, since| Sighting {
@@ -75,6 +75,8 @@ pub(super) fn in_pod(pod: &Value, now: Timestamp) -> Vec<Sighting> {
         let sighting = sighting(ProblemKind::Unschedulable, "", text(waits, "/message"), since);
         found.push(Sighting { report_at, ..sighting });
     }
+    // A pod that is never restarted fails as soon as it runs out of memory.
+    found.retain(|one| phase != "Failed" || one.problem.key.kind == ProblemKind::OomKilled);
     found
 }
 
@@ -246,6 +248,9 @@ mod tests {
         let killed = problems_with_status(container(runs(), end("OOMKilled", "2026-11-21T11:55:00Z")));
         assert_eq!(names(&killed), ["OOMKilled"]);
         assert_eq!(killed[0].expires_at.unwrap().to_string(), "2026-11-21T12:05:00Z");
+        let mut failed = container(end("OOMKilled", "2026-11-21T11:55:00Z"), json!({}));
+        failed["phase"] = "Failed".into();
+        assert_eq!(names(&problems_with_status(failed)), ["OOMKilled"]);
         let long_ago = end("OOMKilled", "2026-11-21T11:49:00Z");
         assert_eq!(problems_with_status(container(runs(), long_ago)), []);
         let healthy = container(runs(), end("Error", "2026-11-21T11:59:00Z"));

@@ -87,6 +87,10 @@ impl Tracker {
             seen.insert(sighting.problem.key.clone());
             changes.extend(self.see_problem(sighting, now));
         }
+        // Note objects without problems too, because a warning can arrive before the list ends.
+        if let Some(listed) = self.listed.get_mut(&object.kind) {
+            listed.insert(object.clone());
+        }
         let Some(open) = self.open.get_mut(object) else { return changes };
         let is_missing = |key: &ProblemKey| !key.kind.is_only_in_warnings() && !seen.contains(key);
         for (_, open) in open.iter_mut().filter(|(key, _)| is_missing(key)) {
@@ -94,9 +98,6 @@ impl Tracker {
             let reported = open.report_at.is_none();
             open.expires_at =
                 Some(if reported { open.expires_at.unwrap_or(expiry(&open.problem, now)) } else { now });
-        }
-        if let Some(listed) = self.listed.get_mut(&object.kind) {
-            listed.insert(object.clone());
         }
         changes.extend(self.close_of(object, |open| open.has_expired(now)));
         changes

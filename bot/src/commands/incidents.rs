@@ -21,7 +21,7 @@ pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
     let mut guards: Vec<Guard> =
         found.iter().map(|(incident, _)| guard::incident(&incident.group).into()).collect();
     let mut blocked = Vec::new();
-    for CircuitBreaker { rule, target, .. } in app.ledger.blocked_breakers().await? {
+    for CircuitBreaker { rule, target, .. } in app.ledger.blocked_breakers(None).await? {
         let access = guard::incident(&target);
         if app.may_query(&caller.who, &access, caller.now).is_ok() {
             blocked.push(("Blocked".to_string(), format!("Rule \"{rule}\" for {target}")));

@@ -25,7 +25,7 @@ const ROLLBACK_RULE: &str = r#"rule "back" {
 "#;
 
 /// Reports an alert in the cluster of [`Shop`]. The alert is older than every release.
-async fn report_in_shop(sim: &Simulation, status: &str) {
+pub async fn report_in_shop(sim: &Simulation, status: &str) {
     let labels = alert_labels("prod-eu");
     let alert =
         json!({"status": status, "startsAt": "2020-01-01T00:00:00Z", "endsAt": sim.now, "labels": labels});
@@ -33,7 +33,7 @@ async fn report_in_shop(sim: &Simulation, status: &str) {
 }
 
 /// Returns the number of messages that ask people to act.
-async fn escalations(sim: &Simulation) -> usize {
+pub async fn escalations(sim: &Simulation) -> usize {
     let room = RoomId("console:alerts".into());
     let limits = DeliveryLimits { limit: 100, per_room: 100, except: vec![] };
     let lease = Duration::from_millis(1);
@@ -71,7 +71,7 @@ async fn a_rule_is_blocked_after_three_ineffective_healings_until_a_person_unblo
     sim.advance_minutes(6);
     assert_eq!(sim.reconcile_and_count_healings().await, 3);
     assert_eq!(escalations(&sim).await, 1);
-    assert_eq!(sim.app.ledger.blocked_breakers().await.unwrap().len(), 1);
+    assert_eq!(sim.app.ledger.blocked_breakers(None).await.unwrap().len(), 1);
 
     for _ in 0..5 {
         sim.restart();
@@ -147,7 +147,7 @@ async fn start_restart(sim: &mut Simulation, shop: &Shop) -> Request {
 }
 
 /// Reports firing alerts in the cluster of [`Shop`]. Each item replaces or adds labels.
-async fn report_with_labels(sim: &Simulation, changes: impl IntoIterator<Item = serde_json::Value>) {
+pub async fn report_with_labels(sim: &Simulation, changes: impl IntoIterator<Item = serde_json::Value>) {
     let alert = |change: serde_json::Value| {
         let mut labels = alert_labels("prod-eu");
         let all = labels.as_object_mut().unwrap();

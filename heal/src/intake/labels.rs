@@ -15,6 +15,10 @@ const WORKLOADS: [(&str, &str); 5] = [
     ("job_name", "Job"),
 ];
 
+/// How the names of the alerts about nodes in kubernetes-mixin begin. If such an alert has the
+/// labels `namespace` and `pod`, they name the exporter.
+const ABOUT_NODES: [&str; 2] = ["KubeNode", "Kubelet"];
+
 /// Returns the cluster and object that the labels name.
 /// Supports the labels of Prometheus and common exporters. Ignores values that are not valid names.
 /// Fails if a label names a cluster outside of `scope`.
@@ -28,8 +32,14 @@ pub(super) fn subject(
     let by_kind = WORKLOADS
         .iter()
         .find_map(|(label, kind)| Some(Workload { kind: (*kind).into(), name: first(&[label])? }));
+    let cluster = scope.cluster(labels, is_name)?.map(String::from);
+    let node = first(&["exported_node", "node", "nodename", "kubernetes_node"]);
+    let name = labels.get("alertname").map_or("", String::as_str);
+    if node.is_some() && ABOUT_NODES.iter().any(|prefix| name.starts_with(prefix)) {
+        return Ok(Subject { cluster, node, ..Subject::default() });
+    }
     Ok(Subject {
-        cluster: scope.cluster(labels, is_name)?.map(String::from),
+        cluster,
         namespace: first(&["exported_namespace", "namespace", "k8s_namespace_name"]),
         workload: by_kind.or_else(|| {
             let kind = labels.get("workload_type").map(|kind| kind.to_ascii_lowercase())?;
@@ -37,7 +47,7 @@ pub(super) fn subject(
             Some(Workload { kind: (*kind).into(), name: first(&["workload"])? })
         }),
         pod: first(&["exported_pod", "pod", "k8s_pod_name"]),
-        node: first(&["exported_node", "node", "nodename", "kubernetes_node"]),
+        node,
     })
 }
 
@@ -72,6 +82,16 @@ mod tests {
             subject(&[("namespace", "monitoring"), ("exported_namespace", "shop"), ("pod", "checkout-0")]);
         assert_eq!(pod.to_string(), "prod-eu: shop pod checkout-0");
         assert_eq!(subject(&[("node", "worker-7.eu")]).to_string(), "prod-eu: node worker-7.eu");
+    }
+
+    #[test]
+    fn an_alert_about_a_node_is_not_about_the_pod_of_its_exporter() {
+        let about = |name| {
+            let exporter = [("namespace", "monitoring"), ("pod", "kube-state-metrics-7d9f-x2")];
+            subject(&[&exporter[..], &[("alertname", name), ("node", "worker-7")]].concat())
+        };
+        assert_eq!(about("KubeNodeNotReady"), subject(&[("node", "worker-7")]));
+        assert!(about("KubePodCrashLooping").pod.is_some());
     }
 
     #[test]

@@ -88,7 +88,7 @@ impl Messages {
         let text = pattern(found.per.get("message").map_or("", String::as_str));
         let id = stored_name(&found.id);
         let is_recent = |message: &LogMessage| now.duration_since(message.first).as_hours() == 0;
-        let at = match self.find(&text) {
+        let at = match self.find(&text, found.rule == NEW_ERROR) {
             // A recently added warning still counts as new. The agent reports a warning only after
             // it has repeated, and by then Petrel already knows its pattern.
             Some(at) if found.rule != NEW_ERROR && is_recent(&self.messages[at]) => at,
@@ -127,7 +127,9 @@ impl Messages {
         let oldest = (now - COUNTED).as_second();
         for new in patterns {
             let text = pattern(&new.text);
-            let at = self.find(&text).unwrap_or_else(|| self.add(text, new.is_error, new.first, source));
+            let at = self
+                .find(&text, new.is_error)
+                .unwrap_or_else(|| self.add(text, new.is_error, new.first, source));
             let message = &mut self.messages[at];
             let count = message.counts.entry(step).or_default();
             *count = count.saturating_add(new.count);
@@ -161,8 +163,9 @@ impl Messages {
 
     /// Returns the index of the known message that is similar to `text`,
     /// and generalises its pattern to match both.
-    fn find(&mut self, text: &str) -> Option<usize> {
-        let at = nearest(self.messages.iter().map(|message| message.text.as_str()), text)?;
+    fn find(&mut self, text: &str, is_error: bool) -> Option<usize> {
+        let at =
+            nearest(self.messages.iter().map(|known| (known.text.as_str(), known.is_error)), text, is_error)?;
         merge(&mut self.messages[at].text, text);
         Some(at)
     }
@@ -225,6 +228,13 @@ mod tests {
         known.learn(&wrote(&long, "order <*> placed", 7, at(-60)), at(0));
         assert!(known.record_and_check_new(&error(&long, "cannot reach stripe"), at(20)));
         assert!(known.write().to_string().len() < 2_000);
+    }
+
+    #[test]
+    fn an_error_is_new_although_a_harmless_message_is_similar() {
+        let mut known = Messages::default();
+        known.learn(&wrote("a", "payment for order <*> succeeded", 7, at(-60)), at(0));
+        assert!(known.record_and_check_new(&error("1", "payment for order <*> failed"), at(20)));
     }
 
     #[test]

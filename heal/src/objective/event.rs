@@ -11,6 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const BURN: &str = "ErrorBudgetBurn";
 const LOAD: &str = "UnusualLoad";
+/// The names of all events about objectives.
+pub const EVENTS: [&str; 2] = [BURN, LOAD];
 
 pub(super) fn source(cluster: &str) -> String {
     format!("objectives/{cluster}")

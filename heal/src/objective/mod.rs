@@ -14,5 +14,6 @@ mod work;
 
 pub use budget::Budget;
 pub use definition::Objective;
+pub(crate) use event::EVENTS;
 pub use known::{ObjectiveState, Objectives};
 pub use work::{read, start};

@@ -217,6 +217,9 @@ impl BatchDraft {
         }
         // Rules match the stored event, so a warning must not replace an active critical one.
         let firing = firing.filter(|event| !alert.has_higher_severity_than(event));
+        // Nor may a repetition whose pod Petrel could not read, because it names no workload.
+        let has_workload = change == AlertChange::Again && alert.subject.workload.is_some();
+        let firing = firing.filter(|event| event.subject.workload.is_some() || !has_workload);
         self.record_change(alert, change, incident, firing);
     }
 

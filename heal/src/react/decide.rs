@@ -4,7 +4,7 @@
 //! and the stored state is read in the same transaction that writes the decision.
 
 use super::audit::{actor, matched_name};
-use super::update::{await_next_request, escalate};
+use super::update::{await_next_request, escalate, escalate_block};
 use crate::healer::Rooms;
 use crate::incident::{Caps, Reaction, Reason, Situation, hides, react, rule_history};
 use crate::rules::{ConditionResult, Judgement, ProposedSteps, Rule, RuleFacts, RuleVerdict, Rules, Truth};
@@ -68,18 +68,39 @@ impl Decider<'_> {
         if handling.stop_reason.is_some() || incident.active == 0 {
             return HealingDecision::Wait(self.change(handling.clone(), IDLE));
         }
-        let mut note = None;
+        let (mut note, mut wait) = (None, RETRY);
         for (alert, event) in alerts {
+            if let Some(rule) = handling.notified.get(&event.name) {
+                note.get_or_insert_with(|| format!("rule \"{rule}\" has notified people"));
+                continue;
+            }
             for rule in self.rules.matching(event) {
-                let judgement = self.judge(rule, event);
+                let Some(judgement) = self.judge(rule, event) else {
+                    wait = SignedDuration::ZERO;
+                    break;
+                };
                 if judgement.verdict != RuleVerdict::NoMatch {
-                    return self.apply(&judgement, alert, event);
+                    return self.with_block_entry(self.apply(&judgement, alert, event), event);
                 }
                 note.get_or_insert_with(|| why_not(&judgement));
             }
         }
         let note = note.unwrap_or_else(|| "no healing rule matches the alerts so far".into());
-        HealingDecision::Wait(self.change(Handling { note: Some(note), ..handling.clone() }, RETRY))
+        HealingDecision::Wait(self.change(Handling { note: Some(note), ..handling.clone() }, wait))
+    }
+
+    /// Adds an entry for the audit log if the decision blocks a rule.
+    fn with_block_entry(&self, mut decision: HealingDecision, event: &Event) -> HealingDecision {
+        if let HealingDecision::Wait(HealingChange { breaker: Some(breaker), entries, .. }) = &mut decision
+            && breaker.blocked.is_some()
+            && self.state.breaker(&breaker.rule).blocked.is_none()
+        {
+            let (incident, actor) = (&self.state.incident, actor(&event.name).to_string());
+            let body =
+                json!({"rule": breaker.rule, "where": incident.group.to_string(), "incident": incident.id});
+            entries.push(HealingEntry { kind: entry_kind::RULE_BLOCKED, actor, request: None, body });
+        }
+        decision
     }
 
     fn change(&self, handling: Handling, wait: SignedDuration) -> HealingChange {
@@ -87,12 +108,13 @@ impl Decider<'_> {
         HealingChange::new(self.state.incident.clone(), handling, due_at)
     }
 
-    fn judge(&self, rule: &Rule, event: &Event) -> Judgement {
+    /// Returns `None` if the alert has joined or changed since Petrel evaluated the conditions.
+    fn judge(&self, rule: &Rule, event: &Event) -> Option<Judgement> {
         let past = rule_history(&rule.title, &self.state.incident.group, &self.state.attempts);
         let key = (event.fingerprint, rule.title.clone());
-        let answers = self.facts.answers.get(&key).map_or(&[][..], Vec::as_slice);
+        let answers = self.facts.answers.get(&key)?;
         let replicas = self.facts.replicas.get(&event.fingerprint).copied();
-        rule.judge(event, RuleFacts { answers, past: &past, replicas, now: self.now })
+        Some(rule.judge(event, RuleFacts { answers, past: &past, replicas, now: self.now }))
     }
 
     fn apply(&self, judgement: &Judgement, alert: &Alert, event: &Event) -> HealingDecision {
@@ -106,7 +128,10 @@ impl Decider<'_> {
         let refusal = breaker.allows(now).err();
         let capped = Caps::default().reached(rule, &incident.group, &state.attempts, now);
         let node_down = state.nodes_down.iter().find(|node| hides(node, event));
-        let silence = state.silences.iter().find(|silence| silence.covers(event, now));
+        let silence = state
+            .silences
+            .iter()
+            .find(|silence| silence.covers(event, now) || silence.covers_group(&incident.group, now));
         let (storm, _) = state.storm.storm.update(state.storm.load, now);
         let situation = Situation {
             verdict: &judgement.verdict,
@@ -148,7 +173,7 @@ impl Decider<'_> {
                 }
                 let approval_reason = (!reasons.is_empty()).then(|| reasons.join("; "));
                 // A rule that only notifies may run, unless its commands were skipped.
-                let must_wait = |execution: &RuleExecution| is_skipped || !execution.only_notifies();
+                let must_wait = |execution: &RuleExecution| is_skipped || execution.heals();
                 match self.execution(rule, alert, proposal, approval_reason).begin(now) {
                     Next::Go(execution) => match inherited.filter(|_| must_wait(&execution)) {
                         Some(why) => {
@@ -247,9 +272,16 @@ impl Decider<'_> {
         let mut change = HealingChange::new(incident.clone(), handling, now);
         change.entries.push(entry);
         if heals {
+            // The rule applies again, so its last healing may have failed. That can block it.
+            let breaker = breaker.record_recurrence(now);
+            if let Err(refusal) = breaker.allows(now) {
+                let note = Some(format!("rule \"{rule}\": {refusal}"));
+                let change = self.change(Handling { note, ..self.state.handling.clone() }, RETRY);
+                let change = escalate_block(change, self.rooms, &breaker, id);
+                return HealingDecision::Wait(HealingChange { breaker: Some(breaker), ..change });
+            }
             let proposed = incident.clone().record_proposal(&rule, id, now);
-            // `react` has already checked that the incident and the circuit breaker allow a
-            // healing. If one of them refuses anyway, do not start the rule.
+            // `react` has already checked that the incident allows a healing.
             let (Ok(proposed), Ok(breaker)) = (proposed, breaker.begin(now)) else {
                 return HealingDecision::Nothing;
             };

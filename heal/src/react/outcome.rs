@@ -5,7 +5,7 @@ use super::audit::{actor, matched_name};
 use super::drill;
 use super::notice::HealingNotice;
 use super::since::history_window;
-use super::update::{await_next_request, escalate};
+use super::update::{await_next_request, escalate, escalate_block};
 use crate::healer::{Healer, Rooms};
 use jiff::{SignedDuration, Timestamp};
 use ledger::incident::{
@@ -223,6 +223,7 @@ fn follow_up(
     };
     if allows_more_rules {
         change.handling.stop_reason = None;
+        change.handling.notified.remove(matched_name(&change.incident, execution));
     }
     match event {
         StepEvent::Notify => with_notification(change, rooms, execution, group.cluster()),
@@ -313,13 +314,13 @@ fn conclude(
     let rule = &execution.rule;
     handling.execution = None;
     if !execution.heals() {
-        handling.stop_reason = Some(format!("rule \"{rule}\" has notified people"));
+        handling.notified.insert(matched_name(&state.incident, execution).into(), rule.clone());
         return HealingChange::new(state.incident, handling, now);
     }
     if result == HealingResult::NotDone {
         // Do not ask people again about the same incident after they have denied a request.
         handling.stop_reason =
-            Some(handling.note.clone().unwrap_or_else(|| "the request was not carried out".into()));
+            Some(handling.note.clone().unwrap_or_else(|| "the rule has changed nothing".into()));
     }
     let before = state.breaker(rule);
     let was_blocked = before.blocked.is_some();
@@ -335,25 +336,18 @@ fn conclude(
         healing.is_partial = result == HealingResult::NotDone && execution.acted;
     }
     let incident = incident.clone().record_result(execution.id, result, now).unwrap_or(incident);
-    let id = incident.id;
     let attempt = ended_attempt(state.attempts, &incident, execution, result, now);
     let entries = conclusion_entries(&incident, &handling, execution, result, blocked.is_some());
-    if blocked.is_some() {
-        handling.called.insert(format!("{rule}: blocked"));
-    }
     let change = HealingChange {
         breaker,
         ended: Some((execution.id, result, attempt)),
         entries,
         ..HealingChange::new(incident, handling, now)
     };
-    let Some(blocked) = blocked else { return change };
-    let why = format!(
-        "rule \"{rule}\" is blocked for this target after {} attempts in a row did not help; type `unblock {}` to allow it again",
-        blocked.ineffective,
-        id.short(),
-    );
-    escalate(change, rooms, &format!("{}:blocked", execution.id), &why, None)
+    match blocked {
+        Some(blocked) => escalate_block(change, rooms, &blocked, execution.id),
+        None => change,
+    }
 }
 
 /// Returns the rule's last attempt for the incident's target, with its result.

@@ -145,9 +145,9 @@ pub async fn unblock(
     now: Timestamp,
 ) -> Result<Vec<String>> {
     let mut unblocked = Vec::new();
-    for breaker in healer.ledger.blocked_breakers().await? {
+    for breaker in healer.ledger.blocked_breakers(Some(group)).await? {
         let title = breaker.rule;
-        if breaker.target != *group || rule.is_some_and(|rule| rule != title) {
+        if rule.is_some_and(|rule| rule != title) {
             continue;
         }
         let done = healer.ledger.unblock(&title, group, now, |breaker| {

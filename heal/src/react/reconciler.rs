@@ -122,9 +122,7 @@ pub async fn reconcile(
         let next = match &handling.execution {
             None => {
                 is_new = true;
-                let is_stopped =
-                    handling.stop_reason.is_some() || incident.taken.is_some() || incident.denied;
-                Box::pin(try_rules(healer, incident.id, is_stopped, now)).await?
+                Box::pin(try_rules(healer, &incident, &handling, now)).await?
             }
             Some(execution) => {
                 let step = step::run(healer, &incident, execution, std::mem::take(&mut is_new), now);
@@ -143,17 +141,20 @@ pub async fn reconcile(
 }
 
 /// Tries the rules for an incident. If a rule has started, returns the updated incident.
-/// `is_stopped` means that no rule handles the incident any more, or that a takeover or a denial
-/// applies, even an inherited one.
 async fn try_rules(
     healer: &Healer,
-    id: IncidentId,
-    is_stopped: bool,
+    incident: &Incident,
+    handling: &Handling,
     now: Timestamp,
 ) -> Result<Option<(Incident, Handling)>> {
-    let alerts = healer.ledger.alerts(id).await?;
+    let id = incident.id;
+    // An inherited takeover or denial counts too.
+    let is_stopped = handling.stop_reason.is_some() || incident.taken.is_some() || incident.denied;
+    let mut alerts = healer.ledger.alerts(id).await?;
+    alerts.retain(|(_, event)| !handling.notified.contains_key(&event.name));
     let rules = healer.rules.current();
-    let (facts, titles) = evaluate_conditions(healer, &rules, &alerts, is_stopped, now).await?;
+    let (facts, titles) =
+        evaluate_conditions(healer, &rules, &incident.group, &alerts, is_stopped, now).await?;
     let started = healer
         .ledger
         .change_incident(id, &history_window(&rules, titles, now), now, |mut state| {
@@ -199,6 +200,7 @@ fn keep_attempts_that_count(clusters: &Clusters, state: &mut HealingState) {
 async fn evaluate_conditions(
     healer: &Healer,
     rules: &Rules,
+    group: &Group,
     alerts: &[(Alert, Event)],
     is_stopped: bool,
     now: Timestamp,
@@ -213,7 +215,7 @@ async fn evaluate_conditions(
         }
         let has_commands =
             concerned.iter().any(|rule| rule.text.when.iter().any(|when| is_command(&when.value)));
-        let skips_commands = has_commands && (is_stopped || is_silenced(healer, event, now).await?);
+        let skips_commands = has_commands && (is_stopped || is_silenced(healer, group, event, now).await?);
         for rule in concerned {
             if skips_commands && rule.text.when.iter().any(|when| is_command(&when.value)) {
                 facts.skipped.insert((event.fingerprint, rule.title.clone()));
@@ -233,9 +235,9 @@ fn is_command(when: &RuleCondition) -> bool {
     matches!(when, RuleCondition::Exec { .. })
 }
 
-async fn is_silenced(healer: &Healer, event: &Event, now: Timestamp) -> Result<bool> {
+async fn is_silenced(healer: &Healer, group: &Group, event: &Event, now: Timestamp) -> Result<bool> {
     let silences = healer.ledger.silences(now).await?;
-    Ok(silences.iter().any(|silence| silence.covers(event, now)))
+    Ok(silences.iter().any(|silence| silence.covers(event, now) || silence.covers_group(group, now)))
 }
 
 /// Evaluates a condition. A skipped command counts as unknown.

@@ -5,9 +5,8 @@ use crate::rules::Rules;
 use jiff::{SignedDuration, Timestamp};
 use ledger::HistoryWindow;
 
-/// Maximum period that `limit` and `unless` clauses can consider.
-/// Longer periods in rules are shortened to this.
-const LONGEST_WINDOW: SignedDuration = SignedDuration::from_hours(7 * 24);
+/// Maximum period of `limit` and `unless` clauses. The checker refuses longer ones.
+const LONGEST_WINDOW: SignedDuration = SignedDuration::from_hours(30 * 24);
 
 /// Returns the range of past data that is needed to decide whether these rules apply.
 pub fn history_window(rules: &Rules, titles: Vec<String>, now: Timestamp) -> HistoryWindow {

@@ -3,8 +3,8 @@
 use super::notice::HealingNotice;
 use crate::healer::Rooms;
 use jiff::{SignedDuration, Timestamp};
-use ledger::incident::{Healing, HealingResult, Incident, Task};
-use ledger::{HealingChange, HealingEntry, RequestState, entry_kind};
+use ledger::incident::{CircuitBreaker, Healing, HealingResult, Incident, Task};
+use ledger::{HealingChange, HealingEntry, RequestId, RequestState, entry_kind};
 use serde_json::json;
 
 /// If a worker does not renew its claim on an incident for this long, another replica takes over.
@@ -62,6 +62,22 @@ pub fn escalate(
         .messages
         .extend(room_ids.into_iter().map(|room| (format!("call:{id}:{key}:{room}"), room, notice.clone())));
     change
+}
+
+/// Notifies people that a rule has just been blocked. `id` is new for each block.
+pub fn escalate_block(
+    mut change: HealingChange,
+    rooms: &Rooms,
+    breaker: &CircuitBreaker,
+    id: RequestId,
+) -> HealingChange {
+    let CircuitBreaker { rule, ineffective, .. } = breaker;
+    change.handling.called.insert(format!("{rule}: blocked"));
+    let why = format!(
+        "rule \"{rule}\" is blocked for this target after {ineffective} attempts in a row did not help; type `unblock {}` to allow it again",
+        change.incident.id.short(),
+    );
+    escalate(change, rooms, &format!("{id}:blocked"), &why, None)
 }
 
 /// Describes the earlier healing attempts, one line for each.

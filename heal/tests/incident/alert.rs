@@ -50,6 +50,19 @@ fn a_late_copy_of_an_old_event_does_not_reopen_the_alert() {
 }
 
 #[test]
+fn late_records_of_a_log_open_its_alert_again() {
+    use AlertChange::{Began, Over, Stale};
+    let in_log = |event| Event { origin: ledger::event::Origin::Log, ..event };
+    let (_, changes) = heard(&[
+        (10, in_log(firing("A", "x", 0))),
+        (180, in_log(resolved("A", "x", 0, 170))),
+        (190, in_log(firing("A", "x", 0))),
+        (230, in_log(firing("A", "x", 55))),
+    ]);
+    assert_eq!(changes, [Began, Over, Stale, Began]);
+}
+
+#[test]
 fn an_alert_whose_first_event_is_its_end_never_becomes_active() {
     let (alert, changes) = heard(&[(100, resolved("A", "x", 0, 90))]);
     assert_eq!(changes, [AlertChange::Stale]);

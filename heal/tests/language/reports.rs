@@ -28,6 +28,7 @@ shows! {
     a_comma_that_was_forgotten: "on alert \"A\" {\n  then [\n    notify(\"#ops\")\n    wait 2m,\n    escalate(\"#oncall\")\n  ]\n}\n";
     a_rule_without_steps: "rule \"a\" {\n  on alert \"A\"\n}\nrule \"b\" {\n  then []\n}\n";
     a_risky_step_that_nobody_verifies: "on alert \"A\" {\n  then [ restart(workload), rollback(workload) ]\n}\n";
+    a_change_only_in_else: "on alert \"A\" {\n  then [ notify(\"#ops\") ]\n  verify within 2m { alert resolved }\n  else [ restart(workload) ]\n}\n";
     two_rules_of_one_name: "rule \"a\" {\n  on alert \"A\"\n  then [ notify(\"#ops\") ]\n}\nrule \"a\" {\n  on alert \"B\"\n  then [ notify(\"#ops\") ]\n}\n";
     a_rule_that_is_never_reached: "on alert \"A\" where severity > 1 {\n  then [ notify(\"#ops\") ]\n}\nrule \"b\" {\n  on alert \"A\" where labels.app == \"x\" and severity > 1\n  then [ notify(\"#ops\") ]\n}\n";
     what_can_never_be_true: "on alert \"A\" where severity > 5 or cluster == \"a\" and cluster == \"b\" or severity >= 4 and severity < 3 {\n  limit 0 per 0s per rule\n  then [ notify(\"#ops\") ]\n  verify within 5m { promql(\"up\") == 1 for 10m }\n}\n";

@@ -80,7 +80,7 @@ impl Format {
     /// Returns a field: a member of a JSON object, or the value of `name=value` in a text.
     pub fn field<'r>(self, record: &'r [u8], name: &str) -> Option<Cow<'r, [u8]>> {
         match self {
-            Format::Json => json::get(record, name).map(json::text),
+            Format::Json => json::get(record, name).map(json::text).or_else(|| journal_field(record, name)),
             Format::Klog if name == "level" => Some(level(record[0]).as_bytes().into()),
             Format::Syslog if name == "level" => Some(severity(record).as_bytes().into()),
             Format::Logfmt => logfmt(record, name),
@@ -144,6 +144,15 @@ impl Format {
             () => Level::Other,
         }
     }
+}
+
+/// Returns a field of the message in an entry of journald. Its `PRIORITY` is usually the same for
+/// everything that a program prints.
+fn journal_field<'r>(record: &[u8], name: &str) -> Option<Cow<'r, [u8]>> {
+    // Search the text first, because that is much faster for other JSON records.
+    memmem::find(record, b"\"MESSAGE\"")?;
+    let message = json::text(json::get(record, "MESSAGE")?);
+    Some(Format::of(&message).field(&message, name)?.into_owned().into())
 }
 
 /// Parses a time such as `2026-01-31T12:00:00Z`, `2026-01-31 12:00:00.5` or `1769860800.5`.
@@ -335,6 +344,19 @@ mod tests {
             assert!(matches!(format, Format::Plain | Format::Json), "{line}: {format:?}");
             format.time(line.as_bytes(), Timestamp::UNIX_EPOCH);
             format.level(line.as_bytes());
+        }
+    }
+
+    #[test]
+    fn an_entry_of_journald_has_the_level_and_the_fields_of_its_message() {
+        for (message, level) in [
+            ("level=error took=12s", Level::Error),
+            ("E0131 12:00:00.123456 17 kubelet.go:9] no network took=12s", Level::Error),
+            ("0 jobs failed took=12s", Level::Other),
+        ] {
+            let entry = format!(r#"{{"PRIORITY":"6","MESSAGE":"{message}"}}"#);
+            assert_eq!(Format::Json.level(entry.as_bytes()), level, "{message}");
+            assert_eq!(Format::Json.field(entry.as_bytes(), "took").as_deref(), Some(&b"12s"[..]));
         }
     }
 }

@@ -346,7 +346,8 @@ impl Log {
         if message.trim_ascii().is_empty() {
             return;
         }
-        let index = match self.message_patterns.find_or_add(&message, context.hide) {
+        let is_error = || record.format.level(record.text) == Level::Error;
+        let index = match self.message_patterns.find_or_add(&message, is_error, context.hide) {
             PatternMatch::None => return,
             PatternMatch::Known(index) => index,
             PatternMatch::New(index) => {

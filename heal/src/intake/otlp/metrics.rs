@@ -6,6 +6,7 @@ use super::{
     parts::{decode, parts},
     resource::{MAX_SERVICES, Producer, Services, find_workload, labels, producer, time},
 };
+use crate::objective;
 use crate::{
     healer::Healer,
     intake::{
@@ -13,6 +14,7 @@ use crate::{
         store_events,
     },
 };
+use actions::watcher::ProblemKind;
 use jiff::{SignedDuration, Timestamp};
 use ledger::LedgerError;
 use ledger::event::{Event, EventState, Evidence, Fingerprint, Origin, Severity, Subject};
@@ -103,7 +105,9 @@ pub(super) async fn receive(
         let mut about = own.subject.clone();
         let wanted = |metric: Bytes| {
             let name = parts(metric.clone(), 1).flatten().next()?;
-            let name = std::str::from_utf8(&name).ok().filter(|name| rules.has(Origin::Event, name))?;
+            let name = std::str::from_utf8(&name)
+                .ok()
+                .filter(|name| rules.has(Origin::Event, name) && !is_own_event(name))?;
             Some((name.to_string(), metric))
         };
         let wanted: Vec<(String, Bytes)> = records.into_iter().filter_map(wanted).collect();
@@ -293,4 +297,19 @@ fn measured(event: &Event) -> Timestamp {
 fn ended(event: &Event, last: Timestamp, at: Timestamp) -> Event {
     let id = format!("{}/{last}/ended", event.fingerprint);
     Event { id, state: EventState::Resolved, ended: Some(at), ..event.clone() }
+}
+
+/// Whether Petrel itself reports events of this name. Programs must not forge them with a metric.
+fn is_own_event(name: &str) -> bool {
+    ProblemKind::ALL.map(ProblemKind::name).contains(&name) || objective::EVENTS.contains(&name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_metric_cannot_have_the_name_of_an_event_of_petrel() {
+        assert_eq!(["NodeNotReady", "ErrorBudgetBurn", "queue.size"].map(is_own_event), [true, true, false]);
+    }
 }

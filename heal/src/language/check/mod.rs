@@ -14,7 +14,7 @@ mod value;
 use super::ast::{Commented, EventFilter, File, List, Origin, ParsedRule, RuleStep, Text, VerifyCheck};
 use super::problem::{Problems, safe_excerpt};
 use super::{Catalogue, Problem, Span};
-use ledger::Risk;
+use ledger::{Risk, incident::TO_PEOPLE};
 use std::collections::BTreeMap;
 use value::{DAY, MONTH, SECOND, between};
 
@@ -96,8 +96,23 @@ fn check_rule(problems: &mut Problems, rule: &ParsedRule, catalogue: &Catalogue)
     steps(problems, "then", &rule.then.value, catalogue);
     if let Some(otherwise) = &rule.otherwise {
         steps(problems, "else", &otherwise.value, catalogue);
+        // Limits and blocks count only rules whose `then` makes a request (G8).
+        if let (None, Some(span)) = (first_request(&rule.then.value), first_request(&otherwise.value)) {
+            problems.push(
+                Problem::error(span, "`else` can change something only if `then` does")
+                    .help("move this step to `then`. To act later, let the alert fire later"),
+            );
+        }
     }
     verify(problems, rule, catalogue);
+}
+
+/// Returns the place of the first step that neither waits nor notifies people.
+fn first_request(list: &List<RuleStep>) -> Option<Span> {
+    list.items.iter().find_map(|item| match &item.value {
+        RuleStep::Action(call) if !TO_PEOPLE.contains(&call.action.value.as_str()) => Some(call.span),
+        _ => None,
+    })
 }
 
 fn limits(problems: &mut Problems, rule: &ParsedRule) {

@@ -131,6 +131,9 @@ impl Alert {
                 let was_active = self.is_active();
                 let if_critical = (event.severity == Severity::CRITICAL).then_some(now);
                 self.critical_since = self.critical_since.filter(|_| was_active).or(if_critical);
+                if !was_active {
+                    self.subject = event.subject.clone();
+                }
                 self.firing = true;
                 self.firing_severity = Some(event.severity);
                 self.since = event.started;
@@ -163,6 +166,10 @@ impl Alert {
         let Some(until) = self.until.filter(|until| !self.firing && event.started < *until) else {
             return false;
         };
+        // A finding in logs ends when no records arrive. Late records then begin a new one.
+        if self.origin == Origin::Log && event.started > self.since {
+            return false;
+        }
         // Another rule or another replica of Prometheus can still fire under the same fingerprint.
         let is_repetition = self.origin == Origin::Alert && now.duration_since(until) > MAX_DELAY;
         !is_repetition && self.compare_severity(event) != Some(Ordering::Greater)

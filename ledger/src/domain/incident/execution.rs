@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 use std::{fmt, time::Duration};
 
 /// Steps that notify people instead of submitting a request.
-const TO_PEOPLE: [&str; 2] = ["notify", "escalate"];
+pub const TO_PEOPLE: [&str; 2] = ["notify", "escalate"];
 
 /// One execution of a rule for an incident.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -147,12 +147,6 @@ impl RuleExecution {
     /// circuit breaker.
     pub fn heals(&self) -> bool {
         self.then.iter().any(|step| matches!(step, ProposedStep::Action { action, .. } if asks(action)))
-    }
-
-    /// Whether all steps, also those of `else`, only wait or notify people.
-    pub fn only_notifies(&self) -> bool {
-        let mut steps = self.then.iter().chain(&self.otherwise);
-        !steps.any(|step| matches!(step, ProposedStep::Action { action, .. } if asks(action)))
     }
 
     /// The current step, or `None` during verification.

@@ -5,7 +5,7 @@ use crate::event::{Event, Evidence};
 use crate::{RequestId, Target};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What Petrel does about an incident, and what the card shows besides the incident itself.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -28,6 +28,10 @@ pub struct Handling {
     pub plan_error: Option<String>,
     /// Reasons for which people were notified. Petrel notifies once per reason.
     pub called: BTreeSet<String>,
+    /// The names of alerts for which a rule without requests has run, each with that rule. No rule
+    /// handles alerts with these names again.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub notified: BTreeMap<String, String>,
     /// The last request for the incident. The incident's card shows it.
     pub request: Option<RequestId>,
     /// The event that opened the incident. `petrel heal test` uses it to test changed rules.

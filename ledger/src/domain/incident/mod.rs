@@ -32,7 +32,7 @@ mod storm;
 
 pub use alert::{Alert, AlertChange};
 pub use breaker::{BreakerRefusal, CircuitBreaker, HealingAttempt};
-pub use execution::{Next, ProposedStep, RuleExecution, StepEnd, Task, VerifyClause};
+pub use execution::{Next, ProposedStep, RuleExecution, StepEnd, TO_PEOPLE, Task, VerifyClause};
 pub use group::Group;
 pub use handling::{Handling, IncidentEvidence, MetricEvidence};
 pub use incident::{End, Healing, HealingResult, INHERITANCE_WINDOW, Incident, Times, assign_to_incident};

@@ -120,4 +120,10 @@ impl Silence {
         };
         is_covered && (self.from..self.until).contains(&now)
     }
+
+    /// Whether this is a silence of this target at `now`. The group of an incident can differ from
+    /// that of its newest event, because Petrel does not always find the workload of a pod.
+    pub fn covers_group(&self, group: &Group, now: Timestamp) -> bool {
+        self.matcher == Matcher::of(group) && (self.from..self.until).contains(&now)
+    }
 }

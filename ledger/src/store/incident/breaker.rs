@@ -4,10 +4,12 @@ use super::signed::{self, BreakerRow};
 use super::*;
 
 impl Ledger {
-    /// Lists the circuit breakers of blocked rules.
-    pub async fn blocked_breakers(&self) -> Result<Vec<CircuitBreaker>> {
+    /// Lists the circuit breakers of the newest 100 blocks, for one target or for all.
+    pub async fn blocked_breakers(&self, target: Option<&Group>) -> Result<Vec<CircuitBreaker>> {
         let query = sqlx::query_scalar!(
-            r#"select doc::text as "doc!" from brake where blocked_at is not null order by blocked_at desc limit 100"#
+            r#"select doc::text as "doc!" from brake where blocked_at is not null and place = coalesce($1, place)
+               order by blocked_at desc limit 100"#,
+            target.map(Group::key)
         );
         let docs = query.fetch_all(&self.pool).await.map_err(sql("read circuit breakers"))?;
         Ok(docs.iter().filter_map(|doc| self.parse_or_ignore("brake", doc)).collect())

@@ -1,0 +1,110 @@
+//! Tests that blocks, limits and conditions apply to every start of a rule.
+
+use super::rules::{escalations, report_in_shop, report_with_labels};
+use super::{Simulation, folder_with_rule};
+use crate::environment::{Shop, actor};
+use heal::react::people::Intervention;
+use jiff::{SignedDuration, Timestamp};
+use ledger::{EntryFilter, RunOutcome};
+use serde_json::json;
+use std::time::Duration;
+
+async fn in_shop(name: &str, rules: &str) -> (Simulation, Shop) {
+    let (mut sim, shop) = (Simulation::new(name).await, Shop::start().await);
+    sim.rules = folder_with_rule(rules);
+    sim.use_cluster(shop.config());
+    // The database starts no run that has expired by its own clock.
+    sim.now = Timestamp::now();
+    (sim, shop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rule_is_blocked_if_its_healings_succeed_and_its_alert_keeps_firing() {
+    let (mut sim, _shop) = in_shop("healing_no_cure", super::RESTART_RULE).await;
+    report_in_shop(&sim, "firing").await;
+    let ledger = sim.app.ledger.clone();
+    for attempt in 1..=3 {
+        assert_eq!(sim.reconcile_and_count_healings().await, attempt);
+        let claim = ledger.claim_runs("w", Duration::from_secs(60), 1, sim.now).await.unwrap().remove(0);
+        ledger.begin_verify(&claim.fence, sim.now, sim.now).await.unwrap();
+        ledger.end_run(&claim.fence, &RunOutcome::Succeeded, sim.now).await.unwrap();
+        sim.advance_minutes(1);
+        sim.reconcile().await;
+        sim.advance_minutes(6);
+    }
+    for _ in 0..2 {
+        assert_eq!(sim.reconcile_and_count_healings().await, 3);
+        sim.advance_minutes(60);
+    }
+    assert_eq!(escalations(&sim).await, 1);
+    let entries = ledger.entries(&EntryFilter { limit: 100, ..EntryFilter::default() }).await.unwrap();
+    assert_eq!(entries.iter().filter(|entry| entry.kind == "rule.blocked").count(), 1);
+}
+
+#[tokio::test]
+async fn a_limit_looks_back_a_month() {
+    let mut sim = Simulation::with_firing_alert("healing_month").await;
+    sim.rules = folder_with_rule(
+        r#"on alert "Sick" {
+          limit 1 per 30d per workload
+          then [ restart(workload) ]
+        }"#,
+    );
+    sim.fail_healings().await;
+    for minutes in [3, 29 * 24 * 60, 2 * 24 * 60] {
+        assert_eq!(sim.reconcile_and_count_healings().await, 1);
+        sim.advance_minutes(minutes);
+    }
+    assert_eq!(sim.reconcile_and_count_healings().await, 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rule_that_only_notifies_runs_once_and_does_not_stop_the_rules_of_other_alerts() {
+    let rules = format!("on alert \"Slow\" {{ then [ escalate(\"alerts\") ] }}\n{}", super::RESTART_RULE);
+    let (mut sim, _shop) = in_shop("healing_after_notice", &rules).await;
+    report_with_labels(&sim, [json!({"alertname": "Slow"})]).await;
+    for _ in 0..2 {
+        assert_eq!(sim.reconcile_and_count_healings().await, 0);
+        sim.advance_minutes(20);
+    }
+    report_in_shop(&sim, "firing").await;
+    assert_eq!((sim.reconcile_and_count_healings().await, escalations(&sim).await), (1, 1));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rule_does_not_start_for_an_alert_whose_conditions_it_has_not_evaluated() {
+    let rule =
+        r#"on alert "Sick" { condition(workload, "Available") == "False" then [ escalate("alerts") ] }"#;
+    let (sim, shop) = in_shop("healing_late_alert", rule).await;
+    report_in_shop(&sim, "firing").await;
+    shop.practice.faults().latency(Duration::from_millis(500));
+    tokio::join!(sim.reconcile(), async {
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        report_with_labels(&sim, [json!({"path": "/pay"})]).await;
+    });
+    assert_eq!(escalations(&sim).await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_alert_keeps_its_workload_and_its_silence_if_petrel_cannot_read_its_pod() {
+    let (mut sim, shop) =
+        in_shop("healing_lost_owner", r#"on alert "Sick" { then [ delete_pod(pod) ] }"#).await;
+    let cluster = sim.app.clusters.get("prod-eu").unwrap();
+    let pods = cluster.list("v1", "Pod", Some("shop"), Some("app=checkout"), None, 9).await.unwrap();
+    let labels =
+        |severity| [json!({"deployment": null, "pod": pods[0]["metadata"]["name"], "severity": severity})];
+    report_with_labels(&sim, labels("warning")).await;
+    let silence = Intervention::Silence { lasts: SignedDuration::from_hours(8), why: "known".into() };
+    sim.intervene(&actor("bob"), silence).await;
+    let id = sim.open_incident().await.id;
+    // Only a higher severity replaces the stored event.
+    for (severity, has_workload) in [("warning", true), ("critical", false)] {
+        sim.advance_minutes(61);
+        shop.practice.faults().fail_share(1.0, 403);
+        report_with_labels(&sim, labels(severity)).await;
+        shop.practice.faults().clear();
+        let (_, event) = sim.app.ledger.alerts(id).await.unwrap().remove(0);
+        assert_eq!(event.subject.workload.is_some(), has_workload, "{severity}");
+    }
+    assert_eq!(sim.reconcile_and_count_healings().await, 0);
+}
