@@ -59,7 +59,8 @@ pub fn maintenance_access(cluster: &str, namespace: Option<&str>) -> Access {
 impl App {
     /// Tells this replica's policy about announced maintenance.
     pub async fn refresh_maintenance(&self, now: Timestamp) -> Result<(), LedgerError> {
-        let mut announced = self.ledger.silences(now).await?;
+        // Include ended windows, because rules ask about the time of a request that still waits.
+        let mut announced = self.ledger.silences(now - jiff::SignedDuration::from_hours(7 * 24)).await?;
         announced.retain(|silence| silence.maintenance().is_some());
         self.policy.set_maintenance(&announced);
         Ok(())

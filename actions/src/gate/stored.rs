@@ -51,8 +51,13 @@ fn check_approval_suffices(
     who: &Principal,
     now: Timestamp,
 ) -> Result<(), Refusal> {
-    let is_enough = |policy: &Policy| {
-        policy.is_enough(&request.decision, &decide_again(clusters, policy, request, who, &request.plan, now))
+    let decide = |policy: &Policy| decide_again(clusters, policy, request, who, &request.plan, now);
+    let current = decide(policy);
+    let is_enough = policy.is_enough(&request.decision, &current);
+    // Also compare with the current decision, because a new shift can have changed the groups too.
+    let asks_less = |other: &Policy| match decide(other) {
+        Decision::Refuse { .. } => false,
+        other => policy.is_enough(&request.decision, &other) || !policy.is_enough(&other, &current),
     };
     let has_policy_changed = policy.is_newer_than(request, now);
     let earlier_labels = request.ask.cluster_labels.as_ref();
@@ -60,13 +65,13 @@ fn check_approval_suffices(
     let has_other_labels = labels.is_some_and(|(cluster, earlier)| cluster.labels() != earlier);
     let why = if has_policy_changed && policy.person(&who.person).is_none() {
         "The policy no longer names the requester"
-    } else if has_policy_changed && !is_enough(policy) {
+    } else if has_policy_changed && !is_enough {
         "The policy has become stricter since the request"
-    } else if has_other_labels && !is_enough(policy) {
+    } else if has_other_labels && !is_enough {
         "The labels of the cluster have changed since the request, so the policy is stricter"
-    } else if !is_enough(policy) && policy.at_best(&request.ask.target).iter().any(is_enough) {
+    } else if !is_enough && policy.at_best(&request.ask.target).iter().any(asks_less) {
         "The maintenance or the error budget has changed since the request, so the policy is stricter"
-    } else if earlier_labels.is_none() && !is_enough(policy) {
+    } else if earlier_labels.is_none() && !is_enough {
         "The request now needs more approval than it has"
     } else {
         return Ok(());

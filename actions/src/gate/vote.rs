@@ -103,7 +103,9 @@ impl Gate {
             return refused(Refusal::PlanChanged);
         };
         let start = match &request {
-            Some(request) if may_be_delayed => start(&self.clusters, &policy, request, now),
+            Some(request) if may_be_delayed && request.state == RequestState::Awaiting => {
+                start(&self.clusters, &policy, request, now)
+            }
             _ => Ok(Start::immediately()),
         };
         match start {

@@ -12,7 +12,7 @@ use super::evaluate::Evaluation;
 use super::rule::{BREAK_GLASS, PolicyRule, QUERY, Then, policy_action};
 use super::types::{Access, ExplainedDecision, Facts, Obstacle, RequestFacts};
 use super::vocabulary::{ChangeVariables, Variables};
-use ledger::{Ask, Decision, MaskedPlan, Quorum};
+use ledger::{Ask, Decision, MaskedPlan, Person, Quorum};
 
 /// The rule name in refusals for which no rule matched.
 pub const DEFAULT_RULE: &str = "default";
@@ -245,7 +245,7 @@ impl Policy {
             }
             Then::PullRequest => Decision::pull_request(name),
             Then::Approve(configured) => {
-                let quorum = self.quorum_for(&request.who.person, configured);
+                let quorum = self.quorum_for(&non_voter(request), configured);
                 if let Some(reason) = self.explain_too_few_approvers(&name, &quorum, request, evaluation) {
                     return Ruling::blocked(Obstacle::TooFewApprovers, name, reason);
                 }
@@ -263,7 +263,7 @@ impl Policy {
         request: &RequestFacts<'_>,
         evaluation: &mut Evaluation<'_>,
     ) -> Option<String> {
-        let (requester, votes) = (&request.who.person, quorum.votes);
+        let (requester, votes) = (&non_voter(request), quorum.votes);
         if self.has_enough_voters(requester, &quorum.groups, votes) {
             return None;
         }
@@ -369,4 +369,9 @@ fn default_refusal(
 /// Returns true if the reason has a letter or a digit, unlike the placeholder `...`.
 pub(super) fn has_why(ask: &Ask) -> bool {
     ask.why.as_ref().is_some_and(|why| why.contains(char::is_alphanumeric))
+}
+
+/// Returns the person who cannot approve a request: whoever started its pipeline, or the requester.
+fn non_voter(request: &RequestFacts<'_>) -> Person {
+    request.ask.started_by().map_or_else(|| request.who.person.clone(), |name| Person(name.into()))
 }

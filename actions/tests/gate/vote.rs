@@ -2,6 +2,7 @@
 
 use super::environment::{Environment, RULES, ask, ballot};
 use actions::gate::{Ballot, Rejection, RunAnswer, SubmitOutcome};
+use ledger::incident::{Matcher, Silence};
 use ledger::{
     Ask, DecisionOutcome, Refusal, RequestId, RequestOrigin, RequestState, RunChoice, Session, Verdict,
 };
@@ -206,4 +207,57 @@ async fn a_vote_on_an_unknown_request_is_refused() {
             Ballot { request: RequestId::new(), digest, ..ballot(&request, "console:ann", Verdict::Approve) };
         assert_eq!(env.vote(&ballot).await, Err(Refusal::NoSuchRequest));
     }
+}
+
+#[tokio::test]
+async fn a_new_shift_does_not_hide_that_maintenance_was_cancelled() {
+    let rules = r#"
+[[on_call]]
+name = "on-call"
+from = ["sre"]
+
+[[cap]]
+name = "few"
+each = "cluster"
+at_once = 9
+
+[[rule]]
+name = "only in maintenance"
+action = "restart"
+when = 'maintenance'
+decide = "approve"
+from = ["on-call"]
+"#;
+    let env = Environment::new("newshift", rules).await;
+    let on_call =
+        |name: &str| env.gate.policy.set_on_call("on-call", Some([ledger::Person(name.into())].into()));
+    let (lab, hour) =
+        (Matcher { cluster: Some("lab".into()), ..Matcher::default() }, jiff::SignedDuration::from_hours(1));
+    let window =
+        Silence::new(ledger::RequestId::new().0, lab, env.now - hour, hour * 2, "ann", "upgrade").unwrap();
+    env.gate.policy.set_maintenance(&[window]);
+    on_call("ann");
+    let request = env.request(ask("console:ann", "restart", "checkout", json!({}))).await;
+    env.gate.policy.set_maintenance(&[]);
+    on_call("bob");
+    let refusal = env.click(&request, "console:bob", Verdict::Approve).await.unwrap_err();
+    assert!(refusal.to_string().contains("The maintenance or the error budget has changed"), "{refusal}");
+}
+
+#[tokio::test]
+async fn a_long_freeze_changes_neither_the_answer_to_a_late_vote_nor_who_may_cancel() {
+    let begins =
+        (jiff::Timestamp::now() + jiff::SignedDuration::from_mins(10)).strftime("%-S %-M %-H %-d %-m * %Y");
+    let freeze = format!("{RULES}\n[[freeze]]\nname = \"release\"\nfrom = \"{begins}\"\nlasts = \"15d\"");
+    let mut env = Environment::new("frozenlater", &freeze).await;
+    let allowed = env.request(ask("console:joe", "restart", "cart", json!({}))).await;
+    let denied = env.awaiting().await;
+    env.click(&denied, "console:ann", Verdict::Deny).await.unwrap();
+    env.now += jiff::SignedDuration::from_mins(12);
+    // A run that waits for the approval of its next steps gets only votes that are too late.
+    assert!(matches!(
+        env.click(&denied, "console:bob", Verdict::Approve).await,
+        Err(Refusal::TooLate { .. })
+    ));
+    assert_eq!(env.cancel(allowed.id, "console:bob", None).await.unwrap().state, RequestState::Cancelled);
 }

@@ -5,7 +5,10 @@ use crate::access::Guard;
 use crate::app::App;
 use crate::cards::{Card, Tone, draw, visible::without_backticks};
 use actions::policy::Access;
-use actions::{catalogue, gate::SubmitOutcome};
+use actions::{
+    catalogue,
+    gate::{Rejection, SubmitOutcome},
+};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Ask, Decision, EntryFilter, LedgerError, Request, RequestId, RequestOrigin, Target, Ticker};
 use serde_json::json;
@@ -56,7 +59,13 @@ async fn ask_next(app: &App, request: &Request, now: Timestamp) -> Result<(), Le
     let (kind, id) = (Some(STOPPED.to_string()), Some(request.id));
     let filter = EntryFilter { request: id, kind, limit: 1, ..EntryFilter::default() };
     let why = if app.ledger.entries(&filter).await?.is_empty() {
-        let why = match app.gate.submit(ask, &RequestOrigin::Other, now).await? {
+        let submitted = match app.gate.who(&ask.actor).await? {
+            Some(who) if who.person != ask.person => SubmitOutcome::Rejected(Rejection::NoPlan(
+                "The requester's identity now belongs to somebody else.".into(),
+            )),
+            _ => app.gate.submit(ask, &RequestOrigin::Other, now).await?,
+        };
+        let why = match submitted {
             SubmitOutcome::Request { request, .. } => match request.decision {
                 Decision::Refuse { reason, .. } => reason,
                 Decision::Allow { .. } | Decision::Needs { .. } => return Ok(()),
