@@ -117,6 +117,12 @@ async fn a_pipeline_gets_a_proof_when_somebody_else_approves() {
     let signature = Signature::from_slice(&signature).unwrap();
     env.key.verifying_key().verify_strict(&body, &signature).unwrap();
     assert_eq!(serde_json::from_slice::<Value>(&body).unwrap()["state"], "approved");
+
+    // The result is ready only after the hour for which the approval counts.
+    let mut late = env.app.ledger.view(id.parse().unwrap()).await.unwrap().unwrap();
+    late.request.created_at -= jiff::SignedDuration::from_hours(2);
+    let Ok(late) = bot::interfaces::api::Approval::of(&env.app, &late) else { panic!("no answer") };
+    assert_eq!((late.state, late.proof), ("expired", None));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -317,6 +317,16 @@ async fn an_answer_needs_the_rights_for_the_errors_of_queries_that_the_model_has
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_answer_needs_the_right_to_see_the_cluster_of_a_refusal_that_the_model_has_read() {
+    let case = Case::new("investigate_refusal", TOKEN, "").await;
+    case.script([Turn::Call(vec![("logs", place(json!({"target": "deploy/checkout"})))])]);
+    case.why("lea", "Answer of the model").await;
+    let stored = case.env.app.ledger.investigation_answers(case.incident).await.unwrap().remove(0);
+    let answer: Card = serde_json::from_value(stored).unwrap();
+    assert!(answer.guard.needs.contains(&guard::cluster("prod-eu")), "{:?}", answer.guard);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_investigation_says_why_there_is_no_answer() {
     let case = Case::new("investigate_token", "wrong", "").await;
     let card = case.why("ann", "No answer").await;

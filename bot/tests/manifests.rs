@@ -124,6 +124,7 @@ async fn people_restore_or_accept_a_change_that_nobody_approved() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn people_who_may_make_only_changes_of_low_risk_cannot_accept_a_difference() {
     let rules = r#"{ name = "small", action = "*", when = 'plan.risk == "low"', decide = "allow" },
+        { name = "in Git", action = "restore", decide = "pull-request" },
         { name = "the rest needs one", when = '"oncall" in actor.groups',"#;
     let policy = POLICY.replace(r#"{ name = "the rest needs one","#, rules);
     let env = Environment::under(&policy, "manifests_low_risk", ROOM).await;

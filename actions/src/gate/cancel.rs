@@ -2,7 +2,7 @@
 
 use super::stored::with_facts;
 use super::{Gate, refuse_long_text, unknown_identity};
-use crate::policy::{Obstacle, Policy, Principal};
+use crate::policy::{Policy, Principal};
 use crate::secret::hide_typed;
 use crate::{identity, trace};
 use jiff::Timestamp;
@@ -111,16 +111,10 @@ impl Gate {
                 }),
             Decision::Allow { .. } | Decision::Refuse { .. } => {
                 let ask = Ask { actor: actor.clone(), person: who.person.clone(), ..request.ask.clone() };
-                let decide = |at| {
-                    with_facts(&self.clusters, who, &ask, &request.plan, at, |facts| policy.decide(facts))
-                };
-                let decision = match decide(now) {
-                    // A freeze that has begun since must not keep people from stopping a change.
-                    explained if explained.obstacle == Some(Obstacle::Freeze) => {
-                        decide(request.created_at).decision
-                    }
-                    explained => explained.decision,
-                };
+                // A freeze must not keep people from stopping a change.
+                let decision = with_facts(&self.clusters, who, &ask, &request.plan, now, |facts| {
+                    policy.without_freezes().decide(facts).decision
+                });
                 match decision {
                     Decision::Allow { .. } => Ok(CancelRight::MayMakeAlone),
                     Decision::Needs { quorum, .. } if policy.may_vote(who, asker, &quorum).is_ok() => {

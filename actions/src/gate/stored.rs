@@ -57,7 +57,10 @@ fn check_approval_suffices(
     // Also compare with the current decision, because a new shift can have changed the groups too.
     let asks_less = |other: &Policy| match decide(other) {
         Decision::Refuse { .. } => false,
-        other => policy.is_enough(&request.decision, &other) || !policy.is_enough(&other, &current),
+        other => {
+            policy.is_enough(&request.decision, &other)
+                || (current.rule() != request.decision.rule() && !policy.is_enough(&other, &current))
+        }
     };
     let has_policy_changed = policy.is_newer_than(request, now);
     let earlier_labels = request.ask.cluster_labels.as_ref();

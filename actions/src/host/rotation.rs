@@ -33,13 +33,14 @@ done"#;
 /// empties a log with `true`, because a failed redirection of `:` ends a POSIX shell.
 ///
 /// Whoever may write to the folder can replace a name with a link at any time. So the script opens
-/// a log only once, and renames its archive with `mv -T`, unless `mv` is too old for that.
+/// a log only once, and renames its archive with `mv -T`, unless `mv` is too old for that. It
+/// checks that the opened archive is a regular file, because `set -C` still opens devices.
 pub const ROTATE: &str = r#"stamp=$1; shift; rc=0; umask 077
 case $(mv --help 2>&1) in *-T*) as_file=-T;; *) as_file=;; esac
 compress() (
   log=/proc/self/fd/3
   [ "$(stat -L -c %d:%i $log)" = "$(stat -c %d -- "$f"):$inode" ] || { echo "$f is another file now" >&2; exit 1; }
-  (set -C; gzip -c <&3 > "$to.part") && mv $as_file -- "$to.part" "$to" || { rm -f -- "$to.part"; exit 1; }
+  (set -C; { [ -f /proc/self/fd/1 ] && gzip -c <&3; } > "$to.part") && mv $as_file -- "$to.part" "$to" || { rm -f -- "$to.part"; exit 1; }
   true > $log || { rm -f -- "$to"; exit 1; }
 )
 while [ $# -ge 3 ]; do

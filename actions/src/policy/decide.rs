@@ -18,6 +18,18 @@ use ledger::{Ask, Decision, MaskedPlan, Person, Quorum};
 pub const DEFAULT_RULE: &str = "default";
 
 impl Policy {
+    pub(crate) fn without_freezes(&self) -> Policy {
+        Policy { freezes: Vec::new(), ..self.clone() }
+    }
+
+    /// Returns this policy without the rules that demand a pull request, for decisions that no pull
+    /// request can replace.
+    pub fn without_pull_request_rules(&self) -> Policy {
+        let mut policy = self.clone();
+        policy.rules.retain(|rule| !matches!(rule.then, Then::PullRequest));
+        policy
+    }
+
     /// Decides about the change of one object.
     pub(super) fn decide_one(&self, facts: Facts<'_>) -> ExplainedDecision {
         let mut evaluation = self.evaluation(&facts.asked, Some(facts.plan));
@@ -245,7 +257,7 @@ impl Policy {
             }
             Then::PullRequest => Decision::pull_request(name),
             Then::Approve(configured) => {
-                let quorum = self.quorum_for(&non_voter(request), configured);
+                let quorum = self.quorum_for(&self.non_voter(request), configured);
                 if let Some(reason) = self.explain_too_few_approvers(&name, &quorum, request, evaluation) {
                     return Ruling::blocked(Obstacle::TooFewApprovers, name, reason);
                 }
@@ -253,6 +265,12 @@ impl Policy {
             }
         };
         decision.into()
+    }
+
+    /// Returns the person who cannot approve: the requester, or whoever started the pipeline.
+    fn non_voter(&self, request: &RequestFacts<'_>) -> Person {
+        let starter = request.ask.started_by().filter(|_| self.is_machine(&request.who.person));
+        starter.map_or_else(|| request.who.person.clone(), |name| Person(name.into()))
     }
 
     /// Returns the reason for a refusal if too few people could approve the request.
@@ -263,7 +281,7 @@ impl Policy {
         request: &RequestFacts<'_>,
         evaluation: &mut Evaluation<'_>,
     ) -> Option<String> {
-        let (requester, votes) = (&non_voter(request), quorum.votes);
+        let (requester, votes) = (&self.non_voter(request), quorum.votes);
         if self.has_enough_voters(requester, &quorum.groups, votes) {
             return None;
         }
@@ -369,9 +387,4 @@ fn default_refusal(
 /// Returns true if the reason has a letter or a digit, unlike the placeholder `...`.
 pub(super) fn has_why(ask: &Ask) -> bool {
     ask.why.as_ref().is_some_and(|why| why.contains(char::is_alphanumeric))
-}
-
-/// Returns the person who cannot approve a request: whoever started its pipeline, or the requester.
-fn non_voter(request: &RequestFacts<'_>) -> Person {
-    request.ask.started_by().map_or_else(|| request.who.person.clone(), |name| Person(name.into()))
 }

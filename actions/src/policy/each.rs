@@ -34,7 +34,7 @@ impl Policy {
             return other;
         }
         let reason = "These objects need approvals from different people. Split them into separate requests.";
-        let rule = format!("{} and {}", rule(&one.decision), rule(&other.decision));
+        let rule = format!("{} and {}", one.decision.rule(), other.decision.rule());
         ExplainedDecision { decision: Decision::refuse(rule, reason.into()), ..other }
     }
 
@@ -50,12 +50,6 @@ impl Policy {
             }
             _ => false,
         }
-    }
-}
-
-fn rule(decision: &Decision) -> &str {
-    match decision {
-        Decision::Allow { rule } | Decision::Refuse { rule, .. } | Decision::Needs { rule, .. } => rule,
     }
 }
 

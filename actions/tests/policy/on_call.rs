@@ -60,8 +60,10 @@ fn if_only_the_requester_is_on_call_the_others_may_approve() {
     let asks = |actor: &str| Case::new(actor, "restart").short(&handle.current());
     assert_eq!(asks("console:ann"), "1 of on-call by ask who is on call");
     assert_eq!(asks("console:bob"), "1 of sre/leads by ask who is on call");
-    let pipeline = Case::new("console:ann", "restart").params(serde_json::json!({"started_by": "bob"}));
-    assert_eq!(pipeline.short(&handle.current()), "1 of sre/leads by ask who is on call");
+    for (actor, groups) in [("api:ci", "sre/leads"), ("console:ann", "on-call")] {
+        let pipeline = Case::new(actor, "restart").params(serde_json::json!({"started_by": "bob"}));
+        assert_eq!(pipeline.short(&handle.current()), format!("1 of {groups} by ask who is on call"));
+    }
 }
 
 #[test]

@@ -205,11 +205,8 @@ async fn accept(app: &App, caller: &Caller, drift: &Drift) -> CommandResult {
         activity: &activity,
         now: caller.now,
     };
-    let decision = policy.decide(Facts { asked, plan: &risky_restore(&ask) }).decision;
-    // No pull request can accept a difference.
-    if !decision.needs_pull_request()
-        && let Decision::Refuse { reason, .. } = decision
-    {
+    let facts = Facts { asked, plan: &risky_restore(&ask) };
+    if let Decision::Refuse { reason, .. } = policy.without_pull_request_rules().decide(facts).decision {
         return Err(Refusal::Policy { reason }.into());
     }
     app.gate.check_right_to_patch(&caller.who.person, &ask.target).await?;

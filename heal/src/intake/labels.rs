@@ -15,9 +15,14 @@ const WORKLOADS: [(&str, &str); 5] = [
     ("job_name", "Job"),
 ];
 
-/// How the names of the alerts about nodes in kubernetes-mixin begin. If such an alert has the
-/// labels `namespace` and `pod`, they name the exporter.
-const ABOUT_NODES: [&str; 2] = ["KubeNode", "Kubelet"];
+/// The alerts of kubernetes-mixin about nodes whose labels `namespace` and `pod` name the exporter.
+const ABOUT_NODES: [&str; 5] = [
+    "KubeNodeNotReady",
+    "KubeNodePressure",
+    "KubeNodeReadinessFlapping",
+    "KubeNodeUnreachable",
+    "KubeletTooManyPods",
+];
 
 /// Returns the cluster and object that the labels name.
 /// Supports the labels of Prometheus and common exporters. Ignores values that are not valid names.
@@ -35,7 +40,7 @@ pub(super) fn subject(
     let cluster = scope.cluster(labels, is_name)?.map(String::from);
     let node = first(&["exported_node", "node", "nodename", "kubernetes_node"]);
     let name = labels.get("alertname").map_or("", String::as_str);
-    if node.is_some() && ABOUT_NODES.iter().any(|prefix| name.starts_with(prefix)) {
+    if node.is_some() && ABOUT_NODES.contains(&name) {
         return Ok(Subject { cluster, node, ..Subject::default() });
     }
     Ok(Subject {
@@ -91,7 +96,7 @@ mod tests {
             subject(&[&exporter[..], &[("alertname", name), ("node", "worker-7")]].concat())
         };
         assert_eq!(about("KubeNodeNotReady"), subject(&[("node", "worker-7")]));
-        assert!(about("KubePodCrashLooping").pod.is_some());
+        assert!(about("KubeletPodEvicted").pod.is_some());
     }
 
     #[test]

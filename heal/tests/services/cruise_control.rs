@@ -15,6 +15,8 @@ struct CruiseControl {
     /// The states of the task that `user_tasks` reports, one per request. The last one is repeated.
     states: Vec<&'static str>,
     looks: usize,
+    /// How often Petrel has made Cruise Control read the state of Kafka again.
+    refreshes: usize,
     started: Vec<String>,
     is_stopped: bool,
     copies: Copies,
@@ -40,6 +42,10 @@ impl CruiseControl {
                 };
                 let moved = json!({"state": state, "finishedDataMovement": 300, "totalDataToMove": 1200});
                 ok(json!({"ExecutorState": moved, "version": 1}))
+            }
+            ("GET", "state?substates=monitor&json=true") => {
+                self.refreshes += 1;
+                ok(json!({"MonitorState": {"state": "RUNNING"}, "version": 1}))
             }
             ("GET", "kafka_cluster_state?json=true") => {
                 let partition =
@@ -158,6 +164,7 @@ async fn brokers_restart_one_at_a_time_and_wait_for_their_copies() {
         assert_eq!(env.get("Pod", name)["spec"]["containers"][0]["resources"]["limits"]["memory"], "2Gi");
     }
     assert!(!cruise_control.lock().unwrap().copies.has_lost_data);
+    assert_eq!(cruise_control.lock().unwrap().refreshes, 3, "once after each broker");
 
     // The first broker restarts, but never receives its data.
     cruise_control.lock().unwrap().is_stuck = true;

@@ -72,6 +72,13 @@ impl Decision {
         Decision::Refuse { rule, reason: NEEDS_WHY.into(), demands: Some(Demand::Why) }
     }
 
+    /// The name of the rule that decided.
+    pub fn rule(&self) -> &str {
+        match self {
+            Decision::Allow { rule } | Decision::Refuse { rule, .. } | Decision::Needs { rule, .. } => rule,
+        }
+    }
+
     pub fn needs_why(&self) -> bool {
         matches!(self, Decision::Refuse { demands: Some(Demand::Why), .. })
     }

@@ -175,7 +175,11 @@ impl<S: AsRef<Step>> Plan<S> {
             let earlier =
                 own.flat_map(|item| item.steps.iter().copied()).filter(|step| *step < index).filter(is_work);
             earlier.clone().all(|step| is(StepState::Done, step))
-                && earlier.max().is_some_and(|last| (last..index).all(is_in_loop))
+                && earlier.max().is_some_and(|last| {
+                    // The row of that step comes first, and then the row of `OnStop`.
+                    (last..index).all(is_in_loop)
+                        && !(last..index).skip_while(is_work).any(|step| is_work(&step))
+                })
         };
         let (mut passed, mut first) = (Vec::new(), 0);
         if (0..self.steps.len() as u32)

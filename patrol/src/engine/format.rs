@@ -119,6 +119,12 @@ impl Format {
 
     /// Returns the level of the record. If it names no level, words such as `failed` decide.
     pub fn level(self, record: &[u8]) -> Level {
+        // If journald has marked a problem, no word in the message can overrule that.
+        match self.field(record, "PRIORITY").as_deref() {
+            Some([b'0'..=b'3']) => return Level::Error,
+            Some(b"4") => return Level::Warning,
+            _ => {}
+        }
         for name in ["level", "severity", "lvl", "PRIORITY"] {
             if let Some(level) = self.field(record, name) {
                 let level = level.to_ascii_lowercase();
@@ -127,7 +133,6 @@ impl Format {
                 return match &level[..] {
                     b"3" | b"50" | b"60" => Level::Error,
                     b"4" | b"40" => Level::Warning,
-                    [b'0'..=b'2'] if name == "PRIORITY" => Level::Error,
                     _ if begins(&["err", "crit", "fatal", "panic", "alert", "emerg", "severe"]) => {
                         Level::Error
                     }
@@ -358,5 +363,7 @@ mod tests {
             assert_eq!(Format::Json.level(entry.as_bytes()), level, "{message}");
             assert_eq!(Format::Json.field(entry.as_bytes(), "took").as_deref(), Some(&b"12s"[..]));
         }
+        let kernel = br#"{"PRIORITY":"3","MESSAGE":"PCIe Bus Error: severity=Uncorrected"}"#;
+        assert_eq!(Format::Json.level(kernel), Level::Error);
     }
 }

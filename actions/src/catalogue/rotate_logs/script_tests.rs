@@ -174,6 +174,19 @@ fn a_link_that_appears_during_the_compression_is_not_followed() {
 }
 
 #[test]
+fn no_archive_is_written_to_a_device() {
+    let dir = tempfile::tempdir().unwrap();
+    file(dir.path(), "app.log", 0);
+    let inode = fs::metadata(dir.path().join("app.log")).unwrap().ino().to_string();
+    let words = ["S", "rotate", inode.as_str(), "app.log"].map(String::from);
+    // The link appears after the script has checked that the name is free.
+    let swap = r#"stat() { [ "$1" = -L ] && ln -s /dev/null app.log.S.gz.part; command stat "$@"; }"#;
+    let script = format!("{swap}\n{ROTATE}");
+    assert_eq!(run(&command(&script, &dir.path().display().to_string(), words.into_iter())).0, 1);
+    assert_eq!(fs::read_to_string(dir.path().join("app.log")).unwrap(), "lines of app.log\n");
+}
+
+#[test]
 fn only_its_owner_can_read_an_archive() {
     let dir = tempfile::tempdir().unwrap();
     let folder = dir.path();

@@ -149,8 +149,10 @@ impl Approval {
     pub fn of(app: &App, view: &RequestView) -> Result<Approval, ApiProblem> {
         let request = &view.request;
         let state = match request.state {
-            RequestState::Succeeded if request.has_succeeded => "approved",
-            RequestState::Succeeded => "failed",
+            RequestState::Succeeded if !request.has_succeeded => "failed",
+            // A freeze or a cap can delay the result beyond the end of the approval.
+            RequestState::Succeeded if Timestamp::now().as_second() >= claims(view).exp => "expired",
+            RequestState::Succeeded => "approved",
             state if state.is_final() => state.as_str(),
             _ => "waiting",
         };

@@ -1,7 +1,7 @@
 //! The conversation with a language model, which calls tools until it can explain an incident.
 
 use super::client::{ModelClient, tokens};
-use crate::access::Guard;
+use crate::access::{Guard, guard};
 use crate::app::App;
 use crate::cards::{Card, Tone, draw};
 use crate::config::{AgentLimits, LanguageModel};
@@ -250,6 +250,9 @@ impl ModelConversation<'_> {
             text.truncate(end);
             text.push_str("\n(cut off here)");
         }
+        if is_error {
+            self.guard_clusters_in(&format!("{} {text}", json!(arguments)));
+        }
         let text = as_data(&text);
         let line = tools::line(tool, arguments.clone()).ok().flatten().filter(|_| !is_error);
         let page = line.as_ref().map(|_| page(&arguments, card.link.as_deref()));
@@ -257,6 +260,14 @@ impl ModelConversation<'_> {
         let (Some(line), Some(page)) = (line, page) else { return Ok(text) };
         self.results.push(ReadResult { line, page });
         Ok(format!("Result [{}]\n{text}", self.results.len()))
+    }
+
+    /// Requires readers of the model's answer to see each cluster that a failed call or its error
+    /// names. Refusals and errors of the parser have no guard, but can name freezes and clusters.
+    fn guard_clusters_in(&mut self, text: &str) {
+        let clusters = self.app.clusters_for(&self.who, Timestamp::now()).listed;
+        let named = clusters.iter().filter(|name| text.contains(name.as_str()));
+        self.guard.needs.extend(named.map(|name| guard::cluster(name)));
     }
 
     /// Requires readers of the model's answer to have the permissions for a tool's result. Parts of
