@@ -102,7 +102,12 @@ impl Cluster {
     }
 
     async fn create_with_status(&self, name: &str, status: Value) {
-        let mut object = self.admit("ann@example.org", more_replicas(name), Value::Null).await.unwrap();
+        let object = self.admit("ann@example.org", more_replicas(name), Value::Null).await.unwrap();
+        self.store_with_status(object, status).await;
+    }
+
+    async fn store_with_status(&self, mut object: Value, status: Value) {
+        let name = &object["metadata"]["name"].as_str().unwrap().to_string();
         // The label hides the object from the worker until the object has its status.
         object["metadata"]["labels"] = json!({"petrel.dev/ended": "true"});
         self.0.apply(object);
@@ -245,9 +250,13 @@ async fn a_refused_operation_is_not_tried_again_although_its_label_is_missing() 
 async fn an_operation_is_not_submitted_again_if_the_database_has_lost_its_request() {
     let cluster = Cluster::new("operations_lost").await;
     let status = json!({"request": ledger::RequestId::new(), "state": "verifying"});
-    cluster.create_with_status("more", status).await;
+    cluster.create_with_status("more", status.clone()).await;
     let object = cluster.reaches("more", "unknown").await;
     assert_eq!(object["status"]["conditions"][0]["reason"], "Lost");
+
+    // The same holds if the key of its signature is gone.
+    cluster.store_with_status(more_replicas("unsigned"), status).await;
+    cluster.reaches("unsigned", "unknown").await;
     assert!(cluster.requests().await.is_empty());
 }
 

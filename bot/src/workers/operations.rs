@@ -11,6 +11,7 @@ use anyhow::{Result, bail};
 use futures::future::join_all;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Actor, ObjectRef, PatchKind, Request, RequestId, RequestState, Ticker};
+use secrecy::ExposeSecret;
 use serde_json::{Value, json};
 use std::collections::{HashMap, HashSet, hash_map::Entry};
 use std::sync::Arc;
@@ -116,7 +117,7 @@ async fn poll_regularly(app: &App, cluster: &str) {
         let error = reconcile_all(app, cluster, Timestamp::now() - MAX_AGE, &mut submissions)
             .await
             .err()
-            .map(|error| error.to_string());
+            .map(|error| without_token(app, cluster, &error.to_string()));
         if let Some(error) = &error {
             if logged != Some(error.clone()) {
                 tracing::warn!(cluster, error, "cannot read the Operations of a cluster; trying again");
@@ -127,6 +128,12 @@ async fn poll_regularly(app: &App, cluster: &str) {
     }
     // Keep the lease meanwhile. Another replica would end a deleted object without a request.
     submissions.finish().await;
+}
+
+/// Hides the token of the webhooks, whose address the API server quotes if it cannot reach them.
+fn without_token(app: &App, cluster: &str, error: &str) -> String {
+    let Some(config) = &app.config.operations else { return error.into() };
+    error.replace(config.token_of(cluster).expose_secret(), actions::secret::HIDDEN)
 }
 
 /// Handles each `Operation` object whose request has not ended. Creates no request for objects
@@ -153,7 +160,8 @@ pub async fn reconcile_all(
         let (objects, next) = page?;
         for object in objects {
             let Err(error) = handle(app, &cluster, &object, oldest, submissions).await else { continue };
-            let (name, error) = (object["metadata"]["name"].as_str(), format!("{error:#}"));
+            let name = object["metadata"]["name"].as_str();
+            let error = without_token(app, cluster.name(), &format!("{error:#}"));
             // All objects of a user above the rate limit have the same error.
             if !logged.insert(error.clone()) {
                 continue;
@@ -191,6 +199,8 @@ async fn handle(
             Some(status) => status,
             None => return Ok(()),
         },
+        // Petrel has signed this object with a key that it no longer has.
+        Err(_) if has_had_request(object) => lost(),
         Err(why) => ended("Invalid", &why),
     };
     let mut seen = object.clone();
@@ -231,11 +241,8 @@ async fn follow(
         return follow_request(app, &request, is_deleted).await.map(Some);
     }
     // A failover or a restore can lose a request whose change Petrel has already made.
-    if object["status"]["request"].is_string() {
-        let why = "the database has lost this request; check its target before you create a new Operation";
-        let mut status = ended("Lost", why);
-        status["state"] = RequestState::Unknown.as_str().into();
-        return Ok(Some(status));
+    if has_had_request(object) {
+        return Ok(Some(lost()));
     }
     if let Some(status) = submissions.refusals.get(id) {
         return Ok(Some(status.clone()));
@@ -301,6 +308,18 @@ fn status(request: &Request, message: &str, url: &str) -> Value {
         "request": request.id, "state": state, "message": message, "url": url,
         "conditions": [condition(succeeded, &words.concat(), message, Some(at))],
     })
+}
+
+fn has_had_request(object: &Value) -> bool {
+    object["status"]["request"].is_string()
+}
+
+/// Returns the status of an object whose request Petrel cannot find any more.
+fn lost() -> Value {
+    let mut status =
+        ended("Lost", "Petrel has lost this request; check its target before you create a new Operation");
+    status["state"] = RequestState::Unknown.as_str().into();
+    status
 }
 
 /// Returns the status of an object that has no request.

@@ -18,6 +18,14 @@ async fn in_shop(name: &str, rules: &str) -> (Simulation, Shop) {
     (sim, shop)
 }
 
+/// Ends the approved run as a runner would after a success.
+async fn succeed(sim: &Simulation) {
+    let ledger = &sim.app.ledger;
+    let claim = ledger.claim_runs("w", Duration::from_secs(60), 1, sim.now).await.unwrap().remove(0);
+    ledger.begin_verify(&claim.fence, sim.now, sim.now).await.unwrap();
+    ledger.end_run(&claim.fence, &RunOutcome::Succeeded, sim.now).await.unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rule_is_blocked_if_its_healings_succeed_and_its_alert_keeps_firing() {
     let (mut sim, _shop) = in_shop("healing_no_cure", super::RESTART_RULE).await;
@@ -25,9 +33,7 @@ async fn a_rule_is_blocked_if_its_healings_succeed_and_its_alert_keeps_firing() 
     let ledger = sim.app.ledger.clone();
     for attempt in 1..=3 {
         assert_eq!(sim.reconcile_and_count_healings().await, attempt);
-        let claim = ledger.claim_runs("w", Duration::from_secs(60), 1, sim.now).await.unwrap().remove(0);
-        ledger.begin_verify(&claim.fence, sim.now, sim.now).await.unwrap();
-        ledger.end_run(&claim.fence, &RunOutcome::Succeeded, sim.now).await.unwrap();
+        succeed(&sim).await;
         sim.advance_minutes(1);
         sim.reconcile().await;
         sim.advance_minutes(6);
@@ -107,4 +113,26 @@ async fn an_alert_keeps_its_workload_and_its_silence_if_petrel_cannot_read_its_p
         assert_eq!(event.subject.workload.is_some(), has_workload, "{severity}");
     }
     assert_eq!(sim.reconcile_and_count_healings().await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rule_does_not_repeat_its_first_step_if_the_policy_refuses_the_second() {
+    // The policy refuses the rollback, because it needs an approval that no rule asks for.
+    let rule = r#"on alert "Sick" {
+      then [ restart(workload), rollback(workload) ]
+      verify within 5m { alert resolved }
+    }"#;
+    let (mut sim, _shop) = in_shop("healing_second_refused", rule).await;
+    // The alert is older than the release.
+    sim.now -= SignedDuration::from_mins(1);
+    report_in_shop(&sim, "firing").await;
+    sim.advance_minutes(1);
+    sim.reconcile().await;
+    succeed(&sim).await;
+    for minutes in [1, 10] {
+        sim.advance_minutes(minutes);
+        assert_eq!(sim.reconcile_and_count_healings().await, 1);
+    }
+    let why = sim.reconciled_incident().await.1.stop_reason.unwrap();
+    assert!(why.contains("newer than the incident"), "{why}");
 }

@@ -69,10 +69,7 @@ impl StepEvent {
                 let is_unneeded = (is_withdrawn || incident.active == 0) && view.steps.is_empty();
                 match view.request.state {
                     RequestState::Cancelled if is_unneeded => execution.skip_to_verify(now),
-                    // A person has stopped the rule, so nobody knows whether it would have helped.
-                    RequestState::Denied | RequestState::Cancelled => Next::Over(HealingResult::NotDone),
-                    _ if is_taken => Next::Over(HealingResult::NotDone),
-                    _ => execution.after_step(StepEnd::NotDone, fresh, now),
+                    _ => Next::Over(HealingResult::NotDone),
                 }
             }
             StepEvent::RequestEnded { end, .. } | StepEvent::Ended { end, .. } => {

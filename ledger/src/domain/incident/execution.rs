@@ -159,9 +159,8 @@ impl RuleExecution {
     pub fn after_step(mut self, end: StepEnd, fresh: RequestId, now: Timestamp) -> Next {
         let asked = matches!(self.task, Task::Ask { .. });
         match end {
-            StepEnd::NotDone if !self.failed => {
-                Next::Over(if self.acted { HealingResult::Ineffective } else { HealingResult::NotDone })
-            }
+            // Nobody knows whether the whole rule would have helped.
+            StepEnd::NotDone if !self.failed => Next::Over(HealingResult::NotDone),
             StepEnd::Failed if !self.failed => {
                 // Count a failed request as a change, because it may have changed the cluster
                 // before it failed.
