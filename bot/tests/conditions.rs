@@ -42,7 +42,11 @@ async fn prometheus() -> String {
         let all: Vec<f64> = (0..).map(|n| start + step * f64::from(n)).take_while(|at| *at <= end).collect();
         let samples =
             |keep: usize| -> Vec<_> { all.iter().take(keep).map(|at| json!([at, "0.2"])).collect() };
-        let result = match (query.contains("query=up"), query.contains("query=gone"), all.len() > 1) {
+        let result = match (
+            query.contains("query=up") || query.contains("north"),
+            query.contains("query=gone"),
+            all.len() > 1,
+        ) {
             (true, _, false) => json!([{"metric": {}, "value": [1.0, "0.2"]}]),
             (true, _, true) => json!([{"metric": {}, "values": samples(all.len())}]),
             (_, true, true) => json!([{"metric": {}, "values": samples(2)}]),
@@ -71,7 +75,7 @@ impl Environment {
         let config = format!(
             "[heal]\nrules = \"{}\"\n\
              rooms = {{ \"#ops\" = \"console:ops\" }}\n\
-             [[cluster]]\nname = \"live\"\nkubeconfig = \"{}\"\nprometheus = {{ url = \"{}\" }}\n\
+             [[cluster]]\nname = \"live\"\nkubeconfig = \"{}\"\nprometheus = {{ url = \"{}\", labels = {{ region = \"north\" }} }}\n\
              [[room]]\nid = \"console:ops\"\n",
             folder.path().join("rules").display(),
             kubeconfig.display(),
@@ -111,6 +115,8 @@ fn condition(written: &str) -> RuleCondition {
 async fn a_promql_condition_is_unknown_if_the_metric_is_missing() {
     let env = Environment::new("condition_promql", "").await;
     assert_eq!(env.outcome(r#"promql("up") > 0.1"#).await, Truth::Yes);
+    // This metric exists only with the labels of the cluster.
+    assert_eq!(env.outcome(r#"promql("errors{$labels job='web'}") > 0.1"#).await, Truth::Yes);
     assert_eq!(env.outcome(r#"promql("up") > 0.3"#).await, Truth::No);
     assert_eq!(env.outcome(r#"promql("up") > 0.1 for 2m"#).await, Truth::Yes);
     assert_eq!(env.outcome(r#"promql("up") > 0.3 for 2m"#).await, Truth::No);

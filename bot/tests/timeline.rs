@@ -194,6 +194,24 @@ async fn a_timeline_contains_what_happened_to_a_node_that_is_gone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn newer_events_of_other_nodes_do_not_hide_the_failure_of_a_node() {
+    let env = Environment::with("timeline_busy_nodes", ROOM).await;
+    let node = fail_node_of_checkout(&env).await;
+    env.answer("ann", &format!("timeline node/{node}"), &["the kubelet has stopped"]).await;
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    for index in 0..=200 {
+        let (name, now) = (format!("other-{index:03}"), Timestamp::now().to_string());
+        env.apply(json!({
+            "apiVersion": "v1", "kind": "Event", "metadata": {"name": name, "namespace": "default"},
+            "type": "Normal", "reason": "NodeNotReady", "message": "an upgrade",
+            "involvedObject": {"kind": "Node", "name": name}, "firstTimestamp": now, "lastTimestamp": now,
+        }));
+    }
+    env.answer("ann", "timeline node/other-200", &["an upgrade"]).await;
+    env.answer("ann", &format!("timeline node/{node}"), &["the kubelet has stopped"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_page_of_a_hidden_workload_does_not_reveal_its_nodes() {
     let rule = r#"rule = [{ name = "no shop", action = "query", decide = "refuse",
         when = '"guests" in actor.groups && target.namespace == "shop"' },"#;
@@ -202,6 +220,8 @@ async fn the_page_of_a_hidden_workload_does_not_reveal_its_nodes() {
     let env = Environment::under(&POLICY.replace("rule = [", rule), "timeline_hidden", &config).await;
     fail_node_of_checkout(&env).await;
     env.answer("ann", "timeline deploy/checkout", &["the kubelet has stopped"]).await;
+    env.reply("eve", "timeline deploy/checkout -n shop -c prod-eu").await;
+    assert_eq!(env.records("query.refused").await.len(), 1);
     for (name, sees_node) in [("ann", true), ("eve", false)] {
         let browser = Browser::sign_in(bot::serve::router(env.app.clone()), name).await;
         let page = browser.get("/clusters/prod-eu/shop/deployment/checkout").await.text;

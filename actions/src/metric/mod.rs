@@ -28,4 +28,5 @@ pub use look::PrometheusHealth;
 pub use range::{Range, SETTLED};
 pub use template::{CLUSTER, METRICS, MetricScope, check_template};
 pub use unit::{amount, digits};
+pub use workload::CLUSTER_LABELS;
 pub use workload::Metric;

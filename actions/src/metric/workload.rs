@@ -9,6 +9,9 @@ use super::{
 use forecast::capacity::rightsize::{MARGIN, Resource};
 use std::time::Duration;
 
+/// The start of a PromQL selector that includes the configured `labels` of the cluster.
+pub const CLUSTER_LABELS: &str = "{$labels ";
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Metric {
     pub name: String,
@@ -81,6 +84,11 @@ impl Prometheus {
     pub fn labels(&self) -> String {
         let labels = self.config().labels.iter();
         labels.map(|(name, value)| format!("{name}=\"{}\",", in_quotes(value))).collect()
+    }
+
+    /// Replaces each `{$labels ` in a query by the start of a selector with the configured labels.
+    pub fn with_labels(&self, query: &str) -> String {
+        query.replace(CLUSTER_LABELS, &format!("{{{}", self.labels()))
     }
 }
 

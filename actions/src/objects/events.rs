@@ -49,6 +49,9 @@ async fn select(
     };
     let mut events = cluster.list("v1", "Event", namespace, None, fields, MAX_EVENTS_READ).await?;
     let mut unknown = Vec::new();
+    if events.len() >= MAX_EVENTS_READ as usize {
+        unknown.push(format!("Petrel has read only {MAX_EVENTS_READ} events, so newer ones can be missing"));
+    }
     if let Some(target) = target {
         let owned = owned(cluster, target, &mut unknown).await?;
         events.retain(|event| {

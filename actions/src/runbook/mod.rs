@@ -34,9 +34,6 @@ pub use rights::plural;
 use ledger::{Formula, Risk};
 use std::{ops::RangeInclusive, time::Duration};
 
-/// The start of a PromQL selector that includes the configured `labels` of the cluster.
-pub const CLUSTER_LABELS: &str = "{$labels ";
-
 #[derive(Clone, Debug, PartialEq)]
 pub struct Runbook {
     /// The runbook's name, such as `kafka-scale-out`.

@@ -251,7 +251,8 @@ impl<'a> VariableScope<'a> {
         let labels =
             self.context.cluster.prometheus().map(|prometheus| prometheus.labels()).unwrap_or_default();
         let fill = |values: template::ValueLookup<'_>| {
-            let parts = template.split(super::CLUSTER_LABELS).map(|part| template::promql(part, values));
+            let parts =
+                template.split(crate::metric::CLUSTER_LABELS).map(|part| template::promql(part, values));
             Ok::<_, String>(parts.collect::<Result<Vec<_>, _>>()?.join(&format!("{{{labels}")))
         };
         let query = fill(&|name| Some(self.meaning(name)?.value)).map_err(PlanError::Invalid)?;

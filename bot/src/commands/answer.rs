@@ -201,7 +201,9 @@ async fn run_own_command(app: &App, caller: &Caller, command: OwnLine) -> Result
             namespace: command.named_namespace(),
             started,
         };
-        record.write(app, caller, QueryOutcome::Answered).await?;
+        let outcome =
+            if matches!(reply, Reply::Refused(_)) { QueryOutcome::Refused } else { QueryOutcome::Answered };
+        record.write(app, caller, outcome).await?;
     }
     Ok(reply)
 }

@@ -13,8 +13,8 @@ use crate::{
 use actions::policy::Access;
 use jiff::Timestamp;
 use ledger::{
-    ChangedField, FieldDifference, InventoryFilter, Ledger, LedgerError, ObjectVersion, Request,
-    RequestFilter, RequestState, Target, VersionFilter,
+    ChangedField, ClusterEvent, EventSearch, FieldDifference, InventoryFilter, Ledger, LedgerError,
+    ObjectVersion, Request, RequestFilter, RequestState, Target, VersionFilter,
 };
 use std::collections::BTreeSet;
 
@@ -52,12 +52,30 @@ pub(super) async fn read_changes(
     let requests = ListedRequest::read_all(ledger, requests, now).await?;
     let mut found = change_lines(subject, &requests, &versions);
     if !dependencies.nodes.is_empty() {
-        let mut events = ledger.cluster_events(&important_events(subject, Some(NO_NAMESPACE), since)).await?;
-        events.retain(|event| event.kind == "Node" && dependencies.nodes.contains(&event.name));
-        found.extend(event_lines(events));
+        found.extend(event_lines(read_node_events(ledger, subject, &dependencies.nodes, since).await?));
     }
     found.retain(|line| line.at >= since);
     Ok(found)
+}
+
+async fn read_node_events(
+    ledger: &Ledger,
+    subject: &TimelineSubject,
+    nodes: &BTreeSet<String>,
+    since: Timestamp,
+) -> Result<Vec<ClusterEvent>, LedgerError> {
+    let all = important_events(subject, Some(NO_NAMESPACE), since);
+    let mut events = ledger.cluster_events(&all).await?;
+    // The events of other nodes have filled the answer, so ask for each node.
+    if events.len() >= MAX_ROWS_PER_SOURCE as usize {
+        events.clear();
+        for node in nodes {
+            let own = EventSearch { object: Some(("Node".into(), node.clone())), ..all.clone() };
+            events.extend(ledger.cluster_events(&own).await?);
+        }
+    }
+    events.retain(|event| event.kind == "Node" && nodes.contains(&event.name));
+    Ok(events)
 }
 
 /// The ConfigMaps and nodes that a workload depends on.
@@ -88,9 +106,10 @@ async fn read_dependencies(
     let pods =
         InventoryFilter { kinds: vec!["Pod".into()], owner: Some(format!("{kind}/{name}")), ..all.clone() };
     let (own, pods) = futures::try_join!(ledger.inventory(&own), ledger.inventory(&pods))?;
+    let nodes: BTreeSet<String> = pods.into_iter().filter_map(|pod| pod.details.node).collect();
     Ok(Dependencies {
         config_maps: own.into_iter().flat_map(|object| object.details.config_maps).collect(),
-        nodes: pods.into_iter().filter_map(|pod| pod.details.node).take(MAX_NODES).collect(),
+        nodes: nodes.into_iter().take(MAX_NODES).collect(),
     })
 }
 

@@ -131,6 +131,7 @@ pub async fn promql(
     let samples = async {
         let cluster = cluster(clusters, event)?;
         let prometheus = cluster.prometheus().map_err(|error| error.to_string())?;
+        let query = &prometheus.with_labels(query);
         let (samples, warnings) = match lasting {
             None => {
                 let Measurement { data, warnings } =

@@ -126,7 +126,9 @@ async fn metric(healer: &Healer, cluster: &Cluster, event: &Event, now: Timestam
     let rules = healer.rules.current();
     let mut conditions = rules.matching(event).into_iter().flat_map(|rule| rule.text.when.iter());
     let compared = conditions.find_map(|when| match &when.value {
-        RuleCondition::Promql { query, bound, .. } => Some((query.value.clone(), bound.value)),
+        RuleCondition::Promql { query, bound, .. } => {
+            Some((prometheus.with_labels(&query.value), bound.value))
+        }
         _ => None,
     });
     let (title, query, bound) = match compared {

@@ -24,17 +24,24 @@ pub(super) fn draw(viewer: &Viewer, all: &[CalendarEntry]) -> Markup {
         viewer,
         html! {
             h1 { "Calendar" }
-            p { "All planned changes, and schedules and freezes of the next " (AHEAD.as_hours() / 24) " days." }
+            p { "All planned changes, and the scheduled changes and freezes of the next " (AHEAD.as_hours() / 24) " days." }
             div.buttons { a.button href="/commands/maintenance" { "Begin maintenance" } }
             div id="live" data-refresh="5" {
                 @if all.is_empty() { p.empty { "Nothing is planned." } }
-                ul.list { @for one in all { (line(one)) } }
+                ul.list { @for one in all { (line(one, can_end(one, all))) } }
             }
         },
     )
 }
 
-fn line(one: &CalendarEntry) -> Markup {
+/// Whether `maintenance --end` would end this entry. It ends the maintenance that has begun, or
+/// else all planned ones of the place.
+fn can_end(one: &CalendarEntry, all: &[CalendarEntry]) -> bool {
+    let is_here = |other: &&CalendarEntry| other.kind == MAINTENANCE && other.place() == one.place();
+    one.kind == MAINTENANCE && (one.from <= Timestamp::now() || all.iter().filter(is_here).count() == 1)
+}
+
+fn line(one: &CalendarEntry, can_end: bool) -> Markup {
     let text = visible::line(&one.text);
     html! {
         li {
@@ -45,7 +52,7 @@ fn line(one: &CalendarEntry) -> Markup {
                 }
                 " " span.pill.tone-neutral { (one.kind) }
             }
-            @if one.kind == MAINTENANCE {
+            @if can_end {
                 a.button href=(end(one)) aria-label={ "End the maintenance of " (visible::line(&one.place())) } { "End" }
             }
             p.small {

@@ -11,7 +11,7 @@ use std::time::Duration;
 pub(super) fn check(problems: &mut Problems, condition: &RuleCondition, within: Option<Duration>) {
     match condition {
         RuleCondition::Promql { query, operator, lasting, .. } => {
-            if let Some(flaw) = promql::flaw(&query.value) {
+            if let Some(flaw) = promql::flaw(&query.value.replace(actions::metric::CLUSTER_LABELS, "{")) {
                 problems.push(Problem::error(query.span, flaw));
             }
             numeric(problems, operator);

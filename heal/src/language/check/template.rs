@@ -10,7 +10,7 @@ pub(super) fn query(problems: &mut Problems, text: &Term, known: &[&str]) {
         problems.push(Problem::error(text.span, "`promql` takes a text in quotes").help(help));
         return;
     };
-    let template = &template.replace(actions::runbook::CLUSTER_LABELS, "{");
+    let template = &template.replace(actions::metric::CLUSTER_LABELS, "{");
     unknown_names(problems, text, template, known);
     let mut filled = template.clone();
     for name in names(template) {
