@@ -30,11 +30,14 @@ impl Clusters {
     pub fn new(configs: Vec<ClusterConfig>) -> Clusters {
         Clusters(Arc::new(ArcSwap::from_pointee(configs.into_iter().map(Cluster::new).collect())))
     }
-    /// Replaces all clusters. Clusters with the same configuration keep their connections.
+    /// Replaces all clusters. Unchanged clusters keep their connections.
     /// Returns true if the configuration has changed.
     pub fn replace(&self, configs: Vec<ClusterConfig>) -> bool {
         let before = self.all();
-        let same = |config: &ClusterConfig| before.iter().find(|cluster| cluster.0.config == *config);
+        let same = |config: &ClusterConfig| {
+            let cluster = before.iter().find(|cluster| cluster.0.config == *config)?;
+            server_of(config).is_none_or(|server| Some(server) == cluster.0.server).then_some(cluster)
+        };
         let kept = |config| same(&config).cloned().unwrap_or_else(|| Cluster::new(config));
         let after: Vec<Cluster> = configs.into_iter().map(kept).collect();
         let is_different = after.len() != before.len()
@@ -63,6 +66,14 @@ impl Clusters {
     }
 }
 
+/// Returns the address and the certificate authority in a kubeconfig with exactly one cluster, such
+/// as those that `petrel cluster add` writes. Leaves out the token, which clients renew themselves.
+fn server_of(config: &ClusterConfig) -> Option<String> {
+    let file = kube::config::Kubeconfig::read_from(config.kubeconfig.as_ref()?).ok()?;
+    let [only] = file.clusters.as_slice() else { return None };
+    serde_json::to_string(&only.cluster).ok()
+}
+
 /// Access to one cluster, with Petrel's own account or as an impersonated user.
 /// Clones of the handle share the connection.
 #[derive(Clone)]
@@ -70,6 +81,8 @@ pub struct Cluster(pub(super) Arc<Inner>, pub(super) Option<Arc<KubernetesUser>>
 
 pub(super) struct Inner {
     pub(super) config: ClusterConfig,
+    /// The result of [`server_of`] when this cluster was added.
+    server: Option<String>,
     /// The Kubernetes client, created on first use.
     pub(super) client: Arc<tokio::sync::Mutex<Option<kube::Client>>>,
     pub(super) breaker: Mutex<Breaker>,
@@ -89,6 +102,7 @@ impl Cluster {
             config.prometheus.clone().map(|prometheus| Prometheus::new(&config.name, prometheus));
         let inner = Inner {
             prometheus,
+            server: server_of(&config),
             endpoints: config.endpoints.iter().cloned().map(Endpoint::new).collect(),
             config,
             client: Arc::default(),
@@ -140,5 +154,27 @@ impl Cluster {
     /// `petrel ask`, which waits for 60 s.
     pub fn planning_timeout(&self) -> Duration {
         self.timeout().clamp(Duration::from_secs(10), Duration::from_secs(45))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cluster_connects_again_if_its_kubeconfig_has_another_address_but_not_for_another_token() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let config = |server: &str, token: &str| -> Vec<ClusterConfig> {
+            let clusters = format!("clusters: [{{name: a, cluster: {{server: '{server}'}}}}]");
+            std::fs::write(&file, format!("{clusters}\nusers: [{{name: a, user: {{token: {token}}}}}]"))
+                .unwrap();
+            vec![
+                serde_json::from_value(serde_json::json!({"name": "prod", "kubeconfig": file.path()}))
+                    .unwrap(),
+            ]
+        };
+        let clusters = Clusters::new(config("https://blue", "old"));
+        assert!(!clusters.replace(config("https://blue", "new")));
+        assert!(clusters.replace(config("https://green", "new")));
     }
 }

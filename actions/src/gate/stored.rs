@@ -54,13 +54,14 @@ fn check_approval_suffices(
     let decide = |policy: &Policy| decide_again(clusters, policy, request, who, &request.plan, now);
     let current = decide(policy);
     let is_enough = policy.is_enough(&request.decision, &current);
-    // Also compare with the current decision, because a new shift can have changed the groups too.
-    let asks_less = |other: &Policy| match decide(other) {
-        Decision::Refuse { .. } => false,
-        other => {
-            policy.is_enough(&request.decision, &other)
-                || (current.rule() != request.decision.rule() && !policy.is_enough(&other, &current))
-        }
+    let asks_less = |best_case: &Policy| {
+        let best = decide(best_case);
+        // A new on-call shift can change the approver groups, so that the approval covers not even
+        // the best case. Then look for another rule that is stricter than the best case.
+        let has_stricter_rule =
+            current.rule() != request.decision.rule() && !policy.is_enough(&best, &current);
+        !matches!(best, Decision::Refuse { .. })
+            && (policy.is_enough(&request.decision, &best) || has_stricter_rule)
     };
     let has_policy_changed = policy.is_newer_than(request, now);
     let earlier_labels = request.ask.cluster_labels.as_ref();

@@ -32,8 +32,8 @@ done"#;
 /// the script removes its archive. Otherwise a retry would skip the log and succeed. The script
 /// empties a log with `true`, because a failed redirection of `:` ends a POSIX shell.
 ///
-/// Whoever may write to the folder can replace a name with a link at any time. So the script opens
-/// a log only once, and renames its archive with `mv -T`, unless `mv` is too old for that. It
+/// Users who may write to the folder can replace a name with a link at any time. So the script
+/// opens a log only once, and renames its archive with `mv -T`, unless `mv` is too old for that. It
 /// checks that the opened archive is a regular file, because `set -C` still opens devices.
 pub const ROTATE: &str = r#"stamp=$1; shift; rc=0; umask 077
 case $(mv --help 2>&1) in *-T*) as_file=-T;; *) as_file=;; esac

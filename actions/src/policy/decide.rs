@@ -267,7 +267,7 @@ impl Policy {
         decision.into()
     }
 
-    /// Returns the person who cannot approve: the requester, or whoever started the pipeline.
+    /// Returns the person who cannot approve: the requester, or the starter of a pipeline.
     fn non_voter(&self, request: &RequestFacts<'_>) -> Person {
         let starter = request.ask.started_by().filter(|_| self.is_machine(&request.who.person));
         starter.map_or_else(|| request.who.person.clone(), |name| Person(name.into()))

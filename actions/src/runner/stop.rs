@@ -76,8 +76,8 @@ impl Attempt<'_> {
                     }
                 }
             }
-            // This worker continues an undo. For an earlier worker, the block did not apply, or its
-            // objects were missing.
+            // Never start a cleanup after the undo has begun. A block without a condition has no
+            // records only if its objects were missing, so it needs no message.
             if is_new && self.records.iter().any(|record| record.phase == Phase::Undo) {
                 if when.is_none() {
                     continue;

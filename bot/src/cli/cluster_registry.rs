@@ -96,7 +96,10 @@ impl RegistrationStore {
                 PolicyHandle::load(&Config::policy_file(&folder.config)?)?.current()
             }
             RegistrationStore::Helm(helm) => {
-                Arc::new(Policy::parse("policy.toml", &helm.config_file("policy.toml").await?)?)
+                // Read only the people, because rules can name runbooks that only the server has.
+                let mut file: toml::Table = helm.config_file("policy.toml").await?.parse()?;
+                file.retain(|key, _| !matches!(key, "rule" | "freeze" | "cap"));
+                Arc::new(Policy::parse("policy.toml", &file.to_string())?)
             }
         })
     }

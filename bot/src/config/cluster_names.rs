@@ -52,8 +52,12 @@ pub fn cluster_references(config: &str) -> Vec<(String, String)> {
 
 /// Returns the value of `-c`. The grammar would need the runbooks to parse the line.
 fn cluster_option(line: &str) -> Option<&str> {
-    let words = line.split([' ', '=']).filter(|word| !word.is_empty());
-    let value = words.skip_while(|word| !matches!(*word, "-c" | "--cluster" | "--context")).nth(1)?;
+    let mut words = line.split([' ', '=']).filter(|word| !word.is_empty());
+    let value =
+        match words.find(|word| word.starts_with("-c") || matches!(*word, "--cluster" | "--context"))? {
+            "-c" | "--cluster" | "--context" => words.next()?,
+            attached => &attached[2..],
+        };
     let name = value.trim_matches(['"', '\'']);
     is_name(name).then_some(name)
 }

@@ -126,7 +126,8 @@ async fn poll_regularly(app: &App, cluster: &str) {
         }
         logged = error;
     }
-    // Keep the lease meanwhile. Another replica would end a deleted object without a request.
+    // Hold the lease until the running plans end. Otherwise another replica could end a deleted
+    // object while this replica still creates its request.
     submissions.finish().await;
 }
 

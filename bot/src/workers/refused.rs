@@ -28,7 +28,7 @@ pub async fn work(app: App) {
     }
 }
 
-/// Posts a message about errors in a file, once for all replicas.
+/// Posts a message about errors in a file, once a day for all replicas.
 pub async fn tell(app: &App, what: &str, why: &str) -> Result<(), LedgerError> {
     let text = "Petrel keeps using the old version, but cannot restart until you fix the errors. \
                 `petrel check` says what to correct.";
@@ -37,8 +37,9 @@ pub async fn tell(app: &App, what: &str, why: &str) -> Result<(), LedgerError> {
         ..Card::titled(Tone::Urgent, format!("Errors in the changed {what}"))
     };
     let errors = hex::encode(&Sha256::digest(why)[..8]);
+    let day = jiff::Timestamp::now().strftime("%F").to_string();
     for room in app.config.rooms.iter().filter(|room| room.notices.contains(&Notice::Unknown)) {
-        let key = format!("{NEWS}refused:{errors}:{}", room.id);
+        let key = format!("{NEWS}refused:{day}:{errors}:{}", room.id);
         app.ledger.post(&key, &room.id, None, &draw::json(&card)).await?;
     }
     Ok(())

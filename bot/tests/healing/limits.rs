@@ -5,7 +5,8 @@ use super::{Simulation, folder_with_rule};
 use crate::environment::{Shop, actor};
 use heal::react::people::Intervention;
 use jiff::{SignedDuration, Timestamp};
-use ledger::{EntryFilter, RunOutcome};
+use ledger::incident::HealingResult;
+use ledger::{EntryFilter, RequestFilter, RunOutcome};
 use serde_json::json;
 use std::time::Duration;
 
@@ -135,4 +136,57 @@ async fn a_rule_does_not_repeat_its_first_step_if_the_policy_refuses_the_second(
     }
     let why = sim.reconciled_incident().await.1.stop_reason.unwrap();
     assert!(why.contains("newer than the incident"), "{why}");
+}
+
+async fn count_requests(sim: &Simulation) -> usize {
+    sim.app.ledger.requests(&RequestFilter { limit: 9, ..RequestFilter::default() }).await.unwrap().len()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rule_runs_no_else_if_a_person_stops_its_running_request() {
+    let rule = r#"on alert "Sick" {
+      then [ notify("alerts"), restart(workload) ]
+      else [ scale(workload, replicas: +1) ]
+    }"#;
+    let (mut sim, _shop) = in_shop("healing_stopped_run", rule).await;
+    report_in_shop(&sim, "firing").await;
+    let (id, ledger) = (sim.reconciled_incident().await.0.healings[0].request, sim.app.ledger.clone());
+    let claim = ledger.claim_runs("w", Duration::from_secs(60), 1, sim.now).await.unwrap().remove(0);
+    assert_eq!(claim.request.id, id, "the incident names the first request, also after a `notify`");
+    ledger.cancel(id, &actor("bob"), None, None, sim.now).await.unwrap();
+    ledger.end_run(&claim.fence, &RunOutcome::RolledBack("stopped".into()), sim.now).await.unwrap();
+    sim.advance_minutes(1);
+    let result = sim.reconciled_incident().await.0.healings[0].result;
+    assert_eq!((result, count_requests(&sim).await), (Some(HealingResult::NotDone), 1));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn after_a_person_has_stopped_a_request_of_else_the_rule_only_notifies() {
+    let rule = r#"on alert "Sick" {
+      then [ restart("deploy/missing") ]
+      else [ restart(workload), scale(workload, replicas: +1), escalate("alerts") ]
+    }"#;
+    let (mut sim, _shop) = in_shop("healing_stopped_else", rule).await;
+    report_in_shop(&sim, "firing").await;
+    let id = sim.reconciled_incident().await.1.request.unwrap();
+    sim.app.ledger.cancel(id, &actor("bob"), None, None, sim.now).await.unwrap();
+    sim.advance_minutes(1);
+    sim.reconcile().await;
+    assert_eq!((count_requests(&sim).await, escalations(&sim).await), (1, 1));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_silence_that_begins_while_petrel_evaluates_a_condition_stops_the_rule() {
+    let rule =
+        r#"on alert "Sick" { condition(workload, "Available") == "True" then [ escalate("alerts") ] }"#;
+    let (sim, shop) = in_shop("healing_late_silence", rule).await;
+    report_in_shop(&sim, "firing").await;
+    // Store the silence in advance, so that the test does not depend on timing.
+    let (id, later) = (sim.open_incident().await.id, sim.now + SignedDuration::from_secs(1));
+    let silence = Intervention::Silence { lasts: SignedDuration::from_hours(1), why: "known".into() };
+    bot::commands::intervene::intervene(&sim.app, &actor("bob"), id, &silence, later).await.unwrap();
+    shop.practice.faults().latency(Duration::from_secs(1));
+    let incident = sim.app.ledger.incident(id).await.unwrap().unwrap();
+    heal::react::reconciler::reconcile(&sim.app.healer, incident, sim.now).await.unwrap();
+    assert_eq!(escalations(&sim).await, 0);
 }

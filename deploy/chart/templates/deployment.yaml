@@ -117,6 +117,8 @@ spec:
                     - {path: petrel.toml, fieldRef: {fieldPath: "metadata.annotations['petrel.dev/config']"}}
               - configMap:
                   name: {{ $name }}
+                  # Otherwise the files of old pods would stop changing when a rule file is removed.
+                  optional: true
                   items:
                     - {key: policy.toml, path: policy.toml}
                     {{- if .Values.autoHeal }}

@@ -76,6 +76,7 @@ impl Decider<'_> {
             }
             for rule in self.rules.matching(event) {
                 let Some(judgement) = self.judge(rule, event) else {
+                    // Evaluate the conditions of this new alert at once.
                     wait = SignedDuration::ZERO;
                     break;
                 };

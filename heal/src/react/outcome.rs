@@ -13,7 +13,7 @@ use ledger::incident::{
 };
 use ledger::{
     Decision, HealingChange, HealingEntry, HealingState, IncidentId, RequestId, RequestState, RequestView,
-    Result, Target, Verdict, entry_kind,
+    Result, StepState, Target, Verdict, entry_kind,
 };
 use serde_json::{Value, json};
 
@@ -71,6 +71,12 @@ impl StepEvent {
                     RequestState::Cancelled if is_unneeded => execution.skip_to_verify(now),
                     _ => Next::Over(HealingResult::NotDone),
                 }
+            }
+            StepEvent::RequestEnded { end: StepEnd::NotDone, view, .. }
+                if execution.failed
+                    && (view.request.state == RequestState::Denied || view.request.cancel.is_some()) =>
+            {
+                execution.without_later_requests().after_step(StepEnd::NotDone, fresh, now)
             }
             StepEvent::RequestEnded { end, .. } | StepEvent::Ended { end, .. } => {
                 execution.after_step(*end, fresh, now)
@@ -178,7 +184,10 @@ fn follow_up(
         StepEvent::RequestEnded { end, note, view } => {
             handling.note = Some(note.clone());
             (handling.unplanned, handling.plan_error) = (None, None);
-            ending.acted |= *end == StepEnd::Done;
+            // The change of a request stays if somebody cancels it during its verification.
+            let has_stayed = view.request.state == RequestState::Cancelled
+                && view.steps.iter().any(|step| step.state == StepState::Done);
+            ending.acted |= *end == StepEnd::Done || has_stayed;
             ending.rolled_back |= *end == StepEnd::Failed && view.request.state == RequestState::RolledBack;
         }
         StepEvent::Ended { note, about, .. } | StepEvent::Abandoned { note, about } => {

@@ -153,8 +153,11 @@ async fn try_rules(
     let mut alerts = healer.ledger.alerts(id).await?;
     alerts.retain(|(_, event)| !handling.notified.contains_key(&event.name));
     let rules = healer.rules.current();
+    let began = Instant::now();
     let (facts, titles) =
         evaluate_conditions(healer, &rules, &incident.group, &alerts, is_stopped, now).await?;
+    // Conditions can be slow, and a silence that began meanwhile must count.
+    let now = now + Duration::from_secs(began.elapsed().as_secs());
     let started = healer
         .ledger
         .change_incident(id, &history_window(&rules, titles, now), now, |mut state| {

@@ -203,6 +203,8 @@ async fn follow(
     let end = match request.state {
         RequestState::Succeeded if request.has_succeeded => StepEnd::Done,
         RequestState::Succeeded => StepEnd::Failed,
+        // Somebody has stopped the request, so it has not failed.
+        RequestState::RolledBack if request.cancel.is_some() => StepEnd::NotDone,
         // A drill always ends with a rollback, so its rollback counts as a success.
         RequestState::RolledBack if request.plan.is_drill() => StepEnd::Done,
         RequestState::Failed | RequestState::RolledBack | RequestState::Unknown => StepEnd::Failed,

@@ -63,6 +63,16 @@ fn late_records_of_a_log_open_its_alert_again() {
 }
 
 #[test]
+fn an_event_whose_end_arrives_first_opens_no_episode() {
+    use AlertChange::{Began, Over, Stale};
+    let events =
+        [firing("A", "x", 0), resolved("A", "x", 0, 10), resolved("A", "x", 20, 30), firing("A", "x", 20)];
+    let (_, changes) =
+        heard(&events.map(|event| (40, Event { origin: ledger::event::Origin::Event, ..event })));
+    assert_eq!(changes, [Began, Over, Stale, Stale]);
+}
+
+#[test]
 fn an_alert_whose_first_event_is_its_end_never_becomes_active() {
     let (alert, changes) = heard(&[(100, resolved("A", "x", 0, 90))]);
     assert_eq!(changes, [AlertChange::Stale]);

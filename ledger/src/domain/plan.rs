@@ -161,25 +161,15 @@ impl<S: AsRef<Step>> Plan<S> {
     }
 
     /// Returns the `on stop` blocks to execute if the run ends now, last block first. A block
-    /// applies once the run has passed its `OnStop` step, unless the run is complete. Step indexes
-    /// refer to [`Phase::Stop`].
+    /// applies once its `OnStop` step is done, unless the run is complete. In a `for each`, it also
+    /// applies once the earlier steps of its item are done. Step indexes refer to [`Phase::Stop`].
     pub fn on_stop(&self, records: &[StepRecord]) -> Vec<StopBlock<'_>> {
         let is = |state: StepState, index: u32| {
             records.iter().any(|one| (one.phase, one.index, one.state) == (Phase::Act, index, state))
         };
-        // In a `for each`, the steps of other items come between a step and its `OnStop`.
-        let follows_done_step = |index: u32| {
-            let is_work = |step: &u32| self.step(Phase::Act, *step).is_some_and(|step| !step.is_marker());
-            let is_in_loop = |step: u32| self.flow.items.iter().any(|item| item.steps.contains(&step));
-            let own = self.flow.items.iter().filter(|item| item.steps.contains(&index));
-            let earlier =
-                own.flat_map(|item| item.steps.iter().copied()).filter(|step| *step < index).filter(is_work);
-            earlier.clone().all(|step| is(StepState::Done, step))
-                && earlier.max().is_some_and(|last| {
-                    // The row of that step comes first, and then the row of `OnStop`.
-                    (last..index).all(is_in_loop)
-                        && !(last..index).skip_while(is_work).any(|step| is_work(&step))
-                })
+        let is_item_done = |index: u32| {
+            self.steps_before_on_stop(index)
+                .is_some_and(|steps| steps.into_iter().all(|step| is(StepState::Done, step)))
         };
         let (mut passed, mut first) = (Vec::new(), 0);
         if (0..self.steps.len() as u32)
@@ -189,13 +179,27 @@ impl<S: AsRef<Step>> Plan<S> {
         }
         for (index, step) in (0..).zip(&self.steps) {
             let Step::OnStop { when, steps } = step.as_ref() else { continue };
-            if is(StepState::Done, index) || follows_done_step(index) {
+            if is(StepState::Done, index) || is_item_done(index) {
                 passed.push((when.as_ref(), (first..).zip(steps).collect()));
             }
             first += steps.len() as u32;
         }
         passed.reverse();
         passed
+    }
+
+    /// Returns the earlier steps of the `for each` item of the `OnStop` step at `index`. A loop
+    /// with two items at once has the order `A1 A2 stop1 stop2`. Returns `None` for other orders,
+    /// for example if these steps belong to an earlier loop.
+    fn steps_before_on_stop(&self, index: u32) -> Option<Vec<u32>> {
+        let is_marker = |step: &u32| self.step(Phase::Act, *step).is_some_and(Step::is_marker);
+        let is_in_loop = |step: u32| self.flow.items.iter().any(|item| item.steps.contains(&step));
+        let own = self.flow.items.iter().filter(|item| item.steps.contains(&index));
+        let own = own.flat_map(|item| item.steps.iter().copied());
+        let earlier: Vec<u32> = own.filter(|step| *step < index && !is_marker(step)).collect();
+        let between = *earlier.iter().max()?..index;
+        let ends_with_markers = between.clone().map(|step| is_marker(&step)).is_sorted();
+        (ends_with_markers && between.into_iter().all(is_in_loop)).then_some(earlier)
     }
 
     /// Returns when a temporary change ends. Returns `None` unless the run has reached its last
@@ -238,13 +242,19 @@ impl<S: AsRef<Step>> Plan<S> {
 
     /// Whether the step `undo` reverts the change of the step `done`.
     pub fn takes_back(&self, undo: &Step, done: &Step) -> bool {
-        // A service can have many settings at one address. A call that writes other fields than the
-        // undo does not count if it has its own undo, or if this undo has its own call.
+        if !undo.has_same_target(done) {
+            return false;
+        }
+        if undo.shares_fields(done) {
+            return true;
+        }
+        // A service can have many settings at one address. A call and an undo without a common
+        // field belong together only if neither has another partner at this address.
         let is_pair = |undo: &Step, step: &Step| undo.has_same_target(step) && undo.shares_fields(step);
-        let has_own_undo = || self.undo.iter().any(|other| is_pair(other.as_ref(), done));
+        let has_own_undo = self.undo.iter().any(|other| is_pair(other.as_ref(), done));
         let has_own_call =
-            || self.steps.iter().any(|step| step.as_ref() != undo && is_pair(undo, step.as_ref()));
-        is_pair(undo, done) || undo.has_same_target(done) && !has_own_undo() && !has_own_call()
+            self.steps.iter().map(AsRef::as_ref).any(|step| step != undo && is_pair(undo, step));
+        !has_own_undo && !has_own_call
     }
 }
 

@@ -189,8 +189,9 @@ impl Ledger {
         if ended.rows_affected() > 0
             && let Some(room) = &asked.room
         {
-            // A key that begins like that of the command lets Slack answer where Petrel is not a
-            // member. In Discord, such an answer could replace the card of the model's request.
+            // If the key starts with the command's key, the card is a reply to the command. In
+            // Slack, that works even where Petrel is not a member. In Discord, the reply could
+            // replace the card of the model's request.
             let key = match room.platform() {
                 "slack" => format!("{}:answer", asked.key),
                 _ => format!("investigation:{}", asked.key),

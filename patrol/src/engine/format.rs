@@ -157,7 +157,12 @@ fn journal_field<'r>(record: &[u8], name: &str) -> Option<Cow<'r, [u8]>> {
     // Search the text first, because that is much faster for other JSON records.
     memmem::find(record, b"\"MESSAGE\"")?;
     let message = json::text(json::get(record, "MESSAGE")?);
-    Some(Format::of(&message).field(&message, name)?.into_owned().into())
+    let value = match Format::of(&message) {
+        // Do not look for a further `MESSAGE`, because a program can nest thousands of them.
+        Format::Json => json::get(&message, name).map(json::text),
+        format => format.field(&message, name),
+    };
+    Some(value?.into_owned().into())
 }
 
 /// Parses a time such as `2026-01-31T12:00:00Z`, `2026-01-31 12:00:00.5` or `1769860800.5`.
@@ -365,5 +370,13 @@ mod tests {
         }
         let kernel = br#"{"PRIORITY":"3","MESSAGE":"PCIe Bus Error: severity=Uncorrected"}"#;
         assert_eq!(Format::Json.level(kernel), Level::Error);
+    }
+
+    #[test]
+    fn only_the_outermost_message_of_an_entry_has_fields() {
+        for (depth, is_found) in [(1, true), (2, false), (5_000, false)] {
+            let entry = format!(r#"{}{{"took":1}}{}"#, r#"{"MESSAGE":"#.repeat(depth), "}".repeat(depth));
+            assert_eq!(Format::Json.field(entry.as_bytes(), "took").is_some(), is_found, "{depth}");
+        }
     }
 }

@@ -100,7 +100,7 @@ fn check_rule(problems: &mut Problems, rule: &ParsedRule, catalogue: &Catalogue)
         if let (None, Some(span)) = (first_request(&rule.then.value), first_request(&otherwise.value)) {
             problems.push(
                 Problem::error(span, "`else` can change something only if `then` does")
-                    .help("move this step to `then`. To act later, let the alert fire later"),
+                    .help("move this step to `then`. To delay it, raise `for` in the Prometheus alert"),
             );
         }
     }

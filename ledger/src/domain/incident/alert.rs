@@ -141,6 +141,10 @@ impl Alert {
                 self.record_transition(now, if was_active { AlertChange::Again } else { AlertChange::Began })
             }
             EventState::Resolved if !self.firing => {
+                // The end of a later episode can arrive before its start.
+                if self.origin == Origin::Event {
+                    self.until = self.until.max(event.ended);
+                }
                 self.firing_severity = self.firing_severity.max(Some(event.severity));
                 (self, AlertChange::Stale)
             }

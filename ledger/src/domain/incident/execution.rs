@@ -146,7 +146,7 @@ impl RuleExecution {
     /// Whether the rule submits requests. Only then does it count as a healing for limits and the
     /// circuit breaker.
     pub fn heals(&self) -> bool {
-        self.then.iter().any(|step| matches!(step, ProposedStep::Action { action, .. } if asks(action)))
+        self.then.iter().any(ProposedStep::is_request)
     }
 
     /// The current step, or `None` during verification.
@@ -192,12 +192,10 @@ impl RuleExecution {
     /// step starts. If all requests of `then` have already run, the rule still verifies whether
     /// they helped.
     pub fn stop_for_takeover(self, now: Timestamp) -> Next {
-        let is_request =
-            |step: &ProposedStep| matches!(step, ProposedStep::Action { action, .. } if asks(action));
         if self.acted && self.failed {
             return Next::Over(HealingResult::Ineffective);
         }
-        if !self.acted || self.then.iter().skip(self.step).any(is_request) {
+        if !self.acted || self.then.iter().skip(self.step).any(ProposedStep::is_request) {
             return Next::Over(HealingResult::NotDone);
         }
         if self.task != Task::Tell {
@@ -209,6 +207,13 @@ impl RuleExecution {
             Next::Go(next) => next.stop_for_takeover(now),
             over @ Next::Over(_) => over,
         }
+    }
+
+    /// Removes the requests after the current step of `else`. Notifications and waits stay.
+    pub fn without_later_requests(mut self) -> RuleExecution {
+        let later = self.otherwise.split_off(self.otherwise.len().min(self.step + 1));
+        self.otherwise.extend(later.into_iter().filter(|step| !step.is_request()));
+        self
     }
 
     /// Skips the remaining steps of `then`, because the problem is already gone.
@@ -229,10 +234,14 @@ impl RuleExecution {
             let length = SignedDuration::try_from(length).unwrap_or(SignedDuration::MAX);
             now.saturating_add(length).unwrap_or(Timestamp::MAX)
         };
+        // The incident names the first request by the id of the execution.
+        let is_first = !self.failed && !self.then.iter().take(self.step).any(ProposedStep::is_request);
         self.retrying_since = None;
         self.task = match (self.current(), &self.verify) {
             (Some(ProposedStep::Wait(length)), _) => Task::Wait { until: later(*length) },
-            (Some(ProposedStep::Action { action, .. }), _) if asks(action) => Task::Ask { request: fresh },
+            (Some(step), _) if step.is_request() => {
+                Task::Ask { request: if is_first { self.id } else { fresh } }
+            }
             (Some(ProposedStep::Action { .. }), _) => Task::Tell,
             (None, _) if self.failed => return Next::Over(HealingResult::Ineffective),
             (None, Some(verify)) => Task::Verify { until: later(verify.within) },
@@ -244,8 +253,10 @@ impl RuleExecution {
     }
 }
 
-fn asks(action: &str) -> bool {
-    !TO_PEOPLE.contains(&action)
+impl ProposedStep {
+    fn is_request(&self) -> bool {
+        matches!(self, ProposedStep::Action { action, .. } if !TO_PEOPLE.contains(&action.as_str()))
+    }
 }
 
 impl fmt::Display for ProposedStep {

@@ -28,8 +28,8 @@ pub struct Handling {
     pub plan_error: Option<String>,
     /// Reasons for which people were notified. Petrel notifies once per reason.
     pub called: BTreeSet<String>,
-    /// The names of alerts for which a rule without requests has run, each with that rule. No rule
-    /// handles alerts with these names again.
+    /// Maps the name of an alert to the rule that has only notified people about it. Rules skip
+    /// these alerts. Petrel stores no entry if the alert is gone when the rule's `verify` ends.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub notified: BTreeMap<String, String>,
     /// The last request for the incident. The incident's card shows it.
