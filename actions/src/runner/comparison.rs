@@ -391,8 +391,14 @@ impl Attempt<'_> {
             .filter(|record| matches!(record.state, StepState::Done | StepState::Unknown))
             .filter(|record| self.step_of(record).object().is_some_and(|changed| changed.is_same(object)))
             .collect();
-        let order =
-            |record: &StepRecord| (record.phase != Phase::Act, record.phase == Phase::Undo, record.index);
+        // The blocks of `on stop` run in reverse order.
+        let blocks = self.plan().on_stop(&self.records).into_iter();
+        let cleanup: Vec<u32> = blocks.flat_map(|(_, steps)| steps).map(|(index, _)| index).collect();
+        let order = |record: &StepRecord| {
+            let in_cleanup =
+                cleanup.iter().position(|index| (Phase::Stop, *index) == (record.phase, record.index));
+            (record.phase != Phase::Act, record.phase == Phase::Undo, in_cleanup, record.index)
+        };
         changes.sort_by_key(|record| std::cmp::Reverse(order(record)));
         changes.into_iter()
     }

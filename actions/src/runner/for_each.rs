@@ -76,6 +76,17 @@ pub(super) fn may_fail(flow: &Flow, records: &[StepRecord], index: u32) -> bool 
         && failed < flow.items.len()
 }
 
+/// Names the `for each` items with a step that has failed, such as `node-1, which failed`.
+pub(super) fn describe_failed_items(flow: &Flow, records: &[StepRecord]) -> Option<String> {
+    let has_failed = |item: &&Item| {
+        let mut own =
+            records.iter().filter(|record| record.phase == Phase::Act && item.steps.contains(&record.index));
+        own.any(|record| record.state == StepState::Failed)
+    };
+    let names: Vec<&str> = flow.items.iter().filter(has_failed).map(|item| item.name.as_str()).collect();
+    (!names.is_empty()).then(|| format!("{}, which failed", names.join(", ")))
+}
+
 fn has_failed(records: &[StepRecord], index: u32) -> bool {
     records.iter().any(|record| {
         (record.phase, record.index) == (Phase::Act, index)

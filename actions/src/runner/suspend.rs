@@ -115,8 +115,12 @@ impl Attempt<'_> {
     }
 
     async fn succeeded(&self) -> RunOutcome {
-        let parts =
-            [Box::pin(self.describe_skipped_nodes()).await, Box::pin(self.pending_after_drain()).await];
+        let failed = super::for_each::describe_failed_items(&self.plan().flow, &self.records);
+        let parts = [
+            failed.as_deref().map(messages::plain),
+            Box::pin(self.describe_skipped_nodes()).await,
+            Box::pin(self.pending_after_drain()).await,
+        ];
         let parts: Vec<String> = parts.into_iter().flatten().collect();
         if parts.is_empty() {
             RunOutcome::Succeeded

@@ -197,5 +197,6 @@ async fn a_command_after_a_loop_waits_for_the_commands_of_the_loop() {
 async fn a_loop_tolerates_a_failure_although_all_its_commands_run_at_once() {
     let (env, id) = ask_for_loop("tolerant", 1, None).await;
     let _runner = env.runner("w1").await;
-    env.ends(id, RequestState::Succeeded).await;
+    let note = env.ends(id, RequestState::Succeeded).await;
+    assert!(note.contains("except for node-") && note.ends_with("which failed"), "{note}");
 }

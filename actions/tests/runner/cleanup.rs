@@ -111,3 +111,17 @@ async fn a_cleanup_does_not_run_if_its_condition_becomes_true_during_the_undo() 
     let (_, note) = env.end(id).await;
     assert_eq!((count(&service, "DELETE"), count(&service, "PUT")), (0, 2), "{note}");
 }
+
+#[tokio::test]
+async fn two_cleanups_of_one_object_do_not_prevent_its_undo() {
+    let service = StandIn::start(|_| (400, "{}".into())).await;
+    let mut steps = vec![set("it.spec.replicas", value(3))];
+    for field in ["it.spec.minReadySeconds", "it.spec.revisionHistoryLimit"] {
+        steps.extend([set(field, value(1)), Statement::OnStop(None, vec![set(field, value(2))])]);
+    }
+    steps.push(http("POST", "es/fail"));
+    let (env, id) = ask("two-cleanups", &service, steps).await;
+    let _runner = env.runner("w1").await;
+    env.ends(id, RequestState::RolledBack).await;
+    assert_eq!(env.replicas("checkout"), 1);
+}

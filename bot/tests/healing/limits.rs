@@ -190,3 +190,21 @@ async fn a_silence_that_begins_while_petrel_evaluates_a_condition_stops_the_rule
     heal::react::reconciler::reconcile(&sim.app.healer, incident, sim.now).await.unwrap();
     assert_eq!(escalations(&sim).await, 0);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_later_step_needs_approval_if_the_alert_has_begun_to_flap() {
+    let rule = r#"on alert "Sick" { then [ wait 10m, restart(workload) ] }"#;
+    let (mut sim, _shop) = in_shop("healing_flaps_later", rule).await;
+    report_with_labels(&sim, [json!({})]).await;
+    sim.reconcile().await;
+    for _ in 0..3 {
+        sim.advance_minutes(1);
+        report_in_shop(&sim, "resolved").await;
+        sim.advance_minutes(1);
+        report_with_labels(&sim, [json!({})]).await;
+    }
+    sim.advance_minutes(5);
+    // The policy has no rule that asks for approval, so it refuses the restart.
+    let why = sim.reconciled_incident().await.1.stop_reason.unwrap();
+    assert!(why.contains("keeps changing"), "{why}");
+}

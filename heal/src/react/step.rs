@@ -97,7 +97,9 @@ async fn submit(
         }
     };
     let about = Some((asked.action.to_string(), asked.target.clone()));
-    // Check for an alert storm again, because one may have begun after the rule started.
+    // Check for a storm and for flapping again, because they may have begun after the rule started.
+    let alert = if is_new { None } else { healer.ledger.alert(execution.fingerprint).await? };
+    let flapping = || alert.filter(|alert| alert.flapping).map(|_| Reason::Flapping.to_string());
     let storm = match incident.group.cluster() {
         Some(cluster) if !is_new => healer.ledger.storm(cluster).await?,
         _ => Storm::Calm,
@@ -114,7 +116,10 @@ async fn submit(
         why: Some(why),
         healing_rule: Some(execution.rule.clone()),
         // The warning about a rollback takes priority, because approvers must see it.
-        approval_reason: doubt.or_else(|| execution.approval_reason.clone()).or_else(stormy),
+        approval_reason: doubt
+            .or_else(|| execution.approval_reason.clone())
+            .or_else(stormy)
+            .or_else(flapping),
         ..Ask::new(format!("incident:{id}:{request}"), actor, asked.action, asked.target)
     };
     let rooms = healer.rooms.of(incident.group.cluster());
