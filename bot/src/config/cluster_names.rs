@@ -53,11 +53,8 @@ pub fn cluster_references(config: &str) -> Vec<(String, String)> {
 /// Returns the value of `-c`. The grammar would need the runbooks to parse the line.
 fn cluster_option(line: &str) -> Option<&str> {
     let mut words = line.split([' ', '=']).filter(|word| !word.is_empty());
-    let value =
-        match words.find(|word| word.starts_with("-c") || matches!(*word, "--cluster" | "--context"))? {
-            "-c" | "--cluster" | "--context" => words.next()?,
-            attached => &attached[2..],
-        };
+    let separate = words.clone().skip_while(|word| !matches!(*word, "-c" | "--cluster" | "--context")).nth(1);
+    let value = separate.or_else(|| words.find_map(|word| word.strip_prefix("-c")))?;
     let name = value.trim_matches(['"', '\'']);
     is_name(name).then_some(name)
 }
@@ -94,5 +91,11 @@ mod tests {
             assert!(check_clusters(config, &[]).unwrap_err().to_string().ends_with("named us"), "{config}");
         }
         assert!(check_clusters("", &[entry(), entry()]).is_err());
+    }
+
+    #[test]
+    fn a_schedule_can_name_its_cluster_without_a_space() {
+        assert_eq!(cluster_option("get nodes -cprod"), Some("prod"));
+        assert_eq!(cluster_option(r#"run-on node/n1 "df -ch /data" -c prod"#), Some("prod"));
     }
 }

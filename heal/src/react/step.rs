@@ -209,7 +209,11 @@ async fn follow(
         RequestState::Succeeded if request.has_succeeded => StepEnd::Done,
         RequestState::Succeeded => StepEnd::Failed,
         // Somebody has stopped the request, so it has not failed.
-        RequestState::RolledBack if request.cancel.is_some() => StepEnd::NotDone,
+        RequestState::Failed | RequestState::RolledBack | RequestState::Unknown
+            if request.cancel.is_some() && request.failure.is_none() =>
+        {
+            StepEnd::NotDone
+        }
         // A drill always ends with a rollback, so its rollback counts as a success.
         RequestState::RolledBack if request.plan.is_drill() => StepEnd::Done,
         RequestState::Failed | RequestState::RolledBack | RequestState::Unknown => StepEnd::Failed,

@@ -119,11 +119,9 @@ impl Format {
 
     /// Returns the level of the record. If it names no level, words such as `failed` decide.
     pub fn level(self, record: &[u8]) -> Level {
-        // If journald has marked a problem, no word in the message can overrule that.
-        match self.field(record, "PRIORITY").as_deref() {
-            Some([b'0'..=b'3']) => return Level::Error,
-            Some(b"4") => return Level::Warning,
-            _ => {}
+        // If journald has marked an error, no word in the message can overrule that.
+        if self == Format::Json && matches!(self.field(record, "PRIORITY").as_deref(), Some([b'0'..=b'3'])) {
+            return Level::Error;
         }
         for name in ["level", "severity", "lvl", "PRIORITY"] {
             if let Some(level) = self.field(record, name) {

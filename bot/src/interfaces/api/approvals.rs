@@ -170,7 +170,12 @@ impl Approval {
         Ok(Approval {
             id: request.id.to_string(),
             state,
-            note: view.note(),
+            note: match (state, request.state) {
+                ("expired", RequestState::Succeeded) => {
+                    Some("people approved it, but the approval has expired; ask again".into())
+                }
+                _ => view.note(),
+            },
             url: app.config.address(&format!("/requests/{}", request.id)),
             proof,
         })
