@@ -33,6 +33,7 @@ person = [
 rule = [
     { name = "leads read no logs", action = "query", decide = "refuse",
       when = '"leads" in actor.groups && action == "logs"' },
+    { name = "nobody restarts", action = ["restart"], decide = "refuse" },
     { name = "people scale at once", action = ["scale"], decide = "allow" },
     { name = "one of sre", action = "*", decide = "approve", from = ["sre"] },
 ]
@@ -324,6 +325,23 @@ async fn an_answer_needs_the_right_to_see_the_cluster_of_a_refusal_that_the_mode
     let stored = case.env.app.ledger.investigation_answers(case.incident).await.unwrap().remove(0);
     let answer: Card = serde_json::from_value(stored).unwrap();
     assert!(answer.guard.needs.contains(&guard::cluster("prod-eu")), "{:?}", answer.guard);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_answer_needs_the_rights_for_the_objects_of_a_plan_that_the_policy_refused() {
+    let case = Case::new("investigate_refused_plan", TOKEN, "").await;
+    let labels = json!({"app": "pay"});
+    case.env.apply(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "payroll"}}));
+    case.env.apply(json!({"apiVersion": "apps/v1", "kind": "Deployment",
+        "metadata": {"name": "pay", "namespace": "payroll"},
+        "spec": {"replicas": 1, "selector": {"matchLabels": labels}, "template": {
+            "metadata": {"labels": labels}, "spec": {"containers": [{"name": "pay", "image": "pay:1"}]}}}}));
+    let restart = json!({"command": "restart deploy/pay -n payroll -c prod-eu --why stuck"});
+    case.script([Turn::Call(vec![("plan_change", restart)])]);
+    case.why("ann", "Answer of the model").await;
+    assert!(case.sent().contains("nobody restarts"), "{}", case.sent());
+    let stored = case.env.app.ledger.investigation_answers(case.incident).await.unwrap().remove(0);
+    assert!(stored["guard"].to_string().contains("payroll"), "{stored}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -72,6 +72,11 @@ fn error_reply(why: &str) -> Reply {
     Reply::private_error(Card::titled(Tone::Bad, why))
 }
 
+/// Returns a refusal with a guard, because its reason can name any object of the plan (G13).
+fn refused(refusal: &Refusal, guard: Guard) -> Stop {
+    Stop::Reply(Reply::private_error(Card { guard, ..draw::refusal(refusal) }))
+}
+
 impl Agent {
     pub async fn call(&self, tool: &str, arguments: Map<String, Value>) -> Result<ToolResult, LedgerError> {
         // Use a boxed future, because the state of all commands is too large for the stack.
@@ -250,7 +255,7 @@ impl Agent {
         let body = json!({"line": planned.ask.line, "because": reason});
         let actor = self.actor.as_str();
         self.app.ledger.record(entry_kind::ASK_REJECTED, actor, Some(planned.id), &body, now).await?;
-        Err(Refusal::Policy { reason }.into())
+        Err(refused(&Refusal::Policy { reason }, Guard::request(planned)))
     }
 
     /// Returns the reason for a refusal if a request of this person or machine for the same change
@@ -299,13 +304,13 @@ impl Agent {
         let needs = [Access::describe(&ask.target), no_plan(&ask.action, &ask.target)];
         let guard = Guard::all(needs.map(Guard::from));
         match self.app.gate.submit(ask, origin, now).await? {
-            SubmitOutcome::Request { request, .. } => match request.decision {
+            SubmitOutcome::Request { request, .. } => match request.decision.clone() {
                 Decision::Refuse { reason, demands, .. } => {
-                    Err(Refusal::from_decision(reason, demands).into())
+                    Err(refused(&Refusal::from_decision(reason, demands), Guard::request(&request)))
                 }
                 Decision::Allow { .. } | Decision::Needs { .. } => Ok(request.id),
             },
-            SubmitOutcome::Rejected(Rejection::Refused(refusal)) => Err(refusal.into()),
+            SubmitOutcome::Rejected(Rejection::Refused(refusal)) => Err(refused(&refusal, guard)),
             SubmitOutcome::Rejected(rejection) => {
                 let (why, text) = (rejection.reason(), Some("Nothing was changed.".into()));
                 Err(Stop::Reply(Reply::public_error(Card { guard, text, ..Card::titled(Tone::Bad, why) })))
