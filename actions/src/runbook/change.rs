@@ -280,11 +280,16 @@ fn patch_steps(
         let (object, is_in_list) = (object.clone(), here.iter().any(|change| change.list_index().is_some()));
         // Use a JSON patch for lists, because a merge patch would replace the whole list.
         // A merge patch also cannot remove unknown keys, or a new parent only if it is empty.
-        let cannot_merge = |one: &&FieldChange| {
-            one.creates_struct() || one.old.as_ref().is_some_and(|old| has_unknown_keys(old, &one.new))
-        };
-        let is_exact_undo = matches!(direction, Direction::Undo) && here.iter().any(cannot_merge);
-        if endpoint == PatchEndpoint::Object && (is_in_list || is_exact_undo) {
+        let is_undo = matches!(direction, Direction::Undo);
+        let replaces_map =
+            here.iter().any(|one| one.old.as_ref().is_some_and(|old| has_unknown_keys(old, &one.new)));
+        let removes_struct = is_undo && here.iter().any(|one| one.creates_struct());
+        if endpoint == PatchEndpoint::Object && (is_in_list || replaces_map || removes_struct) {
+            // In a JSON patch, null does not remove a label or an annotation. It makes it empty.
+            if replaces_map && !is_undo && here.iter().any(|one| one.new.is_null()) {
+                let ObjectRef { kind, name, .. } = object;
+                return Err(format!("{kind} {name}: set the computed value and null in separate steps"));
+            }
             let mut operations = Vec::new();
             here.iter().for_each(|change| change.operations(direction, &mut operations));
             steps.push(Step::Patch { object, kind: PatchKind::Json, body: operations.into() });
@@ -389,6 +394,18 @@ mod tests {
             let [Step::Subresource { body, .. }] = planned.as_slice() else { panic!("not one resize") };
             assert_eq!(body["spec"]["containers"][0]["name"], "web");
         }
+    }
+
+    #[test]
+    fn a_computed_map_replaces_the_old_map() {
+        let (old, new) = (json!({"app": "web", "track": "blue"}), json!({"$": "computed"}));
+        let mut service = json!({"selector": old, "note": "old"});
+        let mut set = |key: &str, value| FieldChange::apply(&mut service, &[key.into()], value).unwrap();
+        let changes = [set("selector", new.clone()), set("note", Value::Null)];
+        let object = ObjectRef::new("v1", "Service", Some("shop"), "web");
+        let Step::Patch { body, .. } = steps(&object, &changes[..1]).unwrap().remove(0) else { panic!() };
+        assert_eq!(body[1], json!({"op": "replace", "path": "/selector", "value": new}));
+        assert!(steps(&object, &changes).unwrap_err().contains("separate steps"));
     }
 
     #[test]

@@ -175,8 +175,18 @@ impl<'a> Attempt<'a> {
         Ok(state)
     }
 
+    /// Returns the run to the queue if its cluster has a new configuration, such as a new address.
+    /// The next attempt uses the new connection.
+    pub fn release_if_cluster_is_replaced(&self) -> Result<()> {
+        match self.runner.clusters.get(self.cluster.name()) {
+            Ok(current) if !current.is_same(&self.cluster) => Err(Exit::Stopping),
+            _ => Ok(()),
+        }
+    }
+
     /// Reports in the log and on the request's card that a call failed and will be retried.
     pub async fn report_retry(&self, error: &ClusterError, reported: &mut ReportedError) -> Result<()> {
+        self.release_if_cluster_is_replaced()?;
         if !reported.update(error) {
             return Ok(());
         }

@@ -18,7 +18,7 @@ pub(super) enum Exit {
     Replanned,
     /// The run waits for a freeze, a cap, a condition or people, and was returned to the queue.
     Postponed,
-    /// This process stops, and must return the run to the queue.
+    /// The run must return to the queue, because this process stops or the cluster was replaced.
     Stopping,
     /// This replica cannot execute the run. Another one claims it when the lease expires.
     Left,

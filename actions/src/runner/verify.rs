@@ -65,6 +65,9 @@ impl Attempt<'_> {
                 return Ok(VerifyOutcome::Cancelled(by));
             }
             let check = traced_check(&mut verifier, began.elapsed()).await;
+            if check.verdict.is_cluster_unreachable {
+                self.release_if_cluster_is_replaced()?;
+            }
             let now = Timestamp::now();
             let fault_since = self.last_change().filter(|_| check.has_fault);
             deadline.update(check.work, fault_since, now);

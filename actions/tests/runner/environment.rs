@@ -72,6 +72,7 @@ pub struct Environment {
 pub struct RunnerTask {
     task: JoinHandle<()>,
     stop: CancellationToken,
+    pub clusters: Clusters,
 }
 
 impl RunnerTask {
@@ -116,12 +117,13 @@ impl RunnerParts {
         };
         let stop = CancellationToken::new();
         let listening = runner.ledger.listen().await.expect("a listening connection");
+        let clusters = runner.clusters.clone();
         let working = runner.run(stop.clone());
         let task = tokio::spawn(async move {
             let _listening = listening;
             working.await;
         });
-        RunnerTask { task, stop }
+        RunnerTask { task, stop, clusters }
     }
 }
 

@@ -3,7 +3,7 @@
 use super::apply::apply;
 use super::environment::{NAMESPACE, deployment, eventually};
 use super::plans::{all_replicas, ask, environment, has_replicas, paused, scale, wait};
-use actions::gate::SubmitOutcome;
+use actions::{cluster::ClusterConfig, gate::SubmitOutcome};
 use ledger::{Flow, RequestState, UndoWhen, testing::PATIENCE};
 use std::time::Duration;
 
@@ -142,6 +142,23 @@ async fn the_undo_of_a_temporary_change_outlasts_a_refusal_after_a_long_outage()
         env.ends(id, RequestState::Succeeded).await;
         assert_eq!(env.replicas("checkout"), 2);
     }
+}
+
+#[tokio::test]
+async fn an_undo_that_waits_for_its_cluster_uses_a_new_address() {
+    let env = environment("steps_temporary_address").await;
+    let runner = env.runner("w1").await;
+    let id = env.ask("scale deploy/checkout 3 --for 1h").await;
+    paused(&env, id).await;
+    // Nothing listens on this port.
+    let server = Some("http://127.0.0.1:1".to_string());
+    runner.clusters.replace(vec![ClusterConfig { server, kubeconfig: None, ..env.config.clone() }]);
+    env.cancel(id).await;
+    let is_late = |line: &String| line.contains("Not undone yet");
+    eventually("a failed undo", || async { env.view(id).await.run?.progress.filter(is_late) }).await;
+    runner.clusters.replace(vec![env.config.clone()]);
+    env.ends(id, RequestState::Succeeded).await;
+    assert_eq!(env.replicas("checkout"), 2);
 }
 
 #[tokio::test]
