@@ -44,6 +44,13 @@ const TELL: &str = r#"runbook "web-tell" {
 }
 "#;
 
+const COPY: &str = r#"runbook "copy-limits" {
+  about "Replace the data with the limits"
+  target copy: "ConfigMap"
+  then [ set(copy.data: now(object("ConfigMap", "limits")).data) ]
+}
+"#;
+
 async fn environment(name: &str) -> (Environment, tempfile::TempDir) {
     under(POLICY, name).await
 }
@@ -53,6 +60,7 @@ async fn under(policy: &str, name: &str) -> (Environment, tempfile::TempDir) {
     fs::write(folder.path().join("web.heal"), GROW).unwrap();
     fs::write(folder.path().join("ask.heal"), ASK).unwrap();
     fs::write(folder.path().join("tell.heal"), TELL).unwrap();
+    fs::write(folder.path().join("copy.heal"), COPY).unwrap();
     let config = format!(
         "{ROOM}[[room]]\nid = \"console:lobby\"\n[heal]\nrules = \"{}\"\n[sandbox.limits]\nmemory = 1_000_000_000\n{CONSOLE}",
         folder.path().display()
@@ -78,6 +86,15 @@ async fn a_runbook_in_the_folder_is_a_command_that_is_approved_and_runs() {
     assert!(diff.contains("wait up to 2m until now(Deployment checkout).status.readyReplicas =="), "{diff}");
     env.approve(&card).await;
     assert_eq!(env.replicas(), before + 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_map_from_now_keeps_no_old_key() {
+    let (env, _folder) = environment("runbook_map").await;
+    env.apply(json!({"apiVersion": "v1", "kind": "ConfigMap",
+        "metadata": {"name": "copy", "namespace": "shop"}, "data": {"old": "yes"}}));
+    env.approve(&env.ask("copy-limits cm/copy").await).await;
+    assert_eq!(env.object("v1", "ConfigMap", "copy")["data"], json!({"policy": "Always"}));
 }
 
 /// Waits until the request's card has this status. Ignores the separate message that announces a
