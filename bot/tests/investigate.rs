@@ -33,7 +33,7 @@ person = [
 rule = [
     { name = "leads read no logs", action = "query", decide = "refuse",
       when = '"leads" in actor.groups && action == "logs"' },
-    { name = "nobody restarts", action = ["restart"], decide = "refuse" },
+    { name = "nobody restarts", action = ["restart"], when = "plan.pods > 0", decide = "refuse" },
     { name = "people scale at once", action = ["scale"], decide = "allow" },
     { name = "one of sre", action = "*", decide = "approve", from = ["sre"] },
 ]
