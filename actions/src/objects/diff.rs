@@ -303,6 +303,15 @@ mod tests {
             let list = |pin: &str| (0..count).map(|id| json!({"id": id, "pin": pin})).collect::<Value>();
             keep_hidden(&list("1"), &list(HIDDEN), &list("1"), &mut list("1"));
         });
+        assert_linear("many partners for one item", 100, |count| {
+            let wide = |pin: &str| {
+                let mut item: Value = (0..count).map(|name| (name.to_string(), true)).collect();
+                item["pin"] = pin.into();
+                json!([item])
+            };
+            let mut list: Value = (0..count).map(|name| json!({name.to_string(): true})).collect();
+            keep_hidden(&wide("1"), &wide(HIDDEN), &list.clone(), &mut list);
+        });
         assert_linear("one partner for all items", 100, |count| {
             let list = |pin: &str| Value::from(vec![json!({"id": 1, "pin": pin}); count]);
             let mut wide: Value = (0..count).map(|name| (name.to_string(), true)).collect();

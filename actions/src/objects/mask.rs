@@ -22,7 +22,7 @@ pub fn mask_in_place(value: &mut Value) {
 }
 
 /// The fields that decide whether `mask_fields` hides another field of the same object.
-const CONTEXT_FIELDS: [&str; 7] = ["command", "key", "kind", "name", "object", "op", "path"];
+const CONTEXT_FIELDS: [&str; 9] = ["Key", "Name", "command", "key", "kind", "name", "object", "op", "path"];
 
 /// Copies the fields that identify a patched value as a secret, such as the `name` next to a
 /// `value`, from `object` into `patch`. Petrel later masks the patch without seeing the object.
@@ -93,7 +93,7 @@ fn mask_fields(fields: &mut Map<String, Value>, replace: Replacer<'_>) {
             "action" if field["pass"].is_string() && field.as_object().map(Map::len) == Some(1) => {
                 walk(&mut field["pass"], replace);
             }
-            "value" if has_secret_value => mask_every_string_except_commands(field, replace),
+            "value" | "Value" if has_secret_value => mask_every_string_except_commands(field, replace),
             "data" | "stringData" if is_secret_object => mask_every_string(field, replace),
             "body" if is_secret_object => mask_secret_patch(field, replace),
             name if is_secret_field(name) || is_password_abbreviation(name) || name == "auth" => {
@@ -110,7 +110,9 @@ fn mask_fields(fields: &mut Map<String, Value>, replace: Replacer<'_>) {
 /// `data` next to `kind: Secret`.
 pub fn secret_by_structure(fields: &Map<String, Value>) -> impl Iterator<Item = &'static str> + use<> {
     let data = describes_kubernetes_secret(fields).then_some(["data", "stringData", "body"]);
-    data.into_iter().flatten().chain(value_is_secret(fields).then_some("value"))
+    data.into_iter()
+        .flatten()
+        .chain(value_is_secret(fields).then_some(["value", "Value"]).into_iter().flatten())
 }
 
 /// Returns true if the fields belong to a Kubernetes Secret, or to a step that patches one.
@@ -126,8 +128,9 @@ fn value_is_secret(fields: &Map<String, Value>) -> bool {
     let field = |name: &str| fields.get(name).and_then(Value::as_str);
     // Check the name of an environment variable or HTTP header.
     let has_secret_name = field("name")
+        .or(field("Name"))
         .is_some_and(|name| is_secret_name(name) || is_password_abbreviation(name))
-        || field("key").is_some_and(is_secret_field);
+        || field("key").or(field("Key")).is_some_and(is_secret_field);
     // Check the path of a JSON patch operation, because the field name is only there.
     let path = field("path").filter(|_| fields.contains_key("op"));
     has_secret_name || path.is_some_and(is_secret_path)

@@ -128,7 +128,8 @@ fn with_placeholders(object: &Value, copies: &Secrets, prefix: &str, secrets: &m
 /// a secret by renaming it.
 pub(super) fn keep_hidden(before: &Value, masked_before: &Value, after: &Value, masked_after: &mut Value) {
     match (before, after, masked_after) {
-        _ if before == masked_before => {}
+        // Do not compare whole objects, because a large one can have many partners.
+        _ if !before.is_object() && before == masked_before => {}
         (.., masked_after) if before == after && !before.is_object() && !before.is_array() => {
             *masked_after = masked_before.clone()
         }

@@ -1,7 +1,7 @@
 //! Finds secrets in configuration files that separate a name and its value by a space.
 
 use super::code::{commands, regex};
-use super::named::{closing, is_prose, until};
+use super::named::{closing, is_prose, is_scheme, until};
 use super::{ends_in_secret, is_name_character, is_no_secret, is_secret_field};
 use regex::Regex;
 use std::{ops::Range, sync::LazyLock};
@@ -24,8 +24,6 @@ static DIRECTIVES: LazyLock<Regex> = LazyLock::new(|| {
     // A tab may be escaped, as in a JSON string.
     regex(&format!(r"(?:(?-u:\b)|\\t)(?:{forms}) +").replace(' ', r"(?:[ \t]|\\t)"))
 });
-
-const SCHEMES: [&str; 5] = ["bearer", "basic", "token", "apikey", "splunk"];
 
 /// Second words of messages such as `token mismatch`, in addition to those of [`is_prose`].
 const OUTCOMES: [&str; 14] = [
@@ -88,7 +86,7 @@ fn first_word<'a>(text: &'a str, ends: &[char]) -> &'a str {
 fn without_scheme(text: &str) -> &str {
     let rest = text.trim_start_matches(|c: char| c.is_ascii_alphabetic());
     let word = &text[..text.len() - rest.len()];
-    let is_scheme = rest.starts_with(' ') && SCHEMES.iter().any(|scheme| word.eq_ignore_ascii_case(scheme));
+    let is_scheme = rest.starts_with(' ') && is_scheme(word);
     if is_scheme { rest.trim_start_matches(' ') } else { text }
 }
 

@@ -101,7 +101,7 @@ pub fn assigned(line: &str, above: Option<&str>, found: &mut Vec<Range<usize>>) 
                 let Some(value) = value_at(line, at, above) else { continue };
                 harmless.retain(|end| *end > at);
                 if value.is_secret || harmless.len() == MAX_NESTED_VALUES {
-                    from = from.max(value.range.end);
+                    from = from.max(value.range.end - usize::from(ends_with_secret_name(line, &value.range)));
                     found.push(value.range);
                 } else {
                     harmless.push(value.range.end);
@@ -109,6 +109,13 @@ pub fn assigned(line: &str, above: Option<&str>, found: &mut Vec<Range<usize>>) 
             }
         }
     }
+}
+
+/// Whether an unquoted value ends with the name of another secret and its separator, as in
+/// `token=Token(password='abc')`.
+fn ends_with_secret_name(line: &str, value: &Range<usize>) -> bool {
+    let name = line[value.clone()].strip_suffix(['=', ':']);
+    !line[..value.start].ends_with(['"', '\'']) && name.is_some_and(|name| is_secret_field(last_name(name)))
 }
 
 /// A value whose name means a secret.
@@ -287,12 +294,17 @@ impl<'a> AssignedKey<'a> {
     }
 }
 
+/// Whether a word is a well-known authentication scheme. Any other word could be a credential.
+pub fn is_scheme(word: &str) -> bool {
+    const SCHEMES: [&str; 5] = ["bearer", "basic", "token", "apikey", "splunk"];
+    SCHEMES.iter().any(|scheme| word.eq_ignore_ascii_case(scheme))
+}
+
 /// Returns a header's value without its authentication scheme, which stays visible.
 fn without_scheme(value: &str) -> &str {
     let scheme = word(value);
     let credentials = value[scheme.len()..].trim_start_matches([' ', '\t']);
-    let is_scheme = scheme.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
-    if is_scheme && !credentials.is_empty() { credentials } else { value }
+    if is_scheme(scheme) && !credentials.is_empty() { credentials } else { value }
 }
 
 const MAX_WRAPPER_BYTES: usize = 128;
@@ -335,6 +347,7 @@ fn is_basic(value: &str) -> bool {
 pub fn closing(value: &str) -> Option<&str> {
     let quote = value.trim_start_matches('\\');
     match quote.chars().next() {
+        _ if value.starts_with(r#"""""#) || value.starts_with("'''") => Some(&value[..3]),
         Some('"' | '\'') => Some(&value[..value.len() - quote.len() + 1]),
         Some('[') => Some("]"),
         _ => None,

@@ -85,6 +85,11 @@ fn only_secrets_are_hidden_in_text() {
         ("map[Authorization:[Basic YTpi] Accept:[*/*]]", "map[Authorization:[Basic (hidden)] Accept:[*/*]]"),
         ("> Cookie: session=a; theme=b", "> Cookie: (hidden)"),
         ("sent bearer 0123456789abcdef0 to x", "sent bearer (hidden) to x"),
+        ("authorization=9f8e7d6c5b4a3210 status=401", "authorization=(hidden)"),
+        // Secrets inside the value of a secret name, and in triple quotes.
+        ("credentials=Credentials{password='hunter2'}", "credentials=(hidden)'(hidden)'}"),
+        ("bad credentials: password: hunter2", "bad credentials: (hidden) (hidden)"),
+        (r##"password = """#hunter2;""""##, r#"password = """(hidden)""""#),
         // Passwords in URLs and addresses.
         ("postgres://app:hunter2@db:5432/shop", "postgres://app:(hidden)@db:5432/shop"),
         ("at redis://:p@ss@cache:6379/0.", "at redis://:(hidden)@cache:6379/0."),

@@ -1,5 +1,6 @@
 //! Hides secrets in lines that people type.
 
+use super::named::is_scheme;
 use super::text::hide_in_prose;
 use super::{HIDDEN, is_secret_name, last_name};
 
@@ -49,7 +50,7 @@ fn hide_words(text: &str) -> String {
             }
             _ => out.push_str(word),
         }
-        hide_next = announces(word);
+        hide_next = announces(word) || hide_next && is_scheme(word);
     }
     hide_in_prose(&out)
 }
@@ -105,6 +106,7 @@ mod tests {
         for (line, expected) in [
             ("restart deploy/checkout -n shop", "restart deploy/checkout -n shop"),
             ("run-job cj/x --env API_TOKEN=abc  -c prod", "run-job cj/x --env API_TOKEN=(hidden)  -c prod"),
+            ("401 with Authorization: Bearer 0123abc now", "401 with Authorization: (hidden) (hidden) now"),
             ("x --password hunter2 -c prod", "x --password (hidden) -c prod"),
             ("x --password 'two words' -n shop", "x --password (hidden) -n shop"),
             ("x SECRET=\"two words\" y", "x SECRET=(hidden) y"),
