@@ -360,6 +360,10 @@ impl Planner<'_> {
             planned.push(PlannedStep::new(Step::Wait { conditions, within_s }));
             self.can_dry_run = false;
         }
+        // A drain is the first step if its node is already cordoned. It evicts pods long before its end.
+        for (index, one) in planned.iter_mut().enumerate() {
+            one.completes_command = index > 0 || matches!(one.step, Step::Drain { .. });
+        }
         Ok(planned)
     }
 

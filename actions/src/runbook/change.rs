@@ -196,7 +196,17 @@ impl FieldChange {
                 if !self.is_ours {
                     operations.push(json!({"op": "test", "path": pointer, "value": old}));
                 }
-                json!({"op": "replace", "path": pointer, "value": self.new})
+                match self.is_removal() {
+                    true => json!({"op": "remove", "path": pointer}),
+                    false => json!({"op": "replace", "path": pointer, "value": self.new}),
+                }
+            }
+            // Still create the missing parents, because later changes expect them.
+            (None, Direction::Apply) if self.is_removal() => {
+                let Some((_, parents)) = missing.split_last() else { return };
+                let mut value = Value::Null;
+                *slot(&mut value, parents) = json!({});
+                json!({"op": "add", "path": pointer, "value": value})
             }
             (None, Direction::Apply) => {
                 let mut value = Value::Null;
@@ -205,6 +215,11 @@ impl FieldChange {
             }
         };
         operations.push(operation);
+    }
+
+    /// Whether the change removes a field. In a JSON patch, null would only make a label empty.
+    fn is_removal(&self) -> bool {
+        self.new.is_null() && matches!(self.path.last(), Some(PathSegment::Field(_)))
     }
 
     /// Adds this change to a merge patch.
@@ -285,11 +300,6 @@ fn patch_steps(
             here.iter().any(|one| one.old.as_ref().is_some_and(|old| has_unknown_keys(old, &one.new)));
         let removes_struct = is_undo && here.iter().any(|one| one.creates_struct());
         if endpoint == PatchEndpoint::Object && (is_in_list || replaces_map || removes_struct) {
-            // In a JSON patch, null does not remove a label or an annotation. It makes it empty.
-            if replaces_map && !is_undo && here.iter().any(|one| one.new.is_null()) {
-                let ObjectRef { kind, name, .. } = object;
-                return Err(format!("{kind} {name}: set the computed value and null in separate steps"));
-            }
             let mut operations = Vec::new();
             here.iter().for_each(|change| change.operations(direction, &mut operations));
             steps.push(Step::Patch { object, kind: PatchKind::Json, body: operations.into() });
@@ -401,11 +411,11 @@ mod tests {
         let (old, new) = (json!({"app": "web", "track": "blue"}), json!({"$": "computed"}));
         let mut service = json!({"selector": old, "note": "old"});
         let mut set = |key: &str, value| FieldChange::apply(&mut service, &[key.into()], value).unwrap();
-        let changes = [set("selector", new.clone()), set("note", Value::Null)];
+        let changes = [set("selector", new.clone()), set("note", Value::Null), set("absent", Value::Null)];
         let object = ObjectRef::new("v1", "Service", Some("shop"), "web");
-        let Step::Patch { body, .. } = steps(&object, &changes[..1]).unwrap().remove(0) else { panic!() };
+        let Step::Patch { body, .. } = steps(&object, &changes).unwrap().remove(0) else { panic!() };
         assert_eq!(body[1], json!({"op": "replace", "path": "/selector", "value": new}));
-        assert!(steps(&object, &changes).unwrap_err().contains("separate steps"));
+        assert_eq!(body.as_array().unwrap().last().unwrap(), &json!({"op": "remove", "path": "/note"}));
     }
 
     #[test]

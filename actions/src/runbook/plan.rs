@@ -3,7 +3,7 @@
 
 use super::change::FieldChange;
 use super::impact::Impact;
-use super::planned::{PlannedStep, assemble};
+use super::planned::{PlannedStep, append, assemble};
 use super::scope::{Binding, VariableScope, reference_of};
 use super::secret::MaskedValue;
 use super::value::require_value;
@@ -220,10 +220,12 @@ impl Planner<'_> {
                     Statement::NoUndo => planned.push(PlannedStep::new(Step::NoUndo)),
                     Statement::If(condition, steps) => {
                         if self.is_true(condition).await? {
-                            planned.extend(self.plan_statements(steps).await?);
+                            append(&mut planned, self.plan_statements(steps).await?);
                         }
                     }
-                    Statement::OnStop(when, steps) => planned.extend(self.plan_on_stop(when, steps).await?),
+                    Statement::OnStop(when, steps) => {
+                        append(&mut planned, self.plan_on_stop(when, steps).await?)
+                    }
                     Statement::Each { name, items, at_once, may_fail, steps } => {
                         self.may_fail = self.may_fail.max(*may_fail);
                         planned.extend(self.plan_for_each(name, items, *at_once, steps).await?);

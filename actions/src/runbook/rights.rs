@@ -4,7 +4,8 @@ use super::{Precondition, Runbook, Statement};
 use crate::catalogue::built_in;
 use crate::cluster::Verb::{Create, Delete, Get, List, Patch};
 use crate::cluster::{BuiltInKind, KINDS, POD_EXEC, RbacResource, Right, Verb};
-use crate::objects::can_adopt;
+use crate::cluster::{CONTROLLER_REVISIONS, PODS, REPLICA_SETS};
+use crate::objects::{WORKLOADS, can_adopt};
 use kube::core::{ApiResource, GroupVersionKind};
 use ledger::Formula;
 use serde_json::Value;
@@ -151,6 +152,11 @@ impl RunbookRights {
         // Even a change of a subresource needs `get` and `patch` on the object itself. At the end
         // of the run, the runner patches the object to release its ownership of the fields.
         self.add(&kind, &[Get, Patch]);
+        // The runner verifies the undo of a workload by the pods of its newest revision.
+        if built_in_kind(&kind).is_some_and(|known| WORKLOADS.contains(&known.kind)) {
+            let lists = [PODS, REPLICA_SETS, CONTROLLER_REVISIONS];
+            self.rights.extend(lists.map(|resource| Right { resource, verb: List }));
+        }
         if keys.last().is_some_and(|key| has("status", key)) {
             self.add_part(&kind, "/status", &[Patch]);
         } else if kind == "Pod" && keys.iter().any(|key| has("resources", key)) {

@@ -3,6 +3,7 @@
 //! A JSON patch addresses a list item by its position. A runbook also tests the name of each such
 //! item. So Petrel can find the item again after somebody has inserted another one before it.
 
+use crate::catalogue::change::is_plain_parent;
 use crate::json::{IF_EMPTY, escape, items};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -65,6 +66,15 @@ pub(super) fn fit_undo(patch: &Value, seen: &Value, keeps: impl Fn(&str) -> bool
             "replace" if found.is_none() => "add",
             op => op,
         };
+        // The API server drops a map whose last key the run has removed.
+        let (parent, _) = pointer.rsplit_once('/').unwrap_or_default();
+        if op == "add"
+            && object.pointer(parent).is_none()
+            && parent.rsplit('/').next().is_some_and(is_plain_parent)
+        {
+            write(&mut object, parent, Some(&json!({})));
+            operations.push(json!({"op": "add", "path": parent, "value": {}}));
+        }
         if op != "test" {
             write(&mut object, &pointer, Some(value).filter(|_| op != "remove"));
         }

@@ -125,3 +125,18 @@ async fn two_cleanups_of_one_object_do_not_prevent_its_undo() {
     env.ends(id, RequestState::RolledBack).await;
     assert_eq!(env.replicas("checkout"), 1);
 }
+
+#[tokio::test]
+async fn a_stop_during_the_wait_of_a_command_runs_the_cleanup_behind_that_command() {
+    let service = StandIn::start(|_| (200, "{}".into())).await;
+    let image = [("container", "app"), ("image", "shop/app:missing")];
+    let mut arguments = vec![(None, at("it"))];
+    arguments.extend(image.map(|(name, text)| (Some(name.into()), value(text))));
+    let set_image = Statement::Call { name: "set_image".into(), arguments, binds: None };
+    let (env, id) = ask("stop-in-command", &service, vec![set_image, on_stop_delete()]).await;
+    let _runner = env.runner("w1").await;
+    eventually("the new image", async || env.image("checkout") == "shop/app:missing").await;
+    env.cancel(id).await;
+    let (_, note) = env.end(id).await;
+    assert_eq!(count(&service, "DELETE"), 1, "{note}");
+}

@@ -231,3 +231,27 @@ async fn the_end_of_a_temporary_change_keeps_a_workload_that_has_adopted_older_p
     let note = env.ends(id, RequestState::Unknown).await;
     assert!(note.contains("could stop pods that existed before"), "{note}");
 }
+
+#[tokio::test]
+async fn null_removes_a_label_also_together_with_a_change_in_a_list() {
+    let fields = vec![
+        (at("it.spec.template.spec.containers.app.image"), value("shop/app:2")),
+        (at("it.metadata.labels>track"), value(Value::Null)),
+    ];
+    let steps = vec![Statement::Set(fields), wait(600, value(false))];
+    let runbook = Runbook { undo_on_failure: true, ..runbook("untrack", "Deployment", steps) };
+    let (env, _file) = environment("runbook_null", runbook).await;
+    let mut workload = deployment("checkout", 1, "shop/app:1");
+    workload["metadata"]["labels"] = json!({"track": "canary"});
+    env.practice.apply(workload);
+    env.practice.settled().await;
+    let track = || env.get("Deployment", "checkout").unwrap()["metadata"]["labels"].get("track").cloned();
+
+    let id = env.ask("untrack deploy/checkout").await;
+    let _runner = env.runner("w1").await;
+    super::plans::paused(&env, id).await;
+    assert_eq!(track(), None);
+    env.cancel(id).await;
+    let (_, note) = env.end(id).await;
+    assert_eq!(track(), Some("canary".into()), "{note}");
+}
