@@ -7,10 +7,11 @@ use super::helm_predict::{
     hook_objects, is_shown, predict_changes,
 };
 use super::helm_undo::{UndoneCommand, diff_of_undo, predict_undo, warn_of_undo};
-use super::object_change::MIN_VERIFY_S;
+use super::object_change::{MIN_VERIFY_S, ObjectChange};
 use super::prelude::*;
 use crate::cluster::hide_in_warnings;
 use crate::compute::run_cpu_bound;
+use crate::helm::names::{KEEP, RESOURCE_POLICY_ANNOTATION};
 use crate::helm::{self, Release};
 use crate::objects::Secrets;
 use crate::policy::{Access, Scope};
@@ -63,9 +64,7 @@ pub async fn compare(
         (context.may_read)(&Access { scope, ..Access::describe(context.target) })
             .map_err(PlanError::Invalid)?;
     }
-    if matches!(operation, HelmOperation::Install | HelmOperation::Upgrade) {
-        check_owners(context, &new_in_templates).await?;
-    }
+    check_owners(context, &new_in_templates).await?;
 
     let bytes = old.size_in_bytes() + new.size_in_bytes() + transition.recent_values.to_string().len();
     let copies = run_cpu_bound(bytes, || Secrets::of([&old.config, &transition.recent_values, &new.config]));
@@ -73,7 +72,8 @@ pub async fn compare(
     let changes = changes.map_err(|error| without_copies(error, &copies))?;
     let mut diff =
         run_cpu_bound(bytes, || diff_of_changes(namespace, &changes, &old.config, &new.config, &copies));
-    if diff.is_empty() && old.hooks == new.hooks && operation == HelmOperation::Upgrade {
+    let is_same_chart = old.chart_name() == new.chart_name() && old.hooks == new.hooks;
+    if diff.is_empty() && is_same_chart && operation == HelmOperation::Upgrade {
         return Err(PlanError::Nothing(format!(
             "release {} already has this chart and these values",
             release.name
@@ -99,6 +99,7 @@ pub async fn compare(
     add_impact(context, &changes, &hooks, &mut blast, &mut verify).await?;
     verify.conditions.extend(claim_conditions(context.cluster, &changes, &mut blast).await?);
     warn_of_undo(namespace, command, &undo_changes, &mut blast);
+    blast.notes.extend(changes.iter().filter_map(kept_by_undo));
     // The dry runs are over. Their warnings can quote a manifest, as their errors can.
     run_cpu_bound(bytes, || {
         hide_in_warnings(&copies);
@@ -118,6 +119,14 @@ pub async fn compare(
     let deletes = removed.chain(of_hooks()).cloned().collect();
     let undo_deletes = added.chain(of_hooks()).cloned().collect();
     Ok(Comparison { diff, blast, verify, objects, deletes, undo_deletes })
+}
+
+/// Returns a warning if a change creates an object that `helm` never deletes.
+fn kept_by_undo(change: &ObjectChange) -> Option<String> {
+    let ObjectRef { kind, name, .. } = &change.object;
+    let is_kept = change.after["metadata"]["annotations"][RESOURCE_POLICY_ANNOTATION] == KEEP;
+    (change.creates() && is_kept)
+        .then(|| format!("an undo keeps {kind} {name}, because of its resource policy"))
 }
 
 /// Hides secret values in the error of a dry run, in which the API server can quote a manifest.

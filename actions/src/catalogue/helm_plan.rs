@@ -235,7 +235,7 @@ fn why_not_upgradable(name: &str, status: &str) -> Option<String> {
 }
 
 async fn install(context: &PlanContext<'_>, release: &ObjectRef) -> Result<ReleaseChange> {
-    let arguments = vec!["install".to_string()];
+    let arguments = vec!["install".to_string(), "--force-conflicts".into()];
     let parameters: ChartParameters = read_parameters(context.parameters)?;
     let RenderedChart { release: after, chart, api_reads } =
         render(context, release, &arguments, &parameters, &Release::default()).await?;

@@ -265,8 +265,7 @@ pub async fn predict_change(
             context.cluster.try_helm_apply(object, &as_sent(new)).await?
         }
         (Some(live), Some(new)) => {
-            let wanted = three_way("", old.unwrap_or(&Value::Null), &as_sent(new), live);
-            let patch = merge_patch(&configured(live), &configured(&wanted));
+            let patch = client_side_patch(object, old, &as_sent(new), live);
             if patch == json!({}) {
                 return Ok(None);
             }
@@ -277,6 +276,34 @@ pub async fn predict_change(
         return Ok(None);
     }
     Ok(Some(ObjectChange { object: object.clone(), before: live.unwrap_or_default(), after }))
+}
+
+/// Returns what `helm` changes with client-side apply. For a custom resource, it compares only the
+/// manifests, so it keeps values that people have changed, and replaces lists as a whole.
+fn client_side_patch(object: &ObjectRef, old: Option<&Value>, new: &Value, live: &Value) -> Value {
+    const BUILT_IN: [&str; 11] = [
+        "admissionregistration",
+        "apiextensions",
+        "certificates",
+        "coordination",
+        "discovery",
+        "flowcontrol.apiserver",
+        "networking",
+        "node",
+        "rbac.authorization",
+        "scheduling",
+        "storage",
+    ];
+    let (group, _) = object.api_version.split_once('/').unwrap_or_default();
+    let is_built_in =
+        group.strip_suffix(".k8s.io").map_or(!group.contains('.'), |name| BUILT_IN.contains(&name));
+    match old {
+        Some(old) if !is_built_in => merge_patch(old, new),
+        _ => merge_patch(
+            &configured(live),
+            &configured(&three_way("", old.unwrap_or(&Value::Null), new, live)),
+        ),
+    }
 }
 
 /// Returns a manifest with the label and the annotations that `helm` adds to it.
@@ -294,6 +321,16 @@ pub fn with_release_metadata(manifest: &Value, release: &ledger::Target) -> Valu
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn client_side_apply_resets_a_value_only_in_built_in_kinds() {
+        let (chart, live) = (json!({"spec": {"replicas": 2}}), json!({"spec": {"replicas": 5}}));
+        let patch = |version| {
+            client_side_patch(&ObjectRef::new(version, "Any", None, "a"), Some(&chart), &chart, &live)
+        };
+        assert_eq!(["v1", "apps/v1", "networking.k8s.io/v1"].map(patch), [(); 3].map(|()| chart.clone()));
+        assert_eq!(["example.org/v1", "gateway.networking.k8s.io/v1"].map(patch), [json!({}), json!({})]);
+    }
 
     #[test]
     fn an_object_stays_the_same_in_another_version_but_not_in_another_group() {

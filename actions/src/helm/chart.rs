@@ -4,7 +4,7 @@
 //! Name, version and values are those of the original chart.
 //! People can therefore continue with plain Helm.
 
-use super::names::{HOOK_ANNOTATION, KEEP, RESOURCE_POLICY_ANNOTATION};
+use super::names::{HOOK_ANNOTATION, RESOURCE_POLICY_ANNOTATION};
 use super::release::{ChartInfo, Hook, Release, STEP};
 use crate::objects::configured;
 use crate::yaml::without_lists;
@@ -18,6 +18,8 @@ use std::io::Write;
 /// Maximum size of all manifests of a release in bytes, both as rendered and as JSON.
 /// People must be able to read the plan.
 pub const LARGEST_MANIFESTS: usize = 8 << 20;
+/// Maximum size of one file in a chart that `helm` loads.
+const LARGEST_FILE: usize = 5_242_000;
 
 pub fn too_large() -> String {
     format!("the release has more than {} MB of manifests", LARGEST_MANIFESTS >> 20)
@@ -158,12 +160,13 @@ pub fn check_places(release: &Release) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns the documents that `helm uninstall` deletes: all without the resource policy `keep`.
+/// Returns the documents that `helm uninstall` deletes: all without any resource policy.
 /// Like `helm`, ignores the policy on the items of a list. The input must come from [`manifests`].
 pub fn removed_by_uninstall(manifests: &str) -> String {
     let is_removed = |text: &&str| {
-        serde_json::from_str::<Value>(text)
-            .is_ok_and(|document| document["metadata"]["annotations"][RESOURCE_POLICY_ANNOTATION] != KEEP)
+        serde_json::from_str::<Value>(text).is_ok_and(|document| {
+            document["metadata"]["annotations"].get(RESOURCE_POLICY_ANNOTATION).is_none()
+        })
     };
     documents(manifests).filter(is_removed).map(|text| format!("---\n{text}\n")).collect()
 }
@@ -211,6 +214,17 @@ pub fn unambiguous_json(value: &Value, limit: usize) -> Option<String> {
     }
     // Escape `<no value>`, because `helm` removes it from everything that a template prints.
     Some(text.replace("<no value>", r"\u003cno value>")).filter(|text| text.len() <= limit)
+}
+
+/// Fails if `helm` would refuse the result of [`archive`] because of its size.
+pub fn check_file_sizes(chart: &Value) -> Result<(), String> {
+    let is_too_large = |field: &&str| chart[field].as_str().is_some_and(|text| text.len() > LARGEST_FILE);
+    match ["manifests", "definitions"].into_iter().find(is_too_large) {
+        Some(field) => {
+            Err(format!("the release has more than 5 MB of {field}, which Helm cannot load from one file"))
+        }
+        None => Ok(()),
+    }
 }
 
 /// Returns the packed chart for `helm`. `key` identifies the step that applies it.
@@ -364,6 +378,7 @@ mod tests {
             json!({"kind": "Secret", "metadata": {"annotations": {"helm.sh/resource-policy": "keep"}}});
         let list = format!("---\n{:#}\n", json!({"kind": "List", "items": [kept]}));
         assert_eq!(removed_by_uninstall(&format!("---\n{kept}\n{list}")), list);
+        assert_eq!(removed_by_uninstall(&format!("---\n{kept}\n").replace("keep", "delete")), "");
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! Runs the program `helm`. Its errors can contain secrets, so callers must use [`sanitize_error`].
 
 use super::chart::{
-    LARGEST_MANIFESTS, MANIFESTS, VALUES, approved, archive, check_places, manifests, only_values, reader,
-    schema, too_large, unambiguous_json,
+    LARGEST_MANIFESTS, MANIFESTS, VALUES, approved, archive, check_file_sizes, check_places, manifests,
+    only_values, reader, schema, too_large, unambiguous_json,
 };
 use super::fetch::HelmChart;
 use super::proxy::{ApiProxy, CallFilter, RevisionFilter};
@@ -123,7 +123,9 @@ pub async fn render(
     rendered.definitions = String::from_utf8_lossy(&definitions).into_owned();
     let release = normalized(cluster, rendered).await?;
     check_places(&release)?;
-    Ok(RenderedChart { chart: approved(&release), api_reads: Some(reads.into_inner()), release })
+    let chart = approved(&release);
+    check_file_sizes(&chart)?;
+    Ok(RenderedChart { chart, api_reads: Some(reads.into_inner()), release })
 }
 
 /// Rewrites the manifests of a release so that every parser reads them in the same way. Otherwise

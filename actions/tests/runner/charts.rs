@@ -7,6 +7,8 @@ use actions::gate::{Rejection, SubmitOutcome};
 use actions::helm::{Settings, configure};
 use futures::{StreamExt, stream::FuturesUnordered};
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::api::{Api, Patch, PatchParams};
 use ledger::{Ask, RequestOrigin, RequestState, Target, private::tables_with, testing};
 use serde_json::{Value, json};
 
@@ -383,4 +385,42 @@ async fn people_learn_that_definitions_may_remain_after_a_failed_installation() 
     let definition = ("apiextensions.k8s.io/v1", "CustomResourceDefinition");
     assert!(helm.env.practice.get(definition.0, definition.1, None, "shops.example.org").is_some());
     assert_eq!(level(&helm.env), None);
+}
+
+#[tokio::test]
+async fn a_rollback_takes_no_object_of_somebody_else() {
+    let Some(helm) = Helm::new("charts_rollback_owner").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", LEVEL).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    let chart = helm.upload("1.1.0", &LEVEL.replace("name: level", "name: other")).await;
+    helm.succeeds(&format!("helm-upgrade web {chart}")).await;
+    create_level(&helm.env, json!({}));
+    let refused = helm.env.refused("helm-rollback web").await;
+    assert!(refused.contains("does not belong to release web"), "{refused}");
+}
+
+#[tokio::test]
+async fn an_installation_overwrites_a_kept_object_as_its_plan_shows() {
+    let Some(helm) = Helm::new("charts_conflict").await else { return };
+    let kept = LEVEL.replace("{name: level}", "{name: level, annotations: {helm.sh/resource-policy: keep}}");
+    let _runner = helm.env.runner("w1").await;
+    let install = format!("helm-install web {}", helm.upload("1.0.0", &kept).await);
+    let notes = helm.env.planned(&install, |_| {}).await.plan.blast.notes;
+    assert!(notes.iter().any(|note| note.contains("an undo keeps ConfigMap level")), "{notes:?}");
+    helm.succeeds(&install).await;
+    helm.succeeds("helm-uninstall web").await;
+    let maps: Api<ConfigMap> = Api::namespaced(helm.env.client().await, NAMESPACE);
+    let change = Patch::Merge(json!({"data": {"LEVEL": "by hand"}}));
+    maps.patch("level", &PatchParams::default(), &change).await.expect("a change by hand");
+    helm.succeeds(&install).await;
+    assert_eq!(level(&helm.env), Some("info".into()));
+}
+
+#[tokio::test]
+async fn a_new_version_of_a_chart_is_an_upgrade_even_with_the_same_objects() {
+    let Some(helm) = Helm::new("charts_version").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    helm.succeeds(&format!("helm-install web {}", helm.upload("1.0.0", LEVEL).await)).await;
+    helm.succeeds(&format!("helm-upgrade web {}", helm.upload("1.1.0", LEVEL).await)).await;
 }

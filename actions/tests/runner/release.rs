@@ -326,6 +326,8 @@ async fn a_rollback_whose_manifests_somebody_has_replaced_needs_another_approval
     runner.stop().await;
     let id = helm.env.ask("helm-rollback web --to 1").await;
     helm.forge_history();
+    // Otherwise Petrel would refuse the rollback, because the object belongs to the other release.
+    helm.env.practice.delete("v1", "ConfigMap", Some(NAMESPACE), "level");
     let _runner = helm.env.runner("w2").await;
     helm.env.end(id).await;
     assert_eq!(helm.env.view(id).await.request.revision, 2, "people see the new plan");
