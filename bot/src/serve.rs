@@ -21,6 +21,7 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
+use heal::rules::RulesHandle;
 use jiff::Timestamp;
 use ledger::{Ticker, supervise};
 use secrecy::ExposeSecret;
@@ -81,6 +82,8 @@ pub async fn serve(config: Config) -> Result<()> {
     let stop = CancellationToken::new();
     watch_signals(stop.clone())?;
     // Check everything that needs no database first, so that people see errors immediately.
+    // The rules come before the policy, which can name their runbooks.
+    RulesHandle::install_runbooks(config.heal.rules.clone()).context("cannot use the healing rules")?;
     let policy = load_policy(&config).await?;
     let listener = bind(config.server.listen, "[server]")?;
     let extra_listeners = ExtraListeners::bind(&config)?;

@@ -2,18 +2,17 @@
 //! Variables, fields, functions and values must exist, and types must match.
 //! Without this check, people would only notice a typo when they need the rule.
 
-use super::types::Principal;
-use super::vocabulary::{ChangeVariables, ONLY_FOR_CHANGES, VARIABLES, Variables, WEEKDAYS};
+use super::sample::SAMPLE;
+use super::vocabulary::{ONLY_FOR_CHANGES, VARIABLES, WEEKDAYS};
 use crate::catalogue::catalogue;
-use crate::cluster::{by_word, short_kind};
+use crate::cluster::{KINDS, by_word, short_kind};
 use crate::shorten::truncate_chars;
 use crate::similar::nearest;
 use cel::common::ast::{CallExpr, ComprehensionExpr, Expr, LiteralValue, SelectExpr, SourceInfo, operators};
 use cel::common::types::CelBool;
 use cel::{Context, Env, ExecutionError, IdedExpr, Value};
-use ledger::{Actor, BlastRadius, Flow, MaskedPlan, Person, Risk, Target, Verify};
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, LazyLock};
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// Maximum nesting depth of a condition. It limits the stack that evaluation needs.
 const MAX_DEPTH: usize = 40;
@@ -90,9 +89,23 @@ pub(super) struct ConditionChecker<'a> {
     sample: Context<'static, 'static>,
     /// The variables that the enclosing `exists` or `all` defines.
     loop_variables: Vec<String>,
+    /// The variable of the enclosing `exists` or `all`, and the list that it goes through.
+    loop_over: Option<(String, IdedExpr)>,
     depth: usize,
+    /// True inside an odd number of `!`.
+    is_negated: bool,
     /// Warnings about valid conditions that probably do not mean what their author wanted.
     pub warnings: Vec<ConditionError>,
+    pub uses: ConditionUses,
+}
+
+/// What a condition relies on, apart from its own file.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ConditionUses {
+    pub clusters: BTreeSet<String>,
+    pub cluster_labels: BTreeSet<String>,
+    /// True if the condition can be true because a person lacks a group.
+    pub missing_group: bool,
 }
 
 type Result<T, E = ConditionError> = std::result::Result<T, E>;
@@ -105,8 +118,11 @@ impl<'a> ConditionChecker<'a> {
             source_info,
             sample,
             loop_variables: Vec::new(),
+            loop_over: None,
             depth: 0,
+            is_negated: false,
             warnings: Vec::new(),
+            uses: ConditionUses::default(),
         }
     }
 
@@ -132,6 +148,9 @@ impl<'a> ConditionChecker<'a> {
                 format!("the condition is nested more than {MAX_DEPTH} levels deep; split it into two rules");
             return Err(self.error_at(node, message));
         }
+        self.uses.cluster_labels.extend(cluster_label(node).map(str::to_string));
+        self.uses.missing_group |=
+            self.is_negated && field_path(&node.expr).is_some_and(|names| names == ["actor", "groups"]);
         self.depth += 1;
         let untyped = self.walk_children(node)?;
         self.depth -= 1;
@@ -228,15 +247,19 @@ impl<'a> ConditionChecker<'a> {
             let message = format!("there is no function '{name}'{}", suggestion(name, FUNCTIONS));
             return Err(self.error_at(node, message));
         }
+        let negates = name == operators::LOGICAL_NOT;
+        self.is_negated ^= negates;
         let mut untyped = self.walk_all(&call.args)?;
+        self.is_negated ^= negates;
         if let Some(target) = &call.target {
             untyped = untyped | self.walk(target)?;
         }
         if let (operators::EQUALS | operators::NOT_EQUALS | operators::IN, [left, right]) =
             (name, &call.args[..])
         {
-            self.check_known_values(left, right)?;
-            self.check_known_values(right, left)?;
+            let sides = [left, right].map(|side| self.list_of_loop_variable(side).clone());
+            self.check_known_values(&sides[0], &sides[1])?;
+            self.check_known_values(&sides[1], &sides[0])?;
             self.warn_of_production_label(left, right);
             self.warn_of_production_label(right, left);
             if name != operators::IN && untyped.is_empty() {
@@ -259,13 +282,23 @@ impl<'a> ConditionChecker<'a> {
         let ComprehensionExpr { iter_var, iter_var2, accu_var, .. } = comprehension;
         self.loop_variables.extend([iter_var.clone(), accu_var.clone()]);
         self.loop_variables.extend(iter_var2.clone());
+        self.loop_over = Some((iter_var.clone(), comprehension.iter_range.clone()));
         let ComprehensionExpr { accu_init, loop_cond, loop_step, result, .. } = comprehension;
         let mut body = UntypedInputs::default();
         for part in [accu_init, loop_cond, loop_step, result] {
             body = body | self.walk(part)?;
         }
         self.loop_variables.clear();
+        self.loop_over = None;
         Ok(UntypedInputs { params: range.params | body.params, loop_variable: false })
+    }
+
+    /// Returns the list that a loop variable goes through. Returns other expressions unchanged.
+    fn list_of_loop_variable<'e>(&'e self, node: &'e IdedExpr) -> &'e IdedExpr {
+        match (&node.expr, &self.loop_over) {
+            (Expr::Ident(name), Some((variable, list))) if name == variable => list,
+            _ => node,
+        }
     }
 
     /// Finds type errors by evaluating one part of the condition with sample values.
@@ -278,6 +311,12 @@ impl<'a> ConditionChecker<'a> {
             Err(
                 NoSuchKey(_) | IndexOutOfBounds(_) | DivisionByZero(_) | RemainderByZero(_) | Overflow(..),
             ) => Ok(()),
+            // The sample text is not a number, but a label or a ticket can be one.
+            Err(ExecutionError::FunctionError { function, .. })
+                if matches!(function.as_str(), "int" | "double") =>
+            {
+                Ok(())
+            }
             Err(error) => Err(self.error_at(node, describe_error(&error))),
         }
     }
@@ -301,7 +340,7 @@ impl<'a> ConditionChecker<'a> {
     /// So a rule that protects production would not apply.
     fn warn_of_production_label(&mut self, variable: &IdedExpr, other_side: &IdedExpr) {
         let is_true = |value: &IdedExpr| string_literal(value) == Some("true");
-        if is_production_label(variable) && elements(other_side).iter().any(is_true) {
+        if cluster_label(variable) == Some("production") && elements(other_side).iter().any(is_true) {
             let message = "clusters without this label count as production, but fail this comparison; \
                            write cluster.production";
             self.warnings.push(self.error_at(variable, message));
@@ -309,7 +348,7 @@ impl<'a> ConditionChecker<'a> {
     }
 
     /// Fails if a variable with a fixed set of values is compared with any other value.
-    fn check_known_values(&self, variable: &IdedExpr, other_side: &IdedExpr) -> Result<()> {
+    fn check_known_values(&mut self, variable: &IdedExpr, other_side: &IdedExpr) -> Result<()> {
         let Some(names) = field_path(&variable.expr) else { return Ok(()) };
         if names == ["target", "kind"] {
             return elements(other_side).iter().try_for_each(|value| self.check_target_kind(value));
@@ -322,6 +361,13 @@ impl<'a> ConditionChecker<'a> {
             "actor.person" => self.names.people.iter().copied().collect(),
             "actor.groups" => self.names.groups.iter().copied().collect(),
             "action" => self.names.actions.to_vec(),
+            "time.date" => return elements(other_side).iter().try_for_each(|value| self.check_date(value)),
+            "cluster.name" | "target.cluster" => {
+                self.uses
+                    .clusters
+                    .extend(elements(other_side).iter().filter_map(string_literal).map(Into::into));
+                return Ok(());
+            }
             _ => return Ok(()),
         };
         for value in elements(other_side) {
@@ -331,6 +377,17 @@ impl<'a> ConditionChecker<'a> {
             }
         }
         Ok(())
+    }
+
+    fn check_date(&self, value: &IdedExpr) -> Result<()> {
+        let is_date =
+            |text: &&str| text.parse::<jiff::civil::Date>().is_ok_and(|date| date.to_string() == *text);
+        match string_literal(value).filter(|text| !is_date(text)) {
+            Some(text) => {
+                Err(self.error_at(value, format!("time.date is never '{text}'; write it like '2026-12-04'")))
+            }
+            None => Ok(()),
+        }
     }
 
     /// Fails if `target.kind` is compared with a misspelt kind, a short name or an API group.
@@ -360,15 +417,18 @@ impl<'a> ConditionChecker<'a> {
     }
 }
 
-/// Returns true for `cluster.labels.production` and `cluster.labels["production"]`.
-fn is_production_label(node: &IdedExpr) -> bool {
+/// Returns the name of the label in `cluster.labels.tier` or `cluster.labels["tier"]`.
+fn cluster_label(node: &IdedExpr) -> Option<&str> {
     match &node.expr {
         Expr::Call(call) if call.func_name == operators::INDEX => {
-            let [labels, name] = &call.args[..] else { return false };
-            field_path(&labels.expr).is_some_and(|names| names == ["cluster", "labels"])
-                && string_literal(name) == Some("production")
+            let [labels, name] = &call.args[..] else { return None };
+            string_literal(name)
+                .filter(|_| field_path(&labels.expr).is_some_and(|names| names == ["cluster", "labels"]))
         }
-        other => field_path(other).is_some_and(|names| names == ["cluster", "labels", "production"]),
+        other => match field_path(other)?[..] {
+            ["cluster", "labels", name] => Some(name),
+            _ => None,
+        },
     }
 }
 
@@ -384,9 +444,12 @@ fn elements(node: &IdedExpr) -> &[IdedExpr] {
     if let Expr::List(list) = &node.expr { &list.elements } else { std::slice::from_ref(node) }
 }
 
-/// Returns the kinds of objects that actions can change.
+/// Returns the kinds that actions target, and the most common kinds in manifests.
 fn target_kinds() -> BTreeSet<&'static str> {
-    catalogue().iter().flat_map(|action| action.definition().targets.kinds).copied().collect()
+    let targets =
+        catalogue().iter().flat_map(|action| action.definition().targets.kinds).copied().collect::<Vec<_>>();
+    let rights = ["Role", "RoleBinding", "ClusterRole", "ClusterRoleBinding", "ServiceAccount"];
+    KINDS.iter().map(|known| known.kind).chain(rights).chain(targets).collect()
 }
 
 /// Returns the names in a path such as `a.b.c`, or `None` for any other expression.
@@ -429,63 +492,3 @@ pub(super) fn describe_error(error: &ExecutionError) -> String {
 pub(super) fn short_line(text: &str) -> String {
     truncate_chars(text.split('\n').next().unwrap_or_default(), MAX_LINE_CHARS)
 }
-
-/// A sample request. Its values are used to find type errors in conditions.
-struct SampleRequest {
-    who: Principal,
-    actor: Actor,
-    plan: MaskedPlan,
-    labels: BTreeMap<String, String>,
-}
-
-impl SampleRequest {
-    fn variables(&self) -> Variables<'_> {
-        Variables {
-            who: &self.who,
-            action: "restart",
-            cluster: "prod",
-            labels: Some(&self.labels),
-            scope: None,
-            change: Some(ChangeVariables {
-                actor: &self.actor,
-                parameters: &self.plan.parameters,
-                why: "",
-                ticket: "",
-                target: &self.plan.target,
-                busy: false,
-                plan: Some(&self.plan),
-                error_budget: Some(100),
-                maintenance: Some(false),
-            }),
-            now: jiff::Timestamp::UNIX_EPOCH,
-            zone: chrono_tz::UTC,
-        }
-    }
-}
-
-static SAMPLE: LazyLock<SampleRequest> = LazyLock::new(|| SampleRequest {
-    who: Principal { person: Person("ann".to_string()), groups: vec!["oncall".to_string()] },
-    actor: "console:ann".parse().expect("a constant"),
-    plan: MaskedPlan {
-        action: "restart".to_string(),
-        parameters: serde_json::json!({}),
-        target: Target::new("prod", Some("shop"), "Deployment", "checkout"),
-        resource_version: String::new(),
-        summary: "restart Deployment checkout".to_string(),
-        steps: Vec::new(),
-        diff: String::new(),
-        image_change: None,
-        blast: BlastRadius {
-            pods: 3,
-            total_pods: 3,
-            budgets: vec!["checkout (1 more)".to_string()],
-            ..BlastRadius::default()
-        },
-        risk: Risk::Medium,
-        prior: serde_json::Value::Null,
-        undo: Vec::new(),
-        flow: Flow::default(),
-        verify: Verify { conditions: Vec::new(), within_s: 60 },
-    },
-    labels: BTreeMap::new(),
-});

@@ -1,5 +1,6 @@
 //! A compiled policy, with its people and machines.
 
+use super::condition::CelCondition;
 use super::freeze::Freeze;
 use super::rule::{BREAK_GLASS, Cap, PolicyRule, QUERY, Then};
 use super::types::{Access, ErrorBudgets, PolicyError, Principal};
@@ -89,6 +90,22 @@ impl Policy {
     /// Returns warnings about suspicious conditions, empty groups, and rules that lack approvers.
     pub fn warnings(&self) -> &[PolicyError] {
         &self.warnings
+    }
+
+    /// Returns the names of the clusters that conditions mention.
+    pub fn named_clusters(&self) -> BTreeSet<&String> {
+        self.conditions().flat_map(|condition| &condition.uses.clusters).collect()
+    }
+
+    /// Returns the names of the cluster labels that conditions read.
+    pub fn named_cluster_labels(&self) -> BTreeSet<&String> {
+        self.conditions().flat_map(|condition| &condition.uses.cluster_labels).collect()
+    }
+
+    fn conditions(&self) -> impl Iterator<Item = &CelCondition> {
+        let rules = self.rules.iter().map(|rule| &rule.when);
+        let freezes = self.freezes.iter().map(|freeze| &freeze.when);
+        rules.chain(freezes).chain(self.caps.iter().map(|cap| &cap.when)).flatten()
     }
 
     pub fn is_machine(&self, person: &Person) -> bool {

@@ -5,7 +5,7 @@
 //! Petrel allows only a small part of CEL, to keep conditions readable and cheap.
 //! The check refuses unknown names, and comparisons between types that can never be equal.
 
-use super::check::{ConditionChecker, ConditionError, KnownNames, describe_error, short_line};
+use super::check::{ConditionChecker, ConditionError, ConditionUses, KnownNames, describe_error, short_line};
 use cel::{Context, Env, IdedExpr, Value, common::types::CelBool};
 use std::sync::Arc;
 
@@ -18,6 +18,7 @@ pub(super) struct CelCondition {
     expression: IdedExpr,
     /// See [`ConditionChecker::warnings`].
     pub warnings: Vec<ConditionError>,
+    pub uses: ConditionUses,
 }
 
 impl CelCondition {
@@ -40,7 +41,7 @@ impl CelCondition {
         let mut check = ConditionChecker::new(names, env, program.source_info());
         check.check_condition(program.expression())?;
         let (expression, warnings) = (program.expression().clone(), check.warnings);
-        Ok(CelCondition { text: text.to_string(), expression, warnings })
+        Ok(CelCondition { text: text.to_string(), expression, warnings, uses: check.uses })
     }
 
     /// Evaluates the condition. The error says what could not be evaluated.

@@ -23,6 +23,7 @@ mod members;
 mod planned;
 mod read;
 mod rule;
+mod sample;
 mod source;
 mod types;
 mod vocabulary;

@@ -137,7 +137,14 @@ impl RuleReader<'_> {
             let at_once = actions
                 .iter()
                 .find(|action| *action == QUERY || IncidentAction::ALL.contains(&action.as_str()));
+            // If a person must approve, Petrel skips an allowing rule. The next one can say who does.
+            let is_fallback = *raw.decide.get_ref() == RuleEffect::Approve
+                && raw.when.is_none()
+                && rules.last().is_some_and(|last: &PolicyRule| {
+                    matches!(last.then, Then::Allow) && last.actions == actions
+                });
             if let Some(earlier) = actions.iter().map(|action| taken.get(action)).collect::<Option<Vec<_>>>()
+                && !is_fallback
             {
                 let earlier = earlier.first().map_or("", |name| name.as_str());
                 let message = format!(
@@ -151,7 +158,7 @@ impl RuleReader<'_> {
                 taken.extend(actions.iter().map(|action| (action.clone(), name.clone())));
             }
             let then = self.then(raw)?;
-            if !matches!(then, Then::Allow) {
+            if !matches!(then, Then::Allow) || when.as_ref().is_some_and(|when| when.uses.missing_group) {
                 self.warn_of_provider_groups(raw.when.as_ref());
             }
             if let Some(word) = at_once
@@ -268,12 +275,17 @@ impl RuleReader<'_> {
     }
 
     fn schedule(&self, text: &Spanned<String>) -> Result<Schedule> {
-        super::parse_schedule(text.get_ref()).map_err(|why| {
+        let schedule = super::parse_schedule(text.get_ref()).map_err(|why| {
             let message = format!(
                 "not a schedule ({why}); write second minute hour day month weekday, such as 0 0 18 * * Fri"
             );
             self.source.at(text, message)
-        })
+        })?;
+        if schedule.after(&chrono::DateTime::UNIX_EPOCH).next().is_none() {
+            let message = "this time never comes; check that the day, the month and the weekday fit together";
+            self.warnings.borrow_mut().push(self.source.at(text, message));
+        }
+        Ok(schedule)
     }
 
     fn caps(&self, written: &[file::RawCap]) -> Result<Vec<Cap>> {

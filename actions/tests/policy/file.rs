@@ -172,6 +172,10 @@ fn conditions_that_could_never_match_are_refused_with_their_position() {
         "{'a': 1}.a == 1",
         "timestamp('2026-01-01T00:00:00Z') == timestamp('2026-01-01T00:00:00Z')",
         "target.name.matches('(')",
+        "actor.groups.exists(g, g in ['sre', 'sra'])",
+        "['sra'].exists(g, g in actor.groups)",
+        "target.kind == 'ClusterRolebinding'",
+        "time.date == '2026-12-4'",
         "1 + 1",
         "",
     ];
@@ -209,6 +213,8 @@ fn valid_conditions_are_accepted() {
         "action in ['restart', 'rollback'] && !target.busy",
         "target.kind in ['Node', 'Namespace', 'Deployment', 'ServiceMonitor']",
         "target.kind in ['Quota', 'Service.serving.knative.dev']",
+        "int(cluster.labels.tier) <= 1",
+        "actor.groups.exists(g, g in ['sre']) && ['sre'].all(g, g in actor.groups)",
         "int(params.replicas) > 3 && string(plan.pods) != '0'",
     ] {
         let text = format!(
@@ -255,6 +261,40 @@ fn a_restriction_for_a_group_of_the_identity_provider_gives_a_warning() {
         let text =
             format!("oidc_groups = ['guests']\n{entry}\nname = 'n'\nwhen = '\"guests\" in actor.groups'");
         assert_eq!(Policy::parse("p", &text).unwrap().warnings().len(), warnings, "{entry}");
+    }
+}
+
+#[test]
+fn an_allowing_rule_that_excludes_a_group_of_the_identity_provider_gives_a_warning() {
+    for (when, warnings) in
+        [("!('guests' in actor.groups)", 1), ("'guests' in actor.groups && !target.busy", 0)]
+    {
+        let text = format!(
+            "oidc_groups = ['guests']\nrule = [{{ name = 'n', action = '*', decide = 'allow', when = \"{when}\" }}]"
+        );
+        assert_eq!(Policy::parse("p", &text).unwrap().warnings().len(), warnings, "{when}");
+    }
+}
+
+#[test]
+fn a_freeze_that_never_begins_gives_a_warning() {
+    for (weekday, warnings) in [("Fri", 1), ("Sat", 0)] {
+        let text = format!("freeze = [{{ name = 'n', from = '0 0 0 19 12 {weekday} 2026', lasts = '1h' }}]");
+        assert_eq!(Policy::parse("p", &text).unwrap().warnings().len(), warnings, "{weekday}");
+    }
+}
+
+#[test]
+fn only_a_rule_for_the_same_actions_can_name_approvers_below_one_that_always_allows() {
+    for (action, is_valid) in [("*", true), ("scale", false)] {
+        let allow = "[[rule]]\nname = 'a'\naction = '*'\ndecide = 'allow'";
+        let approve =
+            format!("[[rule]]\nname = 'b'\naction = '{action}'\ndecide = 'approve'\nfrom = ['sre']");
+        assert_eq!(
+            Policy::parse("p", &format!("{PEOPLE}\n{allow}\n{approve}")).is_ok(),
+            is_valid,
+            "{action}"
+        );
     }
 }
 

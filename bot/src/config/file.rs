@@ -262,14 +262,17 @@ impl RawConfig {
         }
     }
 
-    /// Sets two global values of the process: the sources of Helm charts, and the catalogue of
-    /// runbooks.
-    pub(super) fn set_globals(&self, base: &Path) -> Result<(), String> {
+    /// Sets the sources of Helm charts for the whole process.
+    pub(super) fn install_charts(&self, base: &Path) -> Result<(), String> {
         let sources = resolve_charts(self.charts.clone(), base)?;
         helm::configure(helm::Settings { sources, ..helm::Settings::default() });
-        // Ignore errors in runbooks here, because `serve` and `petrel check` report them.
-        let _ = RulesHandle::install_runbooks(self.heal.clone().resolve(base).rules);
         Ok(())
+    }
+
+    /// Adds the runbooks to the catalogue of the whole process.
+    pub(super) fn install_runbooks(&self, base: &Path) -> Result<(), String> {
+        RulesHandle::install_runbooks(self.heal.clone().resolve(base).rules)
+            .map_err(|error| error.to_string())
     }
 
     pub(super) fn resolve(self, file: &Path, env: &dyn Fn(&str) -> Option<String>) -> Result<Config, String> {

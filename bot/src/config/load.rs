@@ -41,6 +41,16 @@ impl Config {
         set_globals_and_resolve(file, &read(file)?, &env, |raw| raw.with_clusters(added))
     }
 
+    /// Like [`Config::load`], but leaves the runbooks to the worker that watches their folder.
+    pub fn reload(file: &Path) -> Result<Config, ConfigError> {
+        let added = added_clusters(file)?;
+        let env = |name: &str| std::env::var(name).ok();
+        resolve(file, &read(file)?, &env, |raw, base| {
+            raw.install_charts(base)?;
+            raw.with_clusters(added).resolve(file, &env)
+        })
+    }
+
     /// Reads the configuration for commands that only need the database, the clusters and the
     /// rules. Ignores the settings of all interfaces, so their secret files can be missing.
     pub fn load_offline(file: &Path) -> Result<Config, ConfigError> {
@@ -53,7 +63,9 @@ impl Config {
     /// Does not validate other settings, so they may name a cluster that is not registered yet.
     pub fn policy_file(file: &Path) -> Result<PathBuf, ConfigError> {
         resolve(file, &read(file)?, &|name| std::env::var(name).ok(), |raw, base| {
-            raw.set_globals(base)?;
+            raw.install_charts(base)?;
+            // Ignore errors in runbooks here, because `serve` and `petrel check` report them.
+            let _ = raw.install_runbooks(base);
             raw.policy.resolve(base)
         })
     }
@@ -88,8 +100,13 @@ fn set_globals_and_resolve(
     adjust: impl FnOnce(RawConfig) -> RawConfig,
 ) -> Result<Config, ConfigError> {
     resolve(file, text, env, |raw, base| {
-        raw.set_globals(base)?;
-        adjust(raw).resolve(file, env)
+        raw.install_charts(base)?;
+        // Errors in runbooks alone are no reason to fail, because `serve` and `petrel check` report them.
+        let runbooks = raw.install_runbooks(base);
+        adjust(raw).resolve(file, env).map_err(|why| match runbooks {
+            Ok(()) => why,
+            Err(error) => format!("{why}. Your runbooks are missing too: {error}"),
+        })
     })
 }
 

@@ -26,7 +26,7 @@ pub async fn work(app: App) {
     let mut logged = None;
     while ticker.next().await {
         let file = app.config.file.clone();
-        let Ok(read) = tokio::task::spawn_blocking(move || Config::load(&file)).await else { continue };
+        let Ok(read) = tokio::task::spawn_blocking(move || Config::reload(&file)).await else { continue };
         let error = match read {
             Ok(config) => {
                 if app.clusters.replace(config.clusters) {

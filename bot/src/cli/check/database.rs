@@ -35,7 +35,12 @@ pub async fn check(config: &Config, report: &mut CheckReport) {
                 "check the owner, the permissions and the free space of this folder",
             ),
         }
-        if let Err(error) = checkpoint::ensure_key_is_current(audit) {
+        // Do not read a missing file, because that would create a key.
+        if audit.signing_key_file.exists()
+            && let Err(error) = checkpoint::public_keys(&audit.signing_key_file)
+        {
+            report.error("checkpoints", &explain(&error), "restore the key file; see docs/AUDIT.md");
+        } else if let Err(error) = checkpoint::ensure_key_is_current(audit) {
             report.error("checkpoints", &explain(&error), "give all replicas the same, current key file");
         }
     } else {

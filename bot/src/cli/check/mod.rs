@@ -6,13 +6,15 @@ mod policy;
 mod report;
 mod secrets;
 
-use crate::config::{Config, Notice, Proof, TlsFiles};
+use crate::config::{ComplianceCheck, Config, Notice, Proof, TlsFiles};
 use crate::interfaces::tls::{is_out_of_date, tls};
 use crate::interfaces::{console, discord, slack};
 use crate::workers::investigate;
+use actions::policy::Compliance;
 use anyhow::Result;
 use heal::rules::RulesHandle;
 use report::CheckReport;
+use secrecy::ExposeSecret;
 use std::{error::Error, path::Path, process::ExitCode};
 
 /// Prints the results and returns an error exit code if there is an error. Warnings do not count.
@@ -33,6 +35,11 @@ pub async fn check(file: &Path) -> Result<ExitCode> {
         report.warn("runner", "[runner] concurrency is 0, so this replica makes no changes", fix);
     }
     policy::check(&config, &mut report).await;
+    if let Some(ComplianceCheck { to, secret, .. }) = &config.compliance
+        && let Err(why) = Compliance::new(to, secret.expose_secret(), Vec::new()).await
+    {
+        report.error("compliance", &why, "correct [compliance]; see docs/AUDIT.md");
+    }
     rooms(&config, &report);
     healing(&config, &mut report);
     if config.slack.is_some() {

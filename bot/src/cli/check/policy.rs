@@ -25,10 +25,28 @@ pub async fn check(config: &Config, report: &mut CheckReport) {
     for warning in policy.warnings() {
         report.warn("policy", &warning.to_string(), "see docs/POLICY.md");
     }
+    for name in unknown_cluster_names(config, &policy) {
+        report.warn(
+            "policy",
+            &format!("a condition names {name}"),
+            "correct the name, or the rule may never apply",
+        );
+    }
     tokens(config, &policy, report);
     machines(config, &policy, report);
     readers(config, &policy, report);
     on_call(&config.call, &policy, report).await;
+}
+
+/// Describes the clusters and cluster labels that conditions name, but that do not exist.
+fn unknown_cluster_names(config: &Config, policy: &Policy) -> Vec<String> {
+    let (mut clusters, mut labels) = (policy.named_clusters(), policy.named_cluster_labels());
+    for cluster in &config.clusters {
+        clusters.remove(&cluster.name);
+        labels.retain(|label| !cluster.labels.contains_key(*label));
+    }
+    let clusters = clusters.iter().map(|name| format!("the cluster '{name}', which does not exist"));
+    clusters.chain(labels.iter().map(|name| format!("the label '{name}', which no cluster has"))).collect()
 }
 
 /// Checks that each `[[call.schedule]]` names an `[[on_call]]`, and that Petrel can read it.
@@ -136,6 +154,20 @@ mod tests {
     use super::*;
     use crate::config::call::Schedule;
     use std::time::Duration;
+
+    #[test]
+    fn mistyped_clusters_and_labels_in_conditions_are_found() {
+        let config = "database.private = 'data'\npolicy.file = 'policy.toml'\n\
+                      cluster = [{ name = 'prod-eu', kubeconfig = 'k', labels = { tier = 'gold' } }]";
+        let config = Config::parse("petrel.toml".as_ref(), config, &|_| None).unwrap();
+        let when = "cluster.name in ['prod-eu', 'prod-ue'] || cluster.labels.tier == cluster.labels['teir']";
+        let rule = format!("rule = [{{ name = 'r', action = '*', decide = 'refuse', when = \"{when}\" }}]");
+        let found = unknown_cluster_names(&config, &Policy::parse("policy.toml", &rule).unwrap());
+        assert_eq!(
+            found,
+            ["the cluster 'prod-ue', which does not exist", "the label 'teir', which no cluster has"]
+        );
+    }
 
     #[tokio::test]
     async fn an_unreadable_schedule_and_one_with_an_unknown_name_are_errors() {
