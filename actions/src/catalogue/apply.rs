@@ -106,12 +106,9 @@ async fn read_changes(context: PlanContext<'_>) -> Result<Vec<FileObject>> {
     if objects.iter().map(name).collect::<BTreeSet<_>>().len() < objects.len() {
         return Err(invalid("the file contains the same object twice; remove one copy"));
     }
-    let is_namespace = |object: &&Value| object["kind"] == "Namespace";
-    let new_namespaces: Vec<String> =
-        objects.iter().filter(is_namespace).map(|object| text(object, "/metadata/name")).collect();
     let mut changes = Vec::new();
     for batch in objects.chunks(CONCURRENT_CALLS) {
-        let dry_runs = batch.iter().map(|object| dry_run(context, object, &new_namespaces));
+        let dry_runs = batch.iter().map(|object| dry_run(context, object, &objects));
         changes.extend(try_join_all(dry_runs).await?.into_iter().flatten());
     }
     Ok(changes)
@@ -232,7 +229,7 @@ async fn adoption_warning(context: &PlanContext<'_>, change: &ObjectChange) -> R
     }
 }
 
-fn is_high_risk(change: &ObjectChange) -> bool {
+pub(super) fn is_high_risk(change: &ObjectChange) -> bool {
     POWERFUL.contains(&change.object.kind.as_str())
         || replaces_pods(change)
         || scales_to_zero(&change.before, &change.after)
@@ -248,13 +245,9 @@ fn replaces_pods(change: &ObjectChange) -> bool {
     pods.into_iter().any(differs) || differs("/spec") && !node_access(after).is_empty()
 }
 
-/// Tries to apply one object with a dry run. The file itself creates `new_namespaces`.
+/// Tries to apply one object with a dry run. `file` has all objects of the request.
 /// Returns `None` if the object already has these values.
-async fn dry_run(
-    context: PlanContext<'_>,
-    manifest: &Value,
-    new_namespaces: &[String],
-) -> Result<Option<FileObject>> {
+async fn dry_run(context: PlanContext<'_>, manifest: &Value, file: &[Value]) -> Result<Option<FileObject>> {
     let (version, kind, name) =
         (text(manifest, "/apiVersion"), text(manifest, "/kind"), text(manifest, "/metadata/name"));
     let served = context.cluster.kind_in(&version, &kind).await?;
@@ -271,13 +264,9 @@ async fn dry_run(
     }
     let mut object = ObjectRef { api_version: version, kind, namespace, name, uid: None };
     let Some(before) = context.cluster.find(&object).await? else {
-        let missing = object.namespace.as_ref().filter(|name| !new_namespaces.contains(name));
-        match (context.cluster.create(&object, &body, WriteMode::DryRun).await, missing) {
-            (Err(ClusterError::NotFound { .. }), None) => {}
-            (Err(ClusterError::NotFound { .. }), Some(name)) => {
-                return Err(PlanError::Invalid(format!("there is no namespace {name}; add it to the file")));
-            }
-            (tried, _) => drop(tried?),
+        match context.cluster.create(&object, &body, WriteMode::DryRun).await {
+            Err(ClusterError::NotFound { .. }) => ensure_file_creates_what_is_missing(&body, file)?,
+            tried => drop(tried?),
         }
         let change = ObjectChange { object, before: Value::Null, after: body.clone() };
         return Ok(Some(FileObject { change, body }));
@@ -296,6 +285,25 @@ async fn dry_run(
     Ok((!is_same).then_some(FileObject { change: ObjectChange { object, before, after }, body }))
 }
 
+/// Explains why the dry run of a new object has found nothing, unless the file creates what the
+/// object needs: its namespace, or the role that it binds.
+fn ensure_file_creates_what_is_missing(object: &Value, file: &[Value]) -> Result<()> {
+    let (namespace, role) = (&object["metadata"]["namespace"], &object["roleRef"]);
+    let has = |kind: &Value, name: &Value| {
+        file.iter().any(|one| one["kind"] == *kind && one["metadata"]["name"] == *name)
+    };
+    if has(&"Namespace".into(), namespace) || has(&role["kind"], &role["name"]) {
+        return Ok(());
+    }
+    let namespace = namespace.as_str().map(|name| format!("no namespace {name}"));
+    let role = role["name"].as_str().map(|name| format!("no {} {name}", text(role, "/kind")));
+    let missing: Vec<String> = namespace.into_iter().chain(role).collect();
+    match missing.is_empty() {
+        true => Ok(()),
+        false => Err(PlanError::Invalid(format!("there is {}; add it to the file", missing.join(" or ")))),
+    }
+}
+
 /// Returns a summary such as `apply Service web, Deployment web and 2 more`.
 fn summary(changes: &[ObjectChange]) -> String {
     let named = |change: &ObjectChange| format!("{} {}", change.object.kind, change.object.name);
@@ -304,4 +312,19 @@ fn summary(changes: &[ObjectChange]) -> String {
         names.push(format!("{} more", changes.len() - MAX_NAMES));
     }
     format!("apply {}", listed(&names, " and "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_can_bind_a_role_that_it_creates() {
+        let role = json!({"kind": "Role", "metadata": {"name": "reader"}});
+        let binding =
+            json!({"metadata": {"namespace": "shop"}, "roleRef": {"kind": "Role", "name": "reader"}});
+        assert!(ensure_file_creates_what_is_missing(&binding, &[role]).is_ok());
+        let why = ensure_file_creates_what_is_missing(&binding, &[]).unwrap_err().to_string();
+        assert!(why.contains("no namespace shop or no Role reader"), "{why}");
+    }
 }

@@ -66,7 +66,8 @@ enum Reads {
     Never,
     /// The value is in a mounted file, which the kubelet updates within about a minute.
     Always,
-    /// The value is in an environment variable, or in a file mounted with `subPath`.
+    /// The value is in an environment variable, or in a file that is mounted with `subPath` or
+    /// read by an init container.
     AtStart,
 }
 
@@ -94,7 +95,12 @@ fn reads(template: &Value, map: &str, keys: &[&String]) -> Reads {
             || list(&container["env"]).iter().any(variable)
             || list(&container["volumeMounts"]).iter().any(fixed)
     };
-    match containers.iter().any(at_start) {
+    // A sidecar has a restart policy, and keeps running.
+    let reads_once = |container: &Value| {
+        container["restartPolicy"] != "Always"
+            && list(&container["volumeMounts"]).iter().any(|mount| volumes.contains(&mount["name"]))
+    };
+    match containers.iter().any(at_start) || list(&spec["initContainers"]).iter().any(reads_once) {
         true => Reads::AtStart,
         false if volumes.is_empty() => Reads::Never,
         false => Reads::Always,
@@ -166,7 +172,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         plan.blast.notes.push(note);
     }
     if !is_read {
-        plan.blast.notes.push("no Deployment, StatefulSet or DaemonSet reads this ConfigMap".into());
+        plan.blast.notes.push("no Deployment, StatefulSet or DaemonSet reads these keys".into());
     }
     Ok(plan)
 }
@@ -207,7 +213,13 @@ mod tests {
         let map = json!({"configMap": {"name": "web"}, "name": "config"});
         let with = |container: Value, volumes: Value| json!({"spec": {"containers": [container], "volumes": volumes}});
         let key = |key: &str| json!({"valueFrom": {"configMapKeyRef": {"name": "web", "key": key}}});
+        let init = |policy: Value| {
+            let container = json!({"restartPolicy": policy, "volumeMounts": [{"name": "config"}]});
+            json!({"spec": {"initContainers": [container], "volumes": [map]}})
+        };
         for (template, expected) in [
+            (init(Value::Null), Reads::AtStart),
+            (init("Always".into()), Reads::Always),
             (with(json!({"envFrom": [{"configMapRef": {"name": "web"}}]}), json!([])), Reads::AtStart),
             (with(json!({"envFrom": [{"configMapRef": {"name": "other"}}]}), json!([])), Reads::Never),
             (with(json!({"env": [key("LEVEL")]}), json!([])), Reads::AtStart),

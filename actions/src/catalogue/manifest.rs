@@ -3,6 +3,7 @@
 use crate::compute::run_cpu_bound;
 use crate::objects::{configured, text};
 use crate::yaml::{MAX_ALIASED, MAX_FILE_BYTES, expanded_size, parse_problem, without_lists};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::Value;
 
 /// Maximum number of objects in a file.
@@ -52,9 +53,24 @@ fn parse(file: &str) -> Result<Vec<Value>, String> {
         }
         known.push(name);
         *object = configured(object);
+        encode_string_data(object);
     }
     objects.sort_by_key(|object| rank(&text(object, "/kind")));
     Ok(objects)
+}
+
+/// Moves the `stringData` of a Secret to `data`, as the API server does. Otherwise Petrel would own
+/// a field that is never stored, and could neither remove its keys nor detect changes by others.
+fn encode_string_data(object: &mut Value) {
+    let is_secret = object["apiVersion"] == "v1" && object["kind"] == "Secret";
+    let has_map = object["data"].is_null() || object["data"].is_object();
+    // Leave wrong types as they are, so that the API server reports them.
+    let texts = object["stringData"].as_object().filter(|all| all.values().all(Value::is_string));
+    let Some(texts) = texts.filter(|_| is_secret && has_map).cloned() else { return };
+    for (key, text) in texts {
+        object["data"][key] = BASE64_STANDARD.encode(text.as_str().unwrap_or_default()).into();
+    }
+    object.as_object_mut().map(|fields| fields.remove("stringData"));
 }
 
 /// Returns the position of a kind in a plan. Pods come after the objects that they refer to.
@@ -92,6 +108,14 @@ mod tests {
                 .len(),
             1
         );
+    }
+
+    #[test]
+    fn the_texts_of_a_secret_become_its_data() {
+        let file = object("Secret", "a") + "data: {a: eA==, b: eA==}\nstringData: {b: text}";
+        let secret = read(&file).unwrap().remove(0);
+        assert_eq!(secret["data"], serde_json::json!({"a": "eA==", "b": "dGV4dA=="}));
+        assert_eq!(secret.get("stringData"), None);
     }
 
     #[test]

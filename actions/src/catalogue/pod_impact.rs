@@ -32,12 +32,21 @@ pub(crate) fn warn_of_rollout(workload: &ObjectRef, object: &Value, blast: &mut 
     let unavailable =
         &spec.get("strategy").unwrap_or(&spec["updateStrategy"])["rollingUpdate"]["maxUnavailable"];
     let stops_all = if workload.kind == "Deployment" {
-        *unavailable == "100%" || unavailable.as_u64() >= Some(replicas.max(1).into())
+        // Without a surge, the controller stops one pod even if `maxUnavailable` rounds to 0.
+        let has_no_surge = share_of(&spec["strategy"]["rollingUpdate"]["maxSurge"], 1) == Some(0);
+        replicas == 1 && has_no_surge
+            || *unavailable == "100%"
+            || unavailable.as_u64() >= Some(replicas.max(1).into())
     } else {
         // These kinds round a percentage up. A single pod always stops, so it needs no warning.
         let all = i64::from(count_or(&object["status"]["desiredNumberScheduled"], replicas));
         all > 1 && share_of(unavailable, all) >= Some(all)
     };
+    if count_or(&object["status"]["numberMisscheduled"], 0) > 0 {
+        blast.notes.push(format!(
+            "{name} has pods on nodes that no longer accept them; nothing replaces those pods"
+        ));
+    }
     if spec["strategy"]["type"] == "Recreate" {
         blast.add_serious_warning(format!(
             "{name} has the strategy Recreate: all pods stop before new ones start"
@@ -128,6 +137,20 @@ mod tests {
         };
         assert!(starts_rollout(&workload("0%", 1), &workload("100%", 1)));
         assert!(!starts_rollout(&workload("0%", 6), &workload("100%", 6)));
+    }
+
+    #[test]
+    fn a_rollout_warns_of_pods_that_stop_without_a_replacement() {
+        let blast = |kind: &str, object: Value| {
+            let mut blast = BlastRadius::default();
+            warn_of_rollout(&ObjectRef::new("apps/v1", kind, Some("shop"), "a"), &object, &mut blast);
+            blast
+        };
+        let alone = |surge: Value| json!({"spec": {"replicas": 1, "strategy": {"rollingUpdate": {"maxSurge": surge, "maxUnavailable": "25%"}}}});
+        assert_eq!(blast("Deployment", alone(0.into())).serious_warnings.len(), 1);
+        assert_eq!(blast("Deployment", alone("25%".into())).serious_warnings.len(), 0);
+        let tainted = blast("DaemonSet", json!({"status": {"numberMisscheduled": 1}}));
+        assert!(tainted.notes[0].contains("nothing replaces those pods"));
     }
 
     #[test]

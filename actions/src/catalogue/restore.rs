@@ -1,6 +1,9 @@
 //! `restore` returns an object to a version that the inventory has stored.
 
-use super::object_change::{NO_REPLICA, hidden_command_warning, scales_to_zero};
+use super::apply::is_high_risk;
+use super::object_change::{
+    NO_REPLICA, ObjectChange, hidden_command_warning, new_privileges, scales_to_zero,
+};
 use super::{change::undo_patch, prelude::*};
 use crate::cluster::{CONFIG_MAPS, CRON_JOBS, RbacResource, SERVICES};
 use crate::json::any_text;
@@ -88,8 +91,13 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         PlanError::Invalid(format!("{why}; restore the rest with apply"))
     })?;
     let is_workload = WORKLOADS.contains(&subject.reference.kind.as_str());
-    if is_workload && !subject.autoscalers().await?.items.is_empty() {
-        new["spec"]["replicas"] = subject.object["spec"]["replicas"].clone();
+    let mut unknown_autoscalers = None;
+    if is_workload {
+        let autoscalers = subject.autoscalers().await?;
+        if !autoscalers.items.is_empty() || autoscalers.unknown.is_some() {
+            new["spec"]["replicas"] = subject.object["spec"]["replicas"].clone();
+        }
+        unknown_autoscalers = autoscalers.unknown.map(|why| format!("the replicas stay as they are: {why}"));
     }
     let change = undo_patch(&configured(&subject.object), &configured(&new));
     let mut draft = match is_workload {
@@ -97,15 +105,18 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         false => Draft::new(&subject, PatchKind::Merge, change).await?,
     };
     let note = |field: &String| format!("{field} keeps its present value, because Petrel keeps no secrets");
-    draft.blast.notes.extend(kept.iter().map(note));
+    draft.blast.notes.extend(kept.iter().map(note).chain(unknown_autoscalers));
     if scales_to_zero(&subject.object, &draft.after) {
         draft.blast.notes.push(NO_REPLICA.into());
     }
     draft.summary = format!("restore version {number} of {}", subject.kind_and_name());
     draft.about_replicas = true;
     let warning = hidden_command_warning(&subject.reference, &subject.object, &draft.after);
-    draft.risk = Some(if is_workload || warning.is_some() { Risk::High } else { Risk::Medium });
-    draft.blast.notes.extend(warning);
+    let (object, before) = (subject.reference.clone(), subject.object.clone());
+    let change = ObjectChange { object, before, after: draft.after.clone() };
+    let is_high = is_workload || warning.is_some() || is_high_risk(&change);
+    draft.risk = Some(if is_high { Risk::High } else { Risk::Medium });
+    draft.blast.notes.extend(new_privileges(&change).into_iter().chain(warning));
     draft.plan(context, &subject)
 }
 

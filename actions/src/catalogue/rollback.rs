@@ -144,7 +144,8 @@ async fn draft_rollback(subject: &LiveTarget, release: &RollbackTarget<'_>) -> R
              leaves that change out"
         ));
     }
-    if !wanted.cause.is_empty() {
+    // After an earlier rollback, the revision has the cause of the release that was rolled back.
+    if !wanted.cause.is_empty() && wanted.earlier.is_empty() {
         blast.facts.push((format!("Revision {number}"), wanted.cause.clone()));
     }
     draft.conditions = subject.rollout_conditions(image_conditions(subject, &draft.after));

@@ -64,7 +64,7 @@ impl Action for Scale {
 }
 
 /// Returns the new number of replicas. A relative change stops at the limits of the autoscaler.
-/// A limit never turns an increase into a decrease, or the reverse.
+/// A limit never makes a change larger, and never reverses it.
 fn wanted(replicas: &Value, now: u32, min: Option<u64>, max: Option<u64>) -> Result<u32, String> {
     let Some(change) = replicas.as_str() else {
         return Ok(replicas.as_u64().map_or(now, |count| count as u32));
@@ -74,7 +74,8 @@ fn wanted(replicas: &Value, now: u32, min: Option<u64>, max: Option<u64>) -> Res
     let limit = |limit: u64| i64::try_from(limit).unwrap_or(i64::MAX);
     let most = max.map_or(i64::MAX, limit);
     let least = min.map_or(i64::MIN, limit).min(most);
-    let wanted = (i64::from(now) + change).min(most).max(least);
+    let asked = i64::from(now) + change;
+    let wanted = if change > 0 { asked.min(most) } else { asked.max(least) };
     if (wanted - i64::from(now)).signum() != change.signum() {
         return Ok(now);
     }
@@ -265,6 +266,8 @@ mod tests {
         assert_eq!([3, 11, 12, 20].map(up), [5, 12, 12, 20].map(Ok));
         assert_eq!([9, 4, 3, 1].map(|now| down(now, 3)), [7, 3, 3, 1].map(Ok));
         assert_eq!(down(1, 0), Ok(0));
+        assert_eq!(wanted(&json!("-1"), 20, None, Some(12)), Ok(19));
+        assert_eq!(wanted(&json!("+1"), 1, Some(10), None), Ok(2));
         assert!(wanted(&json!("-4"), 3, None, None).is_err());
         assert_eq!(wanted(&json!(20), 1, None, None), Ok(20));
     }

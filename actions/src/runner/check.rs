@@ -358,7 +358,8 @@ impl<'a> Verifier<'a> {
         elapsed: Duration,
     ) -> ConditionVerdict {
         let now = (Timestamp::now(), elapsed);
-        let mut state = pods::not_crash_looping(checked, &mut self.sightings, now);
+        let mut state =
+            pods::not_crash_looping(checked, &mut self.sightings, self.attempt.runner.config.stable_for, now);
         if let Some(time) = stable_for {
             state = state.worse(pods::stable(checked, &mut self.sightings, time, now));
         }

@@ -28,10 +28,12 @@ pub(super) struct ContainerProblem {
 pub(super) type Sightings = BTreeMap<ContainerProblem, Duration>;
 
 /// Checks the pods of the newest revision. `elapsed` is the time since the start of verification.
-/// `sightings` remembers when each problem was first seen.
+/// `sightings` remembers when each problem was first seen. A failed image pull must last for at
+/// least `stable_for`, because a slow volume or download can use up the time for retries.
 pub(super) fn not_crash_looping(
     pods: &[&Value],
     sightings: &mut Sightings,
+    stable_for: Duration,
     (now, elapsed): (Timestamp, Duration),
 ) -> ConditionState {
     let mut worst = ConditionState::Holds;
@@ -48,7 +50,7 @@ pub(super) fn not_crash_looping(
             let lasted = elapsed.saturating_sub(first);
             // Petrel's own clock also limits the retries, because the node's clock can be ahead.
             let may_retry = reason == "ImagePullBackOff"
-                && pulling_for(pod, status, now).max(lasted) < IMAGE_PULL_TIMEOUT;
+                && (lasted < stable_for || pulling_for(pod, status, now).max(lasted) < IMAGE_PULL_TIMEOUT);
             worst = worst.worse(if !may_retry && (lasted >= STAYS || restarts >= RESTARTS) {
                 ConditionState::Fails(words)
             } else {
@@ -222,6 +224,20 @@ mod tests {
     }
 
     #[test]
+    fn the_first_failed_pull_of_an_old_pod_gets_a_retry() {
+        let mut sick = pod("p", "rs", "h", "t", waiting("ImagePullBackOff"), 0);
+        sick["status"]["startTime"] = json!(Timestamp::UNIX_EPOCH);
+        let seen = &mut Sightings::new();
+        let fails = [90_000, 100_000, 105_000].map(|millis| {
+            matches!(
+                not_crash_looping(&[&sick], seen, Duration::from_secs(15), at(millis)),
+                ConditionState::Fails(_)
+            )
+        });
+        assert_eq!(fails, [false, false, true]);
+    }
+
+    #[test]
     fn an_image_pull_fails_only_after_a_minute() {
         let fails = |started: i64, initialized: i64, millis: u64| {
             let time = |second: i64| json!(Timestamp::from_second(second).unwrap());
@@ -230,8 +246,11 @@ mod tests {
             sick["status"]["initContainerStatuses"] =
                 json!([{"state": {"terminated": {"finishedAt": time(initialized)}}}]);
             let seen = &mut Sightings::new();
-            assert!(matches!(not_crash_looping(&[&sick], seen, at(10_000)), ConditionState::Waiting(_)));
-            matches!(not_crash_looping(&[&sick], seen, at(millis)), ConditionState::Fails(_))
+            assert!(matches!(
+                not_crash_looping(&[&sick], seen, Duration::ZERO, at(10_000)),
+                ConditionState::Waiting(_)
+            ));
+            matches!(not_crash_looping(&[&sick], seen, Duration::ZERO, at(millis)), ConditionState::Fails(_))
         };
         assert!(!fails(0, 0, 59_000) && fails(0, 0, 60_000));
         assert!(!fails(0, 5, 60_000), "the pull begins after the init containers");
@@ -243,17 +262,26 @@ mod tests {
         let sick = pod("p", "rs", "h", "t", waiting("InvalidImageName"), 0);
         let well = pod("p", "rs", "h", "t", running(), 0);
         let mut sightings = Sightings::new();
-        assert!(matches!(not_crash_looping(&[&sick], &mut sightings, at(0)), ConditionState::Waiting(_)));
-        assert!(matches!(not_crash_looping(&[&sick], &mut sightings, at(1500)), ConditionState::Waiting(_)));
-        assert_eq!(not_crash_looping(&[&well], &mut sightings, at(1900)), ConditionState::Holds);
-        let found = not_crash_looping(&[&sick], &mut sightings, at(2000));
+        assert!(matches!(
+            not_crash_looping(&[&sick], &mut sightings, Duration::ZERO, at(0)),
+            ConditionState::Waiting(_)
+        ));
+        assert!(matches!(
+            not_crash_looping(&[&sick], &mut sightings, Duration::ZERO, at(1500)),
+            ConditionState::Waiting(_)
+        ));
+        assert_eq!(
+            not_crash_looping(&[&well], &mut sightings, Duration::ZERO, at(1900)),
+            ConditionState::Holds
+        );
+        let found = not_crash_looping(&[&sick], &mut sightings, Duration::ZERO, at(2000));
         assert_eq!(found, ConditionState::Fails("container app of pod p: InvalidImageName".into()));
     }
 
     #[test]
     fn a_second_restart_fails_at_once() {
         let sick = pod("p", "rs", "h", "t", waiting("CrashLoopBackOff"), 2);
-        let found = not_crash_looping(&[&sick], &mut Sightings::new(), at(0));
+        let found = not_crash_looping(&[&sick], &mut Sightings::new(), Duration::ZERO, at(0));
         assert_eq!(
             found,
             ConditionState::Fails("container app of pod p: CrashLoopBackOff (2 restarts)".into())
@@ -264,9 +292,15 @@ mod tests {
     #[test]
     fn earlier_restarts_of_a_running_container_are_ignored() {
         let well = pod("p", "rs", "h", "t", running(), 40);
-        assert_eq!(not_crash_looping(&[&well], &mut Sightings::new(), at(0)), ConditionState::Holds);
+        assert_eq!(
+            not_crash_looping(&[&well], &mut Sightings::new(), Duration::ZERO, at(0)),
+            ConditionState::Holds
+        );
         let starting = pod("p", "rs", "h", "t", waiting("ContainerCreating"), 0);
-        assert_eq!(not_crash_looping(&[&starting], &mut Sightings::new(), at(0)), ConditionState::Holds);
+        assert_eq!(
+            not_crash_looping(&[&starting], &mut Sightings::new(), Duration::ZERO, at(0)),
+            ConditionState::Holds
+        );
     }
 
     #[test]

@@ -16,7 +16,7 @@ pub fn warn(object: &ObjectRef, before: &Value, after: &Value, blast: &mut Blast
     if !after.is_null() && before["metadata"]["deletionTimestamp"].is_string() {
         blast.notes.push(format!("{kind} {name} is being deleted, so this change will be lost"));
     }
-    let (lost, is_undo) = match destroys(kind, before, after) {
+    let (lost, is_undo) = match destroys(kind, before, after).or_else(|| new_owner(before, after)) {
         None => (destroys(kind, after, before), true),
         lost => (lost, false),
     };
@@ -116,6 +116,14 @@ fn destroys(kind: &str, before: &Value, after: &Value) -> Option<Loss> {
     }
 }
 
+/// The garbage collector deletes an object whose owner does not exist, as in another cluster's export.
+fn new_owner(before: &Value, after: &Value) -> Option<Loss> {
+    let [old, new] = [before, after].map(|object| &object["metadata"]["ownerReferences"]);
+    let is_new = |owner: &Value| !items(old).any(|known| known["uid"] == owner["uid"]);
+    (!before.is_null() && items(new).any(is_new))
+        .then_some(Loss::Other("gets another owner, and Kubernetes deletes it unless that owner exists"))
+}
+
 /// Describes the volume claims that a StatefulSet deletes because of its retention policy.
 fn claims(before: &Value, after: &Value) -> Option<String> {
     if after.is_null() {
@@ -154,6 +162,14 @@ mod tests {
         let is_lost = warn(&ObjectRef::new("v1", kind, None, "x"), before, after, &mut blast);
         assert_eq!(is_lost, blast.approval_reason.is_some());
         blast
+    }
+
+    #[test]
+    fn a_person_must_approve_a_new_owner() {
+        let (free, owned) = (json!({}), json!({"metadata": {"ownerReferences": [{"uid": "1"}]}}));
+        let needs_person = |before, after| blast("ConfigMap", before, after).approval_reason.is_some();
+        assert!(needs_person(&free, &owned));
+        assert!(!needs_person(&owned, &owned) && !needs_person(&owned, &free));
     }
 
     #[test]
