@@ -262,3 +262,16 @@ async fn another_replica_takes_over_the_sealing() {
     }
     assert_sound(&verify(&ledger).await, 20);
 }
+
+#[tokio::test]
+async fn nothing_counts_as_unsealed_after_a_late_entry_is_sealed_alone() {
+    let (ledger, owner_url) = fresh("late_alone").await;
+    let mut late = owner(&owner_url).await.begin().await.unwrap();
+    let insert = "insert into entry (at, kind, actor, body) values (now(), 'late', 'test:late', '1')";
+    sqlx::query(insert).execute(&mut *late).await.unwrap();
+    record(&ledger, 1).await;
+    assert_eq!(ledger.seal().await.unwrap(), 1);
+    late.commit().await.unwrap();
+    assert_eq!(ledger.seal().await.unwrap(), 1);
+    assert_eq!(ledger.gauges().await.unwrap().unsealed_age_s, 0.0);
+}

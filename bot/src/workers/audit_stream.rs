@@ -200,8 +200,7 @@ async fn deliver(mut stream: impl AsyncRead + AsyncWrite + Unpin, text: &str) ->
 /// Formats an entry as a CloudEvent 1.0. Copies the hashed text of the entry without changes.
 fn cloud_event(SealedEntry { seq, at, kind, line, .. }: &SealedEntry, source: &str) -> String {
     let time = at.map(|at| format!(r#""time":"{at}","#)).unwrap_or_default();
-    // A forged kind can be long, or contain characters that CloudEvents forbid.
-    let kind: String = kind.chars().filter(char::is_ascii_graphic).take(100).collect();
+    let kind = printable(kind, 100);
     let (source, kind) = (serde_json::json!(source), serde_json::json!(format!("petrel.{kind}")));
     // Add a digest to the event's id, because new entries reuse sequence numbers after a backup is
     // restored.
@@ -215,9 +214,15 @@ fn cloud_event(SealedEntry { seq, at, kind, line, .. }: &SealedEntry, source: &s
 fn syslog(SealedEntry { at, kind, line, .. }: &SealedEntry) -> String {
     // Facility 13 is "log audit", severity 6 is "informational".
     let at = at.as_ref().map_or("-".to_string(), Timestamp::to_string);
-    let kind: String = kind.chars().filter(char::is_ascii_graphic).take(32).collect();
+    let kind = printable(kind, 32);
     let message = format!("<110>1 {at} - petrel - {kind} - {line}");
     format!("{} {message}", message.len())
+}
+
+/// Shortens a kind, and replaces the characters that the formats forbid. Removing them would turn a
+/// forged kind, which `petrel audit verify` does not check, into a real one.
+fn printable(kind: &str, most: usize) -> String {
+    kind.chars().map(|c| if c.is_ascii_graphic() { c } else { '?' }).take(most).collect()
 }
 
 #[cfg(test)]
@@ -234,6 +239,13 @@ mod tests {
             hash: String::new(),
             line: r#"{"seq":7,"said":"ä"}"#.into(),
         }
+    }
+
+    #[test]
+    fn a_forged_kind_does_not_look_like_a_real_one() {
+        let forged = SealedEntry { kind: "vote.approved ".into(), ..entry() };
+        assert!(cloud_event(&forged, "/").contains("petrel.vote.approved?"));
+        assert!(syslog(&forged).contains(" vote.approved? "));
     }
 
     #[test]

@@ -74,7 +74,7 @@ impl Ledger {
                 (select count(*) from brake where blocked_at is not null) as "blocked_rules!",
                 (select count(*) from storm where rages) as "storms!",
                 (select coalesce(extract(epoch from clock_timestamp() - min(at)), 0)::float8 from entry
-                    where id > coalesce((select entry_id[cardinality(entry_id)] from seal order by last_seq desc limit 1), 0))
+                    where id > coalesce((select max(entry_id[cardinality(entry_id)]) from seal), 0))
                     as "unsealed_age_s!""#
         );
         let counts = query.fetch_one(&self.pool).await.map_err(sql("read gauges"))?;

@@ -207,6 +207,19 @@ mod tests {
         }
     }
 
+    #[tokio::test]
+    async fn no_default_of_the_database_changes_the_isolation_level() {
+        let (url, owner_url) = test_database("isolation").await.unwrap();
+        let change = "do $$ begin execute format('alter database %I set default_transaction_isolation = serializable', \
+                      current_database()); end $$";
+        sqlx::query(change).execute(&sqlx::PgPool::connect(&owner_url).await.unwrap()).await.unwrap();
+        let ledger =
+            Ledger::connect(&ConnectSettings { url, connections: 2, keys: test_keys() }).await.unwrap();
+        let level: String =
+            sqlx::query_scalar("show transaction_isolation").fetch_one(&ledger.pool).await.unwrap();
+        assert_eq!(level, "read committed");
+    }
+
     /// Connects through a relay and a TCP proxy. Cancelling the returned token freezes this
     /// connection in the proxy, and leaves later ones alone.
     async fn freezable_connection(name: &str) -> (PgConnection, CancellationToken) {

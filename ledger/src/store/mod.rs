@@ -242,6 +242,8 @@ fn with_session_settings(options: PgConnectOptions) -> PgConnectOptions {
         // The name of this process in `pg_stat_activity`. Other replicas use it to see whether
         // the process still holds its leases.
         .application_name(&format!("petrel-{}-{}", std::process::id(), Uuid::new_v4().simple()))
+        // A statement after a lock must see all earlier commits, whatever the role's settings say.
+        .options([("default_transaction_isolation", "read committed")])
         // Release the locks of a replica that has disappeared.
         .options([("idle_in_transaction_session_timeout", "30s")])
         // End sessions that a proxy keeps open after this process has given up on them. The pool
