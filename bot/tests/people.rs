@@ -526,3 +526,16 @@ async fn link_to_bob(ledger: &ledger::Ledger, new: &Actor) {
     ledger.offer_link(&offer, &[1; 32], SignedDuration::from_mins(1), now).await.unwrap();
     ledger.redeem_link(&[1; 32], new, now).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unlinking_an_identity_of_the_policy_file_removes_its_earlier_link() {
+    let env = Environment::new("people_earlier_link").await;
+    let (ledger, now, bob) = (&env.app.ledger, Timestamp::now(), Person("bob".into()));
+    let offer =
+        LinkOffer { person: bob.clone(), actor: "console:bob".parse().unwrap(), room: None, key: "k".into() };
+    ledger.offer_link(&offer, &[1; 32], SignedDuration::from_mins(1), now).await.unwrap();
+    ledger.redeem_link(&[1; 32], &"slack:T1:UBOB".parse().unwrap(), now).await.unwrap();
+    assert_eq!(ledger.links(&bob).await.unwrap().len(), 1);
+    assert!(types(&env, "console:bob", "people unlink slack:T1:UBOB").await.contains("remove it there"));
+    assert!(ledger.links(&bob).await.unwrap().is_empty());
+}

@@ -94,18 +94,15 @@ impl App {
         Ok(incidents)
     }
 
-    /// Returns the newest requests that need an approval and that `who` may read.
-    pub async fn requests_needing_approval(
-        &self,
-        who: &Principal,
-        now: Timestamp,
-    ) -> Result<Vec<RequestId>, LedgerError> {
+    /// Returns the ids of the newest requests that need an approval, whoever may read them. Use them
+    /// only for the state of an incident's fix, which all readers of the incident may see.
+    pub async fn requests_needing_approval(&self) -> Result<Vec<RequestId>, LedgerError> {
         let filter = RequestFilter {
             states: vec![RequestState::Awaiting],
             limit: BATCH_SIZE,
             ..RequestFilter::default()
         };
-        Ok(self.requests_for(who, filter, now).await?.rows.iter().map(|request| request.id).collect())
+        Ok(self.ledger.requests(&filter).await?.iter().map(|request| request.id).collect())
     }
 
     /// Returns the newest requests whose run waits for an answer and that `who` may read.

@@ -46,7 +46,9 @@ impl LoginArgs {
             // Keep waiting after any error status, such as 503 from a proxy during a restart.
             if call().await.with_context(no_answer)?.status().is_success() {
                 store(base, &secret)?;
-                println!("This terminal is signed in for 12 hours, or until you sign out in the console.");
+                println!(
+                    "This terminal is signed in until your session in the console ends, at most for 12 hours."
+                );
                 return Ok(ExitCode::SUCCESS);
             }
             tokio::time::sleep(POLL).await;

@@ -29,7 +29,7 @@ pub async fn list(app: &App, caller: &Caller, command: &OwnLine) -> CommandResul
         }
     }
     let header = ["id", "since", "severity", "cluster", "where", "what", "state"];
-    let awaiting = app.requests_needing_approval(&caller.who, caller.now).await?;
+    let awaiting = app.requests_needing_approval().await?;
     let silences = app.ledger.silences(caller.now).await?;
     let links = found.iter().map(|(incident, _)| format!("/incidents/{}", incident.id));
     Ok(Reply::public(Card {

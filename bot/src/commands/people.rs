@@ -206,11 +206,12 @@ async fn notify(app: &App, offer: &LinkOffer, new: &Actor, key: &str) -> Result<
         ..Card::titled(Tone::Urgent, format!("{new} was linked to you"))
     });
     // The identity that requested the code gets the message in the room where it asked.
-    let room_of = |actor: &Actor| match actor == new {
-        true => None,
-        false => room.clone().filter(|_| actor == by).or_else(|| direct_room(app, actor)),
+    let choose = |actor: &Actor, rooms| match room {
+        _ if actor == new => Vec::new(),
+        Some(room) if actor == by => vec![room.clone()],
+        _ => rooms,
     };
-    send_to_person(app, person, &card, &format!("people:{key}"), room_of).await
+    send_to_person(app, person, &card, &format!("people:{key}"), choose).await
 }
 
 /// Stores a passkey and notifies its person. Returns false if the passkey is already stored, or if
@@ -242,20 +243,21 @@ pub async fn notify_passkey(app: &App, person: &Person) -> Result<(), LedgerErro
     // Use a random idempotency key for the warning about a new passkey. With the passkey's id as
     // the key, an attacker could suppress the warning by reusing an id.
     let key = format!("passkey:{}", uuid::Uuid::new_v4());
-    send_to_person(app, person, &draw::json(&card), &key, |actor| direct_room(app, actor)).await
+    send_to_person(app, person, &draw::json(&card), &key, |_, rooms| rooms).await
 }
 
-/// Sends a card to all identities of a person. `key` makes each message idempotent.
+/// Sends a card to all identities of a person. `key` makes each message idempotent. `choose` gets
+/// the usual rooms of each identity, and returns the rooms to use.
 pub async fn send_to_person(
     app: &App,
     person: &Person,
     card: &Value,
     key: &str,
-    room_of: impl Fn(&Actor) -> Option<RoomId>,
+    choose: impl Fn(&Actor, Vec<RoomId>) -> Vec<RoomId>,
 ) -> Result<(), LedgerError> {
     for actor in &valid_actors_of(app, person).await? {
-        if let Some(room) = room_of(actor) {
-            app.ledger.post(&format!("{key}:{actor}"), &room, Some(actor), card).await?;
+        for room in choose(actor, direct_rooms(app, actor).await?) {
+            app.ledger.post(&format!("{key}:{actor}:{room}"), &room, Some(actor), card).await?;
         }
     }
     Ok(())
@@ -275,19 +277,21 @@ async fn valid_actors_of(app: &App, person: &Person) -> Result<BTreeSet<Actor>, 
     Ok(named(app, person).into_iter().chain(linked).collect())
 }
 
-/// Returns the room for messages to an identity. `None` if its platform is not configured.
-pub fn direct_room(app: &App, actor: &Actor) -> Option<RoomId> {
-    match actor.kind() {
+/// Returns the rooms for private messages to an identity: none if its platform is not configured.
+async fn direct_rooms(app: &App, actor: &Actor) -> Result<Vec<RoomId>, LedgerError> {
+    Ok(match actor.kind() {
         "console" | "oidc" | "email" => {
-            // Choose a console room that the person can read.
-            let groups = app.policy.current().who(actor).map(|who| who.groups).unwrap_or_default();
-            let own = app.config.console_rooms().find(|room| room.has(&groups));
-            own.or(app.config.console_rooms().next()).map(|room| room.id.clone())
+            let groups = app.gate.who(actor).await?.map(|who| who.groups).unwrap_or_default();
+            match app.config.console_rooms().find(|room| room.has(&groups)) {
+                Some(room) => vec![room.id.clone()],
+                // The groups of the identity provider are unknown while the person is signed out.
+                None => app.config.console_rooms().map(|room| room.id.clone()).collect(),
+            }
         }
-        "slack" if app.config.slack.is_some() => Some(RoomId::direct(actor)),
-        "discord" if app.config.discord.is_some() => Some(RoomId::direct(actor)),
-        _ => None,
-    }
+        "slack" if app.config.slack.is_some() => vec![RoomId::direct(actor)],
+        "discord" if app.config.discord.is_some() => vec![RoomId::direct(actor)],
+        _ => Vec::new(),
+    })
 }
 
 async fn offer(app: &App, caller: &Caller) -> Result<Reply, LedgerError> {
@@ -389,6 +393,8 @@ async fn unlink(app: &App, caller: &Caller, identity: &str) -> Result<Reply, Led
         return wrong(format!("{identity} is not an identity; write kind:name, such as slack:T1:U2"));
     };
     if named(app, person).contains(&actor) {
+        // An earlier link would count again when the identity leaves the file.
+        app.ledger.unlink(person, &actor, &caller.actor, caller.now).await?;
         return wrong(format!("{actor} is in the policy file; remove it there"));
     }
     if !app.ledger.unlink(person, &actor, &caller.actor, caller.now).await? {
@@ -404,9 +410,11 @@ async fn unlink(app: &App, caller: &Caller, identity: &str) -> Result<Reply, Led
     let mut others = valid_actors_of(app, person).await?;
     others.insert(actor.clone());
     others.remove(&caller.actor);
-    for (other, room) in others.iter().filter_map(|other| Some((other, direct_room(app, other)?))) {
-        let key = format!("unlinked:{}:{other}", caller.key);
-        app.ledger.post(&key, &room, Some(other), &draw::json(&card)).await?;
+    for other in &others {
+        for room in direct_rooms(app, other).await? {
+            let key = format!("unlinked:{}:{other}:{room}", caller.key);
+            app.ledger.post(&key, &room, Some(other), &draw::json(&card)).await?;
+        }
     }
     let now = match identity::who(&app.policy.current(), &app.ledger, &actor).await? {
         Some(who) => format!("The policy file assigns this identity to {}.", who.person),

@@ -15,9 +15,9 @@ pub struct ExpectedShortage {
     pub days: f64,
 }
 
-/// Returns the resources of a cluster that will soon run out, the most urgent first. Ignores
-/// errors, because a cluster without metrics has no forecast.
-pub async fn read(cluster: &Cluster) -> Vec<ExpectedShortage> {
+/// Returns the resources of a cluster that will soon run out, the most urgent first. Returns
+/// `None` if its Prometheus fails. A cluster without a Prometheus has no forecast.
+pub async fn read(cluster: &Cluster) -> Option<Vec<ExpectedShortage>> {
     let now = Timestamp::now();
     let (pools, volumes) = futures::join!(
         pools_that_run_out(cluster, Duration::from_secs(DAYS * 86_400), now),
@@ -28,21 +28,21 @@ pub async fn read(cluster: &Cluster) -> Vec<ExpectedShortage> {
         what: format!("{resource} of node pool {pool}"),
         days,
     });
-    let mut all: Vec<ExpectedShortage> = pools.chain(volumes).collect();
+    let mut all: Vec<ExpectedShortage> = pools.chain(volumes?).collect();
     all.sort_by(|a, b| a.days.total_cmp(&b.days));
-    all
+    Some(all)
 }
 
 /// Returns volumes that will soon be full if they continue to grow as in the last day.
-async fn volumes(cluster: &Cluster, now: Timestamp) -> Vec<ExpectedShortage> {
-    let Ok(prometheus) = cluster.prometheus() else { return Vec::new() };
+async fn volumes(cluster: &Cluster, now: Timestamp) -> Option<Vec<ExpectedShortage>> {
+    let Ok(prometheus) = cluster.prometheus() else { return Some(Vec::new()) };
     let free = format!("kubelet_volume_stats_available_bytes{{{}}}", prometheus.labels());
     let query = format!("{free} / -(deriv({free}[1d]) < 0) / 86400 < {DAYS}");
-    let Ok(found) = prometheus.instant(&query, now).await else { return Vec::new() };
+    let found = prometheus.instant(&query, now).await.ok()?;
     let volume = |sample: actions::metric::Sample| {
         let label = |name| sample.labels.get(name).cloned();
         let what = format!("space of volume {}", label("persistentvolumeclaim")?);
         Some(ExpectedShortage { namespace: label("namespace"), what, days: sample.value })
     };
-    found.data.into_iter().filter_map(volume).collect()
+    Some(found.data.into_iter().filter_map(volume).collect())
 }

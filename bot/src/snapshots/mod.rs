@@ -32,7 +32,7 @@ pub struct Snapshots {
     health: Cache<SnapshotKey, Health>,
     /// Whether the user may list objects, by kind and namespace.
     rights: Cache<(SnapshotKey, String, Option<String>), bool>,
-    capacity: Cache<SnapshotKey, Arc<Vec<ExpectedShortage>>>,
+    capacity: Cache<SnapshotKey, Option<Arc<Vec<ExpectedShortage>>>>,
     releases: Cache<SnapshotKey, Result<Arc<Vec<Revision>>, String>>,
     api_versions: Cache<SnapshotKey, Option<Arc<Vec<String>>>>,
     /// The schemas of manifests, by API version.
@@ -69,11 +69,11 @@ impl Snapshots {
         patience: Duration,
     ) -> Option<Arc<Vec<ExpectedShortage>>> {
         let asked = cluster.clone();
-        let read = async move { Arc::new(capacity::read(&asked).await) };
+        let read = async move { capacity::read(&asked).await.map(Arc::new) };
         if cluster.user().is_some() {
             self.capacity.expire(&key(cluster), CAPACITY_FRESH + RIGHTS_FRESH);
         }
-        self.capacity.get(key(cluster), CAPACITY_FRESH, patience, read).await
+        self.capacity.get(key(cluster), CAPACITY_FRESH, patience, read).await.flatten()
     }
 
     /// Returns the revisions of all Helm releases. The error is a text for people.

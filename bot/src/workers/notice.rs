@@ -235,12 +235,11 @@ async fn tell_requester(app: &App, request: &Request, key: &str, card: Card) -> 
     let shown = app.ledger.shown_in(request.id.0).await?;
     let mut rooms = shown.iter().filter_map(|destination| app.config.room(&destination.room));
     let is_in_console = rooms.any(|room| room.id.platform() == "console" && room.has(&who.groups));
-    let room_of = |actor: &Actor| {
-        let room = people::direct_room(app, actor)?;
-        let is_wanted =
-            if room.platform() == "console" { !is_in_console } else { app.config.call.direct_messages };
-        is_wanted.then_some(room)
+    let is_wanted = |room: &RoomId| match room.platform() {
+        "console" => !is_in_console,
+        _ => app.config.call.direct_messages,
     };
-    people::send_to_person(app, &who.person, &draw::json(&card), &format!("{NEWS}{key}:requester"), room_of)
+    let choose = |_: &Actor, rooms: Vec<RoomId>| rooms.into_iter().filter(is_wanted).collect();
+    people::send_to_person(app, &who.person, &draw::json(&card), &format!("{NEWS}{key}:requester"), choose)
         .await
 }

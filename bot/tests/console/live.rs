@@ -60,6 +60,16 @@ async fn every_page_shows_what_needs_this_person() {
 }
 
 #[tokio::test]
+async fn the_menu_has_hidden_entries_for_all_that_needs_this_person() {
+    let console = Console::new("console_many_needs").await;
+    for number in 0..7 {
+        console.request(&format!("reason {number}")).await;
+    }
+    let page = console.sign_in("bob").await.get("/help").await.text;
+    assert_eq!((page.matches("data-need").count(), page.matches("<li hidden>").count()), (7, 1), "{page}");
+}
+
+#[tokio::test]
 async fn every_page_has_news_about_own_requests_until_the_room_is_read() {
     let console = Console::new("console_news").await;
     let (ann, bob) = (console.sign_in("ann").await, console.sign_in("bob").await);

@@ -23,7 +23,8 @@ pub(super) const ANSWERED: No = No::Code(400, 40060, "Interaction has already be
 pub(super) const MISSING_ACCESS: No = No::Code(403, 50001, "Missing Access");
 pub(super) const MISSING_PERMISSIONS: No = No::Code(403, 50013, "Missing Permissions");
 pub(super) const NOT_MINE: No = No::Code(403, 50005, "Cannot edit a message authored by another user");
-pub(super) const NOT_TO_THEM: No = No::Code(403, 50007, "Cannot send messages to this user");
+pub(super) const NOT_TO_THEM: No =
+    No::Code(403, 50278, "Cannot send messages to this user due to having no mutual guilds");
 pub(super) const INVALID_TOKEN: No = No::Code(401, 50027, "Invalid Webhook Token");
 pub(super) const UNAUTHORIZED: No = No::Code(401, 0, "401: Unauthorized");
 pub(super) const NOT_FOUND: No = No::Code(404, 0, "404: Not Found");

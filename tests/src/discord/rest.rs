@@ -229,7 +229,8 @@ impl Discord {
 
     fn create(&self, state: &mut State, call: &Request, channel: &str) -> Answer {
         let place = &state.channels[channel];
-        if place.permissions & permission::SEND == 0 {
+        let may_attach = call.files.is_empty() || place.permissions & permission::ATTACH != 0;
+        if place.permissions & permission::SEND == 0 || !may_attach {
             return Err(MISSING_PERMISSIONS);
         }
         if place.recipient.as_ref().is_some_and(|who| !state.users[who].open_to_bots) {

@@ -53,6 +53,25 @@ async fn a_card_whose_layout_slack_rejects_becomes_text_with_a_link() {
 }
 
 #[tokio::test]
+async fn a_card_arrives_without_its_picture_if_the_bot_may_not_attach_files() {
+    let options =
+        EnvironmentOptions { discord: Some(EventTransport::Connection), ..EnvironmentOptions::default() };
+    let env = environment(options).await;
+    let (discord, ops) = (env.discord(), discord::channel_id("ops"));
+    discord.permit(&ops, !discord::permission::ATTACH);
+    let (id, alt) = (PictureId::new(), "load of checkout".to_string());
+    let picture = json!({"id": id, "alt": alt});
+    let stored = StoredPicture { id, alt, svg: "<svg/>".into(), png: vec![1; 4], guard: json!({}) };
+    env.ledger.store_picture(&stored, Timestamp::now()).await.expect("a picture");
+    let room = RoomId(format!("discord:{}:{ops}", discord::GUILD));
+    env.ledger.post("forecast", &room, None, &card("forecast", &picture)).await.expect("a card");
+    wait::until("the card", || async {
+        discord.messages(&ops).into_iter().find(|message| message.content.read().contains("forecast"))
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_card_waits_some_seconds_for_its_picture_and_is_then_posted_without_it() {
     let env = environment(EnvironmentOptions {
         slack: Some(EventTransport::Connection),
@@ -145,7 +164,7 @@ async fn without_a_database_slack_repeats_events_and_people_are_told() {
     };
     let (mention, said) = tokio::join!(slack.mention(&ann, &ops, "whoami"), typed);
     assert_eq!(said["response_type"], "ephemeral");
-    assert!(said["text"].as_str().is_some_and(|text| text.contains("nothing was done")), "{said}");
+    assert!(said["text"].as_str().is_some_and(|text| text.contains("may or may not have arrived")), "{said}");
     assert!(mention.acknowledged.is_some(), "Petrel acknowledges the event when the database is back");
 }
 

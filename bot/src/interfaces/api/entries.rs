@@ -30,6 +30,6 @@ pub(super) async fn entries(
     let limit = query.limit.unwrap_or(50).clamp(1, 500);
     let (actor, kind, before) = (query.actor, query.kind, query.before);
     let filter = EntryFilter { request, actor, kind, before, limit, ..EntryFilter::default() };
-    let found = app.entries_for(&who, filter, Timestamp::now()).await?.rows;
-    Ok(Json(Entries { entries: found.into_iter().map(ApiEntry::from).collect() }))
+    let found = app.entries_for(&who, filter, Timestamp::now()).await?;
+    Ok(Json(Entries { entries: found.rows.into_iter().map(ApiEntry::from).collect(), older: found.older }))
 }

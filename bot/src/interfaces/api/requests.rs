@@ -126,8 +126,9 @@ pub(super) async fn requests(
         only_temporary: false,
         break_glass_since: None,
     };
-    let found = app.requests_for(&who, filter, Timestamp::now()).await?.rows;
-    Ok(Json(Requests { requests: found.iter().map(ApiRequest::brief).collect() }))
+    let found = app.requests_for(&who, filter, Timestamp::now()).await?;
+    let older = found.older.and_then(|at| Timestamp::from_microsecond(at).ok()).map(|at| at.to_string());
+    Ok(Json(Requests { requests: found.rows.iter().map(ApiRequest::brief).collect(), older }))
 }
 
 /// Returns a request with its votes, run and steps.

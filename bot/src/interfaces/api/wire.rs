@@ -152,12 +152,16 @@ pub struct EntriesQuery {
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Requests {
     pub requests: Vec<ApiRequest>,
+    /// The value of `before` for older requests, or null at the end. Even an empty list can have one.
+    pub older: Option<String>,
 }
 
 /// A list of audit log entries, newest first.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Entries {
     pub entries: Vec<ApiEntry>,
+    /// The value of `before` for older entries, or null at the end. Even an empty list can have one.
+    pub older: Option<i64>,
 }
 
 /// The object that a request changes.

@@ -73,7 +73,7 @@ pub(super) async fn one(
             h1 { "Cluster " (name) }
             div.buttons role="group" aria-label="actions" {
                 @for (command, label) in USUAL.iter().filter(|(command, _)| is_taken(command)) {
-                    a.button href={ "/commands/" (command) "?cluster=" (name) } { (label) }
+                    a.button href={ "/commands/" (command) "?cluster=" (name) "&namespace=" } { (label) }
                 }
             }
             div id="live" data-refresh="10" {
@@ -181,7 +181,7 @@ pub(super) async fn recent_history(
     let open = IncidentFilter { open: true, ..subject.incident_filter(ROWS as u32) };
     let (incidents, awaiting, silences, lines) = futures::try_join!(
         app.incidents_for(who, open, now),
-        app.requests_needing_approval(who, now),
+        app.requests_needing_approval(),
         app.ledger.silences(now),
         app.timeline_for(who, subject, now - TIMELINE_PERIOD, now)
     )?;

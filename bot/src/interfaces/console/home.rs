@@ -1,6 +1,6 @@
 //! The home page: open incidents, requests that wait for people, recent changes, and the clusters.
 
-use super::draw::home::{ClusterShortage, HomePage};
+use super::draw::home::{Capacity, ClusterShortage, HomePage};
 use super::problem::ErrorPage;
 use super::viewer::Viewer;
 use crate::access::permission;
@@ -58,14 +58,18 @@ pub(super) async fn page(State(app): State<App>, viewer: Viewer) -> Result<Marku
         }));
     let capacity = join_all(clusters.iter().map(|cluster| runs_out(&app, &who, cluster, now)));
     let (health, capacity) = futures::join!(health, capacity);
-    let mut capacity = capacity.concat();
-    capacity.sort_by(|a, b| a.what.days.total_cmp(&b.what.days));
-    capacity.truncate(ROWS as usize);
+    let mut capacity = Capacity {
+        unanswered: capacity.iter().flat_map(|one| one.unanswered.clone()).collect(),
+        shortages: capacity.into_iter().flat_map(|one| one.shortages).collect(),
+    };
+    capacity.shortages.sort_by(|a, b| a.what.days.total_cmp(&b.what.days));
+    capacity.shortages.truncate(ROWS as usize);
     Ok(HomePage {
         viewer: &viewer,
         incidents: &incidents,
         silences: &silences,
         waiting: &waiting,
+        awaiting: &app.requests_needing_approval().await?,
         asking: &asking,
         approved: &approved,
         changes: &changes,
@@ -77,16 +81,14 @@ pub(super) async fn page(State(app): State<App>, viewer: Viewer) -> Result<Marku
 }
 
 /// Returns the resources of a cluster that will run out and that `who` may see.
-pub(super) async fn runs_out(
-    app: &App,
-    who: &Principal,
-    cluster: &Cluster,
-    now: Timestamp,
-) -> Vec<ClusterShortage> {
+pub(super) async fn runs_out(app: &App, who: &Principal, cluster: &Cluster, now: Timestamp) -> Capacity {
     let Ok(cluster) = identity::cluster_for(&who.person, &app.policy.current(), cluster) else {
-        return Vec::new();
+        return Capacity::default();
     };
-    let found = app.snapshots.capacity(&cluster, PATIENCE).await.unwrap_or_default();
+    let Some(found) = app.snapshots.capacity(&cluster, PATIENCE).await else {
+        let unanswered = cluster.prometheus().is_ok().then(|| cluster.name().to_string());
+        return Capacity { unanswered: unanswered.into_iter().collect(), ..Capacity::default() };
+    };
     let may_see = |namespace: &Option<String>| {
         let (query, scope) = match namespace {
             Some(namespace) => (permission::GET, Scope::of(Some(namespace))),
@@ -105,5 +107,5 @@ pub(super) async fn runs_out(
         };
         may_list.then(|| ClusterShortage { cluster: cluster.name().to_string(), what: one.clone() })
     });
-    join_all(shown).await.into_iter().flatten().collect()
+    Capacity { shortages: join_all(shown).await.into_iter().flatten().collect(), unanswered: Vec::new() }
 }

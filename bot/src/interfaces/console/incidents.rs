@@ -69,7 +69,7 @@ pub(super) async fn list(
     let until = end_of_day(&asked.until, zone::of(&headers));
     found.retain(|(incident, _)| asked.fits(incident, until));
     found.truncate(MAX_INCIDENTS as usize);
-    let awaiting = app.requests_needing_approval(&who, now).await?;
+    let awaiting = app.requests_needing_approval().await?;
     let silences = app.ledger.silences(now).await?;
     // Show the statistics only to people who may read all clusters.
     let since = now - SignedDuration::from_hours(24 * DAYS);

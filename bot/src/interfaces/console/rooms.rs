@@ -5,7 +5,7 @@ use super::{problem::ErrorPage, viewer::Viewer};
 use crate::{
     access,
     app::App,
-    cards::{Card, request},
+    cards::{ButtonAction, Card, request},
     config,
 };
 use jiff::Timestamp;
@@ -35,8 +35,19 @@ pub fn card_with_room(app: &App, viewer: &Viewer, card: Card, first: Option<&Roo
     };
     match rooms(app, viewer).min_by_key(refused) {
         Some(room) => (access::with_allowed_buttons(room, card), room.name().to_string()),
-        None => (card, String::new()),
+        None => (without_actions(card), String::new()),
     }
+}
+
+/// Removes the buttons that need a room, and says why they are missing.
+fn without_actions(mut card: Card) -> Card {
+    let count = card.buttons.len();
+    card.buttons.retain(|one| one.line.is_none() && (one.link.is_some() || one.is(ButtonAction::Details)));
+    if card.buttons.len() < count {
+        card.prepend_text("You are in no room of the console, so you cannot act here. Use a chat.".into());
+    }
+    card.incident = card.incident.map(|incident| Box::new(without_actions(*incident)));
+    card
 }
 
 /// Returns the current card of a request, with the buttons that the viewer may click.

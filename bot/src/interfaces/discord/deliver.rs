@@ -13,7 +13,7 @@
 use super::{
     client::Discord,
     command, draw,
-    failure::{NO_DIRECT_MESSAGES, UNKNOWN_MESSAGE, undelivered},
+    failure::{ARCHIVED_THREAD, MISSING_PERMISSIONS, NO_DIRECT_MESSAGES, UNKNOWN_MESSAGE, undelivered},
     response::{self, Acknowledged, DiscordReplyTarget},
     rest::{Failed, Post},
     snowflake,
@@ -52,8 +52,13 @@ impl ChatPlatform for Discord {
             let (delivery, card) =
                 correction.as_ref().map_or((delivery, card), |(for_all, short)| (for_all, short));
             let message = self.with_picture(draw::message(card, &address), card).await;
+            let has_picture = message.png.is_some();
             let sent = match self.send(delivery, message, Timestamp::now()).await {
-                Err(failed) if failed.is_status(400) => {
+                // Without the permission to attach files, Discord refuses the whole message.
+                Err(failed) if has_picture && failed.code() == Some(MISSING_PERMISSIONS) => {
+                    self.send(delivery, draw::message(card, &address).into(), Timestamp::now()).await
+                }
+                Err(failed) if failed.is_status(400) && failed.code() != Some(ARCHIVED_THREAD) => {
                     tracing::warn!(card.id = %delivery.card, room = %delivery.room, %failed,
                         "Discord rejects the layout of a card; sending it as text");
                     self.send(delivery, draw::plain_text(card, &address).into(), Timestamp::now()).await
@@ -262,8 +267,10 @@ impl Discord {
                 outcome => return outcome,
             }
         }
-        match self.post(&self.directly(sending).await?).await {
-            Err(failed) if failed.code() == Some(NO_DIRECT_MESSAGES) && !is_to_person(sending.delivery) => {
+        let is_closed =
+            |failed: &Failed| failed.code().is_some_and(|code| NO_DIRECT_MESSAGES.contains(&code));
+        match async { self.post(&self.directly(sending).await?).await }.await {
+            Err(failed) if is_closed(&failed) && !is_to_person(sending.delivery) => {
                 self.explain_in_channel(sending).await
             }
             outcome => outcome,

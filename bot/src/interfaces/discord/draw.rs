@@ -159,6 +159,10 @@ fn describe(
         *cut |= length(text) > description.left.min(TEXT);
         description.add(|left| markdown(text, left.min(TEXT)));
     }
+    for (label, command) in commands_without_button(card) {
+        description.add(|left| format!("{}: send this command", line(label, LABEL.min(left / 2))));
+        description.block("", &command, false, cut);
+    }
     // Put important fields into the embed's description, because Discord shows an embed's fields
     // only below the diff.
     for CardField { label, value, .. } in key_fields {
@@ -181,6 +185,16 @@ fn describe(
         description.block(language, &block.text, !is_diff, cut);
     }
     description.parts.join("\n")
+}
+
+/// Returns the label and the command of each button whose command is too long for Discord.
+fn commands_without_button(card: &Card) -> impl Iterator<Item = (&str, String)> {
+    let too_long =
+        card.buttons.iter().filter(|button| ButtonPayload::encoded(card, button, CUSTOM_ID).is_none());
+    too_long.filter_map(|button| {
+        let why = if button.wants_reason { " --why \"your reason\"" } else { "" };
+        Some((button.label.as_str(), format!("{}{why}", button.line.as_ref()?)))
+    })
 }
 
 /// The parts of an embed's description, each on separate lines.

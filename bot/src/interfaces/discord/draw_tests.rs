@@ -197,3 +197,12 @@ fn the_text_version_contains_the_whole_card_and_pings_nobody() {
     assert!(!said.contains(" <@1>") && !said.contains(" @everyone"), "{said}");
     assert_eq!(message["allowed_mentions"], json!({ "parse": [] }));
 }
+
+#[test]
+fn a_command_that_is_too_long_for_a_button_is_shown_as_text() {
+    let command = format!("restart deploy/{}", "a".repeat(90));
+    let buttons = vec![crate::commands::grammar::send_with_reason(command.clone())];
+    let message = message(&Card { buttons, ..Card::titled(Tone::Bad, "Needs a reason") }, &str::to_string);
+    let description = message["embeds"][0]["description"].as_str().unwrap();
+    assert!(description.contains(&format!("{command} --why")), "{description}");
+}

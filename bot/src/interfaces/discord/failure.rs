@@ -14,8 +14,11 @@ pub(super) const UNKNOWN_MESSAGE: u64 = 10_008;
 /// Discord's error code `Cannot edit a message authored by another user`: a previous bot account
 /// posted the message.
 const FOREIGN_MESSAGE: u64 = 50_005;
-/// Discord's error code `Cannot send messages to this user`.
-pub(super) const NO_DIRECT_MESSAGES: u64 = 50_007;
+/// Discord's error codes for a person who has blocked the bot, or accepts no direct messages.
+pub(super) const NO_DIRECT_MESSAGES: [u64; 2] = [50_007, 50_278];
+pub(super) const MISSING_PERMISSIONS: u64 = 50_013;
+/// Discord refuses edits in an archived thread. Only a new message opens the thread again.
+pub(super) const ARCHIVED_THREAD: u64 = 50_083;
 
 pub(super) fn undelivered(failed: &Failed, attempts: u32) -> DeliveryError {
     let delay = FIRST_DELAY.saturating_mul(1 << attempts.min(6)).min(LONGEST_DELAY);
@@ -32,8 +35,8 @@ pub(super) fn undelivered(failed: &Failed, attempts: u32) -> DeliveryError {
         Failed::Refused { status: 401, .. } => {
             DeliveryError { after: Some(delay), ..DeliveryError::blocked(failed) }
         }
-        Failed::Refused { code: NO_DIRECT_MESSAGES, .. } => DeliveryError::closed(failed),
-        Failed::Refused { code: FOREIGN_MESSAGE, .. } => DeliveryError::gone(failed),
+        Failed::Refused { code, .. } if NO_DIRECT_MESSAGES.contains(code) => DeliveryError::closed(failed),
+        Failed::Refused { code: FOREIGN_MESSAGE | ARCHIVED_THREAD, .. } => DeliveryError::gone(failed),
         Failed::Refused { status: 403, .. } => {
             let advice =
                 "give the bot View Channel, Send Messages, Embed Links and Read Message History there";
@@ -93,5 +96,6 @@ mod tests {
             assert_eq!((undelivered.kind, undelivered.after), (FailureKind::Later, Some(FIRST_DELAY)));
         }
         assert_eq!(undelivered(&refused(403, FOREIGN_MESSAGE), 0).kind, FailureKind::Gone);
+        assert_eq!(undelivered(&refused(400, ARCHIVED_THREAD), 0).kind, FailureKind::Gone);
     }
 }

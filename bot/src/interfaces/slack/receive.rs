@@ -22,11 +22,10 @@ const STORE_TIMEOUT: Duration = Duration::from_millis(2_300);
 const CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 /// Petrel acknowledges a click after this time, even if Slack has not opened its form yet.
 const FORM_TIMEOUT: Duration = Duration::from_millis(1_500);
-/// Tells a person that Petrel did not store their command or click.
-const NOT_STORED: &str = "Petrel's database does not answer, so nothing was done. Try again in a moment.";
-/// Tells a person that Petrel may or may not have stored their command or click.
-const UNSURE: &str = "Petrel's database is slow, and your command may or may not have arrived. Wait for an answer here \
-                      before you try again.";
+/// Tells a person that Petrel may or may not have stored their command or click. Even an insert
+/// that fails can have committed.
+const UNSURE: &str = "Petrel's database does not answer, so your command may or may not have arrived. Wait a minute for \
+                      an answer here before you try again.";
 
 /// A payload from Slack.
 #[derive(Debug)]
@@ -55,7 +54,6 @@ pub struct Receiver {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum IsStored {
     Yes,
-    No,
     Unsure,
 }
 
@@ -92,9 +90,8 @@ impl Receiver {
                     duration_ms = started.elapsed().as_millis(), "received an event, command or click from Slack");
                 match stored {
                     IsStored::Yes => Acknowledgement::Ack,
-                    IsStored::No | IsStored::Unsure if kind == "event" => Acknowledgement::SendAgain,
-                    IsStored::No => self.report_possible_loss(NOT_STORED, kind, is_form, &arrival),
-                    IsStored::Unsure => self.report_possible_loss(UNSURE, kind, is_form, &arrival),
+                    IsStored::Unsure if kind == "event" => Acknowledgement::SendAgain,
+                    IsStored::Unsure => self.report_possible_loss(kind, is_form, &arrival),
                 }
             }
             Ok(ParsedPayload::OpenForm(form)) => {
@@ -158,19 +155,13 @@ impl Receiver {
     }
 
     /// Tells the person that their command or click may be lost. Slack repeats neither of them.
-    fn report_possible_loss(
-        &self,
-        why: &str,
-        kind: &str,
-        is_form: bool,
-        arrival: &Arrival,
-    ) -> Acknowledgement {
+    fn report_possible_loss(&self, kind: &str, is_form: bool, arrival: &Arrival) -> Acknowledgement {
         match kind {
-            "command" => Acknowledgement::Body(json!({ "response_type": "ephemeral", "text": why })),
-            _ if is_form => keep_form_open(why),
+            "command" => Acknowledgement::Body(json!({ "response_type": "ephemeral", "text": UNSURE })),
+            _ if is_form => keep_form_open(UNSURE),
             _ => {
                 let reply = arrival.reply_to.as_deref().and_then(|text| serde_json::from_str(text).ok());
-                self.tell(reply.and_then(|reply: SlackReplyTarget| reply.url), why.to_string());
+                self.tell(reply.and_then(|reply: SlackReplyTarget| reply.url), UNSURE.into());
                 Acknowledgement::Ack
             }
         }
@@ -198,7 +189,7 @@ async fn store_and_handle(app: App, arrival: Arrival) -> IsStored {
         ),
         Err(error) => {
             tracing::warn!(inbox.key = arrival.key, %error, "cannot store an event from Slack");
-            return IsStored::No;
+            return IsStored::Unsure;
         }
     }
     IsStored::Yes

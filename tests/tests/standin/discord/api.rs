@@ -34,7 +34,7 @@ async fn tokens_channels_and_permissions_are_checked_with_discords_codes() {
     let direct = env.call("POST", "/users/@me/channels", json!({"recipient_id": env.ann})).await.1;
     let path = format!("/channels/{}/messages", direct["id"].as_str().expect("an id"));
     env.discord.open_to_bots(&env.ann, false);
-    assert_eq!(env.code("POST", &path, hello).await, (403, 50007));
+    assert_eq!(env.code("POST", &path, hello).await, (403, 50278));
     assert_eq!(env.discord.invalid_requests(), 4);
     env.discord.break_token();
     assert_eq!(env.call("GET", "/users/@me", Value::Null).await.0, 401);

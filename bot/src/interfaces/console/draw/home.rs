@@ -18,6 +18,8 @@ pub struct HomePage<'a> {
     pub silences: &'a [Silence],
     /// Requests that wait for an approval by anybody.
     pub waiting: &'a [ListedRequest],
+    /// The ids of all such requests, also those that the page does not list.
+    pub awaiting: &'a [RequestId],
     /// Started requests that wait for an answer by anybody.
     pub asking: &'a [ListedRequest],
     /// Approved requests that have not started yet.
@@ -25,11 +27,17 @@ pub struct HomePage<'a> {
     pub changes: &'a [ListedRequest],
     /// All clusters. `None` stands for a cluster that has not responded yet.
     pub clusters: &'a [(String, Option<Health>)],
-    pub capacity: &'a [ClusterShortage],
+    pub capacity: &'a Capacity,
     pub is_production: &'a dyn Fn(&str) -> bool,
 }
 
-#[derive(Clone)]
+#[derive(Default)]
+pub struct Capacity {
+    pub shortages: Vec<ClusterShortage>,
+    /// Clusters whose Prometheus has failed, or has not answered yet.
+    pub unanswered: Vec<String>,
+}
+
 pub struct ClusterShortage {
     pub cluster: String,
     pub what: ExpectedShortage,
@@ -52,7 +60,6 @@ impl HomePage<'_> {
     }
 
     fn open_incidents(&self) -> Markup {
-        let awaiting: Vec<RequestId> = self.waiting.iter().map(|one| one.request.id).collect();
         let is_production = |one: &Incident| (self.is_production)(one.group.cluster().unwrap_or_default());
         html! {
             section aria-labelledby="incidents" {
@@ -60,7 +67,7 @@ impl HomePage<'_> {
                 @if self.incidents.is_empty() { p.empty { "No open incidents." } }
                 ol.requests {
                     @for (one, handling) in self.incidents {
-                        (incident::row(one, handling, is_production(one), &awaiting, self.silences))
+                        (incident::row(one, handling, is_production(one), self.awaiting, self.silences))
                     }
                 }
             }
@@ -137,11 +144,12 @@ impl HomePage<'_> {
 }
 
 /// Lists resources that will soon run out.
-pub fn capacity(all: &[ClusterShortage]) -> Markup {
+pub fn capacity(Capacity { shortages: all, unanswered }: &Capacity) -> Markup {
     html! {
         section aria-labelledby="capacity" {
             h2 id="capacity" { "Disks and nodes that will soon be full" }
-            @if all.is_empty() { p.empty { "None is forecast to be full within 30 days. Only clusters with a Prometheus have forecasts." } }
+            @if !unanswered.is_empty() { p.empty { "No forecast for " (unanswered.join(", ")) ": Prometheus has not answered yet." } }
+            @else if all.is_empty() { p.empty { "None is forecast to be full within 30 days. Only clusters with a Prometheus have forecasts." } }
             ul.list {
                 @for one in all {
                     li {

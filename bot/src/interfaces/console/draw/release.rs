@@ -91,6 +91,10 @@ pub fn one(viewer: &Viewer, namespace: &str, name: &str, all: &Releases, forms: 
         [first, rest @ ..] if forms.upgrade && !rest.is_empty() => Some(upgrade(first, rest)),
         _ => None,
     };
+    let label = match all.troubles.is_empty() {
+        true => "Upgrade on all clusters",
+        false => "Upgrade on the clusters that have answered",
+    };
     page(
         name,
         CurrentPage::Releases,
@@ -98,11 +102,11 @@ pub fn one(viewer: &Viewer, namespace: &str, name: &str, all: &Releases, forms: 
         html! {
             nav.path aria-label="path" { a href="/releases" { "Helm releases" } }
             h1 { "Release " (name) " in " (namespace) }
-            @if let Some(form) = everywhere {
-                div.buttons { a.button.primary href=(form) { "Upgrade on all clusters" } }
-                p.small { "Petrel upgrades and verifies one cluster before it requests the next upgrade." }
-            }
             div id="live" data-refresh="20" {
+                @if let Some(form) = everywhere {
+                    div.buttons { a.button.primary href=(form) { (label) } }
+                    p.small { "Petrel upgrades and verifies one cluster before it requests the next upgrade." }
+                }
                 @for trouble in &all.troubles { p.error { (prose(trouble)) } }
                 @for found in &all.found { (on_cluster(found, forms)) }
             }

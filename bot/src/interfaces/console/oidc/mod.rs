@@ -205,6 +205,7 @@ pub(super) async fn handle_callback(
         Ok(person) => person,
         Err(why) => {
             tracing::warn!(provider = oidc.name, why, "cannot sign in with the identity provider");
+            sign_in::count_refusal(&app, client, None, now).await?;
             return Ok(failed(&oidc, &attempt.to));
         }
     };
