@@ -151,3 +151,13 @@ async fn the_menu_names_workload_and_cluster_of_an_incident_that_needs_a_person(
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn maintenance_from_the_page_of_a_cluster_ignores_the_namespace_of_the_room() {
+    let (_env, ann) = open("forms_maintenance", "").await;
+    let page = ann.get("/clusters/prod-eu").await.text;
+    let link = page.split('"').find(|part| part.starts_with("/commands/maintenance")).unwrap();
+    let form = ann.get(&link.replace("&amp;", "&")).await.text;
+    let field = form.split('<').find(|tag| tag.contains(" name=\"namespace\"")).unwrap();
+    assert!(!field.contains("value=\"shop\""), "{field}");
+}

@@ -8,6 +8,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::routing::get;
 use bot::{commands::files, config::Config, serve};
 use ledger::{RoomId, Target, VersionFilter, testing};
+use serde_json::json;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -198,4 +199,26 @@ async fn petrel_downloads_attached_files_only_from_their_platform() {
     ] {
         assert!(download(room, &[url]).await.unwrap_err().contains("from this address"), "{url}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restoring_a_privileged_cron_job_is_a_high_risk_with_a_warning() {
+    let env = Environment::new("manifests_cron").await;
+    let target = Target::new("prod-eu", Some("shop"), "CronJob", "backup");
+    for (count, privileged) in [(1, true), (2, false)] {
+        let container =
+            json!({"name": "app", "image": "shop/backup:1", "securityContext": {"privileged": privileged}});
+        let pod = json!({"spec": {"restartPolicy": "Never", "containers": [container]}});
+        env.apply(json!({
+            "apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": "backup", "namespace": "shop"},
+            "spec": {"schedule": "0 0 29 2 *", "jobTemplate": {"spec": {"template": pod}}},
+        }));
+        let all = VersionFilter::of(&target, 9);
+        testing::eventually("a version", async || {
+            env.app.ledger.versions(&all).await.unwrap().len() == count
+        })
+        .await;
+    }
+    let card = format!("{:?}", env.ask("restore cronjob/backup 1").await);
+    assert!(card.to_lowercase().contains("high") && card.contains("take over"), "{card}");
 }

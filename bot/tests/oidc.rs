@@ -209,6 +209,10 @@ async fn nobody_can_finish_an_attempt_to_sign_in_that_another_browser_began() {
         assert_eq!(finish().await, StatusCode::BAD_GATEWAY, "the provider does not know the code");
     }
     assert_eq!(finish().await, StatusCode::TOO_MANY_REQUESTS, "each attempt calls the provider");
+    let ledger = &company.app.ledger;
+    ledger.record_unknown_identities(Timestamp::now() + SignedDuration::from_hours(1)).await.unwrap();
+    let filter = EntryFilter { kind: Some("sign_in.".into()), limit: 50, ..EntryFilter::default() };
+    assert_eq!(ledger.entries(&filter).await.unwrap()[0].body["count"], 10);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -373,6 +373,12 @@ mod tests {
     }
 
     #[test]
+    fn a_chart_has_no_file_that_helm_cannot_load() {
+        let check = |size: usize| check_file_sizes(&json!({"definitions": "x".repeat(size)}));
+        assert!(check(LARGEST_FILE).is_ok() && check(LARGEST_FILE + 1).is_err());
+    }
+
+    #[test]
     fn an_uninstall_keeps_only_whole_documents() {
         let kept =
             json!({"kind": "Secret", "metadata": {"annotations": {"helm.sh/resource-policy": "keep"}}});

@@ -229,6 +229,17 @@ mod tests {
     }
 
     #[test]
+    fn only_the_first_load_reads_the_runbooks_and_names_their_errors() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("petrel.toml");
+        let config = "[heal]\nrules = '.'\n[[room]]\nid = 'console:ops'\ncommands = ['my-runbook']";
+        std::fs::write(&file, format!("{MINIMAL_CONFIG}{config}")).unwrap();
+        std::fs::write(folder.path().join("broken.heal"), "runbook").unwrap();
+        assert!(Config::load(&file).unwrap_err().to_string().contains("broken.heal"));
+        assert!(!Config::reload(&file).unwrap_err().to_string().contains("broken.heal"));
+    }
+
+    #[test]
     fn added_clusters_are_read_from_their_own_files() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("petrel.toml");

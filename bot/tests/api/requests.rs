@@ -141,3 +141,18 @@ async fn a_repeated_call_does_not_show_a_request_that_the_caller_may_not_read() 
     let answer = call.header("Idempotency-Key", "k").json(&line).send().await.unwrap();
     assert!(answer.status().is_client_error(), "{}", answer.text().await.unwrap());
 }
+
+#[tokio::test]
+async fn a_list_says_where_its_older_rows_begin() {
+    let env = Environment::new("api_older").await;
+    for _ in 0..2 {
+        env.request(testing::needs(1)).await;
+    }
+    for list in ["requests", "entries"] {
+        let (_, first) = env.get(&format!("/api/v1/{list}?limit=1")).await;
+        let before = first["older"].to_string().replace('"', "");
+        let (status, next) = env.get(&format!("/api/v1/{list}?before={before}")).await;
+        assert_eq!((status, &next["older"]), (StatusCode::OK, &Value::Null), "{next}");
+        assert!(next[list][0].is_object() && next[list][0] != first[list][0], "{next}");
+    }
+}

@@ -55,9 +55,14 @@ impl Drop for Console {
 
 impl Console {
     pub async fn new(name: &str) -> Console {
+        Console::with(name, str::to_string).await
+    }
+
+    /// Creates a console with an edited configuration.
+    pub async fn with(name: &str, edit: impl FnOnce(&str) -> String) -> Console {
         // Accept connections but never respond.
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-        let config = CONFIG.replace("SILENT", &silent.local_addr().unwrap().to_string());
+        let config = edit(CONFIG).replace("SILENT", &silent.local_addr().unwrap().to_string());
         let app = app(ledger(name).await, &config, POLICY);
         tokio::spawn(outbox::work(
             app.clone(),

@@ -2,6 +2,7 @@
 
 mod environment;
 mod live;
+mod rooms;
 mod sign_in;
 
 use crate::browser::Browser;
@@ -314,4 +315,13 @@ async fn a_cluster_that_never_answers_does_not_block_the_page() {
         "{}",
         page.text
     );
+}
+
+#[tokio::test]
+async fn a_prometheus_that_does_not_answer_is_no_forecast_of_enough_space() {
+    let dead =
+        |config: &str| config.replace("labels =", "prometheus = { url = 'http://127.0.0.1:9' }\nlabels =");
+    let console = Console::with("console_no_forecast", dead).await;
+    let page = console.sign_in("ann").await.get("/").await.text;
+    assert!(page.contains("No forecast for prod-eu") && !page.contains("None is forecast"), "{page}");
 }

@@ -1,10 +1,25 @@
-//! Tests what `petrel check` reports about the chat platforms.
+//! Tests what `petrel check` reports about the chat platforms and other services.
 
 use super::over_connections;
 use std::fs;
 use tests::discord::{self, permission};
-use tests::environment::Environment;
+use tests::environment::{Environment, EnvironmentOptions};
 use tests::slack;
+
+#[tokio::test]
+async fn petrel_check_finds_settings_with_which_petrel_does_not_start() {
+    let env = Environment::without_replicas(EnvironmentOptions::default()).await.expect("an environment");
+    let key = env.config().with_file_name("wrong.key");
+    fs::write(&key, "no key, but long enough for a secret").expect("a file");
+    edit_config(&env, |config| {
+        format!(
+            "{config}\n[compliance]\nurl = 'changes.example.org'\nsecret_file = {key:?}\n\
+             [audit]\ncheckpoint_dir = 'checkpoints'\nsigning_key_file = {key:?}\n"
+        )
+    });
+    let output = env.check().await;
+    assert!(output.contains("ERROR compliance") && output.contains("64 hex digits"), "{output}");
+}
 
 #[tokio::test]
 async fn petrel_check_says_what_is_missing_and_how_to_fix_it() {
