@@ -262,13 +262,20 @@ async fn dry_run(context: PlanContext<'_>, manifest: &Value, file: &[Value]) -> 
     if let Some(namespace) = &namespace {
         body["metadata"]["namespace"] = namespace.as_str().into();
     }
+    // Show a new Secret as it is written, because masking finds commands only in plain text.
+    let written = body.clone();
+    manifest::encode_string_data(&mut body);
     let mut object = ObjectRef { api_version: version, kind, namespace, name, uid: None };
     let Some(before) = context.cluster.find(&object).await? else {
         match context.cluster.create(&object, &body, WriteMode::DryRun).await {
-            Err(ClusterError::NotFound { .. }) => ensure_file_creates_what_is_missing(&body, file)?,
+            Err(ClusterError::NotFound { .. }) => {
+                if let Some(name) = object.namespace.as_deref().filter(|name| !has(file, "Namespace", name)) {
+                    ensure_only_new_role_is_missing(context, name, &body["roleRef"], file).await?;
+                }
+            }
             tried => drop(tried?),
         }
-        let change = ObjectChange { object, before: Value::Null, after: body.clone() };
+        let change = ObjectChange { object, before: Value::Null, after: written };
         return Ok(Some(FileObject { change, body }));
     };
     if before["metadata"]["deletionTimestamp"].is_string() {
@@ -285,23 +292,28 @@ async fn dry_run(context: PlanContext<'_>, manifest: &Value, file: &[Value]) -> 
     Ok((!is_same).then_some(FileObject { change: ObjectChange { object, before, after }, body }))
 }
 
-/// Explains why the dry run of a new object has found nothing, unless the file creates what the
-/// object needs: its namespace, or the role that it binds.
-fn ensure_file_creates_what_is_missing(object: &Value, file: &[Value]) -> Result<()> {
-    let (namespace, role) = (&object["metadata"]["namespace"], &object["roleRef"]);
-    let has = |kind: &Value, name: &Value| {
-        file.iter().any(|one| one["kind"] == *kind && one["metadata"]["name"] == *name)
-    };
-    if has(&"Namespace".into(), namespace) || has(&role["kind"], &role["name"]) {
+fn has(file: &[Value], kind: &str, name: &str) -> bool {
+    file.iter().any(|object| object["kind"] == kind && object["metadata"]["name"] == name)
+}
+
+/// Handles `NotFound` from the dry run of a new object. Fails unless its namespace exists, and the
+/// object binds a role that the file creates. `role` is null for other objects.
+async fn ensure_only_new_role_is_missing(
+    context: PlanContext<'_>,
+    namespace: &str,
+    role: &Value,
+    file: &[Value],
+) -> Result<()> {
+    let (kind, name) = (text(role, "/kind"), text(role, "/name"));
+    let object = ObjectRef::new("v1", "Namespace", None, namespace);
+    let missing = if role.is_null() || matches!(context.cluster.find(&object).await, Ok(None)) {
+        format!("namespace {namespace}")
+    } else if has(file, &kind, &name) {
         return Ok(());
-    }
-    let namespace = namespace.as_str().map(|name| format!("no namespace {name}"));
-    let role = role["name"].as_str().map(|name| format!("no {} {name}", text(role, "/kind")));
-    let missing: Vec<String> = namespace.into_iter().chain(role).collect();
-    match missing.is_empty() {
-        true => Ok(()),
-        false => Err(PlanError::Invalid(format!("there is {}; add it to the file", missing.join(" or ")))),
-    }
+    } else {
+        format!("{kind} {name}")
+    };
+    Err(PlanError::Invalid(format!("there is no {missing}; add it to the file")))
 }
 
 /// Returns a summary such as `apply Service web, Deployment web and 2 more`.
@@ -312,19 +324,4 @@ fn summary(changes: &[ObjectChange]) -> String {
         names.push(format!("{} more", changes.len() - MAX_NAMES));
     }
     format!("apply {}", listed(&names, " and "))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_file_can_bind_a_role_that_it_creates() {
-        let role = json!({"kind": "Role", "metadata": {"name": "reader"}});
-        let binding =
-            json!({"metadata": {"namespace": "shop"}, "roleRef": {"kind": "Role", "name": "reader"}});
-        assert!(ensure_file_creates_what_is_missing(&binding, &[role]).is_ok());
-        let why = ensure_file_creates_what_is_missing(&binding, &[]).unwrap_err().to_string();
-        assert!(why.contains("no namespace shop or no Role reader"), "{why}");
-    }
 }

@@ -178,7 +178,7 @@ pub async fn check_owners(context: &PlanContext<'_>, added: &[ObjectRef]) -> Res
             if live.is_some_and(|live| !belongs_to(&live, context.target)) {
                 return Err(PlanError::Invalid(format!(
                     "{} exists already and does not belong to release {}; \
-                     rename it in the chart, or delete it first",
+                     delete it first, or use a chart or revision without this name",
                     label(object, context.target.namespace.as_deref()),
                     context.target.name
                 )));

@@ -53,7 +53,6 @@ fn parse(file: &str) -> Result<Vec<Value>, String> {
         }
         known.push(name);
         *object = configured(object);
-        encode_string_data(object);
     }
     objects.sort_by_key(|object| rank(&text(object, "/kind")));
     Ok(objects)
@@ -61,7 +60,7 @@ fn parse(file: &str) -> Result<Vec<Value>, String> {
 
 /// Moves the `stringData` of a Secret to `data`, as the API server does. Otherwise Petrel would own
 /// a field that is never stored, and could neither remove its keys nor detect changes by others.
-fn encode_string_data(object: &mut Value) {
+pub fn encode_string_data(object: &mut Value) {
     let is_secret = object["apiVersion"] == "v1" && object["kind"] == "Secret";
     let has_map = object["data"].is_null() || object["data"].is_object();
     // Leave wrong types as they are, so that the API server reports them.
@@ -113,7 +112,8 @@ mod tests {
     #[test]
     fn the_texts_of_a_secret_become_its_data() {
         let file = object("Secret", "a") + "data: {a: eA==, b: eA==}\nstringData: {b: text}";
-        let secret = read(&file).unwrap().remove(0);
+        let mut secret = read(&file).unwrap().remove(0);
+        encode_string_data(&mut secret);
         assert_eq!(secret["data"], serde_json::json!({"a": "eA==", "b": "dGV4dA=="}));
         assert_eq!(secret.get("stringData"), None);
     }

@@ -22,6 +22,9 @@ const MAY_HAVE_UNKNOWN_FIELDS: [&str; 3] = ["cluster", "target", "plan"];
 /// Maximum length of a text from CEL in an error message.
 const MAX_LINE_CHARS: usize = 160;
 
+const KINDS_OF_RIGHTS: [&str; 5] =
+    ["Role", "RoleBinding", "ClusterRole", "ClusterRoleBinding", "ServiceAccount"];
+
 /// Functions that conditions may call, besides operators.
 const FUNCTIONS: &[&str] =
     &["contains", "double", "endsWith", "int", "matches", "size", "startsWith", "string"];
@@ -403,7 +406,12 @@ impl<'a> ConditionChecker<'a> {
         let meant = if text.contains('.') || is_short_name {
             short_kind(text)
         } else {
-            known.iter().find(|kind| is_similar(kind)).map_or(text, |kind| *kind).to_string()
+            // Other kinds are too many to guess: a custom kind `Rule` is no misspelt `Role`.
+            let is_same = |kind: &&str| {
+                [text, text.trim_end_matches('s')].iter().any(|text| kind.eq_ignore_ascii_case(text))
+            };
+            let other = KINDS.iter().map(|known| known.kind).chain(KINDS_OF_RIGHTS).find(is_same);
+            other.or_else(|| known.iter().copied().find(|kind| is_similar(kind))).unwrap_or(text).to_string()
         };
         if meant == text || known.contains(text) {
             return Ok(());
@@ -444,12 +452,9 @@ fn elements(node: &IdedExpr) -> &[IdedExpr] {
     if let Expr::List(list) = &node.expr { &list.elements } else { std::slice::from_ref(node) }
 }
 
-/// Returns the kinds that actions target, and the most common kinds in manifests.
+/// Returns the kinds of objects that actions can change.
 fn target_kinds() -> BTreeSet<&'static str> {
-    let targets =
-        catalogue().iter().flat_map(|action| action.definition().targets.kinds).copied().collect::<Vec<_>>();
-    let rights = ["Role", "RoleBinding", "ClusterRole", "ClusterRoleBinding", "ServiceAccount"];
-    KINDS.iter().map(|known| known.kind).chain(rights).chain(targets).collect()
+    catalogue().iter().flat_map(|action| action.definition().targets.kinds).copied().collect()
 }
 
 /// Returns the names in a path such as `a.b.c`, or `None` for any other expression.

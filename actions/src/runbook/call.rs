@@ -360,9 +360,13 @@ impl Planner<'_> {
             planned.push(PlannedStep::new(Step::Wait { conditions, within_s }));
             self.can_dry_run = false;
         }
-        // A drain is the first step if its node is already cordoned. It evicts pods long before its end.
-        for (index, one) in planned.iter_mut().enumerate() {
-            one.completes_command = index > 0 || matches!(one.step, Step::Drain { .. });
+        // The drain of a cordoned node has no earlier step. It evicts pods long before it is done.
+        let rest = match planned.first().map(|first| &first.step) {
+            Some(Step::Drain { .. }) | None => planned.len(),
+            Some(_) => planned.len() - 1,
+        };
+        if let Some(last) = planned.last_mut() {
+            last.rest_of_command = rest;
         }
         Ok(planned)
     }

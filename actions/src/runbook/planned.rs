@@ -18,8 +18,8 @@ pub struct PlannedStep {
     pub acts: bool,
     /// The items of a `for each` that the step belongs to.
     pub items: Vec<String>,
-    /// True if the step only completes a command that has begun, such as the wait of a `restart`.
-    pub completes_command: bool,
+    /// In the last step of a command: how many of its steps an `on stop` moves ahead of.
+    pub rest_of_command: usize,
 }
 
 /// How Petrel undoes a step of a runbook.
@@ -49,7 +49,7 @@ impl PlannedStep {
             diff: String::new(),
             undo: Undo::Nothing,
             items: Vec::new(),
-            completes_command: false,
+            rest_of_command: 0,
         }
     }
 
@@ -81,16 +81,14 @@ fn is_pause(conditions: &[Condition]) -> bool {
     matches!(conditions, [Condition::Live { until: None, fails: None, .. }])
 }
 
-/// Appends the steps of the next statement. An `on stop` after a command moves up behind the
-/// command's first change, so that it also applies if the run ends during the rest of the command.
+/// Appends the steps of the next statement. Inserts an `on stop` directly after the first change of
+/// a preceding command, so that it also applies if the run ends during the rest of that command.
 pub fn append(planned: &mut Vec<PlannedStep>, next: impl IntoIterator<Item = PlannedStep>) {
     for one in next {
         // Never move a step into a `for each` or out of it.
         let may_move = matches!(one.step, Step::OnStop { .. }) && one.items.is_empty();
-        let is_passed =
-            |earlier: &&PlannedStep| may_move && earlier.completes_command && earlier.items.is_empty();
-        let passed = planned.iter().rev().take_while(is_passed).count();
-        planned.insert(planned.len() - passed, one);
+        let last = planned.last().filter(|last| may_move && last.items.is_empty());
+        planned.insert(planned.len() - last.map_or(0, |last| last.rest_of_command), one);
     }
 }
 

@@ -212,7 +212,7 @@ fn valid_conditions_are_accepted() {
         "target.namespace.matches('^(kube-|istio-)') ? plan.risk == 'low' : true",
         "action in ['restart', 'rollback'] && !target.busy",
         "target.kind in ['Node', 'Namespace', 'Deployment', 'ServiceMonitor']",
-        "target.kind in ['Quota', 'Service.serving.knative.dev']",
+        "target.kind in ['Quota', 'Rule', 'Endpoint', 'Endpoints', 'Service.serving.knative.dev']",
         "int(cluster.labels.tier) <= 1",
         "actor.groups.exists(g, g in ['sre']) && ['sre'].all(g, g in actor.groups)",
         "int(params.replicas) > 3 && string(plan.pods) != '0'",

@@ -224,3 +224,21 @@ async fn a_later_object_of_a_file_does_not_overwrite_a_newer_value() {
     assert!(note.contains("somebody has changed Deployment web since the run began"), "{note}");
     assert_eq!((data(&env), env.image("web").as_str()), (None, "shop/app:9"));
 }
+
+#[tokio::test]
+async fn the_next_file_removes_a_key_of_string_data() {
+    let env = Environment::new("runner_apply_string_data").await;
+    // Use an administrator, because the generated roles do not include Secrets.
+    env.admin();
+    let env = env.configured(|config| config.kubeconfig.as_mut().expect("a file").set_file_name("admin"));
+    let _runner = env.runner("w1").await;
+    for texts in [json!({"a": "1", "b": "2"}), json!({"a": "1"})] {
+        let secret =
+            json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "db"}, "stringData": texts});
+        let (_, state, note) = super::apply::applied(&env, &[secret]).await;
+        assert_eq!(state, RequestState::Succeeded, "{note}");
+    }
+    let secret =
+        env.practice.get("v1", "Secret", Some(super::environment::NAMESPACE), "db").expect("a Secret");
+    assert_eq!(secret["data"], json!({"a": "MQ=="}));
+}

@@ -94,8 +94,8 @@ impl App {
         Ok(incidents)
     }
 
-    /// Returns the ids of the newest requests that need an approval, whoever may read them. Use them
-    /// only for the state of an incident's fix, which all readers of the incident may see.
+    /// Returns the ids of the newest requests that need an approval. Checks no permissions, so use
+    /// them only for the state of an incident's fix, which all readers of the incident may see.
     pub async fn requests_needing_approval(&self) -> Result<Vec<RequestId>, LedgerError> {
         let filter = RequestFilter {
             states: vec![RequestState::Awaiting],

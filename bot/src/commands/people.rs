@@ -394,8 +394,9 @@ async fn unlink(app: &App, caller: &Caller, identity: &str) -> Result<Reply, Led
     };
     if named(app, person).contains(&actor) {
         // An earlier link would count again when the identity leaves the file.
-        app.ledger.unlink(person, &actor, &caller.actor, caller.now).await?;
-        return wrong(format!("{actor} is in the policy file; remove it there"));
+        let was_linked = app.ledger.unlink(person, &actor, &caller.actor, caller.now).await?;
+        let done = if was_linked { "The link is removed, but " } else { "" };
+        return wrong(format!("{done}{actor} is in the policy file; remove it there"));
     }
     if !app.ledger.unlink(person, &actor, &caller.actor, caller.now).await? {
         return wrong(format!("{actor} is not linked to you"));

@@ -105,7 +105,7 @@ fn set_globals_and_resolve(
         let runbooks = raw.install_runbooks(base);
         adjust(raw).resolve(file, env).map_err(|why| match runbooks {
             Ok(()) => why,
-            Err(error) => format!("{why}. Your runbooks are missing too: {error}"),
+            Err(error) => format!("{why}. Petrel also cannot load the runbooks: {error}"),
         })
     })
 }

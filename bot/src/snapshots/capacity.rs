@@ -15,9 +15,16 @@ pub struct ExpectedShortage {
     pub days: f64,
 }
 
-/// Returns the resources of a cluster that will soon run out, the most urgent first. Returns
-/// `None` if its Prometheus fails. A cluster without a Prometheus has no forecast.
-pub async fn read(cluster: &Cluster) -> Option<Vec<ExpectedShortage>> {
+#[derive(Debug, Default)]
+pub struct CapacityForecast {
+    /// The resources that will soon run out, the most urgent first.
+    pub shortages: Vec<ExpectedShortage>,
+    /// False if Prometheus has failed, so that shortages may be missing.
+    pub is_complete: bool,
+}
+
+/// Forecasts the capacity of a cluster. A cluster without a Prometheus has no shortages.
+pub async fn read(cluster: &Cluster) -> CapacityForecast {
     let now = Timestamp::now();
     let (pools, volumes) = futures::join!(
         pools_that_run_out(cluster, Duration::from_secs(DAYS * 86_400), now),
@@ -28,9 +35,10 @@ pub async fn read(cluster: &Cluster) -> Option<Vec<ExpectedShortage>> {
         what: format!("{resource} of node pool {pool}"),
         days,
     });
-    let mut all: Vec<ExpectedShortage> = pools.chain(volumes?).collect();
-    all.sort_by(|a, b| a.days.total_cmp(&b.days));
-    Some(all)
+    let is_complete = volumes.is_some();
+    let mut shortages: Vec<ExpectedShortage> = pools.chain(volumes.unwrap_or_default()).collect();
+    shortages.sort_by(|a, b| a.days.total_cmp(&b.days));
+    CapacityForecast { shortages, is_complete }
 }
 
 /// Returns volumes that will soon be full if they continue to grow as in the last day.

@@ -2,7 +2,7 @@
 
 mod capacity;
 
-pub use capacity::ExpectedShortage;
+pub use capacity::{CapacityForecast, ExpectedShortage};
 
 use crate::cache::Cache;
 use actions::cluster::{Cluster, Health, KubernetesUser};
@@ -32,7 +32,7 @@ pub struct Snapshots {
     health: Cache<SnapshotKey, Health>,
     /// Whether the user may list objects, by kind and namespace.
     rights: Cache<(SnapshotKey, String, Option<String>), bool>,
-    capacity: Cache<SnapshotKey, Option<Arc<Vec<ExpectedShortage>>>>,
+    capacity: Cache<SnapshotKey, Arc<CapacityForecast>>,
     releases: Cache<SnapshotKey, Result<Arc<Vec<Revision>>, String>>,
     api_versions: Cache<SnapshotKey, Option<Arc<Vec<String>>>>,
     /// The schemas of manifests, by API version.
@@ -63,17 +63,13 @@ impl Snapshots {
     }
 
     /// Returns the resources that will soon run out, the most urgent first.
-    pub async fn capacity(
-        &self,
-        cluster: &Cluster,
-        patience: Duration,
-    ) -> Option<Arc<Vec<ExpectedShortage>>> {
+    pub async fn capacity(&self, cluster: &Cluster, patience: Duration) -> Option<Arc<CapacityForecast>> {
         let asked = cluster.clone();
-        let read = async move { capacity::read(&asked).await.map(Arc::new) };
+        let read = async move { Arc::new(capacity::read(&asked).await) };
         if cluster.user().is_some() {
             self.capacity.expire(&key(cluster), CAPACITY_FRESH + RIGHTS_FRESH);
         }
-        self.capacity.get(key(cluster), CAPACITY_FRESH, patience, read).await.flatten()
+        self.capacity.get(key(cluster), CAPACITY_FRESH, patience, read).await
     }
 
     /// Returns the revisions of all Helm releases. The error is a text for people.

@@ -323,5 +323,8 @@ async fn a_prometheus_that_does_not_answer_is_no_forecast_of_enough_space() {
         |config: &str| config.replace("labels =", "prometheus = { url = 'http://127.0.0.1:9' }\nlabels =");
     let console = Console::with("console_no_forecast", dead).await;
     let page = console.sign_in("ann").await.get("/").await.text;
-    assert!(page.contains("No forecast for prod-eu") && !page.contains("None is forecast"), "{page}");
+    assert!(
+        page.contains("No complete forecast for prod-eu") && !page.contains("None is forecast"),
+        "{page}"
+    );
 }

@@ -85,10 +85,9 @@ pub(super) async fn runs_out(app: &App, who: &Principal, cluster: &Cluster, now:
     let Ok(cluster) = identity::cluster_for(&who.person, &app.policy.current(), cluster) else {
         return Capacity::default();
     };
-    let Some(found) = app.snapshots.capacity(&cluster, PATIENCE).await else {
-        let unanswered = cluster.prometheus().is_ok().then(|| cluster.name().to_string());
-        return Capacity { unanswered: unanswered.into_iter().collect(), ..Capacity::default() };
-    };
+    let found = app.snapshots.capacity(&cluster, PATIENCE).await.unwrap_or_default();
+    let is_unanswered = !found.is_complete && cluster.prometheus().is_ok();
+    let unanswered = is_unanswered.then(|| cluster.name().to_string()).into_iter().collect();
     let may_see = |namespace: &Option<String>| {
         let (query, scope) = match namespace {
             Some(namespace) => (permission::GET, Scope::of(Some(namespace))),
@@ -97,7 +96,7 @@ pub(super) async fn runs_out(app: &App, who: &Principal, cluster: &Cluster, now:
         let access = Access { query: query.into(), cluster: cluster.name().into(), scope };
         app.may_query(who, &access, now).is_ok()
     };
-    let shown = found.iter().filter(|one| may_see(&one.namespace)).map(async |one| {
+    let shown = found.shortages.iter().filter(|one| may_see(&one.namespace)).map(async |one| {
         // Prometheus has no per-user permissions, so check the reader's RBAC in the cluster.
         let may_list = match &one.namespace {
             Some(namespace) if cluster.user().is_some() => {
@@ -107,5 +106,5 @@ pub(super) async fn runs_out(app: &App, who: &Principal, cluster: &Cluster, now:
         };
         may_list.then(|| ClusterShortage { cluster: cluster.name().to_string(), what: one.clone() })
     });
-    Capacity { shortages: join_all(shown).await.into_iter().flatten().collect(), unanswered: Vec::new() }
+    Capacity { shortages: join_all(shown).await.into_iter().flatten().collect(), unanswered }
 }
