@@ -134,6 +134,11 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
                 Some(warning) => warnings.push(warning),
                 None => undo.push(Step::Delete { object: object.clone(), grace_period_seconds: None }),
             }
+            if after["metadata"]["ownerReferences"][0].is_object() {
+                blast.notes.push(format!(
+                    "{named} has an owner, and Kubernetes deletes it unless that owner exists"
+                ));
+            }
             diff_new(after)
         } else {
             let shown = without_dry_run_values(change, &body);
@@ -269,7 +274,11 @@ async fn dry_run(context: PlanContext<'_>, manifest: &Value, file: &[Value]) -> 
     let Some(before) = context.cluster.find(&object).await? else {
         match context.cluster.create(&object, &body, WriteMode::DryRun).await {
             Err(ClusterError::NotFound { .. }) => {
-                if let Some(name) = object.namespace.as_deref().filter(|name| !has(file, "Namespace", name)) {
+                if let Some(name) = object
+                    .namespace
+                    .as_deref()
+                    .filter(|name| !file.iter().any(|one| is_named(one, "Namespace", name)))
+                {
                     ensure_only_new_role_is_missing(context, name, &body["roleRef"], file).await?;
                 }
             }
@@ -292,8 +301,8 @@ async fn dry_run(context: PlanContext<'_>, manifest: &Value, file: &[Value]) -> 
     Ok((!is_same).then_some(FileObject { change: ObjectChange { object, before, after }, body }))
 }
 
-fn has(file: &[Value], kind: &str, name: &str) -> bool {
-    file.iter().any(|object| object["kind"] == kind && object["metadata"]["name"] == name)
+fn is_named(object: &Value, kind: &str, name: &str) -> bool {
+    object["kind"] == kind && object["metadata"]["name"] == name
 }
 
 /// Handles `NotFound` from the dry run of a new object. Fails unless its namespace exists, and the
@@ -306,12 +315,15 @@ async fn ensure_only_new_role_is_missing(
 ) -> Result<()> {
     let (kind, name) = (text(role, "/kind"), text(role, "/name"));
     let object = ObjectRef::new("v1", "Namespace", None, namespace);
+    let is_the_role = |one: &Value| {
+        is_named(one, &kind, &name) && (kind != "Role" || namespace_of(one, context.target) == namespace)
+    };
     let missing = if role.is_null() || matches!(context.cluster.find(&object).await, Ok(None)) {
         format!("namespace {namespace}")
-    } else if has(file, &kind, &name) {
+    } else if file.iter().any(is_the_role) {
         return Ok(());
     } else {
-        format!("{kind} {name}")
+        format!("{kind} {name} for the namespace {namespace}")
     };
     Err(PlanError::Invalid(format!("there is no {missing}; add it to the file")))
 }

@@ -3,8 +3,8 @@
 use super::helm_claims::claim_conditions;
 use super::helm_impact::{add_impact, copied_secrets_warning, diff_of_changes, diff_of_hooks};
 use super::helm_predict::{
-    ApplyMethod, HelmOperation, HookObject, Objects, added_objects, check_hooks, check_kinds, check_owners,
-    hook_objects, is_shown, predict_changes,
+    ApplyMethod, HelmOperation, HookObject, Objects, added_objects, check_definition_owners, check_hooks,
+    check_kinds, check_owners, hook_objects, is_shown, predict_changes,
 };
 use super::helm_undo::{UndoneCommand, diff_of_undo, predict_undo, warn_of_undo};
 use super::object_change::{MIN_VERIFY_S, ObjectChange};
@@ -70,6 +70,9 @@ pub async fn compare(
     let copies = run_cpu_bound(bytes, || Secrets::of([&old.config, &transition.recent_values, &new.config]));
     let changes = predict_changes(context, operation, &old_objects, &new_objects, apply_method).await;
     let changes = changes.map_err(|error| without_copies(error, &copies))?;
+    if operation == HelmOperation::Install {
+        check_definition_owners(context, &changes)?;
+    }
     let mut diff =
         run_cpu_bound(bytes, || diff_of_changes(namespace, &changes, &old.config, &new.config, &copies));
     let is_same_chart = old.chart_name() == new.chart_name() && old.hooks == new.hooks;
@@ -99,7 +102,7 @@ pub async fn compare(
     add_impact(context, &changes, &hooks, &mut blast, &mut verify).await?;
     verify.conditions.extend(claim_conditions(context.cluster, &changes, &mut blast).await?);
     warn_of_undo(namespace, command, &undo_changes, &mut blast);
-    blast.notes.extend(changes.iter().filter_map(kept_by_undo));
+    blast.notes.extend(changes.iter().filter_map(|change| kept_by_undo(operation, change)));
     // The dry runs are over. Their warnings can quote a manifest, as their errors can.
     run_cpu_bound(bytes, || {
         hide_in_warnings(&copies);
@@ -122,9 +125,11 @@ pub async fn compare(
 }
 
 /// Returns a warning if a change creates an object that `helm` never deletes.
-fn kept_by_undo(change: &ObjectChange) -> Option<String> {
+fn kept_by_undo(operation: HelmOperation, change: &ObjectChange) -> Option<String> {
     let ObjectRef { kind, name, .. } = &change.object;
-    let is_kept = change.after["metadata"]["annotations"][RESOURCE_POLICY_ANNOTATION] == KEEP;
+    let policy = &change.after["metadata"]["annotations"][RESOURCE_POLICY_ANNOTATION];
+    // The undo of an installation is `helm uninstall`, which keeps objects with any policy.
+    let is_kept = *policy == KEEP || operation == HelmOperation::Install && !policy.is_null();
     (change.creates() && is_kept)
         .then(|| format!("an undo keeps {kind} {name}, because of its resource policy"))
 }

@@ -189,6 +189,22 @@ pub async fn check_owners(context: &PlanContext<'_>, added: &[ObjectRef]) -> Res
 }
 
 /// Returns true if an object has the label and the annotations of a release.
+/// Fails if an installation would change a definition of another release, as its `crds/` can.
+pub fn check_definition_owners(context: &PlanContext<'_>, changes: &[ObjectChange]) -> Result<()> {
+    for ObjectChange { object, before, .. } in changes.iter().filter(|change| change.object.kind == CRD_KIND)
+    {
+        if let Some(owner) = before["metadata"]["annotations"][RELEASE_NAME_ANNOTATION].as_str()
+            && !belongs_to(before, context.target)
+        {
+            return Err(PlanError::Invalid(format!(
+                "{CRD_KIND} {} belongs to release {owner}; remove it from this chart",
+                object.name
+            )));
+        }
+    }
+    Ok(())
+}
+
 fn belongs_to(live: &Value, release: &ledger::Target) -> bool {
     let (labels, annotations) = (&live["metadata"]["labels"], &live["metadata"]["annotations"]);
     labels[MANAGED_BY_LABEL] == MANAGED_BY_HELM

@@ -127,10 +127,9 @@ fn describes_kubernetes_secret(fields: &Map<String, Value>) -> bool {
 fn value_is_secret(fields: &Map<String, Value>) -> bool {
     let field = |name: &str| fields.get(name).and_then(Value::as_str);
     // Check the name of an environment variable or HTTP header.
-    let has_secret_name = field("name")
-        .or(field("Name"))
-        .is_some_and(|name| is_secret_name(name) || is_password_abbreviation(name))
-        || field("key").or(field("Key")).is_some_and(is_secret_field);
+    let mut names = ["name", "Name"].into_iter().filter_map(field);
+    let has_secret_name = names.any(|name| is_secret_name(name) || is_password_abbreviation(name))
+        || ["key", "Key"].into_iter().filter_map(field).any(is_secret_field);
     // Check the path of a JSON patch operation, because the field name is only there.
     let path = field("path").filter(|_| fields.contains_key("op"));
     has_secret_name || path.is_some_and(is_secret_path)

@@ -358,11 +358,6 @@ fn stateful_set(seen: &Value) -> ConditionState {
     if ready < wanted {
         return Waiting(format!("{ready} of {wanted} pods ready"));
     }
-    // The controller can keep surplus pods for good, if several of them are not ready.
-    let all = number(seen, "/status/replicas");
-    if all > wanted {
-        return Waiting(format!("{} of {all} pods must still terminate", all - wanted));
-    }
     // Do not compare the revisions in the status. After a rollback, they are equal immediately.
     let partition = number(seen, "/spec/updateStrategy/rollingUpdate/partition");
     let due = (wanted - partition).max(0);

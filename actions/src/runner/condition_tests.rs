@@ -107,10 +107,11 @@ fn a_stateful_set_is_rolled_out_when_its_pods_have_the_new_revision() {
         (&on_delete, status(3, 0, "a"), Holds),
         (&slow, available(2), waiting("2 of 3 pods ready")),
         (&slow, available(3), Holds),
+        // Pods from an earlier scale-down are no fault of this rollout.
         (
             &rolling,
             json!({"observedGeneration": 2, "replicas": 5, "readyReplicas": 3, "updatedReplicas": 5}),
-            waiting("2 of 5 pods must still terminate"),
+            Holds,
         ),
     ];
     for (spec, status, expected) in table {

@@ -405,5 +405,14 @@ fn rollout_conditions(plan: &Plan, undone: &[Step]) -> Vec<Condition> {
         .flat_map(|object| {
             [Condition::RolloutComplete { object: object.clone() }, Condition::NotCrashLooping { object }]
         })
+        .chain(undone.iter().filter(|_| plan.action == action_name::SCALE).filter_map(no_surplus_pods))
         .collect()
+}
+
+/// Returns the condition that a StatefulSet has removed the pods beyond its restored replicas. Its
+/// controller keeps them for good if several are not ready.
+fn no_surplus_pods(step: &Step) -> Option<Condition> {
+    let Step::Patch { object, body, .. } = step else { return None };
+    let count = body["spec"]["replicas"].as_u64().filter(|_| object.kind == "StatefulSet")?;
+    Some(Condition::Replicas { object: object.clone(), count: count.try_into().ok()? })
 }

@@ -270,11 +270,11 @@ impl<'a> AssignedKey<'a> {
             until(rest, closing)
         } else if let Some(enclosing) = self.enclosing() {
             until(rest, enclosing.encode_utf8(&mut [0; 4]))
+        } else if is_header {
+            rest
         } else if self.is_yaml() {
             // In YAML, the value is the rest of the line.
             plain(rest, |_| false)
-        } else if is_header {
-            rest
         } else {
             plain(rest, ends_word)
         }
@@ -347,8 +347,11 @@ fn is_basic(value: &str) -> bool {
 pub fn closing(value: &str) -> Option<&str> {
     let quote = value.trim_start_matches('\\');
     match quote.chars().next() {
-        _ if value.starts_with(r#"""""#) || value.starts_with("'''") => Some(&value[..3]),
-        Some('"' | '\'') => Some(&value[..value.len() - quote.len() + 1]),
+        Some('"' | '\'') => {
+            let one = &value[..value.len() - quote.len() + 1];
+            let is_triple = value[one.len()..].strip_prefix(one).is_some_and(|rest| rest.starts_with(one));
+            Some(if is_triple { &value[..3 * one.len()] } else { one })
+        }
         Some('[') => Some("]"),
         _ => None,
     }

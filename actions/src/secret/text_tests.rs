@@ -90,6 +90,8 @@ fn only_secrets_are_hidden_in_text() {
         ("credentials=Credentials{password='hunter2'}", "credentials=(hidden)'(hidden)'}"),
         ("bad credentials: password: hunter2", "bad credentials: (hidden) (hidden)"),
         (r##"password = """#hunter2;""""##, r#"password = """(hidden)""""#),
+        (r#"msg="password=\"\"\"hunter2\"\"\"""#, r#"msg="password=\"\"\"(hidden)\"\"\"""#),
+        ("Cookie: theme=dark; sid=hunter2", "Cookie: (hidden)"),
         // Passwords in URLs and addresses.
         ("postgres://app:hunter2@db:5432/shop", "postgres://app:(hidden)@db:5432/shop"),
         ("at redis://:p@ss@cache:6379/0.", "at redis://:(hidden)@cache:6379/0."),

@@ -36,23 +36,36 @@ fn around_public_key(text: &str) -> Option<(&str, &str)> {
 fn hide_words(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
-    let mut hide_next = false;
+    // The text before the secret that the next word begins or continues, such as `token:`.
+    let mut name: Option<&str> = None;
     while !rest.is_empty() {
         let space = rest.len() - rest.trim_start().len();
         out.push_str(&rest[..space]);
         let word = &rest[space..][..word_length(&rest[space..])];
         rest = &rest[space + word.len()..];
-        match secret_in(word) {
-            _ if hide_next && !word.is_empty() => out.push_str(HIDDEN),
-            Some(at) if at < word.len() => {
-                out.push_str(&word[..at]);
-                out.push_str(HIDDEN);
-            }
-            _ => out.push_str(word),
+        let (shown, secret) = match (name, secret_in(word)) {
+            (Some(_), _) => ("", word),
+            (None, at) => word.split_at(at.unwrap_or(word.len())),
+        };
+        out.push_str(shown);
+        if !secret.is_empty() {
+            out.push_str(HIDDEN);
         }
-        hide_next = announces(word) || hide_next && is_scheme(word);
+        let is_option_next = rest.trim_start().starts_with('-');
+        let continued = Some(name.unwrap_or(shown)).filter(|name| !is_option_next && continues(name, secret));
+        name = if announces(word) { Some(word) } else { continued };
     }
     hide_in_prose(&out)
+}
+
+/// Returns true if the secret after `name` goes on after this word, as after `Bearer` or `a=1;`.
+fn continues(name: &str, word: &str) -> bool {
+    let name = name.trim_end_matches([':', '=']).to_ascii_lowercase();
+    let may_be_scheme = word.starts_with(|c: char| c.is_ascii_uppercase())
+        && word.bytes().all(|byte| byte.is_ascii_alphabetic());
+    is_scheme(word)
+        || name.ends_with("authorization") && may_be_scheme
+        || name.ends_with("cookie") && word.ends_with(';')
 }
 
 /// Returns true if the next word is a secret, as after `--token` or `token:`.
@@ -107,6 +120,10 @@ mod tests {
             ("restart deploy/checkout -n shop", "restart deploy/checkout -n shop"),
             ("run-job cj/x --env API_TOKEN=abc  -c prod", "run-job cj/x --env API_TOKEN=(hidden)  -c prod"),
             ("401 with Authorization: Bearer 0123abc now", "401 with Authorization: (hidden) (hidden) now"),
+            ("Authorization: Negotiate Wy01x9 now", "Authorization: (hidden) (hidden) now"),
+            ("token=Bearer Wy01x9 now", "token=(hidden) (hidden) now"),
+            ("Cookie: a=1; sid=Wy01x9 now", "Cookie: (hidden) (hidden) now"),
+            ("x --env AUTHORIZATION=Basic -c prod", "x --env AUTHORIZATION=(hidden) -c prod"),
             ("x --password hunter2 -c prod", "x --password (hidden) -c prod"),
             ("x --password 'two words' -n shop", "x --password (hidden) -n shop"),
             ("x SECRET=\"two words\" y", "x SECRET=(hidden) y"),

@@ -403,7 +403,9 @@ async fn a_rollback_takes_no_object_of_somebody_else() {
 #[tokio::test]
 async fn an_installation_overwrites_a_kept_object_as_its_plan_shows() {
     let Some(helm) = Helm::new("charts_conflict").await else { return };
-    let kept = LEVEL.replace("{name: level}", "{name: level, annotations: {helm.sh/resource-policy: keep}}");
+    // `helm uninstall` keeps an object with any resource policy.
+    let kept =
+        LEVEL.replace("{name: level}", "{name: level, annotations: {helm.sh/resource-policy: delete}}");
     let _runner = helm.env.runner("w1").await;
     let install = format!("helm-install web {}", helm.upload("1.0.0", &kept).await);
     let notes = helm.env.planned(&install, |_| {}).await.plan.blast.notes;
@@ -423,4 +425,15 @@ async fn a_new_version_of_a_chart_is_an_upgrade_even_with_the_same_objects() {
     let _runner = helm.env.runner("w1").await;
     helm.succeeds(&format!("helm-install web {}", helm.upload("1.0.0", LEVEL).await)).await;
     helm.succeeds(&format!("helm-upgrade web {}", helm.upload("1.1.0", LEVEL).await)).await;
+}
+
+#[tokio::test]
+async fn an_installation_changes_no_definition_of_another_release() {
+    let Some(helm) = Helm::new("charts_definition").await else { return };
+    let mut definition: Value = serde_saphyr::from_str(super::release::DEFINITION).expect("YAML");
+    definition["metadata"]["annotations"] = json!({"meta.helm.sh/release-name": "other"});
+    definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["description"] = "theirs".into();
+    helm.env.practice.apply(definition);
+    let refused = helm.env.refused(&format!("helm-install web {}", helm.upload("1.0.0", LEVEL).await)).await;
+    assert!(refused.contains("belongs to release other"), "{refused}");
 }

@@ -43,7 +43,7 @@ metadata: {name: web, annotations: {helm.sh/hook: pre-install}}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: cluster-admin}
 subjects: [{kind: ServiceAccount, name: default, namespace: shop}]
 "#;
-const DEFINITION: &str = r#"
+pub const DEFINITION: &str = r#"
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: shops.example.org}

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 #[derive(Debug)]
 pub struct Page<T> {
     pub rows: Vec<T>,
-    /// The cursor (`before`) for the next page. `None` on the last page.
+    /// The cursor (`before`) for the next page. `None` if there are no more rows. The next page can be empty.
     pub older: Option<i64>,
     limit: usize,
     cursor: fn(&T) -> i64,
@@ -29,10 +29,10 @@ impl<T> Page<T> {
         let read_to = batch.last().map(self.cursor);
         self.rows.extend(batch.into_iter().filter(|row| shown(row)));
         let is_full = self.rows.len() >= self.limit;
-        let has_more = !is_last || self.rows.len() > self.limit;
         self.rows.truncate(self.limit);
         let last = if is_full { self.rows.last().map(self.cursor) } else { read_to };
-        self.older = last.filter(|_| has_more);
+        // A full page always has a cursor. Otherwise its absence could reveal a hidden row.
+        self.older = last.filter(|_| is_full || !is_last);
         if is_full || is_last { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 }
@@ -60,5 +60,11 @@ mod tests {
         let mut none = Page::new(3, |n: &i64| *n);
         assert!(none.add_batch(vec![1], 3, |_| false).is_break());
         assert_eq!((none.rows.len(), none.older), (0, None), "hidden rows leave no trace");
+
+        let (mut alone, mut after_hidden) = (Page::new(1, |n: &i64| *n), Page::new(1, |n: &i64| *n));
+        assert!(alone.add_batch(vec![2], 1, even).is_break());
+        assert!(after_hidden.add_batch(vec![3], 1, even).is_continue());
+        assert!(after_hidden.add_batch(vec![2], 9, even).is_break());
+        assert_eq!(alone.older, after_hidden.older);
     }
 }

@@ -119,7 +119,11 @@ fn destroys(kind: &str, before: &Value, after: &Value) -> Option<Loss> {
 /// The garbage collector deletes an object whose owner does not exist, as in another cluster's export.
 fn new_owner(before: &Value, after: &Value) -> Option<Loss> {
     let [old, new] = [before, after].map(|object| &object["metadata"]["ownerReferences"]);
-    let is_new = |owner: &Value| !items(old).any(|known| known["uid"] == owner["uid"]);
+    // The collector finds an owner by its kind and name, and then compares the uid.
+    let is_same = |one: &Value, other: &Value| {
+        ["apiVersion", "kind", "name", "uid"].iter().all(|key| one[key] == other[key])
+    };
+    let is_new = |owner: &Value| !items(old).any(|known| is_same(known, owner));
     (!before.is_null() && items(new).any(is_new))
         .then_some(Loss::Other("gets another owner, and Kubernetes deletes it unless that owner exists"))
 }
@@ -167,8 +171,10 @@ mod tests {
     #[test]
     fn a_person_must_approve_a_new_owner() {
         let (free, owned) = (json!({}), json!({"metadata": {"ownerReferences": [{"uid": "1"}]}}));
-        let needs_person = |before, after| blast("ConfigMap", before, after).approval_reason.is_some();
-        assert!(needs_person(&free, &owned));
+        let needs_person =
+            |before: &Value, after: &Value| blast("ConfigMap", before, after).approval_reason.is_some();
+        let renamed = json!({"metadata": {"ownerReferences": [{"uid": "1", "name": "gone"}]}});
+        assert!(needs_person(&free, &owned) && needs_person(&owned, &renamed));
         assert!(!needs_person(&owned, &owned) && !needs_person(&owned, &free));
     }
 

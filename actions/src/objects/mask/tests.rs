@@ -160,7 +160,7 @@ fn only_the_secrets_of_a_json_text_are_replaced() {
         r#"{"z": "\u0027\u0000", "a": [ 1.50, null, {} ]}"#,
         r#"{"a":"$(reboot)","a":"b","password":"SECRET"}"#,
         r#"{"password":"SECRET","password":"SECRET"}"#,
-        r#"[{"Name":"DB_PASSWORD","Value":"SECRET"},{"Key":"token","Value":"SECRET"}]"#,
+        r#"[{"name":"x","Name":"DB_PASSWORD","Value":"SECRET"},{"Key":"token","Value":"SECRET"}]"#,
         r#"{"z": "\u0027", "pass": "SECRET", "n": 1e3}"#,
         r#"{"//": [{"token": "SECRET"}], "pwd": "SECRET", "//": 2}"#,
         r#"{"z": "a\u0000\u005c", "pwd": "SECRET"}"#,
