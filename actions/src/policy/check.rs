@@ -22,9 +22,6 @@ const MAY_HAVE_UNKNOWN_FIELDS: [&str; 3] = ["cluster", "target", "plan"];
 /// Maximum length of a text from CEL in an error message.
 const MAX_LINE_CHARS: usize = 160;
 
-const KINDS_OF_RIGHTS: [&str; 5] =
-    ["Role", "RoleBinding", "ClusterRole", "ClusterRoleBinding", "ServiceAccount"];
-
 /// Functions that conditions may call, besides operators.
 const FUNCTIONS: &[&str] =
     &["contains", "double", "endsWith", "int", "matches", "size", "startsWith", "string"];
@@ -398,20 +395,23 @@ impl<'a> ConditionChecker<'a> {
     fn check_target_kind(&self, value: &IdedExpr) -> Result<()> {
         let Some(text) = string_literal(value) else { return Ok(()) };
         let known = target_kinds();
-        let is_similar =
-            |kind: &str| kind.eq_ignore_ascii_case(text) || strsim::damerau_levenshtein(kind, text) == 1;
+        let is_similar = |kind: &str| {
+            // The custom kinds `Rule` and `Endpoint` exist.
+            let may_differ = !["Role", "Endpoints"].contains(&kind);
+            kind.eq_ignore_ascii_case(text) || may_differ && strsim::damerau_levenshtein(kind, text) == 1
+        };
         // Only a lower-case word can be a short name. For example, `quota` means ResourceQuota, but
         // `Quota` can be a custom kind.
         let is_short_name = text.starts_with(char::is_lowercase) && by_word(text).is_some();
         let meant = if text.contains('.') || is_short_name {
             short_kind(text)
         } else {
-            // Other kinds are too many to guess: a custom kind `Rule` is no misspelt `Role`.
-            let is_same = |kind: &&str| {
-                [text, text.trim_end_matches('s')].iter().any(|text| kind.eq_ignore_ascii_case(text))
-            };
-            let other = KINDS.iter().map(|known| known.kind).chain(KINDS_OF_RIGHTS).find(is_same);
-            other.or_else(|| known.iter().copied().find(|kind| is_similar(kind))).unwrap_or(text).to_string()
+            let singular =
+                KINDS.iter().find(|kind| kind.plural.eq_ignore_ascii_case(text)).map(|kind| kind.kind);
+            singular
+                .or_else(|| known.iter().copied().find(|kind| is_similar(kind)))
+                .unwrap_or(text)
+                .to_string()
         };
         if meant == text || known.contains(text) {
             return Ok(());
@@ -452,9 +452,13 @@ fn elements(node: &IdedExpr) -> &[IdedExpr] {
     if let Expr::List(list) = &node.expr { &list.elements } else { std::slice::from_ref(node) }
 }
 
-/// Returns the kinds of objects that actions can change.
+/// Returns the kinds that actions target, and the most common kinds in manifests.
 fn target_kinds() -> BTreeSet<&'static str> {
-    catalogue().iter().flat_map(|action| action.definition().targets.kinds).copied().collect()
+    let mut kinds =
+        BTreeSet::from(["Role", "RoleBinding", "ClusterRole", "ClusterRoleBinding", "ServiceAccount"]);
+    kinds.extend(catalogue().iter().flat_map(|action| action.definition().targets.kinds));
+    kinds.extend(KINDS.iter().map(|known| known.kind));
+    kinds
 }
 
 /// Returns the names in a path such as `a.b.c`, or `None` for any other expression.

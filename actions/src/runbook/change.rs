@@ -64,10 +64,6 @@ impl FieldChange {
                 (_, key) => return Err(format!("there is no field {key}")),
             };
             at = at.and_then(|at| part.of(at)).filter(|value| !value.is_null());
-            // The API server drops a map after an earlier step has removed its last key.
-            let is_parent = path.len() + 1 < keys.len() && key.as_str().is_some_and(is_plain_parent);
-            let is_emptied = |map: &Map<String, Value>| !map.is_empty() && map.values().all(Value::is_null);
-            at = at.filter(|value| !(is_parent && value.as_object().is_some_and(is_emptied)));
             path.push(part);
             existing_depth += usize::from(at.is_some());
         }
@@ -205,7 +201,10 @@ impl FieldChange {
                     false => json!({"op": "replace", "path": pointer, "value": self.new}),
                 }
             }
-            // Still create the missing parents, because later changes expect them.
+            // Still create missing structs, because later changes expect them. The runner adds maps.
+            (None, Direction::Apply) if self.is_removal() && missing.len() == 1 && !self.creates_struct() => {
+                return;
+            }
             (None, Direction::Apply) if self.is_removal() => {
                 let Some((_, parents)) = missing.split_last() else { return };
                 let mut value = Value::Null;
@@ -408,18 +407,6 @@ mod tests {
             let [Step::Subresource { body, .. }] = planned.as_slice() else { panic!("not one resize") };
             assert_eq!(body["spec"]["containers"][0]["name"], "web");
         }
-    }
-
-    #[test]
-    fn a_label_after_the_removal_of_the_last_one_creates_its_map() {
-        let mut object = json!({"labels": {"track": "canary"}});
-        let mut set = |key: &str, value| {
-            FieldChange::apply(&mut object, &["labels".into(), key.into()], value).unwrap()
-        };
-        set("track", Value::Null);
-        let mut operations = Vec::new();
-        set("stage", "b".into()).operations(Direction::Apply, &mut operations);
-        assert_eq!(operations, [json!({"op": "add", "path": "/labels", "value": {"stage": "b"}})]);
     }
 
     #[test]

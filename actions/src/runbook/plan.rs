@@ -3,7 +3,7 @@
 
 use super::change::FieldChange;
 use super::impact::Impact;
-use super::planned::{PlannedStep, append, assemble};
+use super::planned::{PlannedStep, assemble, insert_on_stop};
 use super::scope::{Binding, VariableScope, reference_of};
 use super::secret::MaskedValue;
 use super::value::require_value;
@@ -196,12 +196,18 @@ impl Planner<'_> {
         value.as_bool().ok_or_else(invalid)
     }
 
-    pub fn plan_statements<'s>(
+    pub async fn plan_statements(&mut self, statements: &[Statement]) -> Result<Vec<PlannedStep>> {
+        let mut planned = Vec::new();
+        self.add_statements(statements, &mut planned).await?;
+        Ok(planned)
+    }
+
+    fn add_statements<'s>(
         &'s mut self,
         statements: &'s [Statement],
-    ) -> BoxFuture<'s, Result<Vec<PlannedStep>>> {
+        planned: &'s mut Vec<PlannedStep>,
+    ) -> BoxFuture<'s, Result<()>> {
         Box::pin(async move {
-            let mut planned = Vec::new();
             for statement in statements {
                 match statement {
                     Statement::Let(name, formula) => {
@@ -220,17 +226,21 @@ impl Planner<'_> {
                     Statement::NoUndo => planned.push(PlannedStep::new(Step::NoUndo)),
                     Statement::If(condition, steps) => {
                         if self.is_true(condition).await? {
-                            append(&mut planned, self.plan_statements(steps).await?);
+                            self.add_statements(steps, planned).await?;
                         }
                     }
                     Statement::OnStop(when, steps) => {
-                        append(&mut planned, self.plan_on_stop(when, steps).await?)
+                        if let Some(on_stop) = self.plan_on_stop(when, steps).await? {
+                            insert_on_stop(planned, on_stop);
+                        }
                     }
                     Statement::Each { name, items, at_once, may_fail, steps } => {
                         self.may_fail = self.may_fail.max(*may_fail);
                         planned.extend(self.plan_for_each(name, items, *at_once, steps).await?);
                     }
                     Statement::Call { name, arguments, binds } => {
+                        // A later `on stop` belongs to this call, even if the call has nothing to do.
+                        planned.last_mut().into_iter().for_each(|last| last.rest_of_command = 0);
                         planned.extend(self.call(name, arguments, binds.as_deref()).await?);
                     }
                 }
@@ -240,7 +250,7 @@ impl Planner<'_> {
                     return Err(PlanError::Invalid(why));
                 }
             }
-            Ok(planned)
+            Ok(())
         })
     }
 

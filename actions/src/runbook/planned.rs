@@ -81,15 +81,12 @@ fn is_pause(conditions: &[Condition]) -> bool {
     matches!(conditions, [Condition::Live { until: None, fails: None, .. }])
 }
 
-/// Appends the steps of the next statement. Inserts an `on stop` directly after the first change of
-/// a preceding command, so that it also applies if the run ends during the rest of that command.
-pub fn append(planned: &mut Vec<PlannedStep>, next: impl IntoIterator<Item = PlannedStep>) {
-    for one in next {
-        // Never move a step into a `for each` or out of it.
-        let may_move = matches!(one.step, Step::OnStop { .. }) && one.items.is_empty();
-        let last = planned.last().filter(|last| may_move && last.items.is_empty());
-        planned.insert(planned.len() - last.map_or(0, |last| last.rest_of_command), one);
-    }
+/// Adds an `on stop`. If it follows a command, it goes directly after the command's first change, so
+/// that it also applies if the run ends during the rest of that command.
+pub fn insert_on_stop(planned: &mut Vec<PlannedStep>, on_stop: PlannedStep) {
+    // Never move it into a `for each`.
+    let last = planned.last().filter(|last| last.items.is_empty());
+    planned.insert(planned.len() - last.map_or(0, |last| last.rest_of_command), on_stop);
 }
 
 pub fn assemble(planned: Vec<PlannedStep>, target: &Target) -> Result<PlanParts, String> {

@@ -326,7 +326,8 @@ fn json_patch_body(
     }
     if let Some(key) = key {
         if intent.lacks_annotations {
-            operations.push(json!({"op": "add", "path": "/metadata/annotations", "value": {}}));
+            // Add the map first, so that it does not replace annotations that the patch adds.
+            operations.insert(0, json!({"op": "add", "path": "/metadata/annotations", "value": {}}));
         }
         let path = format!("/metadata/annotations/{}", STEP_ANNOTATION.replace('/', "~1"));
         operations.push(json!({"op": "add", "path": path, "value": key}));

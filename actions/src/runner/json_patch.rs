@@ -66,14 +66,8 @@ pub(super) fn fit_undo(patch: &Value, seen: &Value, keeps: impl Fn(&str) -> bool
             "replace" if found.is_none() => "add",
             op => op,
         };
-        // The API server drops a map whose last key the run has removed.
-        let (parent, _) = pointer.rsplit_once('/').unwrap_or_default();
-        if op == "add"
-            && object.pointer(parent).is_none()
-            && parent.rsplit('/').next().is_some_and(is_plain_parent)
-        {
-            write(&mut object, parent, Some(&json!({})));
-            operations.push(json!({"op": "add", "path": parent, "value": {}}));
+        if op == "add" {
+            operations.extend(create_map_for(&mut object, &pointer));
         }
         if op != "test" {
             write(&mut object, &pointer, Some(value).filter(|_| op != "remove"));
@@ -88,6 +82,30 @@ pub(super) fn fit_undo(patch: &Value, seen: &Value, keeps: impl Fn(&str) -> bool
         operations.push(json!({"op": "add", "path": ANNOTATIONS, "value": {}}));
     }
     operations.into()
+}
+
+/// Returns a patch that also creates the maps which `seen` lacks for the patch's new keys.
+pub(super) fn with_missing_maps(patch: &Value, seen: &Value) -> Value {
+    let (mut object, mut operations) = (seen.clone(), Vec::new());
+    for operation in items(patch) {
+        if let Some(pointer) = operation["path"].as_str().filter(|_| operation["op"] == "add") {
+            operations.extend(create_map_for(&mut object, pointer));
+            write(&mut object, pointer, Some(&operation["value"]));
+        }
+        operations.push(operation.clone());
+    }
+    operations.into()
+}
+
+/// Creates the map of a new key if it is missing, and returns the operation that does the same. The
+/// API server drops a map, such as `labels`, when a step removes its last key.
+fn create_map_for(object: &mut Value, pointer: &str) -> Option<Value> {
+    let (map, _) = pointer.rsplit_once('/')?;
+    if object.pointer(map).is_some() || !is_plain_parent(map.rsplit('/').next()?) {
+        return None;
+    }
+    write(object, map, Some(&json!({})));
+    Some(json!({"op": "add", "path": map, "value": {}}))
 }
 
 /// Returns true if an error of the API server is about exactly this field.

@@ -3,7 +3,7 @@
 
 use super::attempt::{Attempt, StepResult, backoff};
 use super::effect::{self, ChangeEvidence, Intent, StepOutcome};
-use super::json_patch::{fit_undo, is_named_in};
+use super::json_patch::{fit_undo, is_named_in, with_missing_maps};
 use super::lease::{Backoff, Result};
 use super::recheck::IMPACT_LASTS;
 use super::reported_error::ReportedError;
@@ -46,6 +46,8 @@ struct StepContext<'a> {
     required_version: Option<String>,
     /// The object on which an undo step is based. `None` for other steps.
     seen: Option<Value>,
+    /// The object that has the required version.
+    current: Option<Value>,
     call: StepCall,
 }
 
@@ -100,6 +102,7 @@ impl Attempt<'_> {
             object,
             required_version: intent.resource_version.clone(),
             seen: seen.filter(|_| phase == Phase::Undo).cloned(),
+            current: seen.cloned(),
             intent,
             intended_at,
             unanswered_at: None,
@@ -125,6 +128,7 @@ impl Attempt<'_> {
             object,
             required_version: None,
             seen: None,
+            current: None,
             intent,
             intended_at: record.intended_at,
             unanswered_at: Some(record.intended_at),
@@ -256,12 +260,25 @@ impl Attempt<'_> {
     /// Sends the change once. Only the steps of the plan use the requester's permissions.
     async fn send_change(&self, context: &mut StepContext<'_>, step: &Step, began: Instant) -> AfterCall {
         let version = context.required_version.as_deref();
+        let fitted = match (step, &context.current) {
+            (Step::Patch { object, kind: PatchKind::Json, body }, Some(current))
+                if context.phase != Phase::Undo =>
+            {
+                Some(Step::Patch {
+                    object: object.clone(),
+                    kind: PatchKind::Json,
+                    body: with_missing_maps(body, current),
+                })
+            }
+            _ => None,
+        };
+        let to_send = fitted.as_ref().unwrap_or(step);
         let sent = match context.phase {
             Phase::Act => match self.cluster_as_requester() {
-                Ok(cluster) => send(&cluster, step, &context.intent, version).await,
+                Ok(cluster) => send(&cluster, to_send, &context.intent, version).await,
                 Err(error) => Err(error),
             },
-            _ => self.send_undo(context, step).await,
+            _ => self.send_undo(context, to_send).await,
         };
         match sent {
             Ok(Some(seen)) if context.phase == Phase::Act && is_discarded(self.plan(), step, &seen) => {
@@ -408,6 +425,7 @@ impl StepContext<'_> {
             self.required_version = effect::resource_version(seen).map(String::from);
             self.intent.lacks_annotations = effect::lacks_annotations(seen);
             self.seen = (self.phase == Phase::Undo).then(|| seen.clone());
+            self.current = Some(seen.clone());
         }
         self.call = StepCall::SendChange;
     }

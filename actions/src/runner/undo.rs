@@ -10,11 +10,13 @@ use super::undo_step::{UndoStart, UndoStepResult};
 use super::{effect, messages};
 use crate::catalogue::restores_settings;
 use crate::gitops;
+use crate::json::items;
 use crate::objects::{WORKLOADS, listed};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Condition, ObjectRef, Phase, Plan, RunFailure, RunOutcome, Step, StepState, UndoCause, action_name,
 };
+use std::collections::BTreeMap;
 use tokio::time::Instant;
 
 /// How long to wait until a resumed GitOps tool has synced.
@@ -405,14 +407,21 @@ fn rollout_conditions(plan: &Plan, undone: &[Step]) -> Vec<Condition> {
         .flat_map(|object| {
             [Condition::RolloutComplete { object: object.clone() }, Condition::NotCrashLooping { object }]
         })
-        .chain(undone.iter().filter(|_| plan.action == action_name::SCALE).filter_map(no_surplus_pods))
+        .chain(no_surplus_pods(undone))
         .collect()
 }
 
-/// Returns the condition that a StatefulSet has removed the pods beyond its restored replicas. Its
-/// controller keeps them for good if several are not ready.
-fn no_surplus_pods(step: &Step) -> Option<Condition> {
-    let Step::Patch { object, body, .. } = step else { return None };
-    let count = body["spec"]["replicas"].as_u64().filter(|_| object.kind == "StatefulSet")?;
-    Some(Condition::Replicas { object: object.clone(), count: count.try_into().ok()? })
+/// Returns the conditions that StatefulSets have removed the pods beyond their restored replicas.
+/// Their controller keeps such pods for good if several are not ready.
+fn no_surplus_pods(undone: &[Step]) -> impl Iterator<Item = Condition> {
+    let restored = undone.iter().filter_map(|step| {
+        let Step::Patch { object, body, .. } = step else { return None };
+        let in_json_patch = items(body).find(|operation| operation["path"] == "/spec/replicas");
+        let count =
+            in_json_patch.map_or(&body["spec"]["replicas"], |operation| &operation["value"]).as_u64()?;
+        (object.kind == "StatefulSet").then(|| (object.clone(), count as u32))
+    });
+    // Of several steps for one object, the last counts.
+    let last: BTreeMap<_, _> = restored.collect();
+    last.into_iter().map(|(object, count)| Condition::Replicas { object, count })
 }

@@ -1,6 +1,6 @@
 //! Hides secrets in lines that people type.
 
-use super::named::is_scheme;
+use super::named::{is_prose, is_scheme};
 use super::text::hide_in_prose;
 use super::{HIDDEN, is_secret_name, last_name};
 
@@ -51,21 +51,26 @@ fn hide_words(text: &str) -> String {
         if !secret.is_empty() {
             out.push_str(HIDDEN);
         }
-        let is_option_next = rest.trim_start().starts_with('-');
-        let continued = Some(name.unwrap_or(shown)).filter(|name| !is_option_next && continues(name, secret));
+        let continued =
+            Some(name.unwrap_or(shown)).filter(|name| !starts_with_option(rest) && continues(name, secret));
         name = if announces(word) { Some(word) } else { continued };
     }
     hide_in_prose(&out)
 }
 
-/// Returns true if the secret after `name` goes on after this word, as after `Bearer` or `a=1;`.
+/// Returns true if the secret after `name` goes on after this word. The value of a header can have
+/// any number of words, such as `Cookie: a=1; b=2`.
 fn continues(name: &str, word: &str) -> bool {
-    let name = name.trim_end_matches([':', '=']).to_ascii_lowercase();
-    let may_be_scheme = word.starts_with(|c: char| c.is_ascii_uppercase())
-        && word.bytes().all(|byte| byte.is_ascii_alphabetic());
-    is_scheme(word)
-        || name.ends_with("authorization") && may_be_scheme
-        || name.ends_with("cookie") && word.ends_with(';')
+    let name = name.to_ascii_lowercase();
+    is_scheme(word) || (name.ends_with("authorization:") || name.ends_with("cookie:")) && !is_prose(word)
+}
+
+/// Returns true if a text begins with an option such as `-c` or `--why`, and not with a token that
+/// has a dash at its start.
+fn starts_with_option(text: &str) -> bool {
+    let word = text.split_whitespace().next().unwrap_or_default();
+    let name = word.split('=').next().unwrap_or_default();
+    name.starts_with('-') && name.bytes().all(|byte| byte == b'-' || byte.is_ascii_lowercase())
 }
 
 /// Returns true if the next word is a secret, as after `--token` or `token:`.
@@ -119,10 +124,11 @@ mod tests {
         for (line, expected) in [
             ("restart deploy/checkout -n shop", "restart deploy/checkout -n shop"),
             ("run-job cj/x --env API_TOKEN=abc  -c prod", "run-job cj/x --env API_TOKEN=(hidden)  -c prod"),
-            ("401 with Authorization: Bearer 0123abc now", "401 with Authorization: (hidden) (hidden) now"),
-            ("Authorization: Negotiate Wy01x9 now", "Authorization: (hidden) (hidden) now"),
+            ("401 with Authorization: Bearer -Zx9abc", "401 with Authorization: (hidden) (hidden)"),
+            ("Authorization: Api-Key Zx9 -c prod", "Authorization: (hidden) (hidden) -c prod"),
+            ("authorization: failed for bob", "authorization: (hidden) for bob"),
             ("token=Bearer Wy01x9 now", "token=(hidden) (hidden) now"),
-            ("Cookie: a=1; sid=Wy01x9 now", "Cookie: (hidden) (hidden) now"),
+            ("Cookie: a=1, sid=Wy01x9", "Cookie: (hidden) (hidden)"),
             ("x --env AUTHORIZATION=Basic -c prod", "x --env AUTHORIZATION=(hidden) -c prod"),
             ("x --password hunter2 -c prod", "x --password (hidden) -c prod"),
             ("x --password 'two words' -n shop", "x --password (hidden) -n shop"),

@@ -277,6 +277,16 @@ fn an_allowing_rule_that_excludes_a_group_of_the_identity_provider_gives_a_warni
 }
 
 #[test]
+fn a_misspelt_kind_of_a_manifest_is_refused() {
+    for kind in ["Secert", "Secrets", "ClusterRol", "ServiceAcount", "NetworkPolicies"] {
+        let rule = format!(
+            "rule = [{{ name = 'r', action = '*', decide = 'refuse', when = 'target.kind == \"{kind}\"' }}]"
+        );
+        assert!(refused(&rule).contains("did you mean"), "{kind}");
+    }
+}
+
+#[test]
 fn a_freeze_that_never_begins_gives_a_warning() {
     for (weekday, warnings) in [("Fri", 1), ("Sat", 0)] {
         let text = format!("freeze = [{{ name = 'n', from = '0 0 0 19 12 {weekday} 2026', lasts = '1h' }}]");

@@ -140,3 +140,18 @@ async fn a_stop_during_the_wait_of_a_command_runs_the_cleanup_behind_that_comman
     let (_, note) = env.end(id).await;
     assert_eq!(count(&service, "DELETE"), 1, "{note}");
 }
+
+#[tokio::test]
+async fn a_cleanup_does_not_move_into_an_earlier_command() {
+    let service = StandIn::start(|_| (200, "{}".into())).await;
+    let nothing = Statement::Call {
+        name: "scale".into(),
+        arguments: vec![(None, at("it")), (Some("replicas".into()), value(1))],
+        binds: None,
+    };
+    let steps =
+        vec![step("restart", [at("it")]), Statement::If(value(true), vec![nothing, on_stop_delete()])];
+    let (env, id) = ask("stop-in-place", &service, steps).await;
+    let steps = env.view(id).await.request.plan.steps.clone();
+    assert!(matches!(steps.last().unwrap().for_display(), ledger::Step::OnStop { .. }), "{steps:?}");
+}

@@ -255,3 +255,31 @@ async fn null_removes_a_label_also_together_with_a_change_in_a_list() {
     let (_, note) = env.end(id).await;
     assert_eq!(track(), Some("canary".into()), "{note}");
 }
+
+#[tokio::test]
+async fn a_json_patch_creates_a_missing_map_and_keeps_an_existing_one() {
+    let with_image = |image: &str, key: &str, new: Value| {
+        Statement::Set(vec![
+            (at("it.spec.template.spec.containers.app.image"), value(image)),
+            (at(&format!("it.spec.template.metadata.annotations>{key}")), value(new)),
+        ])
+    };
+    let (remove, add) =
+        (with_image("shop/app:2", "a", Value::Null), with_image("shop/app:3", "b", "2".into()));
+    let restarts = vec![remove.clone(), step("restart", [at("it")]), add.clone()];
+    let runbooks =
+        [runbook("plain", "Deployment", vec![remove, add]), runbook("restarts", "Deployment", restarts)];
+    load_runbooks(runbooks.map(Runbook::load).into());
+    let env = Environment::new("runbook_maps").await;
+    let _runner = env.runner("w1").await;
+    for (name, keys) in [("plain", 1), ("restarts", 2)] {
+        let mut workload = deployment(name, 1, "shop/app:1");
+        workload["spec"]["template"]["metadata"]["annotations"] = json!({"a": "1"});
+        env.practice.apply(workload);
+        env.practice.settled().await;
+        env.ends(env.ask(&format!("{name} deploy/{name}")).await, RequestState::Succeeded).await;
+        let found =
+            env.get("Deployment", name).unwrap()["spec"]["template"]["metadata"]["annotations"].take();
+        assert!(found["b"] == "2" && found.as_object().unwrap().len() == keys, "{found}");
+    }
+}
