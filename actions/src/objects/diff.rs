@@ -303,13 +303,13 @@ mod tests {
             let list = |pin: &str| (0..count).map(|id| json!({"id": id, "pin": pin})).collect::<Value>();
             keep_hidden(&list("1"), &list(HIDDEN), &list("1"), &mut list("1"));
         });
-        assert_linear("many partners for one item", 100, |count| {
+        assert_linear("many partners for one item", 200, |count| {
             let wide = |pin: &str| {
-                let mut item: Value = (0..count).map(|name| (name.to_string(), true)).collect();
+                let mut item: Value = (0..count).map(|name| (name.to_string(), "a")).collect();
                 item["pin"] = pin.into();
                 json!([item])
             };
-            let mut list: Value = (0..count).map(|name| json!({name.to_string(): true})).collect();
+            let mut list: Value = (0..count).map(|name| json!({name.to_string(): "a"})).collect();
             keep_hidden(&wide("1"), &wide(HIDDEN), &list.clone(), &mut list);
         });
         assert_linear("one partner for all items", 100, |count| {

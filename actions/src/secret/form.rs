@@ -196,12 +196,33 @@ static MARKS: LazyLock<Regex> =
 /// Minimum length of a full line in a key, in characters.
 const LINE: usize = 64;
 
+static KEY_DATA: LazyLock<Regex> = LazyLock::new(|| regex(&format!("[A-Za-z0-9+/]{{{LINE},}}=*")));
+
+/// Finds the full lines of a key in `text[from..]`, and its short last line in the same column.
+fn key_data(text: &str, from: usize) -> Vec<Range<usize>> {
+    let rest = &text[from..];
+    let mut found: Vec<Range<usize>> = KEY_DATA.find_iter(rest).map(|data| data.range()).collect();
+    let last_line = found.last().and_then(|last| {
+        // Limit the search for the start of the line, so that the total time stays linear.
+        let column = text[..from + last.start].bytes().rev().take(1_000).position(|byte| byte == b'\n')?;
+        let line = last.end + rest[last.end..].find('\n')? + 1;
+        let start = line + column;
+        let is_data = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/=".contains(byte);
+        let length = rest.get(start..)?.bytes().take_while(is_data).count();
+        // Without a prefix, the line could be a command.
+        (column > 0 && length > 0 && length % 4 == 0 && !rest[line..start].contains('\n'))
+            .then(|| start..start + length)
+    });
+    found.extend(last_line);
+    found.into_iter().map(|range| from + range.start..from + range.end).collect()
+}
+
 /// Finds the content of private keys.
 /// If the `END` line is missing, the key extends to the end of the text.
 /// If the `BEGIN` line is missing, the key starts at the first line that looks like key data.
 pub fn private_keys(text: &str, found: &mut Vec<Range<usize>>) {
     // `next_end` remembers the position of the next `END` line, so that no text is searched twice.
-    let (mut from, mut next_end) = (0, 0);
+    let (mut from, mut next_end, mut searched) = (0, 0, 0);
     for mark in MARKS.find_iter(text) {
         if mark.start() < from {
             continue;
@@ -213,6 +234,10 @@ pub fn private_keys(text: &str, found: &mut Vec<Range<usize>>) {
             let key = &text[mark.end()..next_end];
             // A command ends the key, so that `BEGIN PRIVATE KEY` cannot hide commands.
             let key = commands(key).next().map_or(key, |command| key[..command].trim_end());
+            // The prefix of a log's lines can look like a command too.
+            searched = searched.max(mark.end() + key.len());
+            found.extend(key_data(&text[..next_end], searched));
+            searched = next_end;
             mark.end()..mark.end() + key.len()
         } else {
             // Each line of a key is base64 of full length. Only its last line may be shorter.

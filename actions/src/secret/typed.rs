@@ -51,26 +51,25 @@ fn hide_words(text: &str) -> String {
         if !secret.is_empty() {
             out.push_str(HIDDEN);
         }
-        let continued =
-            Some(name.unwrap_or(shown)).filter(|name| !starts_with_option(rest) && continues(name, secret));
+        let is_first = name.is_none_or(|name| out.trim_end_matches(HIDDEN).trim_end().ends_with(name));
+        let next = rest.split_whitespace().next().unwrap_or_default();
+        let continued = Some(name.unwrap_or(shown)).filter(|name| continues(name, is_first, secret, next));
         name = if announces(word) { Some(word) } else { continued };
     }
     hide_in_prose(&out)
 }
 
-/// Returns true if the secret after `name` goes on after this word. The value of a header can have
-/// any number of words, such as `Cookie: a=1; b=2`.
-fn continues(name: &str, word: &str) -> bool {
-    let name = name.to_ascii_lowercase();
-    is_scheme(word) || (name.ends_with("authorization:") || name.ends_with("cookie:")) && !is_prose(word)
-}
-
-/// Returns true if a text begins with an option such as `-c` or `--why`, and not with a token that
-/// has a dash at its start.
-fn starts_with_option(text: &str) -> bool {
-    let word = text.split_whitespace().next().unwrap_or_default();
-    let name = word.split('=').next().unwrap_or_default();
-    name.starts_with('-') && name.bytes().all(|byte| byte == b'-' || byte.is_ascii_lowercase())
+/// Returns true if the secret after `name` goes on from `word` to `next`, as in `Bearer abc` or
+/// `Cookie: a=1; b=2`. `is_first` says whether `word` begins the secret.
+fn continues(name: &str, is_first: bool, word: &str, next: &str) -> bool {
+    let name = name.trim_end_matches([':', '=']).to_ascii_lowercase();
+    let (is_authorization, is_cookie) = (name.ends_with("authorization"), name.ends_with("cookie"));
+    let is_word = !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    let may_be_scheme = is_scheme(word) || is_authorization && is_word && !is_prose(word);
+    let has_more_pairs = (is_authorization || is_cookie) && (next.contains('=') || next == ";");
+    // A token can begin with a dash too.
+    let is_option = next.starts_with("--") || next.starts_with('-') && next.len() == 2;
+    !is_option && (is_first && may_be_scheme || has_more_pairs)
 }
 
 /// Returns true if the next word is a secret, as after `--token` or `token:`.
@@ -127,6 +126,11 @@ mod tests {
             ("401 with Authorization: Bearer -Zx9abc", "401 with Authorization: (hidden) (hidden)"),
             ("Authorization: Api-Key Zx9 -c prod", "Authorization: (hidden) (hidden) -c prod"),
             ("authorization: failed for bob", "authorization: (hidden) for bob"),
+            ("Authorization=Negotiate Zx9 now", "Authorization=(hidden) (hidden) now"),
+            ("Authorization: Digest a=1, b=Zx9 now", "Authorization: (hidden) (hidden) (hidden) now"),
+            ("--cookie a=1; sid=Zx9 now", "--cookie (hidden) (hidden) now"),
+            ("the cookie: Safari users lose it", "the cookie: (hidden) users lose it"),
+            ("no authorization: security team must sign", "no authorization: (hidden) (hidden) must sign"),
             ("token=Bearer Wy01x9 now", "token=(hidden) (hidden) now"),
             ("Cookie: a=1, sid=Wy01x9", "Cookie: (hidden) (hidden)"),
             ("x --env AUTHORIZATION=Basic -c prod", "x --env AUTHORIZATION=(hidden) -c prod"),

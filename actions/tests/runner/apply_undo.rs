@@ -235,7 +235,10 @@ async fn the_next_file_removes_a_key_of_string_data() {
     for texts in [json!({"a": "1", "b": "2"}), json!({"a": "1"})] {
         let secret =
             json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "db"}, "stringData": texts});
-        let (_, state, note) = super::apply::applied(&env, &[secret]).await;
+        let (id, state, note) = super::apply::applied(&env, &[secret]).await;
+        // A real API server records the owner of `stringData`, and not of the keys that it stores.
+        let steps = json!(env.view(id).await.request.plan.steps).to_string();
+        assert!(!steps.contains("stringData"), "{steps}");
         assert_eq!(state, RequestState::Succeeded, "{note}");
     }
     let secret =

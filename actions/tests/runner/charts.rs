@@ -413,8 +413,8 @@ async fn an_installation_overwrites_a_kept_object_as_its_plan_shows() {
     helm.succeeds(&install).await;
     helm.succeeds("helm-uninstall web").await;
     let maps: Api<ConfigMap> = Api::namespaced(helm.env.client().await, NAMESPACE);
-    let change = Patch::Merge(json!({"data": {"LEVEL": "by hand"}}));
-    maps.patch("level", &PatchParams::default(), &change).await.expect("a change by hand");
+    let change = Patch::Apply(json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"LEVEL": "by hand"}}));
+    maps.patch("level", &PatchParams::apply("ann").force(), &change).await.expect("a change by hand");
     helm.succeeds(&install).await;
     assert_eq!(level(&helm.env), Some("info".into()));
 }
