@@ -77,10 +77,11 @@ pub(crate) use pod_impact::{REPLICATORS, displacement, starts_rollout, warn_of_r
 pub use previous_release::is_release_newer;
 pub(crate) use previous_release::without_restart;
 pub(crate) use support::chosen::{count_fact, select_objects};
+pub use support::json_patch::with_missing_maps;
 pub use support::loaded::{load_runbooks, runbook_generation};
-pub(crate) use support::loss;
 pub use support::proposed::proposal_plot;
 pub use support::watch::{AppliedProposal, DueStep};
+pub(crate) use support::{json_patch, loss};
 pub(crate) use temporary::temporarily;
 
 /// Returns the actions that are written in Rust.

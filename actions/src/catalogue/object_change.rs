@@ -208,10 +208,6 @@ pub(super) async fn add_rollout_impact(
         target: context.target.clone(),
     };
     verify.conditions.extend(subject.rollout_conditions(Vec::new()));
-    // The rollout of a StatefulSet is complete even while surplus pods remain.
-    if reference.kind == "StatefulSet" && subject.replicas() < current {
-        verify.conditions.push(Condition::Replicas { object: reference.clone(), count: subject.replicas() });
-    }
     if change.creates() {
         // A manifest of Helm can lack its namespace.
         let placed = json!({"metadata": {"namespace": reference.namespace}, "spec": after["spec"]});

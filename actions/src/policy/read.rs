@@ -137,7 +137,7 @@ impl RuleReader<'_> {
             let at_once = actions
                 .iter()
                 .find(|action| *action == QUERY || IncidentAction::ALL.contains(&action.as_str()));
-            // If a person must approve, Petrel skips an allowing rule. The next one can say who does.
+            // Petrel skips an allowing rule if a person must approve. The next rule says who.
             let is_fallback = *raw.decide.get_ref() == RuleEffect::Approve
                 && raw.when.is_none()
                 && rules.last().is_some_and(|last: &PolicyRule| {

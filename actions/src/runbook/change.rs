@@ -169,8 +169,11 @@ impl FieldChange {
     /// a list has changed. The patch for the change also fails if somebody else has changed the
     /// value. The undo patch does not check the value, and the runner adjusts its positions.
     fn operations(&self, direction: Direction, operations: &mut Vec<Value>) {
-        // A JSON patch cannot create parent objects, so the new value includes the missing ones.
-        let (path, missing) = self.path.split_at(self.path.len().min(self.existing_depth + 1));
+        // A JSON patch cannot create parent objects, so the new value includes missing structs.
+        // Petrel adds missing maps when it sends the patch, because they may exist by then.
+        let is_direct = matches!(direction, Direction::Apply) && !self.creates_struct();
+        let depth = if is_direct { self.path.len() } else { self.existing_depth + 1 };
+        let (path, missing) = self.path.split_at(self.path.len().min(depth));
         let mut pointer = String::new();
         for part in path {
             pointer.push('/');
@@ -201,10 +204,7 @@ impl FieldChange {
                     false => json!({"op": "replace", "path": pointer, "value": self.new}),
                 }
             }
-            // Still create missing structs, because later changes expect them. The runner adds maps.
-            (None, Direction::Apply) if self.is_removal() && missing.len() == 1 && !self.creates_struct() => {
-                return;
-            }
+            // Still create missing structs, because later changes expect them.
             (None, Direction::Apply) if self.is_removal() => {
                 let Some((_, parents)) = missing.split_last() else { return };
                 let mut value = Value::Null;

@@ -239,7 +239,7 @@ impl Planner<'_> {
                         planned.extend(self.plan_for_each(name, items, *at_once, steps).await?);
                     }
                     Statement::Call { name, arguments, binds } => {
-                        // A later `on stop` belongs to this call, even if the call has nothing to do.
+                        // A later `on stop` belongs to this call, even if it has no steps.
                         planned.last_mut().into_iter().for_each(|last| last.rest_of_command = 0);
                         planned.extend(self.call(name, arguments, binds.as_deref()).await?);
                     }

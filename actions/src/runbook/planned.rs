@@ -81,8 +81,8 @@ fn is_pause(conditions: &[Condition]) -> bool {
     matches!(conditions, [Condition::Live { until: None, fails: None, .. }])
 }
 
-/// Adds an `on stop`. If it follows a command, it goes directly after the command's first change, so
-/// that it also applies if the run ends during the rest of that command.
+/// Adds an `on stop`. If it follows a command, it goes directly after the command's first change,
+/// so that it also applies if the run ends during the rest of that command.
 pub fn insert_on_stop(planned: &mut Vec<PlannedStep>, on_stop: PlannedStep) {
     // Never move it into a `for each`.
     let last = planned.last().filter(|last| last.items.is_empty());

@@ -5,8 +5,9 @@ use super::change::FieldChange;
 use super::plan::{ExpectedObject, Planner};
 use super::planned::{PlannedStep, Undo};
 use super::value::RESERVED_KEY_ERROR;
+use crate::catalogue::json_patch::with_missing_maps;
 use crate::catalogue::{PlanError, Result, loss};
-use ledger::{Formula, ObjectRef, Step, Target, has_placeholder};
+use ledger::{Formula, ObjectRef, PatchKind, Step, Target, has_placeholder};
 use serde_json::Value;
 
 impl Planner<'_> {
@@ -63,7 +64,7 @@ impl Planner<'_> {
             }
         }
         if can_dry_run {
-            self.dry_run_patches(&steps).await?;
+            self.dry_run_patches(&steps, &live).await?;
         }
         let mut planned: Vec<PlannedStep> = steps.into_iter().map(PlannedStep::new).collect();
         // Show the diff only at the first step. The other steps change the object's subresources.
@@ -92,11 +93,12 @@ impl Planner<'_> {
     }
 
     /// Lets the API server test the patches whose values are all known.
-    async fn dry_run_patches(&self, steps: &[Step]) -> Result<()> {
+    async fn dry_run_patches(&self, steps: &[Step], live: &Value) -> Result<()> {
         for step in steps {
             if let Step::Patch { object, kind, body } = step
                 && !has_placeholder(body)
             {
+                let body = if *kind == PatchKind::Json { &with_missing_maps(body, live) } else { body };
                 self.scope.context.cluster.try_patch(object, *kind, body).await?;
             }
         }

@@ -3,7 +3,7 @@
 //! A JSON patch addresses a list item by its position. A runbook also tests the name of each such
 //! item. So Petrel can find the item again after somebody has inserted another one before it.
 
-use crate::catalogue::change::is_plain_parent;
+use crate::catalogue::json_patch::{create_maps, write};
 use crate::json::{IF_EMPTY, escape, items};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -67,7 +67,7 @@ pub(super) fn fit_undo(patch: &Value, seen: &Value, keeps: impl Fn(&str) -> bool
             op => op,
         };
         if op == "add" {
-            operations.extend(create_map_for(&mut object, &pointer));
+            operations.extend(create_maps(&mut object, &pointer));
         }
         if op != "test" {
             write(&mut object, &pointer, Some(value).filter(|_| op != "remove"));
@@ -84,49 +84,9 @@ pub(super) fn fit_undo(patch: &Value, seen: &Value, keeps: impl Fn(&str) -> bool
     operations.into()
 }
 
-/// Returns a patch that also creates the maps which `seen` lacks for the patch's new keys.
-pub(super) fn with_missing_maps(patch: &Value, seen: &Value) -> Value {
-    let (mut object, mut operations) = (seen.clone(), Vec::new());
-    for operation in items(patch) {
-        if let Some(pointer) = operation["path"].as_str().filter(|_| operation["op"] == "add") {
-            operations.extend(create_map_for(&mut object, pointer));
-            write(&mut object, pointer, Some(&operation["value"]));
-        }
-        operations.push(operation.clone());
-    }
-    operations.into()
-}
-
-/// Creates the map of a new key if it is missing, and returns the operation that does the same. The
-/// API server drops a map, such as `labels`, when a step removes its last key.
-fn create_map_for(object: &mut Value, pointer: &str) -> Option<Value> {
-    let (map, _) = pointer.rsplit_once('/')?;
-    if object.pointer(map).is_some() || !is_plain_parent(map.rsplit('/').next()?) {
-        return None;
-    }
-    write(object, map, Some(&json!({})));
-    Some(json!({"op": "add", "path": map, "value": {}}))
-}
-
 /// Returns true if an error of the API server is about exactly this field.
 pub(super) fn is_named_in(message: &str, pointer: &str) -> bool {
     message.contains(&format!("{}:", pointer.trim_start_matches('/').replace('/', ".")))
-}
-
-/// Sets a field, or removes it if there is no value. Does nothing if its parent is missing.
-fn write(object: &mut Value, pointer: &str, value: Option<&Value>) {
-    let (parent, name) = pointer.rsplit_once('/').unwrap_or_default();
-    let name = name.replace("~1", "/").replace("~0", "~");
-    match (object.pointer_mut(parent), value) {
-        (Some(Value::Object(fields)), Some(value)) => drop(fields.insert(name, value.clone())),
-        (Some(Value::Object(fields)), None) => drop(fields.remove(&name)),
-        (Some(list), Some(value)) => {
-            if let Some(item) = list.pointer_mut(&format!("/{name}")) {
-                *item = value.clone();
-            }
-        }
-        _ => {}
-    }
 }
 
 #[cfg(test)]

@@ -3,12 +3,13 @@
 
 use super::attempt::{Attempt, StepResult, backoff};
 use super::effect::{self, ChangeEvidence, Intent, StepOutcome};
-use super::json_patch::{fit_undo, is_named_in, with_missing_maps};
+use super::json_patch::{fit_undo, is_named_in};
 use super::lease::{Backoff, Result};
 use super::recheck::IMPACT_LASTS;
 use super::reported_error::ReportedError;
 use super::written::{WrittenValues, is_discarded, is_undo_overruled};
 use crate::catalogue::change::is_plain_parent;
+use crate::catalogue::json_patch::with_missing_maps;
 use crate::cluster::{Cluster, ClusterError, ExecLimits, WriteMode};
 use crate::live;
 use jiff::Timestamp;

@@ -105,6 +105,11 @@ impl Environment {
     pub async fn take(&self, steps: &[Step]) {
         for step in steps {
             match step {
+                Step::Patch { object, kind: kind @ ledger::PatchKind::Json, body } => {
+                    let body =
+                        actions::catalogue::with_missing_maps(body, &self.cluster.get(object).await.unwrap());
+                    drop(self.cluster.patch(object, *kind, &body, WriteMode::Real).await.unwrap())
+                }
                 Step::Patch { object, kind, body } => {
                     drop(self.cluster.patch(object, *kind, body, WriteMode::Real).await.unwrap())
                 }

@@ -283,3 +283,28 @@ async fn a_json_patch_creates_a_missing_map_and_keeps_an_existing_one() {
         assert!(found["b"] == "2" && found.as_object().unwrap().len() == keys, "{found}");
     }
 }
+
+#[tokio::test]
+async fn a_set_keeps_what_an_earlier_command_has_put_into_a_new_map() {
+    let annotation = |key: &str| at(&format!("it.spec.template.metadata.annotations>{key}"));
+    let fields = vec![
+        (annotation("a"), value(Value::Null)),
+        (annotation("b"), value("2")),
+        (at("it.spec.template.spec.containers.app.resources.limits.memory"), value("1Gi")),
+    ];
+    let (first, later) =
+        (vec![Statement::Set(fields.clone())], vec![step("restart", [at("it")]), Statement::Set(fields)]);
+    load_runbooks(vec![
+        runbook("first", "Deployment", first).load(),
+        runbook("later", "Deployment", later).load(),
+    ]);
+    let env = Environment::new("runbook_new_maps").await;
+    let _runner = env.runner("w1").await;
+    for (name, keys) in [("first", 1), ("later", 2)] {
+        env.deployment(name, 1).await;
+        env.ends(env.ask(&format!("{name} deploy/{name}")).await, RequestState::Succeeded).await;
+        let template = env.get("Deployment", name).unwrap()["spec"]["template"].take();
+        assert_eq!(template["metadata"]["annotations"].as_object().unwrap().len(), keys, "{template}");
+        assert_eq!(template["spec"]["containers"][0]["resources"]["limits"]["memory"], "1Gi");
+    }
+}

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 #[derive(Debug)]
 pub struct Page<T> {
     pub rows: Vec<T>,
-    /// The cursor (`before`) for the next page. `None` if there are no more rows. The next page can be empty.
+    /// The cursor (`before`) for the next page, which can be empty. `None` at the end of the list.
     pub older: Option<i64>,
     limit: usize,
     cursor: fn(&T) -> i64,

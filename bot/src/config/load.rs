@@ -101,7 +101,7 @@ fn set_globals_and_resolve(
 ) -> Result<Config, ConfigError> {
     resolve(file, text, env, |raw, base| {
         raw.install_charts(base)?;
-        // Errors in runbooks alone are no reason to fail, because `serve` and `petrel check` report them.
+        // Do not fail for errors in runbooks alone. `serve` and `petrel check` report them.
         let runbooks = raw.install_runbooks(base);
         adjust(raw).resolve(file, env).map_err(|why| match runbooks {
             Ok(()) => why,

@@ -116,7 +116,7 @@ fn destroys(kind: &str, before: &Value, after: &Value) -> Option<Loss> {
     }
 }
 
-/// The garbage collector deletes an object whose owner does not exist, as in another cluster's export.
+/// The garbage collector deletes an object whose owner does not exist.
 fn new_owner(before: &Value, after: &Value) -> Option<Loss> {
     let [old, new] = [before, after].map(|object| &object["metadata"]["ownerReferences"]);
     // The collector finds an owner by its kind and name, and then compares the uid.

@@ -152,7 +152,7 @@ pub struct EntriesQuery {
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Requests {
     pub requests: Vec<ApiRequest>,
-    /// The value of `before` for older requests, or null at the end. Even an empty list can have one.
+    /// The value of `before` for older requests, or null at the end. An empty list can have one.
     pub older: Option<String>,
 }
 
@@ -160,7 +160,7 @@ pub struct Requests {
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Entries {
     pub entries: Vec<ApiEntry>,
-    /// The value of `before` for older entries, or null at the end. Even an empty list can have one.
+    /// The value of `before` for older entries, or null at the end. An empty list can have one.
     pub older: Option<i64>,
 }
 

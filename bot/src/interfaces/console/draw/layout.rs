@@ -101,7 +101,7 @@ pub fn menu(menu: &Menu, here: Option<CurrentPage<'_>>) -> Markup {
             section.needs.none[is_empty] aria-label="Needs you" {
                 p.top { a href="/" { "Needs you" } @if !menu.needs.is_empty() { span.count { (menu.needs.len()) } } }
                 @if is_empty { p { "Nothing right now" } } @else { ul {
-                    // Hide the rest instead of leaving it out, because the script notifies of each entry.
+                    // Keep the rest as hidden entries, because the script notifies of each one.
                     @for (index, need) in menu.needs.iter().chain(&menu.news).enumerate() {
                         li hidden[(MAX_NEEDS..menu.needs.len()).contains(&index)] { a href=(need.link) data-need { strong { (prose(&need.verb)) ":" } " " (visible::line(&need.what))
                             @if !need.cluster.is_empty() { " in " (visible::line(&need.cluster)) }
