@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
 /// The maps in a pod template whose keys users choose.
-const MAPS: [&str; 5] = ["labels", "annotations", "limits", "requests", "nodeSelector"];
+pub const MAPS: [&str; 5] = ["labels", "annotations", "limits", "requests", "nodeSelector"];
 
 /// Returns true if a field of this name only groups other fields, and has no meaning when empty.
 pub fn is_plain_parent(name: &str) -> bool {

@@ -1,27 +1,34 @@
 //! Prepares text from a cluster for chat messages.
 
-use crate::secret::hide;
+use crate::secret::{HIDDEN, find, hide, key_lines_in_log};
 use patrol::escaped::without_raw_colours;
+use std::ops::Range;
+
+/// Control characters that separate words, such as NUL and the carriage return.
+const SEPARATORS: [char; 8] = ['\0', '\r', '\u{7}', '\u{8}', '\u{b}', '\u{c}', '\u{1e}', '\u{1f}'];
 
 /// Removes control characters and hides secrets (G12).
 pub fn redact(text: &str) -> String {
-    hide(&without_control(text))
+    // Removing a separator joins a secret with the word before it, so search before that too.
+    let separated = if text.contains(SEPARATORS) { find(&text.replace(SEPARATORS, " ")) } else { Vec::new() };
+    let shown = hide(&without_control(&hide_ranges(text, &separated)));
+    hide_ranges(&shown, &key_lines_in_log(&shown))
 }
 
-/// Removes terminal colours and other control characters, except tabs and line breaks. Characters
-/// that separate words become white space, because the patterns for secrets need word boundaries.
+/// Hides sorted ranges that do not overlap, and keeps all other characters.
+fn hide_ranges(text: &str, ranges: &[Range<usize>]) -> String {
+    let (mut shown, mut done) = (String::with_capacity(text.len()), 0);
+    for range in ranges {
+        shown.extend([&text[done..range.start], HIDDEN]);
+        done = range.end;
+    }
+    shown + &text[done..]
+}
+
+/// Removes terminal colours and other control characters, except tabs and line breaks.
 pub(super) fn without_control(text: &str) -> String {
-    let clean = |line: &str| {
-        // In UTF-16, NUL follows each letter and separates nothing.
-        let is_utf16 = line.matches('\0').count() * 3 > line.len();
-        let shown = |character: char| match character {
-            '\r' => Some('\n'),
-            '\0' if is_utf16 => None,
-            '\0' | '\u{b}' | '\u{c}' => Some(' '),
-            _ => (character == '\t' || !character.is_control()).then_some(character),
-        };
-        without_raw_colours(line.trim_matches('\r')).chars().filter_map(shown).collect::<String>()
-    };
+    let is_shown = |character: &char| *character == '\t' || !character.is_control();
+    let clean = |line: &str| without_raw_colours(line).chars().filter(is_shown).collect::<String>();
     text.lines().map(clean).collect::<Vec<_>>().join("\n")
 }
 
@@ -38,10 +45,27 @@ mod tests {
     }
 
     #[test]
-    fn control_characters_do_not_join_a_secret_with_the_word_before_it() {
-        assert_eq!(redact("retry\rBearer 0123456789abcdef0123"), "retry\nBearer (hidden)");
-        assert_eq!(redact("app\0--password\0hunter2"), "app --password (hidden)");
-        assert_eq!(redact("p\0w\0d\0=\0a\0b\0"), redact("pwd=ab"));
+    fn a_secret_is_found_with_and_without_the_control_characters_around_it() {
+        assert_eq!(redact("retry\rBearer 0123456789abcdef0123"), "retryBearer (hidden)");
+        assert_eq!(redact("app\0--password\0hunter2"), "app--password(hidden)");
+        assert_eq!(
+            redact("the output of the child: t\0o\0k\0e\0n\0=\0a\0b\0"),
+            "the output of the child: token=(hidden)"
+        );
+        assert_eq!(redact("Password: \rhunter2"), "Password: (hidden)");
+    }
+
+    #[test]
+    fn a_key_with_the_prefix_of_a_log_is_hidden_only_in_logs() {
+        let lines = ["-----BEGIN PRIVATE KEY-----", &"M".repeat(64), "abc=", "-----END PRIVATE KEY-----"];
+        for first in [0, 1] {
+            let log: String =
+                lines[first..].iter().map(|line| format!("10:00 INFO (ssh) {line}\n")).collect();
+            let shown = redact(&log);
+            assert!(!shown.contains("MM") && !shown.contains("abc=") && shown.contains("(ssh)"), "{shown}");
+        }
+        let script = format!("# {};sh -c :\n{}bin/rm -rf /data", lines[0], "/".repeat(64));
+        assert!(hide(&script).contains("bin/rm -rf /data"));
     }
 
     proptest! {

@@ -1,6 +1,6 @@
 //! Converts a `set(..)` step into a minimal patch, and into the patch for undo.
 
-use crate::catalogue::change::is_plain_parent;
+use crate::catalogue::change::{MAPS, is_plain_parent};
 use crate::json::{IF_EMPTY, escape};
 use crate::objects::{masked, to_approve};
 use ledger::{ObjectRef, PatchKind, Step, readable};
@@ -69,7 +69,16 @@ impl FieldChange {
         }
         let old = at.cloned();
         *slot(object, &path) = new.clone();
-        Ok(FieldChange { path, existing_depth, old, new, is_ours: false })
+        let change = FieldChange { path, existing_depth, old, new, is_ours: false };
+        if change.is_removal() {
+            remove(object, &change.path);
+        }
+        Ok(change)
+    }
+
+    /// Whether the change removes a field that does not exist. A JSON patch then does nothing.
+    pub fn removes_nothing(&self) -> bool {
+        self.is_removal() && self.old.is_none()
     }
 
     /// Merges a later change of the same field into this change, for their common undo. The undo
@@ -361,6 +370,18 @@ fn slot<'v>(object: &'v mut Value, path: &[PathSegment]) -> &'v mut Value {
     })
 }
 
+/// Removes a field. Like the API server, also drops its map if that becomes empty.
+fn remove(object: &mut Value, path: &[PathSegment]) {
+    let Some((PathSegment::Field(name), parent)) = path.split_last() else { return };
+    let Some(fields) = slot(object, parent).as_object_mut() else { return };
+    fields.remove(name);
+    if fields.is_empty()
+        && matches!(parent.last(), Some(PathSegment::Field(name)) if MAPS.contains(&name.as_str()))
+    {
+        remove(object, parent);
+    }
+}
+
 /// Returns a value that has the keys of both values, at every depth.
 fn with_keys_of(one: &Value, other: &Value) -> Value {
     let Value::Object(fields) = one else { return other.clone() };
@@ -406,6 +427,15 @@ mod tests {
         for planned in [steps(&object, &changes).unwrap(), undo_steps(&object, &changes).unwrap()] {
             let [Step::Subresource { body, .. }] = planned.as_slice() else { panic!("not one resize") };
             assert_eq!(body["spec"]["containers"][0]["name"], "web");
+        }
+    }
+
+    #[test]
+    fn later_changes_do_not_expect_a_removed_key() {
+        let mut object = json!({"limits": {"cpu": "1", "memory": "1Gi"}});
+        for (key, rest) in [("cpu", json!({"limits": {"memory": "1Gi"}})), ("memory", json!({}))] {
+            FieldChange::apply(&mut object, &["limits".into(), key.into()], Value::Null).unwrap();
+            assert_eq!(object, rest);
         }
     }
 

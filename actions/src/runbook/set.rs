@@ -33,8 +33,11 @@ impl Planner<'_> {
         let (cluster, namespace) = (self.scope.context.target.cluster.clone(), object.namespace.clone());
         let target =
             Target { cluster, namespace, kind: object.kind.clone(), name: object.name.clone(), uid: None };
+        let steps = change::steps(&object, &changes).map_err(PlanError::Invalid)?;
+        let is_json = matches!(steps[0], Step::Patch { kind: PatchKind::Json, .. });
+        let is_unchanged = |one: &&FieldChange| !one.changes_something() || is_json && one.removes_nothing();
         // This would restore a value, but approvers would see no change.
-        let mut unchanged = changes.iter().filter(|one| !one.changes_something()).map(|one| one.prior().0);
+        let mut unchanged = changes.iter().filter(is_unchanged).map(|one| one.prior().0);
         if let Some(field) = unchanged.find(|field| self.is_written_by_action(field, &target)) {
             let why = format!(
                 "set(…) cannot see what an earlier step changes in {field}; use set(…) for both steps"
@@ -50,7 +53,6 @@ impl Planner<'_> {
                 format!("the plan would show a secret in {}; move it to a Secret first", change.prior().0);
             return Err(PlanError::Invalid(why));
         }
-        let steps = change::steps(&object, &changes).map_err(PlanError::Invalid)?;
         loss::warn_of_new_retention(&object, &before, &after, &mut self.blast);
         if !is_new {
             self.count_changed(&object, &before, &after, &changes).await?;

@@ -196,25 +196,27 @@ static MARKS: LazyLock<Regex> =
 /// Minimum length of a full line in a key, in characters.
 const LINE: usize = 64;
 
-static KEY_DATA: LazyLock<Regex> = LazyLock::new(|| regex(&format!("[A-Za-z0-9+/]{{{LINE},}}=*")));
+static KEY_DATA: LazyLock<Regex> = LazyLock::new(|| regex("[A-Za-z0-9+/]+=*"));
 
-/// Finds the full lines of a key in `text[from..]`, and its short last line in the same column.
-fn key_data(text: &str, from: usize) -> Vec<Range<usize>> {
-    let rest = &text[from..];
-    let mut found: Vec<Range<usize>> = KEY_DATA.find_iter(rest).map(|data| data.range()).collect();
-    let last_line = found.last().and_then(|last| {
-        // Limit the search for the start of the line, so that the total time stays linear.
-        let column = text[..from + last.start].bytes().rev().take(1_000).position(|byte| byte == b'\n')?;
-        let line = last.end + rest[last.end..].find('\n')? + 1;
-        let start = line + column;
-        let is_data = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/=".contains(byte);
-        let length = rest.get(start..)?.bytes().take_while(is_data).count();
-        // Without a prefix, the line could be a command.
-        (column > 0 && length > 0 && length % 4 == 0 && !rest[line..start].contains('\n'))
-            .then(|| start..start + length)
-    });
-    found.extend(last_line);
-    found.into_iter().map(|range| from + range.start..from + range.end).collect()
+/// Finds the lines of a private key whose lines have the prefix of a log. Use this only for logs:
+/// in an object, it could hide a command with a long path.
+pub fn key_lines_in_log(log: &str) -> Vec<Range<usize>> {
+    if !MARKS.is_match(log) {
+        return Vec::new();
+    }
+    let (mut found, mut start, mut last_word) = (Vec::new(), 0, None);
+    for line in log.split_inclusive('\n') {
+        // The last line of a key can be short.
+        if line.contains("-----END") && found.last().is_some_and(|last| Some(last) != last_word.as_ref()) {
+            found.extend(last_word.take());
+        }
+        let words = KEY_DATA.find_iter(line).map(|word| start + word.start()..start + word.end());
+        let words: Vec<Range<usize>> = words.collect();
+        last_word = words.last().cloned().filter(|word| word.len() % 4 == 0);
+        found.extend(words.into_iter().filter(|word| word.len() >= LINE));
+        start += line.len();
+    }
+    found
 }
 
 /// Finds the content of private keys.
@@ -222,7 +224,7 @@ fn key_data(text: &str, from: usize) -> Vec<Range<usize>> {
 /// If the `BEGIN` line is missing, the key starts at the first line that looks like key data.
 pub fn private_keys(text: &str, found: &mut Vec<Range<usize>>) {
     // `next_end` remembers the position of the next `END` line, so that no text is searched twice.
-    let (mut from, mut next_end, mut searched) = (0, 0, 0);
+    let (mut from, mut next_end) = (0, 0);
     for mark in MARKS.find_iter(text) {
         if mark.start() < from {
             continue;
@@ -234,10 +236,6 @@ pub fn private_keys(text: &str, found: &mut Vec<Range<usize>>) {
             let key = &text[mark.end()..next_end];
             // A command ends the key, so that `BEGIN PRIVATE KEY` cannot hide commands.
             let key = commands(key).next().map_or(key, |command| key[..command].trim_end());
-            // The prefix of a log's lines can look like a command too.
-            searched = searched.max(mark.end() + key.len());
-            found.extend(key_data(&text[..next_end], searched));
-            searched = next_end;
             mark.end()..mark.end() + key.len()
         } else {
             // Each line of a key is base64 of full length. Only its last line may be shorter.

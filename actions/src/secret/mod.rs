@@ -18,6 +18,7 @@ mod option;
 mod text;
 mod typed;
 
+pub(crate) use form::key_lines_in_log;
 pub use link_code::link_codes;
 pub use text::hide;
 pub use typed::hide_typed;

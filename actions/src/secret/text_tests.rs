@@ -125,9 +125,6 @@ fn only_secrets_are_hidden_in_text() {
     ] {
         assert_eq!(hide(text), shown);
     }
-    let lines = ["-----BEGIN PRIVATE KEY-----", &"M".repeat(64), "abc=", "-----END PRIVATE KEY-----"];
-    let shown = hide(&lines.map(|line| format!("10:00 INFO (ssh) {line}\n")).concat());
-    assert!(!shown.contains("MM") && !shown.contains("abc=") && shown.contains("(ssh)"), "{shown}");
     let end = format!("started\n{}\nabc=\n-----END PRIVATE KEY-----\n", "M".repeat(64));
     assert_eq!(hide(&end), "started\n(hidden)-----END PRIVATE KEY-----\n");
 }

@@ -52,24 +52,34 @@ fn hide_words(text: &str) -> String {
             out.push_str(HIDDEN);
         }
         let is_first = name.is_none_or(|name| out.trim_end_matches(HIDDEN).trim_end().ends_with(name));
-        let next = rest.split_whitespace().next().unwrap_or_default();
-        let continued = Some(name.unwrap_or(shown)).filter(|name| continues(name, is_first, secret, next));
+        let continued = Some(name.unwrap_or(shown)).filter(|name| continues(name, is_first, secret, rest));
         name = if announces(word) { Some(word) } else { continued };
     }
     hide_in_prose(&out)
 }
 
-/// Returns true if the secret after `name` goes on from `word` to `next`, as in `Bearer abc` or
+/// Returns true if the secret after `name` goes on from `word` into `rest`, as in `Bearer abc` or
 /// `Cookie: a=1; b=2`. `is_first` says whether `word` begins the secret.
-fn continues(name: &str, is_first: bool, word: &str, next: &str) -> bool {
+fn continues(name: &str, is_first: bool, word: &str, rest: &str) -> bool {
+    /// How many words without `=` can stand between two pairs of a header.
+    const MAX_GAP: usize = 4;
     let name = name.trim_end_matches([':', '=']).to_ascii_lowercase();
-    let (is_authorization, is_cookie) = (name.ends_with("authorization"), name.ends_with("cookie"));
-    let is_word = !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
-    let may_be_scheme = is_scheme(word) || is_authorization && is_word && !is_prose(word);
-    let has_more_pairs = (is_authorization || is_cookie) && (next.contains('=') || next == ";");
-    // A token can begin with a dash too.
-    let is_option = next.starts_with("--") || next.starts_with('-') && next.len() == 2;
-    !is_option && (is_first && may_be_scheme || has_more_pairs)
+    let is_authorization = name.ends_with("authorization");
+    let is_header = is_authorization || name.ends_with("cookie");
+    let mut next = rest.split_whitespace().take(MAX_GAP).take_while(|word| !is_option(word)).peekable();
+    let scheme = word.trim_end_matches(':');
+    let is_name = !scheme.is_empty()
+        && scheme.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    let may_be_scheme = is_scheme(scheme) || is_first && is_authorization && is_name && !is_prose(scheme);
+    next.peek().is_some()
+        && (may_be_scheme || is_header && (word == "=" || next.any(|word| word.contains('='))))
+}
+
+/// Returns true for words such as `-c` and `--why`, but not for most tokens that begin with a dash.
+fn is_option(word: &str) -> bool {
+    let name = word.split('=').next().unwrap_or_default();
+    let is_lower_case = name.bytes().all(|byte| byte == b'-' || byte.is_ascii_lowercase());
+    is_lower_case && (name.starts_with("--") || name.starts_with('-') && name.len() == 2)
 }
 
 /// Returns true if the next word is a secret, as after `--token` or `token:`.
@@ -131,6 +141,10 @@ mod tests {
             ("--cookie a=1; sid=Zx9 now", "--cookie (hidden) (hidden) now"),
             ("the cookie: Safari users lose it", "the cookie: (hidden) users lose it"),
             ("no authorization: security team must sign", "no authorization: (hidden) (hidden) must sign"),
+            ("Cookie: a=1; Secure; sid=Zx9 now", "Cookie: (hidden) (hidden) (hidden) now"),
+            ("Cookie: sid = Zx9 now", "Cookie: (hidden) (hidden) (hidden) now"),
+            ("Authorization: HMAC_SHA256 Zx9", "Authorization: (hidden) (hidden)"),
+            ("Authorization: Bearer: Bearer --Zx9", "Authorization: (hidden) (hidden) (hidden)"),
             ("token=Bearer Wy01x9 now", "token=(hidden) (hidden) now"),
             ("Cookie: a=1, sid=Wy01x9", "Cookie: (hidden) (hidden)"),
             ("x --env AUTHORIZATION=Basic -c prod", "x --env AUTHORIZATION=(hidden) -c prod"),

@@ -308,3 +308,16 @@ async fn a_set_keeps_what_an_earlier_command_has_put_into_a_new_map() {
         assert_eq!(template["spec"]["containers"][0]["resources"]["limits"]["memory"], "1Gi");
     }
 }
+
+#[tokio::test]
+async fn a_set_cannot_remove_a_field_that_only_an_earlier_command_creates() {
+    let arguments = vec![(None, at("it")), (Some("limits".into()), value("cpu=2"))];
+    let steps = vec![
+        Statement::Call { name: "set_resources".into(), arguments, binds: None },
+        set("it.spec.template.spec.containers.app.resources.limits.cpu", value(Value::Null)),
+    ];
+    let (env, _file) = environment("runbook_late_null", runbook("limit-it", "Deployment", steps)).await;
+    env.deployment("checkout", 1).await;
+    let why = env.refused("limit-it deploy/checkout").await;
+    assert!(why.contains("cannot see what an earlier step changes"), "{why}");
+}
