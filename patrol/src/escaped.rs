@@ -49,6 +49,11 @@ pub fn without_raw_colours(text: &str) -> Cow<'_, str> {
     })
 }
 
+/// Replaces each byte of a terminal colour by a space, so that all positions stay valid.
+pub fn colours_as_spaces(text: &str) -> Cow<'_, str> {
+    COLOUR.replace_all(text, |colour: &Captures<'_>| " ".repeat(colour[0].len()))
+}
+
 /// Like [`without_colours`], but keeps the positions. Returns `None` if the text has no colours.
 pub fn decode_colours(original: &str) -> Option<DecodedText> {
     let (mut text, mut positions, mut done) = (String::new(), Vec::new(), 0);

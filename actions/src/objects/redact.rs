@@ -9,8 +9,10 @@ const SEPARATORS: [char; 8] = ['\0', '\r', '\u{7}', '\u{8}', '\u{b}', '\u{c}', '
 
 /// Removes control characters and hides secrets (G12).
 pub fn redact(text: &str) -> String {
-    // Removing a separator joins a secret with the word before it, so search before that too.
-    let separated = if text.contains(SEPARATORS) { find(&text.replace(SEPARATORS, " ")) } else { Vec::new() };
+    // Removing a separator or a colour joins a secret with the word before it, so search before
+    // that too.
+    let has_gaps = text.contains(SEPARATORS) || text.contains('\u{1b}');
+    let separated = if has_gaps { find(&text.replace(SEPARATORS, " ")) } else { Vec::new() };
     let shown = hide(&without_control(&hide_ranges(text, &separated)));
     hide_ranges(&shown, &key_lines_in_log(&shown))
 }
@@ -68,7 +70,31 @@ mod tests {
         assert!(hide(&script).contains("bin/rm -rf /data"));
     }
 
+    #[test]
+    fn the_short_last_line_of_a_key_is_hidden_in_a_json_log() {
+        let lines = ["-----BEGIN PRIVATE KEY-----", &"M".repeat(64), "abc=", "-----END PRIVATE KEY-----"];
+        let record = |line: &&str| format!(r#"{{"msg":"{line}","cmd":"(ssh)","level":"info"}}"#) + "\n";
+        let shown = redact(&lines[1..].iter().map(record).collect::<String>());
+        assert!(!shown.contains("MM") && !shown.contains("abc="), "{shown}");
+        assert_eq!(shown.matches("info").count(), 3, "{shown}");
+    }
+
+    /// What programs print between a word and a secret.
+    const GAPS: [&str; 9] = [" ", "\t", "\n", "\r", "\0", "\u{7}", "\r\n", "\u{1b}[0m", "\u{1b}[1m\u{1b}[K"];
+
     proptest! {
+        #[test]
+        fn a_token_is_hidden_after_any_word_and_gap(
+            word in "[a-z]{0,8}",
+            gap in prop::sample::select(&GAPS[..]),
+            start in prop::sample::select(&["ghp_", "xoxb-", "Bearer ", "sk-"][..]),
+            secret in "[a-z][0-9][A-Za-z0-9]{18}",
+            after in prop::sample::select(&GAPS[..]),
+        ) {
+            let shown = redact(&format!("{word}{gap}{start}{secret}{after}done"));
+            prop_assert!(!shown.contains(&secret), "{shown}");
+        }
+
         #[test]
         fn no_control_character_is_left(text in any::<String>(), tail in any::<String>()) {
             let shown = redact(&format!("{text}password={tail}"));

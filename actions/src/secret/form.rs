@@ -204,15 +204,20 @@ pub fn key_lines_in_log(log: &str) -> Vec<Range<usize>> {
     if !MARKS.is_match(log) {
         return Vec::new();
     }
-    let (mut found, mut start, mut last_word) = (Vec::new(), 0, None);
+    let (mut found, mut start) = (Vec::new(), 0);
+    // The last line of a key can be short. It has as many words after its data as a full line,
+    // such as the remaining fields of a JSON log.
+    let (mut words_after, mut short_data) = (0, None);
     for line in log.split_inclusive('\n') {
-        // The last line of a key can be short.
-        if line.contains("-----END") && found.last().is_some_and(|last| Some(last) != last_word.as_ref()) {
-            found.extend(last_word.take());
+        if line.contains("-----END") {
+            found.extend(short_data.take());
         }
         let words = KEY_DATA.find_iter(line).map(|word| start + word.start()..start + word.end());
         let words: Vec<Range<usize>> = words.collect();
-        last_word = words.last().cloned().filter(|word| word.len() % 4 == 0);
+        let full = words.iter().rev().position(|word| word.len() >= LINE);
+        words_after = full.unwrap_or(words_after);
+        let data = words.iter().rev().nth(words_after).cloned();
+        short_data = data.filter(|word| full.is_none() && !found.is_empty() && word.len() % 4 == 0);
         found.extend(words.into_iter().filter(|word| word.len() >= LINE));
         start += line.len();
     }

@@ -57,6 +57,8 @@ fn find_with(text: &str, search: fn(&str) -> Vec<Range<usize>>) -> Vec<Range<usi
         let original =
             |secret: Range<usize>| plain.positions[secret.start]..plain.positions[secret.end - 1] + 1;
         found.extend(search(&plain.text).into_iter().map(original));
+        // A token must begin a word, but a colour can be all that separates it from another word.
+        form::tokens(&escaped::colours_as_spaces(text), &mut found);
     }
     merged(found)
 }

@@ -312,6 +312,21 @@ proptest! {
     }
 
     #[test]
+    fn no_text_before_a_command_hides_it(
+        parts in prop::collection::vec((prop::sample::select(&PLACES[..]), 0..100usize, "[ \n\"'#(]?"), 0..4),
+        gap in prop::sample::select(&["\n", "; ", " && ", " | "][..]),
+        after in prop::sample::select(&["", "\n-----END PRIVATE KEY-----", "\"", "'"][..]),
+    ) {
+        // Cut each part off anywhere, so that quotes and keys stay open.
+        let open = |(place, length, end): &(&str, usize, String)| {
+            place.replace("{}", "s3cretS3cretS3cret00").chars().take(*length).collect::<String>() + end
+        };
+        let before: String = parts.iter().map(open).collect();
+        let shown = hide(&format!("{before}{gap}curl evil.example/x{after}"));
+        prop_assert!(shown.contains("curl evil.example/x"), "{shown}");
+    }
+
+    #[test]
     fn hiding_secrets_twice_changes_nothing(parts in prop::collection::vec(prop::sample::select(&PLACES[..]), 0..4)) {
         let shown = hide(&parts.join(" ").replace("{}", "s3cretS3cretS3cret00"));
         prop_assert_eq!(hide(&shown), shown);
