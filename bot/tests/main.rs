@@ -31,6 +31,7 @@ mod objectives;
 mod oidc;
 mod operations;
 mod otlp;
+mod passkeys;
 mod people;
 mod platforms;
 mod refused;

@@ -2,7 +2,7 @@
 //! approval.
 
 use crate::browser::Browser;
-use crate::environment::{Environment, POLICY, ROOM, block_queue, served};
+use crate::environment::{Environment, POLICY, ROOM, Shop, block_queue, served};
 use axum::Router;
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::get;
@@ -221,4 +221,28 @@ async fn restoring_a_privileged_cron_job_is_a_high_risk_with_a_warning() {
     }
     let card = format!("{:?}", env.ask("restore cronjob/backup 1").await);
     assert!(card.to_lowercase().contains("high") && card.contains("take over"), "{card}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restore_keeps_the_replicas_if_petrel_may_not_list_autoscalers() {
+    let (shop, file) = (Shop::start().await, tempfile::NamedTempFile::new().unwrap());
+    let rights = ["deployments.apps", "replicasets.apps", "pods."].map(|resource| (resource, &["*"][..]));
+    std::fs::write(&file, shop.practice.limited_kubeconfig(&rights)).unwrap();
+    let more = format!("[[cluster]]\nname = \"limited\"\nkubeconfig = {:?}\n{ROOM}", file.path());
+    let env = Environment::with("manifests_no_autoscalers", &more).await;
+    let all = VersionFilter::of(&Target::new("limited", Some("shop"), "Deployment", "checkout"), 9);
+    let has_versions = async |count: usize| {
+        testing::eventually("a version", async || {
+            env.app.ledger.versions(&all).await.unwrap().len() == count
+        })
+        .await;
+    };
+    has_versions(1).await;
+    let mut checkout = shop.practice.get("apps/v1", "Deployment", Some("shop"), "checkout").unwrap();
+    checkout["spec"]["replicas"] = 7.into();
+    checkout["spec"]["template"]["spec"]["containers"][0]["image"] = "shop/checkout:by-hand".into();
+    shop.practice.apply(checkout);
+    has_versions(2).await;
+    let card = format!("{:?}", env.ask("restore deploy/checkout 1 -n shop -c limited").await);
+    assert!(card.contains("The replicas stay as they are") && !card.contains("-  replicas: 7"), "{card}");
 }

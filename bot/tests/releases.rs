@@ -1,7 +1,7 @@
 //! Tests the commands `releases` and `release` about Helm releases, and the option `--then`.
 
 use crate::browser::Browser;
-use crate::environment::{Environment, POLICY, ROOM, actor, app, ledger, ops};
+use crate::environment::{Environment, POLICY, ROOM, Shop, actor, app, ledger, ops};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bot::workers::{next_cluster, outbox};
 use bot::{cards::Card, interfaces::platform::ConsoleRooms, serve};
@@ -91,10 +91,12 @@ async fn one_page_shows_a_release_on_all_clusters_and_upgrades_production_last()
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("staging");
     std::fs::write(&file, staging.kubeconfig()).unwrap();
+    let third = Shop::start().await;
     let more = format!(
-        "[[cluster]]\nname = \"staging\"\nkubeconfig = \"{}\"\nlabels = {{ production = \"false\" }}\n{ROOM}\
+        "[[cluster]]\nname = \"staging\"\nkubeconfig = \"{}\"\nlabels = {{ production = \"false\" }}\n{}{ROOM}\
          [[console.person]]\nperson = \"ann\"\ntoken_env = \"ann\"\n",
-        file.display()
+        file.display(),
+        third.config().replace("prod-eu", "prod-us")
     );
     let env = Environment::with("releases_page", &more).await;
     env.apply(revision(1, "superseded"));
@@ -108,10 +110,18 @@ async fn one_page_shows_a_release_on_all_clusters_and_upgrades_production_last()
         .await
     };
     shows("/releases", &["/releases/shop/checkout", "staging", "prod-eu", "revision 2", "failed"]).await;
-    let parts = ["cluster=staging&amp;then=prod-eu", "replicas: 3", "ConfigMap lost", "Roll back"];
+    let parts = [
+        "cluster=staging&amp;then=prod-eu",
+        "replicas: 3",
+        "ConfigMap lost",
+        "Roll back",
+        "Upgrade on all clusters",
+    ];
     let text = shows("/releases/shop/checkout", &parts).await;
     assert!(!text.contains("hunter2"), "{text}");
 
+    third.practice.faults().fail_share(1.0, 403);
+    shows("/releases/shop/checkout", &["Upgrade on the clusters that have answered"]).await;
     staging.faults().fail_share(1.0, 403);
     let shown = env.said("ann", "release checkout").await;
     assert!(shown.contains("cannot read some clusters, which may also have this release"), "{shown}");

@@ -2,13 +2,14 @@
 //! Variables, fields, functions and values must exist, and types must match.
 //! Without this check, people would only notice a typo when they need the rule.
 
+use super::expression::{cluster_label, elements, field_path, string_literal};
 use super::sample::SAMPLE;
 use super::vocabulary::{ONLY_FOR_CHANGES, VARIABLES, WEEKDAYS};
 use crate::catalogue::catalogue;
 use crate::cluster::{KINDS, by_word, short_kind};
 use crate::shorten::truncate_chars;
 use crate::similar::nearest;
-use cel::common::ast::{CallExpr, ComprehensionExpr, Expr, LiteralValue, SelectExpr, SourceInfo, operators};
+use cel::common::ast::{CallExpr, ComprehensionExpr, Expr, SelectExpr, SourceInfo, operators};
 use cel::common::types::CelBool;
 use cel::{Context, Env, ExecutionError, IdedExpr, Value};
 use std::collections::BTreeSet;
@@ -425,33 +426,6 @@ impl<'a> ConditionChecker<'a> {
     }
 }
 
-/// Returns the name of the label in `cluster.labels.tier` or `cluster.labels["tier"]`.
-fn cluster_label(node: &IdedExpr) -> Option<&str> {
-    match &node.expr {
-        Expr::Call(call) if call.func_name == operators::INDEX => {
-            let [labels, name] = &call.args[..] else { return None };
-            string_literal(name)
-                .filter(|_| field_path(&labels.expr).is_some_and(|names| names == ["cluster", "labels"]))
-        }
-        other => match field_path(other)?[..] {
-            ["cluster", "labels", name] => Some(name),
-            _ => None,
-        },
-    }
-}
-
-fn string_literal(node: &IdedExpr) -> Option<&str> {
-    match &node.expr {
-        Expr::Literal(LiteralValue::String(text)) => Some(text.inner()),
-        _ => None,
-    }
-}
-
-/// Returns the elements of a list, or the expression itself if it is not a list.
-fn elements(node: &IdedExpr) -> &[IdedExpr] {
-    if let Expr::List(list) = &node.expr { &list.elements } else { std::slice::from_ref(node) }
-}
-
 /// Returns the kinds that actions target, and the most common kinds in manifests.
 fn target_kinds() -> BTreeSet<&'static str> {
     let mut kinds =
@@ -459,25 +433,6 @@ fn target_kinds() -> BTreeSet<&'static str> {
     kinds.extend(catalogue().iter().flat_map(|action| action.definition().targets.kinds));
     kinds.extend(KINDS.iter().map(|known| known.kind));
     kinds
-}
-
-/// Returns the names in a path such as `a.b.c`, or `None` for any other expression.
-fn field_path(mut expression: &Expr) -> Option<Vec<&str>> {
-    let mut names = Vec::new();
-    loop {
-        match expression {
-            Expr::Ident(name) => {
-                names.push(name.as_str());
-                names.reverse();
-                return Some(names);
-            }
-            Expr::Select(select) => {
-                names.push(select.field.as_str());
-                expression = &select.operand.expr;
-            }
-            _ => return None,
-        }
-    }
 }
 
 /// Returns a hint for an unknown word: the most similar known word, or all known words.

@@ -15,6 +15,7 @@ mod condition;
 mod decide;
 mod each;
 mod evaluate;
+mod expression;
 mod file;
 mod freeze;
 mod handle;

@@ -445,6 +445,16 @@ pub async fn planned(env: &Environment, objects: &[Value]) -> MaskedPlan {
 }
 
 #[tokio::test]
+async fn a_plan_warns_of_the_owner_of_a_new_object() {
+    let env = Environment::new("apply_owner").await;
+    let owner = json!({"apiVersion": "v1", "kind": "Service", "name": "gone", "uid": "1"});
+    let metadata = json!({"name": "settings", "ownerReferences": [owner]});
+    let plan = planned(&env, &[json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata})]).await;
+    let notes = plan.blast.notes.join("; ");
+    assert!(notes.contains("ConfigMap settings has an owner, and Kubernetes deletes it"), "{notes}");
+}
+
+#[tokio::test]
 async fn a_file_is_refused_while_one_of_its_objects_is_being_deleted() {
     let env = Environment::new("runner_apply_deleted").await;
     let mut held = settings(json!({"A": "1"}));

@@ -169,6 +169,27 @@ async fn a_lasting_repair_keeps_waiting_while_a_temporary_one_is_in_effect() {
 }
 
 #[tokio::test]
+async fn a_reused_revision_does_not_show_the_cause_of_the_release_that_it_replaced() {
+    let env = Environment::new("runner_rollback_cause").await;
+    let release = async |tag: u32, cause: &str| {
+        let mut object = deployment("checkout", 1, &format!("shop/app:{tag}"));
+        object["metadata"]["annotations"] = json!({"kubernetes.io/change-cause": cause});
+        env.practice.apply(object);
+        env.practice.settled().await;
+    };
+    let facts = async |revision: u32| {
+        let line = format!("rollback deploy/checkout --to {revision}");
+        format!("{:?}", env.planned(&line, |_| {}).await.plan.blast.facts)
+    };
+    // A rollback changes only the template, so revision 3 inherits the cause of revision 2.
+    for (tag, cause) in [(1, "first release"), (2, "broken release"), (1, "broken release"), (3, "next")] {
+        release(tag, cause).await;
+    }
+    assert!(facts(2).await.contains("broken release"));
+    assert!(!facts(3).await.contains("broken release"));
+}
+
+#[tokio::test]
 async fn a_rollback_of_a_repair_needs_approval_even_if_the_broken_release_was_restarted() {
     let env = Environment::new("runner_rollback_of_repair").await;
     env.deployment("checkout", 1).await;

@@ -222,6 +222,23 @@ async fn a_fix_needs_approval_if_its_workload_was_found_after_the_incident_began
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lists_of_incidents_show_that_a_fix_needs_approval() {
+    let (mut sim, shop) = (Simulation::new("healing_lists").await, Shop::start().await);
+    let console = "[[console.person]]\nperson = \"bob\"\ntoken_env = \"bob\"\n";
+    let config = heal_config(sim.rules.path()) + &shop.config() + super::ROOM + console;
+    let policy = POLICY.replace(r#"decide = "allow""#, r#"decide = "approve", from = ["sre"]"#);
+    sim.app = environment::app(sim.app.ledger.clone(), &config, &policy);
+    sim.app.healer.rules.reload().unwrap();
+    report_in_shop(&mut sim, "firing").await;
+    sim.reconcile().await;
+    let bob = crate::browser::Browser::sign_in(bot::serve::router(sim.app.clone()), "bob").await;
+    for path in ["/", "/incidents", "/clusters/prod-eu"] {
+        let page = bob.get(path).await.text;
+        assert!(page.contains(">Needs approval<") && !page.contains(">Healing</span>"), "{path}: {page}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn alerts_of_a_slow_cluster_share_the_timeouts_of_their_namespaces() {
     let (mut sim, shop) = (Simulation::new("healing_slow_pods").await, Shop::start().await);
     sim.use_cluster(shop.config());
