@@ -240,6 +240,10 @@ pub(super) async fn add_rollout_impact(
         let warnings = subject.autoscaler_warnings(wanted).await?;
         add_missing(&mut blast.notes, warnings);
     }
+    // The rollout of a StatefulSet is complete even while its surplus pods exist.
+    if reference.kind == "StatefulSet" && wanted < current {
+        verify.conditions.push(Condition::NoSurplusPods { object: reference.clone() });
+    }
     let pods = if replaces_pods { own.total_pods } else { wanted };
     verify.within_s = verify.within_s.max(subject.rollout_within_s(pods));
     Ok(())

@@ -100,6 +100,7 @@ pub(super) fn evaluate(
     match condition {
         Condition::RolloutComplete { .. } => rollout(&object.kind, seen, written),
         Condition::Replicas { count, .. } => replicas(seen, i64::from(*count)),
+        Condition::NoSurplusPods { .. } => no_surplus_pods(seen),
         Condition::JobComplete { .. } => job(seen),
         Condition::Field { pointer, equals, .. } => match field(seen, pointer, equals) {
             // A claim is not the target of its request, so the text must name it.
@@ -136,6 +137,7 @@ pub(super) fn object_of(condition: &Condition) -> Option<&ObjectRef> {
     match condition {
         Condition::RolloutComplete { object }
         | Condition::Replicas { object, .. }
+        | Condition::NoSurplusPods { object }
         | Condition::NotCrashLooping { object }
         | Condition::Gone { object }
         | Condition::PodReplaced { object }
@@ -238,6 +240,10 @@ pub(super) fn number(seen: &Value, pointer: &str) -> i64 {
     seen.pointer(pointer).and_then(Value::as_i64).unwrap_or(0)
 }
 
+pub(super) fn wanted_replicas(seen: &Value) -> i64 {
+    seen.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1)
+}
+
 fn text<'a>(seen: &'a Value, pointer: &str) -> Option<&'a str> {
     seen.pointer(pointer).and_then(Value::as_str)
 }
@@ -252,7 +258,7 @@ fn is_true(condition: &Value) -> bool {
 }
 
 fn replicas(seen: &Value, count: i64) -> ConditionState {
-    let wanted = seen.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1);
+    let wanted = wanted_replicas(seen);
     if wanted != count {
         return Fails(format!(
             "someone or something else has scaled the workload to {wanted} replicas instead of {count}"
@@ -269,12 +275,23 @@ fn replicas(seen: &Value, count: i64) -> ConditionState {
     if ready >= count && all <= most {
         Holds
     } else if all > most {
-        let extra = all - most;
-        let pods = if extra == 1 { "pod" } else { "pods" };
-        Waiting(format!("{extra} {pods} must still terminate"))
+        must_terminate(all - most)
     } else {
         Waiting(format!("{ready} of {count} pods ready"))
     }
+}
+
+fn no_surplus_pods(seen: &Value) -> ConditionState {
+    match number(seen, "/status/replicas") - wanted_replicas(seen) {
+        _ if !observed(seen) => Waiting("waiting for the controller to see the change".into()),
+        ..=0 => Holds,
+        surplus => must_terminate(surplus),
+    }
+}
+
+fn must_terminate(count: i64) -> ConditionState {
+    let pods = if count == 1 { "pod" } else { "pods" };
+    Waiting(format!("{count} {pods} must still terminate"))
 }
 
 fn job(seen: &Value) -> ConditionState {
@@ -308,7 +325,7 @@ fn rollout(kind: &str, seen: &Value, written: Option<&LastWrites>) -> ConditionS
 }
 
 fn deployment(seen: &Value, written: Option<&LastWrites>) -> ConditionState {
-    let wanted = seen.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1);
+    let wanted = wanted_replicas(seen);
     let (updated, all, available) = (
         number(seen, "/status/updatedReplicas"),
         number(seen, "/status/replicas"),
@@ -349,7 +366,7 @@ fn is_of_our_rollout(exceeded: &Value, seen: &Value, written: Option<&LastWrites
 }
 
 fn stateful_set(seen: &Value) -> ConditionState {
-    let wanted = seen.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1);
+    let wanted = wanted_replicas(seen);
     let ready = match number(seen, "/spec/minReadySeconds") {
         0 => number(seen, "/status/readyReplicas"),
         _ => number(seen, "/status/availableReplicas"),

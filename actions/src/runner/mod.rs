@@ -26,6 +26,7 @@ mod keys;
 mod lease;
 mod live;
 mod local;
+mod manual_undo;
 mod messages;
 mod outside;
 mod overtaken;

@@ -4,6 +4,7 @@
 use super::effect::step_key;
 use super::for_each::{item_failed, may_fail};
 use super::helm::HelmStep;
+use super::report::plain;
 use super::step::EXEC_LIMITS;
 use super::waiting::CANCELLED;
 use crate::cluster::Cluster;
@@ -13,7 +14,6 @@ use crate::runner::attempt::{Attempt, StepResult, backoff};
 use crate::runner::effect;
 use crate::runner::effect::StepOutcome;
 use crate::runner::lease::{Exit, Result};
-use crate::runner::messages;
 use crate::secret::HIDDEN;
 use crate::{host, live};
 use futures::future::BoxFuture;
@@ -253,7 +253,7 @@ impl<'a> Attempt<'a> {
         // If the plan has only these commands, end the run without asking people how to continue.
         let is_tolerated = may_fail(&self.plan().flow, &self.records, index + commands.len() as u32 - 1);
         if commands.len() == self.plan().steps.len() && !failures.is_empty() && !is_tolerated {
-            let mut note = messages::plain(&in_words(commands.len(), &failures));
+            let mut note = plain(&in_words(commands.len(), &failures));
             if unsent > 0 {
                 note = format!("{note}. {unsent} did not start, because {CANCELLED}");
             }

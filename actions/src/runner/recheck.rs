@@ -1,6 +1,7 @@
 //! Checks right before the first change that a request may still run (G2, G3).
 //! The approval has not expired, no freeze is active, and the plan is still the approved one.
 
+use super::report::plain;
 use crate::catalogue::{PlanContext, PlanError};
 use crate::cluster::ClusterError;
 use crate::policy::{Facts, RequestFacts, refused_by};
@@ -169,9 +170,7 @@ impl Attempt<'_> {
             return Ok(());
         }
         match self.runner.policy.objection(request.id, &request.ask, &request.plan, now).await {
-            Some(why) => {
-                Err(Exit::Ended(RunOutcome::Failed(format!("nothing was done: {}", messages::plain(&why)))))
-            }
+            Some(why) => Err(Exit::Ended(RunOutcome::Failed(format!("nothing was done: {}", plain(&why))))),
             None => Ok(()),
         }
     }

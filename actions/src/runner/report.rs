@@ -1,12 +1,20 @@
 //! Writes and reads the report about a change that was not undone.
 //! The database stores a report as one text, so the writer and the reader must agree on its layout.
 
+use crate::shorten::truncate_error;
 use std::fmt;
 
 /// The start of the sentence that says why a change remains.
 const NOT_UNDONE: &str = "Not undone";
 /// The text between two parts of a report.
 const SEPARATOR: &str = ". ";
+
+/// Replaces backticks, because cards show text in backticks as a command that Petrel suggests.
+/// Use it for all text that can come from people, clusters or programs (G12).
+/// Also limits the length, so that a long error leaves room for the rest of the note.
+pub(super) fn plain(text: &str) -> String {
+    truncate_error(text).replace('`', "'")
+}
 
 /// The parts of a report, in the order in which people read them.
 pub(super) struct NotUndoneReport {

@@ -3,10 +3,10 @@
 use super::condition::ConditionState;
 use super::live;
 use super::records::recorded_why;
+use super::report::plain;
 use crate::runner::attempt::{Attempt, ObjectState, StepResult, backoff};
 use crate::runner::effect::StepOutcome;
 use crate::runner::lease::Result;
-use crate::runner::messages;
 use crate::{live as state, words};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{Condition, Formula, Phase, RunOutcome, Step, StepRecord, StepState};
@@ -31,7 +31,7 @@ impl Attempt<'_> {
             return Ok(ended);
         }
         let Some(why) = self.clean_up().await? else { return Ok(ended) };
-        let note = |note: String| format!("{}. {}", note.trim_end_matches('.'), messages::plain(&why));
+        let note = |note: String| format!("{}. {}", note.trim_end_matches('.'), plain(&why));
         Ok(match ended {
             RunOutcome::Unknown(so_far) => RunOutcome::Unknown(note(so_far)),
             RunOutcome::Failed(so_far) | RunOutcome::RolledBack(so_far) | RunOutcome::Cancelled(so_far) => {

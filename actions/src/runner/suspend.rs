@@ -1,6 +1,7 @@
 //! Pauses the GitOps tool that would revert a temporary change, and resumes it (G6).
 //! Checks that a change is still there after the tool's next sync.
 
+use super::report::plain;
 use crate::cluster::{ClusterError, WriteMode};
 use crate::gitops;
 use crate::runner::attempt::{Attempt, ObjectState, StepResult, backoff};
@@ -117,7 +118,7 @@ impl Attempt<'_> {
     async fn succeeded(&self) -> RunOutcome {
         let failed = super::for_each::describe_failed_items(&self.plan().flow, &self.records);
         let parts = [
-            failed.as_deref().map(messages::plain),
+            failed.as_deref().map(plain),
             Box::pin(self.describe_skipped_nodes()).await,
             Box::pin(self.pending_after_drain()).await,
         ];

@@ -5,7 +5,7 @@ use super::attempt::{Attempt, UndoReason, backoff};
 use super::comparison::{RestoreCheck, object_name, why_adopting_workload_stays};
 use super::condition::{OnCancel, VerifyOutcome};
 use super::lease::Result;
-use super::report::NotUndoneReport;
+use super::report::{NotUndoneReport, plain};
 use super::undo_step::{UndoStart, UndoStepResult};
 use super::{effect, messages};
 use crate::catalogue::restores_settings;
@@ -16,7 +16,6 @@ use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Condition, ObjectRef, Phase, Plan, RunFailure, RunOutcome, Step, StepState, UndoCause, action_name,
 };
-use std::collections::BTreeMap;
 use tokio::time::Instant;
 
 /// How long to wait until a resumed GitOps tool has synced.
@@ -167,7 +166,7 @@ impl Attempt<'_> {
         if let Some(UnresolvedRunStep { index, why }) = &results.first_unknown {
             let key = effect::step_key(self.request(), Phase::Undo, *index);
             let details = messages::unknown(self.plan(), Phase::Undo, &self.records, *index, &key, why);
-            let cause = messages::plain(&reason.text);
+            let cause = plain(&reason.text);
             let note = format!("{cause}. While undoing, {details}");
             return Some(RunOutcome::Unknown(results.with_kept(note)));
         }
@@ -241,7 +240,7 @@ impl Attempt<'_> {
     async fn verify_undo(&self, context: &UndoContext, results: &UndoResults) -> Result<RunOutcome> {
         let (plan, reason) = (self.plan(), &context.reason);
         if let Some(problem) = Box::pin(self.check_helm_undo()).await? {
-            let cause = messages::plain(reason.text.trim_end_matches('.'));
+            let cause = plain(reason.text.trim_end_matches('.'));
             return Ok(RunOutcome::Unknown(format!("{cause}. {problem}")));
         }
         let problem = self.watch_undo_rollouts(context, &results.done).await?;
@@ -249,7 +248,7 @@ impl Attempt<'_> {
             if let Some(problem) = &problem {
                 obstacle = format!("{obstacle}; {problem}");
             }
-            return Ok(not_undone_in_pods(&results.with_kept(messages::plain(&reason.text)), &obstacle));
+            return Ok(not_undone_in_pods(&results.with_kept(plain(&reason.text)), &obstacle));
         }
         let is_healthy = problem.is_none();
         if context.is_planned_end && is_healthy {
@@ -382,7 +381,7 @@ fn not_undone_in_pods(cause: &str, obstacle: &str) -> RunOutcome {
     let report = NotUndoneReport {
         cause: cause.trim_end_matches('.').to_string(),
         progress: None,
-        obstacle: messages::plain(obstacle),
+        obstacle: plain(obstacle),
         advice: None,
     };
     RunOutcome::FailedWith(RunFailure::UndoFailed, report.to_string())
@@ -395,33 +394,29 @@ fn rollout_conditions(plan: &Plan, undone: &[Step]) -> Vec<Condition> {
         Condition::RolloutComplete { object } => Some(object),
         _ => None,
     });
-    let restored = undone.iter().flat_map(|step| match step {
-        Step::Patch { object, .. } if WORKLOADS.contains(&object.kind.as_str()) => vec![object],
-        Step::Helm { deletes, .. } if plan.action != action_name::HELM_INSTALL => {
-            verified.clone().filter(|object| !deletes.iter().any(|deleted| deleted.is_same(object))).collect()
+    let mut conditions = Vec::new();
+    for step in undone {
+        let restored: Vec<&ObjectRef> = match step {
+            Step::Patch { object, .. } if WORKLOADS.contains(&object.kind.as_str()) => vec![object],
+            Step::Helm { deletes, .. } if plan.action != action_name::HELM_INSTALL => verified
+                .clone()
+                .filter(|object| !deletes.iter().any(|deleted| deleted.is_same(object)))
+                .collect(),
+            _ => continue,
+        };
+        for object in restored {
+            conditions.push(Condition::RolloutComplete { object: object.clone() });
+            conditions.push(Condition::NotCrashLooping { object: object.clone() });
+            // The controller keeps surplus pods for good if several of them are not ready.
+            if object.kind == "StatefulSet" && may_set_replicas(step) {
+                conditions.push(Condition::NoSurplusPods { object: object.clone() });
+            }
         }
-        _ => Vec::new(),
-    });
-    restored
-        .cloned()
-        .flat_map(|object| {
-            [Condition::RolloutComplete { object: object.clone() }, Condition::NotCrashLooping { object }]
-        })
-        .chain(no_surplus_pods(undone))
-        .collect()
+    }
+    conditions
 }
 
-/// Returns the conditions that StatefulSets have removed the pods beyond their restored replicas.
-/// Their controller keeps such pods for good if several are not ready.
-fn no_surplus_pods(undone: &[Step]) -> impl Iterator<Item = Condition> {
-    let restored = undone.iter().filter_map(|step| {
-        let Step::Patch { object, body, .. } = step else { return None };
-        let in_json_patch = items(body).find(|operation| operation["path"] == "/spec/replicas");
-        let count =
-            in_json_patch.map_or(&body["spec"]["replicas"], |operation| &operation["value"]).as_u64()?;
-        (object.kind == "StatefulSet").then(|| (object.clone(), count as u32))
-    });
-    // Of several steps for one object, the last counts.
-    let last: BTreeMap<_, _> = restored.collect();
-    last.into_iter().map(|(object, count)| Condition::Replicas { object, count })
+fn may_set_replicas(step: &Step) -> bool {
+    let Step::Patch { body, .. } = step else { return true };
+    body["spec"]["replicas"].is_u64() || items(body).any(|operation| operation["path"] == "/spec/replicas")
 }

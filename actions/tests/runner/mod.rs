@@ -37,6 +37,7 @@ mod rotate;
 mod runbook;
 mod secret;
 mod steps;
+mod surplus;
 mod temporary;
 mod temporary_runbook;
 mod verify;

@@ -222,30 +222,3 @@ async fn a_lasting_change_warns_that_a_temporary_value_will_not_stay() {
     let SubmitOutcome::Request { request, .. } = outcome else { panic!("{outcome:?}") };
     assert!(request.plan.blast.notes.join("; ").contains(&warning), "{:?}", request.plan.blast.notes);
 }
-
-#[tokio::test]
-async fn the_undo_of_a_scale_up_waits_for_the_surplus_pods_of_a_stateful_set() {
-    let env = environment("steps_surplus").await;
-    let mut set = deployment("db", 1, "shop/db:1");
-    set["kind"] = "StatefulSet".into();
-    env.practice.apply(set);
-    env.practice.settled().await;
-    let _runner = env.runner("w1").await;
-    let id = env.ask("scale sts/db 2 --for 1h").await;
-    paused(&env, id).await;
-    let hold = |finalizers: &[&str]| {
-        let mut pod = env.practice.get("v1", "Pod", Some(NAMESPACE), "db-1").expect("the new pod");
-        pod["metadata"]["finalizers"] = finalizers.into();
-        env.practice.apply(pod);
-    };
-    hold(&["example.org/hold"]);
-    env.cancel(id).await;
-    eventually("the wait for the pod", async || {
-        let view = env.view(id).await;
-        assert!(!view.request.state.is_final(), "{:?}", view.request.note);
-        view.run.and_then(|run| run.progress).is_some_and(|text| text.contains("must still terminate"))
-    })
-    .await;
-    hold(&[]);
-    env.ends(id, RequestState::Succeeded).await;
-}

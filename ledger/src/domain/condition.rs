@@ -20,6 +20,9 @@ pub enum Condition {
     RolloutComplete { object: ObjectRef },
     /// Exactly `count` replicas are wanted and ready.
     Replicas { object: ObjectRef, count: u32 },
+    /// A StatefulSet has no more pods than it wants. Unlike `Replicas`, this condition lets an
+    /// autoscaler choose the number.
+    NoSurplusPods { object: ObjectRef },
     /// No container of the workload's pods crash-loops or fails to pull its image.
     NotCrashLooping { object: ObjectRef },
     /// The object with this uid no longer exists.

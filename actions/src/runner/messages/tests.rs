@@ -1,6 +1,7 @@
 //! Tests the messages about the end of a run.
 
 use super::*;
+use ledger::PatchKind;
 use serde_json::json;
 
 #[test]
@@ -41,7 +42,7 @@ fn messages_contain_a_patch_command_only_if_it_is_complete_and_safe() {
     let command = r#"`kubectl --context YOUR_CONTEXT patch deployment.apps checkout -n shop --type strategic -p '{"env":[{"name":"LEVEL","value":"info"}]}'`"#;
     assert!(advice("LEVEL", "info").contains(command));
     assert!(!advice("DB_PASSWORD", "swordfish").contains("kubectl"));
-    for value in ["';reboot;'", "`reboot`", "a\nb", "a.".repeat(MAX_PRIOR_CHARS).as_str()] {
+    for value in ["';reboot;'", "`reboot`", "a\nb", "a.".repeat(1000).as_str()] {
         assert!(!advice("LEVEL", value).contains("kubectl"), "{value}");
     }
 }
