@@ -69,6 +69,34 @@ async fn the_calendar_shows_what_is_planned_to_those_who_may_read_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn planned_maintenance_has_a_button_to_end_it_only_if_that_ends_no_other_one() {
+    let env = Environment::under(POLICY, "calendar_end", &config()).await;
+    let ann = Browser::sign_in(serve::router(env.app.clone()), "ann").await;
+    for (start, buttons) in [(r#"--at "in 2h""#, 1), (r#"--at "in 5h""#, 0), ("", 1)] {
+        env.said("ann", &format!("maintenance 1h {start} -c prod-eu --why disks")).await;
+        let page = ann.get("/calendar").await.text;
+        assert_eq!(page.matches("End the maintenance of").count(), buttons, "{start}: {page}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_policy_remembers_maintenance_after_its_end() {
+    let policy = POLICY.replace(
+        r#""the rest", action = "*","#,
+        r#""queries", action = "query", decide = "allow" },
+        { name = "begin", action = "silence", decide = "allow" },
+        { name = "only in maintenance", action = "*", when = "maintenance","#,
+    );
+    let env = Environment::under(&policy, "calendar_ended", &config()).await;
+    env.said("ann", "maintenance 1h -c prod-eu --why disks").await;
+    // Stop the worker, which would read the maintenance again with the real time.
+    env.app.stop.cancel();
+    env.app.refresh_maintenance(Timestamp::now() + SignedDuration::from_hours(2)).await.unwrap();
+    let reply = env.said("ann", "restart deploy/checkout").await;
+    assert!(reply.contains(r#"Allow { rule: "only in maintenance" }"#), "{reply}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_audit_log_can_be_filtered_by_person_cluster_and_date() {
     let env = Environment::under(POLICY, "audit_filters", &config()).await;
     env.said("ann", "restart deploy/checkout --at \"in 2h\"").await;

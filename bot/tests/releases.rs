@@ -4,10 +4,10 @@ use crate::browser::Browser;
 use crate::environment::{Environment, POLICY, ROOM, Shop, actor, app, ledger, ops};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bot::workers::{next_cluster, outbox};
-use bot::{cards::Card, interfaces::platform::ConsoleRooms, serve};
+use bot::{app::App, cards::Card, interfaces::platform::ConsoleRooms, serve};
 use jiff::Timestamp;
 use ledger::testing::{self, PATIENCE, eventually};
-use ledger::{Ask, EntryFilter, Request, RequestId, RequestOrigin, RunOutcome};
+use ledger::{Ask, EntryFilter, Person, Request, RequestId, RequestOrigin, RunOutcome};
 use practice::{Practice, PracticeConfig};
 use serde_json::{Value, json};
 use std::{collections::HashSet, sync::Arc};
@@ -130,24 +130,9 @@ async fn one_page_shows_a_release_on_all_clusters_and_upgrades_production_last()
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_readers_of_the_next_cluster_see_why_a_change_does_not_continue_there() {
     let app = app(ledger("releases_then").await, "[[room]]\nid = \"console:ops\"\n", POLICY);
-    let (store, plan, now) = (&app.ledger, testing::plan("web"), Timestamp::now());
-    let parameters = json!({"chart": "shop/web", "then": "prod-us"});
-    let ask = Ask { action: "helm-upgrade".into(), parameters, ..testing::ask("web") };
-    let request =
-        Request::new(RequestId::new(), ask, testing::masked_plan(&plan), testing::allow(), "p".into(), now);
-    store.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
-    let fence = store.claim_runs("w", PATIENCE, 1, now).await.unwrap().remove(0).fence;
-    store.begin_verify(&fence, now, now).await.unwrap();
-    store.end_run(&fence, &RunOutcome::Succeeded, now).await.unwrap();
-
-    tokio::spawn(outbox::work(app.clone(), Arc::new(ConsoleRooms(store.clone()))));
-    tokio::spawn(next_cluster::work(app.clone()));
-    let card = eventually("the reason", async || {
-        let messages = store.room(&ops(), &actor("ann"), None, 9).await.unwrap();
-        let mut cards = messages.into_iter().filter_map(|one| serde_json::from_value::<Card>(one.card?).ok());
-        cards.find(|card| card.title.contains("does not continue"))
-    })
-    .await;
+    let store = &app.ledger;
+    upgrade_before_prod_us(&app, "ann").await;
+    let card = why_it_stops(&app).await;
     let clusters: Vec<&str> = card.guard.needs.iter().map(|access| access.cluster.as_str()).collect();
     assert_eq!(clusters, ["prod-eu", "prod-us"]);
 
@@ -158,4 +143,39 @@ async fn only_readers_of_the_next_cluster_see_why_a_change_does_not_continue_the
         assert_eq!(store.entries(&filter).await.unwrap().len(), 1, "{kind}");
     }
     app.stop.cancel();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_change_does_not_continue_if_the_identity_of_its_requester_belongs_to_somebody_else() {
+    let app = app(ledger("releases_then_moved").await, "[[room]]\nid = \"console:ops\"\n", POLICY);
+    upgrade_before_prod_us(&app, "former owner").await;
+    let why = why_it_stops(&app).await.text;
+    assert_eq!(why.as_deref(), Some("The requester's identity now belongs to somebody else."));
+    app.stop.cancel();
+}
+
+/// Stores a successful upgrade with `--then prod-us`, which `person` has requested as `console:ann`.
+async fn upgrade_before_prod_us(app: &App, person: &str) {
+    let (store, plan, now) = (&app.ledger, testing::plan("web"), Timestamp::now());
+    let (parameters, person) = (json!({"chart": "shop/web", "then": "prod-us"}), Person(person.into()));
+    let ask = Ask { action: "helm-upgrade".into(), parameters, person, ..testing::ask("web") };
+    let request =
+        Request::new(RequestId::new(), ask, testing::masked_plan(&plan), testing::allow(), "p".into(), now);
+    store.submit(&request, &plan, &[], &RequestOrigin::Other).await.unwrap();
+    let fence = store.claim_runs("w", PATIENCE, 1, now).await.unwrap().remove(0).fence;
+    store.begin_verify(&fence, now, now).await.unwrap();
+    store.end_run(&fence, &RunOutcome::Succeeded, now).await.unwrap();
+}
+
+/// Starts the workers, and returns the card about a change that does not continue.
+async fn why_it_stops(app: &App) -> Card {
+    let store = &app.ledger;
+    tokio::spawn(outbox::work(app.clone(), Arc::new(ConsoleRooms(store.clone()))));
+    tokio::spawn(next_cluster::work(app.clone()));
+    eventually("the reason", async || {
+        let messages = store.room(&ops(), &actor("ann"), None, 9).await.unwrap();
+        let mut cards = messages.into_iter().filter_map(|one| serde_json::from_value::<Card>(one.card?).ok());
+        cards.find(|card| card.title.contains("does not continue"))
+    })
+    .await
 }

@@ -146,7 +146,7 @@ impl PolicyHandle {
         }
     }
 
-    /// Stores current and future maintenance.
+    /// Stores the announced maintenance, including recent windows that have ended.
     pub fn set_maintenance(&self, maintenance: &[Silence]) {
         let _one_at_a_time = self.lock();
         let current = self.current();

@@ -105,6 +105,8 @@ fn mount(objects: &[Value], folder: &Path) {
             true => ("Secret", &source["secret"]),
             false => ("ConfigMap", &source["configMap"]),
         };
+        // An old pod must keep its other files up to date if an upgrade removes one of them.
+        assert!(kind == "Secret" || from["items"].is_null() || from["optional"] == true, "{from}");
         let is_it = |object: &&Value| object["kind"] == kind && object["metadata"]["name"] == from["name"];
         // Skip Secrets that the chart does not create.
         let Some(object) = objects.iter().find(is_it) else { continue };
