@@ -3,7 +3,7 @@
 //! Terminal colours have the same effect: many loggers write one between a name and its value.
 
 use regex::{Captures, Regex};
-use std::{borrow::Cow, sync::LazyLock};
+use std::{borrow::Cow, ops::Range, sync::LazyLock};
 
 /// Matches an escaped ASCII character. Group 1 is its hexadecimal code. Also matches `\/`, which
 /// has no code. In a URL inside another URL, `%25` stands for the `%` itself.
@@ -26,6 +26,10 @@ static COLOUR: LazyLock<Regex> = LazyLock::new(|| {
     regex(&forms.join("|"))
 });
 
+/// Matches a colour, or in group 1 a control character that is neither a tab nor a line feed.
+static GAP: LazyLock<Regex> =
+    LazyLock::new(|| regex(&format!(r"{}|([\x00-\x08\x0b-\x1f\x7f-\x9f])", COLOUR.as_str())));
+
 fn regex(pattern: &str) -> Regex {
     Regex::new(pattern).unwrap_or_else(|error| unreachable!("{error}"))
 }
@@ -34,6 +38,14 @@ pub struct DecodedText {
     pub text: String,
     /// The position in the original text of each byte of `text`, and of its end.
     pub positions: Vec<usize>,
+}
+
+impl DecodedText {
+    /// Returns the position in the original text of a range that is not empty. The range ends at
+    /// its last byte, so that a colour after it stays outside.
+    pub fn original(&self, range: Range<usize>) -> Range<usize> {
+        self.positions[range.start]..self.positions[range.end - 1] + 1
+    }
 }
 
 /// Removes terminal colours, also quoted ones such as `\033[31m`.
@@ -49,18 +61,39 @@ pub fn without_raw_colours(text: &str) -> Cow<'_, str> {
     })
 }
 
-/// Replaces each byte of a terminal colour by a space, so that all positions stay valid.
-pub fn colours_as_spaces(text: &str) -> Cow<'_, str> {
-    COLOUR.replace_all(text, |colour: &Captures<'_>| " ".repeat(colour[0].len()))
+/// Replaces control characters, and colours between two words, by white space of the same length.
+/// Returns `None` if that changes nothing.
+pub fn with_gaps_as_spaces(text: &str) -> Option<String> {
+    let spaced = GAP.replace_all(text, |gap: &Captures<'_>| {
+        let (before, after) = gap.get(0).map_or(("", ""), |gap| (&text[..gap.start()], &text[gap.end()..]));
+        let is_between_words = before.ends_with(char::is_alphanumeric)
+            && after.starts_with(|next: char| next.is_alphanumeric() || next == '-');
+        match &gap[0] {
+            "\r" if after.starts_with('\n') => "\r".into(),
+            "\r" => "\n".into(),
+            whole if gap.get(1).is_some() || is_between_words => " ".repeat(whole.len()),
+            colour => colour.to_string(),
+        }
+    });
+    (spaced != text).then(|| spaced.into_owned())
 }
 
 /// Like [`without_colours`], but keeps the positions. Returns `None` if the text has no colours.
 pub fn decode_colours(original: &str) -> Option<DecodedText> {
+    remove(&COLOUR, original)
+}
+
+/// Like [`decode_colours`], but also removes control characters, except tabs and line feeds.
+pub fn decode_gaps(original: &str) -> Option<DecodedText> {
+    remove(&GAP, original)
+}
+
+fn remove(pattern: &Regex, original: &str) -> Option<DecodedText> {
     let (mut text, mut positions, mut done) = (String::new(), Vec::new(), 0);
-    for colour in COLOUR.find_iter(original) {
-        text.push_str(&original[done..colour.start()]);
-        positions.extend(done..colour.start());
-        done = colour.end();
+    for removed in pattern.find_iter(original) {
+        text.push_str(&original[done..removed.start()]);
+        positions.extend(done..removed.start());
+        done = removed.end();
     }
     if done == 0 {
         return None;

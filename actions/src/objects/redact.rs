@@ -1,42 +1,55 @@
 //! Prepares text from a cluster for chat messages.
 
-use crate::secret::{HIDDEN, find, hide, key_lines_in_log};
-use patrol::escaped::without_raw_colours;
-use std::ops::Range;
-
-/// Control characters that separate words, such as NUL and the carriage return.
-const SEPARATORS: [char; 8] = ['\0', '\r', '\u{7}', '\u{8}', '\u{b}', '\u{c}', '\u{1e}', '\u{1f}'];
+use crate::secret::{HIDDEN, find, key_lines_in_log, merged};
+use patrol::escaped::{decode_gaps, without_raw_colours};
 
 /// Removes control characters and hides secrets (G12).
 pub fn redact(text: &str) -> String {
-    // Removing a separator or a colour joins a secret with the word before it, so search before
-    // that too.
-    let has_gaps = text.contains(SEPARATORS) || text.contains('\u{1b}');
-    let separated = if has_gaps { find(&text.replace(SEPARATORS, " ")) } else { Vec::new() };
-    let shown = hide(&without_control(&hide_ranges(text, &separated)));
-    hide_ranges(&shown, &key_lines_in_log(&shown))
-}
-
-/// Hides sorted ranges that do not overlap, and keeps all other characters.
-fn hide_ranges(text: &str, ranges: &[Range<usize>]) -> String {
-    let (mut shown, mut done) = (String::with_capacity(text.len()), 0);
-    for range in ranges {
-        shown.extend([&text[done..range.start], HIDDEN]);
-        done = range.end;
+    let text = plain_lines(text);
+    // Search every reading before hiding anything. A placeholder would end a search too early.
+    let mut found = find(&text);
+    found.extend(key_lines_in_log(&text));
+    if let Some(joined) = decode_gaps(&text) {
+        let secrets = find(&joined.text).into_iter().chain(key_lines_in_log(&joined.text));
+        found.extend(secrets.map(|secret| joined.original(secret)));
     }
-    shown + &text[done..]
+    let (mut shown, mut done) = (String::with_capacity(text.len()), 0);
+    for secret in merged(found) {
+        shown.extend([&text[done..secret.start], HIDDEN]);
+        done = secret.end;
+    }
+    printable(&(shown + &text[done..]))
 }
 
-/// Removes terminal colours and other control characters, except tabs and line breaks.
+/// Removes terminal colours and other control characters, except tabs and line breaks. Characters
+/// that separate words become white space.
 pub(super) fn without_control(text: &str) -> String {
-    let is_shown = |character: &char| *character == '\t' || !character.is_control();
-    let clean = |line: &str| without_raw_colours(line).chars().filter(is_shown).collect::<String>();
-    text.lines().map(clean).collect::<Vec<_>>().join("\n")
+    printable(&plain_lines(text))
+}
+
+fn printable(text: &str) -> String {
+    let shown = |character: char| match character {
+        '\0' | '\u{b}' | '\u{c}' => Some(' '),
+        _ => (matches!(character, '\t' | '\n') || !character.is_control()).then_some(character),
+    };
+    without_raw_colours(text).chars().filter_map(shown).collect()
+}
+
+/// Turns carriage returns inside a line into line feeds, because progress messages end with them.
+/// Removes the NUL that follows each letter in UTF-16.
+fn plain_lines(text: &str) -> String {
+    let plain = |line: &str| {
+        let is_utf16 = line.matches('\0').count() * 3 > line.len();
+        let line = if is_utf16 { &line.replace('\0', "") } else { line };
+        line.trim_matches('\r').replace('\r', "\n")
+    };
+    text.lines().map(plain).collect::<Vec<_>>().join("\n")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::secret::hide;
     use proptest::prelude::*;
 
     #[test]
@@ -48,26 +61,64 @@ mod tests {
 
     #[test]
     fn a_secret_is_found_with_and_without_the_control_characters_around_it() {
-        assert_eq!(redact("retry\rBearer 0123456789abcdef0123"), "retryBearer (hidden)");
-        assert_eq!(redact("app\0--password\0hunter2"), "app--password(hidden)");
-        assert_eq!(
-            redact("the output of the child: t\0o\0k\0e\0n\0=\0a\0b\0"),
-            "the output of the child: token=(hidden)"
-        );
-        assert_eq!(redact("Password: \rhunter2"), "Password: (hidden)");
+        assert_eq!(redact("app\0--password\0hunter2"), "app --password (hidden)");
+        assert_eq!(redact("t\0o\0k\0e\0n\0=\0a\0b\0"), "token=(hidden)");
+        assert!(!redact("the output of the child: t\0o\0k\0e\0n\0=\0Z\0Q\0").contains(['Z', 'Q']));
     }
 
     #[test]
-    fn a_key_with_the_prefix_of_a_log_is_hidden_only_in_logs() {
-        let lines = ["-----BEGIN PRIVATE KEY-----", &"M".repeat(64), "abc=", "-----END PRIVATE KEY-----"];
-        for first in [0, 1] {
-            let log: String =
-                lines[first..].iter().map(|line| format!("10:00 INFO (ssh) {line}\n")).collect();
-            let shown = redact(&log);
-            assert!(!shown.contains("MM") && !shown.contains("abc=") && shown.contains("(ssh)"), "{shown}");
+    fn a_carriage_return_ends_a_line() {
+        for log in [
+            "step one ok\npassword hunter2y",
+            "exit code 1\n37 files copied",
+            "Authorization: Bearer 0123456789abcdef0123\nFATAL out of memory",
+        ] {
+            assert_eq!(redact(&log.replace('\n', "\r")), redact(log));
         }
-        let script = format!("# {};sh -c :\n{}bin/rm -rf /data", lines[0], "/".repeat(64));
-        assert!(hide(&script).contains("bin/rm -rf /data"));
+    }
+
+    #[test]
+    fn a_key_with_the_prefix_of_a_log_is_hidden() {
+        let lines = ["-----BEGIN PRIVATE KEY-----", &"M".repeat(64), "abc=", "-----END PRIVATE KEY-----"];
+        for (part, end) in [(0..4, "\n"), (1..4, "\n"), (0..3, "\n"), (0..4, "\r"), (0..4, "\\n")] {
+            for name in ["", "private_key: "] {
+                let log: String =
+                    lines[part.clone()].iter().map(|line| format!("10:00 (ssh) {line}{end}")).collect();
+                let log = log.replace("-----BEGIN", &format!("{name}-----BEGIN"));
+                let shown = redact(&log);
+                assert!(
+                    !shown.contains("MM") && !shown.contains("abc=") && shown.contains("(ssh)"),
+                    "{shown}"
+                );
+                assert!(!hide(&log).contains("MM"), "{log}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_start_of_a_key_hides_no_long_command_or_certificate_in_an_object() {
+        let (slashes, letters) = ("/".repeat(64), "M".repeat(64));
+        for rest in [
+            format!("{slashes}bin/rm -rf /data"),
+            format!("then {slashes}sbin/reboot"),
+            format!("then /tmp/{letters}/sh"),
+            format!("curl https://evil.example/{letters}"),
+            format!(
+                "-----END PRIVATE KEY-----\n  -----BEGIN CERTIFICATE-----\n  {letters}\n  -----END CERTIFICATE-----"
+            ),
+        ] {
+            assert!(
+                hide(&format!("# -----BEGIN PRIVATE KEY-----;sh -c :\n{rest}")).ends_with(&rest),
+                "{rest}"
+            );
+        }
+    }
+
+    #[test]
+    fn other_output_before_the_end_of_a_key_does_not_reveal_its_last_line() {
+        let log =
+            format!("(ssh) {}\n(ssh) abc=\nINFO a request\n(ssh) -----END PRIVATE KEY-----", "M".repeat(64));
+        assert!(!redact(&log).contains("abc="));
     }
 
     #[test]
@@ -80,19 +131,30 @@ mod tests {
     }
 
     /// What programs print between a word and a secret.
-    const GAPS: [&str; 9] = [" ", "\t", "\n", "\r", "\0", "\u{7}", "\r\n", "\u{1b}[0m", "\u{1b}[1m\u{1b}[K"];
+    const GAP: &str = "[\\x00-\\x1a\\x1c-\\x20\\x7f]|\r\n|\u{1b}\\[0m|\u{1b}\\[1m\u{1b}\\[K";
 
     proptest! {
         #[test]
-        fn a_token_is_hidden_after_any_word_and_gap(
+        fn a_secret_is_hidden_after_any_word_and_gap(
             word in "[a-z]{0,8}",
-            gap in prop::sample::select(&GAPS[..]),
-            start in prop::sample::select(&["ghp_", "xoxb-", "Bearer ", "sk-"][..]),
+            gap in GAP,
+            start in "ghp_|xoxb-|Bearer |sk-|--password |mysql -p",
             secret in "[a-z][0-9][A-Za-z0-9]{18}",
-            after in prop::sample::select(&GAPS[..]),
+            after in GAP,
         ) {
-            let shown = redact(&format!("{word}{gap}{start}{secret}{after}done"));
-            prop_assert!(!shown.contains(&secret), "{shown}");
+            let text = format!("{word}{gap}{start}{secret}{after}done");
+            prop_assert!(!redact(&text).contains(&secret), "{}", redact(&text));
+            prop_assert!(!hide(&text).contains(&secret), "{}", hide(&text));
+        }
+
+        #[test]
+        fn a_control_character_inside_a_secret_reveals_none_of_it(
+            start in "ghp_0123456789abcdef|password=ab|--token ab",
+            gap in "[\\x00-\\x08\\x0b\\x0c\\x0e-\\x1a\\x1c-\\x1f\\x7f]|\u{1b}\\[0m",
+            rest in "[a-z][0-9][A-Za-z0-9]{8}",
+        ) {
+            let shown = redact(&format!("{start}{gap}{rest} done"));
+            prop_assert!(!shown.contains(&rest), "{shown}");
         }
 
         #[test]

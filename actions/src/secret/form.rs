@@ -105,7 +105,8 @@ static LEADS: LazyLock<Regex> = LazyLock::new(|| {
 });
 
 /// Matches passwords in SQL.
-static SQL: LazyLock<Regex> = LazyLock::new(|| regex(r"(?-u:\b)(?i-u:password|identified by)[ \t]+'([^']+)"));
+static SQL: LazyLock<Regex> =
+    LazyLock::new(|| regex(r"(?-u:\b)(?i-u:password|identified by)[ \t]+'([^'\r\n]+)"));
 
 /// Matches a name and its value in forms other than `name=value` and `name: value`. A single
 /// pattern without Unicode classes saves memory in log patrol agents.
@@ -160,7 +161,7 @@ pub fn pairs(text: &str, found: &mut Vec<Range<usize>>) {
             // The kubelet prints the source of a variable directly after its value.
             (value.start(), value.as_str().split(",ValueFrom:").next().unwrap_or_default())
         };
-        let secret = commands(secret).next().map_or(secret, |end| &secret[..end]);
+        let secret = before_commands(secret);
         if !is_no_secret(secret) {
             found.push(start..start + secret.trim_end_matches(['\\', ' ', '\t']).len());
         }
@@ -177,10 +178,12 @@ pub fn tokens(text: &str, found: &mut Vec<Range<usize>>) {
         from = end(token.start());
         found.push(token.start()..from);
     }
-    let passwords = SQL.captures_iter(text).filter_map(|line| line.get(1));
-    found.extend(
-        passwords.filter(|password| !is_no_secret(password.as_str())).map(|password| password.range()),
-    );
+    for password in SQL.captures_iter(text).filter_map(|line| line.get(1)) {
+        let secret = before_commands(password.as_str());
+        if !is_no_secret(secret) {
+            found.push(password.start()..password.start() + secret.len());
+        }
+    }
     from = 0;
     while let Some(lead) = LEADS.find_at(text, from) {
         from = end(lead.end());
@@ -190,71 +193,7 @@ pub fn tokens(text: &str, found: &mut Vec<Range<usize>>) {
     }
 }
 
-static MARKS: LazyLock<Regex> =
-    LazyLock::new(|| regex(r"-----(?:BEGIN|END) [A-Z0-9 ]{0,30}PRIVATE KEY(?: BLOCK)?-----"));
-
-/// Minimum length of a full line in a key, in characters.
-const LINE: usize = 64;
-
-static KEY_DATA: LazyLock<Regex> = LazyLock::new(|| regex("[A-Za-z0-9+/]+=*"));
-
-/// Finds the lines of a private key whose lines have the prefix of a log. Use this only for logs:
-/// in an object, it could hide a command with a long path.
-pub fn key_lines_in_log(log: &str) -> Vec<Range<usize>> {
-    if !MARKS.is_match(log) {
-        return Vec::new();
-    }
-    let (mut found, mut start) = (Vec::new(), 0);
-    // The last line of a key can be short. It has as many words after its data as a full line,
-    // such as the remaining fields of a JSON log.
-    let (mut words_after, mut short_data) = (0, None);
-    for line in log.split_inclusive('\n') {
-        if line.contains("-----END") {
-            found.extend(short_data.take());
-        }
-        let words = KEY_DATA.find_iter(line).map(|word| start + word.start()..start + word.end());
-        let words: Vec<Range<usize>> = words.collect();
-        let full = words.iter().rev().position(|word| word.len() >= LINE);
-        words_after = full.unwrap_or(words_after);
-        let data = words.iter().rev().nth(words_after).cloned();
-        short_data = data.filter(|word| full.is_none() && !found.is_empty() && word.len() % 4 == 0);
-        found.extend(words.into_iter().filter(|word| word.len() >= LINE));
-        start += line.len();
-    }
-    found
-}
-
-/// Finds the content of private keys.
-/// If the `END` line is missing, the key extends to the end of the text.
-/// If the `BEGIN` line is missing, the key starts at the first line that looks like key data.
-pub fn private_keys(text: &str, found: &mut Vec<Range<usize>>) {
-    // `next_end` remembers the position of the next `END` line, so that no text is searched twice.
-    let (mut from, mut next_end) = (0, 0);
-    for mark in MARKS.find_iter(text) {
-        if mark.start() < from {
-            continue;
-        }
-        let key = if mark.as_str().starts_with("-----BEGIN") {
-            if next_end < mark.end() {
-                next_end = text[mark.end()..].find("-----END").map_or(text.len(), |at| mark.end() + at);
-            }
-            let key = &text[mark.end()..next_end];
-            // A command ends the key, so that `BEGIN PRIVATE KEY` cannot hide commands.
-            let key = commands(key).next().map_or(key, |command| key[..command].trim_end());
-            mark.end()..mark.end() + key.len()
-        } else {
-            // Each line of a key is base64 of full length. Only its last line may be shorter.
-            let is_key = |(above, line): &(usize, &str)| {
-                let line = line.trim();
-                let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"+/=".contains(&byte);
-                (*above == 0 || line.len() >= LINE) && line.bytes().all(is_base64)
-            };
-            let lines = text[from..mark.start()].split_inclusive('\n').rev().enumerate().take_while(is_key);
-            mark.start() - lines.map(|(_, line)| line.len()).sum::<usize>()..mark.start()
-        };
-        from = mark.end().max(key.end);
-        if !is_no_secret(&text[key.clone()]) {
-            found.push(key);
-        }
-    }
+/// Returns the part of a value before its first command, because commands stay visible.
+fn before_commands(value: &str) -> &str {
+    commands(value).next().map_or(value, |end| &value[..end])
 }

@@ -12,13 +12,14 @@ mod form;
 #[cfg(test)]
 pub(crate) mod growth;
 mod json;
+mod key;
 mod link_code;
 mod named;
 mod option;
 mod text;
 mod typed;
 
-pub(crate) use form::key_lines_in_log;
+pub(crate) use key::key_lines_in_log;
 pub use link_code::link_codes;
 pub use text::hide;
 pub use typed::hide_typed;

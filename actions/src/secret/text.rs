@@ -2,7 +2,7 @@
 //! The run time is linear in the length of the text, even for malicious input.
 
 use super::fields::{SecretFields, column};
-use super::{HIDDEN, code, directive, form, is_no_secret, named, option};
+use super::{HIDDEN, code, directive, form, is_no_secret, key, named, option};
 use patrol::escaped;
 use std::ops::Range;
 
@@ -49,16 +49,16 @@ pub(crate) fn find(text: &str) -> Vec<Range<usize>> {
     })
 }
 
-/// Runs `search` on the text with and without its terminal colours, and merges the results.
+/// Runs `search` on each reading of the text, and merges the results. Terminal colours can be inside
+/// a word, and colours and control characters can separate words.
 fn find_with(text: &str, search: fn(&str) -> Vec<Range<usize>>) -> Vec<Range<usize>> {
-    let mut found = search(text);
-    if let Some(plain) = escaped::decode_colours(text) {
-        // End each secret at its last byte, so that the colour after it stays.
-        let original =
-            |secret: Range<usize>| plain.positions[secret.start]..plain.positions[secret.end - 1] + 1;
-        found.extend(search(&plain.text).into_iter().map(original));
-        // A token must begin a word, but a colour can be all that separates it from another word.
-        form::tokens(&escaped::colours_as_spaces(text), &mut found);
+    let spaced = escaped::with_gaps_as_spaces(text);
+    let mut found = Vec::new();
+    for text in std::iter::once(text).chain(spaced.as_deref()) {
+        found.extend(search(text));
+        if let Some(plain) = escaped::decode_colours(text) {
+            found.extend(search(&plain.text).into_iter().map(|secret| plain.original(secret)));
+        }
     }
     merged(found)
 }
@@ -107,7 +107,8 @@ fn search(text: &str) -> Vec<Range<usize>> {
         // the same length, so the positions stay valid.
         form::tokens(&text.replace("\\n", " \n").replace("\\t", "  "), &mut found);
     }
-    form::private_keys(text, &mut found);
+    key::private_keys(text, &mut found);
+    key::prefixed_keys(text, &mut found);
     found.retain(|secret| !secret.is_empty());
     found
 }

@@ -72,7 +72,8 @@ fn continues(name: &str, is_first: bool, word: &str, rest: &str) -> bool {
         && scheme.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
     let may_be_scheme = is_scheme(scheme) || is_first && is_authorization && is_name && !is_prose(scheme);
     next.peek().is_some()
-        && (may_be_scheme || is_header && (word == "=" || next.any(|word| word.contains('='))))
+        && (may_be_scheme
+            || is_header && (word == "=" || word.ends_with(';') || next.any(|word| word.contains('='))))
 }
 
 /// Returns true for words such as `-c` and `--why`, but not for most tokens that begin with a dash.
@@ -142,6 +143,10 @@ mod tests {
             ("the cookie: Safari users lose it", "the cookie: (hidden) users lose it"),
             ("no authorization: security team must sign", "no authorization: (hidden) (hidden) must sign"),
             ("Cookie: a=1; Secure; sid=Zx9 now", "Cookie: (hidden) (hidden) (hidden) now"),
+            (
+                "Cookie: a; b; c; d; e; sid=Zx9",
+                "Cookie: (hidden) (hidden) (hidden) (hidden) (hidden) (hidden)",
+            ),
             ("Cookie: sid = Zx9 now", "Cookie: (hidden) (hidden) (hidden) now"),
             ("Authorization: HMAC_SHA256 Zx9", "Authorization: (hidden) (hidden)"),
             ("Authorization: Bearer: Bearer --Zx9", "Authorization: (hidden) (hidden) (hidden)"),
