@@ -241,7 +241,8 @@ pub(super) async fn add_rollout_impact(
         add_missing(&mut blast.notes, warnings);
     }
     // The rollout of a StatefulSet is complete even while its surplus pods exist.
-    if reference.kind == "StatefulSet" && wanted < current {
+    let is_renumbered = !change.creates() && before["spec"]["ordinals"] != after["spec"]["ordinals"];
+    if reference.kind == "StatefulSet" && (wanted < current || is_renumbered) {
         verify.conditions.push(Condition::NoSurplusPods { object: reference.clone() });
     }
     let pods = if replaces_pods { own.total_pods } else { wanted };

@@ -33,6 +33,8 @@ pub(super) struct VerifierResult {
     pub is_halted: bool,
     /// True if a Job was deleted before Petrel read its result. The check then fails.
     pub has_lost_job: bool,
+    /// True if the other conditions hold, and only surplus pods of StatefulSets remain.
+    pub has_only_surplus_pods: bool,
     /// True if the fault of a drill is in place.
     pub has_fault: bool,
     /// Remaining rollout work. `None` if no rollout has reported an up-to-date status.
@@ -132,6 +134,7 @@ impl<'a> Verifier<'a> {
         let are_pods_due = elapsed >= self.pods_listed_at + PODS_EVERY;
         let (verdicts, objects) = self.evaluate_all(are_pods_due.then_some(elapsed)).await;
         let has_fault = has_fault(self.conditions, &verdicts);
+        let has_only_surplus_pods = has_only_surplus_pods(self.conditions, &verdicts, &objects);
         let worst =
             verdicts.into_iter().fold(ConditionVerdict::new(ConditionState::Holds), ConditionVerdict::worse);
         let all_hold = worst.state == ConditionState::Holds;
@@ -148,7 +151,15 @@ impl<'a> Verifier<'a> {
             objects.existing().find_map(|(object, seen)| self.attempt.reverted_by(object, seen));
         let has_lost_job = has_lost_job(self.conditions, &objects);
         let work = RolloutWork::of(objects.existing());
-        VerifierResult { verdict, reverted_by, is_halted, has_lost_job, has_fault, work }
+        VerifierResult {
+            verdict,
+            reverted_by,
+            is_halted,
+            has_lost_job,
+            has_only_surplus_pods,
+            has_fault,
+            work,
+        }
     }
 
     /// Returns one verdict for each condition, and the objects. Reads each object only once, just
@@ -386,6 +397,23 @@ async fn replica_sets_of(
 fn has_fault(conditions: &[Condition], verdicts: &[ConditionVerdict]) -> bool {
     let last = conditions.iter().rposition(|condition| matches!(condition, Condition::Changed { .. }));
     last.is_some_and(|index| matches!(verdicts[index].state, ConditionState::Waiting(_)))
+}
+
+fn has_only_surplus_pods(
+    conditions: &[Condition],
+    verdicts: &[ConditionVerdict],
+    objects: &ReadObjects<'_>,
+) -> bool {
+    let mut unmet = conditions
+        .iter()
+        .zip(verdicts)
+        .filter(|(_, verdict)| verdict.state != ConditionState::Holds)
+        .peekable();
+    unmet.peek().is_some()
+        && unmet.all(|(condition, _)| match object_of(condition).and_then(|object| objects.get(object)) {
+            Some(Ok(Some(seen))) => condition::waits_for_surplus_pods(condition, seen),
+            _ => false,
+        })
 }
 
 /// Returns true if a Job that must complete no longer exists.

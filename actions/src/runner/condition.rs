@@ -14,6 +14,8 @@ pub(super) enum VerifyOutcome {
     Fails(String),
     /// Somebody else has halted the rollout. The text says how.
     Halted(String),
+    /// The change is in effect, but a StatefulSet has not removed all its surplus pods in time.
+    SurplusPods(String),
     /// Nobody can find out whether the change helped, for this reason.
     Unknown(String),
     /// This tool, such as Argo CD, has overwritten the change.
@@ -287,6 +289,12 @@ fn no_surplus_pods(seen: &Value) -> ConditionState {
         ..=0 => Holds,
         surplus => must_terminate(surplus),
     }
+}
+
+/// Returns true if a condition is about the number of a StatefulSet's pods, and it has too many.
+pub(super) fn waits_for_surplus_pods(condition: &Condition, seen: &Value) -> bool {
+    matches!(condition, Condition::Replicas { object, .. } | Condition::NoSurplusPods { object }
+        if object.kind == "StatefulSet" && number(seen, "/status/replicas") > wanted_replicas(seen))
 }
 
 fn must_terminate(count: i64) -> ConditionState {

@@ -4,7 +4,7 @@ use super::effect::StepOutcome;
 use super::manual_undo::{
     KUBECTL, MAX_LISTED_CHANGES, delete_command, how_to_remove, kubectl_name, manual_undo_advice, prior_state,
 };
-use super::report::{NotUndoneReport, plain};
+use super::report::{CLAIMS_STAY_DELETED, NotUndoneReport, plain};
 use crate::objects::{STEP_ANNOTATION, listed};
 use crate::words;
 use ledger::request_note::KEPT;
@@ -224,6 +224,17 @@ pub(super) fn not_undone(plan: &Plan, records: &[StepRecord], because: &str, rea
     report.to_string()
 }
 
+/// Returns the message for a change that stays, although a StatefulSet still has surplus pods.
+pub(super) fn surplus_pods(plan: &Plan, records: &[StepRecord], because: &str) -> String {
+    let report = NotUndoneReport {
+        cause: plain(because),
+        progress: Some(changes_made(plan, records)),
+        obstacle: "an undo would start the removed pods again".into(),
+        advice: Some("Check whether the remaining pods have a finalizer, are not ready, or run on a node that is down.".into()),
+    };
+    report.to_string()
+}
+
 /// Returns the message for an undo that stopped because somebody else has changed the object
 /// `changed`. `done` is the number of undo steps that were done. The message has no patch command,
 /// because that command would discard the later change.
@@ -323,7 +334,8 @@ pub(super) fn rolled_back(plan: &Plan, cause: UndoCause, because: &str, problem:
         )
     });
     if !plan.is_drill() {
-        return format!("{because}. Undone{warning}");
+        let note = format!("{because}. Undone{warning}");
+        return if plan.blast.data_loss.is_some() { format!("{note}. {CLAIMS_STAY_DELETED}") } else { note };
     }
     let ended = match cause {
         // This is the normal end of a drill that nobody repaired.

@@ -166,10 +166,17 @@ impl Attempt<'_> {
                 let note = messages::not_undone(self.plan(), &self.records, &why, &[obstacle]);
                 return Ok(RunOutcome::FailedWith(RunFailure::Unverified, note));
             }
-            VerifyOutcome::Fails(why) | VerifyOutcome::Halted(why) => UndoReason {
-                cause: UndoCause::VerificationFailed,
-                text: messages::not_verified(self.plan(), why),
-            },
+            // An undo would start the removed pods again, possibly with empty volumes.
+            VerifyOutcome::SurplusPods(why) if !self.is_temporary() => {
+                let note = messages::surplus_pods(self.plan(), &self.records, &why);
+                return Ok(RunOutcome::FailedWith(RunFailure::Unverified, note));
+            }
+            VerifyOutcome::Fails(why) | VerifyOutcome::Halted(why) | VerifyOutcome::SurplusPods(why) => {
+                UndoReason {
+                    cause: UndoCause::VerificationFailed,
+                    text: messages::not_verified(self.plan(), why),
+                }
+            }
             VerifyOutcome::Unknown(why) => return Ok(RunOutcome::Unknown(why)),
             VerifyOutcome::Reverted(tool) if self.plan().undoable(&self.records).len() <= 1 => {
                 return Ok(RunOutcome::Failed(messages::reverted(tool)));

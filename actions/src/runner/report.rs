@@ -6,6 +6,8 @@ use std::fmt;
 
 /// The start of the sentence that says why a change remains.
 const NOT_UNDONE: &str = "Not undone";
+/// The sentence that limits the claim of an undo, if the plan deletes volume claims.
+pub(super) const CLAIMS_STAY_DELETED: &str = "An undo does not bring back deleted volume claims";
 /// The text between two parts of a report.
 const SEPARATOR: &str = ". ";
 
@@ -43,12 +45,12 @@ impl fmt::Display for NotUndoneReport {
 }
 
 /// Shortens the report of a failed verification for a card. Keeps the first sentence of the cause,
-/// and the first sentence that says why the change remains.
+/// the first sentence that says why the change remains, and a warning about deleted claims.
 /// Use the result only for display, because it can contain untrusted text.
 pub fn main_reasons(report: &str) -> impl Iterator<Item = &str> {
     let sentences = move || report.split(SEPARATOR);
     let obstacle = sentences().find(|sentence| sentence.starts_with(NOT_UNDONE));
-    sentences().take(1).chain(obstacle)
+    sentences().take(1).chain(obstacle).chain(sentences().find(|sentence| *sentence == CLAIMS_STAY_DELETED))
 }
 
 #[cfg(test)]

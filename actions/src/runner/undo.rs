@@ -273,7 +273,10 @@ impl Attempt<'_> {
         let until = Timestamp::now() + self.verification_timeout();
         Ok(match self.watch(&rollout_conditions(self.plan(), done), until, context.on_cancel).await? {
             VerifyOutcome::Holds => None,
-            VerifyOutcome::Fails(why) | VerifyOutcome::Halted(why) | VerifyOutcome::Unknown(why) => Some(why),
+            VerifyOutcome::Fails(why)
+            | VerifyOutcome::Halted(why)
+            | VerifyOutcome::SurplusPods(why)
+            | VerifyOutcome::Unknown(why) => Some(why),
             VerifyOutcome::Reverted(tool) => Some(format!("{tool} has overwritten the undo")),
             VerifyOutcome::Cancelled(by) => {
                 Some(self.name_of(&by).await + " stopped the check of the rollout")

@@ -100,6 +100,9 @@ impl Attempt<'_> {
             ConditionState::Waiting(line) | ConditionState::Inconclusive(line) if now < deadline.until => {
                 return NextStep::Wait(line);
             }
+            ConditionState::Waiting(why) if check.has_only_surplus_pods => {
+                VerifyOutcome::SurplusPods(format!("{TIME_IS_UP}: {why}"))
+            }
             ConditionState::Waiting(why) => VerifyOutcome::Fails(format!("{TIME_IS_UP}: {why}")),
             ConditionState::Inconclusive(why) => {
                 let is_outage = deadline.may_wait && check.verdict.is_cluster_unreachable;
@@ -206,7 +209,7 @@ impl WarningReporter {
     ) -> Result<()> {
         match outcome {
             VerifyOutcome::Holds => attempt.clear_warnings().await,
-            VerifyOutcome::Fails(_) | VerifyOutcome::Halted(_) => {
+            VerifyOutcome::Fails(_) | VerifyOutcome::Halted(_) | VerifyOutcome::SurplusPods(_) => {
                 attempt.update_warnings(conditions, &mut self.stored).await
             }
             VerifyOutcome::Unknown(_) | VerifyOutcome::Reverted(_) | VerifyOutcome::Cancelled(_) => Ok(()),

@@ -4,7 +4,7 @@ use super::apply::apply;
 use super::environment::{Environment, NAMESPACE, deployment, eventually};
 use super::plans::{environment, paused};
 use actions::gate::SubmitOutcome;
-use ledger::{RequestId, RequestState};
+use ledger::{Condition, Plan, RequestId, RequestState};
 use serde_json::Value;
 
 #[tokio::test]
@@ -44,6 +44,33 @@ async fn a_file_that_shrinks_a_stateful_set_waits_for_its_surplus_pods() {
     waits_for_a_pod(&env, request.id).await;
     set_finalizers(&env, "db-1", &[]);
     env.ends(request.id, RequestState::Succeeded).await;
+}
+
+#[tokio::test]
+async fn a_pod_that_does_not_terminate_does_not_undo_a_smaller_stateful_set() {
+    let env = with_database("surplus_stays", 3).await;
+    let _runner = env.runner("w1").await;
+    set_finalizers(&env, "db-1", &["example.org/hold"]);
+    let id = env.ask_with("scale sts/db 1", |plan| plan.verify.within_s = 3).await;
+    let note = env.ends(id, RequestState::Failed).await;
+    assert!(note.contains("must still terminate") && note.contains("Not undone"), "{note}");
+    let set = env.practice.get("apps/v1", "StatefulSet", Some(NAMESPACE), "db").expect("the set");
+    assert_eq!(set["spec"]["replicas"], 1);
+}
+
+#[tokio::test]
+async fn an_undo_says_that_deleted_claims_do_not_come_back() {
+    let env = with_database("surplus_claims", 1).await;
+    let _runner = env.runner("w1").await;
+    let with_loss = |plan: &mut Plan| {
+        plan.blast.data_loss = Some("deletes claims".into());
+        plan.verify.conditions =
+            vec![Condition::Gone { object: plan.steps[0].object().expect("the set").clone() }];
+        plan.verify.within_s = 1;
+    };
+    let note = env.ends(env.ask_with("scale sts/db 2", with_loss).await, RequestState::RolledBack).await;
+    let on_card = actions::runner::main_reasons(&note).last();
+    assert_eq!(on_card, Some("An undo does not bring back deleted volume claims"), "{note}");
 }
 
 fn database(replicas: u32) -> Value {

@@ -159,7 +159,7 @@ pub(super) fn sentence(view: &RequestView, past_time: bool) -> Option<String> {
         },
         RequestState::Cancelled => note,
         RequestState::Failed => format!("{note}Check the target before you try again."),
-        RequestState::RolledBack if note.contains(KEPT) => {
+        RequestState::RolledBack if note.contains(KEPT) || request.plan.blast.data_loss.is_some() => {
             format!("{note}Everything else was restored.")
         }
         RequestState::RolledBack => format!("{note}The previous state was restored."),
