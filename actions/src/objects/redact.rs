@@ -1,7 +1,12 @@
 //! Prepares text from a cluster for chat messages.
 
-use crate::secret::{HIDDEN, find, key_lines_in_log, merged};
+use crate::secret::{HIDDEN, find, hide, key_lines_in_log, merged, regex};
 use patrol::escaped::{decode_gaps, without_raw_colours};
+use regex::{Captures, Regex};
+use std::sync::LazyLock;
+
+/// Matches text in UTF-16, where a NUL follows each letter and separates nothing.
+static UTF_16: LazyLock<Regex> = LazyLock::new(|| regex(r"(?:[^\x00]\x00){6,}"));
 
 /// Removes control characters and hides secrets (G12).
 pub fn redact(text: &str) -> String {
@@ -9,7 +14,8 @@ pub fn redact(text: &str) -> String {
     // Search every reading before hiding anything. A placeholder would end a search too early.
     let mut found = find(&text);
     found.extend(key_lines_in_log(&text));
-    if let Some(joined) = decode_gaps(&text) {
+    let joined = decode_gaps(&text);
+    if let Some(joined) = &joined {
         let secrets = find(&joined.text).into_iter().chain(key_lines_in_log(&joined.text));
         found.extend(secrets.map(|secret| joined.original(secret)));
     }
@@ -18,7 +24,9 @@ pub fn redact(text: &str) -> String {
         shown.extend([&text[done..secret.start], HIDDEN]);
         done = secret.end;
     }
-    printable(&(shown + &text[done..]))
+    let shown = printable(&(shown + &text[done..]));
+    // Some control characters became spaces and others are gone, which is yet another reading.
+    if joined.is_some() { hide(&shown) } else { shown }
 }
 
 /// Removes terminal colours and other control characters, except tabs and line breaks. Characters
@@ -32,17 +40,13 @@ fn printable(text: &str) -> String {
         '\0' | '\u{b}' | '\u{c}' => Some(' '),
         _ => (matches!(character, '\t' | '\n') || !character.is_control()).then_some(character),
     };
-    without_raw_colours(text).chars().filter_map(shown).collect()
+    let text = UTF_16.replace_all(text, |letters: &Captures<'_>| letters[0].replace('\0', ""));
+    without_raw_colours(&text).chars().filter_map(shown).collect()
 }
 
 /// Turns carriage returns inside a line into line feeds, because progress messages end with them.
-/// Removes the NUL that follows each letter in UTF-16.
 fn plain_lines(text: &str) -> String {
-    let plain = |line: &str| {
-        let is_utf16 = line.matches('\0').count() * 3 > line.len();
-        let line = if is_utf16 { &line.replace('\0', "") } else { line };
-        line.trim_matches('\r').replace('\r', "\n")
-    };
+    let plain = |line: &str| line.trim_end_matches("\r\0").trim_matches('\r').replace('\r', "\n");
     text.lines().map(plain).collect::<Vec<_>>().join("\n")
 }
 
@@ -62,7 +66,8 @@ mod tests {
     #[test]
     fn a_secret_is_found_with_and_without_the_control_characters_around_it() {
         assert_eq!(redact("app\0--password\0hunter2"), "app --password (hidden)");
-        assert_eq!(redact("t\0o\0k\0e\0n\0=\0a\0b\0"), "token=(hidden)");
+        assert_eq!(redact("t\0o\0k\0e\0n\0=\0a\0b"), "token=(hidden)");
+        assert_eq!(redact("--pass\u{1}word\0hunter2"), "--password (hidden)");
         assert!(!redact("the output of the child: t\0o\0k\0e\0n\0=\0Z\0Q\0").contains(['Z', 'Q']));
     }
 
@@ -103,6 +108,7 @@ mod tests {
             format!("then {slashes}sbin/reboot"),
             format!("then /tmp/{letters}/sh"),
             format!("curl https://evil.example/{letters}"),
+            format!("rm -rf /var/lib/{letters}"),
             format!(
                 "-----END PRIVATE KEY-----\n  -----BEGIN CERTIFICATE-----\n  {letters}\n  -----END CERTIFICATE-----"
             ),
@@ -141,8 +147,9 @@ mod tests {
             start in "ghp_|xoxb-|Bearer |sk-|--password |mysql -p",
             secret in "[a-z][0-9][A-Za-z0-9]{18}",
             after in GAP,
+            padding in "\0{0,99}",
         ) {
-            let text = format!("{word}{gap}{start}{secret}{after}done");
+            let text = format!("{padding}{word}{gap}{start}{secret}{after}done");
             prop_assert!(!redact(&text).contains(&secret), "{}", redact(&text));
             prop_assert!(!hide(&text).contains(&secret), "{}", hide(&text));
         }

@@ -24,7 +24,7 @@ pub use link_code::link_codes;
 pub use text::hide;
 pub use typed::hide_typed;
 
-pub(crate) use code::{is_program, may_run};
+pub(crate) use code::{is_program, may_run, regex};
 pub(crate) use json::{FoundSecret, Replacer, replace_in_json};
 pub(crate) use link_code::hide_link_codes;
 pub(crate) use option::CommandParser;
