@@ -2,13 +2,14 @@
 //! changes by others. The module `verify` repeats the check and decides what follows from it.
 
 use super::attempt::{Attempt, is_transient};
-use super::condition::{self, ConditionState, object_of};
+use super::condition::{self, ConditionState, desired_replicas, number, object_of};
 use super::deadline::RolloutWork;
 use super::drill::with_broken_container_only;
 use super::effect::{RolloutControls, is_terminating};
 use super::halt::FirstControls;
 use super::pods::Sightings;
 use super::replacement::{ExpectedPods, is_one_of};
+use super::rollout::OrdinalCounts;
 use super::{live, pods};
 use crate::cluster::{Cluster, ClusterError};
 use crate::objects::{MAX_PODS, Selector, in_trouble, pods_controlled_by, pods_of};
@@ -48,17 +49,19 @@ pub(super) struct ConditionVerdict {
     /// True if the cluster did not answer one of the calls, or rejected Petrel's credentials. A
     /// token rotation causes such rejections for a short time.
     pub is_cluster_unreachable: bool,
+    /// True if all wanted pods of a StatefulSet are ready, and it has further pods.
+    waits_for_surplus_pods: bool,
 }
 
 impl ConditionVerdict {
     fn new(state: ConditionState) -> ConditionVerdict {
-        ConditionVerdict { state, is_cluster_unreachable: false }
+        ConditionVerdict { state, is_cluster_unreachable: false, waits_for_surplus_pods: false }
     }
 
     /// Returns the verdict after a failed call to the cluster.
     fn inconclusive(why: String, error: &ClusterError) -> ConditionVerdict {
         let state = ConditionState::Inconclusive(why);
-        ConditionVerdict { state, is_cluster_unreachable: is_transient(error) }
+        ConditionVerdict { is_cluster_unreachable: is_transient(error), ..ConditionVerdict::new(state) }
     }
 
     fn cannot_list(what: &str, error: &ClusterError) -> ConditionVerdict {
@@ -70,6 +73,7 @@ impl ConditionVerdict {
         ConditionVerdict {
             state: self.state.worse(other.state),
             is_cluster_unreachable: self.is_cluster_unreachable || other.is_cluster_unreachable,
+            waits_for_surplus_pods: false,
         }
     }
 }
@@ -134,7 +138,7 @@ impl<'a> Verifier<'a> {
         let are_pods_due = elapsed >= self.pods_listed_at + PODS_EVERY;
         let (verdicts, objects) = self.evaluate_all(are_pods_due.then_some(elapsed)).await;
         let has_fault = has_fault(self.conditions, &verdicts);
-        let has_only_surplus_pods = has_only_surplus_pods(self.conditions, &verdicts, &objects);
+        let has_only_surplus_pods = has_only_surplus_pods(&verdicts);
         let worst =
             verdicts.into_iter().fold(ConditionVerdict::new(ConditionState::Holds), ConditionVerdict::worse);
         let all_hold = worst.state == ConditionState::Holds;
@@ -234,6 +238,9 @@ impl<'a> Verifier<'a> {
             .and_then(|seen| with_broken_container_only(self.attempt.plan(), seen));
         let state = condition::evaluate(condition, narrowed.as_ref().or(seen), writes.as_ref());
         let Some(workload) = seen else { return ConditionVerdict::new(state) };
+        if may_have_surplus_pods(condition, workload, &state) {
+            return Box::pin(self.check_ordinals(object, workload, state)).await;
+        }
         let checked = match (condition, state, due_at) {
             (Condition::RolloutComplete { .. }, ConditionState::Waiting(why), Some(elapsed)) => {
                 Ok(Box::pin(self.attempt.unblock(object, workload, why, elapsed)).await)
@@ -247,6 +254,30 @@ impl<'a> Verifier<'a> {
             (_, state, _) => Ok(state),
         };
         checked.map_or_else(|error| ConditionVerdict::cannot_list("pods", &error), ConditionVerdict::new)
+    }
+
+    /// Looks for surplus pods of a StatefulSet. Returns `by_status` if there are none.
+    async fn check_ordinals(
+        &self,
+        object: &ObjectRef,
+        set: &Value,
+        by_status: ConditionState,
+    ) -> ConditionVerdict {
+        let pods = match pods_of(&self.attempt.cluster, object, set).await {
+            Ok(pods) => OrdinalCounts::of(set, &pods),
+            Err(error) => return ConditionVerdict::cannot_list("pods", &error),
+        };
+        let wanted = desired_replicas(set);
+        if pods.surplus == 0 {
+            ConditionVerdict::new(by_status)
+        } else if pods.ready < wanted {
+            ConditionVerdict::new(ConditionState::Waiting(format!("{} of {wanted} pods ready", pods.ready)))
+        } else {
+            ConditionVerdict {
+                waits_for_surplus_pods: true,
+                ..ConditionVerdict::new(condition::must_terminate(pods.surplus))
+            }
+        }
     }
 
     /// Checks that a workload has all its pods again after one was deleted.
@@ -399,21 +430,21 @@ fn has_fault(conditions: &[Condition], verdicts: &[ConditionVerdict]) -> bool {
     last.is_some_and(|index| matches!(verdicts[index].state, ConditionState::Waiting(_)))
 }
 
-fn has_only_surplus_pods(
-    conditions: &[Condition],
-    verdicts: &[ConditionVerdict],
-    objects: &ReadObjects<'_>,
-) -> bool {
-    let mut unmet = conditions
-        .iter()
-        .zip(verdicts)
-        .filter(|(_, verdict)| verdict.state != ConditionState::Holds)
-        .peekable();
-    unmet.peek().is_some()
-        && unmet.all(|(condition, _)| match object_of(condition).and_then(|object| objects.get(object)) {
-            Some(Ok(Some(seen))) => condition::waits_for_surplus_pods(condition, seen),
-            _ => false,
-        })
+/// Returns true if only the pods of a StatefulSet can decide a condition. After a change of
+/// `ordinals`, the status still counts the old pods, and so looks complete.
+fn may_have_surplus_pods(condition: &Condition, seen: &Value, by_status: &ConditionState) -> bool {
+    let has_too_many = number(seen, "/status/replicas") > desired_replicas(seen);
+    match (condition, by_status) {
+        (_, ConditionState::Fails(_)) => false,
+        (Condition::NoSurplusPods { .. }, _) => true,
+        (Condition::Replicas { object, .. }, _) => object.kind == "StatefulSet" && has_too_many,
+        _ => false,
+    }
+}
+
+fn has_only_surplus_pods(verdicts: &[ConditionVerdict]) -> bool {
+    let mut unmet = verdicts.iter().filter(|verdict| verdict.state != ConditionState::Holds).peekable();
+    unmet.peek().is_some() && unmet.all(|verdict| verdict.waits_for_surplus_pods)
 }
 
 /// Returns true if a Job that must complete no longer exists.

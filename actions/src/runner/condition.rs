@@ -242,7 +242,7 @@ pub(super) fn number(seen: &Value, pointer: &str) -> i64 {
     seen.pointer(pointer).and_then(Value::as_i64).unwrap_or(0)
 }
 
-pub(super) fn wanted_replicas(seen: &Value) -> i64 {
+pub(super) fn desired_replicas(seen: &Value) -> i64 {
     seen.pointer("/spec/replicas").and_then(Value::as_i64).unwrap_or(1)
 }
 
@@ -260,7 +260,7 @@ fn is_true(condition: &Value) -> bool {
 }
 
 fn replicas(seen: &Value, count: i64) -> ConditionState {
-    let wanted = wanted_replicas(seen);
+    let wanted = desired_replicas(seen);
     if wanted != count {
         return Fails(format!(
             "someone or something else has scaled the workload to {wanted} replicas instead of {count}"
@@ -284,20 +284,14 @@ fn replicas(seen: &Value, count: i64) -> ConditionState {
 }
 
 fn no_surplus_pods(seen: &Value) -> ConditionState {
-    match number(seen, "/status/replicas") - wanted_replicas(seen) {
+    match number(seen, "/status/replicas") - desired_replicas(seen) {
         _ if !observed(seen) => Waiting("waiting for the controller to see the change".into()),
         ..=0 => Holds,
         surplus => must_terminate(surplus),
     }
 }
 
-/// Returns true if a condition is about the number of a StatefulSet's pods, and it has too many.
-pub(super) fn waits_for_surplus_pods(condition: &Condition, seen: &Value) -> bool {
-    matches!(condition, Condition::Replicas { object, .. } | Condition::NoSurplusPods { object }
-        if object.kind == "StatefulSet" && number(seen, "/status/replicas") > wanted_replicas(seen))
-}
-
-fn must_terminate(count: i64) -> ConditionState {
+pub(super) fn must_terminate(count: i64) -> ConditionState {
     let pods = if count == 1 { "pod" } else { "pods" };
     Waiting(format!("{count} {pods} must still terminate"))
 }
@@ -333,7 +327,7 @@ fn rollout(kind: &str, seen: &Value, written: Option<&LastWrites>) -> ConditionS
 }
 
 fn deployment(seen: &Value, written: Option<&LastWrites>) -> ConditionState {
-    let wanted = wanted_replicas(seen);
+    let wanted = desired_replicas(seen);
     let (updated, all, available) = (
         number(seen, "/status/updatedReplicas"),
         number(seen, "/status/replicas"),
@@ -374,7 +368,7 @@ fn is_of_our_rollout(exceeded: &Value, seen: &Value, written: Option<&LastWrites
 }
 
 fn stateful_set(seen: &Value) -> ConditionState {
-    let wanted = wanted_replicas(seen);
+    let wanted = desired_replicas(seen);
     let ready = match number(seen, "/spec/minReadySeconds") {
         0 => number(seen, "/status/readyReplicas"),
         _ => number(seen, "/status/availableReplicas"),

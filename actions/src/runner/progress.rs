@@ -1,6 +1,6 @@
 //! Distinguishes slow rollouts from stuck ones.
 
-use super::condition::{number, observed, wanted_replicas};
+use super::condition::{desired_replicas, number, observed};
 use serde_json::Value;
 
 /// The best state that a rollout has reached so far.
@@ -29,7 +29,7 @@ pub(super) fn left(kind: &str, seen: &Value) -> Option<i64> {
         return None;
     }
     let status = |field: &str| number(seen, &format!("/status/{field}"));
-    let wanted = wanted_replicas(seen);
+    let wanted = desired_replicas(seen);
     match kind {
         "Deployment" => {
             let (updated, available) = (status("updatedReplicas"), status("availableReplicas"));

@@ -2,10 +2,10 @@
 //! The check counts pods, because the controller's status can be outdated. A deletion does not
 //! change the controller's generation, so nothing would show that.
 
-use super::condition::{ConditionState, number};
+use super::condition::{ConditionState, desired_replicas, number};
 use super::effect::{is_terminating, uid};
 use super::pods::owned;
-use super::rollout::{desired_replicas, is_available};
+use super::rollout::is_available;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 

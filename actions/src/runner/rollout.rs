@@ -5,7 +5,7 @@
 //! By default, it then replaces no other pods.
 
 use super::attempt::Attempt;
-use super::condition::{ConditionState, number, observed};
+use super::condition::{ConditionState, desired_replicas, number, observed};
 use super::effect::{is_terminating, status_condition, uid};
 use crate::cluster::{ClusterError, WriteMode};
 use crate::json::{has_condition, items};
@@ -245,13 +245,8 @@ fn readiness_changed_at(object: &Value) -> Option<Timestamp> {
     text(status_condition(object, "Ready")?, "/lastTransitionTime").parse().ok()
 }
 
-pub(super) fn desired_replicas(set: &Value) -> i64 {
-    set["spec"]["replicas"].as_i64().unwrap_or(1)
-}
-
 /// Returns the pods that a StatefulSet should have, in their order. Missing pods are `None`.
 fn pods_by_ordinal<'a>(set: &Value, pods: &'a [Value]) -> Vec<Option<&'a Value>> {
-    let ordinal = |pod: &Value| text(pod, "/metadata/name").rsplit('-').next()?.parse::<i64>().ok();
     let by_ordinal: BTreeMap<i64, &'a Value> =
         pods.iter().filter_map(|pod| Some((ordinal(pod)?, pod))).collect();
     let start = number(set, "/spec/ordinals/start");
@@ -259,6 +254,31 @@ fn pods_by_ordinal<'a>(set: &Value, pods: &'a [Value]) -> Vec<Option<&'a Value>>
     // missing pod.
     let count = desired_replicas(set).min(pods.len() as i64 + 1);
     (start..start + count).map(|ordinal| by_ordinal.get(&ordinal).copied()).collect()
+}
+
+/// The pods of a StatefulSet by their ordinals. Its status counts surplus pods like all others.
+pub(super) struct OrdinalCounts {
+    /// Ready pods with an ordinal that the StatefulSet wants.
+    pub ready: i64,
+    /// Pods with any other ordinal.
+    pub surplus: i64,
+}
+
+impl OrdinalCounts {
+    pub fn of(set: &Value, pods: &[Value]) -> OrdinalCounts {
+        let start = number(set, "/spec/ordinals/start");
+        let wanted = start..start + desired_replicas(set);
+        let (members, surplus): (Vec<&Value>, Vec<&Value>) =
+            pods.iter().partition(|pod| ordinal(pod).is_some_and(|ordinal| wanted.contains(&ordinal)));
+        let ready = members.into_iter().filter(|pod| is_ready(pod)).count();
+        // Lists omit a pod that has ended and waits for a finalizer, but the status counts it.
+        let by_status = number(set, "/status/replicas") - desired_replicas(set);
+        OrdinalCounts { ready: ready as i64, surplus: by_status.max(surplus.len() as i64) }
+    }
+}
+
+fn ordinal(pod: &Value) -> Option<i64> {
+    text(pod, "/metadata/name").rsplit('-').next()?.parse().ok()
 }
 
 fn is_updated(set: &Value, pod: &Value) -> bool {

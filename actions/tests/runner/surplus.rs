@@ -3,9 +3,9 @@
 use super::apply::apply;
 use super::environment::{Environment, NAMESPACE, deployment, eventually};
 use super::plans::{environment, paused};
-use actions::gate::SubmitOutcome;
-use ledger::{Condition, Plan, RequestId, RequestState};
-use serde_json::Value;
+use actions::{cluster::WriteMode, gate::SubmitOutcome};
+use ledger::{Condition, ObjectRef, Plan, RequestId, RequestState};
+use serde_json::{Value, json};
 
 #[tokio::test]
 async fn the_undo_of_a_scale_up_waits_for_the_surplus_pods_of_a_stateful_set() {
@@ -15,7 +15,7 @@ async fn the_undo_of_a_scale_up_waits_for_the_surplus_pods_of_a_stateful_set() {
     paused(&env, id).await;
     set_finalizers(&env, "db-1", &["example.org/hold"]);
     env.cancel(id).await;
-    waits_for_a_pod(&env, id).await;
+    waits_for(&env, id, "must still terminate").await;
     set_finalizers(&env, "db-1", &[]);
     env.ends(id, RequestState::Succeeded).await;
 }
@@ -28,7 +28,7 @@ async fn an_autoscaler_may_change_the_replicas_after_an_undo() {
     paused(&env, id).await;
     set_finalizers(&env, "db-2", &["example.org/hold"]);
     env.cancel(id).await;
-    waits_for_a_pod(&env, id).await;
+    waits_for(&env, id, "must still terminate").await;
     env.practice.apply(database(2));
     set_finalizers(&env, "db-2", &[]);
     env.ends(id, RequestState::Succeeded).await;
@@ -41,7 +41,7 @@ async fn a_file_that_shrinks_a_stateful_set_waits_for_its_surplus_pods() {
     set_finalizers(&env, "db-1", &["example.org/hold"]);
     let outcome = apply(&env, &[database(1)]).await;
     let SubmitOutcome::Request { request, .. } = outcome else { panic!("{outcome:?}") };
-    waits_for_a_pod(&env, request.id).await;
+    waits_for(&env, request.id, "must still terminate").await;
     set_finalizers(&env, "db-1", &[]);
     env.ends(request.id, RequestState::Succeeded).await;
 }
@@ -54,8 +54,39 @@ async fn a_pod_that_does_not_terminate_does_not_undo_a_smaller_stateful_set() {
     let id = env.ask_with("scale sts/db 1", |plan| plan.verify.within_s = 3).await;
     let note = env.ends(id, RequestState::Failed).await;
     assert!(note.contains("must still terminate") && note.contains("Not undone"), "{note}");
-    let set = env.practice.get("apps/v1", "StatefulSet", Some(NAMESPACE), "db").expect("the set");
-    assert_eq!(set["spec"]["replicas"], 1);
+    assert_eq!(replicas(&env), 1);
+}
+
+#[tokio::test]
+async fn a_smaller_stateful_set_is_undone_if_its_wanted_pods_are_not_ready() {
+    let env = with_database("surplus_unready", 3).await;
+    let _runner = env.runner("w1").await;
+    let request = env.planned("scale sts/db 1", |plan| plan.verify.within_s = 8).await;
+    set_finalizers(&env, "db-2", &["example.org/hold"]);
+    let id = env.submit(&request).await;
+    eventually("the change", async || replicas(&env) == 1).await;
+    // The status still counts `db-1` as ready, although the StatefulSet no longer wants it.
+    set_finalizers(&env, "db-0", &["example.org/hold"]);
+    let first = env.practice.get("v1", "Pod", Some(NAMESPACE), "db-0").expect("the pod");
+    let uid = first["metadata"]["uid"].as_str().map(String::from);
+    let first = ObjectRef { uid, ..ObjectRef::new("v1", "Pod", Some(NAMESPACE), "db-0") };
+    env.admin().delete(&first, None, WriteMode::Real).await.expect("a deletion");
+    let (_, note) = env.end(id).await;
+    assert!(note.contains("time is up: 0 of 1 pods ready") && replicas(&env) == 3, "{note}");
+}
+
+#[tokio::test]
+async fn a_file_with_other_ordinals_waits_until_the_old_pods_are_gone() {
+    let env = with_database("surplus_ordinals", 1).await;
+    let _runner = env.runner("w1").await;
+    let quota = json!({"apiVersion": "v1", "kind": "ResourceQuota", "spec": {"hard": {"pods": "1"}},
+        "metadata": {"name": "full", "namespace": NAMESPACE}});
+    env.practice.apply(quota);
+    let mut moved = database(1);
+    moved["spec"]["ordinals"] = json!({"start": 3});
+    let outcome = apply(&env, &[moved]).await;
+    let SubmitOutcome::Request { request, .. } = outcome else { panic!("{outcome:?}") };
+    waits_for(&env, request.id, "0 of 1 pods ready").await;
 }
 
 #[tokio::test]
@@ -86,17 +117,22 @@ async fn with_database(test: &str, replicas: u32) -> Environment {
     env
 }
 
+fn replicas(env: &Environment) -> Value {
+    env.practice.get("apps/v1", "StatefulSet", Some(NAMESPACE), "db").expect("the set")["spec"]["replicas"]
+        .clone()
+}
+
 fn set_finalizers(env: &Environment, pod: &str, finalizers: &[&str]) {
     let mut pod = env.practice.get("v1", "Pod", Some(NAMESPACE), pod).expect("the pod");
     pod["metadata"]["finalizers"] = finalizers.into();
     env.practice.apply(pod);
 }
 
-async fn waits_for_a_pod(env: &Environment, id: RequestId) {
-    eventually("the wait for the pod", async || {
+async fn waits_for(env: &Environment, id: RequestId, progress: &str) {
+    eventually(progress, async || {
         let view = env.view(id).await;
         assert!(!view.request.state.is_final(), "{:?}", view.request.note);
-        view.run.and_then(|run| run.progress).is_some_and(|text| text.contains("must still terminate"))
+        view.run.and_then(|run| run.progress).is_some_and(|text| text.contains(progress))
     })
     .await;
 }
