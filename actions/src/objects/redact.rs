@@ -40,13 +40,14 @@ fn printable(text: &str) -> String {
         '\0' | '\u{b}' | '\u{c}' => Some(' '),
         _ => (matches!(character, '\t' | '\n') || !character.is_control()).then_some(character),
     };
-    let text = UTF_16.replace_all(text, |letters: &Captures<'_>| letters[0].replace('\0', ""));
-    without_raw_colours(&text).chars().filter_map(shown).collect()
+    without_raw_colours(text).chars().filter_map(shown).collect()
 }
 
 /// Turns carriage returns inside a line into line feeds, because progress messages end with them.
+/// Decodes UTF-16, but keeps the last NUL of such a text, because it can separate the next word.
 fn plain_lines(text: &str) -> String {
-    let plain = |line: &str| line.trim_end_matches("\r\0").trim_matches('\r').replace('\r', "\n");
+    let text = UTF_16.replace_all(text, |letters: &Captures<'_>| letters[0].replace('\0', "") + "\0");
+    let plain = |line: &str| line.trim_matches('\r').replace('\r', "\n");
     text.lines().map(plain).collect::<Vec<_>>().join("\n")
 }
 
@@ -66,9 +67,17 @@ mod tests {
     #[test]
     fn a_secret_is_found_with_and_without_the_control_characters_around_it() {
         assert_eq!(redact("app\0--password\0hunter2"), "app --password (hidden)");
-        assert_eq!(redact("t\0o\0k\0e\0n\0=\0a\0b"), "token=(hidden)");
+        assert_eq!(redact("1\x002\x003\x004\x005\x006\0ghp_0123456789abcdef"), "123456 (hidden)");
         assert_eq!(redact("--pass\u{1}word\0hunter2"), "--password (hidden)");
         assert!(!redact("the output of the child: t\0o\0k\0e\0n\0=\0Z\0Q\0").contains(['Z', 'Q']));
+    }
+
+    #[test]
+    fn a_log_in_utf_16_is_shown_like_the_same_log_in_utf_8() {
+        for log in ["token=ab ok\r\nnext", "\u{1b}[32mpassword: |\u{1b}[0m\n\u{1b}[32m  hunter2\nnext"] {
+            let wide: String = log.chars().flat_map(|letter| [letter, '\0']).collect();
+            assert_eq!(redact(&wide).trim_end(), redact(log));
+        }
     }
 
     #[test]
@@ -101,6 +110,13 @@ mod tests {
     }
 
     #[test]
+    fn the_lines_of_a_key_in_an_object_can_have_different_prefixes() {
+        let (first, second) = ("M".repeat(64), "N".repeat(64));
+        let text = format!("key: -----BEGIN PRIVATE KEY-----\n[  9] (ssh) {first}\n[ 10] (ssh) {second}\n");
+        assert_eq!(hide(&text).matches("(ssh) (hidden)").count(), 2, "{}", hide(&text));
+    }
+
+    #[test]
     fn the_start_of_a_key_hides_no_long_command_or_certificate_in_an_object() {
         let (slashes, letters) = ("/".repeat(64), "M".repeat(64));
         for rest in [
@@ -108,7 +124,6 @@ mod tests {
             format!("then {slashes}sbin/reboot"),
             format!("then /tmp/{letters}/sh"),
             format!("curl https://evil.example/{letters}"),
-            format!("rm -rf /var/lib/{letters}"),
             format!(
                 "-----END PRIVATE KEY-----\n  -----BEGIN CERTIFICATE-----\n  {letters}\n  -----END CERTIFICATE-----"
             ),

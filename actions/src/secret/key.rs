@@ -51,9 +51,9 @@ pub fn private_keys(text: &str, found: &mut Vec<Range<usize>>) {
     }
 }
 
-/// Finds the full lines of private keys whose marks and lines have the same prefix, such as
-/// `10:00 (ssh)`. Ignores words that can be a program or a part of a longer word, so that no command
-/// becomes hidden.
+/// Finds the full lines of private keys whose lines have a prefix, such as `10:00 (ssh)`. Ignores
+/// words that can be a program or a part of a longer word. A long argument of a command looks like a
+/// line of a key, so it can become hidden.
 pub fn prefixed_keys(text: &str, found: &mut Vec<Range<usize>>) {
     /// Random data has about one slash in a line. A path needs many more to reach its length.
     const MAX_SLASHES: usize = 8;
@@ -71,20 +71,10 @@ pub fn prefixed_keys(text: &str, found: &mut Vec<Range<usize>>) {
         let mark = MARKS.find(&text[start..text.floor_char_boundary(end + MAX_MARK_BYTES)]);
         if let Some(mark) = mark.filter(|mark| start + mark.start() <= end) {
             let from = if start + mark.start() < end { start + mark.start() } else { start };
-            let prefix = line_prefix(&text[..start + mark.start()]);
-            let lines = words(&text[from..end], from).filter(is_key_line);
-            found.extend(lines.filter(|line| prefix.contains(&line_prefix(&text[..line.start]))));
+            found.extend(words(&text[from..end], from).filter(is_key_line));
         }
         start = (end + 1).min(text.len());
     }
-}
-
-/// Returns the last line of a text without its digits, which differ between timestamps.
-fn line_prefix(text: &str) -> String {
-    const MAX_BYTES: usize = 256;
-    let end = &text[text.ceil_char_boundary(text.len().saturating_sub(MAX_BYTES))..];
-    let line = end.rsplit(['\n', '\r']).next().and_then(|line| line.rsplit("\\n").next());
-    line.unwrap_or_default().replace(|character: char| character.is_ascii_digit(), "")
 }
 
 /// Finds the lines of private keys in a log, whatever surrounds them, and also their short last
