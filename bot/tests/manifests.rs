@@ -224,6 +224,26 @@ async fn restoring_a_privileged_cron_job_is_a_high_risk_with_a_warning() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn restoring_a_smaller_stateful_set_waits_for_its_surplus_pods() {
+    let env = Environment::new("manifests_surplus").await;
+    let all = VersionFilter::of(&Target::new("prod-eu", Some("shop"), "StatefulSet", "db"), 9);
+    for replicas in [1, 2] {
+        let labels = json!({"app": "db"});
+        let pod = json!({"metadata": {"labels": labels}, "spec": {"containers": [{"name": "db", "image": "db:1"}]}});
+        env.apply(json!({
+            "apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": "db", "namespace": "shop"},
+            "spec": {"replicas": replicas, "selector": {"matchLabels": labels}, "template": pod},
+        }));
+        testing::eventually("a version", async || {
+            env.app.ledger.versions(&all).await.unwrap().len() == replicas
+        })
+        .await;
+    }
+    let reply = env.said("ann", "restore sts/db 1").await;
+    assert!(reply.contains("NoSurplusPods"), "{reply}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restore_keeps_the_replicas_if_petrel_may_not_list_autoscalers() {
     let (shop, file) = (Shop::start().await, tempfile::NamedTempFile::new().unwrap());
     let rights = ["deployments.apps", "replicasets.apps", "pods."].map(|resource| (resource, &["*"][..]));

@@ -65,8 +65,13 @@ impl Draft {
             quota::warn_of_surge(&subject.cluster, &draft.after, &mut blast).await;
             quota::warn_of_new_size(&subject.cluster, &subject.object, &draft.after, &mut blast).await;
         }
-        let (conditions, within_s) =
-            (changed.rollout_conditions(Vec::new()), subject.rollout_within_s(blast.total_pods));
+        let mut conditions = changed.rollout_conditions(Vec::new());
+        conditions.extend(super::pod_impact::surplus_condition(
+            &subject.reference,
+            &subject.object,
+            &draft.after,
+        ));
+        let within_s = subject.rollout_within_s(blast.total_pods);
         Ok(Draft { blast, conditions, within_s, ..draft })
     }
 

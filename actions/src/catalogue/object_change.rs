@@ -1,7 +1,7 @@
 //! Describes the change of one object to approvers: its label, its warnings and its rollout.
 //! `apply`, the Helm actions and other actions share this module.
 
-use super::pod_impact::{REPLICATORS, add_scaled_pods, displacement, starts_rollout};
+use super::pod_impact::{REPLICATORS, add_scaled_pods, displacement, starts_rollout, surplus_condition};
 use super::prelude::*;
 use crate::json::items;
 use crate::objects::{hides_command, node_access, service_accounts, text};
@@ -240,11 +240,7 @@ pub(super) async fn add_rollout_impact(
         let warnings = subject.autoscaler_warnings(wanted).await?;
         add_missing(&mut blast.notes, warnings);
     }
-    // The rollout of a StatefulSet is complete even while its surplus pods exist.
-    let is_renumbered = !change.creates() && before["spec"]["ordinals"] != after["spec"]["ordinals"];
-    if reference.kind == "StatefulSet" && (wanted < current || is_renumbered) {
-        verify.conditions.push(Condition::NoSurplusPods { object: reference.clone() });
-    }
+    verify.conditions.extend(surplus_condition(reference, before, after));
     let pods = if replaces_pods { own.total_pods } else { wanted };
     verify.within_s = verify.within_s.max(subject.rollout_within_s(pods));
     Ok(())

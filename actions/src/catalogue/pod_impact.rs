@@ -2,7 +2,7 @@
 
 use crate::json::items;
 use crate::objects::share_of;
-use ledger::{BlastRadius, ObjectRef, PodChange};
+use ledger::{BlastRadius, Condition, ObjectRef, PodChange};
 use serde_json::Value;
 
 /// The kinds that keep a number of pods, but have no rollouts.
@@ -61,6 +61,15 @@ pub(crate) fn warn_of_rollout(workload: &ObjectRef, object: &Value, blast: &mut 
     for kind in short_lived_volumes(&spec["template"]).iter().filter(|_| is_stateful) {
         blast.add_serious_warning(format!("the data in the {kind} volumes of {name} is lost"));
     }
+}
+
+/// Returns the condition for a StatefulSet that removes pods. Its rollout counts as complete even
+/// while these pods exist.
+pub(crate) fn surplus_condition(workload: &ObjectRef, before: &Value, after: &Value) -> Option<Condition> {
+    let [old, new] = [before, after].map(|set| set["spec"]["replicas"].as_u64().unwrap_or(1));
+    let removes_pods = !before.is_null() && new < old || displacement(workload, before, after).is_some();
+    (workload.kind == "StatefulSet" && removes_pods)
+        .then(|| Condition::NoSurplusPods { object: workload.clone() })
 }
 
 /// Returns a warning if a change can remove pods at once, even in a paused or partitioned rollout.

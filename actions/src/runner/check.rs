@@ -256,7 +256,7 @@ impl<'a> Verifier<'a> {
         checked.map_or_else(|error| ConditionVerdict::cannot_list("pods", &error), ConditionVerdict::new)
     }
 
-    /// Looks for surplus pods of a StatefulSet. Returns `by_status` if there are none.
+    /// Looks for surplus and missing pods of a StatefulSet. Returns `by_status` if there are none.
     async fn check_ordinals(
         &self,
         object: &ObjectRef,
@@ -268,7 +268,8 @@ impl<'a> Verifier<'a> {
             Err(error) => return ConditionVerdict::cannot_list("pods", &error),
         };
         let wanted = desired_replicas(set);
-        if pods.surplus == 0 {
+        // The list of a larger StatefulSet is incomplete.
+        if pods.surplus == 0 && (pods.existing == wanted || wanted > i64::from(MAX_PODS)) {
             ConditionVerdict::new(by_status)
         } else if pods.ready < wanted {
             ConditionVerdict::new(ConditionState::Waiting(format!("{} of {wanted} pods ready", pods.ready)))
@@ -430,14 +431,16 @@ fn has_fault(conditions: &[Condition], verdicts: &[ConditionVerdict]) -> bool {
     last.is_some_and(|index| matches!(verdicts[index].state, ConditionState::Waiting(_)))
 }
 
-/// Returns true if only the pods of a StatefulSet can decide a condition. After a change of
-/// `ordinals`, the status still counts the old pods, and so looks complete.
+/// Returns true if only the pods of a StatefulSet can decide a condition. Its status looks complete
+/// if it has as many surplus pods as missing ones, for example after a change of `ordinals`.
 fn may_have_surplus_pods(condition: &Condition, seen: &Value, by_status: &ConditionState) -> bool {
     let has_too_many = number(seen, "/status/replicas") > desired_replicas(seen);
     match (condition, by_status) {
         (_, ConditionState::Fails(_)) => false,
         (Condition::NoSurplusPods { .. }, _) => true,
-        (Condition::Replicas { object, .. }, _) => object.kind == "StatefulSet" && has_too_many,
+        (Condition::Replicas { object, .. }, _) => {
+            object.kind == "StatefulSet" && (has_too_many || *by_status == ConditionState::Holds)
+        }
         _ => false,
     }
 }

@@ -258,7 +258,9 @@ fn pods_by_ordinal<'a>(set: &Value, pods: &'a [Value]) -> Vec<Option<&'a Value>>
 
 /// The pods of a StatefulSet by their ordinals. Its status counts surplus pods like all others.
 pub(super) struct OrdinalCounts {
-    /// Ready pods with an ordinal that the StatefulSet wants.
+    /// Pods with an ordinal that the StatefulSet wants.
+    pub existing: i64,
+    /// How many of these pods are ready.
     pub ready: i64,
     /// Pods with any other ordinal.
     pub surplus: i64,
@@ -270,10 +272,14 @@ impl OrdinalCounts {
         let wanted = start..start + desired_replicas(set);
         let (members, surplus): (Vec<&Value>, Vec<&Value>) =
             pods.iter().partition(|pod| ordinal(pod).is_some_and(|ordinal| wanted.contains(&ordinal)));
-        let ready = members.into_iter().filter(|pod| is_ready(pod)).count();
+        let ready = members.iter().filter(|pod| is_ready(pod)).count();
         // Lists omit a pod that has ended and waits for a finalizer, but the status counts it.
         let by_status = number(set, "/status/replicas") - desired_replicas(set);
-        OrdinalCounts { ready: ready as i64, surplus: by_status.max(surplus.len() as i64) }
+        OrdinalCounts {
+            existing: members.len() as i64,
+            ready: ready as i64,
+            surplus: by_status.max(surplus.len() as i64),
+        }
     }
 }
 

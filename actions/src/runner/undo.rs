@@ -16,6 +16,7 @@ use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Condition, ObjectRef, Phase, Plan, RunFailure, RunOutcome, Step, StepState, UndoCause, action_name,
 };
+use serde_json::Value;
 use tokio::time::Instant;
 
 /// How long to wait until a resumed GitOps tool has synced.
@@ -411,7 +412,7 @@ fn rollout_conditions(plan: &Plan, undone: &[Step]) -> Vec<Condition> {
             conditions.push(Condition::RolloutComplete { object: object.clone() });
             conditions.push(Condition::NotCrashLooping { object: object.clone() });
             // The controller keeps surplus pods for good if several of them are not ready.
-            if object.kind == "StatefulSet" && may_set_replicas(step) {
+            if object.kind == "StatefulSet" && may_remove_pods(step) {
                 conditions.push(Condition::NoSurplusPods { object: object.clone() });
             }
         }
@@ -419,7 +420,11 @@ fn rollout_conditions(plan: &Plan, undone: &[Step]) -> Vec<Condition> {
     conditions
 }
 
-fn may_set_replicas(step: &Step) -> bool {
+fn may_remove_pods(step: &Step) -> bool {
     let Step::Patch { body, .. } = step else { return true };
-    body["spec"]["replicas"].is_u64() || items(body).any(|operation| operation["path"] == "/spec/replicas")
+    ["/spec/replicas", "/spec/ordinals"].into_iter().any(|field| {
+        let is_inside =
+            |operation: &Value| operation["path"].as_str().is_some_and(|path| path.starts_with(field));
+        body.pointer(field).is_some() || items(body).any(is_inside)
+    })
 }

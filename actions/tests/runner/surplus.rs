@@ -4,7 +4,7 @@ use super::apply::apply;
 use super::environment::{Environment, NAMESPACE, deployment, eventually};
 use super::plans::{environment, paused};
 use actions::{cluster::WriteMode, gate::SubmitOutcome};
-use ledger::{Condition, ObjectRef, Plan, RequestId, RequestState};
+use ledger::{Condition, ObjectRef, Plan, RequestId, RequestState, Step};
 use serde_json::{Value, json};
 
 #[tokio::test]
@@ -67,10 +67,7 @@ async fn a_smaller_stateful_set_is_undone_if_its_wanted_pods_are_not_ready() {
     eventually("the change", async || replicas(&env) == 1).await;
     // The status still counts `db-1` as ready, although the StatefulSet no longer wants it.
     set_finalizers(&env, "db-0", &["example.org/hold"]);
-    let first = env.practice.get("v1", "Pod", Some(NAMESPACE), "db-0").expect("the pod");
-    let uid = first["metadata"]["uid"].as_str().map(String::from);
-    let first = ObjectRef { uid, ..ObjectRef::new("v1", "Pod", Some(NAMESPACE), "db-0") };
-    env.admin().delete(&first, None, WriteMode::Real).await.expect("a deletion");
+    delete_pod(&env, "db-0").await;
     let (_, note) = env.end(id).await;
     assert!(note.contains("time is up: 0 of 1 pods ready") && replicas(&env) == 3, "{note}");
 }
@@ -79,14 +76,45 @@ async fn a_smaller_stateful_set_is_undone_if_its_wanted_pods_are_not_ready() {
 async fn a_file_with_other_ordinals_waits_until_the_old_pods_are_gone() {
     let env = with_database("surplus_ordinals", 1).await;
     let _runner = env.runner("w1").await;
-    let quota = json!({"apiVersion": "v1", "kind": "ResourceQuota", "spec": {"hard": {"pods": "1"}},
-        "metadata": {"name": "full", "namespace": NAMESPACE}});
-    env.practice.apply(quota);
+    refuse_new_pods(&env);
     let mut moved = database(1);
     moved["spec"]["ordinals"] = json!({"start": 3});
     let outcome = apply(&env, &[moved]).await;
     let SubmitOutcome::Request { request, .. } = outcome else { panic!("{outcome:?}") };
     waits_for(&env, request.id, "0 of 1 pods ready").await;
+}
+
+#[tokio::test]
+async fn a_surplus_pod_does_not_count_for_a_missing_one() {
+    let env = with_database("surplus_missing", 2).await;
+    refuse_new_pods(&env);
+    delete_pod(&env, "db-0").await;
+    let status = || {
+        env.practice.get("apps/v1", "StatefulSet", Some(NAMESPACE), "db").expect("the set")["status"].clone()
+    };
+    eventually("the end of the pod", async || status()["replicas"] == 1).await;
+    let _runner = env.runner("w1").await;
+    waits_for(&env, env.ask("scale sts/db 1").await, "0 of 1 pods ready").await;
+}
+
+#[tokio::test]
+async fn the_undo_of_other_ordinals_waits_for_the_original_pods() {
+    let env = with_database("surplus_undo_ordinals", 1).await;
+    let _runner = env.runner("w1").await;
+    let renumber = |plan: &mut Plan| {
+        for (steps, ordinals) in [(&mut plan.steps, json!({"start": 3})), (&mut plan.undo, Value::Null)] {
+            let Step::Patch { body, .. } = &mut steps[0] else { panic!("{steps:?}") };
+            *body = json!({"spec": {"ordinals": ordinals}});
+        }
+        let Step::Wait { conditions, .. } = &mut plan.steps[1] else { panic!("{:?}", plan.steps) };
+        let Condition::Replicas { object, .. } = conditions[0].clone() else { panic!("{conditions:?}") };
+        *conditions = vec![Condition::NoSurplusPods { object }];
+    };
+    let id = env.ask_with("scale sts/db 2 --for 1h", renumber).await;
+    paused(&env, id).await;
+    refuse_new_pods(&env);
+    env.cancel(id).await;
+    waits_for(&env, id, "0 of 1 pods ready").await;
 }
 
 #[tokio::test]
@@ -120,6 +148,19 @@ async fn with_database(test: &str, replicas: u32) -> Environment {
 fn replicas(env: &Environment) -> Value {
     env.practice.get("apps/v1", "StatefulSet", Some(NAMESPACE), "db").expect("the set")["spec"]["replicas"]
         .clone()
+}
+
+async fn delete_pod(env: &Environment, name: &str) {
+    let pod = env.practice.get("v1", "Pod", Some(NAMESPACE), name).expect("the pod");
+    let uid = pod["metadata"]["uid"].as_str().map(String::from);
+    let pod = ObjectRef { uid, ..ObjectRef::new("v1", "Pod", Some(NAMESPACE), name) };
+    env.admin().delete(&pod, None, WriteMode::Real).await.expect("a deletion");
+}
+
+fn refuse_new_pods(env: &Environment) {
+    let quota = json!({"apiVersion": "v1", "kind": "ResourceQuota", "spec": {"hard": {"pods": "0"}},
+        "metadata": {"name": "full", "namespace": NAMESPACE}});
+    env.practice.apply(quota);
 }
 
 fn set_finalizers(env: &Environment, pod: &str, finalizers: &[&str]) {

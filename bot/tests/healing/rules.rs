@@ -229,7 +229,7 @@ async fn lists_of_incidents_show_that_a_fix_needs_approval() {
     let policy = POLICY.replace(r#"decide = "allow""#, r#"decide = "approve", from = ["sre"]"#);
     sim.app = environment::app(sim.app.ledger.clone(), &config, &policy);
     sim.app.healer.rules.reload().unwrap();
-    report_in_shop(&mut sim, "firing").await;
+    report_in_shop(&sim, "firing").await;
     sim.reconcile().await;
     let bob = crate::browser::Browser::sign_in(bot::serve::router(sim.app.clone()), "bob").await;
     for path in ["/", "/incidents", "/clusters/prod-eu"] {
