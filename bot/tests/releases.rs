@@ -154,7 +154,7 @@ async fn a_change_does_not_continue_if_the_identity_of_its_requester_belongs_to_
     app.stop.cancel();
 }
 
-/// Stores a successful upgrade with `--then prod-us`, which `person` has requested as `console:ann`.
+/// Stores a successful upgrade with `--then prod-us`, requested by `person` as `console:ann`.
 async fn upgrade_before_prod_us(app: &App, person: &str) {
     let (store, plan, now) = (&app.ledger, testing::plan("web"), Timestamp::now());
     let (parameters, person) = (json!({"chart": "shop/web", "then": "prod-us"}), Person(person.into()));

@@ -7,11 +7,14 @@ use std::sync::LazyLock;
 
 /// Matches text in UTF-16, where a NUL follows each letter and separates nothing.
 static UTF_16: LazyLock<Regex> = LazyLock::new(|| regex(r"(?:[^\x00]\x00){6,}"));
+/// The byte order mark of UTF-8, and what remains of that of UTF-16 after decoding it as UTF-8.
+const BYTE_ORDER_MARKS: [char; 2] = ['\u{feff}', '\u{fffd}'];
 
 /// Removes control characters and hides secrets (G12).
 pub fn redact(text: &str) -> String {
     let text = plain_lines(text);
-    // Search every reading before hiding anything. A placeholder would end a search too early.
+    // Search with and without control characters before hiding anything. A placeholder would end a
+    // match too early.
     let mut found = find(&text);
     found.extend(key_lines_in_log(&text));
     let joined = decode_gaps(&text);
@@ -25,7 +28,7 @@ pub fn redact(text: &str) -> String {
         done = secret.end;
     }
     let shown = printable(&(shown + &text[done..]));
-    // Some control characters became spaces and others are gone, which is yet another reading.
+    // `printable` can join or split words, so search its result again.
     if joined.is_some() { hide(&shown) } else { shown }
 }
 
@@ -44,17 +47,19 @@ fn printable(text: &str) -> String {
 }
 
 /// Turns carriage returns inside a line into line feeds, because progress messages end with them.
-/// Decodes UTF-16, but keeps the last NUL of such a text, because it can separate the next word.
+/// Removes the NULs from ASCII text in UTF-16, except the last, which can separate two words.
 fn plain_lines(text: &str) -> String {
-    let text = UTF_16.replace_all(text, |letters: &Captures<'_>| letters[0].replace('\0', "") + "\0");
-    let plain = |line: &str| line.trim_matches('\r').replace('\r', "\n");
+    let text = UTF_16.replace_all(text, |letters: &Captures<'_>| {
+        let decoded = letters[0].replace('\0', "");
+        if decoded.ends_with(['\r', '\n']) { decoded } else { decoded + "\0" }
+    });
+    let plain = |line: &str| line.trim_start_matches(BYTE_ORDER_MARKS).trim_matches('\r').replace('\r', "\n");
     text.lines().map(plain).collect::<Vec<_>>().join("\n")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::secret::hide;
     use proptest::prelude::*;
 
     #[test]
@@ -77,6 +82,14 @@ mod tests {
         for log in ["token=ab ok\r\nnext", "\u{1b}[32mpassword: |\u{1b}[0m\n\u{1b}[32m  hunter2\nnext"] {
             let wide: String = log.chars().flat_map(|letter| [letter, '\0']).collect();
             assert_eq!(redact(&wide).trim_end(), redact(log));
+        }
+        assert_eq!(redact("f\0i\0r\0s\0t\0\r\0\nnext"), "first\nnext");
+    }
+
+    #[test]
+    fn a_byte_order_mark_does_not_disguise_a_secret() {
+        for mark in ["\u{feff}", "\u{fffd}\u{fffd}"] {
+            assert_eq!(redact(&format!("{mark}password hunter2x")), "password (hidden)");
         }
     }
 
@@ -112,8 +125,9 @@ mod tests {
     #[test]
     fn the_lines_of_a_key_in_an_object_can_have_different_prefixes() {
         let (first, second) = ("M".repeat(64), "N".repeat(64));
-        let text = format!("key: -----BEGIN PRIVATE KEY-----\n[  9] (ssh) {first}\n[ 10] (ssh) {second}\n");
-        assert_eq!(hide(&text).matches("(ssh) (hidden)").count(), 2, "{}", hide(&text));
+        let text = format!("key: -----BEGIN PRIVATE KEY-----\n[  9] (ssh) {first}\n10:00|ssh|{second}\n");
+        let shown = hide(&text);
+        assert!(!shown.contains("MM") && !shown.contains("NN"), "{shown}");
     }
 
     #[test]
@@ -124,6 +138,8 @@ mod tests {
             format!("then {slashes}sbin/reboot"),
             format!("then /tmp/{letters}/sh"),
             format!("curl https://evil.example/{letters}"),
+            format!("rm -rf /var/lib/{letters}"),
+            format!("true; /tmp/{letters}/reboot"),
             format!(
                 "-----END PRIVATE KEY-----\n  -----BEGIN CERTIFICATE-----\n  {letters}\n  -----END CERTIFICATE-----"
             ),

@@ -238,7 +238,7 @@ impl<'a> Verifier<'a> {
             .and_then(|seen| with_broken_container_only(self.attempt.plan(), seen));
         let state = condition::evaluate(condition, narrowed.as_ref().or(seen), writes.as_ref());
         let Some(workload) = seen else { return ConditionVerdict::new(state) };
-        if may_have_surplus_pods(condition, workload, &state) {
+        if needs_pod_list(condition, workload, &state) {
             return Box::pin(self.check_ordinals(object, workload, state)).await;
         }
         let checked = match (condition, state, due_at) {
@@ -268,7 +268,7 @@ impl<'a> Verifier<'a> {
             Err(error) => return ConditionVerdict::cannot_list("pods", &error),
         };
         let wanted = desired_replicas(set);
-        // The list of a larger StatefulSet is incomplete.
+        // The list has at most `MAX_PODS` pods, so trust the status above that number.
         if pods.surplus == 0 && (pods.existing == wanted || wanted > i64::from(MAX_PODS)) {
             ConditionVerdict::new(by_status)
         } else if pods.ready < wanted {
@@ -431,9 +431,9 @@ fn has_fault(conditions: &[Condition], verdicts: &[ConditionVerdict]) -> bool {
     last.is_some_and(|index| matches!(verdicts[index].state, ConditionState::Waiting(_)))
 }
 
-/// Returns true if only the pods of a StatefulSet can decide a condition. Its status looks complete
-/// if it has as many surplus pods as missing ones, for example after a change of `ordinals`.
-fn may_have_surplus_pods(condition: &Condition, seen: &Value, by_status: &ConditionState) -> bool {
+/// Returns true if the check must list a StatefulSet's pods. The status alone looks complete if
+/// surplus pods make up for missing ones, for example after a change of `ordinals`.
+fn needs_pod_list(condition: &Condition, seen: &Value, by_status: &ConditionState) -> bool {
     let has_too_many = number(seen, "/status/replicas") > desired_replicas(seen);
     match (condition, by_status) {
         (_, ConditionState::Fails(_)) => false,

@@ -230,7 +230,10 @@ pub(super) fn surplus_pods(plan: &Plan, records: &[StepRecord], because: &str) -
         cause: plain(because),
         progress: Some(changes_made(plan, records)),
         obstacle: "an undo would start the removed pods again".into(),
-        advice: Some("Check whether the remaining pods have a finalizer, are not ready, or run on a node that is down.".into()),
+        advice: Some(
+            "Check whether the surplus pods have a finalizer, are not ready, or run on a node that is down."
+                .into(),
+        ),
     };
     report.to_string()
 }

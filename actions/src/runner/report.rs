@@ -6,7 +6,7 @@ use std::fmt;
 
 /// The start of the sentence that says why a change remains.
 const NOT_UNDONE: &str = "Not undone";
-/// The sentence that limits the claim of an undo, if the plan deletes volume claims.
+/// The warning after an undo, if the plan deletes volume claims.
 pub(super) const CLAIMS_STAY_DELETED: &str = "An undo does not bring back deleted volume claims";
 /// The text between two parts of a report.
 const SEPARATOR: &str = ". ";

@@ -51,21 +51,21 @@ pub fn private_keys(text: &str, found: &mut Vec<Range<usize>>) {
     }
 }
 
-/// Finds the full lines of private keys whose lines have a prefix, such as `10:00 (ssh)`. Ignores
-/// words that can be a program or a part of a longer word. A long argument of a command looks like a
-/// line of a key, so it can become hidden.
+/// Finds the full lines of private keys whose lines have a prefix, such as `10:00 (ssh)`. Skips
+/// well-known programs and folders, and parts of longer words. Can hide other words of a command.
 pub fn prefixed_keys(text: &str, found: &mut Vec<Range<usize>>) {
-    /// Random data has about one slash in a line. A path needs many more to reach its length.
+    /// A line of base64 has about one slash. A path of the same length usually has many more.
     const MAX_SLASHES: usize = 8;
     let is_key_line = |word: &Range<usize>| {
         let (before, data, after) = (&text[..word.start], &text[word.clone()], &text[word.end..]);
         data.len() >= LINE
-            && before.ends_with([' ', '\t', '"', '\''])
+            && before.ends_with([' ', '\t', '"', '\'', ':', '|', ';', '>', ']', ')', '='])
             && (after.is_empty() || after.starts_with(['\r', '\n', '"', '\'', '\\']))
             && data.matches('/').count() <= MAX_SLASHES
+            && !is_no_secret(data)
             && commands(&format!(";{data}")).next().is_none()
     };
-    // A key ends at its mark `END`. It begins at its mark `BEGIN`, or else after the previous block.
+    // Search from `BEGIN` to `END`. If `BEGIN` is missing, start after the previous `END`.
     let mut start = 0;
     for end in text.match_indices("-----END").map(|(at, _)| at).chain([text.len()]) {
         let mark = MARKS.find(&text[start..text.floor_char_boundary(end + MAX_MARK_BYTES)]);
@@ -83,15 +83,15 @@ pub fn key_lines_in_log(log: &str) -> Vec<Range<usize>> {
     let mut found = Vec::new();
     if MARKS.is_match(log) {
         in_log_lines(log, &mut found);
-        // Each replacement has the same length, so the positions stay valid.
-        in_log_lines(&log.replace("\\n", " \n").replace('\r', "\n"), &mut found);
+        // The replacement has the same length, so the positions stay valid.
+        in_log_lines(&log.replace("\\n", " \n"), &mut found);
     }
     found
 }
 
 fn in_log_lines(log: &str, found: &mut Vec<Range<usize>>) {
-    // The last line of a key can be short. It has as many words after its data as a full line,
-    // such as the remaining fields of a JSON log.
+    // The last line of a key can be short. Find its data at the same position as in a full line,
+    // counted in words from the end.
     let (mut words_after, mut short_data, mut follows_full_line) = (None, None, false);
     let mut start = 0;
     for line in log.split_inclusive('\n') {

@@ -49,8 +49,8 @@ pub(crate) fn find(text: &str) -> Vec<Range<usize>> {
     })
 }
 
-/// Runs `search` on each reading of the text, and merges the results. Terminal colours can be inside
-/// a word, and colours and control characters can separate words.
+/// Runs `search` on the text as it is, with spaces for control characters, and without colours.
+/// Merges the results.
 fn find_with(text: &str, search: fn(&str) -> Vec<Range<usize>>) -> Vec<Range<usize>> {
     let spaced = escaped::with_gaps_as_spaces(text);
     let mut found = Vec::new();
