@@ -71,11 +71,13 @@ impl Attempt<'_> {
             let now = Timestamp::now();
             let fault_since = self.last_change().filter(|_| check.has_fault);
             deadline.update(check.work, fault_since, now);
+            let is_overdue = check.verdict.is_cluster_unreachable && self.has_outlasted_its_time(now);
             match self.next_step(check, &mut deadline, now) {
                 NextStep::End(outcome) => {
                     warnings.finish(self, conditions, &outcome).await?;
                     return Ok(outcome);
                 }
+                NextStep::Wait(line) if is_overdue => progress.report_overdue(self, &line).await?,
                 NextStep::Wait(line) => {
                     warnings.report(self, conditions).await?;
                     progress.report(self, line, deadline.until).await?;
@@ -83,6 +85,12 @@ impl Attempt<'_> {
             }
             self.lease.pause(deadline.limit_pause(backoff.next(), now)).await?;
         }
+    }
+
+    /// Returns true if a temporary change has been in effect for longer than people asked for.
+    fn has_outlasted_its_time(&self, now: Timestamp) -> bool {
+        let end = self.last_change().zip(self.plan().temporary_for()).map(|(at, duration)| at + duration);
+        !self.is_undoing && end.is_some_and(|end| now >= end)
     }
 
     /// Decides how verification continues after a check. The first matching case wins.
@@ -175,6 +183,17 @@ impl ProgressReporter {
             let (ledger, fence) = (&attempt.runner.ledger, attempt.lease.fence());
             attempt.lease.write(|| ledger.store_progress(fence, &line, until)).await?;
             *self = ProgressReporter { line, until, stored_at: Instant::now() };
+        }
+        Ok(())
+    }
+
+    /// Reports that an outage keeps a temporary change in place, so that an alert can fire.
+    async fn report_overdue(&mut self, attempt: &Attempt<'_>, why: &str) -> Result<()> {
+        let line = format!("Not undone yet. Petrel cannot finish checking the change: {why}");
+        if line != self.line && self.stored_at.elapsed() >= PROGRESS_EVERY {
+            let (ledger, fence) = (&attempt.runner.ledger, attempt.lease.fence());
+            attempt.lease.write(|| ledger.report_late_undo(fence, &line)).await?;
+            (self.line, self.stored_at) = (line, Instant::now());
         }
         Ok(())
     }

@@ -2,9 +2,9 @@
 
 use super::apply::apply;
 use super::environment::{NAMESPACE, deployment, eventually};
-use super::plans::{all_replicas, ask, environment, has_replicas, paused, scale, wait};
+use super::plans::{all_replicas, ask, environment, has_replicas, object, paused, scale, wait};
 use actions::{cluster::ClusterConfig, gate::SubmitOutcome};
-use ledger::{Flow, RequestState, UndoWhen, testing::PATIENCE};
+use ledger::{Condition, Flow, RequestState, Step, UndoWhen, testing::PATIENCE};
 use std::time::Duration;
 
 #[tokio::test]
@@ -159,6 +159,57 @@ async fn an_undo_that_waits_for_its_cluster_uses_a_new_address() {
     runner.clusters.replace(vec![env.config.clone()]);
     env.ends(id, RequestState::Succeeded).await;
     assert_eq!(env.replicas("checkout"), 2);
+}
+
+#[tokio::test]
+async fn a_check_that_waits_for_its_cluster_uses_a_new_address() {
+    let env = environment("steps_check_address").await;
+    let runner = env.runner("w1").await;
+    let id = ask(&env, vec![endless_check()], Flow::default()).await;
+    let card_says = async |text: &str| {
+        eventually(text, async || {
+            let progress = env.view(id).await.run.and_then(|run| run.progress).unwrap_or_default();
+            if progress.contains(text) { Ok(()) } else { Err(progress) }
+        })
+        .await
+    };
+    card_says("cart").await;
+    // Nothing listens on this port.
+    let server = Some("http://127.0.0.1:1".to_string());
+    runner.clusters.replace(vec![ClusterConfig { server, kubeconfig: None, ..env.config.clone() }]);
+    env.practice.faults().fail_share(1.0, 503);
+    card_says("refused").await;
+}
+
+#[tokio::test]
+async fn a_temporary_change_is_overdue_if_an_outage_prolongs_its_check() {
+    let env = environment("steps_temporary_overdue").await;
+    let _runner = env.runner("w1").await;
+    let flow = Flow { undo: UndoWhen::Always, ..Flow::default() };
+    let overdue_undos = async || env.ledger.gauges().await.unwrap().overdue_undos;
+    for (lasts_s, expected) in [(1, 1), (3600, 0)] {
+        let id = ask(&env, vec![endless_check(), wait(None, lasts_s)], flow.clone()).await;
+        eventually("the check", async || env.view(id).await.run?.progress).await;
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        assert_eq!(overdue_undos().await, 0, "a slow check is not overdue while the cluster answers");
+
+        env.practice.faults().fail_share(1.0, 503);
+        let shows_outage = async || env.view(id).await.run?.progress.filter(|line| line.contains("503"));
+        let line = eventually("the outage on the card", shows_outage).await;
+        assert_eq!(overdue_undos().await, expected, "{line}");
+        assert_eq!(line.starts_with("Not undone yet"), expected == 1, "{line}");
+
+        env.practice.faults().clear();
+        eventually("the end of the outage", async || overdue_undos().await == 0).await;
+        env.cancel(id).await;
+        env.end(id).await;
+        assert_eq!(env.replicas("checkout"), 2);
+    }
+}
+
+/// Returns a step that waits for a deletion that never happens.
+fn endless_check() -> Step {
+    Step::Wait { conditions: vec![Condition::Gone { object: object("cart") }], within_s: 600 }
 }
 
 #[tokio::test]

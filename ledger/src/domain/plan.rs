@@ -202,16 +202,22 @@ impl<S: AsRef<Step>> Plan<S> {
         (ends_with_markers && between.into_iter().all(is_in_loop)).then_some(earlier)
     }
 
+    /// Returns how long a temporary change lasts. Returns `None` for any other plan.
+    pub fn temporary_for(&self) -> Option<SignedDuration> {
+        let Step::Wait { conditions, within_s } = self.steps.last()?.as_ref() else { return None };
+        let is_pause = matches!(conditions.as_slice(), [Condition::Live { until: None, fails: None, .. }]);
+        (self.flow.undo == UndoWhen::Always && is_pause)
+            .then(|| SignedDuration::from_secs((*within_s).into()))
+    }
+
     /// Returns when a temporary change ends. Returns `None` unless the run has reached its last
     /// step, which waits for that time.
     pub fn temporary_until(&self, records: &[StepRecord]) -> Option<Timestamp> {
-        let Step::Wait { conditions, within_s } = self.steps.last()?.as_ref() else { return None };
-        let is_pause = matches!(conditions.as_slice(), [Condition::Live { until: None, fails: None, .. }]);
+        let duration = self.temporary_for()?;
         let last = (Phase::Act, self.steps.len() - 1, StepState::Intended);
         let begun =
             records.iter().find(|record| (record.phase, record.index as usize, record.state) == last)?;
-        let ends = begun.intended_at + SignedDuration::from_secs((*within_s).into());
-        (self.flow.undo == UndoWhen::Always && is_pause).then_some(ends)
+        Some(begun.intended_at + duration)
     }
 
     /// Returns the indexes of the undo steps for the changes that the run has made, according to
