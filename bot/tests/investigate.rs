@@ -345,6 +345,21 @@ async fn an_answer_needs_the_rights_for_the_objects_of_a_plan_that_the_policy_re
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_model_gets_tools_only_while_their_results_and_an_answer_fit_the_token_limit() {
+    let case = Case::new("investigate_reserve", TOKEN, "tokens = 20000").await;
+    let look_up = |number: u32| Turn::Call(vec![("find", json!({"words": format!("word{number}")}))]);
+    case.script((0..20).map(look_up));
+    case.why("ann", "Answer of the model").await;
+    let asked = case.server.asked.lock().unwrap();
+    let last_with_tools = asked.iter().rposition(|body| body["tool_choice"] != "none").unwrap();
+    let body = &asked[last_with_tools];
+    let size = json!([body["messages"], body["tools"]]).to_string().len() / 4;
+    // The fake server counts 1,100 tokens for each message. Tool calls need two more messages.
+    let left_for_results = 20_000 - 1_100 * last_with_tools - 2 * size;
+    assert!((2_500..5_000).contains(&left_for_results), "{left_for_results}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_investigation_says_why_there_is_no_answer() {
     let case = Case::new("investigate_token", "wrong", "").await;
     let card = case.why("ann", "No answer").await;

@@ -279,6 +279,28 @@ async fn a_refused_operation_is_not_tried_again_while_its_status_cannot_be_writt
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_log_hides_the_token_if_the_api_server_quotes_the_address_of_the_webhook() {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    tracing_subscriber::fmt().with_writer(log.reopen().unwrap()).init();
+    let cluster = Cluster::new("operations_log").await;
+    let token = cluster.token_of("prod-eu");
+    let rule = json!({"apiGroups": ["petrel.dev"], "apiVersions": ["*"], "operations": ["UPDATE"], "resources": ["*/*"]});
+    cluster.0.apply(json!({
+        "apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration",
+        "metadata": {"name": "unreachable"},
+        "webhooks": [{
+            "name": "operations.petrel.dev", "admissionReviewVersions": ["v1"], "sideEffects": "None",
+            "clientConfig": {"url": format!("https://192.0.2.1/prod-eu/{token}/admit")},
+            "timeoutSeconds": 1, "rules": [rule],
+        }],
+    }));
+    cluster.0.apply(more_replicas("unsigned"));
+    let quotes_address = async || std::fs::read_to_string(&log).ok().filter(|text| text.contains("/admit"));
+    let text = eventually("the error in the log", quotes_address).await;
+    assert!(!text.contains(&token), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_replica_that_stops_keeps_its_lease_until_its_plans_have_ended() {
     let cluster = Cluster::new("operations_stop").await;
     let full = fill_queue_of_bob();

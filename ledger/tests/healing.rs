@@ -155,6 +155,19 @@ async fn unblocking_a_rule_waits_for_changes_in_its_cluster_before_it_locks_anyt
 }
 
 #[tokio::test]
+async fn newer_blocks_of_other_targets_do_not_hide_a_block() {
+    let (ledger, sql) = fresh_with_sql("healing_many_blocks").await;
+    let target = |number: u32| Group::of(&firing(&format!("web-{number}")));
+    for number in 0..=100 {
+        let insert = "insert into brake (rule, place, doc, blocked_at, signature) values ('r', $1, $2::json, now(), 'x')";
+        let breaker = json!(CircuitBreaker::new("r", target(number)));
+        sqlx::query(insert).bind(target(number).key()).bind(breaker).execute(&sql).await.unwrap();
+    }
+    let found = ledger.blocked_breakers(Some(&target(0))).await.unwrap();
+    assert_eq!(found.into_iter().map(|breaker| breaker.target).collect::<Vec<_>>(), [target(0)]);
+}
+
+#[tokio::test]
 async fn an_incident_is_claimed_after_a_wake_about_its_request() {
     let (ledger, sql) = fresh_with_sql("healing_heard").await;
     let request = submitted(&ledger, "one", needs(1)).await;

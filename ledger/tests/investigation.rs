@@ -78,3 +78,21 @@ async fn the_identities_of_a_person_share_a_limit_per_hour() {
     assert_eq!(ask(2, 120).await, Some(at(3600)));
     assert_eq!(ask(2, 3600).await, None);
 }
+
+#[tokio::test]
+async fn the_answer_is_a_reply_to_the_command_only_in_slack() {
+    let (ledger, _) = fresh_with_sql("investigation_reply").await;
+    let (incident, _) = opened("web");
+    store_batch(&ledger, &[&incident], Vec::new()).await;
+    for (platform, is_reply) in [("slack", true), ("discord", false)] {
+        let (key, room) = (format!("{platform}-command"), Some(RoomId(format!("{platform}:1:2"))));
+        let asked = Investigation { key, incident: incident.id, actor: actor("ann"), room, asked_at: NOW };
+        ledger.begin_investigation(&asked, &[], 1).await.unwrap();
+        let card = json!({"title": "a"});
+        ledger.end_investigation(&asked, &card, &card, None, &card, NOW).await.unwrap();
+        let limits = DeliveryLimits::of(9);
+        let cards = ledger.claim_deliveries(platform, "w", Duration::from_secs(60), &limits).await.unwrap();
+        // The outbox finds the command of a card by the start of the card's key.
+        assert_eq!(cards[0].key.as_ref().unwrap().starts_with(&asked.key), is_reply, "{platform}");
+    }
+}

@@ -20,6 +20,7 @@ mod objective;
 mod pause;
 mod people;
 mod private;
+mod pull_request;
 mod queries;
 mod replan;
 mod request;

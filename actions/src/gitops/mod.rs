@@ -99,7 +99,10 @@ pub async fn sources(cluster: &Cluster, object: &ObjectRef) -> Vec<ManifestSourc
     if found["kind"] == "Kustomization" || found["kind"] == "HelmRelease" {
         return flux_source(cluster, &found).await.into_iter().collect();
     }
-    let spec = &found["spec"];
+    argo_sources(&found["spec"])
+}
+
+fn argo_sources(spec: &Value) -> Vec<ManifestSource> {
     let all = items(&spec["sources"]).chain([&spec["source"]]).filter(|source| source["repoURL"].is_string());
     // A source without a path is a chart, or only lends its files to a chart.
     all.filter(|source| source["path"].is_string())
@@ -226,4 +229,19 @@ fn above(object: &Value, below: &ObjectRef) -> Option<ObjectRef> {
 
 fn words(object: &ObjectRef) -> String {
     format!("{} {}", object.kind, object.name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_source_of_argo_cd_without_a_path_has_no_manifests() {
+        let spec = serde_json::json!({"sources": [
+            {"repoURL": "https://git.example/values", "ref": "values"},
+            {"repoURL": "https://git.example/shop", "path": "prod"},
+        ]});
+        let addresses: Vec<String> = argo_sources(&spec).into_iter().map(|source| source.address).collect();
+        assert_eq!(addresses, ["https://git.example/shop"]);
+    }
 }

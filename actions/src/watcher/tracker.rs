@@ -316,6 +316,18 @@ mod tests {
     }
 
     #[test]
+    fn a_warning_during_a_list_outlasts_the_list_if_its_object_exists() {
+        let mut tracker = Tracker::default();
+        tracker.begin_list(ObjectKind::Pod);
+        tracker.see_object(&pod("a"), Vec::new(), at(0));
+        for name in ["a", "deleted"] {
+            tracker.see_problem(warning(ProblemKind::FailedMount, name, 0), at(0));
+        }
+        tracker.end_list(ObjectKind::Pod);
+        assert_eq!(names(tracker.tick(at(30))), ["+a"]);
+    }
+
+    #[test]
     fn a_problem_that_is_only_in_warnings_ends_when_the_warning_is_not_repeated() {
         let failed_mount = |second| warning(ProblemKind::FailedMount, "a", second);
         let mut tracker = Tracker::default();

@@ -11,6 +11,7 @@ use actions::{
     host::{HostConfig, run},
     outside::CallError,
 };
+use russh::server;
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -193,6 +194,47 @@ async fn a_connection_that_ends_before_the_command_leaves_its_result_open() {
     // The parent process of the shell is the SSH server's process for this connection.
     let lost = machine.run(&["sh", "-c", "kill -9 $PPID"]).await.unwrap_err();
     assert!(matches!(lost, CallError::Lost(_)), "{lost:?}");
+}
+
+/// An SSH server that accepts every key, and then hangs.
+struct HangingServer;
+
+impl server::Handler for HangingServer {
+    type Error = russh::Error;
+
+    async fn auth_publickey(
+        &mut self,
+        _: &str,
+        _: server::VerifiedPublicKey<'_>,
+    ) -> Result<server::Auth, russh::Error> {
+        Ok(server::Auth::Accept)
+    }
+
+    async fn channel_open_session(
+        &mut self,
+        _: russh::Channel<server::Msg>,
+        _reply: server::ChannelOpenHandle,
+        _: &mut server::Session,
+    ) -> Result<(), russh::Error> {
+        std::future::pending().await
+    }
+}
+
+#[tokio::test]
+async fn a_machine_that_opens_no_session_has_not_run_the_command() {
+    let Some(mut machine) = Machine::start().await else { return };
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    machine.port = listener.local_addr().unwrap().port();
+    machine.know("host.pub");
+    let keys = vec![russh::keys::load_secret_key(machine.path("host"), None).unwrap()];
+    tokio::spawn(async move {
+        let config = server::Config { keys, ..server::Config::default() };
+        let (stream, _) = listener.accept().await.unwrap();
+        server::run_stream(config.into(), stream, HangingServer).await.unwrap().await
+    });
+    let result = tokio::time::timeout(Duration::from_secs(60), machine.run(&["printf", "x"])).await;
+    let error = result.expect("Petrel stops waiting").unwrap_err();
+    assert!(matches!(&error, CallError::NotSent(why) if why.contains("opened no session")), "{error:?}");
 }
 
 #[tokio::test]

@@ -95,6 +95,22 @@ async fn get_shows_workloads_as_kubectl_does() {
 }
 
 #[tokio::test]
+async fn events_says_if_it_has_read_only_a_part() {
+    let environment = Environment::shop().await;
+    let is_partial =
+        async || all(&environment.ask("events", Some("shop")).await.unwrap()).contains("has read only");
+    assert!(!is_partial().await);
+    for number in 0..5_001 {
+        let metadata = json!({"name": format!("noise-{number}"), "namespace": "shop"});
+        let about = json!({"kind": "Pod", "name": "noise", "namespace": "shop"});
+        environment.practice.apply(
+            json!({"apiVersion": "v1", "kind": "Event", "metadata": metadata, "involvedObject": about}),
+        );
+    }
+    assert!(is_partial().await);
+}
+
+#[tokio::test]
 async fn get_pods_shows_status_and_restarts_and_takes_a_selector() {
     let environment = Environment::shop().await;
     let answer = environment.ask("get pods -l app=db", Some("shop")).await.unwrap();

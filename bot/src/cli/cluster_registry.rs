@@ -96,10 +96,7 @@ impl RegistrationStore {
                 PolicyHandle::load(&Config::policy_file(&folder.config)?)?.current()
             }
             RegistrationStore::Helm(helm) => {
-                // Read only the people, because rules can name runbooks that only the server has.
-                let mut file: toml::Table = helm.config_file("policy.toml").await?.parse()?;
-                file.retain(|key, _| !matches!(key, "rule" | "freeze" | "cap"));
-                Arc::new(Policy::parse("policy.toml", &file.to_string())?)
+                Arc::new(without_rules(&helm.config_file("policy.toml").await?)?)
             }
         })
     }
@@ -296,6 +293,13 @@ fn has_cluster(config: &str, name: &str) -> bool {
         .any(|cluster| cluster.get("name").and_then(toml::Value::as_str) == Some(name))
 }
 
+/// Parses a policy file without its rules, which can name runbooks that only the server has.
+fn without_rules(policy: &str) -> Result<Policy> {
+    let mut file: toml::Table = policy.parse()?;
+    file.retain(|key, _| !matches!(key, "rule" | "freeze" | "cap"));
+    Ok(Policy::parse("policy.toml", &file.to_string())?)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -313,6 +317,16 @@ mod tests {
         assert!(why("us").contains("us.kubeconfig exists"));
         write("us.cluster.toml", "");
         assert!(registry.ensure_free("us").is_ok(), "it was added by this command");
+    }
+
+    #[test]
+    fn the_policy_of_a_release_may_name_runbooks_that_only_the_server_has() {
+        let policy = r#"
+            person = [{ name = "ann", identities = ["console:ann"], groups = ["sre"] }]
+            rule = [{ name = "ours", action = ["own-runbook"], decide = "allow" }]
+        "#;
+        assert!(Policy::parse("policy.toml", policy).is_err());
+        without_rules(policy).unwrap();
     }
 
     #[test]

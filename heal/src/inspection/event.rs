@@ -78,13 +78,16 @@ pub async fn report(
             }
         }
     }
-    new.sort_by_key(|event| Reverse(event.severity));
-    let new: Vec<NewEvent> = new.into_iter().take(MAX_NEW_EVENTS).map(watcher_event).collect();
-    ledger.receive_events(&source(cluster), &new, now).await?;
+    ledger.receive_events(&source(cluster), &most_severe(new), now).await?;
     let is_gone = |event: &Event| {
         event.labels.get(CHECK).is_some_and(|check| is_done(check)) && !present.contains(&event.fingerprint)
     };
     end(ledger, cluster, is_gone, now).await
+}
+
+fn most_severe(mut events: Vec<Event>) -> Vec<NewEvent> {
+    events.sort_by_key(|event| Reverse(event.severity));
+    events.into_iter().take(MAX_NEW_EVENTS).map(watcher_event).collect()
 }
 
 /// Stores an event that ends the alert for each active finding that `is_gone` selects.
@@ -101,4 +104,25 @@ pub async fn end(
     });
     ledger.receive_events(&source(cluster), &ended.collect::<Vec<NewEvent>>(), now).await?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{from_value, json};
+
+    #[test]
+    fn many_findings_do_not_hide_a_more_severe_one() {
+        let now = ledger::testing::NOW;
+        let with_severity = |severity: u8| {
+            let advice = json!({"severity": severity, "name": "Full", "title": "", "why": "", "fix": ""});
+            let id = Fingerprint::new(Origin::Finding, "Full", "prod", [("name", "a")]);
+            let found = json!({"id": id, "kind": "Node", "name": "a", "detail": "", "since": now});
+            event("prod", "disks", &from_value(advice).unwrap(), &from_value(found).unwrap(), now)
+        };
+        let mut events = vec![with_severity(4); MAX_NEW_EVENTS];
+        events.push(with_severity(5));
+        let chosen = most_severe(events);
+        assert_eq!((chosen.len(), &chosen[0].event), (MAX_NEW_EVENTS, &with_severity(5)));
+    }
 }
