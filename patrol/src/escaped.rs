@@ -26,9 +26,10 @@ static COLOUR: LazyLock<Regex> = LazyLock::new(|| {
     regex(&forms.join("|"))
 });
 
-/// Matches a colour, or in group 1 a control character that is neither a tab nor a line feed.
+/// Matches a colour, or in group 1 a control character that is neither a tab nor a line feed. Group
+/// 1 also matches a byte order mark. That of UTF-16 becomes U+FFFD when it is decoded as UTF-8.
 static GAP: LazyLock<Regex> =
-    LazyLock::new(|| regex(&format!(r"{}|([\x00-\x08\x0b-\x1f\x7f-\x9f])", COLOUR.as_str())));
+    LazyLock::new(|| regex(&format!(r"{}|([\x00-\x08\x0b-\x1f\x7f-\x9f\ufeff\ufffd])", COLOUR.as_str())));
 
 fn regex(pattern: &str) -> Regex {
     Regex::new(pattern).unwrap_or_else(|error| unreachable!("{error}"))

@@ -128,7 +128,8 @@ pub fn no_answer(error: &(dyn std::error::Error + 'static)) -> String {
     }
 }
 
-/// Returns the error with all its causes. One of them may be "connection refused".
+/// Returns the error with all its causes. One of them may be "connection refused". Hides secrets,
+/// because an error can quote a file or the response of a server.
 pub fn error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
@@ -140,13 +141,19 @@ pub fn error_chain(error: &dyn std::error::Error) -> String {
         }
         source = inner.source();
     }
-    text
+    mask_or_omit(text.len(), || hide(&text))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn the_text_of_an_error_contains_no_secrets() {
+        let error = std::io::Error::other("cannot reach https://ann:hunter2@gateway/");
+        assert_eq!(error_chain(&error), "cannot reach https://ann:(hidden)@gateway/");
+    }
 
     fn of(status: u16, reason: &str, message: &str, writes: bool) -> ClusterError {
         let body = json!({"kind": "Status", "status": "Failure", "reason": reason, "message": message, "code": status}).to_string();

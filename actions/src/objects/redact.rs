@@ -7,8 +7,6 @@ use std::sync::LazyLock;
 
 /// Matches text in UTF-16, where a NUL follows each letter and separates nothing.
 static UTF_16: LazyLock<Regex> = LazyLock::new(|| regex(r"(?:[^\x00]\x00){6,}"));
-/// The byte order mark of UTF-8, and what remains of that of UTF-16 after decoding it as UTF-8.
-const BYTE_ORDER_MARKS: [char; 2] = ['\u{feff}', '\u{fffd}'];
 
 /// Removes control characters and hides secrets (G12).
 pub fn redact(text: &str) -> String {
@@ -53,7 +51,7 @@ fn plain_lines(text: &str) -> String {
         let decoded = letters[0].replace('\0', "");
         if decoded.ends_with(['\r', '\n']) { decoded } else { decoded + "\0" }
     });
-    let plain = |line: &str| line.trim_start_matches(BYTE_ORDER_MARKS).trim_matches('\r').replace('\r', "\n");
+    let plain = |line: &str| line.trim_matches('\r').replace('\r', "\n");
     text.lines().map(plain).collect::<Vec<_>>().join("\n")
 }
 
@@ -88,8 +86,8 @@ mod tests {
 
     #[test]
     fn a_byte_order_mark_does_not_disguise_a_secret() {
-        for mark in ["\u{feff}", "\u{fffd}\u{fffd}"] {
-            assert_eq!(redact(&format!("{mark}password hunter2x")), "password (hidden)");
+        for start in ["\u{feff}", "\u{fffd}\u{fffd}", "10%\r\u{feff}", "\u{1b}[0m\u{feff}"] {
+            assert!(redact(&format!("{start}password hunter2x")).ends_with("password (hidden)"), "{start:?}");
         }
     }
 
@@ -128,6 +126,10 @@ mod tests {
         let text = format!("key: -----BEGIN PRIVATE KEY-----\n[  9] (ssh) {first}\n10:00|ssh|{second}\n");
         let shown = hide(&text);
         assert!(!shown.contains("MM") && !shown.contains("NN"), "{shown}");
+        for prefix in ["10:00,(ssh),", "#", "-", "*"] {
+            let text = format!("{prefix}{first}\n{prefix}{second}\n{prefix}-----END PRIVATE KEY-----");
+            assert!(!hide(&text).contains("MM") && !hide(&text).contains("NN"), "{text}");
+        }
     }
 
     #[test]
@@ -152,10 +154,11 @@ mod tests {
     }
 
     #[test]
-    fn other_output_before_the_end_of_a_key_does_not_reveal_its_last_line() {
-        let log =
-            format!("(ssh) {}\n(ssh) abc=\nINFO a request\n(ssh) -----END PRIVATE KEY-----", "M".repeat(64));
-        assert!(!redact(&log).contains("abc="));
+    fn other_output_inside_a_key_does_not_reveal_its_last_line() {
+        for lines in ["(ssh) abc=\nINFO a request", "INFO a request\n(ssh) abc="] {
+            let log = format!("(ssh) {}\n{lines}\n(ssh) -----END PRIVATE KEY-----", "M".repeat(64));
+            assert!(!redact(&log).contains("abc="), "{log}");
+        }
     }
 
     #[test]

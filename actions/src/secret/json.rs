@@ -33,6 +33,10 @@ pub type Replacer<'a> = &'a mut dyn FnMut(FoundSecret<'_>) -> String;
 /// Matches the strings, brackets and other literals of valid JSON.
 static TOKEN: LazyLock<Regex> = LazyLock::new(|| regex(r#""(?:[^"\\]|\\.)*"|[\[\]{}]|[A-Za-z0-9.+-]+"#));
 
+/// Matches the start of a JSON string whose content may be JSON again.
+static STRING_WITH_JSON: LazyLock<Regex> =
+    LazyLock::new(|| regex(r#"^"(?:[ \u{feff}]|\\[trn])*(?:[{\[]|\\u)"#));
+
 /// Matches the escape sequences that deeply nested JSON in JSON strings needs. Each level doubles
 /// the backslashes, unless a backslash is written as its character code.
 static DEEP_ESCAPE: LazyLock<Regex> = LazyLock::new(|| regex(r"\\{16}|\\u005[cC]"));
@@ -44,12 +48,13 @@ pub fn replace_in_json(
     mask: fn(&mut Value, Replacer<'_>),
     hidden: Replacer<'_>,
 ) -> Option<String> {
-    if !text.starts_with(['{', '[']) {
+    let body = text.trim_start_matches([' ', '\t', '\r', '\n', '\u{feff}']);
+    if !body.starts_with(['{', '[']) {
         return None;
     }
     // Masking replaces NUL characters, which `Locator` would take for a difference. Both escape
     // sequences have the same length, so the positions stay valid.
-    let json = text.replace(r"\u0000", r"\ufffd");
+    let json = " ".repeat(text.len() - body.len()) + &body.replace(r"\u0000", r"\ufffd");
     let mut masked: Value = serde_json::from_str(&json).ok()?;
     if nests_deeply(&json) {
         return None;
@@ -87,12 +92,8 @@ pub fn replace_in_json(
 
 /// Returns true if a string in valid JSON may contain many more levels of JSON.
 fn nests_deeply(json: &str) -> bool {
-    let may_be_json = |token: &&str| ["\"{", "\"[", "\"\\u"].iter().any(|start| token.starts_with(*start));
-    TOKEN
-        .find_iter(json)
-        .map(|token| token.as_str())
-        .filter(may_be_json)
-        .any(|text| DEEP_ESCAPE.is_match(text))
+    let mut tokens = TOKEN.find_iter(json).map(|token| token.as_str());
+    tokens.any(|token| STRING_WITH_JSON.is_match(token) && DEEP_ESCAPE.is_match(token))
 }
 
 /// Returns the positions of the keys in valid JSON that occur again later in the same object.

@@ -59,7 +59,7 @@ pub fn prefixed_keys(text: &str, found: &mut Vec<Range<usize>>) {
     let is_key_line = |word: &Range<usize>| {
         let (before, data, after) = (&text[..word.start], &text[word.clone()], &text[word.end..]);
         data.len() >= LINE
-            && before.ends_with([' ', '\t', '"', '\'', ':', '|', ';', '>', ']', ')', '='])
+            && ends_with_prefix(before)
             && (after.is_empty() || after.starts_with(['\r', '\n', '"', '\'', '\\']))
             && data.matches('/').count() <= MAX_SLASHES
             && !is_no_secret(data)
@@ -75,6 +75,13 @@ pub fn prefixed_keys(text: &str, found: &mut Vec<Range<usize>>) {
         }
         start = (end + 1).min(text.len());
     }
+}
+
+/// Returns true if a text ends like the prefix of a line in a log, a comment or a diff.
+fn ends_with_prefix(text: &str) -> bool {
+    text.ends_with([' ', '\t', '"', '\'', ':', '|', ';', ',', '>', ']', ')', '}', '=', '#', '*'])
+        || text.ends_with("\n-")
+        || text == "-"
 }
 
 /// Finds the lines of private keys in a log, whatever surrounds them, and also their short last

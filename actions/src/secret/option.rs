@@ -50,7 +50,8 @@ impl CommandParser {
         }
         let next = program.filter(|_| !follows).or(self.program);
         let (program, option) = std::mem::replace(&mut self.program, next)?;
-        let option = if program == "curl" && word == "--user" { word } else { option };
+        let is_long = program == "curl" && (word == "--user" || word.starts_with("--user="));
+        let option = if is_long { "--user" } else { option };
         let value = if follows { word } else { word.strip_prefix(option)? };
         // Without a value, MySQL prompts for the password, so the next word is not the password.
         self.is_next = value.is_empty() && !matches!(program, "mysql" | "mariadb");
@@ -111,6 +112,7 @@ mod tests {
             ("r=$(redis-cli -a hunter2 ping)", "r=$(redis-cli -a (hidden) ping)"),
             ("cd /x;mysql -phunter2", "cd /x;mysql -p(hidden)"),
             (r#"["curl","--user","ann:hunter2"]"#, r#"["curl","--user","ann:(hidden)"]"#),
+            ("curl --user=ann:hunter2 --user-agent=a:b", "curl --user=ann:(hidden) --user-agent=a:b"),
             ("mysqldump -phunter2|mysql", "mysqldump -p(hidden)|mysql"),
             ("mysqldump -pabc1|sshpass -p hunter2", "mysqldump -p(hidden) -p (hidden)"),
             ("password={noop}!hunter2", "password={noop}(hidden)"),

@@ -60,7 +60,10 @@ fn find_with(text: &str, search: fn(&str) -> Vec<Range<usize>>) -> Vec<Range<usi
             found.extend(search(&plain.text).into_iter().map(|secret| plain.original(secret)));
         }
     }
-    merged(found)
+    // Several spaces can stand for one character, so a match can begin or end inside it.
+    let whole =
+        |secret: Range<usize>| text.floor_char_boundary(secret.start)..text.ceil_char_boundary(secret.end);
+    merged(found.into_iter().map(whole).collect())
 }
 
 /// Sorts the positions of secrets, and joins those that overlap.

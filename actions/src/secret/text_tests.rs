@@ -356,6 +356,18 @@ proptest! {
     fn any_text_can_be_searched(text in "([-=:@'\"\\[\\]{}\\\\ /,]|token|--|://|%3D|%22|\\PC){0,60}") {
         hide(&text);
     }
+
+    #[test]
+    fn an_invisible_character_anywhere_causes_no_panic(
+        place in prop::sample::select(&PLACES[..]),
+        at in any::<prop::sample::Index>(),
+        invisible in "[\u{85}\u{feff}\u{fffd}]{1,2}",
+    ) {
+        let mut text = place.replace("{}", "s3cretS3cretS3cret00");
+        text.insert_str(text.floor_char_boundary(at.index(text.len() + 1)), &invisible);
+        crate::objects::redact(&hide(&text));
+        crate::objects::redact(&text);
+    }
 }
 
 #[test]

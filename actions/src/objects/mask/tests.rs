@@ -189,8 +189,23 @@ fn hostile_objects_take_linear_time() {
         masked(&json!({name: vec![1; count]}))
     });
     let quoted = |inner: String| inner.replace('\\', r"\u005c").replace('"', r"\u0022");
-    let deep = (0..8).fold("[]".to_string(), |inner, _| format!(r#"["{}"]"#, quoted(inner)));
-    assert_eq!(replace_in_json(&deep, walk, &mut |_| String::new()), None);
+    for space in ["", " ", r"\n", "\u{feff}"] {
+        let deep = (0..8).fold("[]".to_string(), |inner, _| format!(r#"["{space}{}"]"#, quoted(inner)));
+        assert_eq!(replace_in_json(&deep, walk, &mut |_| String::new()), None);
+    }
+}
+
+#[test]
+fn white_space_or_a_byte_order_mark_before_a_file_does_not_disguise_its_secrets() {
+    let shown = |text: String| masked(&json!({"data": {"file": text}}))["data"]["file"].clone();
+    for start in ["\n", "  ", "\r\n\t", "\u{feff}"] {
+        for file in
+            [r#"{"db":{"pwd":"SECRET"}}"#, r#"[{"value":"SECRET","name":"DB_PASSWORD"}]"#, "password SECRET"]
+        {
+            let with = |secret: &str| format!("{start}{}", file.replace("SECRET", secret));
+            assert_eq!(shown(with("hunter2x")), with("(hidden)"));
+        }
+    }
 }
 
 /// Generates places in an object that can contain a secret.
