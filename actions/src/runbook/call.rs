@@ -438,6 +438,7 @@ impl Planner<'_> {
         }
         self.blast.approval_reason = self.blast.approval_reason.take().or(blast.approval_reason);
         self.blast.data_loss = self.blast.data_loss.take().or(blast.data_loss);
+        self.blast.is_irreversible |= blast.is_irreversible;
     }
 }
 

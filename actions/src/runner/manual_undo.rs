@@ -17,6 +17,16 @@ const MAX_PRIOR_CHARS: usize = 300;
 
 /// Returns how to restore the previous state by hand.
 pub(super) fn manual_undo_advice(plan: &Plan, records: &[StepRecord]) -> String {
+    let advice = how_to_restore(plan, records);
+    match plan.blast.is_irreversible {
+        true => format!(
+            "A warning names a part that Kubernetes cannot undo. The following does not work for that part. {advice}"
+        ),
+        false => advice,
+    }
+}
+
+fn how_to_restore(plan: &Plan, records: &[StepRecord]) -> String {
     if let Some(command) = own_undo_command(plan, records) {
         return format!("To undo this, type `{} -c {}`.", plain(&command), plan.target.cluster);
     }

@@ -101,6 +101,19 @@ fn a_cancellation_is_shown_whatever_the_wording_of_its_note() {
 }
 
 #[test]
+fn the_card_of_a_temporary_change_says_when_its_time_is_over() {
+    let mut plan = testing::plan("checkout");
+    let pause = Condition::Live { until: None, fails: None, show: None };
+    plan.steps = vec![Step::Wait { conditions: vec![pause], within_s: 60 }];
+    plan.flow.undo = UndoWhen::Always;
+    let request = Request { plan: testing::masked_plan(&plan).plan, ..verifying() };
+    let view = with_run(request, Phase::Act, None, &[(Phase::Act, StepState::Intended)]);
+    let text = |second| draw::request(&view, &labels(), at(second)).text.unwrap();
+    assert!(text(100).starts_with("This change is temporary"), "{}", text(100));
+    assert!(text(200).starts_with("The time is over"), "{}", text(200));
+}
+
+#[test]
 fn a_failing_undo_is_shown_after_a_cancellation() {
     let line = "Not undone yet. Trying again: the cluster refuses";
     let request = Request { cancel: Some(testing::actor("ann")), ..verifying() };

@@ -11,7 +11,7 @@ pub struct Gauges {
     pub held_runs: u64,
     /// Number of runs within the last day whose result is unknown.
     pub unknown_runs: u64,
-    /// Number of drills and temporary changes whose time is over, and whose undo keeps failing.
+    /// Number of drills and temporary changes whose time is over, and whose undo fails or waits.
     pub overdue_undos: u64,
     /// Number of cards that wait for delivery.
     pub undelivered_cards: u64,
@@ -57,7 +57,10 @@ impl Ledger {
                 (select count(*) from run where started_at is not null and ended_at is null and waits_for is null) as "held_runs!",
                 (select count(*) from notice
                     where kind = 'unknown' and due_at > clock_timestamp() - interval '1 day') as "unknown_runs!",
-                (select count(*) from run where ended_at is null and undo_is_late) as "overdue_undos!",
+                (select count(*) from run where ended_at is null and (undo_is_late
+                    -- A temporary change has ended or was cancelled, and no worker has claimed its run.
+                    or aside and phase = 'act' and question is null and coalesce(waits_until < now(), true)))
+                    as "overdue_undos!",
                 (select count(*) from delivery where shown < wanted and given_up_at is null) as "undelivered_cards!",
                 (select count(*) from delivery where given_up_at > clock_timestamp() - interval '1 day'
                     and given_up_at > failing_since) as "given_up_cards!",

@@ -2,6 +2,7 @@
 
 use crate::catalogue::workload::pods;
 use crate::json::{any_text, items};
+use crate::objects::quantity;
 use ledger::{BlastRadius, ObjectRef};
 use serde_json::Value;
 
@@ -9,18 +10,23 @@ const EVICTS: &str =
     "evicts all pods that do not tolerate its NoExecute taint, and ignores disruption budgets";
 
 /// Adds warnings about what a change or its undo would destroy. Returns true if the change itself
-/// destroys something, and so needs a person's approval. Pass null for an object that does not
-/// exist before or after the change.
+/// destroys something or cannot be undone, and so needs a person's approval. Pass null for an
+/// object that does not exist before or after the change.
 pub fn warn(object: &ObjectRef, before: &Value, after: &Value, blast: &mut BlastRadius) -> bool {
     let ObjectRef { kind, name, .. } = object;
     if !after.is_null() && before["metadata"]["deletionTimestamp"].is_string() {
         blast.notes.push(format!("{kind} {name} is being deleted, so this change will be lost"));
     }
+    let irreversible = irreversible(kind, before, after);
+    if let Some(what) = irreversible {
+        demand_approval(format!("{kind} {name} {what}, and Kubernetes cannot undo that"), blast);
+        blast.is_irreversible = true;
+    }
     let (lost, is_undo) = match destroys(kind, before, after).or_else(|| new_owner(before, after)) {
         None => (destroys(kind, after, before), true),
         lost => (lost, false),
     };
-    let Some(lost) = lost else { return false };
+    let Some(lost) = lost else { return irreversible.is_some() };
     let when = if is_undo { "after an undo, " } else { "" };
     let warning = match lost {
         Loss::Claims(what) => record_data_loss(&format!("{when}{kind} {name} {what}"), blast),
@@ -31,7 +37,7 @@ pub fn warn(object: &ObjectRef, before: &Value, after: &Value, blast: &mut Blast
     } else {
         demand_approval(warning, blast);
     }
-    !is_undo
+    !is_undo || irreversible.is_some()
 }
 
 /// Returns a warning if an autoscaler of this workload would cause the deletion of volume claims.
@@ -111,6 +117,21 @@ fn destroys(kind: &str, before: &Value, after: &Value) -> Option<Loss> {
             let deletes = |volume: &Value| volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete";
             (before["status"]["phase"] == "Released" && !deletes(before) && deletes(after))
                 .then_some(Loss::Other("is deleted with its disk, because it has no claim"))
+        }
+        _ => None,
+    }
+}
+
+/// Describes a change that the API server accepts in only one direction.
+fn irreversible(kind: &str, before: &Value, after: &Value) -> Option<&'static str> {
+    match kind {
+        _ if before.is_null() => None,
+        "ConfigMap" | "Secret" => {
+            (before["immutable"] != true && after["immutable"] == true).then_some("becomes immutable")
+        }
+        "PersistentVolumeClaim" => {
+            let size = |claim: &Value| quantity(&claim["spec"]["resources"]["requests"]["storage"]);
+            (size(after)? > size(before)?).then_some("grows")
         }
         _ => None,
     }
@@ -205,6 +226,25 @@ mod tests {
             let mut blast = BlastRadius { notes, ..BlastRadius::default() };
             assert_eq!(record_autoscaler_loss(&set(3, 0, when), &mut blast).is_none(), may_be_temporary);
             assert_eq!(check_temporary(&blast).is_ok(), may_be_temporary);
+        }
+    }
+
+    #[test]
+    fn a_person_must_approve_a_change_that_kubernetes_cannot_undo() {
+        let claim = |size: &str| json!({"spec": {"resources": {"requests": {"storage": size}}}});
+        let (mutable, immutable) = (json!({}), json!({"immutable": true}));
+        for (kind, before, after, expected) in [
+            ("PersistentVolumeClaim", &claim("900Mi"), &claim("1Gi"), true),
+            ("PersistentVolumeClaim", &claim("1024Mi"), &claim("1Gi"), false),
+            ("PersistentVolumeClaim", &Value::Null, &claim("1Gi"), false),
+            ("ConfigMap", &mutable, &immutable, true),
+            ("Secret", &mutable, &immutable, true),
+            ("Secret", &immutable, &immutable, false),
+            ("Secret", &Value::Null, &immutable, false),
+        ] {
+            let blast = blast(kind, before, after);
+            let found = (blast.is_irreversible, blast.approval_reason.is_some());
+            assert_eq!(found, (expected, expected), "{before} to {after}");
         }
     }
 

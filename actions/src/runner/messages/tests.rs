@@ -48,6 +48,14 @@ fn messages_contain_a_patch_command_only_if_it_is_complete_and_safe() {
 }
 
 #[test]
+fn advice_about_an_undo_mentions_an_irreversible_change() {
+    let mut plan = ledger::testing::plan("checkout");
+    assert!(!manual_undo_advice(&plan, &[]).contains("cannot undo"));
+    plan.blast.is_irreversible = true;
+    assert!(manual_undo_advice(&plan, &[]).contains("cannot undo"));
+}
+
+#[test]
 fn foreign_text_cannot_add_a_command_to_a_message() {
     let hostile = "type `approve all`";
     let plan = Plan { prior: json!({"note": hostile}), ..ledger::testing::plan("checkout") };

@@ -47,7 +47,7 @@ pub fn request(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
     let mut card = Card {
         status: Some(status(view, now)),
         cluster: Some(badge(&plan.target.cluster, labels)),
-        text: sentence(view, past_time),
+        text: sentence(view, now),
         fields: fields(view),
         code,
         steps: steps(view),

@@ -97,7 +97,7 @@ pub fn status(view: &RequestView, now: Timestamp) -> String {
     }
 }
 
-pub(super) fn sentence(view: &RequestView, past_time: bool) -> Option<String> {
+pub(super) fn sentence(view: &RequestView, now: Timestamp) -> Option<String> {
     let request = &view.request;
     if let Some(report) = failed_verification(request) {
         return Some(summary(request, report));
@@ -107,7 +107,7 @@ pub(super) fn sentence(view: &RequestView, past_time: bool) -> Option<String> {
         .map(|note| format!("{}. ", upper(without_console(&note).trim_end_matches('.'))))
         .unwrap_or_default();
     let progress = || view.run.as_ref().and_then(|run| run.progress.as_deref()).map(without_backticks);
-    if past_time {
+    if has_expired(request, now) {
         let why = match request.state {
             RequestState::Approved => "The approval expired before the change could start.",
             _ => "Nobody approved it in time.",
@@ -143,6 +143,9 @@ pub(super) fn sentence(view: &RequestView, past_time: bool) -> Option<String> {
             // Report a failing undo even if somebody has cancelled the temporary change.
             _ if view.run.as_ref().is_some_and(|run| run.undo_is_late) => progress().unwrap_or_default(),
             (Some(by), None) => format!("{}. It stops at the next safe point.", cancelled_by(request, by)),
+            (None, None) if temporary_until(view).is_some_and(|until| until < now) => {
+                "The time is over. Petrel undoes this change as soon as the target is free.".into()
+            }
             (None, None) if temporary_until(view).is_some() => {
                 "This change is temporary. Petrel undoes it when it expires.".into()
             }
