@@ -96,7 +96,7 @@ tests:
           - exp_labels: {severity: critical}
             exp_annotations:
               summary: A drill or a temporary change stays after its end
-              description: "Petrel cannot undo 1 changes, and keeps trying. `requests --state running --state verifying` lists them, and their cards say why."
+              description: "1 changes are not undone yet. Their undo fails, or waits for a cluster, a worker or another request. `requests --state running --state verifying` lists them."
 
   - name: the last value of a deleted pod raises no alert
     interval: 1m

@@ -27,7 +27,7 @@ static COLOUR: LazyLock<Regex> = LazyLock::new(|| {
 });
 
 /// Matches a colour, or in group 1 a control character that is neither a tab nor a line feed. Group
-/// 1 also matches a byte order mark. That of UTF-16 becomes U+FFFD when it is decoded as UTF-8.
+/// 1 also matches U+FEFF and U+FFFD, which are what decoding leaves of a byte order mark.
 static GAP: LazyLock<Regex> =
     LazyLock::new(|| regex(&format!(r"{}|([\x00-\x08\x0b-\x1f\x7f-\x9f\ufeff\ufffd])", COLOUR.as_str())));
 

@@ -169,7 +169,10 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     warnings.extend(
         patched.filter_map(|change| hidden_command_warning(&change.object, &change.before, &change.after)),
     );
-    let is_high = blast.approval_reason.is_some() || !warnings.is_empty() || changes.iter().any(is_high_risk);
+    let is_high = blast.approval_reason.is_some()
+        || blast.is_irreversible
+        || !warnings.is_empty()
+        || changes.iter().any(is_high_risk);
     let risk = if is_high { Risk::High } else { Risk::Medium };
     blast.notes.extend(changes.iter().flat_map(new_privileges).chain(warnings));
     blast.facts.push((BlastRadius::OBJECTS.into(), format!("{new} new, {} changed", changes.len() - new)));

@@ -78,6 +78,9 @@ fn mask_fields(fields: &mut Map<String, Value>, replace: Replacer<'_>) {
     let has_secret_value = value_is_secret(fields);
     // Read `command` before `args`, because the arguments follow the command.
     let mut words = ListMasker::default();
+    if let Some(Value::String(program)) = fields.get("command") {
+        words.command.password_in(program);
+    }
     for key in ["command", "args"] {
         if let Some(Value::Array(items)) = fields.get_mut(key) {
             words.mask(items, replace);

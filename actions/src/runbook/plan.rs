@@ -61,7 +61,8 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
         blast.facts.push(count_fact(&target.kind, 1));
     }
     blast.facts.extend(assembled.facts);
-    let risk = if blast.approval_reason.is_some() { Risk::High } else { runbook.risk };
+    let risk =
+        if blast.approval_reason.is_some() || blast.is_irreversible { Risk::High } else { runbook.risk };
     let plan = Plan {
         action: runbook.name.clone(),
         parameters: context.parameters.clone(),

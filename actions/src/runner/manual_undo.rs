@@ -20,7 +20,7 @@ pub(super) fn manual_undo_advice(plan: &Plan, records: &[StepRecord]) -> String 
     let advice = how_to_restore(plan, records);
     match plan.blast.is_irreversible {
         true => format!(
-            "A warning names a part that Kubernetes cannot undo. The following does not work for that part. {advice}"
+            "Kubernetes cannot undo part of this change; see the warnings. This advice applies only to the rest. {advice}"
         ),
         false => advice,
     }

@@ -71,7 +71,7 @@ impl Attempt<'_> {
             let now = Timestamp::now();
             let fault_since = self.last_change().filter(|_| check.has_fault);
             deadline.update(check.work, fault_since, now);
-            let is_overdue = check.verdict.is_cluster_unreachable && self.has_outlasted_its_time(now);
+            let is_overdue = check.verdict.is_cluster_unreachable && self.is_past_duration(now);
             match self.next_step(check, &mut deadline, now) {
                 NextStep::End(outcome) => {
                     warnings.finish(self, conditions, &outcome).await?;
@@ -88,7 +88,7 @@ impl Attempt<'_> {
     }
 
     /// Returns true if a temporary change has been in effect for longer than people asked for.
-    fn has_outlasted_its_time(&self, now: Timestamp) -> bool {
+    fn is_past_duration(&self, now: Timestamp) -> bool {
         let end = self.last_change().zip(self.plan().temporary_for()).map(|(at, duration)| at + duration);
         !self.is_undoing && end.is_some_and(|end| now >= end)
     }

@@ -50,8 +50,7 @@ impl CommandParser {
         }
         let next = program.filter(|_| !follows).or(self.program);
         let (program, option) = std::mem::replace(&mut self.program, next)?;
-        let is_long = program == "curl" && (word == "--user" || word.starts_with("--user="));
-        let option = if is_long { "--user" } else { option };
+        let option = if program == "curl" { curl_option(word).unwrap_or(option) } else { option };
         let value = if follows { word } else { word.strip_prefix(option)? };
         // Without a value, MySQL prompts for the password, so the next word is not the password.
         self.is_next = value.is_empty() && !matches!(program, "mysql" | "mariadb");
@@ -59,6 +58,19 @@ impl CommandParser {
         let value = if program == "curl" { value.split_once(':')?.1 } else { value };
         (!is_no_secret(value) && !is_expansion(value)).then(|| word.len() - value.len())
     }
+}
+
+/// Returns the start of a word, if it is an option of curl that takes `user:password`.
+fn curl_option(word: &str) -> Option<&str> {
+    let value = match word.split_once('=').unwrap_or((word, "")) {
+        ("--user" | "--proxy-user", value) => value,
+        // Common options without a value can come first, as in `-fsSLu`.
+        _ => word
+            .strip_prefix('-')?
+            .trim_start_matches(|flag| "fsSLkviIgGO".contains(flag))
+            .strip_prefix(['u', 'U'])?,
+    };
+    Some(&word[..word.len() - value.len()])
 }
 
 /// Returns true if the shell replaces the word, as in `$MYSQL_ROOT_PASSWORD` and `$(cat file)`.
@@ -113,6 +125,9 @@ mod tests {
             ("cd /x;mysql -phunter2", "cd /x;mysql -p(hidden)"),
             (r#"["curl","--user","ann:hunter2"]"#, r#"["curl","--user","ann:(hidden)"]"#),
             ("curl --user=ann:hunter2 --user-agent=a:b", "curl --user=ann:(hidden) --user-agent=a:b"),
+            ("curl --user='ann:hunter2'", "curl --user='ann:(hidden)'"),
+            ("curl -fsSLu ann:hunter2 -Uann:hunter2", "curl -fsSLu ann:(hidden) -Uann:(hidden)"),
+            ("curl --proxy-user ann:hunter2 -s http://a", "curl --proxy-user ann:(hidden) -s http://a"),
             ("mysqldump -phunter2|mysql", "mysqldump -p(hidden)|mysql"),
             ("mysqldump -pabc1|sshpass -p hunter2", "mysqldump -p(hidden) -p (hidden)"),
             ("password={noop}!hunter2", "password={noop}(hidden)"),

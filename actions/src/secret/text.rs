@@ -60,7 +60,7 @@ fn find_with(text: &str, search: fn(&str) -> Vec<Range<usize>>) -> Vec<Range<usi
             found.extend(search(&plain.text).into_iter().map(|secret| plain.original(secret)));
         }
     }
-    // Several spaces can stand for one character, so a match can begin or end inside it.
+    // `spaced` replaces a multi-byte character by several spaces, so widen each match.
     let whole =
         |secret: Range<usize>| text.floor_char_boundary(secret.start)..text.ceil_char_boundary(secret.end);
     merged(found.into_iter().map(whole).collect())

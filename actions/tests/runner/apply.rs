@@ -143,6 +143,19 @@ async fn nobody_sees_the_data_of_a_secret() {
 }
 
 #[tokio::test]
+async fn a_change_that_kubernetes_cannot_undo_is_a_high_risk() {
+    let env = Environment::new("runner_apply_irreversible").await;
+    let metadata = json!({"name": "settings", "namespace": NAMESPACE});
+    let mut settings = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata});
+    env.practice.apply(settings.clone());
+    settings["immutable"] = true.into();
+    let SubmitOutcome::Request { request, .. } = apply(&env, &[settings]).await else { panic!("no request") };
+    assert_eq!(request.plan.risk, Risk::High);
+    let warning = "ConfigMap settings becomes immutable, and Kubernetes cannot undo that";
+    assert_eq!(request.plan.blast.notes, [warning]);
+}
+
+#[tokio::test]
 async fn pods_that_can_take_over_their_node_are_a_high_risk() {
     let env = Environment::new("runner_apply_privileged").await;
     let mut web = deployment("web", 1, "shop/app:1");

@@ -72,7 +72,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: A drill or a temporary change stays after its end
-          description: "Petrel cannot undo {{ $value }} changes, and keeps trying. `requests --state running --state verifying` lists them, and their cards say why."
+          description: "{{ $value }} changes are not undone yet. Their undo fails, or waits for a cluster, a worker or another request. `requests --state running --state verifying` lists them."
 
       # A busy queue is never empty, so these alerts count only items that have waited over a minute.
       # `max` comes first. Otherwise the last value of a deleted pod would count for the whole time.

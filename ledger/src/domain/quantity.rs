@@ -23,9 +23,6 @@ impl FromStr for Quantity {
 }
 
 fn parse(text: &str) -> Option<i128> {
-    if text.len() > 40 {
-        return None;
-    }
     let (sign, rest) = match text.as_bytes().first()? {
         b'-' => (-1, &text[1..]),
         b'+' => (1, &text[1..]),
@@ -145,6 +142,7 @@ mod tests {
     fn quantities_have_the_values_of_kubernetes() {
         assert_eq!(millis("250m"), 250);
         assert_eq!(millis("0.25"), 250);
+        assert_eq!(millis(&format!("{}250m", "0".repeat(50))), 250);
         assert_eq!(millis(".5"), 500);
         assert_eq!(millis("1."), 1000);
         assert_eq!(millis("2e3"), 2_000_000);

@@ -116,7 +116,7 @@ impl Ledger {
         self.write_progress(fence, line, ProgressKind::Normal { verify_until }).await
     }
 
-    /// Stores a line of progress that says why an undo keeps failing. The undo counts as late until
+    /// Stores a line of progress that says why an undo is late. The undo counts as late until
     /// the next line, or until the step ends.
     pub async fn report_late_undo(&self, fence: &Fence, line: &str) -> Result<()> {
         self.write_progress(fence, line, ProgressKind::LateUndo).await

@@ -10,8 +10,8 @@ const EVICTS: &str =
     "evicts all pods that do not tolerate its NoExecute taint, and ignores disruption budgets";
 
 /// Adds warnings about what a change or its undo would destroy. Returns true if the change itself
-/// destroys something or cannot be undone, and so needs a person's approval. Pass null for an
-/// object that does not exist before or after the change.
+/// destroys something or cannot be undone, and so has a high risk. A change that destroys something
+/// also needs a person's approval. Pass null for an object that does not exist before or after.
 pub fn warn(object: &ObjectRef, before: &Value, after: &Value, blast: &mut BlastRadius) -> bool {
     let ObjectRef { kind, name, .. } = object;
     if !after.is_null() && before["metadata"]["deletionTimestamp"].is_string() {
@@ -19,7 +19,7 @@ pub fn warn(object: &ObjectRef, before: &Value, after: &Value, blast: &mut Blast
     }
     let irreversible = irreversible(kind, before, after);
     if let Some(what) = irreversible {
-        demand_approval(format!("{kind} {name} {what}, and Kubernetes cannot undo that"), blast);
+        blast.add_serious_warning(format!("{kind} {name} {what}, and Kubernetes cannot undo that"));
         blast.is_irreversible = true;
     }
     let (lost, is_undo) = match destroys(kind, before, after).or_else(|| new_owner(before, after)) {
@@ -73,10 +73,13 @@ fn record_data_loss(what: &str, blast: &mut BlastRadius) -> String {
     warning
 }
 
-/// Fails if a change or its undo deletes volume claims, because the data would not come back.
+/// Fails if a change or its undo deletes volume claims, or if Kubernetes cannot undo the change.
 pub fn check_temporary(blast: &BlastRadius) -> Result<(), String> {
     match &blast.data_loss {
         Some(warning) => Err(format!("this change cannot be temporary: {warning}")),
+        None if blast.is_irreversible => {
+            Err("this change cannot be temporary: Kubernetes cannot undo it".into())
+        }
         None => Ok(()),
     }
 }
@@ -130,8 +133,10 @@ fn irreversible(kind: &str, before: &Value, after: &Value) -> Option<&'static st
             (before["immutable"] != true && after["immutable"] == true).then_some("becomes immutable")
         }
         "PersistentVolumeClaim" => {
-            let size = |claim: &Value| quantity(&claim["spec"]["resources"]["requests"]["storage"]);
-            (size(after)? > size(before)?).then_some("grows")
+            let [old, new] = [before, after].map(|claim| &claim["spec"]["resources"]["requests"]["storage"]);
+            // Assume that a size which Petrel cannot read is larger.
+            let is_larger = quantity(old).zip(quantity(new)).map_or(old != new, |(old, new)| new > old);
+            (is_larger && !after.is_null()).then_some("grows")
         }
         _ => None,
     }
@@ -184,8 +189,8 @@ mod tests {
 
     fn blast(kind: &str, before: &Value, after: &Value) -> BlastRadius {
         let mut blast = BlastRadius::default();
-        let is_lost = warn(&ObjectRef::new("v1", kind, None, "x"), before, after, &mut blast);
-        assert_eq!(is_lost, blast.approval_reason.is_some());
+        let is_high = warn(&ObjectRef::new("v1", kind, None, "x"), before, after, &mut blast);
+        assert_eq!(is_high, blast.approval_reason.is_some() || blast.is_irreversible);
         blast
     }
 
@@ -230,21 +235,24 @@ mod tests {
     }
 
     #[test]
-    fn a_person_must_approve_a_change_that_kubernetes_cannot_undo() {
+    fn a_change_that_kubernetes_cannot_undo_has_a_warning() {
         let claim = |size: &str| json!({"spec": {"resources": {"requests": {"storage": size}}}});
         let (mutable, immutable) = (json!({}), json!({"immutable": true}));
         for (kind, before, after, expected) in [
             ("PersistentVolumeClaim", &claim("900Mi"), &claim("1Gi"), true),
             ("PersistentVolumeClaim", &claim("1024Mi"), &claim("1Gi"), false),
             ("PersistentVolumeClaim", &Value::Null, &claim("1Gi"), false),
+            ("PersistentVolumeClaim", &claim("1Gi"), &Value::Null, false),
+            ("PersistentVolumeClaim", &claim("1Gi"), &claim(&"9".repeat(50)), true),
             ("ConfigMap", &mutable, &immutable, true),
             ("Secret", &mutable, &immutable, true),
             ("Secret", &immutable, &immutable, false),
             ("Secret", &Value::Null, &immutable, false),
         ] {
             let blast = blast(kind, before, after);
-            let found = (blast.is_irreversible, blast.approval_reason.is_some());
-            assert_eq!(found, (expected, expected), "{before} to {after}");
+            assert_eq!(blast.is_irreversible, expected, "{before} to {after}");
+            assert_eq!(blast.approval_reason, None, "break-glass must be able to enlarge a full volume");
+            assert_eq!(check_temporary(&blast).is_err(), expected);
         }
     }
 

@@ -196,6 +196,24 @@ fn hostile_objects_take_linear_time() {
 }
 
 #[test]
+fn a_json_file_shows_no_secret_that_plain_text_would_hide() {
+    for file in [
+        r#"{"cmd":"mysql","args":["-p77123456"]}"#,
+        r#"{"tls":["-----BEGIN PRIVATE KEY-----","MIIC77123456","-----END PRIVATE KEY-----"]}"#,
+        r#"[{"name":"DB_PASSWORD","value":77123456}]"#,
+    ] {
+        let shown = masked(&json!({"data": {"file": file}})).to_string();
+        assert!(!shown.contains("77123456"), "{shown}");
+    }
+}
+
+#[test]
+fn a_command_in_a_string_continues_in_its_arguments() {
+    let shown = masked(&json!({"command": "redis-cli", "args": ["-a", "hunter2"]}));
+    assert_eq!(shown["args"], json!(["-a", "(hidden)"]));
+}
+
+#[test]
 fn white_space_or_a_byte_order_mark_before_a_file_does_not_disguise_its_secrets() {
     let shown = |text: String| masked(&json!({"data": {"file": text}}))["data"]["file"].clone();
     for start in ["\n", "  ", "\r\n\t", "\u{feff}"] {
