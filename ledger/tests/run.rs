@@ -376,6 +376,21 @@ async fn a_heartbeat_keeps_the_claim() {
 }
 
 #[tokio::test]
+async fn a_started_run_is_late_while_no_worker_continues_it() {
+    let (ledger, sql) = fresh_with_sql("late_started").await;
+    let late_runs = async || ledger.gauges().await.unwrap().late_runs;
+    submitted(&ledger, "checkout", allow()).await;
+    sqlx::raw_sql("update run set queued_at = now() - interval '1 hour'").execute(&sql).await.unwrap();
+    assert_eq!(late_runs().await, 1);
+    let claim = claimed(&ledger, "w1", LEASE).await;
+    assert_eq!(late_runs().await, 0);
+    sqlx::raw_sql("update run set lease_until = now() - interval '2 minutes'").execute(&sql).await.unwrap();
+    assert_eq!(late_runs().await, 1, "its worker has died");
+    ledger.release_run(&claim.fence).await.unwrap();
+    assert_eq!(late_runs().await, 1);
+}
+
+#[tokio::test]
 async fn a_released_run_is_free_at_once_but_its_target_is_not() {
     let (ledger, _) = fresh("released").await;
     let first = submitted(&ledger, "checkout", allow()).await;

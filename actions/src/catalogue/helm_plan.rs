@@ -285,6 +285,12 @@ async fn rollback(
     let HelmRollbackParameters { to: wanted } = read_parameters(context.parameters)?;
     // The revision before a rollback is the one that somebody has rejected.
     if wanted.is_none() && installed.content.is_rollback() {
+        if installed.content.info.status != DEPLOYED {
+            return Err(PlanError::Invalid(format!(
+                "the last rollback of release {} did not succeed. Choose a revision with --to; `release` lists them",
+                release.name
+            )));
+        }
         return Err(PlanError::Nothing(format!(
             "the last change of release {} was a rollback. To go back further, choose a revision with --to",
             release.name

@@ -99,7 +99,7 @@ impl Attempt<'_> {
         if blocking.is_empty() { RolloutDiagnosis::NoFinding } else { RolloutDiagnosis::BlockedBy(blocking) }
     }
 
-    fn may_unblock(&self, workload: &ObjectRef) -> bool {
+    pub fn may_unblock(&self, workload: &ObjectRef) -> bool {
         self.plan().steps.iter().any(|step| matches!(step, Step::Unblock { object } if object == workload))
     }
 

@@ -3,7 +3,7 @@
 
 use super::attempt::{Attempt, UndoReason, backoff};
 use super::comparison::{RestoreCheck, object_name, why_adopting_workload_stays};
-use super::condition::{OnCancel, VerifyOutcome};
+use super::condition::{OnCancel, VerifyOutcome, object_of};
 use super::lease::Result;
 use super::report::{NotUndoneReport, plain};
 use super::undo_step::{UndoStart, UndoStepResult};
@@ -17,10 +17,13 @@ use ledger::{
     Condition, ObjectRef, Phase, Plan, RunFailure, RunOutcome, Step, StepState, UndoCause, action_name,
 };
 use serde_json::Value;
+use std::sync::atomic::Ordering::Relaxed;
 use tokio::time::Instant;
 
 /// How long to wait until a resumed GitOps tool has synced.
 const SYNC_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
+/// How long an incomplete undo waits for its rollouts to advance. People get the result only then.
+const UNBLOCK_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 /// The kinds that run pods, apart from [`WORKLOADS`].
 const OTHER_WORKLOADS: [&str; 4] = ["ReplicaSet", "Job", "CronJob", "Pod"];
 
@@ -84,6 +87,11 @@ impl Attempt<'_> {
         }
         self.is_undoing = true;
         self.execute_undo_steps(&context.reason, &mut results).await?;
+        if results.first_unknown.is_some() || !results.obstacles.is_empty() {
+            results
+                .obstacles
+                .extend(Box::pin(self.unblock_restored_workloads(&context, &results.done)).await?);
+        }
         if let Some(outcome) = self.unknown_undo_outcome(&context.reason, &results) {
             return Ok(outcome);
         }
@@ -264,6 +272,23 @@ impl Attempt<'_> {
         Ok(RunOutcome::FailedWith(failure, note))
     }
 
+    /// Deletes the pods that block the rollouts of an incomplete undo, because Kubernetes does not
+    /// replace them. Returns the problem if such a rollout does not complete.
+    async fn unblock_restored_workloads(
+        &self,
+        context: &UndoContext,
+        done: &[Step],
+    ) -> Result<Option<String>> {
+        let mut conditions = rollout_conditions(self.plan(), done);
+        conditions.retain(|condition| object_of(condition).is_some_and(|object| self.may_unblock(object)));
+        if conditions.is_empty() || self.has_lost_cluster.load(Relaxed) {
+            return Ok(None);
+        }
+        let until = Timestamp::now() + self.verification_timeout().min(UNBLOCK_TIMEOUT);
+        let outcome = self.watch(&conditions, until, context.on_cancel).await?;
+        Ok(self.problem_of(outcome).await.map(|why| format!("a restored workload is not ready ({why})")))
+    }
+
     /// Waits for the rollouts that the undo steps have started. Returns the problem, if any.
     async fn watch_undo_rollouts(&self, context: &UndoContext, done: &[Step]) -> Result<Option<String>> {
         // Wait for the sync, but ignore its result, because some applications are never in sync.
@@ -272,7 +297,12 @@ impl Attempt<'_> {
             self.watch(&resumed, Timestamp::now() + SYNC_TIMEOUT, OnCancel::Continue).await?;
         }
         let until = Timestamp::now() + self.verification_timeout();
-        Ok(match self.watch(&rollout_conditions(self.plan(), done), until, context.on_cancel).await? {
+        let outcome = self.watch(&rollout_conditions(self.plan(), done), until, context.on_cancel).await?;
+        Ok(self.problem_of(outcome).await)
+    }
+
+    async fn problem_of(&self, outcome: VerifyOutcome) -> Option<String> {
+        match outcome {
             VerifyOutcome::Holds => None,
             VerifyOutcome::Fails(why)
             | VerifyOutcome::Halted(why)
@@ -282,7 +312,7 @@ impl Attempt<'_> {
             VerifyOutcome::Cancelled(by) => {
                 Some(self.name_of(&by).await + " stopped the check of the rollout")
             }
-        })
+        }
     }
 
     /// Returns why pods still run the change, or `None` if no pod does.

@@ -71,7 +71,8 @@ impl Attempt<'_> {
             let now = Timestamp::now();
             let fault_since = self.last_change().filter(|_| check.has_fault);
             deadline.update(check.work, fault_since, now);
-            let is_overdue = check.verdict.is_cluster_unreachable && self.is_past_duration(now);
+            let is_inconclusive = matches!(check.verdict.state, ConditionState::Inconclusive(_));
+            let is_overdue = is_inconclusive && self.is_past_duration(now);
             match self.next_step(check, &mut deadline, now) {
                 NextStep::End(outcome) => {
                     warnings.finish(self, conditions, &outcome).await?;
@@ -187,7 +188,7 @@ impl ProgressReporter {
         Ok(())
     }
 
-    /// Reports that an outage keeps a temporary change in place, so that an alert can fire.
+    /// Reports that an inconclusive check keeps a temporary change in place, so that an alert can fire.
     async fn report_overdue(&mut self, attempt: &Attempt<'_>, why: &str) -> Result<()> {
         let line = format!("Not undone yet. Petrel cannot finish checking the change: {why}");
         if line != self.line && self.stored_at.elapsed() >= PROGRESS_EVERY {

@@ -47,6 +47,25 @@ async fn a_file_fails_if_somebody_repairs_its_workload_and_its_new_objects_stay(
 }
 
 #[tokio::test]
+async fn an_incomplete_undo_still_replaces_the_pod_that_blocks_a_stateful_set() {
+    let env = Environment::new("runner_apply_incomplete_unblock").await;
+    let _runner = env.runner("w1").await;
+    let file = |image: &str| {
+        let mut set = deployment("db", 1, image);
+        set["kind"] = "StatefulSet".into();
+        [settings(json!({"IMAGE": image})), set]
+    };
+    applied(&env, &file("shop/app:1")).await;
+    let id = verifying(&env, &file("crash")).await;
+    let mut edited = env.practice.get("v1", "ConfigMap", Some(NAMESPACE), "settings").expect("it");
+    edited["data"]["IMAGE"] = "of somebody else".into();
+    env.practice.apply(edited);
+    let note = env.ends(id, RequestState::Failed).await;
+    let pod = env.get("Pod", "db-0").expect("the pod");
+    assert_eq!(pod["spec"]["containers"][0]["image"], "shop/app:1", "{note}");
+}
+
+#[tokio::test]
 async fn an_undo_deletes_a_new_workload_that_was_autoscaled_and_keeps_a_bound_claim() {
     let env = Environment::new("runner_apply_controllers").await;
     let _runner = env.runner("w1").await;

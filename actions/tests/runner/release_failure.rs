@@ -46,6 +46,20 @@ async fn the_undo_of_an_upgrade_replaces_the_pod_that_blocks_a_stateful_set() {
 }
 
 #[tokio::test]
+async fn a_rollback_after_a_failed_one_does_not_say_that_there_is_nothing_to_do() {
+    let Some(helm) = Helm::new("release_failed_rollback").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let chart = helm.upload("1.0.0", WORKLOAD).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=crash")).await;
+    helm.env.until(id, &[RequestState::Verifying]).await;
+    helm.env.practice.apply(broken_webhook("UPDATE", "deployments"));
+    helm.env.ends(id, RequestState::Unknown).await;
+    let refused = helm.env.refused("helm-rollback web").await;
+    assert!(refused.contains("did not succeed. Choose a revision with --to"), "{refused}");
+}
+
+#[tokio::test]
 async fn an_upgrade_does_not_count_as_undone_while_a_pod_runs_it() {
     let Some(helm) = Helm::new("release_on_delete").await else { return };
     let _runner = helm.env.runner("w1").await;

@@ -187,14 +187,16 @@ async fn a_temporary_change_is_overdue_if_an_outage_prolongs_its_check() {
     let _runner = env.runner("w1").await;
     let flow = Flow { undo: UndoWhen::Always, ..Flow::default() };
     let overdue_undos = async || env.ledger.gauges().await.unwrap().overdue_undos;
-    for (lasts_s, expected) in [(1, 1), (3600, 0)] {
+    for (lasts_s, code, expected) in [(1, 503, 1), (1, 403, 1), (3600, 503, 0)] {
         let id = ask(&env, vec![endless_check(), wait(None, lasts_s)], flow.clone()).await;
         eventually("the check", async || env.view(id).await.run?.progress).await;
         tokio::time::sleep(Duration::from_secs(3)).await;
         assert_eq!(overdue_undos().await, 0, "a slow check is not overdue while the cluster answers");
 
-        env.practice.faults().fail_share(1.0, 503);
-        let shows_outage = async || env.view(id).await.run?.progress.filter(|line| line.contains("503"));
+        let before = env.view(id).await.run.unwrap().progress;
+        env.practice.faults().fail_share(1.0, code);
+        let shows_outage =
+            async || env.view(id).await.run?.progress.filter(|line| Some(line) != before.as_ref());
         let line = eventually("the outage on the card", shows_outage).await;
         assert_eq!(overdue_undos().await, expected, "{line}");
         assert_eq!(line.starts_with("Not undone yet"), expected == 1, "{line}");

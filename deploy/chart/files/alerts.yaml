@@ -89,7 +89,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Approved changes do not start
+          summary: Approved changes do not start or continue
           description: "{{ $value }} changes wait for their target or for a worker. Type `requests`, and look for a stuck change of the same target. If there is none, raise the chart value `replicas` or [runner] concurrency."
 
       # One connection is enough. Only one replica connects to Discord.

@@ -28,7 +28,8 @@ pub struct Gauges {
     pub late_commands: u64,
     /// Number of events from intakes that have waited for over a minute.
     pub late_events: u64,
-    /// Number of runs that were queued over a minute ago and wait for a worker.
+    /// Number of runs that were queued over a minute ago and wait for a worker, to start or to
+    /// continue.
     pub late_runs: u64,
     pub open_incidents: u64,
     /// Number of healing rules that are blocked until a person unblocks them.
@@ -71,8 +72,8 @@ impl Ledger {
                 (select count(*) from inbox where handled_at is null
                     and at < now() - interval '1 minute') as "late_commands!",
                 (select count(*) from event_waiting where at < now() - interval '1 minute') as "late_events!",
-                (select count(*) from run where started_at is null and ended_at is null and waits_for is null
-                    and queued_at < now() - interval '1 minute') as "late_runs!",
+                (select count(*) from run where ended_at is null and waits_for is null
+                    and coalesce(lease_until, queued_at) < now() - interval '1 minute') as "late_runs!",
                 (select count(*) from incident where ended_at is null) as "open_incidents!",
                 (select count(*) from brake where blocked_at is not null) as "blocked_rules!",
                 (select count(*) from storm where rages) as "storms!",
