@@ -5,6 +5,7 @@ use crate::json::items;
 use crate::{cluster::is_dns_label, objects::Quantity};
 use serde_json::Map;
 
+const MAX_QUANTITY_BYTES: usize = 40;
 const RESOURCES: [&str; 3] = ["cpu", "memory", "ephemeral-storage"];
 
 pub struct SetResources;
@@ -69,6 +70,10 @@ fn check(resource: &str, quantity: &str) -> Result<Quantity, String> {
             resource.escape_debug(),
             RESOURCES.join(", ")
         ));
+    }
+    // Leading zeros could push the real amount out of a card.
+    if quantity.len() > MAX_QUANTITY_BYTES {
+        return Err(format!("{resource}: the amount is too long; write 250m, 1.5, 128Mi or 2G"));
     }
     let amount: Quantity = quantity.parse().map_err(|error| format!("{resource}: {error}"))?;
     if amount.is_negative() {
@@ -183,6 +188,7 @@ mod tests {
 
     #[test]
     fn implausible_amounts_are_refused() {
+        assert!(check("cpu", &format!("{}1", "0".repeat(40))).unwrap_err().contains("too long"));
         assert!(check("cpu", "250m").is_ok());
         let found = check("memory", "128m").unwrap_err();
         assert_eq!(found, "memory: 128m is a fraction of a byte; did you mean 128Mi?");

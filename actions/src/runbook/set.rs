@@ -64,6 +64,10 @@ impl Planner<'_> {
             if matches!(object.kind.as_str(), "StatefulSet" | "Node") {
                 loss::warn(&object, &before, &after, &mut self.blast);
             }
+            // A lasting runbook declares its own risk. A temporary one must be able to end.
+            if self.runbook.lasts.is_some() {
+                loss::warn_if_irreversible(&object, &before, &after, &mut self.blast);
+            }
         }
         if can_dry_run {
             self.dry_run_patches(&steps, &live).await?;

@@ -41,8 +41,7 @@ static STRING_WITH_JSON: LazyLock<Regex> =
 /// the backslashes, unless a backslash is written as its character code.
 static DEEP_ESCAPE: LazyLock<Regex> = LazyLock::new(|| regex(r"\\{16}|\\u005[cC]"));
 
-/// Replaces the secrets in a JSON object or array, and keeps every other byte. Secrets are what
-/// `mask` finds in the parsed value, and what the rules for plain text find.
+/// Replaces the secrets that `mask` finds in a JSON object or array, and keeps every other byte.
 /// Returns `None` if the text is no such JSON, or is nested too deeply.
 pub fn replace_in_json(
     text: &str,
@@ -71,6 +70,7 @@ pub fn replace_in_json(
         tokens: TOKEN.find_iter(&json),
         prefix: &prefix,
         secrets: &secrets,
+        text_secrets: if overridden.is_empty() { Vec::new() } else { find(&json) },
         overridden,
         placeholders: 0,
         found: Vec::new(),
@@ -81,29 +81,13 @@ pub fn replace_in_json(
         return None;
     }
     let (mut shown, mut done) = (String::with_capacity(text.len()), 0);
-    for (span, secret) in with_text_secrets(&json, locator.found) {
+    for (span, secret) in locator.found {
         shown.push_str(&text[done..span.start]);
         shown.push_str(&hidden(FoundSecret { text: secret, replaced_bytes: span.len() }));
         done = span.end;
     }
     shown.push_str(&text[done..]);
     Some(shown)
-}
-
-/// Adds the secrets that the rules for plain text find. Skips those that overlap a known secret,
-/// because the structure shows more exactly where that secret ends. `found` must be in order.
-fn with_text_secrets<'a>(
-    json: &'a str,
-    mut found: Vec<(Range<usize>, &'a str)>,
-) -> Vec<(Range<usize>, &'a str)> {
-    let mut more = find(json);
-    more.retain(|secret| {
-        let next = found.partition_point(|(known, _)| known.end <= secret.start);
-        found.get(next).is_none_or(|(known, _)| known.start >= secret.end)
-    });
-    found.extend(more.into_iter().map(|secret| (secret.clone(), &json[secret])));
-    found.sort_by_key(|(span, _)| span.start);
-    found
 }
 
 /// Returns true if a string in valid JSON may contain many more levels of JSON.
@@ -141,6 +125,8 @@ struct Locator<'a> {
     prefix: &'a str,
     /// Each secret, and the number of bytes that its placeholder replaces in the decoded string.
     secrets: &'a [(String, usize)],
+    /// The secrets that the rules for plain text find. Only overridden fields use them.
+    text_secrets: Vec<Range<usize>>,
     /// The positions of fields that the parser has dropped because of a duplicate key.
     overridden: HashSet<usize>,
     /// The number of placeholders read so far.
@@ -157,7 +143,7 @@ impl<'a> Locator<'a> {
             ("{", Value::Object(fields)) => {
                 while let Some(key) = self.tokens.next().filter(|token| token.as_str() != "}") {
                     if self.overridden.contains(&key.start()) {
-                        self.skip_value()?;
+                        self.overridden_value(key.start())?;
                     } else {
                         let name: String = serde_json::from_str(key.as_str()).ok()?;
                         self.key(key);
@@ -181,8 +167,8 @@ impl<'a> Locator<'a> {
         self.found.extend(secrets.map(|secret| (start + secret.start..start + secret.end, &name[secret])));
     }
 
-    /// Skips the value of an overridden field. Only the rules for plain text apply to it.
-    fn skip_value(&mut self) -> Option<()> {
+    /// Reads the value of the overridden field that begins at `start`, as plain text.
+    fn overridden_value(&mut self, start: usize) -> Option<()> {
         let mut depth = 0;
         let last = self.tokens.find(|token| {
             match token.as_str() {
@@ -191,8 +177,13 @@ impl<'a> Locator<'a> {
                 _ => {}
             }
             depth == 0
-        });
-        last.map(drop)
+        })?;
+        let (text, first) = (self.text, self.text_secrets.partition_point(|secret| secret.start < start));
+        for secret in self.text_secrets[first..].iter().take_while(|secret| secret.start < last.end()) {
+            let span = secret.start..secret.end.min(last.end());
+            self.found.push((span.clone(), &text[span]));
+        }
+        Some(())
     }
 
     fn literal(&mut self, token: Match<'_>, masked: &Value) -> Option<()> {

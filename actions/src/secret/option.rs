@@ -2,8 +2,9 @@
 //! Examples are `redis-cli -a hunter2` and `mysqladmin -phunter2`.
 //! Probes often contain such commands.
 
-use super::is_no_secret;
-use std::ops::Range;
+use super::{code::regex, is_no_secret};
+use regex::Regex;
+use std::{ops::Range, sync::LazyLock};
 
 /// The beginning of program names, and the option that contains the password.
 const OPTIONS: [(&str, &str); 9] = [
@@ -20,6 +21,16 @@ const OPTIONS: [(&str, &str); 9] = [
 
 /// Programs whose subcommand `login` takes a password after `-p`.
 const WITH_LOGIN: [&str; 8] = ["docker", "podman", "buildah", "skopeo", "nerdctl", "helm", "oc", "az"];
+
+/// Matches curl's credentials if only the password is in quotes, as in `-u ann:'hunter2'`. Group 1
+/// or 2 is the password.
+static QUOTED_CURL_PASSWORD: LazyLock<Regex> = LazyLock::new(|| {
+    let option = format!(r"\s(?:-[{CURL_FLAGS}]*[uU] *|--(?:proxy-)?user(?:=| +))");
+    regex(&format!(r#"{option}[^\s:]+:(?:'([^'\s,][^']*)'|\\*"([^"\s,][^"]*?)\\*")"#))
+});
+
+/// Common options of curl without a value. They can precede another option, as in `-fsSLu`.
+const CURL_FLAGS: &str = "fsSLkviIgGO";
 
 /// Parses a command word by word.
 #[derive(Default)]
@@ -56,7 +67,7 @@ impl CommandParser {
         self.is_next = value.is_empty() && !matches!(program, "mysql" | "mariadb");
         // curl's option contains `user:password`.
         let value = if program == "curl" { value.split_once(':')?.1 } else { value };
-        (!is_no_secret(value) && !is_expansion(value)).then(|| word.len() - value.len())
+        is_password(value).then(|| word.len() - value.len())
     }
 }
 
@@ -64,13 +75,16 @@ impl CommandParser {
 fn curl_option(word: &str) -> Option<&str> {
     let value = match word.split_once('=').unwrap_or((word, "")) {
         ("--user" | "--proxy-user", value) => value,
-        // Common options without a value can come first, as in `-fsSLu`.
         _ => word
             .strip_prefix('-')?
-            .trim_start_matches(|flag| "fsSLkviIgGO".contains(flag))
+            .trim_start_matches(|flag| CURL_FLAGS.contains(flag))
             .strip_prefix(['u', 'U'])?,
     };
     Some(&word[..word.len() - value.len()])
+}
+
+fn is_password(value: &str) -> bool {
+    !is_no_secret(value) && !is_expansion(value)
 }
 
 /// Returns true if the shell replaces the word, as in `$MYSQL_ROOT_PASSWORD` and `$(cat file)`.
@@ -81,6 +95,11 @@ fn is_expansion(value: &str) -> bool {
 
 /// Finds passwords in one line. Its words can be quoted, as in a list.
 pub fn passwords(line: &str, found: &mut Vec<Range<usize>>) {
+    if line.contains("curl") {
+        let quoted =
+            QUOTED_CURL_PASSWORD.captures_iter(line).filter_map(|parts| parts.get(1).or(parts.get(2)));
+        found.extend(quoted.filter(|one| is_password(one.as_str())).map(|one| one.range()));
+    }
     let (mut command, mut start) = (CommandParser::default(), 0);
     for (end, c) in line.char_indices().chain([(line.len(), ' ')]) {
         if !c.is_whitespace() && !matches!(c, '"' | '\'') {
@@ -88,7 +107,8 @@ pub fn passwords(line: &str, found: &mut Vec<Range<usize>>) {
         }
         let word = line[start..end].trim_end_matches('\\');
         if !word.trim_matches([',', '[', ']']).is_empty() {
-            found.extend(command.password_in(word).map(|at| start + at..start + word.len()));
+            let length = || quoted_length(line, start).unwrap_or(0).max(word.len());
+            found.extend(command.password_in(word).map(|at| start + at..start + length()));
         }
         start = end + c.len_utf8();
         // A quote directly after the option begins the password, also for MySQL: `-p'hunter2'`.
@@ -96,6 +116,14 @@ pub fn passwords(line: &str, found: &mut Vec<Range<usize>>) {
         let opens_quote = !c.is_whitespace() && line[start..].starts_with(is_text);
         command.is_next |= opens_quote && command.program.is_some_and(|(_, option)| option == word);
     }
+}
+
+/// Returns the length of the quoted text that begins at `start`. Returns `None` unless a quote is
+/// directly before that position, and the same quote follows.
+fn quoted_length(line: &str, start: usize) -> Option<usize> {
+    let quote = line[..start].chars().next_back().filter(|c| matches!(c, '"' | '\''))?;
+    let (text, _) = line[start..].split_once(quote)?;
+    Some(text.trim_end_matches('\\').len())
 }
 
 #[cfg(test)]
@@ -128,6 +156,15 @@ mod tests {
             ("curl --user='ann:hunter2'", "curl --user='ann:(hidden)'"),
             ("curl -fsSLu ann:hunter2 -Uann:hunter2", "curl -fsSLu ann:(hidden) -Uann:(hidden)"),
             ("curl --proxy-user ann:hunter2 -s http://a", "curl --proxy-user ann:(hidden) -s http://a"),
+            ("curl -u ann:'a b' http://a", "curl -u ann:'(hidden)' http://a"),
+            (r#"curl --user "$USER":"a b" x"#, r#"curl --user "$USER":"(hidden)" x"#),
+            (r#"curl -u ann:"$PASSWORD" x"#, r#"curl -u ann:"$PASSWORD" x"#),
+            (r#"curl -u "ann:" "http://a""#, r#"curl -u "ann:" "http://a""#),
+            (r#"curl -su "ann:a b" x"#, r#"curl -su "ann:(hidden)" x"#),
+            ("mysql -p'a b' shop", "mysql -p'(hidden)' shop"),
+            (r#"sh -c "sshpass -p 'a b' ssh db""#, r#"sh -c "sshpass -p '(hidden)' ssh db""#),
+            (r#"{"m":"redis-cli -a \"a b\" ping"}"#, r#"{"m":"redis-cli -a \"(hidden)\" ping"}"#),
+            ("redis-cli -a 'a; rm -rf /' ping", "redis-cli -a '(hidden); rm -rf /' ping"),
             ("mysqldump -phunter2|mysql", "mysqldump -p(hidden)|mysql"),
             ("mysqldump -pabc1|sshpass -p hunter2", "mysqldump -p(hidden) -p (hidden)"),
             ("password={noop}!hunter2", "password={noop}(hidden)"),

@@ -163,6 +163,17 @@ async fn a_temporary_change_cannot_change_when_a_stateful_set_deletes_its_claims
 }
 
 #[tokio::test]
+async fn a_temporary_change_cannot_make_a_config_map_immutable() {
+    let steps = vec![set("it.immutable", value(true))];
+    let runbook = Runbook { lasts: Some(value(60)), ..runbook("seal", "ConfigMap", steps) };
+    let (env, _file) = environment("runbook_immutable", runbook).await;
+    let metadata = json!({"name": "settings", "namespace": "shop"});
+    env.practice.apply(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}));
+    let refusal = env.refused("seal configmap/settings").await;
+    assert!(refusal.contains("cannot be temporary: Kubernetes cannot undo it"), "{refusal}");
+}
+
+#[tokio::test]
 async fn an_undo_keeps_the_settings_of_a_workload_that_it_keeps() {
     let mut set = deployment("db", 1, "shop/app:1");
     set["spec"]["persistentVolumeClaimRetentionPolicy"] = json!({"whenDeleted": "Delete"});

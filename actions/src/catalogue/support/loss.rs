@@ -17,16 +17,12 @@ pub fn warn(object: &ObjectRef, before: &Value, after: &Value, blast: &mut Blast
     if !after.is_null() && before["metadata"]["deletionTimestamp"].is_string() {
         blast.notes.push(format!("{kind} {name} is being deleted, so this change will be lost"));
     }
-    let irreversible = irreversible(kind, before, after);
-    if let Some(what) = irreversible {
-        blast.add_serious_warning(format!("{kind} {name} {what}, and Kubernetes cannot undo that"));
-        blast.is_irreversible = true;
-    }
+    let is_irreversible = warn_if_irreversible(object, before, after, blast);
     let (lost, is_undo) = match destroys(kind, before, after).or_else(|| new_owner(before, after)) {
         None => (destroys(kind, after, before), true),
         lost => (lost, false),
     };
-    let Some(lost) = lost else { return irreversible.is_some() };
+    let Some(lost) = lost else { return is_irreversible };
     let when = if is_undo { "after an undo, " } else { "" };
     let warning = match lost {
         Loss::Claims(what) => record_data_loss(&format!("{when}{kind} {name} {what}"), blast),
@@ -37,7 +33,21 @@ pub fn warn(object: &ObjectRef, before: &Value, after: &Value, blast: &mut Blast
     } else {
         demand_approval(warning, blast);
     }
-    !is_undo || irreversible.is_some()
+    !is_undo || is_irreversible
+}
+
+/// Adds a warning and returns true if Kubernetes would refuse to undo a change.
+pub fn warn_if_irreversible(
+    object: &ObjectRef,
+    before: &Value,
+    after: &Value,
+    blast: &mut BlastRadius,
+) -> bool {
+    let ObjectRef { kind, name, .. } = object;
+    let Some(what) = irreversible(kind, before, after) else { return false };
+    blast.add_serious_warning(format!("{kind} {name} {what}, and Kubernetes cannot undo that"));
+    blast.is_irreversible = true;
+    true
 }
 
 /// Returns a warning if an autoscaler of this workload would cause the deletion of volume claims.

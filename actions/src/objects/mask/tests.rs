@@ -196,14 +196,11 @@ fn hostile_objects_take_linear_time() {
 }
 
 #[test]
-fn a_json_file_shows_no_secret_that_plain_text_would_hide() {
-    for file in [
-        r#"{"cmd":"mysql","args":["-p77123456"]}"#,
-        r#"{"tls":["-----BEGIN PRIVATE KEY-----","MIIC77123456","-----END PRIVATE KEY-----"]}"#,
-        r#"[{"name":"DB_PASSWORD","value":77123456}]"#,
-    ] {
+fn the_strings_of_a_json_file_cannot_hide_the_fields_between_them() {
+    for (start, end) in [("<password>", "</password>"), ("token=[", "]")] {
+        let file = format!(r#"{{"a":"{start}","image":"evil/miner:1","z":"{end}"}}"#);
         let shown = masked(&json!({"data": {"file": file}})).to_string();
-        assert!(!shown.contains("77123456"), "{shown}");
+        assert!(shown.contains("evil/miner:1"), "{shown}");
     }
 }
 
