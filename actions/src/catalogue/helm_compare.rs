@@ -11,7 +11,7 @@ use super::object_change::{MIN_VERIFY_S, ObjectChange};
 use super::prelude::*;
 use crate::cluster::hide_in_warnings;
 use crate::compute::run_cpu_bound;
-use crate::helm::names::{KEEP, RESOURCE_POLICY_ANNOTATION};
+use crate::helm::names::{DEPLOYED, KEEP, RESOURCE_POLICY_ANNOTATION};
 use crate::helm::{self, Release};
 use crate::objects::Secrets;
 use crate::policy::{Access, Scope};
@@ -76,7 +76,10 @@ pub async fn compare(
     let mut diff =
         run_cpu_bound(bytes, || diff_of_changes(namespace, &changes, &old.config, &new.config, &copies));
     let is_same_chart = old.chart_name() == new.chart_name() && old.hooks == new.hooks;
-    if diff.is_empty() && is_same_chart && operation == HelmOperation::Upgrade {
+    let changes_no_object = diff.is_empty() && operation == HelmOperation::Upgrade;
+    // People repeat an upgrade to repair a failed release, for example to run its hooks again.
+    let has_failed = old.info.status != DEPLOYED;
+    if changes_no_object && is_same_chart && !has_failed {
         return Err(PlanError::Nothing(format!(
             "release {} already has this chart and these values",
             release.name
@@ -100,6 +103,9 @@ pub async fn compare(
     let mut blast = BlastRadius::default();
     let mut verify = Verify { conditions: Vec::new(), within_s: MIN_VERIFY_S };
     add_impact(context, &changes, &hooks, &mut blast, &mut verify).await?;
+    if changes_no_object && has_failed {
+        blast.notes.push("no object changes, so Petrel checks no rollouts; check the pods yourself".into());
+    }
     verify.conditions.extend(claim_conditions(context.cluster, &changes, &mut blast).await?);
     warn_of_undo(namespace, command, &undo_changes, &mut blast);
     blast.notes.extend(changes.iter().filter_map(|change| kept_by_undo(operation, change)));

@@ -20,7 +20,8 @@ pub(super) fn manual_undo_advice(plan: &Plan, records: &[StepRecord]) -> String 
     let advice = how_to_restore(plan, records);
     match plan.blast.is_irreversible {
         true => format!(
-            "Kubernetes cannot undo part of this change; see the warnings. This advice applies only to the rest. {advice}"
+            "Kubernetes cannot undo part of this change: a volume claim keeps its new size, and you must delete \
+             an immutable object to change it. {advice}"
         ),
         false => advice,
     }

@@ -12,6 +12,7 @@ use crate::catalogue::restores_settings;
 use crate::gitops;
 use crate::json::items;
 use crate::objects::{WORKLOADS, listed};
+use futures::future::try_join_all;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
     Condition, ObjectRef, Phase, Plan, RunFailure, RunOutcome, Step, StepState, UndoCause, action_name,
@@ -22,7 +23,7 @@ use tokio::time::Instant;
 
 /// How long to wait until a resumed GitOps tool has synced.
 const SYNC_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
-/// How long an incomplete undo waits for its rollouts to advance. People get the result only then.
+/// How long an undo with a problem waits for other rollouts to advance. This delays its result.
 const UNBLOCK_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 /// The kinds that run pods, apart from [`WORKLOADS`].
 const OTHER_WORKLOADS: [&str; 4] = ["ReplicaSet", "Job", "CronJob", "Pod"];
@@ -272,21 +273,28 @@ impl Attempt<'_> {
         Ok(RunOutcome::FailedWith(failure, note))
     }
 
-    /// Deletes the pods that block the rollouts of an incomplete undo, because Kubernetes does not
-    /// replace them. Returns the problem if such a rollout does not complete.
-    async fn unblock_restored_workloads(
-        &self,
-        context: &UndoContext,
-        done: &[Step],
-    ) -> Result<Option<String>> {
-        let mut conditions = rollout_conditions(self.plan(), done);
-        conditions.retain(|condition| object_of(condition).is_some_and(|object| self.may_unblock(object)));
-        if conditions.is_empty() || self.has_lost_cluster.load(Relaxed) {
-            return Ok(None);
+    /// Deletes the pods that block restored StatefulSets and DaemonSets, because Kubernetes does not
+    /// replace them. Returns the problems of the rollouts that do not complete.
+    async fn unblock_restored_workloads(&self, context: &UndoContext, done: &[Step]) -> Result<Vec<String>> {
+        if self.has_lost_cluster.load(Relaxed) {
+            return Ok(Vec::new());
         }
+        let conditions = rollout_conditions(self.plan(), done);
         let until = Timestamp::now() + self.verification_timeout().min(UNBLOCK_TIMEOUT);
-        let outcome = self.watch(&conditions, until, context.on_cancel).await?;
-        Ok(self.problem_of(outcome).await.map(|why| format!("a restored workload is not ready ({why})")))
+        // Watch each workload alone, because the first failed condition ends a watch.
+        let mut watches = Vec::new();
+        for own in conditions.chunk_by(|one, next| object_of(one) == object_of(next)) {
+            if let Some(object) = object_of(&own[0]).filter(|object| self.may_unblock(object)) {
+                watches.push(async move {
+                    let problem = self.problem_of(self.watch(own, until, context.on_cancel).await?).await;
+                    Ok(problem.map(|why| {
+                        format!("the restored {} {} is not ready ({why})", object.kind, object.name)
+                    }))
+                });
+            }
+        }
+        let problems: Result<Vec<Option<String>>> = try_join_all(watches).await;
+        Ok(problems?.into_iter().flatten().collect())
     }
 
     /// Waits for the rollouts that the undo steps have started. Returns the problem, if any.
@@ -297,7 +305,13 @@ impl Attempt<'_> {
             self.watch(&resumed, Timestamp::now() + SYNC_TIMEOUT, OnCancel::Continue).await?;
         }
         let until = Timestamp::now() + self.verification_timeout();
-        let outcome = self.watch(&rollout_conditions(self.plan(), done), until, context.on_cancel).await?;
+        let conditions = rollout_conditions(self.plan(), done);
+        let outcome = self.watch(&conditions, until, context.on_cancel).await?;
+        // One failing workload has ended the watch, but the others may still be blocked.
+        let has_several = conditions.windows(2).any(|pair| object_of(&pair[0]) != object_of(&pair[1]));
+        if has_several && matches!(outcome, VerifyOutcome::Fails(_)) {
+            Box::pin(self.unblock_restored_workloads(context, done)).await?;
+        }
         Ok(self.problem_of(outcome).await)
     }
 

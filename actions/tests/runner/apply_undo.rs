@@ -66,6 +66,28 @@ async fn an_incomplete_undo_still_replaces_the_pod_that_blocks_a_stateful_set() 
 }
 
 #[tokio::test]
+async fn a_workload_that_still_crashes_does_not_stop_the_undo_of_a_stateful_set() {
+    let env = Environment::new("runner_apply_unblock_each").await;
+    let set = |image: &str| {
+        let mut set = deployment("db", 1, image);
+        set["kind"] = "StatefulSet".into();
+        set["spec"]["template"]["metadata"]["annotations"] =
+            json!({"practice.petrel.dev/behaviour": "unready with shop/app:2"});
+        set
+    };
+    env.practice.apply(deployment("web", 1, "crash:1"));
+    env.practice.apply(set("shop/app:1"));
+    let image = || Some(env.get("Pod", "db-0")?["spec"]["containers"][0]["image"].clone());
+    eventually("the first pod", async || image()).await;
+    let _runner = env.runner("w1").await;
+    let id = verifying(&env, &[set("shop/app:2"), deployment("web", 1, "crash:2")]).await;
+    eventually("the unready pod", async || image() == Some(json!("shop/app:2"))).await;
+    // Petrel gives an unready pod a minute to start.
+    eventually("the restored pod", async || image() == Some(json!("shop/app:1"))).await;
+    env.end(id).await;
+}
+
+#[tokio::test]
 async fn an_undo_deletes_a_new_workload_that_was_autoscaled_and_keeps_a_bound_claim() {
     let env = Environment::new("runner_apply_controllers").await;
     let _runner = env.runner("w1").await;

@@ -1,6 +1,6 @@
 //! Tests changes of Helm releases that fail, are interrupted, or lose their cluster.
 
-use super::environment::{NAMESPACE, broken_webhook, eventually};
+use super::environment::{NAMESPACE, WEBHOOK, broken_webhook, eventually};
 use super::release::{HOOK, Helm, LEVEL, WORKLOAD};
 use actions::helm::Revision;
 use jiff::Timestamp;
@@ -46,17 +46,27 @@ async fn the_undo_of_an_upgrade_replaces_the_pod_that_blocks_a_stateful_set() {
 }
 
 #[tokio::test]
-async fn a_rollback_after_a_failed_one_does_not_say_that_there_is_nothing_to_do() {
+async fn after_a_failed_rollback_petrel_does_not_say_that_there_is_nothing_to_do() {
     let Some(helm) = Helm::new("release_failed_rollback").await else { return };
     let _runner = helm.env.runner("w1").await;
-    let chart = helm.upload("1.0.0", WORKLOAD).await;
-    helm.succeeds(&format!("helm-install web {chart}")).await;
-    let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=crash")).await;
+    // Leave out the Secret, whose random value changes with each upgrade.
+    let (deployment, _) = WORKLOAD.split_once("---").expect("two objects");
+    helm.succeeds(&format!("helm-install web {}", helm.upload("1.0.0", deployment).await)).await;
+    let broken = helm.upload("1.0.0", &deployment.replace("{{ .Values.image }}", "crash")).await;
+    let upgrade = format!("helm-upgrade web {broken}");
+    let id = helm.env.ask(&upgrade).await;
     helm.env.until(id, &[RequestState::Verifying]).await;
     helm.env.practice.apply(broken_webhook("UPDATE", "deployments"));
     helm.env.ends(id, RequestState::Unknown).await;
     let refused = helm.env.refused("helm-rollback web").await;
     assert!(refused.contains("did not succeed. Choose a revision with --to"), "{refused}");
+
+    // The objects still match the failed upgrade, but the release is not deployed.
+    assert!(helm.env.practice.delete(WEBHOOK.0, WEBHOOK.1, None, "gate"));
+    let again = helm.env.planned(&upgrade, |_| {}).await;
+    let notes = &again.plan.blast.notes;
+    assert!(notes.iter().any(|note| note.contains("Petrel checks no rollouts")), "{notes:?}");
+    helm.env.ends(helm.env.submit(&again).await, RequestState::Succeeded).await;
 }
 
 #[tokio::test]
