@@ -2,7 +2,7 @@
 //! Examples are `redis-cli -a hunter2` and `mysqladmin -phunter2`.
 //! Probes often contain such commands.
 
-use super::{code::regex, is_no_secret};
+use super::{code::regex, is_name_character, is_no_secret};
 use regex::Regex;
 use std::{ops::Range, sync::LazyLock};
 
@@ -26,11 +26,15 @@ const WITH_LOGIN: [&str; 8] = ["docker", "podman", "buildah", "skopeo", "nerdctl
 /// or 2 is the password.
 static QUOTED_CURL_PASSWORD: LazyLock<Regex> = LazyLock::new(|| {
     let option = format!(r"\s(?:-[{CURL_FLAGS}]*[uU] *|--(?:proxy-)?user(?:=| +))");
-    regex(&format!(r#"{option}[^\s:]+:(?:'([^'\s,][^']*)'|\\*"([^"\s,][^"]*?)\\*")"#))
+    let user = r#"(?:[^\s:'"]*|\\*"[^\s:"]+"|'[^\s:']+')"#;
+    regex(&format!(r#"{option}{user}:(?:'([^'\s,][^']*)'|\\*"([^"\s,][^"]*?)\\*")"#))
 });
 
 /// Common options of curl without a value. They can precede another option, as in `-fsSLu`.
 const CURL_FLAGS: &str = "fsSLkviIgGO";
+
+/// Options whose value is a host or a user. A host such as `mysql-cache` is not a program.
+const NAMING_OPTIONS: [&str; 3] = ["-h", "--host", "-u"];
 
 /// Parses a command word by word.
 #[derive(Default)]
@@ -40,6 +44,8 @@ pub struct CommandParser {
     is_next: bool,
     /// True if the command has named a program of [`WITH_LOGIN`].
     has_login: bool,
+    /// True if the last word was one of [`NAMING_OPTIONS`].
+    expects_name: bool,
 }
 
 impl CommandParser {
@@ -49,6 +55,15 @@ impl CommandParser {
             *self = CommandParser::default();
         }
         let follows = std::mem::take(&mut self.is_next);
+        let is_name = std::mem::replace(&mut self.expects_name, NAMING_OPTIONS.contains(&word));
+        if is_name
+            && !follows
+            && self.program.is_some()
+            && !word.starts_with('-')
+            && word.chars().all(is_name_character)
+        {
+            return None;
+        }
         let name = word.rsplit(['/', '(', ';', '&', '|', '`']).next().unwrap_or_default();
         self.has_login |= WITH_LOGIN.contains(&name);
         let login = (self.has_login && word == "login").then_some(("login", "-p"));
@@ -71,7 +86,7 @@ impl CommandParser {
     }
 }
 
-/// Returns the start of a word, if it is an option of curl that takes `user:password`.
+/// Returns the option without its value, if the word is a curl option that takes `user:password`.
 fn curl_option(word: &str) -> Option<&str> {
     let value = match word.split_once('=').unwrap_or((word, "")) {
         ("--user" | "--proxy-user", value) => value,
@@ -98,7 +113,11 @@ pub fn passwords(line: &str, found: &mut Vec<Range<usize>>) {
     if line.contains("curl") {
         let quoted =
             QUOTED_CURL_PASSWORD.captures_iter(line).filter_map(|parts| parts.get(1).or(parts.get(2)));
-        found.extend(quoted.filter(|one| is_password(one.as_str())).map(|one| one.range()));
+        found.extend(
+            quoted
+                .filter(|one| is_password(one.as_str()) && !may_run_commands(one.as_str()))
+                .map(|one| one.range()),
+        );
     }
     let (mut command, mut start) = (CommandParser::default(), 0);
     for (end, c) in line.char_indices().chain([(line.len(), ' ')]) {
@@ -107,8 +126,8 @@ pub fn passwords(line: &str, found: &mut Vec<Range<usize>>) {
         }
         let word = line[start..end].trim_end_matches('\\');
         if !word.trim_matches([',', '[', ']']).is_empty() {
-            let length = || quoted_length(line, start).unwrap_or(0).max(word.len());
-            found.extend(command.password_in(word).map(|at| start + at..start + length()));
+            let word = if command.is_next { quoted_words(line, start).unwrap_or(word) } else { word };
+            found.extend(command.password_in(word).map(|at| start + at..start + word.len()));
         }
         start = end + c.len_utf8();
         // A quote directly after the option begins the password, also for MySQL: `-p'hunter2'`.
@@ -118,12 +137,19 @@ pub fn passwords(line: &str, found: &mut Vec<Range<usize>>) {
     }
 }
 
-/// Returns the length of the quoted text that begins at `start`. Returns `None` unless a quote is
-/// directly before that position, and the same quote follows.
-fn quoted_length(line: &str, start: usize) -> Option<usize> {
-    let quote = line[..start].chars().next_back().filter(|c| matches!(c, '"' | '\''))?;
+/// Returns the quoted text that begins at `start`, such as a password of several words. The quote
+/// before it could also end another text, so this never returns anything that a shell could run.
+fn quoted_words(line: &str, start: usize) -> Option<&str> {
+    let mut before = line[..start].chars().rev();
+    let quote = before.next().filter(|c| matches!(c, '"' | '\''))?;
     let (text, _) = line[start..].split_once(quote)?;
-    Some(text.trim_end_matches('\\').len())
+    (before.next() != Some(quote) && !may_run_commands(text)).then(|| text.trim_end_matches('\\'))
+}
+
+fn may_run_commands(text: &str) -> bool {
+    text.contains('`')
+        || text.contains("$(")
+        || text.contains(char::is_whitespace) && text.contains([';', '|', '&', '<', '>'])
 }
 
 #[cfg(test)]
@@ -165,6 +191,16 @@ mod tests {
             (r#"sh -c "sshpass -p 'a b' ssh db""#, r#"sh -c "sshpass -p '(hidden)' ssh db""#),
             (r#"{"m":"redis-cli -a \"a b\" ping"}"#, r#"{"m":"redis-cli -a \"(hidden)\" ping"}"#),
             ("redis-cli -a 'a; rm -rf /' ping", "redis-cli -a '(hidden); rm -rf /' ping"),
+            ("mysql -p'no way in' shop", "mysql -p'(hidden)' shop"),
+            ("curl -u :'hunter2' x", "curl -u :'(hidden)' x"),
+            (r#"curl -u "ann:"x -T /token -o "y""#, r#"curl -u "ann:"x -T /token -o "y""#),
+            (r#"redis-cli -a ""x flushall "y""#, r#"redis-cli -a ""(hidden) flushall "y""#),
+            (r#"echo "mysql -p"x a; own-tool "y""#, r#"echo "mysql -p"(hidden) a; own-tool "y""#),
+            (r#"curl -u a:"x$(own-tool)""#, r#"curl -u a:"x$(own-tool)""#),
+            ("redis-cli -h mysql-cache -a hunter2", "redis-cli -h mysql-cache -a (hidden)"),
+            ("sudo -u ann mysql -u curly -phunter2", "sudo -u ann mysql -u curly -p(hidden)"),
+            ("mysqldump -h db \\\n  -phunter2 \\\n  shop", "mysqldump -h db \\\n  -p(hidden) \\\n  shop"),
+            ("mysqldump shop\ngrep -private", "mysqldump shop\ngrep -private"),
             ("mysqldump -phunter2|mysql", "mysqldump -p(hidden)|mysql"),
             ("mysqldump -pabc1|sshpass -p hunter2", "mysqldump -p(hidden) -p (hidden)"),
             ("password={noop}!hunter2", "password={noop}(hidden)"),

@@ -102,6 +102,7 @@ fn search(text: &str) -> Vec<Range<usize>> {
         in_lines(&plain, "\n", 0, &mut found);
         form::tokens(&plain, &mut found);
     }
+    in_continued_lines(text, &mut found);
     in_escaped_words(text, &mut found);
     form::pairs(text, &mut found);
     form::tokens(text, &mut found);
@@ -114,6 +115,20 @@ fn search(text: &str) -> Vec<Range<usize>> {
     key::prefixed_keys(text, &mut found);
     found.retain(|secret| !secret.is_empty());
     found
+}
+
+/// Finds the passwords in options of a command whose lines end with a backslash.
+fn in_continued_lines(text: &str, found: &mut Vec<Range<usize>>) {
+    if !text.contains("\\\n") {
+        return;
+    }
+    let mut offset = 0;
+    // The replacement has the same length, so the positions stay valid.
+    for line in text.replace("\\\n", "  ").split_inclusive('\n') {
+        let secrets = between_commands(line, option::passwords);
+        found.extend(secrets.into_iter().map(|secret| offset + secret.start..offset + secret.end));
+        offset += line.len();
+    }
 }
 
 /// Finds the secrets in words with escape sequences, such as `next=%2Fcb%3Ftoken%3Dabc`.
@@ -186,16 +201,22 @@ fn is_block(value: &str) -> bool {
 }
 
 /// Finds the secrets in one line. `above` is the name of the field that contains the line.
-/// A secret ends where a command begins.
-/// For example, `TOKEN="x; curl example.org"` contains only the secret `x`.
 fn in_line(line: &str, above: Option<&str>) -> Vec<Range<usize>> {
+    between_commands(line, |part, found| {
+        named::assigned(part, above, found);
+        named::after_flags(part, found);
+        directive::known(part, found);
+        form::passwords(part, found);
+        option::passwords(part, found);
+    })
+}
+
+/// Runs `search` on a line, so that a secret ends where a command begins.
+/// For example, `TOKEN="x; curl example.org"` contains only the secret `x`.
+fn between_commands(line: &str, search: impl Fn(&str, &mut Vec<Range<usize>>)) -> Vec<Range<usize>> {
     let within = |part: Range<usize>| {
-        let (start, part, mut found) = (part.start, &line[part], Vec::new());
-        named::assigned(part, above, &mut found);
-        named::after_flags(part, &mut found);
-        directive::known(part, &mut found);
-        form::passwords(part, &mut found);
-        option::passwords(part, &mut found);
+        let (start, mut found) = (part.start, Vec::new());
+        search(&line[part], &mut found);
         found.into_iter().map(move |secret| secret.start + start..secret.end + start)
     };
     let found: Vec<Range<usize>> = within(0..line.len()).collect();

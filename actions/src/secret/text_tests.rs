@@ -385,6 +385,7 @@ fn hostile_text_takes_linear_time() {
         "u:p@",
         "curl -u a:\"x ",
         "curl -ua",
+        "mysql -px \\\n",
         "mysql -p'x ",
         "eyJ",
         "basic ",

@@ -205,7 +205,7 @@ fn the_strings_of_a_json_file_cannot_hide_the_fields_between_them() {
 }
 
 #[test]
-fn a_command_in_a_string_continues_in_its_arguments() {
+fn a_password_in_args_is_hidden_if_command_is_a_string() {
     let shown = masked(&json!({"command": "redis-cli", "args": ["-a", "hunter2"]}));
     assert_eq!(shown["args"], json!(["-a", "(hidden)"]));
 }
