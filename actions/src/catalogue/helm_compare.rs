@@ -4,16 +4,16 @@ use super::helm_claims::claim_conditions;
 use super::helm_impact::{add_impact, copied_secrets_warning, diff_of_changes, diff_of_hooks};
 use super::helm_predict::{
     ApplyMethod, HelmOperation, HookObject, Objects, added_objects, check_definition_owners, check_hooks,
-    check_kinds, check_owners, hook_objects, is_shown, predict_changes,
+    check_kinds, check_owners, find_live, hook_objects, is_shown, predict_changes,
 };
 use super::helm_undo::{UndoneCommand, diff_of_undo, predict_undo, warn_of_undo};
 use super::object_change::{MIN_VERIFY_S, ObjectChange};
 use super::prelude::*;
 use crate::cluster::hide_in_warnings;
 use crate::compute::run_cpu_bound;
-use crate::helm::names::{DEPLOYED, KEEP, RESOURCE_POLICY_ANNOTATION};
+use crate::helm::names::{KEEP, RESOURCE_POLICY_ANNOTATION};
 use crate::helm::{self, Release};
-use crate::objects::Secrets;
+use crate::objects::{Secrets, WORKLOADS};
 use crate::policy::{Access, Scope};
 use crate::secret::HIDDEN;
 use std::collections::BTreeSet;
@@ -24,6 +24,8 @@ pub struct Transition<'a> {
     pub operation: HelmOperation,
     pub old: &'a Release,
     pub new: &'a Release,
+    /// True if the newest revision is not deployed. An earlier one can still be `old`.
+    pub has_failed: bool,
     /// The values of further revisions from which live objects may come.
     pub recent_values: Value,
     /// How many objects `helm` tried to read from the cluster while it rendered the chart. `helm`
@@ -49,7 +51,7 @@ pub async fn compare(
     release: &ObjectRef,
     transition: Transition<'_>,
 ) -> Result<Comparison> {
-    let Transition { operation, old, new, apply_method, .. } = transition;
+    let Transition { operation, old, new, apply_method, has_failed, .. } = transition;
     let namespace = release.namespace.as_deref().unwrap_or_default();
     let (old_objects, new_objects, new_in_templates) = manifests(context, namespace, &transition).await?;
     let mut hooks = hook_objects(context, namespace, old, new).await?;
@@ -76,10 +78,9 @@ pub async fn compare(
     let mut diff =
         run_cpu_bound(bytes, || diff_of_changes(namespace, &changes, &old.config, &new.config, &copies));
     let is_same_chart = old.chart_name() == new.chart_name() && old.hooks == new.hooks;
-    let changes_no_object = diff.is_empty() && operation == HelmOperation::Upgrade;
+    let is_upgrade = operation == HelmOperation::Upgrade;
     // People repeat an upgrade to repair a failed release, for example to run its hooks again.
-    let has_failed = old.info.status != DEPLOYED;
-    if changes_no_object && is_same_chart && !has_failed {
+    if is_upgrade && diff.is_empty() && is_same_chart && !has_failed {
         return Err(PlanError::Nothing(format!(
             "release {} already has this chart and these values",
             release.name
@@ -103,8 +104,8 @@ pub async fn compare(
     let mut blast = BlastRadius::default();
     let mut verify = Verify { conditions: Vec::new(), within_s: MIN_VERIFY_S };
     add_impact(context, &changes, &hooks, &mut blast, &mut verify).await?;
-    if changes_no_object && has_failed {
-        blast.notes.push("no object changes, so Petrel checks no rollouts; check the pods yourself".into());
+    if is_upgrade && has_failed {
+        verify_other_workloads(context, &new_objects, &mut verify).await?;
     }
     verify.conditions.extend(claim_conditions(context.cluster, &changes, &mut blast).await?);
     warn_of_undo(namespace, command, &undo_changes, &mut blast);
@@ -128,6 +129,27 @@ pub async fn compare(
     let deletes = removed.chain(of_hooks()).cloned().collect();
     let undo_deletes = added.chain(of_hooks()).cloned().collect();
     Ok(Comparison { diff, blast, verify, objects, deletes, undo_deletes })
+}
+
+/// Adds checks for the workloads that an upgrade leaves alone. A failed upgrade may have changed
+/// them already, and its repetition must not succeed while their pods crash.
+async fn verify_other_workloads(
+    context: &PlanContext<'_>,
+    objects: &Objects,
+    verify: &mut Verify,
+) -> Result<()> {
+    for reference in objects.keys().filter(|object| WORKLOADS.contains(&object.kind.as_str())) {
+        let is_checked = |condition: &Condition| matches!(condition, Condition::RolloutComplete { object } if object.is_same(reference));
+        if verify.conditions.iter().any(is_checked) {
+            continue;
+        }
+        let Some(object) = find_live(context, reference).await? else { continue };
+        let (cluster, target) = (context.cluster.clone(), context.target.clone());
+        let workload = LiveTarget { cluster, object, reference: reference.clone(), target };
+        verify.conditions.extend(workload.rollout_conditions(Vec::new()));
+        verify.within_s = verify.within_s.max(workload.rollout_within_s(workload.replicas()));
+    }
+    Ok(())
 }
 
 /// Returns a warning if a change creates an object that `helm` never deletes.

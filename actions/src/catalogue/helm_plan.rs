@@ -72,6 +72,7 @@ pub async fn plan(context: PlanContext<'_>, operation: HelmOperation) -> Result<
         operation,
         old: installed.as_ref().map_or(&empty, |installed| &installed.content),
         new: change.after.as_ref().unwrap_or(&empty),
+        has_failed: history.first().is_some_and(|newest| newest.revision.status != DEPLOYED),
         recent_values: recent_values(&context, &history).await?,
         api_reads: change.api_reads,
         apply_method: change.apply_method,
@@ -287,7 +288,7 @@ async fn rollback(
     if wanted.is_none() && installed.content.is_rollback() {
         if installed.content.info.status != DEPLOYED {
             return Err(PlanError::Invalid(format!(
-                "the last rollback of release {} did not succeed. Choose a revision with --to; `release` lists them",
+                "the last rollback of release {} did not succeed. Choose a revision with --to; `release` lists the revisions",
                 release.name
             )));
         }

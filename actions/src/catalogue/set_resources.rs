@@ -71,7 +71,7 @@ fn check(resource: &str, quantity: &str) -> Result<Quantity, String> {
             RESOURCES.join(", ")
         ));
     }
-    // Leading zeros could push the real amount out of a card.
+    // With many leading zeros, a card could cut off the significant digits.
     if quantity.len() > MAX_QUANTITY_BYTES {
         return Err(format!("{resource}: the amount is too long; write 250m, 1.5, 128Mi or 2G"));
     }

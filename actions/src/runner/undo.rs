@@ -23,7 +23,7 @@ use tokio::time::Instant;
 
 /// How long to wait until a resumed GitOps tool has synced.
 const SYNC_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
-/// How long an undo with a problem waits for other rollouts to advance. This delays its result.
+/// How long an incomplete or failed undo waits for restored StatefulSets and DaemonSets.
 const UNBLOCK_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 /// The kinds that run pods, apart from [`WORKLOADS`].
 const OTHER_WORKLOADS: [&str; 4] = ["ReplicaSet", "Job", "CronJob", "Pod"];
@@ -281,14 +281,17 @@ impl Attempt<'_> {
         }
         let conditions = rollout_conditions(self.plan(), done);
         let until = Timestamp::now() + self.verification_timeout().min(UNBLOCK_TIMEOUT);
-        // Watch each workload alone, because the first failed condition ends a watch.
+        // Watch each workload separately, because the first failed condition ends a watch.
         let mut watches = Vec::new();
         for own in conditions.chunk_by(|one, next| object_of(one) == object_of(next)) {
             if let Some(object) = object_of(&own[0]).filter(|object| self.may_unblock(object)) {
                 watches.push(async move {
                     let problem = self.problem_of(self.watch(own, until, context.on_cancel).await?).await;
                     Ok(problem.map(|why| {
-                        format!("the restored {} {} is not ready ({why})", object.kind, object.name)
+                        format!(
+                            "Petrel could not verify the restored {} {} ({why})",
+                            object.kind, object.name
+                        )
                     }))
                 });
             }
@@ -309,10 +312,13 @@ impl Attempt<'_> {
         let outcome = self.watch(&conditions, until, context.on_cancel).await?;
         // One failing workload has ended the watch, but the others may still be blocked.
         let has_several = conditions.windows(2).any(|pair| object_of(&pair[0]) != object_of(&pair[1]));
+        let mut others = Vec::new();
         if has_several && matches!(outcome, VerifyOutcome::Fails(_)) {
-            Box::pin(self.unblock_restored_workloads(context, done)).await?;
+            others = Box::pin(self.unblock_restored_workloads(context, done)).await?;
         }
-        Ok(self.problem_of(outcome).await)
+        let Some(first) = self.problem_of(outcome).await else { return Ok(None) };
+        others.retain(|other| !other.contains(&first));
+        Ok(Some([vec![first], others].concat().join("; ")))
     }
 
     async fn problem_of(&self, outcome: VerifyOutcome) -> Option<String> {

@@ -88,6 +88,25 @@ async fn a_workload_that_still_crashes_does_not_stop_the_undo_of_a_stateful_set(
 }
 
 #[tokio::test]
+async fn an_undo_names_each_restored_stateful_set_that_still_fails() {
+    let env = Environment::new("runner_apply_each_problem").await;
+    let sets = |image: &str| {
+        ["db", "queue"].map(|name| {
+            let mut set = deployment(name, 1, image);
+            set["kind"] = "StatefulSet".into();
+            set
+        })
+    };
+    for set in sets("crash:1") {
+        env.practice.apply(set);
+    }
+    let _runner = env.runner("w1").await;
+    let (_, _, note) = applied(&env, &sets("crash:2")).await;
+    let (_, problems) = note.split_once("there is a problem").expect(&note);
+    assert!(problems.contains("db-0") && problems.contains("queue-0"), "{note}");
+}
+
+#[tokio::test]
 async fn an_undo_deletes_a_new_workload_that_was_autoscaled_and_keeps_a_bound_claim() {
     let env = Environment::new("runner_apply_controllers").await;
     let _runner = env.runner("w1").await;

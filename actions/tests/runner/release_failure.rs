@@ -1,6 +1,6 @@
 //! Tests changes of Helm releases that fail, are interrupted, or lose their cluster.
 
-use super::environment::{NAMESPACE, WEBHOOK, broken_webhook, eventually};
+use super::environment::{NAMESPACE, broken_webhook, eventually};
 use super::release::{HOOK, Helm, LEVEL, WORKLOAD};
 use actions::helm::Revision;
 use jiff::Timestamp;
@@ -49,24 +49,41 @@ async fn the_undo_of_an_upgrade_replaces_the_pod_that_blocks_a_stateful_set() {
 async fn after_a_failed_rollback_petrel_does_not_say_that_there_is_nothing_to_do() {
     let Some(helm) = Helm::new("release_failed_rollback").await else { return };
     let _runner = helm.env.runner("w1").await;
-    // Leave out the Secret, whose random value changes with each upgrade.
-    let (deployment, _) = WORKLOAD.split_once("---").expect("two objects");
-    helm.succeeds(&format!("helm-install web {}", helm.upload("1.0.0", deployment).await)).await;
-    let broken = helm.upload("1.0.0", &deployment.replace("{{ .Values.image }}", "crash")).await;
-    let upgrade = format!("helm-upgrade web {broken}");
-    let id = helm.env.ask(&upgrade).await;
+    let chart = helm.upload("1.0.0", WORKLOAD).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    let id = helm.env.ask(&format!("helm-upgrade web {chart} --set image=crash")).await;
     helm.env.until(id, &[RequestState::Verifying]).await;
     helm.env.practice.apply(broken_webhook("UPDATE", "deployments"));
     helm.env.ends(id, RequestState::Unknown).await;
     let refused = helm.env.refused("helm-rollback web").await;
     assert!(refused.contains("did not succeed. Choose a revision with --to"), "{refused}");
+}
 
-    // The objects still match the failed upgrade, but the release is not deployed.
-    assert!(helm.env.practice.delete(WEBHOOK.0, WEBHOOK.1, None, "gate"));
-    let again = helm.env.planned(&upgrade, |_| {}).await;
-    let notes = &again.plan.blast.notes;
-    assert!(notes.iter().any(|note| note.contains("Petrel checks no rollouts")), "{notes:?}");
-    helm.env.ends(helm.env.submit(&again).await, RequestState::Succeeded).await;
+#[tokio::test]
+async fn the_repetition_of_a_failed_upgrade_checks_the_workloads_that_it_does_not_change() {
+    let Some(helm) = Helm::new("release_failed_newest").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    // Leave out the Secret, whose random value changes with each upgrade.
+    let (deployment, _) = WORKLOAD.split_once("---").expect("two objects");
+    let chart = helm.upload("1.0.0", deployment).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    let broken = helm.upload("1.0.0", &deployment.replace("{{ .Values.image }}", "crash")).await;
+    let upgrade = format!("helm-upgrade web {broken}");
+    // Leave the release as a failed `helm upgrade --wait` does.
+    helm.succeeds(&format!("helm-upgrade web {chart} --set unused=true")).await;
+    let mut web = helm.env.get("Deployment", "web").expect("the Deployment");
+    web["spec"]["template"]["spec"]["containers"][0]["image"] = "crash".into();
+    helm.env.practice.apply(web);
+    for (number, status) in [(1, "deployed"), (2, "failed")] {
+        let name = format!("sh.helm.release.v1.web.v{number}");
+        let mut revision = helm.env.practice.get("v1", "Secret", Some(NAMESPACE), &name).expect("a revision");
+        revision["metadata"]["labels"]["status"] = status.into();
+        helm.env.practice.apply(revision);
+    }
+
+    let id = helm.env.ask(&upgrade).await;
+    helm.env.ends(id, RequestState::RolledBack).await;
+    assert_eq!(helm.env.image("web"), "shop/app:1");
 }
 
 #[tokio::test]

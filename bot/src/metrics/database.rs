@@ -82,7 +82,7 @@ impl DatabaseGauges {
             late_runs: add(
                 registry,
                 "late_runs",
-                "Runs that were queued over a minute ago and wait for a worker",
+                "Runs without a worker that were queued, or whose lease expired, over a minute ago",
             ),
             open_incidents: add(registry, "open_incidents", "Open incidents"),
             blocked_rules: add(registry, "blocked_rules", "Blocked rules; a person must unblock them"),

@@ -28,8 +28,7 @@ pub struct Gauges {
     pub late_commands: u64,
     /// Number of events from intakes that have waited for over a minute.
     pub late_events: u64,
-    /// Number of runs that were queued over a minute ago and wait for a worker, to start or to
-    /// continue.
+    /// Number of runs without a worker that were queued, or whose lease expired, over a minute ago.
     pub late_runs: u64,
     pub open_incidents: u64,
     /// Number of healing rules that are blocked until a person unblocks them.

@@ -140,7 +140,9 @@ fn irreversible(kind: &str, before: &Value, after: &Value) -> Option<&'static st
     match kind {
         _ if before.is_null() => None,
         "ConfigMap" | "Secret" => {
-            (before["immutable"] != true && after["immutable"] == true).then_some("becomes immutable")
+            // A runbook's formula is a JSON object, and may become true.
+            let may_be_immutable = after["immutable"] == true || after["immutable"].is_object();
+            (before["immutable"] != true && may_be_immutable).then_some("becomes immutable")
         }
         "PersistentVolumeClaim" => {
             let [old, new] = [before, after].map(|claim| &claim["spec"]["resources"]["requests"]["storage"]);
@@ -255,6 +257,7 @@ mod tests {
             ("PersistentVolumeClaim", &claim("1Gi"), &Value::Null, false),
             ("PersistentVolumeClaim", &claim("1Gi"), &claim(&"9".repeat(50)), true),
             ("ConfigMap", &mutable, &immutable, true),
+            ("ConfigMap", &mutable, &json!({"immutable": {"$": "a formula"}}), true),
             ("Secret", &mutable, &immutable, true),
             ("Secret", &immutable, &immutable, false),
             ("Secret", &Value::Null, &immutable, false),
