@@ -64,7 +64,7 @@ impl Planner<'_> {
             if matches!(object.kind.as_str(), "StatefulSet" | "Node") {
                 loss::warn(&object, &before, &after, &mut self.blast);
             }
-            // Petrel must undo a temporary change, so `check_temporary` refuses an irreversible one.
+            // `check_temporary` refuses a temporary change that Petrel could not undo.
             if self.runbook.lasts.is_some() {
                 loss::warn_if_irreversible(&object, &before, &after, &mut self.blast);
             }

@@ -273,7 +273,7 @@ impl Attempt<'_> {
         Ok(RunOutcome::FailedWith(failure, note))
     }
 
-    /// Deletes the pods that block restored StatefulSets and DaemonSets, because Kubernetes does not
+    /// Deletes the pods that block restored StatefulSets and DaemonSets. Kubernetes does not
     /// replace them. Returns the problems of the rollouts that do not complete.
     async fn unblock_restored_workloads(&self, context: &UndoContext, done: &[Step]) -> Result<Vec<String>> {
         if self.has_lost_cluster.load(Relaxed) {

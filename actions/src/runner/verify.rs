@@ -188,7 +188,7 @@ impl ProgressReporter {
         Ok(())
     }
 
-    /// Reports that an inconclusive check keeps a temporary change in place, so that an alert can fire.
+    /// Reports that an inconclusive check keeps a temporary change in place, for the alert.
     async fn report_overdue(&mut self, attempt: &Attempt<'_>, why: &str) -> Result<()> {
         let line = format!("Not undone yet. Petrel cannot finish checking the change: {why}");
         if line != self.line && self.stored_at.elapsed() >= PROGRESS_EVERY {

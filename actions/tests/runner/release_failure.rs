@@ -82,7 +82,9 @@ async fn the_repetition_of_a_failed_upgrade_checks_the_workloads_that_it_does_no
     }
 
     let id = helm.env.ask(&upgrade).await;
-    helm.env.ends(id, RequestState::RolledBack).await;
+    // The undo returns to the deployed revision, which differs from the state before the request.
+    let note = helm.env.ends(id, RequestState::Unknown).await;
+    assert!(note.starts_with("verification failed"), "{note}");
     assert_eq!(helm.env.image("web"), "shop/app:1");
 }
 
