@@ -146,7 +146,9 @@ async fn verify_other_workloads(
         let Some(object) = find_live(context, reference).await? else { continue };
         let (cluster, target) = (context.cluster.clone(), context.target.clone());
         let workload = LiveTarget { cluster, object, reference: reference.clone(), target };
-        verify.conditions.extend(workload.rollout_conditions(Vec::new()));
+        // A paused or `OnDelete` workload has no rollout, but some pods may have its new template.
+        let no_crashes = Condition::NotCrashLooping { object: reference.clone() };
+        verify.conditions.extend(workload.rollout_conditions(vec![no_crashes]));
         verify.within_s = verify.within_s.max(workload.rollout_within_s(workload.replicas()));
     }
     Ok(())

@@ -256,9 +256,20 @@ pub fn warn_of_undo(
         }
         warn_of_object(Some(namespace), change, blast);
     }
+    blast.notes.extend(command.changes.iter().filter_map(|change| strategy_warning(namespace, change)));
     for note in &mut blast.notes[first..] {
         *note = format!("{AFTER_FAILURE}: {note}");
     }
+}
+
+/// Returns a warning if a Deployment switches to rolling updates. A rollback can keep the defaults
+/// of `rollingUpdate`, and the API server refuses them together with `Recreate`.
+fn strategy_warning(namespace: &str, change: &ObjectChange) -> Option<String> {
+    let [old, new] = [&change.before, &change.after].map(|object| &object["spec"]["strategy"]["type"]);
+    (change.object.kind == "Deployment" && old == "Recreate" && new == "RollingUpdate").then(|| {
+        let name = label(&change.object, Some(namespace));
+        format!("the rollback can fail, because Helm may be unable to switch {name} back to Recreate")
+    })
 }
 
 /// Returns true if the plan warns that its undo does not restore the previous state.
@@ -269,6 +280,19 @@ pub fn helm_undo_differs(plan: &Plan) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_switch_from_recreate_to_rolling_updates_has_a_warning() {
+        for (old, new, warnings) in [("Recreate", "RollingUpdate", 1), ("RollingUpdate", "Recreate", 0)] {
+            let [before, after] = [old, new].map(|name| json!({"spec": {"strategy": {"type": name}}}));
+            let object = ObjectRef::new("apps/v1", "Deployment", Some("shop"), "web");
+            let (manifests, changes) = (&Objects::new(), &[ObjectChange { object, before, after }]);
+            let command = UndoneCommand { manifests, method: ApplyMethod::ServerSide, changes };
+            let mut blast = BlastRadius::default();
+            warn_of_undo("shop", command, &[], &mut blast);
+            assert_eq!(blast.notes.len(), warnings, "{old} to {new}");
+        }
+    }
 
     #[test]
     fn the_live_replicas_count_for_the_warning_but_not_for_the_diff() {

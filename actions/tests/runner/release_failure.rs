@@ -74,18 +74,44 @@ async fn the_repetition_of_a_failed_upgrade_checks_the_workloads_that_it_does_no
     let mut web = helm.env.get("Deployment", "web").expect("the Deployment");
     web["spec"]["template"]["spec"]["containers"][0]["image"] = "crash".into();
     helm.env.practice.apply(web);
-    for (number, status) in [(1, "deployed"), (2, "failed")] {
-        let name = format!("sh.helm.release.v1.web.v{number}");
-        let mut revision = helm.env.practice.get("v1", "Secret", Some(NAMESPACE), &name).expect("a revision");
-        revision["metadata"]["labels"]["status"] = status.into();
-        helm.env.practice.apply(revision);
-    }
+    mark_upgrade_as_failed(&helm);
 
     let id = helm.env.ask(&upgrade).await;
     // The undo returns to the deployed revision, which differs from the state before the request.
     let note = helm.env.ends(id, RequestState::Unknown).await;
     assert!(note.starts_with("verification failed"), "{note}");
     assert_eq!(helm.env.image("web"), "shop/app:1");
+}
+
+#[tokio::test]
+async fn the_repetition_of_a_failed_upgrade_checks_the_pods_of_a_workload_without_rollouts() {
+    let Some(helm) = Helm::new("release_failed_on_delete").await else { return };
+    let _runner = helm.env.runner("w1").await;
+    let (web, _) = WORKLOAD.split_once("---").expect("two objects");
+    let set = web
+        .replace("Deployment", "StatefulSet")
+        .replace("  selector:", "  updateStrategy: {type: OnDelete}\n  selector:");
+    let chart = helm.upload("1.0.0", &set).await;
+    helm.succeeds(&format!("helm-install web {chart}")).await;
+    let upgrade = format!("helm-upgrade web {chart} --set image=crash");
+    helm.succeeds(&upgrade).await;
+    assert!(helm.env.practice.delete("v1", "Pod", Some(NAMESPACE), "web-0"));
+    let image = || Some(helm.env.get("Pod", "web-0")?["spec"]["containers"][0]["image"].clone());
+    eventually("the broken pod", async || image() == Some(json!("crash"))).await;
+    mark_upgrade_as_failed(&helm);
+
+    let (state, note) = helm.env.end(helm.env.ask(&upgrade).await).await;
+    assert!(note.starts_with("verification failed"), "{state:?}: {note}");
+}
+
+/// Gives the two revisions of `web` the states that a failed upgrade leaves.
+fn mark_upgrade_as_failed(helm: &Helm) {
+    for (number, status) in [(1, "deployed"), (2, "failed")] {
+        let name = format!("sh.helm.release.v1.web.v{number}");
+        let mut revision = helm.env.practice.get("v1", "Secret", Some(NAMESPACE), &name).expect("a revision");
+        revision["metadata"]["labels"]["status"] = status.into();
+        helm.env.practice.apply(revision);
+    }
 }
 
 #[tokio::test]
