@@ -4,7 +4,7 @@ use super::apply::apply;
 use super::environment::{NAMESPACE, deployment, eventually};
 use super::plans::{all_replicas, ask, environment, has_replicas, object, paused, scale, wait};
 use actions::{cluster::ClusterConfig, gate::SubmitOutcome};
-use ledger::{Condition, Flow, RequestState, Step, UndoWhen, testing::PATIENCE};
+use ledger::{Condition, Flow, RequestState, RequestView, Step, UndoWhen, testing::PATIENCE};
 use std::time::Duration;
 
 #[tokio::test]
@@ -207,6 +207,39 @@ async fn a_temporary_change_is_overdue_if_an_outage_prolongs_its_check() {
         env.end(id).await;
         assert_eq!(env.replicas("checkout"), 2);
     }
+}
+
+#[tokio::test]
+async fn the_time_of_a_temporary_change_starts_no_later_than_the_deadline_of_its_check() {
+    let env = environment("steps_temporary_late_check").await;
+    let _runner = env.runner("w1").await;
+    let id = env.ask("scale deploy/checkout 4 --for 1h").await;
+    let RequestView { request, mut steps, .. } = paused(&env, id).await;
+    let Step::Wait { within_s, .. } = request.plan.steps[1].for_display() else { panic!("no check") };
+    let deadline = steps[1].intended_at + Duration::from_secs((*within_s).into());
+    let hour = Duration::from_secs(3600);
+    assert_eq!(request.plan.temporary_until(&steps), Some(steps[2].intended_at + hour));
+    // The check passes only after an outage of a day.
+    steps[2].intended_at += 24 * hour;
+    assert_eq!(request.plan.temporary_until(&steps), Some(deadline + hour));
+}
+
+#[tokio::test]
+async fn a_temporary_change_ends_at_once_if_its_time_has_passed_during_an_outage() {
+    let env = environment("steps_temporary_time_passed").await;
+    let runner = env.runner("w1").await;
+    let check = Step::Wait { conditions: vec![Condition::Gone { object: object("cart") }], within_s: 4 };
+    let id = ask(&env, vec![check, wait(None, 4)], Flow { undo: UndoWhen::Always, ..Flow::default() }).await;
+    eventually("the check", async || env.view(id).await.steps.len() == 2).await;
+    drop(runner);
+    assert!(env.practice.delete("apps/v1", "Deployment", Some(NAMESPACE), "cart"));
+    // Let the deadline of the check and the time of the change pass.
+    tokio::time::sleep(Duration::from_secs(8)).await;
+    let _runner = env.runner("w2").await;
+    env.ends(id, RequestState::Succeeded).await;
+    let steps = env.view(id).await.steps;
+    let waited = steps[3].intended_at.duration_since(steps[2].intended_at);
+    assert!(waited.as_secs() < 4, "the undo began after {waited:?}");
 }
 
 /// Returns a step that waits for a deletion that never happens.

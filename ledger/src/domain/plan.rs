@@ -214,10 +214,22 @@ impl<S: AsRef<Step>> Plan<S> {
     /// step, which waits for that time.
     pub fn temporary_until(&self, records: &[StepRecord]) -> Option<Timestamp> {
         let duration = self.temporary_for()?;
-        let last = (Phase::Act, self.steps.len() - 1, StepState::Intended);
-        let begun =
-            records.iter().find(|record| (record.phase, record.index as usize, record.state) == last)?;
-        Some(begun.intended_at + duration)
+        let record = |index: usize| {
+            records.iter().find(|record| (record.phase, record.index as usize) == (Phase::Act, index))
+        };
+        let last = self.steps.len() - 1;
+        let start = record(last).filter(|record| record.state == StepState::Intended)?.intended_at;
+        // The time starts no later than the deadline of the change's check. Otherwise an outage of
+        // Petrel during that check would prolong the change without limit.
+        let check_deadline = last.checked_sub(1).and_then(|index| {
+            let Step::Wait { conditions, within_s } = self.steps[index].as_ref() else { return None };
+            let is_check = !conditions.iter().any(|one| matches!(one, Condition::Live { .. }));
+            Some(
+                record(index).filter(|_| is_check)?.intended_at
+                    + SignedDuration::from_secs((*within_s).into()),
+            )
+        });
+        Some(check_deadline.map_or(start, |deadline| deadline.min(start)) + duration)
     }
 
     /// Returns the indexes of the undo steps for the changes that the run has made, according to
