@@ -165,7 +165,14 @@ fn service(new: &mut Value) {
     one(new, &["spec", "clusterIPs"], json!([address]));
     one(new, &["spec", "ipFamilies"], json!(["IPv4"]));
     one(new, &["spec", "ipFamilyPolicy"], json!("SingleStack"));
+    let is_internal = text(new, &["spec", "type"]) == "ClusterIP";
+    if is_internal && at(new, &["spec", "externalIPs"]).is_null() {
+        object::remove(new, &["spec", "externalTrafficPolicy"]);
+    }
     for port in new.pointer_mut("/spec/ports").and_then(Value::as_array_mut).into_iter().flatten() {
+        if is_internal {
+            object::remove(port, &["nodePort"]);
+        }
         one(port, &["protocol"], json!("TCP"));
         let number = port["port"].clone();
         one(port, &["targetPort"], number);

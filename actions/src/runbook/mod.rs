@@ -26,6 +26,7 @@ mod rights;
 mod scope;
 mod secret;
 mod set;
+mod side_effects;
 pub mod template;
 mod value;
 

@@ -157,6 +157,12 @@ impl RunbookRights {
             let lists = [PODS, REPLICA_SETS, CONTROLLER_REVISIONS];
             self.rights.extend(lists.map(|resource| Right { resource, verb: List }));
         }
+        // The undo of a pod template deletes the pods that block its rollout.
+        let is_blockable =
+            built_in_kind(&kind).is_some_and(|known| matches!(known.kind, "StatefulSet" | "DaemonSet"));
+        if is_blockable && keys.iter().rev().nth(1).is_none_or(|key| has("template", key)) {
+            self.add("Pod", &[Delete]);
+        }
         if keys.last().is_some_and(|key| has("status", key)) {
             self.add_part(&kind, "/status", &[Patch]);
         } else if kind == "Pod" && keys.iter().any(|key| has("resources", key)) {

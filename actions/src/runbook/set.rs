@@ -4,6 +4,7 @@ use super::change;
 use super::change::FieldChange;
 use super::plan::{ExpectedObject, Planner};
 use super::planned::{PlannedStep, Undo};
+use super::side_effects::side_effects;
 use super::value::RESERVED_KEY_ERROR;
 use crate::catalogue::json_patch::with_missing_maps;
 use crate::catalogue::{PlanError, Result, loss};
@@ -30,6 +31,9 @@ impl Planner<'_> {
         let before = expected.value.clone();
         let changes = expected.apply(assignments)?;
         let (is_new, after) = (expected.is_new, expected.value.clone());
+        let fields = side_effects(&object, &before, &after).into_iter();
+        let side_effects = expected
+            .apply(fields.map(|keys| Assignment { path: first, keys, new: Value::Null }).collect())?;
         let (cluster, namespace) = (self.scope.context.target.cluster.clone(), object.namespace.clone());
         let target =
             Target { cluster, namespace, kind: object.kind.clone(), name: object.name.clone(), uid: None };
@@ -64,8 +68,8 @@ impl Planner<'_> {
             if matches!(object.kind.as_str(), "StatefulSet" | "Node") {
                 loss::warn(&object, &before, &after, &mut self.blast);
             }
-            // `check_temporary` refuses a temporary change that Petrel could not undo.
-            if self.runbook.lasts.is_some() {
+            // Without an automatic undo, the risk that the runbook declares applies.
+            if self.runbook.lasts.is_some() || self.runbook.undo_on_failure {
                 loss::warn_if_irreversible(&object, &before, &after, &mut self.blast);
             }
         }
@@ -74,10 +78,10 @@ impl Planner<'_> {
         }
         let mut planned: Vec<PlannedStep> = steps.into_iter().map(PlannedStep::new).collect();
         // Show the diff only at the first step. The other steps change the object's subresources.
-        planned[0].diff = changes.iter().flat_map(FieldChange::diff).collect();
+        planned[0].diff = changes.iter().chain(&side_effects).flat_map(FieldChange::diff).collect();
         planned.iter_mut().for_each(|one| one.acts = changes.iter().any(FieldChange::changes_something));
         if !is_new {
-            planned[0].undo = Undo::Fields(object, changes);
+            planned[0].undo = Undo::Fields(object, [changes, side_effects].concat());
         }
         Ok(planned)
     }

@@ -8,7 +8,7 @@ use super::comparison::object_name;
 use super::condition::{self, ConditionState, number, updates_on_delete};
 use super::lease::Result;
 use super::rollout::PARTITION;
-use super::written::WrittenValues;
+use super::written::{WrittenValues, writes_template};
 use crate::cluster::ClusterError;
 use crate::json::items;
 use crate::objects::{
@@ -19,8 +19,6 @@ use ledger::{Condition, ObjectRef, Phase, Step, action_name};
 use serde_json::Value;
 use std::time::Duration;
 use tokio::time::Instant;
-
-const TEMPLATE: &str = "/spec/template";
 
 impl Attempt<'_> {
     /// Returns why pods still run the changes that the undo steps `restored` revert, or `None` if
@@ -157,12 +155,6 @@ impl Attempt<'_> {
                 && self.written_values(record, &seen).is_some_and(|ours| ours.remain_in_part(&old))
         })
     }
-}
-
-fn writes_template(step: &Step) -> bool {
-    let Step::Patch { body, .. } = step else { return false };
-    body.pointer(TEMPLATE).is_some()
-        || items(body).any(|operation| text(operation, "/path").starts_with(TEMPLATE))
 }
 
 /// Returns true if a patch writes only the restart annotation to a pod template.

@@ -7,6 +7,7 @@
 use super::attempt::Attempt;
 use super::condition::{ConditionState, desired_replicas, number, observed};
 use super::effect::{is_terminating, status_condition, uid};
+use super::written::writes_template;
 use crate::cluster::{ClusterError, WriteMode};
 use crate::json::{has_condition, items};
 use crate::objects::{Selector, in_trouble, pods_of, share_of, text};
@@ -99,8 +100,13 @@ impl Attempt<'_> {
         if blocking.is_empty() { RolloutDiagnosis::NoFinding } else { RolloutDiagnosis::BlockedBy(blocking) }
     }
 
+    /// Returns true if the plan allows the deletion of pods that block a rollout. The undo of a pod
+    /// template always allows it, because the pods must not keep the change.
     pub fn may_unblock(&self, workload: &ObjectRef) -> bool {
-        self.plan().steps.iter().any(|step| matches!(step, Step::Unblock { object } if object == workload))
+        let plan = self.plan();
+        let restores_template = |undo: &Step| undo.object() == Some(workload) && writes_template(undo);
+        plan.steps.iter().any(|step| matches!(step, Step::Unblock { object } if object == workload))
+            || self.is_undoing && workload.kind != "Deployment" && plan.undo.iter().any(restores_template)
     }
 
     /// Deletes the pods until a deletion fails. Returns the line of progress for the card.

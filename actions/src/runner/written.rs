@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 /// Keeps the signatures of mutated values apart from other signatures of the same key.
 const MUTATED: &str = "mutated value";
+const TEMPLATE: &str = "/spec/template";
 
 /// The fields that a patch writes, with their values in one object.
 #[derive(Clone, Default)]
@@ -189,6 +190,14 @@ impl WrittenValues {
 /// Returns true if the object has the values that a patch contains. Placeholders match any value.
 pub(super) fn has_values(step: &Step, seen: &Value) -> bool {
     WrittenValues::of(step, seen).is_some_and(|values| values.are_all_same())
+}
+
+/// Returns true if a step patches a pod template.
+pub(super) fn writes_template(step: &Step) -> bool {
+    let Step::Patch { body, .. } = step else { return false };
+    let is_inside =
+        |operation: &Value| operation["path"].as_str().is_some_and(|path| is_within(path, TEMPLATE));
+    body.pointer(TEMPLATE).is_some() || items(body).any(is_inside)
 }
 
 /// Compares the part of a patch at `path` with the same part of an object. Understands the

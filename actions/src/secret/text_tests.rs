@@ -440,3 +440,13 @@ fn no_pattern_reads_the_rest_of_the_text_for_each_match() {
 fn repeated(part: &str, bytes: usize) -> String {
     part.repeat(bytes / part.len())
 }
+
+#[test]
+fn a_match_never_ends_inside_a_character() {
+    // The search gets two spaces for this control character, and matches only one of them.
+    let first_space = |text: &str| Vec::from_iter(text.find(' ').map(|at| at..at + 1));
+    let last_space = |text: &str| Vec::from_iter(text.rfind(' ').map(|at| at..at + 1));
+    for search in [first_space, last_space] {
+        assert_eq!(find_with("a\u{85}b", search).first(), Some(&(1..3)));
+    }
+}

@@ -1,6 +1,6 @@
 //! Tests the undo of runbooks whose objects others change meanwhile.
 
-use super::environment::{Environment, NAMESPACE, eventually};
+use super::environment::{Environment, NAMESPACE, deployment, eventually};
 use crate::runbook::write::{at, now, op, runbook, set, value, wait};
 use actions::catalogue::load_runbooks;
 use actions::runbook::{Runbook, Statement};
@@ -12,8 +12,12 @@ use std::time::Duration;
 
 /// Runs a temporary runbook on `checkout`, and waits until its changes are in effect.
 async fn in_effect(env: &Environment, steps: Vec<Statement>) -> RequestId {
-    load_runbooks(vec![Runbook { lasts: Some(value(3600)), ..runbook("boost", "Deployment", steps) }.load()]);
-    let id = env.ask("boost deploy/checkout").await;
+    in_effect_on(env, "Deployment", steps).await
+}
+
+async fn in_effect_on(env: &Environment, kind: &str, steps: Vec<Statement>) -> RequestId {
+    load_runbooks(vec![Runbook { lasts: Some(value(3600)), ..runbook("boost", kind, steps) }.load()]);
+    let id = env.ask(&format!("boost {kind}/checkout")).await;
     let is_in_effect = async || {
         let view = env.view(id).await;
         assert!(!view.request.state.is_final(), "{:?}", view.request.note);
@@ -202,4 +206,66 @@ async fn the_undo_removes_a_new_parent_that_is_invalid_without_the_runbooks_valu
     env.ends(id, RequestState::Succeeded).await;
     assert_eq!(spec(&env)["strategy"], json!({"type": "Recreate"}));
     assert_eq!(spec(&env)["progressDeadlineSeconds"], 900);
+}
+
+#[tokio::test]
+async fn the_undo_removes_the_defaults_of_a_new_strategy() {
+    let env = Environment::new("temporary_runbook_strategy").await;
+    env.deployment("checkout", 2).await;
+    change(&env, json!({"strategy": {"type": "Recreate", "rollingUpdate": null}})).await;
+    let _runner = env.runner("w1").await;
+    let rolling = set("it.spec.strategy.type", value("RollingUpdate"));
+    let image = set("it.spec.template.spec.containers.app.image", value("shop/app:2"));
+    let whole = set("it.spec.strategy", value(json!({"type": "RollingUpdate"})));
+    for steps in [vec![rolling.clone()], vec![image, rolling], vec![whole]] {
+        let id = in_effect(&env, steps).await;
+        env.cancel(id).await;
+        env.ends(id, RequestState::Succeeded).await;
+        assert_eq!(spec(&env)["strategy"], json!({"type": "Recreate"}));
+    }
+}
+
+#[tokio::test]
+async fn the_undo_restores_the_fields_that_a_service_has_lost_with_its_type() {
+    let env = Environment::new("temporary_runbook_service").await;
+    let _runner = env.runner("w1").await;
+    let ports = json!([{"name": "http", "port": 80, "nodePort": 30080}, {"name": "admin", "port": 81, "nodePort": 30081}]);
+    env.practice.apply(json!({"apiVersion": "v1", "kind": "Service",
+        "metadata": {"name": "checkout", "namespace": NAMESPACE},
+        "spec": {"type": "NodePort", "externalTrafficPolicy": "Local", "ports": ports}}));
+    let spec = || env.practice.get("v1", "Service", Some(NAMESPACE), "checkout").expect("it")["spec"].take();
+    let before = spec();
+    let id = in_effect_on(&env, "Service", vec![set("it.spec.type", value("ClusterIP"))]).await;
+    assert!(spec()["ports"][0]["nodePort"].is_null());
+    let diff = env.view(id).await.request.plan.diff;
+    assert!(diff.contains("-spec.ports.http.nodePort: 30080"), "{diff}");
+    env.cancel(id).await;
+    env.ends(id, RequestState::Succeeded).await;
+    assert_eq!(spec(), before);
+}
+
+#[tokio::test]
+async fn the_undo_replaces_the_pod_that_blocks_a_stateful_set() {
+    let env = Environment::new("temporary_runbook_unblock").await;
+    let _runner = env.runner("w1").await;
+    let mut checkout = deployment("checkout", 1, "shop/app:1");
+    checkout["kind"] = "StatefulSet".into();
+    env.practice.apply(checkout);
+    env.practice.settled().await;
+    let image = || Some(env.get("Pod", "checkout-0")?["spec"]["containers"][0]["image"].clone());
+    let crash = set("it.spec.template.spec.containers.app.image", value("crash"));
+    let id = in_effect_on(&env, "StatefulSet", vec![crash]).await;
+    eventually("the broken pod", async || image() == Some(json!("crash"))).await;
+    env.cancel(id).await;
+    env.ends(id, RequestState::Succeeded).await;
+    assert_eq!(image(), Some(json!("shop/app:1")));
+}
+
+#[tokio::test]
+async fn a_runbook_that_undoes_its_failures_warns_of_an_irreversible_change() {
+    let env = Environment::new("runbook_irreversible").await;
+    env.practice.apply(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "level", "namespace": NAMESPACE}}));
+    let seal = runbook("seal", "ConfigMap", vec![set("it.immutable", value(true))]);
+    load_runbooks(vec![Runbook { undo_on_failure: true, ..seal }.load()]);
+    assert!(env.planned("seal ConfigMap/level", |_| {}).await.plan.blast.is_irreversible);
 }

@@ -36,7 +36,7 @@ pub fn warn(object: &ObjectRef, before: &Value, after: &Value, blast: &mut Blast
     !is_undo || is_irreversible
 }
 
-/// Adds a warning and returns true if Kubernetes would refuse to undo a change.
+/// Adds a warning and returns true if Kubernetes cannot undo a change.
 pub fn warn_if_irreversible(
     object: &ObjectRef,
     before: &Value,
@@ -135,7 +135,7 @@ fn destroys(kind: &str, before: &Value, after: &Value) -> Option<Loss> {
     }
 }
 
-/// Describes a change that the API server accepts in only one direction.
+/// Describes a change whose previous state no undo brings back.
 fn irreversible(kind: &str, before: &Value, after: &Value) -> Option<&'static str> {
     match kind {
         _ if before.is_null() => None,
@@ -149,6 +149,12 @@ fn irreversible(kind: &str, before: &Value, after: &Value) -> Option<&'static st
             // Assume that a size which Petrel cannot read is larger.
             let is_larger = quantity(old).zip(quantity(new)).map_or(old != new, |(old, new)| new > old);
             (is_larger && !after.is_null()).then_some("grows")
+        }
+        "Service" => {
+            let has_address = items(&before["status"]["loadBalancer"]["ingress"]).next().is_some();
+            let [had, has] = [before, after].map(|service| service["spec"]["type"] == "LoadBalancer");
+            (has_address && had && !has && !after.is_null())
+                .then_some("releases the address of its load balancer")
         }
         _ => None,
     }
@@ -250,6 +256,9 @@ mod tests {
     fn a_change_that_kubernetes_cannot_undo_has_a_warning() {
         let claim = |size: &str| json!({"spec": {"resources": {"requests": {"storage": size}}}});
         let (mutable, immutable) = (json!({}), json!({"immutable": true}));
+        let service = |kind: &str, ingress: Value| json!({"spec": {"type": kind}, "status": {"loadBalancer": {"ingress": ingress}}});
+        let public = service("LoadBalancer", json!([{"ip": "192.0.2.7"}]));
+        let (pending, internal) = (service("LoadBalancer", Value::Null), service("ClusterIP", Value::Null));
         for (kind, before, after, expected) in [
             ("PersistentVolumeClaim", &claim("900Mi"), &claim("1Gi"), true),
             ("PersistentVolumeClaim", &claim("1024Mi"), &claim("1Gi"), false),
@@ -261,6 +270,9 @@ mod tests {
             ("Secret", &mutable, &immutable, true),
             ("Secret", &immutable, &immutable, false),
             ("Secret", &Value::Null, &immutable, false),
+            ("Service", &public, &internal, true),
+            ("Service", &public, &pending, false),
+            ("Service", &pending, &internal, false),
         ] {
             let blast = blast(kind, before, after);
             assert_eq!(blast.is_irreversible, expected, "{before} to {after}");
