@@ -160,7 +160,10 @@ impl RunbookRights {
         // The undo of a pod template deletes the pods that block its rollout.
         let is_blockable =
             built_in_kind(&kind).is_some_and(|known| matches!(known.kind, "StatefulSet" | "DaemonSet"));
-        if is_blockable && keys.iter().rev().nth(1).is_none_or(|key| has("template", key)) {
+        let is_computed = |key: &Formula| !matches!(key, Formula::Value(_));
+        let may_set_template =
+            keys.iter().rev().nth(1).is_none_or(|key| has("template", key) || is_computed(key));
+        if is_blockable && may_set_template {
             self.add("Pod", &[Delete]);
         }
         if keys.last().is_some_and(|key| has("status", key)) {

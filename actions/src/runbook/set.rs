@@ -4,7 +4,7 @@ use super::change;
 use super::change::FieldChange;
 use super::plan::{ExpectedObject, Planner};
 use super::planned::{PlannedStep, Undo};
-use super::side_effects::side_effects;
+use super::side_effects::{SideEffect, side_effects};
 use super::value::RESERVED_KEY_ERROR;
 use crate::catalogue::json_patch::with_missing_maps;
 use crate::catalogue::{PlanError, Result, loss};
@@ -29,11 +29,15 @@ impl Planner<'_> {
         });
         let can_dry_run = self.can_dry_run && expected.changes.is_empty() && !expected.is_new;
         let before = expected.value.clone();
-        let changes = expected.apply(assignments)?;
+        let mut changes = expected.apply(assignments)?;
+        let effects = side_effects(&object, &before, &expected.value).map_err(PlanError::Invalid)?;
+        let implied = effects.into_iter().map(|SideEffect { keys, new }| Assignment {
+            path: first,
+            keys: keys.into_iter().map(Value::from).collect(),
+            new,
+        });
+        changes.extend(expected.apply(implied.collect())?);
         let (is_new, after) = (expected.is_new, expected.value.clone());
-        let fields = side_effects(&object, &before, &after).into_iter();
-        let side_effects = expected
-            .apply(fields.map(|keys| Assignment { path: first, keys, new: Value::Null }).collect())?;
         let (cluster, namespace) = (self.scope.context.target.cluster.clone(), object.namespace.clone());
         let target =
             Target { cluster, namespace, kind: object.kind.clone(), name: object.name.clone(), uid: None };
@@ -68,7 +72,7 @@ impl Planner<'_> {
             if matches!(object.kind.as_str(), "StatefulSet" | "Node") {
                 loss::warn(&object, &before, &after, &mut self.blast);
             }
-            // Without an automatic undo, the risk that the runbook declares applies.
+            // Warn only if Petrel undoes the change automatically.
             if self.runbook.lasts.is_some() || self.runbook.undo_on_failure {
                 loss::warn_if_irreversible(&object, &before, &after, &mut self.blast);
             }
@@ -78,10 +82,10 @@ impl Planner<'_> {
         }
         let mut planned: Vec<PlannedStep> = steps.into_iter().map(PlannedStep::new).collect();
         // Show the diff only at the first step. The other steps change the object's subresources.
-        planned[0].diff = changes.iter().chain(&side_effects).flat_map(FieldChange::diff).collect();
+        planned[0].diff = changes.iter().flat_map(FieldChange::diff).collect();
         planned.iter_mut().for_each(|one| one.acts = changes.iter().any(FieldChange::changes_something));
         if !is_new {
-            planned[0].undo = Undo::Fields(object, [changes, side_effects].concat());
+            planned[0].undo = Undo::Fields(object, changes);
         }
         Ok(planned)
     }

@@ -1,16 +1,20 @@
-//! Finds the fields that the API server clears or adds when a `set` step changes another field.
-//! The undo must restore them too (G7). A dry run cannot find them for all steps, because steps
-//! after a wait have none.
+//! Finds the fields that the API server would clear or add when a `set` step changes another field.
+//!
+//! The step writes these fields itself. So approvers see them, the undo restores them, and Petrel
+//! notices if somebody else changes them (G7). Petrel knows the fields by name, because it cannot
+//! make a dry run of a step that follows a wait.
 
 use crate::json::items;
-use ledger::ObjectRef;
-use serde_json::Value;
+use ledger::{ObjectRef, has_placeholder};
+use serde_json::{Value, json};
 
-/// The keys that lead to a field, from the root of its object.
-type Keys = Vec<Value>;
+/// A field of an object's spec, and its new value.
+pub struct SideEffect {
+    pub keys: Vec<&'static str>,
+    pub new: Value,
+}
 
-/// Returns true if the spec of a Service has a feature. A value that only the run computes counts
-/// as a missing feature.
+/// Returns true if the spec of a Service has a feature.
 type HasFeature = fn(&Value) -> bool;
 
 /// The fields that a Service loses together with a feature. See `dropTypeDependentFields` in
@@ -26,29 +30,46 @@ const SERVICE_FEATURES: [(HasFeature, &[&str]); 5] = [
     (|spec| spec["sessionAffinity"] == "ClientIP", &["sessionAffinityConfig"]),
 ];
 
-/// Returns the fields that a step leaves alone, but that the API server changes because of it.
-pub fn side_effects(object: &ObjectRef, before: &Value, after: &Value) -> Vec<Keys> {
+/// The fields of a spec whose change can have side effects.
+const CAUSES: [&str; 5] =
+    ["/type", "/externalTrafficPolicy", "/sessionAffinity", "/strategy/type", "/updateStrategy/type"];
+
+/// Returns the side effects of a step. Fails if they depend on a value that only the run computes.
+pub fn side_effects(object: &ObjectRef, before: &Value, after: &Value) -> Result<Vec<SideEffect>, String> {
+    let ObjectRef { api_version, kind, name, .. } = object;
     let (old, new) = (&before["spec"], &after["spec"]);
-    match (object.api_version.as_str(), object.kind.as_str()) {
+    let effects = match (api_version.as_str(), kind.as_str()) {
         ("v1", "Service") => cleared_in_service(old, new),
-        ("apps/v1", "Deployment") => added_to_strategy("strategy", old, new),
-        ("apps/v1", "StatefulSet" | "DaemonSet") => added_to_strategy("updateStrategy", old, new),
+        ("apps/v1", "Deployment") => {
+            strategy_defaults("strategy", old, new, json!({"maxSurge": "25%", "maxUnavailable": "25%"}))
+        }
+        ("apps/v1", "DaemonSet") => {
+            strategy_defaults("updateStrategy", old, new, json!({"maxSurge": 0, "maxUnavailable": 1}))
+        }
         _ => Vec::new(),
+    };
+    match CAUSES.into_iter().find(|field| new.pointer(field).is_some_and(has_placeholder)) {
+        Some(field) if !effects.is_empty() => {
+            Err(format!("spec{} of {kind} {name} must be known when planning", field.replace('/', ".")))
+        }
+        _ => Ok(effects),
     }
 }
 
-fn cleared_in_service(old: &Value, new: &Value) -> Vec<Keys> {
+fn cleared_in_service(old: &Value, new: &Value) -> Vec<SideEffect> {
     let loses = |has: HasFeature| has(old) && !has(new);
-    let is_untouched = |old: &Value, new: &Value| !old.is_null() && old == new;
     let lost = SERVICE_FEATURES.iter().filter(|(has, _)| loses(*has)).flat_map(|(_, fields)| *fields);
-    let mut cleared: Vec<Keys> = lost
-        .filter(|field| is_untouched(&old[field], &new[field]))
-        .map(|field| vec!["spec".into(), (*field).into()])
+    let mut cleared: Vec<SideEffect> = lost
+        .filter(|field| !old[field].is_null() && old[field] == new[field])
+        .map(|field| SideEffect { keys: vec!["spec", field], new: Value::Null })
         .collect();
-    for (index, port) in items(&new["ports"]).enumerate() {
-        if loses(has_node_ports) && is_untouched(&old["ports"][index]["nodePort"], &port["nodePort"]) {
-            cleared.push(vec!["spec".into(), "ports".into(), index.into(), "nodePort".into()]);
-        }
+    // Write the list as a whole, because a port has no name or position that stays the same.
+    let mut ports = new["ports"].clone();
+    let is_old = |number: &Value| items(&old["ports"]).any(|port| port["nodePort"] == *number);
+    let numbers = ports.as_array_mut().into_iter().flatten().filter_map(|port| port.get_mut("nodePort"));
+    numbers.filter(|number| is_old(number)).for_each(|number| *number = Value::Null);
+    if loses(has_node_ports) && ports != new["ports"] {
+        cleared.push(SideEffect { keys: vec!["spec", "ports"], new: ports });
     }
     cleared
 }
@@ -65,22 +86,19 @@ fn is_external(spec: &Value) -> bool {
     has_node_ports(spec) || has_cluster_ip(spec) && items(&spec["externalIPs"]).next().is_some()
 }
 
-/// A switch to `RollingUpdate` adds the defaults of `rollingUpdate`, which other strategies forbid.
-fn added_to_strategy(field: &str, old: &Value, new: &Value) -> Vec<Keys> {
+/// Returns the `defaults` of `rollingUpdate` if a workload switches to rolling updates without them.
+fn strategy_defaults(field: &'static str, old: &Value, new: &Value, defaults: Value) -> Vec<SideEffect> {
     let (old, new) = (&old[field], &new[field]);
-    let is_switched =
-        matches!(old["type"].as_str(), Some("Recreate" | "OnDelete")) && old["type"] != new["type"];
-    // The undo replaces a computed strategy as a whole.
+    let may_roll = |strategy: &Value| strategy["type"] != "Recreate" && strategy["type"] != "OnDelete";
+    // The undo replaces a computed strategy as a whole, so it also removes the defaults.
     let is_computed = new.get("$").is_some();
-    let is_added =
-        is_switched && !is_computed && old["rollingUpdate"].is_null() && new["rollingUpdate"].is_null();
-    Vec::from_iter(is_added.then(|| vec!["spec".into(), field.into(), "rollingUpdate".into()]))
+    let is_added = !may_roll(old) && may_roll(new) && !is_computed && new["rollingUpdate"].is_null();
+    Vec::from_iter(is_added.then(|| SideEffect { keys: vec!["spec", field, "rollingUpdate"], new: defaults }))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn a_service_loses_only_the_fields_that_its_new_settings_forbid() {
@@ -90,21 +108,32 @@ mod tests {
             "sessionAffinity": "ClientIP", "sessionAffinityConfig": {"clientIP": {"timeoutSeconds": 60}},
             "ports": [{"port": 80, "nodePort": 30080}],
         }});
-        let internal = "externalTrafficPolicy loadBalancerClass healthCheckNodePort nodePort";
+        let internal = "externalTrafficPolicy loadBalancerClass healthCheckNodePort ports";
         for (field, value, expected) in [
             ("type", json!("NodePort"), "loadBalancerClass healthCheckNodePort".into()),
             ("type", json!("ClusterIP"), internal.into()),
             ("type", json!("ExternalName"), format!("clusterIP {internal}")),
-            ("type", json!({"$": "a formula"}), format!("clusterIP {internal}")),
             ("externalTrafficPolicy", json!("Cluster"), "healthCheckNodePort".into()),
             ("sessionAffinity", json!("None"), "sessionAffinityConfig".into()),
             ("selector", json!({"app": "web"}), String::new()),
         ] {
             let mut after = before.clone();
             after["spec"][field] = value.clone();
-            let found = side_effects(&ObjectRef::new("v1", "Service", Some("shop"), "web"), &before, &after);
-            let names: Vec<&str> = found.iter().filter_map(|keys| keys.last()?.as_str()).collect();
+            let found = side_effects(&service(), &before, &after).unwrap();
+            let names: Vec<&str> = found.iter().map(|effect| effect.keys[1]).collect();
             assert_eq!(names.join(" "), expected, "{field}: {value}");
         }
+    }
+
+    #[test]
+    fn a_computed_type_is_refused_if_the_service_could_lose_fields() {
+        let [before, after] = [json!("NodePort"), json!({"$": "a formula"})]
+            .map(|kind| json!({"spec": {"type": kind, "clusterIP": "10.0.0.7"}}));
+        let error = side_effects(&service(), &before, &after).err();
+        assert_eq!(error.as_deref(), Some("spec.type of Service web must be known when planning"));
+    }
+
+    fn service() -> ObjectRef {
+        ObjectRef::new("v1", "Service", Some("shop"), "web")
     }
 }

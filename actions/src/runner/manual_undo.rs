@@ -20,8 +20,8 @@ pub(super) fn manual_undo_advice(plan: &Plan, records: &[StepRecord]) -> String 
     let advice = how_to_restore(plan, records);
     match plan.blast.is_irreversible {
         true => format!(
-            "Kubernetes cannot undo part of this change: a volume claim keeps its new size, and you must delete \
-             an immutable object to change it. {advice}"
+            "Kubernetes cannot undo part of this change: a volume claim keeps its new size, a load balancer can get \
+             another address, and you must delete an immutable object to change it. {advice}"
         ),
         false => advice,
     }

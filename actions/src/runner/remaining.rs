@@ -25,22 +25,41 @@ impl Attempt<'_> {
     /// no pod does. Waits for a rollout until it has replaced none of these pods for `patience`.
     pub async fn pods_with_change(&self, restored: &[Step], patience: Duration) -> Result<Option<String>> {
         for undo in restored {
-            let workloads = match undo {
-                Step::Helm { .. } => self.plan().blast.with_new_template.as_slice(),
-                Step::Patch { object, .. }
-                    if WORKLOADS.contains(&object.kind.as_str()) && writes_template(undo) =>
-                {
-                    std::slice::from_ref(object)
-                }
-                _ => continue,
-            };
-            for object in workloads {
+            for object in self.with_restored_template(undo) {
                 if let Some(why) = self.wait_for_replacement(undo, object, patience).await? {
                     return Ok(Some(why));
                 }
             }
         }
         self.readers_with_undone_value(restored).await
+    }
+
+    /// Returns true if this run's undo has left pods with the change in a workload with `OnDelete`
+    /// updates. Kubernetes never replaces them, so the runner need not wait for a rollout.
+    pub async fn has_stranded_pods(&self, object: &ObjectRef, workload: &Value) -> bool {
+        if !self.is_undoing || !updates_on_delete(workload) {
+            return false;
+        }
+        for undo in self.plan().undo.iter().filter(|undo| self.with_restored_template(undo).contains(object))
+        {
+            if self.count_changed_pods(undo, object, workload).await.is_ok_and(|count| count > 0) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Returns the workloads whose pod template an undo step restores.
+    fn with_restored_template<'s>(&'s self, undo: &'s Step) -> &'s [ObjectRef] {
+        match undo {
+            Step::Helm { .. } => &self.plan().blast.with_new_template,
+            Step::Patch { object, .. }
+                if WORKLOADS.contains(&object.kind.as_str()) && writes_template(undo) =>
+            {
+                std::slice::from_ref(object)
+            }
+            _ => &[],
+        }
     }
 
     /// Finds pods that have read a value of `config-set` before its undo, for example after an
@@ -110,8 +129,7 @@ impl Attempt<'_> {
     }
 
     /// Counts the pods of a workload that got this run's change. Ignores pods that are older than
-    /// the run, and pods that are terminating. Crashing pods count only for a temporary change or
-    /// a drill: Kubernetes keeps them after each failed fix of a workload that already crashed.
+    /// the run, and pods that are terminating.
     async fn count_changed_pods(
         &self,
         undo: &Step,
@@ -133,7 +151,10 @@ impl Attempt<'_> {
         let pods = pods_of(&self.cluster, object, workload).await?;
         let began = self.records.iter().map(|record| record.intended_at.as_second()).min();
         let with_change = pods.iter().filter(|pod| is_new_pod_of(pod, &changed, began));
-        Ok(with_change.filter(|pod| self.must_undo() || !is_crashing(pod)).count())
+        // Kubernetes keeps crashing pods after each failed fix of a workload that already crashed.
+        // So they count only if the change must go, or if the restored settings exclude them.
+        let counts_crashing = self.must_undo() || why_held_back(workload).is_some();
+        Ok(with_change.filter(|pod| counts_crashing || !is_crashing(pod)).count())
     }
 
     /// Returns true if a pod template has a value that this run wrote, and that `undo` reverts.
@@ -205,15 +226,21 @@ fn reports_all_updated(workload: &Value) -> bool {
     number(workload, updated) >= number(workload, all) && number(workload, PARTITION) == 0
 }
 
-fn why_pods_remain(name: &str, workload: &Value, count: usize) -> String {
-    let (cause, until) = if workload["spec"]["paused"] == true {
-        ("is paused", "somebody resumes it")
+/// Returns the setting that keeps Kubernetes from replacing pods, and what must happen first.
+fn why_held_back(workload: &Value) -> Option<(&'static str, &'static str)> {
+    if workload["spec"]["paused"] == true {
+        Some(("is paused", "somebody resumes it"))
     } else if updates_on_delete(workload) {
-        ("uses OnDelete updates", "somebody deletes them")
+        Some(("uses OnDelete updates", "somebody deletes them"))
     } else if number(workload, PARTITION) > 0 {
-        ("has a rolling update partition", "the rollout reaches them")
+        Some(("has a rolling update partition", "the rollout reaches them"))
     } else {
-        ("has not completed its rollout", "the rollout replaces them")
-    };
+        None
+    }
+}
+
+fn why_pods_remain(name: &str, workload: &Value, count: usize) -> String {
+    let (cause, until) =
+        why_held_back(workload).unwrap_or(("has not completed its rollout", "the rollout replaces them"));
     format!("{name} {cause}, so its pods keep the change until {until} (pods left: {count})")
 }

@@ -50,10 +50,13 @@ impl Attempt<'_> {
         why: String,
         elapsed: Duration,
     ) -> ConditionState {
-        let waiting = ConditionState::Waiting(why);
         if !observed(workload) {
-            return waiting;
+            return ConditionState::Waiting(why);
         }
+        if Box::pin(self.has_stranded_pods(object, workload)).await {
+            return ConditionState::Fails(why);
+        }
+        let waiting = ConditionState::Waiting(why);
         let Ok(pods) = pods_of(&self.cluster, object, workload).await else { return waiting };
         let diagnosis = match object.kind.as_str() {
             "StatefulSet" => match blocking_pod(workload, &pods, elapsed, Timestamp::now()) {
@@ -104,9 +107,10 @@ impl Attempt<'_> {
     /// template always allows it, because the pods must not keep the change.
     pub fn may_unblock(&self, workload: &ObjectRef) -> bool {
         let plan = self.plan();
+        let mut undo = plan.undoable(&self.records).into_iter().map(|index| &plan.undo[index]);
         let restores_template = |undo: &Step| undo.object() == Some(workload) && writes_template(undo);
         plan.steps.iter().any(|step| matches!(step, Step::Unblock { object } if object == workload))
-            || self.is_undoing && workload.kind != "Deployment" && plan.undo.iter().any(restores_template)
+            || self.is_undoing && workload.kind != "Deployment" && undo.any(restores_template)
     }
 
     /// Deletes the pods until a deletion fails. Returns the line of progress for the card.

@@ -76,8 +76,10 @@ impl Attempt<'_> {
     /// undo skips steps that would delete an object that a remaining object may need.
     #[tracing::instrument(level = "debug", skip_all)]
     pub async fn undo(&mut self, reason: UndoReason) -> Result<RunOutcome> {
+        // Ask the database, because the lease may not know of the cancellation that ended a wait.
+        let is_cancelled = self.lease.read_cancellation().await?.is_some();
         let context = UndoContext {
-            on_cancel: if self.lease.cancelled().is_none() { OnCancel::Stop } else { OnCancel::Continue },
+            on_cancel: if is_cancelled { OnCancel::Continue } else { OnCancel::Stop },
             // Check the signed step records too, because the stored reason is not signed (G10).
             is_planned_end: reason.cause == UndoCause::TimeIsOver && self.is_temporary() && self.has_acted(),
             reason,

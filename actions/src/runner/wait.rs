@@ -29,8 +29,8 @@ impl Attempt<'_> {
         let since = self.record(Phase::Act, index).map_or_else(Timestamp::now, |record| record.intended_at);
         let (result, note) = match step {
             Step::Wait { conditions, within_s } => {
-                let end_of_change = self.plan().temporary_until(&self.records);
-                let until = end_of_change.unwrap_or(since + SignedDuration::from_secs((*within_s).into()));
+                let temporary_until = self.plan().temporary_until(&self.records);
+                let until = temporary_until.unwrap_or(since + SignedDuration::from_secs((*within_s).into()));
                 (Box::pin(self.wait(index, conditions, since, until)).await?, None)
             }
             Step::Approve { groups, show, within_s } => {

@@ -253,6 +253,8 @@ fn lists(path: &str, patch: &Value) -> Vec<String> {
 fn item_key(kind: PatchKind, path: &str, list: &[Value]) -> Option<&'static str> {
     let key = match kind {
         PatchKind::Strategic => merge_key(path.rsplit('/').next()?),
+        // The undo replaces all ports of a Service, so it must notice a port that others have added.
+        PatchKind::Merge | PatchKind::Json if path == "/spec/ports" => None,
         _ => (!list.is_empty()).then_some("name"),
     };
     key.filter(|key| are_unique(list, key))

@@ -66,6 +66,24 @@ async fn an_incomplete_undo_still_replaces_the_pod_that_blocks_a_stateful_set() 
 }
 
 #[tokio::test]
+async fn an_undo_that_restores_on_delete_updates_reports_the_crashing_pod_at_once() {
+    let env = Environment::new("runner_apply_undo_on_delete").await;
+    let _runner = env.runner("w1").await;
+    let file = |image: &str, strategy: &str| {
+        let mut set = deployment("agent", 1, image);
+        set["kind"] = "DaemonSet".into();
+        set["spec"].as_object_mut().expect("a spec").remove("replicas");
+        set["spec"]["updateStrategy"] = json!({ "type": strategy });
+        [set]
+    };
+    applied(&env, &file("shop/app:1", "OnDelete")).await;
+    env.practice.settled().await;
+    let (_, state, note) = applied(&env, &file("crash", "RollingUpdate")).await;
+    assert_eq!(state, RequestState::Unknown, "{note}");
+    assert!(note.contains("keep the change until somebody deletes them"), "{note}");
+}
+
+#[tokio::test]
 async fn a_workload_that_still_crashes_does_not_stop_the_undo_of_a_stateful_set() {
     let env = Environment::new("runner_apply_unblock_each").await;
     let set = |image: &str| {

@@ -225,23 +225,53 @@ async fn the_undo_removes_the_defaults_of_a_new_strategy() {
     }
 }
 
+/// Makes the Service `checkout` internal for an hour. Returns the request and the earlier spec.
+async fn hide_service(env: &Environment) -> (RequestId, Value) {
+    let ports = json!([{"name": "http", "port": 80, "nodePort": 30080}]);
+    apply_service(env, json!({"type": "NodePort", "externalTrafficPolicy": "Local", "ports": ports}));
+    let before = service_spec(env);
+    (in_effect_on(env, "Service", vec![set("it.spec.type", value("ClusterIP"))]).await, before)
+}
+
+fn apply_service(env: &Environment, spec: Value) {
+    let metadata = json!({"name": "checkout", "namespace": NAMESPACE});
+    env.practice.apply(json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}));
+}
+
+fn service_spec(env: &Environment) -> Value {
+    env.practice.get("v1", "Service", Some(NAMESPACE), "checkout").expect("the Service")["spec"].take()
+}
+
 #[tokio::test]
 async fn the_undo_restores_the_fields_that_a_service_has_lost_with_its_type() {
     let env = Environment::new("temporary_runbook_service").await;
     let _runner = env.runner("w1").await;
-    let ports = json!([{"name": "http", "port": 80, "nodePort": 30080}, {"name": "admin", "port": 81, "nodePort": 30081}]);
-    env.practice.apply(json!({"apiVersion": "v1", "kind": "Service",
-        "metadata": {"name": "checkout", "namespace": NAMESPACE},
-        "spec": {"type": "NodePort", "externalTrafficPolicy": "Local", "ports": ports}}));
-    let spec = || env.practice.get("v1", "Service", Some(NAMESPACE), "checkout").expect("it")["spec"].take();
-    let before = spec();
-    let id = in_effect_on(&env, "Service", vec![set("it.spec.type", value("ClusterIP"))]).await;
-    assert!(spec()["ports"][0]["nodePort"].is_null());
+    let (id, before) = hide_service(&env).await;
+    assert!(service_spec(&env)["ports"][0]["nodePort"].is_null());
     let diff = env.view(id).await.request.plan.diff;
-    assert!(diff.contains("-spec.ports.http.nodePort: 30080"), "{diff}");
+    assert!(diff.contains("-spec.externalTrafficPolicy"), "{diff}");
     env.cancel(id).await;
     env.ends(id, RequestState::Succeeded).await;
-    assert_eq!(spec(), before);
+    assert_eq!(service_spec(&env), before);
+}
+
+#[tokio::test]
+async fn the_undo_of_a_service_type_keeps_the_ports_of_others() {
+    let env = Environment::new("temporary_runbook_ports").await;
+    let _runner = env.runner("w1").await;
+    let (http, admin) = (json!({"name": "http", "port": 80}), json!({"name": "admin", "port": 9000}));
+    for (kind, ports) in [
+        ("NodePort", json!([{"name": "http", "port": 80, "nodePort": 30555}])),
+        ("ClusterIP", json!([http, admin])),
+        ("ClusterIP", json!([admin])),
+    ] {
+        let (id, _) = hide_service(&env).await;
+        apply_service(&env, json!({"type": kind, "ports": ports}));
+        let of_others = service_spec(&env);
+        env.cancel(id).await;
+        let note = env.ends(id, RequestState::Unknown).await;
+        assert_eq!(service_spec(&env), of_others, "{note}");
+    }
 }
 
 #[tokio::test]
@@ -268,4 +298,24 @@ async fn a_runbook_that_undoes_its_failures_warns_of_an_irreversible_change() {
     let seal = runbook("seal", "ConfigMap", vec![set("it.immutable", value(true))]);
     load_runbooks(vec![Runbook { undo_on_failure: true, ..seal }.load()]);
     assert!(env.planned("seal ConfigMap/level", |_| {}).await.plan.blast.is_irreversible);
+}
+
+#[tokio::test]
+async fn a_side_effect_does_not_count_as_a_change_by_others_if_the_run_ends_early() {
+    let steps = vec![
+        set("it.spec.strategy.type", value("RollingUpdate")),
+        wait(3600, op(now("it.spec.replicas"), FormulaOperation::Equal, value(9))),
+        set("it.spec.revisionHistoryLimit", value(3)),
+    ];
+    load_runbooks(vec![Runbook { lasts: Some(value(3600)), ..runbook("roll", "Deployment", steps) }.load()]);
+    let env = Environment::new("temporary_runbook_early_end").await;
+    env.deployment("checkout", 2).await;
+    change(&env, json!({"strategy": {"type": "Recreate", "rollingUpdate": null}})).await;
+    let _runner = env.runner("w1").await;
+    let id = env.ask("roll deploy/checkout").await;
+    super::plans::paused(&env, id).await;
+    change(&env, json!({"progressDeadlineSeconds": 900})).await;
+    env.cancel(id).await;
+    let (_, note) = env.end(id).await;
+    assert_eq!(spec(&env)["strategy"], json!({"type": "Recreate"}), "{note}");
 }

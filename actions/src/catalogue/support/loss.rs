@@ -135,7 +135,7 @@ fn destroys(kind: &str, before: &Value, after: &Value) -> Option<Loss> {
     }
 }
 
-/// Describes a change whose previous state no undo brings back.
+/// Describes a change that Kubernetes cannot undo.
 fn irreversible(kind: &str, before: &Value, after: &Value) -> Option<&'static str> {
     match kind {
         _ if before.is_null() => None,
