@@ -54,6 +54,11 @@ impl Planner<'_> {
         if !starts_rollout(before, after) {
             return Ok(());
         }
+        let note = "an undo deletes the pods that block its rollout";
+        let can_block = matches!(object.kind.as_str(), "StatefulSet" | "DaemonSet");
+        if can_block && !self.blast.notes.iter().any(|known| known == note) {
+            self.blast.notes.push(note.into());
+        }
         let spec = &after["spec"];
         if spec["paused"] != true && spec["updateStrategy"]["type"] != "OnDelete" && spec["replicas"] != 0 {
             warn_of_rollout(object, after, &mut self.blast);

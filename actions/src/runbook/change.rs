@@ -17,6 +17,8 @@ pub struct FieldChange {
     new: Value,
     /// True if an earlier step of the same runbook wrote the old value.
     pub is_ours: bool,
+    /// True if Petrel has added this change, because another one implies it.
+    pub is_side_effect: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -69,7 +71,7 @@ impl FieldChange {
         }
         let old = at.cloned();
         *slot(object, &path) = new.clone();
-        let change = FieldChange { path, existing_depth, old, new, is_ours: false };
+        let change = FieldChange { path, existing_depth, old, new, is_ours: false, is_side_effect: false };
         if change.is_removal() {
             remove(object, &change.path);
         }
@@ -311,7 +313,10 @@ fn patch_steps(
         let replaces_map =
             here.iter().any(|one| one.old.as_ref().is_some_and(|old| has_unknown_keys(old, &one.new)));
         let removes_struct = is_undo && here.iter().any(|one| one.creates_struct());
-        if endpoint == PatchEndpoint::Object && (is_in_list || replaces_map || removes_struct) {
+        // Only a JSON patch tests the old values. Side effects must not overwrite newer ones.
+        let needs_tests = !is_undo && here.iter().any(|one| one.is_side_effect);
+        if endpoint == PatchEndpoint::Object && (is_in_list || replaces_map || removes_struct || needs_tests)
+        {
             let mut operations = Vec::new();
             here.iter().for_each(|change| change.operations(direction, &mut operations));
             steps.push(Step::Patch { object, kind: PatchKind::Json, body: operations.into() });

@@ -158,12 +158,12 @@ impl RunbookRights {
             self.rights.extend(lists.map(|resource| Right { resource, verb: List }));
         }
         // The undo of a pod template deletes the pods that block its rollout.
-        let is_blockable =
+        let is_stateful_or_daemon_set =
             built_in_kind(&kind).is_some_and(|known| matches!(known.kind, "StatefulSet" | "DaemonSet"));
         let is_computed = |key: &Formula| !matches!(key, Formula::Value(_));
         let may_set_template =
             keys.iter().rev().nth(1).is_none_or(|key| has("template", key) || is_computed(key));
-        if is_blockable && may_set_template {
+        if is_stateful_or_daemon_set && may_set_template {
             self.add("Pod", &[Delete]);
         }
         if keys.last().is_some_and(|key| has("status", key)) {

@@ -36,7 +36,10 @@ impl Planner<'_> {
             keys: keys.into_iter().map(Value::from).collect(),
             new,
         });
-        changes.extend(expected.apply(implied.collect())?);
+        for mut change in expected.apply(implied.collect())? {
+            change.is_side_effect = true;
+            changes.push(change);
+        }
         let (is_new, after) = (expected.is_new, expected.value.clone());
         let (cluster, namespace) = (self.scope.context.target.cluster.clone(), object.namespace.clone());
         let target =

@@ -30,8 +30,8 @@ const SERVICE_FEATURES: [(HasFeature, &[&str]); 5] = [
     (|spec| spec["sessionAffinity"] == "ClientIP", &["sessionAffinityConfig"]),
 ];
 
-/// The fields of a spec whose change can have side effects.
-const CAUSES: [&str; 5] =
+/// Pointers into the spec of an object.
+const FIELDS_WITH_SIDE_EFFECTS: [&str; 5] =
     ["/type", "/externalTrafficPolicy", "/sessionAffinity", "/strategy/type", "/updateStrategy/type"];
 
 /// Returns the side effects of a step. Fails if they depend on a value that only the run computes.
@@ -48,9 +48,16 @@ pub fn side_effects(object: &ObjectRef, before: &Value, after: &Value) -> Result
         }
         _ => Vec::new(),
     };
-    match CAUSES.into_iter().find(|field| new.pointer(field).is_some_and(has_placeholder)) {
+    let is_computed = |field: &&str| new.pointer(field).is_some_and(has_placeholder);
+    let computed_cause = FIELDS_WITH_SIDE_EFFECTS
+        .into_iter()
+        .find(is_computed)
+        .map(|field| format!("spec{}", field.replace('/', ".")));
+    let computed_effect =
+        effects.iter().find(|effect| has_placeholder(&effect.new)).map(|effect| effect.keys.join("."));
+    match computed_cause.or(computed_effect) {
         Some(field) if !effects.is_empty() => {
-            Err(format!("spec{} of {kind} {name} must be known when planning", field.replace('/', ".")))
+            Err(format!("{field} of {kind} {name} must be known when planning"))
         }
         _ => Ok(effects),
     }
@@ -86,14 +93,20 @@ fn is_external(spec: &Value) -> bool {
     has_node_ports(spec) || has_cluster_ip(spec) && items(&spec["externalIPs"]).next().is_some()
 }
 
-/// Returns the `defaults` of `rollingUpdate` if a workload switches to rolling updates without them.
+/// Returns the fields that the API server adds if a workload switches to rolling updates.
 fn strategy_defaults(field: &'static str, old: &Value, new: &Value, defaults: Value) -> Vec<SideEffect> {
     let (old, new) = (&old[field], &new[field]);
     let may_roll = |strategy: &Value| strategy["type"] != "Recreate" && strategy["type"] != "OnDelete";
     // The undo replaces a computed strategy as a whole, so it also removes the defaults.
     let is_computed = new.get("$").is_some();
-    let is_added = !may_roll(old) && may_roll(new) && !is_computed && new["rollingUpdate"].is_null();
-    Vec::from_iter(is_added.then(|| SideEffect { keys: vec!["spec", field, "rollingUpdate"], new: defaults }))
+    if may_roll(old) || !may_roll(new) || is_computed {
+        return Vec::new();
+    }
+    [("type", "RollingUpdate".into()), ("rollingUpdate", defaults)]
+        .into_iter()
+        .filter(|(name, _)| new[name].is_null())
+        .map(|(name, new)| SideEffect { keys: vec!["spec", field, name], new })
+        .collect()
 }
 
 #[cfg(test)]
@@ -131,6 +144,15 @@ mod tests {
             .map(|kind| json!({"spec": {"type": kind, "clusterIP": "10.0.0.7"}}));
         let error = side_effects(&service(), &before, &after).err();
         assert_eq!(error.as_deref(), Some("spec.type of Service web must be known when planning"));
+    }
+
+    #[test]
+    fn a_computed_port_is_refused_if_the_service_loses_its_node_ports() {
+        let [before, after] = [("NodePort", json!(80)), ("ClusterIP", json!({"$": "a formula"}))].map(
+            |(kind, port)| json!({"spec": {"type": kind, "ports": [{"port": port, "nodePort": 30080}]}}),
+        );
+        let error = side_effects(&service(), &before, &after).err();
+        assert_eq!(error.as_deref(), Some("spec.ports of Service web must be known when planning"));
     }
 
     fn service() -> ObjectRef {

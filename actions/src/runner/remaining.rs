@@ -36,7 +36,7 @@ impl Attempt<'_> {
 
     /// Returns true if this run's undo has left pods with the change in a workload with `OnDelete`
     /// updates. Kubernetes never replaces them, so the runner need not wait for a rollout.
-    pub async fn has_stranded_pods(&self, object: &ObjectRef, workload: &Value) -> bool {
+    pub async fn keeps_changed_pods_on_delete(&self, object: &ObjectRef, workload: &Value) -> bool {
         if !self.is_undoing || !updates_on_delete(workload) {
             return false;
         }
@@ -152,7 +152,7 @@ impl Attempt<'_> {
         let began = self.records.iter().map(|record| record.intended_at.as_second()).min();
         let with_change = pods.iter().filter(|pod| is_new_pod_of(pod, &changed, began));
         // Kubernetes keeps crashing pods after each failed fix of a workload that already crashed.
-        // So they count only if the change must go, or if the restored settings exclude them.
+        // So they count only for a temporary change or a drill, or if a setting holds pods back.
         let counts_crashing = self.must_undo() || why_held_back(workload).is_some();
         Ok(with_change.filter(|pod| counts_crashing || !is_crashing(pod)).count())
     }
@@ -226,7 +226,7 @@ fn reports_all_updated(workload: &Value) -> bool {
     number(workload, updated) >= number(workload, all) && number(workload, PARTITION) == 0
 }
 
-/// Returns the setting that keeps Kubernetes from replacing pods, and what must happen first.
+/// Returns the setting that keeps Kubernetes from replacing pods, and what ends the delay.
 fn why_held_back(workload: &Value) -> Option<(&'static str, &'static str)> {
     if workload["spec"]["paused"] == true {
         Some(("is paused", "somebody resumes it"))

@@ -53,7 +53,7 @@ impl Attempt<'_> {
         if !observed(workload) {
             return ConditionState::Waiting(why);
         }
-        if Box::pin(self.has_stranded_pods(object, workload)).await {
+        if Box::pin(self.keeps_changed_pods_on_delete(object, workload)).await {
             return ConditionState::Fails(why);
         }
         let waiting = ConditionState::Waiting(why);

@@ -216,10 +216,11 @@ async fn the_time_of_a_temporary_change_starts_no_later_than_the_deadline_of_its
     let id = env.ask("scale deploy/checkout 4 --for 1h").await;
     let RequestView { request, mut steps, .. } = paused(&env, id).await;
     let Step::Wait { within_s, .. } = request.plan.steps[1].for_display() else { panic!("no check") };
-    let deadline = steps[1].intended_at + Duration::from_secs((*within_s).into());
+    let deadline = steps[0].intended_at + Duration::from_secs((*within_s).into());
     let hour = Duration::from_secs(3600);
     assert_eq!(request.plan.temporary_until(&steps), Some(steps[2].intended_at + hour));
-    // The check passes only after an outage of a day.
+    // The check begins only after an outage of a day.
+    steps[1].intended_at += 24 * hour;
     steps[2].intended_at += 24 * hour;
     assert_eq!(request.plan.temporary_until(&steps), Some(deadline + hour));
 }

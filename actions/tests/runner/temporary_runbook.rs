@@ -217,8 +217,12 @@ async fn the_undo_removes_the_defaults_of_a_new_strategy() {
     let rolling = set("it.spec.strategy.type", value("RollingUpdate"));
     let image = set("it.spec.template.spec.containers.app.image", value("shop/app:2"));
     let whole = set("it.spec.strategy", value(json!({"type": "RollingUpdate"})));
-    for steps in [vec![rolling.clone()], vec![image, rolling], vec![whole]] {
+    let [no_strategy, no_type] =
+        ["strategy", "strategy.type"].map(|field| set(&format!("it.spec.{field}"), value(Value::Null)));
+    for steps in [vec![rolling.clone()], vec![image, rolling], vec![whole], vec![no_strategy], vec![no_type]]
+    {
         let id = in_effect(&env, steps).await;
+        assert_eq!(spec(&env)["strategy"]["type"], "RollingUpdate");
         env.cancel(id).await;
         env.ends(id, RequestState::Succeeded).await;
         assert_eq!(spec(&env)["strategy"], json!({"type": "Recreate"}));
@@ -275,6 +279,49 @@ async fn the_undo_of_a_service_type_keeps_the_ports_of_others() {
 }
 
 #[tokio::test]
+async fn a_late_change_of_a_service_type_keeps_a_port_that_others_have_added() {
+    let steps = vec![
+        set("it.metadata.labels.state", value("hiding")),
+        wait(3600, op(now("it.spec.publishNotReadyAddresses"), FormulaOperation::Equal, value(true))),
+        set("it.spec.type", value("ClusterIP")),
+    ];
+    load_runbooks(vec![Runbook { undo_on_failure: true, ..runbook("hide", "Service", steps) }.load()]);
+    let env = Environment::new("runbook_late_service_type").await;
+    let _runner = env.runner("w1").await;
+    let (http, admin) =
+        (json!({"name": "http", "port": 80, "nodePort": 30080}), json!({"name": "admin", "port": 81}));
+    apply_service(&env, json!({"type": "NodePort", "ports": [http]}));
+    let id = env.ask("hide Service/checkout").await;
+    super::plans::paused(&env, id).await;
+    apply_service(
+        &env,
+        json!({"type": "NodePort", "ports": [http, admin], "publishNotReadyAddresses": true}),
+    );
+    let (_, note) = env.end(id).await;
+    assert_eq!(service_spec(&env)["ports"][1]["name"], "admin", "{note}");
+}
+
+#[tokio::test]
+async fn a_late_change_of_a_strategy_keeps_the_settings_of_others() {
+    let steps = vec![
+        set("it.spec.revisionHistoryLimit", value(3)),
+        wait(3600, op(now("it.spec.strategy.type"), FormulaOperation::Equal, value("RollingUpdate"))),
+        set("it.spec.strategy.type", value("RollingUpdate")),
+    ];
+    load_runbooks(vec![Runbook { undo_on_failure: true, ..runbook("roll", "Deployment", steps) }.load()]);
+    let env = Environment::new("runbook_late_strategy").await;
+    env.deployment("checkout", 2).await;
+    change(&env, json!({"strategy": {"type": "Recreate", "rollingUpdate": null}})).await;
+    let _runner = env.runner("w1").await;
+    let id = env.ask("roll deploy/checkout").await;
+    super::plans::paused(&env, id).await;
+    let strategy = json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}});
+    change(&env, json!({ "strategy": strategy })).await;
+    let (_, note) = env.end(id).await;
+    assert_eq!(spec(&env)["strategy"], strategy, "{note}");
+}
+
+#[tokio::test]
 async fn the_undo_replaces_the_pod_that_blocks_a_stateful_set() {
     let env = Environment::new("temporary_runbook_unblock").await;
     let _runner = env.runner("w1").await;
@@ -285,6 +332,8 @@ async fn the_undo_replaces_the_pod_that_blocks_a_stateful_set() {
     let image = || Some(env.get("Pod", "checkout-0")?["spec"]["containers"][0]["image"].clone());
     let crash = set("it.spec.template.spec.containers.app.image", value("crash"));
     let id = in_effect_on(&env, "StatefulSet", vec![crash]).await;
+    let notes = env.view(id).await.request.plan.blast.notes;
+    assert!(notes.iter().any(|note| note.starts_with("an undo deletes the pods")), "{notes:?}");
     eventually("the broken pod", async || image() == Some(json!("crash"))).await;
     env.cancel(id).await;
     env.ends(id, RequestState::Succeeded).await;

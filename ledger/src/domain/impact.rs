@@ -72,7 +72,7 @@ pub struct BlastRadius {
     /// The warning in `notes` which says that the change or its undo deletes volume claims.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data_loss: Option<String>,
-    /// Whether Kubernetes will refuse to undo a part of the change. A warning in `notes` names it.
+    /// Whether Kubernetes cannot undo a part of the change. A warning in `notes` names it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_irreversible: bool,
 }

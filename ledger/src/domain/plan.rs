@@ -214,22 +214,25 @@ impl<S: AsRef<Step>> Plan<S> {
     /// step, which waits for that time.
     pub fn temporary_until(&self, records: &[StepRecord]) -> Option<Timestamp> {
         let duration = self.temporary_for()?;
-        let record = |index: usize| {
-            records.iter().find(|record| (record.phase, record.index as usize) == (Phase::Act, index))
-        };
-        let last = self.steps.len() - 1;
-        let start = record(last).filter(|record| record.state == StepState::Intended)?.intended_at;
-        // The time starts no later than the deadline of the change's check. Otherwise an outage of
-        // Petrel during that check would prolong the change without limit.
-        let check_deadline = last.checked_sub(1).and_then(|index| {
-            let Step::Wait { conditions, within_s } = self.steps[index].as_ref() else { return None };
-            let is_check = !conditions.iter().any(|one| matches!(one, Condition::Live { .. }));
-            Some(
-                record(index).filter(|_| is_check)?.intended_at
-                    + SignedDuration::from_secs((*within_s).into()),
-            )
-        });
-        Some(check_deadline.map_or(start, |deadline| deadline.min(start)) + duration)
+        let last = (Phase::Act, self.steps.len() - 1, StepState::Intended);
+        let begun =
+            records.iter().find(|record| (record.phase, record.index as usize, record.state) == last)?;
+        // An outage of Petrel after the change must not prolong it without limit.
+        let latest_start = self.check_deadline(records).unwrap_or(Timestamp::MAX);
+        Some(begun.intended_at.min(latest_start) + duration)
+    }
+
+    /// Returns when the check of a temporary change is due, counted from its patch. Returns `None`
+    /// unless a patch and its check come right before the plan's last step.
+    fn check_deadline(&self, records: &[StepRecord]) -> Option<Timestamp> {
+        let steps = self.steps.iter().map(AsRef::as_ref).enumerate().rev().skip(1);
+        let mut steps = steps.filter(|(_, step)| !matches!(step, Step::Unblock { .. }));
+        let (_, Step::Wait { conditions, within_s }) = steps.next()? else { return None };
+        let (index, Step::Patch { .. }) = steps.next()? else { return None };
+        let patch =
+            records.iter().find(|record| (record.phase, record.index as usize) == (Phase::Act, index))?;
+        let is_check = !conditions.iter().any(|condition| matches!(condition, Condition::Live { .. }));
+        is_check.then(|| patch.intended_at + SignedDuration::from_secs((*within_s).into()))
     }
 
     /// Returns the indexes of the undo steps for the changes that the run has made, according to
