@@ -24,6 +24,9 @@ pub enum WriteMode {
     DryRun,
 }
 
+/// All that the API server says if a JSON patch fails a `test`, or names a missing field.
+const PATCH_MISMATCH: &str = "the server rejected our request due to an error in our request";
+
 impl Cluster {
     pub async fn get(&self, object: &ObjectRef) -> Result<Value> {
         self.read(self.path_of(object).await?, &what(object)).await
@@ -123,13 +126,19 @@ impl Cluster {
         let force = if kind == PatchKind::Apply { "&force=true" } else { "" };
         let path = format!("{}{below}{}{force}", self.path_of(object).await?, write_query(mode));
         let (method, body) = (Method::PATCH, Some((content_type, &body)));
-        self.json(ApiCall {
-            method,
-            body,
-            writes: mode == WriteMode::Real,
-            ..self.reading(path, &what(object))
-        })
-        .await
+        let writes = mode == WriteMode::Real;
+        match self.json(ApiCall { method, body, writes, ..self.reading(path, &what(object)) }).await {
+            Err(ClusterError::Invalid { message })
+                if kind == PatchKind::Json && message.contains(PATCH_MISMATCH) =>
+            {
+                let message = format!(
+                    "{} lacks a value that the plan expects; somebody may have changed it",
+                    what(object)
+                );
+                Err(ClusterError::Invalid { message })
+            }
+            result => result,
+        }
     }
 
     /// Gives up ownership of the fields that Petrel patched, so that Helm and GitOps tools can

@@ -54,16 +54,26 @@ impl Planner<'_> {
         if !starts_rollout(before, after) {
             return Ok(());
         }
-        let note = "an undo deletes the pods that block its rollout";
-        let can_block = matches!(object.kind.as_str(), "StatefulSet" | "DaemonSet");
-        if can_block && !self.blast.notes.iter().any(|known| known == note) {
-            self.blast.notes.push(note.into());
+        if before["spec"]["template"] != after["spec"]["template"] {
+            self.record_new_template(object);
         }
         let spec = &after["spec"];
         if spec["paused"] != true && spec["updateStrategy"]["type"] != "OnDelete" && spec["replicas"] != 0 {
             warn_of_rollout(object, after, &mut self.blast);
         }
         self.count_all(object, after).await
+    }
+
+    /// Records that a workload gets another pod template. Its undo may then delete pods.
+    fn record_new_template(&mut self, workload: &ObjectRef) {
+        if !self.blast.with_new_template.contains(workload) {
+            self.blast.with_new_template.push(workload.clone());
+        }
+        let note = "an undo deletes the pods that block its rollout";
+        let can_block = matches!(workload.kind.as_str(), "StatefulSet" | "DaemonSet");
+        if can_block && !self.blast.notes.iter().any(|known| known == note) {
+            self.blast.notes.push(note.into());
+        }
     }
 
     /// Warns if the new selector of a Service matches no ready pod. Refuses a first selector,

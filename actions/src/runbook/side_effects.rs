@@ -46,6 +46,10 @@ pub fn side_effects(object: &ObjectRef, before: &Value, after: &Value) -> Result
         ("apps/v1", "DaemonSet") => {
             strategy_defaults("updateStrategy", old, new, json!({"maxSurge": 0, "maxUnavailable": 1}))
         }
+        // A StatefulSet gets the defaults only together with the default type.
+        ("apps/v1", "StatefulSet") if new["updateStrategy"]["type"].is_null() => {
+            strategy_defaults("updateStrategy", old, new, json!({"partition": 0}))
+        }
         _ => Vec::new(),
     };
     let is_computed = |field: &&str| new.pointer(field).is_some_and(has_placeholder);
@@ -90,7 +94,9 @@ fn has_cluster_ip(spec: &Value) -> bool {
 }
 
 fn is_external(spec: &Value) -> bool {
-    has_node_ports(spec) || has_cluster_ip(spec) && items(&spec["externalIPs"]).next().is_some()
+    let addresses = &spec["externalIPs"];
+    has_node_ports(spec)
+        || has_cluster_ip(spec) && (has_placeholder(addresses) || items(addresses).next().is_some())
 }
 
 /// Returns the fields that the API server adds if a workload switches to rolling updates.
@@ -153,6 +159,22 @@ mod tests {
         );
         let error = side_effects(&service(), &before, &after).err();
         assert_eq!(error.as_deref(), Some("spec.ports of Service web must be known when planning"));
+    }
+
+    #[test]
+    fn computed_external_addresses_keep_the_traffic_policy() {
+        let [before, after] = [json!(["192.0.2.1"]), json!({"$": "a formula"})]
+            .map(|addresses| json!({"spec": {"externalIPs": addresses, "externalTrafficPolicy": "Local"}}));
+        assert!(side_effects(&service(), &before, &after).unwrap().is_empty());
+    }
+
+    #[test]
+    fn a_stateful_set_gets_defaults_only_without_a_type() {
+        let object = ObjectRef::new("apps/v1", "StatefulSet", Some("shop"), "db");
+        let with = |kind: Value| json!({"spec": {"updateStrategy": {"type": kind}}});
+        for (kind, expected) in [(Value::Null, 2), ("RollingUpdate".into(), 0)] {
+            assert_eq!(side_effects(&object, &with("OnDelete".into()), &with(kind)).unwrap().len(), expected);
+        }
     }
 
     fn service() -> ObjectRef {

@@ -7,7 +7,7 @@ use super::attempt::{Attempt, ObjectState, backoff};
 use super::comparison::object_name;
 use super::condition::{self, ConditionState, number, updates_on_delete};
 use super::lease::Result;
-use super::rollout::PARTITION;
+use super::rollout::{PARTITION, is_below_partition};
 use super::written::{WrittenValues, writes_template};
 use crate::cluster::ClusterError;
 use crate::json::items;
@@ -34,15 +34,17 @@ impl Attempt<'_> {
         self.readers_with_undone_value(restored).await
     }
 
-    /// Returns true if this run's undo has left pods with the change in a workload with `OnDelete`
-    /// updates. Kubernetes never replaces them, so the runner need not wait for a rollout.
-    pub async fn keeps_changed_pods_on_delete(&self, object: &ObjectRef, workload: &Value) -> bool {
-        if !self.is_undoing || !updates_on_delete(workload) {
+    /// Returns true if this run's undo has left pods with the change, and Kubernetes replaces none
+    /// of them. The runner then need not wait for a rollout.
+    pub async fn keeps_changed_pods(&self, object: &ObjectRef, workload: &Value) -> bool {
+        if !self.is_undoing || !updates_on_delete(workload) && number(workload, PARTITION) == 0 {
             return false;
         }
+        let stays = |pod: &Value| updates_on_delete(workload) || is_below_partition(workload, pod);
         for undo in self.plan().undo.iter().filter(|undo| self.with_restored_template(undo).contains(object))
         {
-            if self.count_changed_pods(undo, object, workload).await.is_ok_and(|count| count > 0) {
+            let pods = self.changed_pods(undo, object, workload).await.unwrap_or_default();
+            if !pods.is_empty() && pods.iter().all(stays) {
                 return true;
             }
         }
@@ -109,7 +111,11 @@ impl Attempt<'_> {
                 ObjectState::Missing => return Ok(None),
                 ObjectState::Unreadable(why) => return Ok(Some(cannot_tell(&why))),
             };
-            let (why, may_improve) = match self.count_changed_pods(undo, object, &workload).await {
+            let (why, may_improve) = match self
+                .changed_pods(undo, object, &workload)
+                .await
+                .map(|pods| pods.len())
+            {
                 Ok(0) => return Ok(None),
                 Ok(count) => {
                     if count < fewest {
@@ -128,14 +134,14 @@ impl Attempt<'_> {
         }
     }
 
-    /// Counts the pods of a workload that got this run's change. Ignores pods that are older than
+    /// Returns the pods of a workload that got this run's change. Ignores pods that are older than
     /// the run, and pods that are terminating.
-    async fn count_changed_pods(
+    async fn changed_pods(
         &self,
         undo: &Step,
         object: &ObjectRef,
         workload: &Value,
-    ) -> Result<usize, ClusterError> {
+    ) -> Result<Vec<Value>, ClusterError> {
         let mut changed = revisions(&self.cluster, workload).await?;
         if matches!(undo, Step::Helm { .. }) {
             // The failed change has the newest revision apart from the restored one.
@@ -146,15 +152,15 @@ impl Attempt<'_> {
             changed.retain(|revision| self.has_change(undo, object, workload, &revision.template));
         }
         if changed.is_empty() {
-            return Ok(0);
+            return Ok(Vec::new());
         }
         let pods = pods_of(&self.cluster, object, workload).await?;
         let began = self.records.iter().map(|record| record.intended_at.as_second()).min();
-        let with_change = pods.iter().filter(|pod| is_new_pod_of(pod, &changed, began));
+        let with_change = pods.into_iter().filter(|pod| is_new_pod_of(pod, &changed, began));
         // Kubernetes keeps crashing pods after each failed fix of a workload that already crashed.
         // So they count only for a temporary change or a drill, or if a setting holds pods back.
         let counts_crashing = self.must_undo() || why_held_back(workload).is_some();
-        Ok(with_change.filter(|pod| counts_crashing || !is_crashing(pod)).count())
+        Ok(with_change.filter(|pod| counts_crashing || !is_crashing(pod)).collect())
     }
 
     /// Returns true if a pod template has a value that this run wrote, and that `undo` reverts.

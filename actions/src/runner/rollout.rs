@@ -53,7 +53,7 @@ impl Attempt<'_> {
         if !observed(workload) {
             return ConditionState::Waiting(why);
         }
-        if Box::pin(self.keeps_changed_pods_on_delete(object, workload)).await {
+        if Box::pin(self.keeps_changed_pods(object, workload)).await {
             return ConditionState::Fails(why);
         }
         let waiting = ConditionState::Waiting(why);
@@ -108,9 +108,10 @@ impl Attempt<'_> {
     pub fn may_unblock(&self, workload: &ObjectRef) -> bool {
         let plan = self.plan();
         let mut undo = plan.undoable(&self.records).into_iter().map(|index| &plan.undo[index]);
+        let is_changed = plan.blast.with_new_template.iter().any(|changed| changed.is_same(workload));
         let restores_template = |undo: &Step| undo.object() == Some(workload) && writes_template(undo);
         plan.steps.iter().any(|step| matches!(step, Step::Unblock { object } if object == workload))
-            || self.is_undoing && workload.kind != "Deployment" && undo.any(restores_template)
+            || self.is_undoing && workload.kind != "Deployment" && is_changed && undo.any(restores_template)
     }
 
     /// Deletes the pods until a deletion fails. Returns the line of progress for the card.
@@ -295,6 +296,10 @@ impl OrdinalCounts {
 
 fn ordinal(pod: &Value) -> Option<i64> {
     text(pod, "/metadata/name").rsplit('-').next()?.parse().ok()
+}
+
+pub(super) fn is_below_partition(set: &Value, pod: &Value) -> bool {
+    ordinal(pod).is_some_and(|ordinal| ordinal - number(set, "/spec/ordinals/start") < number(set, PARTITION))
 }
 
 fn is_updated(set: &Value, pod: &Value) -> bool {

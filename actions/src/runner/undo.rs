@@ -475,8 +475,9 @@ fn rollout_conditions(plan: &Plan, undone: &[Step]) -> Vec<Condition> {
 fn may_remove_pods(step: &Step) -> bool {
     let Step::Patch { body, .. } = step else { return true };
     ["/spec/replicas", "/spec/ordinals"].into_iter().any(|field| {
-        let is_inside =
-            |operation: &Value| operation["path"].as_str().is_some_and(|path| path.starts_with(field));
-        body.pointer(field).is_some() || items(body).any(is_inside)
+        let touches = |operation: &Value| {
+            operation["path"].as_str().is_some_and(|path| path.starts_with(field) || path == "/spec")
+        };
+        body.pointer(field).is_some() || items(body).any(touches)
     })
 }

@@ -192,12 +192,11 @@ pub(super) fn has_values(step: &Step, seen: &Value) -> bool {
     WrittenValues::of(step, seen).is_some_and(|values| values.are_all_same())
 }
 
-/// Returns true if a step patches a pod template.
+/// Returns true if a step patches a pod template, or replaces the whole spec.
 pub(super) fn writes_template(step: &Step) -> bool {
     let Step::Patch { body, .. } = step else { return false };
-    let is_inside =
-        |operation: &Value| operation["path"].as_str().is_some_and(|path| is_within(path, TEMPLATE));
-    body.pointer(TEMPLATE).is_some() || items(body).any(is_inside)
+    let touches = |operation: &Value| operation["path"].as_str().is_some_and(|path| overlap(path, TEMPLATE));
+    body.pointer(TEMPLATE).is_some() || items(body).any(touches)
 }
 
 /// Compares the part of a patch at `path` with the same part of an object. Understands the
@@ -253,7 +252,7 @@ fn lists(path: &str, patch: &Value) -> Vec<String> {
 fn item_key(kind: PatchKind, path: &str, list: &[Value]) -> Option<&'static str> {
     let key = match kind {
         PatchKind::Strategic => merge_key(path.rsplit('/').next()?),
-        // The undo replaces all ports of a Service, so it must notice a port that others have added.
+        // The undo replaces all ports of a Service, so Petrel must notice an added port.
         PatchKind::Merge | PatchKind::Json if path == "/spec/ports" => None,
         _ => (!list.is_empty()).then_some("name"),
     };
@@ -421,5 +420,18 @@ mod tests {
     fn versions_are_not_compared_as_quantities() {
         assert!(!contains(&json!("1.1"), &json!("1.10")));
         assert!(contains(&json!("1100m"), &json!("1.10")) && contains(&json!("0.6"), &json!(0.6)));
+    }
+
+    #[test]
+    fn a_patch_of_the_whole_spec_writes_the_template() {
+        for (path, expected) in [("/spec", true), ("/spec/template/spec", true), ("/spec/replicas", false)] {
+            let object = ledger::ObjectRef::new("apps/v1", "StatefulSet", Some("shop"), "db");
+            let body = json!([{"op": "replace", "path": path, "value": {}}]);
+            assert_eq!(
+                writes_template(&Step::Patch { object, kind: PatchKind::Json, body }),
+                expected,
+                "{path}"
+            );
+        }
     }
 }

@@ -84,6 +84,22 @@ async fn an_undo_that_restores_on_delete_updates_reports_the_crashing_pod_at_onc
 }
 
 #[tokio::test]
+async fn an_undo_that_restores_a_partition_reports_the_crashing_pod_at_once() {
+    let env = Environment::new("runner_apply_undo_partition").await;
+    let _runner = env.runner("w1").await;
+    let file = |image: &str, partition: u32| {
+        let mut set = deployment("db", 2, image);
+        set["kind"] = "StatefulSet".into();
+        set["spec"]["updateStrategy"] = json!({"rollingUpdate": {"partition": partition}});
+        [set]
+    };
+    applied(&env, &file("shop/app:1", 2)).await;
+    let (_, state, note) = applied(&env, &file("crash", 0)).await;
+    assert_eq!(state, RequestState::Unknown, "{note}");
+    assert!(note.contains("has a rolling update partition"), "{note}");
+}
+
+#[tokio::test]
 async fn a_workload_that_still_crashes_does_not_stop_the_undo_of_a_stateful_set() {
     let env = Environment::new("runner_apply_unblock_each").await;
     let set = |image: &str| {

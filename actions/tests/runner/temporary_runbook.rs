@@ -299,6 +299,7 @@ async fn a_late_change_of_a_service_type_keeps_a_port_that_others_have_added() {
     );
     let (_, note) = env.end(id).await;
     assert_eq!(service_spec(&env)["ports"][1]["name"], "admin", "{note}");
+    assert!(note.contains("lacks a value that the plan expects"), "{note}");
 }
 
 #[tokio::test]
@@ -338,6 +339,31 @@ async fn the_undo_replaces_the_pod_that_blocks_a_stateful_set() {
     env.cancel(id).await;
     env.ends(id, RequestState::Succeeded).await;
     assert_eq!(image(), Some(json!("shop/app:1")));
+}
+
+#[tokio::test]
+async fn the_undo_of_an_unchanged_template_deletes_no_pod() {
+    let env = Environment::new("temporary_runbook_same_template").await;
+    let _runner = env.runner("w1").await;
+    let image = || Some(env.get("Pod", "checkout-0")?["spec"]["containers"][0]["image"].clone());
+    for version in ["crash", "shop/app:2"] {
+        let mut checkout = deployment("checkout", 1, version);
+        checkout["kind"] = "StatefulSet".into();
+        env.practice.apply(checkout);
+        eventually("the broken pod", async || image() == Some(json!("crash"))).await;
+    }
+    let same_image = set("it.spec.template.spec.containers.app.image", value("shop/app:2"));
+    let id =
+        in_effect_on(&env, "StatefulSet", vec![set("it.metadata.labels.debug", value("on")), same_image])
+            .await;
+    env.cancel(id).await;
+    let progress = eventually("the check of the undo", async || {
+        let view = env.view(id).await;
+        assert!(!view.request.state.is_final(), "{:?}", view.request.note);
+        view.run?.progress.filter(|line| line.contains("pods") || line.contains("replacing"))
+    });
+    assert!(!progress.await.contains("replacing"));
+    assert_eq!(image(), Some(json!("crash")));
 }
 
 #[tokio::test]

@@ -66,7 +66,7 @@ pub struct BlastRadius {
     /// Verification does not wait for them. The digest omits them, because readiness changes often.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unready_pods: Vec<String>,
-    /// The existing workloads that `apply` or Helm gives another pod template.
+    /// The existing workloads that `apply`, Helm or a runbook's `set` gives another pod template.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub with_new_template: Vec<ObjectRef>,
     /// The warning in `notes` which says that the change or its undo deletes volume claims.

@@ -151,10 +151,9 @@ fn irreversible(kind: &str, before: &Value, after: &Value) -> Option<&'static st
             (is_larger && !after.is_null()).then_some("grows")
         }
         "Service" => {
-            let has_address = items(&before["status"]["loadBalancer"]["ingress"]).next().is_some();
+            // Ignore the status, because the address can arrive during the run.
             let [had, has] = [before, after].map(|service| service["spec"]["type"] == "LoadBalancer");
-            (has_address && had && !has && !after.is_null())
-                .then_some("releases the address of its load balancer")
+            (had && !has && !after.is_null()).then_some("releases the address of its load balancer")
         }
         _ => None,
     }
@@ -256,9 +255,7 @@ mod tests {
     fn a_change_that_kubernetes_cannot_undo_has_a_warning() {
         let claim = |size: &str| json!({"spec": {"resources": {"requests": {"storage": size}}}});
         let (mutable, immutable) = (json!({}), json!({"immutable": true}));
-        let service = |kind: &str, ingress: Value| json!({"spec": {"type": kind}, "status": {"loadBalancer": {"ingress": ingress}}});
-        let public = service("LoadBalancer", json!([{"ip": "192.0.2.7"}]));
-        let (pending, internal) = (service("LoadBalancer", Value::Null), service("ClusterIP", Value::Null));
+        let [public, internal] = ["LoadBalancer", "ClusterIP"].map(|kind| json!({"spec": {"type": kind}}));
         for (kind, before, after, expected) in [
             ("PersistentVolumeClaim", &claim("900Mi"), &claim("1Gi"), true),
             ("PersistentVolumeClaim", &claim("1024Mi"), &claim("1Gi"), false),
@@ -271,8 +268,8 @@ mod tests {
             ("Secret", &immutable, &immutable, false),
             ("Secret", &Value::Null, &immutable, false),
             ("Service", &public, &internal, true),
-            ("Service", &public, &pending, false),
-            ("Service", &pending, &internal, false),
+            ("Service", &public, &public, false),
+            ("Service", &internal, &public, false),
         ] {
             let blast = blast(kind, before, after);
             assert_eq!(blast.is_irreversible, expected, "{before} to {after}");
