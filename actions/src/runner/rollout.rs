@@ -103,8 +103,8 @@ impl Attempt<'_> {
         if blocking.is_empty() { RolloutDiagnosis::NoFinding } else { RolloutDiagnosis::BlockedBy(blocking) }
     }
 
-    /// Returns true if the plan allows the deletion of pods that block a rollout. The undo of a pod
-    /// template always allows it, because the pods must not keep the change.
+    /// Returns true if the plan allows the deletion of pods that block a rollout. The undo of a
+    /// changed pod template allows it too, because the pods must not keep the change.
     pub fn may_unblock(&self, workload: &ObjectRef) -> bool {
         let plan = self.plan();
         let mut undo = plan.undoable(&self.records).into_iter().map(|index| &plan.undo[index]);
