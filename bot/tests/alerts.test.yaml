@@ -305,6 +305,20 @@ tests:
               summary: Petrel keeps refusing messages for the intake prom
               description: "Reason: proof. If the messages come from your sender, its alerts open no incidents. Petrel's log has details."
 
+  - name: an undo that leaves a workload unhealthy raises an alert
+    interval: 1m
+    input_series:
+      - {series: petrel_unhealthy_undos, values: 0x9 2x30}
+    alert_rule_test:
+      - {alertname: PetrelUnhealthyAfterUndo, eval_time: 9m}
+      - alertname: PetrelUnhealthyAfterUndo
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: A workload may be unhealthy after an undo
+              description: "Petrel has undone 2 changes within an hour, but could not confirm that their workloads recovered. Look for them in `requests --state rolled_back`, and check these workloads."
+
   - name: one failed call of the compliance service raises an alert for 15 minutes
     interval: 1m
     input_series:

@@ -190,6 +190,16 @@ async fn people_are_asked_again_if_the_plan_would_differ() {
     .await;
     assert!(again.code.unwrap().text.contains("imagePullPolicy: \"Never\""));
     assert_eq!(env.replicas(), before, "nothing was changed");
+
+    let approve = format!("approve {}", again.subject.unwrap().as_request().short());
+    let refusal = env.said("bob", &approve).await;
+    assert!(refusal.contains(&format!("`{approve} --revision 2`")), "{refusal}");
+    let refusal = env.said("bob", &format!("{approve} --revision 1")).await;
+    assert!(refusal.contains("PlanChanged"), "{refusal}");
+    let refusal = env.said("ann", &approve).await;
+    assert!(!refusal.contains("--revision"), "the requester cannot approve any plan: {refusal}");
+    env.reply("bob", &format!("{approve} --revision 2")).await;
+    eventually("the change", async || if env.replicas() == before { Err(before) } else { Ok(()) }).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -20,7 +20,7 @@ pub struct Ballot {
     pub actor: Actor,
     pub verdict: Verdict,
     /// The digest of the plan on the card, in hex.
-    /// `None` means the current plan, for typed commands.
+    /// `None` means the current plan. An approval needs a digest once a plan has been replaced.
     pub digest: Option<String>,
     pub reason: Option<String>,
     /// The confirmation that the voter typed, if the rule asks for one.
@@ -99,6 +99,12 @@ impl Gate {
         } else {
             None
         };
+        if let Some(request) = &request
+            && ballot.is_ambiguous_for(request)
+            && self.may_approve(&voter, request).await?
+        {
+            return refused(ambiguous_approval(request));
+        }
         let Some(vote) = ballot.to_vote(&policy, voter, request.as_ref(), now) else {
             return refused(Refusal::PlanChanged);
         };
@@ -138,6 +144,12 @@ impl Gate {
 }
 
 impl Ballot {
+    /// Returns true if this approval names no plan, although the request has had several (G3).
+    fn is_ambiguous_for(&self, request: &Request) -> bool {
+        let has_new_plan = request.state == RequestState::Awaiting && request.revision > 1;
+        has_new_plan && self.verdict == Verdict::Approve && self.digest.is_none()
+    }
+
     /// Returns the vote to store, or `None` if the ballot has a malformed digest.
     /// A typed vote and a voter who is off call need the `request`.
     fn to_vote(
@@ -167,6 +179,15 @@ impl Ballot {
             at: now,
         })
     }
+}
+
+fn ambiguous_approval(request: &Request) -> Refusal {
+    let (id, revision) = (request.id.short(), request.revision);
+    let reason = format!(
+        "This request has a new plan. Read it with `request {id}`. Then click Approve, or type \
+         `approve {id} --revision {revision}`. API clients must send the plan's digest."
+    );
+    Refusal::Invalid { reason }
 }
 
 /// Returns true if a started run asks people to approve its remaining steps.

@@ -80,11 +80,15 @@ impl Policy {
         &self.version
     }
 
-    /// Returns true if this policy has replaced the one that decided about a request. Replicas get
-    /// a new file at different times, so a young request can come from a newer policy.
+    /// Returns true if this policy has replaced the one that decided about a request.
     pub(crate) fn is_newer_than(&self, request: &Request, now: Timestamp) -> bool {
-        let may_be_older = self.read_at < request.created_at && now < request.created_at + ROLLOUT_OF_A_FILE;
-        self.version != request.policy && !may_be_older
+        self.version != request.policy && !self.may_be_outdated_at(request.created_at, now)
+    }
+
+    /// Returns true if another replica may have used a newer file than this one at the time `at`.
+    /// Replicas get a new file at different times.
+    pub(crate) fn may_be_outdated_at(&self, at: Timestamp, now: Timestamp) -> bool {
+        self.read_at < at && now < at + ROLLOUT_OF_A_FILE
     }
 
     /// Returns warnings about suspicious conditions, empty groups, and rules that lack approvers.

@@ -7,7 +7,7 @@
 
 use super::compiled::{Member, Policy, Rotation};
 use super::types::Principal;
-use ledger::{Actor, Person, Quorum, Refusal};
+use ledger::{Actor, Person, Quorum, Refusal, Vote};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maps the name of each `[[on_call]]` to the people who are on call now according to schedules.
@@ -109,6 +109,14 @@ impl Policy {
         let entitled =
             is_member || !self.stands_in_for(who, requester, &quorum.groups, quorum.votes).is_empty();
         if entitled { Ok(()) } else { Err(self.not_entitled(&who.person, quorum.groups.clone())) }
+    }
+
+    /// Returns true if the voter `who` is still in one of the approving groups. Shifts and sessions
+    /// end, so it is enough to be a candidate for on-call, or to have had the provider's group.
+    pub(crate) fn still_counts(&self, who: &Principal, vote: &Vote, quorum: &Quorum) -> bool {
+        let provided = vote.groups.iter().filter(|group| self.oidc_groups.contains(*group));
+        let current = self.voting_groups(who);
+        current.iter().chain(self.off_call(who)).chain(provided).any(|group| quorum.groups.contains(group))
     }
 
     /// Returns the refusal for a person who is in none of the groups that may vote.

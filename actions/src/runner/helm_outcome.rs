@@ -61,7 +61,10 @@ impl Attempt<'_> {
         match &mut outcome {
             RunOutcome::Succeeded | RunOutcome::SucceededExcept(_) => {}
             RunOutcome::RolledBack(note)
-            | RunOutcome::FailedWith(RunFailure::UnverifiedUndone | RunFailure::UnverifiedUnhealthy, note) => {
+            | RunOutcome::FailedWith(
+                RunFailure::UnverifiedUndone | RunFailure::UnverifiedUnhealthy | RunFailure::UndoneUnhealthy,
+                note,
+            ) => {
                 let hooks = self.unfinished_hooks(Instant::now() + self.cluster_timeout()).await?;
                 if !hooks.is_empty() {
                     return Ok(RunOutcome::Unknown(messages::unfinished_hooks(note, &hooks)));

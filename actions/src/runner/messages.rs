@@ -23,10 +23,13 @@ const NOTHING_DONE: &str = "nothing was done";
 /// Returns which changes were done, such as
 /// `step 1 of 2 (change Deployment checkout) was done and remains in effect`.
 pub(super) fn changes_made(plan: &Plan, records: &[StepRecord]) -> String {
-    list_changes(&plan.steps, &plan.target, Phase::Act, records)
+    list_changes(&plan.steps, plan, Phase::Act, records)
 }
 
-fn list_changes(steps: &[Step], target: &Target, phase: Phase, records: &[StepRecord]) -> String {
+fn list_changes(steps: &[Step], plan: &Plan, phase: Phase, records: &[StepRecord]) -> String {
+    // A cleanup (`on stop`) can take changes back, even after this message is written.
+    let mut cleanup = plan.on_stop(records).into_iter().flat_map(|(_, steps)| steps);
+    let stays = phase == Phase::Undo || !cleanup.any(|(_, step)| step.is_change());
     let state_of = |index: usize| {
         let mut records = records.iter().filter(|record| record.phase == phase);
         records.find(|record| record.index as usize == index).map(|record| record.state)
@@ -43,19 +46,22 @@ fn list_changes(steps: &[Step], target: &Target, phase: Phase, records: &[StepRe
     if changes.len() > MAX_LISTED_CHANGES {
         let unknown = if unknown > 0 { format!("; {unknown} may have been done") } else { String::new() };
         let drain = if is_draining { "; a drain was not completed" } else { "" };
-        return format!("{done} of {} changes were made and remain in effect{unknown}{drain}", changes.len());
+        let effect = if stays { " and remain in effect" } else { "" };
+        return format!("{done} of {} changes were made{effect}{unknown}{drain}", changes.len());
     }
     let parts = changes.into_iter().map(|(index, step)| {
-        let state = describe_state(step, state_of(index));
-        format!("step {} of {total} ({}) {state}", index + 1, words::step_in(phase, step, target))
+        let state = describe_state(step, state_of(index), stays);
+        format!("step {} of {total} ({}) {state}", index + 1, words::step_in(phase, step, &plan.target))
     });
     plain(&parts.collect::<Vec<_>>().join("; "))
 }
 
-/// Returns what has happened to a step. `state` is `None` if the step has no record.
-fn describe_state(step: &Step, state: Option<StepState>) -> &'static str {
+/// Returns what has happened to a step. `state` is `None` if the step has no record. `stays` is
+/// false if a cleanup may take the step back.
+fn describe_state(step: &Step, state: Option<StepState>, stays: bool) -> &'static str {
     match state {
-        Some(StepState::Done) => "was done and remains in effect",
+        Some(StepState::Done) if stays => "was done and remains in effect",
+        Some(StepState::Done) => "was done",
         Some(StepState::Skipped) => "was skipped",
         Some(StepState::Unknown) => "may have been done",
         // An interrupted drain may already have evicted some pods.
@@ -64,6 +70,22 @@ fn describe_state(step: &Step, state: Option<StepState>) -> &'static str {
         }
         _ => "was not done",
     }
+}
+
+/// Returns a sentence about the changes of a cleanup (`on stop`), or `None` if it has made none.
+pub(super) fn cleaned_up(plan: &Plan, records: &[StepRecord]) -> Option<String> {
+    let done = records.iter().filter(|record| (record.phase, record.state) == (Phase::Stop, StepState::Done));
+    let changes =
+        done.filter_map(|record| plan.step(record.phase, record.index)).filter(|step| step.is_change());
+    let names: Vec<String> = changes.map(|step| words::step(step, &plan.target)).collect();
+    let names = match names.len() {
+        0 => return None,
+        1..=MAX_LISTED_CHANGES => plain(&names.join("; ")),
+        count => format!("{count} changes"),
+    };
+    Some(format!(
+        "The runbook's cleanup did this: {names}. Check the current state before you undo anything."
+    ))
 }
 
 /// Returns true if a drain was cancelled or has failed. It may have evicted some pods.
@@ -162,7 +184,8 @@ pub(super) fn unknown(
         None => String::new(),
     };
     let mut message = format!(
-        "it is unknown whether step {} of {} ({}) took place: {}.{describe} {}",
+        "it is unknown {} step {} of {} ({}) took place: {}.{describe} {}",
+        uncertainty_words(step),
         index + 1,
         steps.len(),
         plain(&words::step_in(phase, step, &plan.target)),
@@ -170,10 +193,15 @@ pub(super) fn unknown(
         how_to_check(step, phase, key),
     );
     if index > 0 {
-        let earlier = list_changes(&steps[..index], &plan.target, phase, records);
+        let earlier = list_changes(&steps[..index], plan, phase, records);
         message.push_str(&format!(" Before that step, {earlier}."));
     }
     message
+}
+
+/// Returns the words for what is unknown about a step. Helm can fail after some of its writes.
+fn uncertainty_words(step: &Step) -> &'static str {
+    if matches!(step, Step::Helm { .. }) { "how much of" } else { "whether" }
 }
 
 /// Returns how people can find out whether a step took place. `key` is the step's idempotency key.
@@ -299,8 +327,9 @@ pub(super) fn unknown_and_undo_failed(
         .filter_map(|record| Some((record.index, plan.steps.get(record.index as usize)?)))
         .find(|(_, step)| step.is_change())?;
     Some(format!(
-        "{}. It is unknown whether step {} ({}) took place, and the undo failed too: {}. {}",
+        "{}. It is unknown {} step {} ({}) took place, and the undo failed too: {}. {}",
         plain(because),
+        uncertainty_words(step),
         index + 1,
         plain(&words::step(step, &plan.target)),
         plain(&reasons.join("; ")),

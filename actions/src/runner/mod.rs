@@ -6,6 +6,7 @@
 //! `messages` decide without I/O. The other modules do the I/O.
 
 mod act;
+mod approvers;
 mod attempt;
 mod check;
 mod comparison;

@@ -75,14 +75,8 @@ pub(super) async fn execute(runner: &Runner, lease: &RunLease, claim: &Claim) ->
 }
 
 fn with_truncated_note(mut outcome: RunOutcome) -> RunOutcome {
-    match &mut outcome {
-        RunOutcome::Succeeded => {}
-        RunOutcome::SucceededExcept(note)
-        | RunOutcome::Failed(note)
-        | RunOutcome::RolledBack(note)
-        | RunOutcome::Unknown(note)
-        | RunOutcome::Cancelled(note)
-        | RunOutcome::FailedWith(_, note) => *note = truncate_chars(note, MAX_NOTE_CHARS),
+    if let Some(note) = outcome.note_mut() {
+        *note = truncate_chars(note, MAX_NOTE_CHARS);
     }
     outcome
 }

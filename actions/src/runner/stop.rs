@@ -1,15 +1,15 @@
 //! Executes the cleanup steps (`on stop`) of a run that ends before its last step.
 
 use super::condition::ConditionState;
-use super::live;
 use super::records::recorded_why;
 use super::report::plain;
+use super::{live, messages};
 use crate::runner::attempt::{Attempt, ObjectState, StepResult, backoff};
 use crate::runner::effect::StepOutcome;
 use crate::runner::lease::Result;
 use crate::{live as state, words};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Condition, Formula, Phase, RunOutcome, Step, StepRecord, StepState};
+use ledger::{Condition, Formula, Phase, RequestState, RunOutcome, Step, StepRecord, StepState};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use tokio::time::Instant;
@@ -25,12 +25,19 @@ enum IsCleanupNeeded {
 impl Attempt<'_> {
     /// Executes the cleanup before a run ends.
     /// If the cleanup fails, the run has failed, and its message says why.
-    pub async fn settle(&mut self, ended: RunOutcome) -> Result<RunOutcome> {
-        // A successful run needs no cleanup, and an undo has already run the cleanup.
-        if matches!(ended, RunOutcome::Succeeded | RunOutcome::SucceededExcept(_)) || self.is_undoing {
+    pub async fn settle(&mut self, mut ended: RunOutcome) -> Result<RunOutcome> {
+        if ended.state() == RequestState::Succeeded {
             return Ok(ended);
         }
-        let Some(why) = self.clean_up().await? else { return Ok(ended) };
+        // An undo has already run the cleanup.
+        let failure = if self.is_undoing { None } else { self.clean_up().await? };
+        if self.is_undoing && ended.state() == RequestState::RolledBack {
+            return Ok(ended);
+        }
+        if let Some((note, done)) = ended.note_mut().zip(messages::cleaned_up(self.plan(), &self.records)) {
+            *note = format!("{}. {done}", note.trim_end_matches('.'));
+        }
+        let Some(why) = failure else { return Ok(ended) };
         let note = |note: String| format!("{}. {}", note.trim_end_matches('.'), plain(&why));
         Ok(match ended {
             RunOutcome::Unknown(so_far) => RunOutcome::Unknown(note(so_far)),

@@ -268,11 +268,13 @@ impl Attempt<'_> {
         }
         let note = results.with_kept(messages::rolled_back(plan, reason.cause, &reason.text, problem));
         // A drill that nobody repairs fails its verification, which is a normal end.
-        if reason.cause != UndoCause::VerificationFailed || plan.is_drill() {
-            return Ok(RunOutcome::RolledBack(note));
-        }
-        let failure = if is_healthy { RunFailure::UnverifiedUndone } else { RunFailure::UnverifiedUnhealthy };
-        Ok(RunOutcome::FailedWith(failure, note))
+        let has_failed_check = reason.cause == UndoCause::VerificationFailed && !plan.is_drill();
+        Ok(match (has_failed_check, is_healthy) {
+            (true, true) => RunOutcome::FailedWith(RunFailure::UnverifiedUndone, note),
+            (true, false) => RunOutcome::FailedWith(RunFailure::UnverifiedUnhealthy, note),
+            (false, true) => RunOutcome::RolledBack(note),
+            (false, false) => RunOutcome::FailedWith(RunFailure::UndoneUnhealthy, note),
+        })
     }
 
     /// Deletes the pods that block restored StatefulSets and DaemonSets. Kubernetes does not
@@ -453,7 +455,11 @@ fn rollout_conditions(plan: &Plan, undone: &[Step]) -> Vec<Condition> {
     let mut conditions = Vec::new();
     for step in undone {
         let restored: Vec<&ObjectRef> = match step {
-            Step::Patch { object, .. } if WORKLOADS.contains(&object.kind.as_str()) => vec![object],
+            Step::Patch { object, body, .. }
+                if WORKLOADS.contains(&object.kind.as_str()) && writes_spec(body) =>
+            {
+                vec![object]
+            }
             Step::Helm { deletes, .. } if plan.action != action_name::HELM_INSTALL => verified
                 .clone()
                 .filter(|object| !deletes.iter().any(|deleted| deleted.is_same(object)))
@@ -470,6 +476,13 @@ fn rollout_conditions(plan: &Plan, undone: &[Step]) -> Vec<Condition> {
         }
     }
     conditions
+}
+
+/// Returns true if a patch writes the `spec`. Other patches start no rollout.
+fn writes_spec(patch: &Value) -> bool {
+    let touches =
+        |operation: &Value| operation["path"].as_str().is_some_and(|path| path.starts_with("/spec"));
+    patch.get("spec").is_some() || items(patch).any(touches)
 }
 
 fn may_remove_pods(step: &Step) -> bool {

@@ -155,3 +155,19 @@ async fn a_cleanup_does_not_move_into_an_earlier_command() {
     let steps = env.view(id).await.request.plan.steps.clone();
     assert!(matches!(steps.last().unwrap().for_display(), ledger::Step::OnStop { .. }), "{steps:?}");
 }
+
+#[tokio::test]
+async fn a_result_names_the_cleanup_and_does_not_say_that_the_change_remains() {
+    let service = StandIn::start(|_| (200, "{}".into())).await;
+    let scale = |replicas| set("it.spec.replicas", value(replicas));
+    let steps = vec![scale(3), Statement::OnStop(None, vec![scale(1)]), wait(600, value(false))];
+    let env = environment("cleanup_result", &service.url, runbook("reopen", "Deployment", steps)).await;
+    let id = env.ask("reopen deploy/checkout").await;
+    let _runner = env.runner("w1").await;
+    eventually("the change", async || env.replicas("checkout") == 3).await;
+    env.cancel(id).await;
+    let note = env.ends(id, RequestState::Cancelled).await;
+    assert_eq!(env.replicas("checkout"), 1);
+    assert!(note.contains("cleanup did this: change Deployment checkout."), "{note}");
+    assert!(!note.contains("in effect"), "{note}");
+}

@@ -5,6 +5,7 @@ mod act;
 mod apply;
 mod apply_undo;
 mod approvals;
+mod approvers;
 mod cancel;
 mod chart_sources;
 mod charts;

@@ -18,7 +18,7 @@ async fn break_glass(env: &Environment, line: &str) -> RequestId {
 }
 
 /// Requests the image `shop/app:2`, which Bob must approve.
-async fn ask_for_a_vote(env: &Environment) -> RequestId {
+pub(super) async fn ask_for_a_vote(env: &Environment) -> RequestId {
     submit(env, env.planned("set-image deploy/checkout app=shop/app:2", |_| {}).await.ask).await
 }
 
@@ -30,7 +30,11 @@ async fn submit(env: &Environment, ask: Ask) -> RequestId {
 }
 
 async fn approve(env: &Environment, request: RequestId) {
-    let (actor, verdict) = ("console:bob".parse().expect("an actor"), Verdict::Approve);
+    approve_as(env, "console:bob", request).await;
+}
+
+pub(super) async fn approve_as(env: &Environment, actor: &str, request: RequestId) {
+    let (actor, verdict) = (actor.parse().expect("an actor"), Verdict::Approve);
     let ballot =
         Ballot { request, actor, verdict, digest: None, reason: None, typed: None, passkey_for: None };
     let outcome = env.gate().vote(&ballot, Timestamp::now()).await.expect("an outcome");

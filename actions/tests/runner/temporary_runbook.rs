@@ -367,6 +367,30 @@ async fn the_undo_of_an_unchanged_template_deletes_no_pod() {
 }
 
 #[tokio::test]
+async fn the_undo_of_a_label_does_not_check_the_pods() {
+    let env = Environment::new("temporary_runbook_label").await;
+    env.practice.apply(deployment("checkout", 1, "crash"));
+    env.practice.settled().await;
+    let _runner = env.runner("w1").await;
+    let id = in_effect(&env, vec![set("it.metadata.labels.debug", value("on"))]).await;
+    env.cancel(id).await;
+    env.ends(id, RequestState::Succeeded).await;
+}
+
+#[tokio::test]
+async fn an_undo_that_leaves_crashing_pods_is_counted_for_an_alert() {
+    let env = Environment::new("temporary_runbook_unhealthy").await;
+    env.practice.apply(deployment("checkout", 1, "crash"));
+    env.practice.settled().await;
+    let _runner = env.runner("w1").await;
+    let id = in_effect(&env, vec![set("it.spec.replicas", value(2))]).await;
+    assert_eq!(env.ledger.gauges().await.unwrap().unhealthy_undos, 0);
+    env.cancel(id).await;
+    env.ends(id, RequestState::RolledBack).await;
+    assert_eq!(env.ledger.gauges().await.unwrap().unhealthy_undos, 1);
+}
+
+#[tokio::test]
 async fn a_runbook_that_undoes_its_failures_warns_of_an_irreversible_change() {
     let env = Environment::new("runbook_irreversible").await;
     env.practice.apply(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "level", "namespace": NAMESPACE}}));

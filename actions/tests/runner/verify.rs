@@ -51,6 +51,7 @@ async fn undoing_the_restart_of_a_crashing_workload_does_not_wait_for_its_rollou
     let (_, problem) = note.split_once("Undone, but there is a problem: ").expect(&note);
     assert!(problem.contains("CrashLoopBackOff"), "{note}");
     assert_eq!(env.view(id).await.request.failure, Some(RunFailure::UnverifiedUnhealthy));
+    assert_eq!(env.ledger.gauges().await.unwrap().unhealthy_undos, 1);
 }
 
 #[tokio::test]

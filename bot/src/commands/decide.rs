@@ -8,21 +8,35 @@ use super::undo;
 use crate::app::App;
 use actions::gate::{Ballot, RunAnswer};
 use jiff::Timestamp;
-use ledger::{Actor, DecisionOutcome, Digest, LedgerError, RequestId, RunChoice, Verdict};
+use ledger::{Actor, DecisionOutcome, Digest, LedgerError, RequestId, RequestState, RunChoice, Verdict};
 
 /// Handles `approve <ID>` and `deny <ID>`.
 pub async fn handle_vote(app: &App, caller: &Caller, command: &OwnLine, verdict: Verdict) -> CommandResult {
+    let request = resolve_id_unless_late(app, caller, command).await?;
     let ballot = Ballot {
-        request: resolve_id_unless_late(app, caller, command).await?,
+        request,
         actor: caller.actor.clone(),
         verdict,
-        // Without a digest, the vote applies to the current plan.
-        digest: None,
+        digest: digest_of_revision(app, request, command).await?,
         reason: command.why(),
         typed: command.text("typed").map(String::from),
         passkey_for: None,
     };
     Ok(vote(app, &ballot, caller.now).await?)
+}
+
+/// Returns the digest of the plan that `--revision` names, or `None` without that option. An
+/// outdated revision gets an empty digest, so that the gate refuses and records the vote.
+async fn digest_of_revision(
+    app: &App,
+    request: RequestId,
+    command: &OwnLine,
+) -> Result<Option<String>, LedgerError> {
+    let Ok(Some(revision)) = command.matches.try_get_one::<u32>("revision") else { return Ok(None) };
+    let view = app.ledger.view(request).await?.filter(|view| view.request.revision == *revision);
+    let Some(view) = view else { return Ok(Some(String::new())) };
+    // After the start, an approval answers the run's question, which has another digest.
+    Ok((view.request.state == RequestState::Awaiting).then(|| view.request.digest.to_string()))
 }
 
 /// Handles `cancel <ID>`.

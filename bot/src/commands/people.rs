@@ -419,7 +419,9 @@ async fn unlink(app: &App, caller: &Caller, identity: &str) -> Result<Reply, Led
     }
     let now = match identity::who(&app.policy.current(), &app.ledger, &actor).await? {
         Some(who) => format!("The policy file assigns this identity to {}.", who.person),
-        None => "Petrel no longer knows this identity. Its earlier requests and votes remain valid.".into(),
+        None => "Petrel no longer knows this identity. If it was stolen, cancel the open requests \
+                 that it has made or approved. `requests` lists them."
+            .into(),
     };
     Ok(Reply::private(Card { text: Some(now), ..Card::titled(Tone::Good, format!("{actor} was unlinked")) }))
 }

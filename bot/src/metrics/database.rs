@@ -24,6 +24,7 @@ pub struct DatabaseGauges {
     requests: Family<StateLabels, Gauge>,
     runs: Family<StateLabels, Gauge>,
     unknown_runs: Gauge,
+    unhealthy_undos: Gauge,
     overdue_undos: Gauge,
     undelivered_cards: Gauge,
     given_up_cards: Gauge,
@@ -50,6 +51,11 @@ impl DatabaseGauges {
                 registry,
                 "unknown_runs",
                 "Runs of the last day whose result Petrel could not determine",
+            ),
+            unhealthy_undos: add(
+                registry,
+                "unhealthy_undos",
+                "Undos of the last hour after which Petrel could not confirm that the target is healthy",
             ),
             overdue_undos: add(
                 registry,
@@ -109,6 +115,7 @@ impl DatabaseGauges {
         self.runs.get_or_create(&StateLabels::of("queued")).set(gauge_value(gauges.queued_runs));
         self.runs.get_or_create(&StateLabels::of("held")).set(gauge_value(gauges.held_runs));
         self.unknown_runs.set(gauge_value(gauges.unknown_runs));
+        self.unhealthy_undos.set(gauge_value(gauges.unhealthy_undos));
         self.overdue_undos.set(gauge_value(gauges.overdue_undos));
         self.undelivered_cards.set(gauge_value(gauges.undelivered_cards));
         self.given_up_cards.set(gauge_value(gauges.given_up_cards));

@@ -21,6 +21,13 @@ fn the_card_of_a_failed_verification_begins_with_the_outcome_and_the_next_step()
 }
 
 #[test]
+fn the_card_of_an_undo_that_leaves_a_problem_asks_for_a_check() {
+    let end = RunOutcome::FailedWith(RunFailure::UndoneUnhealthy, "Undone, but pods crash".into());
+    let text = card(&view(verifying().end(end, at(100)).unwrap())).text.unwrap();
+    assert!(text.starts_with("Undone, but pods crash. Check ") && text.ends_with(" now."), "{text}");
+}
+
+#[test]
 fn the_title_of_a_result_has_no_reason_because_everybody_in_a_room_reads_it() {
     let denial = vote("bob", Verdict::Deny, Some("not during the sale"));
     let denied = awaiting().vote(&[], &denial).unwrap();

@@ -74,6 +74,13 @@ groups:
           summary: A drill or a temporary change stays after its end
           description: "{{ $value }} changes are not undone yet. Their undo fails, or waits for a cluster, a worker or another request. `requests --state running --state verifying` lists them."
 
+      - alert: PetrelUnhealthyAfterUndo
+        expr: max(last_over_time(petrel_unhealthy_undos[5m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A workload may be unhealthy after an undo
+          description: "Petrel has undone {{ $value }} changes within an hour, but could not confirm that their workloads recovered. Look for them in `requests --state rolled_back`, and check these workloads."
+
       # A busy queue is never empty, so these alerts count only items that have waited over a minute.
       # `max` comes first. Otherwise the last value of a deleted pod would count for the whole time.
       - alert: PetrelCommandsWait

@@ -15,7 +15,7 @@ use jiff::{SignedDuration, Timestamp};
 use ledger::incident::{Alert, Incident, ProposedStep, RuleExecution, StepEnd, Storm, Task};
 use ledger::{
     Ask, Decision, DecisionOutcome, IncidentId, LedgerError, QuestionKind, Request, RequestId, RequestOrigin,
-    RequestState, RequestView, Result, Run, Target, WaitingIncident, request_note,
+    RequestState, RequestView, Result, Run, RunFailure, Target, WaitingIncident, request_note,
 };
 use serde_json::{Map, Value};
 
@@ -210,7 +210,8 @@ async fn follow(
         RequestState::Succeeded => StepEnd::Failed,
         // Somebody has stopped the request, so it has not failed.
         RequestState::Failed | RequestState::RolledBack | RequestState::Unknown
-            if request.cancel.is_some() && request.failure.is_none() =>
+            if request.cancel.is_some()
+                && matches!(request.failure, None | Some(RunFailure::UndoneUnhealthy)) =>
         {
             StepEnd::NotDone
         }

@@ -46,6 +46,19 @@ impl RunOutcome {
         }
     }
 
+    /// Returns the text of this outcome, or `None` for a complete success.
+    pub fn note_mut(&mut self) -> Option<&mut String> {
+        match self {
+            RunOutcome::Succeeded => None,
+            RunOutcome::SucceededExcept(note)
+            | RunOutcome::Failed(note)
+            | RunOutcome::RolledBack(note)
+            | RunOutcome::Unknown(note)
+            | RunOutcome::Cancelled(note)
+            | RunOutcome::FailedWith(_, note) => Some(note),
+        }
+    }
+
     /// Returns the note of a request whose run of `plan` ended this way.
     pub(super) fn into_note(self, plan: &MaskedPlan) -> String {
         match self {
@@ -71,6 +84,9 @@ names! {
         UnverifiedUndone = "unverified_undone",
         /// Verification failed, and the change was undone, but the target still has a problem.
         UnverifiedUnhealthy = "unverified_unhealthy",
+        /// The change was undone for another reason, such as its planned end, but the target has a
+        /// problem.
+        UndoneUnhealthy = "undone_unhealthy",
         /// Petrel gave up an undo. The request gets the state `Unknown`, so that Petrel alerts
         /// people.
         UndoFailed = "undo_failed",
@@ -82,7 +98,9 @@ impl RunFailure {
     pub fn state(self) -> RequestState {
         match self {
             RunFailure::Unverified => RequestState::Failed,
-            RunFailure::UnverifiedUndone | RunFailure::UnverifiedUnhealthy => RequestState::RolledBack,
+            RunFailure::UnverifiedUndone | RunFailure::UnverifiedUnhealthy | RunFailure::UndoneUnhealthy => {
+                RequestState::RolledBack
+            }
             RunFailure::UndoFailed => RequestState::Unknown,
         }
     }

@@ -11,6 +11,8 @@ pub struct Gauges {
     pub held_runs: u64,
     /// Number of runs within the last day whose result is unknown.
     pub unknown_runs: u64,
+    /// Number of undos within the last hour after which the target may be unhealthy.
+    pub unhealthy_undos: u64,
     /// Number of drills and temporary changes whose time is over, and whose undo fails or waits.
     pub overdue_undos: u64,
     /// Number of cards that wait for delivery.
@@ -57,6 +59,8 @@ impl Ledger {
                 (select count(*) from run where started_at is not null and ended_at is null and waits_for is null) as "held_runs!",
                 (select count(*) from notice
                     where kind = 'unknown' and due_at > clock_timestamp() - interval '1 day') as "unknown_runs!",
+                (select count(*) from request where failure in ('unverified_unhealthy', 'undone_unhealthy')
+                    and updated_at > now() - interval '1 hour') as "unhealthy_undos!",
                 (select count(*) from run where ended_at is null and (undo_is_late
                     -- A temporary change has ended or was cancelled, and no worker has claimed its run.
                     or aside and phase = 'act' and question is null and coalesce(waits_until < now(), true)))
@@ -91,6 +95,7 @@ impl Ledger {
             queued_runs: counts.queued_runs as u64,
             held_runs: counts.held_runs as u64,
             unknown_runs: counts.unknown_runs as u64,
+            unhealthy_undos: counts.unhealthy_undos as u64,
             overdue_undos: counts.overdue_undos as u64,
             undelivered_cards: counts.undelivered_cards as u64,
             given_up_cards: counts.given_up_cards as u64,

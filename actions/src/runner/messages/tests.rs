@@ -48,6 +48,22 @@ fn messages_contain_a_patch_command_only_if_it_is_complete_and_safe() {
 }
 
 #[test]
+fn a_failed_helm_step_may_have_taken_place_in_part() {
+    let step = Step::Helm {
+        release: ObjectRef::new("helm.sh/v4", "HelmRelease", Some("shop"), "checkout"),
+        revision: 3,
+        command: vec!["rollback".into(), "2".into()],
+        chart: json!(null),
+        objects: Vec::new(),
+        deletes: Vec::new(),
+        history: Vec::new(),
+    };
+    let plan = Plan { undo: vec![step], ..ledger::testing::plan("checkout") };
+    let message = unknown(&plan, Phase::Undo, &[], 0, "key", "refused");
+    assert!(message.starts_with("it is unknown how much of step 1 of 1"), "{message}");
+}
+
+#[test]
 fn advice_about_an_undo_mentions_an_irreversible_change() {
     let mut plan = ledger::testing::plan("checkout");
     assert!(!manual_undo_advice(&plan, &[]).contains("cannot undo"));

@@ -121,7 +121,10 @@ pub(super) fn sentence(view: &RequestView, now: Timestamp) -> Option<String> {
         RequestState::Awaiting => match &request.decision {
             Decision::Needs { quorum, .. } => {
                 let plan = if request.revision > 1 {
-                    format!("{note}The plan has changed, so earlier approvals no longer count. ")
+                    let revision = request.revision;
+                    format!(
+                        "{note}The plan has changed, so earlier approvals no longer count. This is revision {revision}. "
+                    )
                 } else {
                     note
                 };
@@ -162,6 +165,9 @@ pub(super) fn sentence(view: &RequestView, now: Timestamp) -> Option<String> {
         },
         RequestState::Cancelled => note,
         RequestState::Failed => format!("{note}Check the target before you try again."),
+        RequestState::RolledBack if request.failure == Some(RunFailure::UndoneUnhealthy) => {
+            format!("{note}Check {} now.", request.plan.target)
+        }
         RequestState::RolledBack if note.contains(KEPT) || request.plan.blast.data_loss.is_some() => {
             format!("{note}Everything else was restored.")
         }
@@ -195,7 +201,7 @@ pub(super) fn failed_verification(request: &Request) -> Option<&str> {
         RunFailure::Unverified | RunFailure::UnverifiedUndone | RunFailure::UnverifiedUnhealthy => {
             request.note.as_deref()
         }
-        RunFailure::UndoFailed => None,
+        RunFailure::UndoneUnhealthy | RunFailure::UndoFailed => None,
     }
 }
 

@@ -246,11 +246,13 @@ pub(super) const RELEASE: OwnDefinition = OwnDefinition {
 
 pub(super) const APPROVE: OwnDefinition = OwnDefinition {
     name: "approve",
-    about: "Approve a request with its current plan",
+    about: "Approve a request",
     arguments: || {
         vec![
             request_id(),
             Arg::new("typed").value_name("CLUSTER").help("The name of the cluster, if the card asks for it"),
+            option("revision", "NUMBER", "The plan that you have read; needed if the plan has changed")
+                .value_parser(value_parser!(u32)),
             why(),
         ]
     },

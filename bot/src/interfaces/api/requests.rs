@@ -147,7 +147,7 @@ pub(super) async fn request(
 #[utoipa::path(post, path = "/api/v1/requests/{id}/votes", params(("id" = String, Path)), request_body = VoteBody,
     responses((status = 200, body = ApiRequest),
         (status = 204, description = "Vote accepted; you may not read the request"),
-        (status = 400, body = ApiProblem, description = "A text is too long"),
+        (status = 400, body = ApiProblem, description = "A text is too long, or the approval of a changed plan has no digest"),
         (status = 404, body = ApiProblem),
         (status = 409, body = ApiProblem,
             description = "Voting has ended, you have already voted, the plan has changed, a cap is reached, or another vote is forged")))]

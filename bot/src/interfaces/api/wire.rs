@@ -67,7 +67,7 @@ pub struct VoteBody {
     /// The name of the cluster, if the request requires it as a confirmation.
     pub typed: Option<String>,
     /// The `digest` of the plan that the voter has seen. Petrel refuses the vote if the plan has
-    /// changed. Without a digest, the vote applies to the current plan.
+    /// changed. An approval needs the digest if the request has had more than one plan.
     pub digest: Option<String>,
 }
 

@@ -1,0 +1,69 @@
+//! Tests approved requests whose approvers lose their rights before the run begins (G4).
+
+use super::environment::Environment;
+use super::order::{approve_as, ask_for_a_vote};
+use ledger::RequestState::{Failed, Succeeded};
+
+fn person(name: &str, identity: &str, group: &str) -> String {
+    format!("[[person]]\nname = '{name}'\nidentities = ['{identity}']\ngroups = ['{group}']\n")
+}
+
+#[tokio::test]
+async fn a_request_runs_only_if_its_approver_may_still_approve_it() {
+    let no_longer_hers = "no longer belongs to ida";
+    let cases = [
+        (String::new(), Failed, no_longer_hers),
+        (person("ida", "console:new", "sre"), Failed, no_longer_hers),
+        (person("ina", "console:ida", "sre"), Failed, no_longer_hers),
+        (
+            person("ida", "console:ida", "oncall"),
+            Failed,
+            "ida has approved this request, but is no longer an approver",
+        ),
+        (person("ida", "console:ida", "sre") + &person("ina", "console:ina", "sre"), Succeeded, "done"),
+    ];
+    for (index, (rules, end, why)) in cases.into_iter().enumerate() {
+        let env = Environment::new(&format!("runner_approver_{index}")).await;
+        let env = env.with_rules(&person("ida", "console:ida", "sre"));
+        env.deployment("checkout", 1).await;
+        let id = ask_for_a_vote(&env).await;
+        approve_as(&env, "console:ida", id).await;
+        env.replace_rules(&rules);
+        let _runner = env.runner("w1").await;
+        let note = env.ends(id, end).await;
+        assert!(note.contains(why), "{note}");
+        assert_eq!(env.image("checkout") == "shop/app:2", end == Succeeded);
+    }
+}
+
+#[tokio::test]
+async fn a_replica_that_lacks_a_new_policy_file_accepts_the_approver_that_the_file_adds() {
+    let env = Environment::new("runner_new_approver").await;
+    env.deployment("checkout", 1).await;
+    let without_ida = env.parts();
+    let env = env.with_rules(&person("ida", "console:ida", "sre"));
+    let id = ask_for_a_vote(&env).await;
+    approve_as(&env, "console:ida", id).await;
+    let _runner = without_ida.runner("w1", std::time::Duration::from_secs(5)).await;
+    env.ends(id, Succeeded).await;
+}
+
+#[tokio::test]
+async fn the_vote_of_a_person_on_call_counts_until_the_file_removes_them_from_the_rotation() {
+    let rules = |group: &str| {
+        let rotation = "[[on_call]]\nname = 'pager'\nfrom = ['night']\n";
+        let rule = "[[rule]]\nname = 'paged'\nwhen = 'target.name == \"checkout\"'\naction = '*'\ndecide = 'approve'\nfrom = ['pager']\n";
+        [&person("ida", "console:ida", group), &person("ina", "console:ina", "night"), rotation, rule]
+            .concat()
+    };
+    for (group, end) in [("night", Succeeded), ("sre", Failed)] {
+        let env = Environment::new(&format!("runner_on_call_{group}")).await.with_rules(&rules("night"));
+        env.deployment("checkout", 1).await;
+        let id = ask_for_a_vote(&env).await;
+        approve_as(&env, "console:ida", id).await;
+        env.replace_rules(&format!("# A new version.\n{}", rules(group)));
+        let _runner = env.runner("w1").await;
+        let note = env.ends(id, end).await;
+        assert_eq!(note.contains("no longer an approver"), end == Failed, "{note}");
+    }
+}
