@@ -317,7 +317,7 @@ tests:
           - exp_labels: {severity: warning}
             exp_annotations:
               summary: A workload may be unhealthy after an undo
-              description: "Petrel has undone 2 changes within an hour, but could not confirm that their workloads recovered. Look for them in `requests --state rolled_back`, and check these workloads."
+              description: "Petrel has undone 2 changes within an hour, but could not confirm that their workloads recovered. Look for them in `requests --state rolled_back --state failed`, and check these workloads."
 
   - name: one failed call of the compliance service raises an alert for 15 minutes
     interval: 1m

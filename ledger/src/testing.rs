@@ -236,7 +236,7 @@ pub fn vote(request: &Request, person: &str) -> Vote {
         actor: actor(person),
         groups: vec!["sre".into()],
         verdict: Verdict::Approve,
-        digest: request.digest,
+        digest: request.digest_for_votes(),
         reason: None,
         typed: None,
         at: at(1),

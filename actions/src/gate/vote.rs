@@ -19,7 +19,7 @@ pub struct Ballot {
     pub request: RequestId,
     pub actor: Actor,
     pub verdict: Verdict,
-    /// The digest of the plan on the card, in hex.
+    /// The value of [`Request::digest_for_votes`] that the voter has seen, in hex.
     /// `None` means the current plan. An approval needs a digest once a plan has been replaced.
     pub digest: Option<String>,
     pub reason: Option<String>,
@@ -162,7 +162,7 @@ impl Ballot {
         let digest: Digest = match &self.digest {
             Some(text) => text.parse().ok()?,
             // A typed vote is for the current plan.
-            None => request?.digest,
+            None => request?.digest_for_votes(),
         };
         let mut groups = policy.voting_groups(&voter);
         if let Some(Request { ask, decision: Decision::Needs { quorum, .. }, .. }) = request {
@@ -185,7 +185,7 @@ fn ambiguous_approval(request: &Request) -> Refusal {
     let (id, revision) = (request.id.short(), request.revision);
     let reason = format!(
         "This request has a new plan. Read it with `request {id}`. Then click Approve, or type \
-         `approve {id} --revision {revision}`. API clients must send the plan's digest."
+         `approve {id} --revision {revision}`. API clients must send the request's field `digest`."
     );
     Refusal::Invalid { reason }
 }

@@ -1,42 +1,44 @@
-//! Stops a request if one of its approvers has lost the right to approve it (G4).
+//! Checks that the approvers of a request may still approve it (G4).
 
-use super::attempt::{Attempt, fail_unstarted};
+use super::attempt::Attempt;
 use super::lease::Result;
-use super::messages::REQUEST_AGAIN;
 use crate::identity;
 use jiff::Timestamp;
-use ledger::Decision;
+use ledger::{Decision, Quorum, Vote};
 
 impl Attempt<'_> {
-    /// Ends the run if an identity that voted no longer belongs to its person, or if the policy
-    /// file has removed that person from the approving groups. Call this before the first change.
-    pub async fn ensure_votes_still_count(&self) -> Result<()> {
+    /// Returns why the request's approval no longer counts, or `None` if all votes still count.
+    pub async fn why_approval_is_void(&self) -> Result<Option<String>> {
         let (ledger, request) = (&self.runner.ledger, self.request());
-        let Decision::Needs { quorum, .. } = &request.decision else { return Ok(()) };
-        let policy = self.runner.policy.current();
+        let Decision::Needs { quorum, .. } = &request.decision else { return Ok(None) };
         let view = self.lease.write(|| ledger.view(request.id)).await?;
         let votes = view.map(|view| view.votes).unwrap_or_default();
         // The view omits forged votes, which must not let a voter escape the check (G10).
         if votes.len() < quorum.votes as usize {
-            return Err(fail_unstarted("a vote is missing in the database, or forged", REQUEST_AGAIN));
+            return Ok(Some("a vote is missing in the database, or forged".into()));
         }
-        for vote in votes {
-            // Another replica may have taken the vote with a newer file that adds the voter.
-            if policy.may_be_outdated_at(vote.at, Timestamp::now()) {
-                continue;
+        for vote in &votes {
+            if let Some(why) = self.why_vote_is_void(vote, quorum).await? {
+                return Ok(Some(why));
             }
-            let who = self.lease.write(|| identity::who(&policy, ledger, &vote.actor)).await?;
-            let why = match who.filter(|who| who.person == vote.person) {
-                Some(who) if policy.still_counts(&who, &vote, quorum) => continue,
-                Some(who) => {
-                    format!("{} has approved this request, but is no longer an approver", who.person)
-                }
-                None => {
-                    format!("the identity that approved this request no longer belongs to {}", vote.person)
-                }
-            };
-            return Err(fail_unstarted(&why, REQUEST_AGAIN));
         }
-        Ok(())
+        Ok(None)
+    }
+
+    async fn why_vote_is_void(&self, vote: &Vote, quorum: &Quorum) -> Result<Option<String>> {
+        let (ledger, policy) = (&self.runner.ledger, self.runner.policy.current());
+        let Vote { actor, person, at, .. } = vote;
+        // Another replica may have taken the vote with a newer policy file that adds the voter.
+        let is_file_current = !policy.may_be_outdated_at(*at, Timestamp::now());
+        let who = self.lease.write(|| identity::who(&policy, ledger, actor)).await?;
+        if let Some(who) = who.filter(|who| who.person == *person) {
+            let is_void = is_file_current && !policy.still_counts(&who, vote, quorum);
+            return Ok(
+                is_void.then(|| format!("{person} has approved this request, but is no longer an approver"))
+            );
+        }
+        // Links are in the database, so all replicas see their removal at once.
+        let is_void = is_file_current || self.lease.write(|| ledger.was_linked_since(actor, *at)).await?;
+        Ok(is_void.then(|| format!("the identity that approved this request no longer belongs to {person}")))
     }
 }

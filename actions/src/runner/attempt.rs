@@ -266,11 +266,6 @@ pub(super) enum ObjectState {
     Unreadable(String),
 }
 
-/// Returns the end of a run that fails before its first change.
-pub(super) fn fail_unstarted(why: &str, advice: &str) -> Exit {
-    Exit::Ended(RunOutcome::Failed(messages::nothing_done(why, advice)))
-}
-
 /// Returns true for a temporary change or a drill. Its changes must never stay (G6).
 pub(super) fn is_short_lived(plan: &Plan) -> bool {
     plan.flow.undo == UndoWhen::Always || plan.is_drill()

@@ -83,9 +83,7 @@ pub(super) fn cleaned_up(plan: &Plan, records: &[StepRecord]) -> Option<String> 
         1..=MAX_LISTED_CHANGES => plain(&names.join("; ")),
         count => format!("{count} changes"),
     };
-    Some(format!(
-        "The runbook's cleanup did this: {names}. Check the current state before you undo anything."
-    ))
+    Some(format!("The runbook's cleanup did this: {names}. Check the current state."))
 }
 
 /// Returns true if a drain was cancelled or has failed. It may have evicted some pods.

@@ -51,6 +51,7 @@ mod stop;
 mod supersede;
 mod suspend;
 mod undo;
+mod undo_rollout;
 mod undo_step;
 mod verify;
 mod wait;

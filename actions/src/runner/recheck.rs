@@ -5,7 +5,7 @@ use super::report::plain;
 use crate::catalogue::{PlanContext, PlanError};
 use crate::cluster::ClusterError;
 use crate::policy::{Facts, RequestFacts, refused_by};
-use crate::runner::attempt::{Attempt, backoff, fail_unstarted, is_transient};
+use crate::runner::attempt::{Attempt, backoff, is_transient};
 use crate::runner::lease::{Exit, Result};
 use crate::runner::reported_error::ReportedError;
 use crate::runner::{effect, messages, rollback};
@@ -67,7 +67,7 @@ impl Attempt<'_> {
                         self.clear_progress().await?;
                     }
                     self.ask_compliance().await?;
-                    Box::pin(self.ensure_votes_still_count()).await?;
+                    self.ensure_still_approved().await?;
                     // The plan also holds if a break-glass request has restored the old values.
                     Box::pin(self.ensure_not_overtaken(self.plan())).await?;
                     // Check again, because planning and the compliance service can take long.
@@ -115,9 +115,15 @@ impl Attempt<'_> {
     /// Checks expiry, freezes and caps for a plan without steps, whose result is its only effect.
     pub async fn recheck_before_result(&self) -> Result<()> {
         self.ask_compliance().await?;
-        Box::pin(self.ensure_votes_still_count()).await?;
+        self.ensure_still_approved().await?;
         self.lease.read_cancellation().await?;
         self.ensure_may_change(0).await
+    }
+
+    /// Ends the run if one of its votes no longer counts.
+    async fn ensure_still_approved(&self) -> Result<()> {
+        let why = Box::pin(self.why_approval_is_void()).await?;
+        why.map_or(Ok(()), |why| Err(fail_unstarted(&why, messages::REQUEST_AGAIN)))
     }
 
     /// Ends or postpones the run if it is cancelled, expired or frozen, or if a cap is full.
@@ -323,6 +329,11 @@ fn hide_secrets(error: PlanError) -> PlanError {
         PlanError::Cluster(error) if is_transient(&error) => PlanError::Cluster(error),
         error => PlanError::Invalid(hide(&error.to_string())),
     }
+}
+
+/// Returns the end of a run that fails before its first change.
+fn fail_unstarted(why: &str, advice: &str) -> Exit {
+    Exit::Ended(RunOutcome::Failed(messages::nothing_done(why, advice)))
 }
 
 /// Returns true if the new plan needs approval for a reason that the approvers have not seen.

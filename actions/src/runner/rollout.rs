@@ -105,7 +105,7 @@ impl Attempt<'_> {
 
     /// Returns true if the plan allows the deletion of pods that block a rollout. The undo of a
     /// changed pod template allows it too, because the pods must not keep the change.
-    pub fn may_unblock(&self, workload: &ObjectRef) -> bool {
+    fn may_unblock(&self, workload: &ObjectRef) -> bool {
         let plan = self.plan();
         let mut undo = plan.undoable(&self.records).into_iter().map(|index| &plan.undo[index]);
         let is_changed = plan.blast.with_new_template.iter().any(|changed| changed.is_same(workload));

@@ -242,7 +242,7 @@ impl Attempt<'_> {
         let has_no_key = matches!(step, Step::Delete { .. } | Step::Subresource { .. });
         let result = match evidence {
             ChangeEvidence::Ours if has_no_key && context.phase == Phase::Act => {
-                self.result_without_proof(context.index)
+                Box::pin(self.result_without_proof(context.index)).await?
             }
             ChangeEvidence::Ours => StepResult::Done,
             ChangeEvidence::Overtaken => context.overtaken_result(seen.as_ref()),

@@ -9,7 +9,7 @@ use crate::runner::effect::StepOutcome;
 use crate::runner::lease::Result;
 use crate::{live as state, words};
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Condition, Formula, Phase, RequestState, RunOutcome, Step, StepRecord, StepState};
+use ledger::{Condition, Formula, Phase, RequestState, RunFailure, RunOutcome, Step, StepRecord, StepState};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use tokio::time::Instant;
@@ -30,22 +30,13 @@ impl Attempt<'_> {
             return Ok(ended);
         }
         // An undo has already run the cleanup.
-        let failure = if self.is_undoing { None } else { self.clean_up().await? };
-        if self.is_undoing && ended.state() == RequestState::RolledBack {
-            return Ok(ended);
+        if !self.is_undoing {
+            ended = with_cleanup_failure(ended, self.clean_up().await?);
         }
-        if let Some((note, done)) = ended.note_mut().zip(messages::cleaned_up(self.plan(), &self.records)) {
-            *note = format!("{}. {done}", note.trim_end_matches('.'));
+        if let Some(changes) = messages::cleaned_up(self.plan(), &self.records) {
+            append(&mut ended, &changes);
         }
-        let Some(why) = failure else { return Ok(ended) };
-        let note = |note: String| format!("{}. {}", note.trim_end_matches('.'), plain(&why));
-        Ok(match ended {
-            RunOutcome::Unknown(so_far) => RunOutcome::Unknown(note(so_far)),
-            RunOutcome::Failed(so_far) | RunOutcome::RolledBack(so_far) | RunOutcome::Cancelled(so_far) => {
-                RunOutcome::Failed(note(so_far))
-            }
-            succeeded => succeeded,
-        })
+        Ok(ended)
     }
 
     /// Executes the steps of `on stop`. Stops at the first failure and returns the reason. People
@@ -59,7 +50,7 @@ impl Attempt<'_> {
                 && self.step_of(record).is_change()
         };
         let must_check = !self.has_changed() && self.claim.steps.iter().any(is_interrupted);
-        let too_late = must_check.then(|| self.why_too_late(Timestamp::now())).flatten();
+        let too_late = if must_check { self.why_no_first_change().await? } else { None };
         for (when, mut steps) in self.plan().on_stop(&self.records) {
             // If the run has changed nothing, skip the cleanup's changes: no freeze, expiry or plan
             // check would protect them (G2, G3). Also skip its waits, which depend on these
@@ -203,5 +194,27 @@ impl Attempt<'_> {
         };
         self.store_result(Phase::Stop, index, &result, StepOutcome::default()).await?;
         Ok(result)
+    }
+}
+
+/// Appends a cleanup failure to the outcome. The run then fails, unless it is `unknown`.
+pub(super) fn with_cleanup_failure(mut ended: RunOutcome, failure: Option<String>) -> RunOutcome {
+    use RunFailure::{PartlyUndoneUnhealthy, UndoneUnhealthy, UnverifiedUndone, UnverifiedUnhealthy};
+    let Some(why) = failure else { return ended };
+    append(&mut ended, &plain(&why));
+    match ended {
+        RunOutcome::RolledBack(note)
+        | RunOutcome::Cancelled(note)
+        | RunOutcome::FailedWith(UnverifiedUndone, note) => RunOutcome::Failed(note),
+        RunOutcome::FailedWith(UnverifiedUnhealthy | UndoneUnhealthy, note) => {
+            RunOutcome::FailedWith(PartlyUndoneUnhealthy, note)
+        }
+        other => other,
+    }
+}
+
+fn append(outcome: &mut RunOutcome, sentence: &str) {
+    if let Some(note) = outcome.note_mut() {
+        *note = format!("{}. {sentence}", note.trim_end_matches('.'));
     }
 }

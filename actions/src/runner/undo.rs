@@ -1,30 +1,19 @@
 //! Undoes the changes of a run: executes the undo steps, verifies them, and chooses the outcome.
-//! The module `undo_step` executes a single undo step.
+//! The module `undo_step` executes a single undo step, and `undo_rollout` waits for workloads.
 
 use super::attempt::{Attempt, UndoReason, backoff};
 use super::comparison::{RestoreCheck, object_name, why_adopting_workload_stays};
-use super::condition::{OnCancel, VerifyOutcome, object_of};
+use super::condition::OnCancel;
 use super::lease::Result;
 use super::report::{NotUndoneReport, plain};
+use super::stop::with_cleanup_failure;
 use super::undo_step::{UndoStart, UndoStepResult};
 use super::{effect, messages};
 use crate::catalogue::restores_settings;
-use crate::gitops;
-use crate::json::items;
 use crate::objects::{WORKLOADS, listed};
-use futures::future::try_join_all;
-use jiff::{SignedDuration, Timestamp};
-use ledger::{
-    Condition, ObjectRef, Phase, Plan, RunFailure, RunOutcome, Step, StepState, UndoCause, action_name,
-};
-use serde_json::Value;
-use std::sync::atomic::Ordering::Relaxed;
+use ledger::{ObjectRef, Phase, RunFailure, RunOutcome, Step, StepState, UndoCause};
 use tokio::time::Instant;
 
-/// How long to wait until a resumed GitOps tool has synced.
-const SYNC_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
-/// How long an incomplete or failed undo waits for restored StatefulSets and DaemonSets.
-const UNBLOCK_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 /// The kinds that run pods, apart from [`WORKLOADS`].
 const OTHER_WORKLOADS: [&str; 4] = ["ReplicaSet", "Job", "CronJob", "Pod"];
 
@@ -84,29 +73,43 @@ impl Attempt<'_> {
             is_planned_end: reason.cause == UndoCause::TimeIsOver && self.is_temporary() && self.has_acted(),
             reason,
         };
-        let mut results = UndoResults::default();
-        if !context.is_planned_end {
-            results.obstacles.extend(Box::pin(self.clean_up()).await?);
-        }
+        let cleanup_failure = if context.is_planned_end { None } else { Box::pin(self.clean_up()).await? };
         self.is_undoing = true;
+        let mut results = UndoResults::default();
         self.execute_undo_steps(&context.reason, &mut results).await?;
-        if results.first_unknown.is_some() || !results.obstacles.is_empty() {
-            results
-                .obstacles
-                .extend(Box::pin(self.unblock_restored_workloads(&context, &results.done)).await?);
-        }
+        let has_reached_goal = context.is_planned_end || !results.done.is_empty();
+        let outcome = if results.first_unknown.is_none() && results.obstacles.is_empty() && has_reached_goal {
+            Box::pin(self.verify_undo(&context, &results)).await?
+        } else {
+            Box::pin(self.finish_incomplete_undo(&context, results)).await?
+        };
+        Ok(with_cleanup_failure(outcome, cleanup_failure))
+    }
+
+    /// Checks the workloads that an incomplete undo has restored, and returns the run's outcome.
+    async fn finish_incomplete_undo(
+        &self,
+        context: &UndoContext,
+        mut results: UndoResults,
+    ) -> Result<RunOutcome> {
+        let problems = Box::pin(self.watch_each_workload(context.on_cancel, &results.done)).await?;
+        let is_healthy = problems.is_empty();
+        results.obstacles.extend(problems);
         if let Some(outcome) = self.unknown_undo_outcome(&context.reason, &results) {
             return Ok(outcome);
-        }
-        let has_reached_goal = context.is_planned_end || !results.done.is_empty();
-        if results.obstacles.is_empty() && has_reached_goal {
-            return self.verify_undo(&context, &results).await;
         }
         let mut kept = results.kept();
         kept.extend(results.restored_settings_warning().filter(|_| !self.is_temporary()));
         results.obstacles.extend(kept);
         let outcome = self.incomplete_undo_outcome(&context.reason, &results);
-        self.escalate_if_pods_keep_change(outcome, results).await
+        Ok(match self.escalate_if_pods_keep_change(outcome, results).await? {
+            RunOutcome::Failed(note) | RunOutcome::FailedWith(RunFailure::Unverified, note)
+                if !is_healthy =>
+            {
+                RunOutcome::FailedWith(RunFailure::PartlyUndoneUnhealthy, note)
+            }
+            outcome => outcome,
+        })
     }
 
     /// Executes the undo steps of all changes that this run has made. Then asks people about the
@@ -179,7 +182,10 @@ impl Attempt<'_> {
             let key = effect::step_key(self.request(), Phase::Undo, *index);
             let details = messages::unknown(self.plan(), Phase::Undo, &self.records, *index, &key, why);
             let cause = plain(&reason.text);
-            let note = format!("{cause}. While undoing, {details}");
+            let mut note = format!("{cause}. While undoing, {details}");
+            if !results.obstacles.is_empty() {
+                note = format!("{note} Also, {}.", plain(&results.obstacles.join("; ")));
+            }
             return Some(RunOutcome::Unknown(results.with_kept(note)));
         }
         // A failed undo of a temporary change or a drill is always reported as "Not undone".
@@ -255,7 +261,7 @@ impl Attempt<'_> {
             let cause = plain(reason.text.trim_end_matches('.'));
             return Ok(RunOutcome::Unknown(format!("{cause}. {problem}")));
         }
-        let problem = self.watch_undo_rollouts(context, &results.done).await?;
+        let problem = self.watch_undo_rollouts(context.on_cancel, &results.done).await?;
         if let Some(mut obstacle) = self.pods_with_change_after_rollouts(results).await? {
             if let Some(problem) = &problem {
                 obstacle = format!("{obstacle}; {problem}");
@@ -275,68 +281,6 @@ impl Attempt<'_> {
             (false, true) => RunOutcome::RolledBack(note),
             (false, false) => RunOutcome::FailedWith(RunFailure::UndoneUnhealthy, note),
         })
-    }
-
-    /// Deletes the pods that block restored StatefulSets and DaemonSets. Kubernetes does not
-    /// replace them. Returns the problems of the rollouts that do not complete.
-    async fn unblock_restored_workloads(&self, context: &UndoContext, done: &[Step]) -> Result<Vec<String>> {
-        if self.has_lost_cluster.load(Relaxed) {
-            return Ok(Vec::new());
-        }
-        let conditions = rollout_conditions(self.plan(), done);
-        let until = Timestamp::now() + self.verification_timeout().min(UNBLOCK_TIMEOUT);
-        // Watch each workload separately, because the first failed condition ends a watch.
-        let mut watches = Vec::new();
-        for own in conditions.chunk_by(|one, next| object_of(one) == object_of(next)) {
-            if let Some(object) = object_of(&own[0]).filter(|object| self.may_unblock(object)) {
-                watches.push(async move {
-                    let problem = self.problem_of(self.watch(own, until, context.on_cancel).await?).await;
-                    Ok(problem.map(|why| {
-                        format!(
-                            "Petrel could not verify the restored {} {} ({why})",
-                            object.kind, object.name
-                        )
-                    }))
-                });
-            }
-        }
-        let problems: Result<Vec<Option<String>>> = try_join_all(watches).await;
-        Ok(problems?.into_iter().flatten().collect())
-    }
-
-    /// Waits for the rollouts that the undo steps have started. Returns the problem, if any.
-    async fn watch_undo_rollouts(&self, context: &UndoContext, done: &[Step]) -> Result<Option<String>> {
-        // Wait for the sync, but ignore its result, because some applications are never in sync.
-        let resumed: Vec<Condition> = done.iter().filter_map(gitops::sync_condition).collect();
-        if !resumed.is_empty() {
-            self.watch(&resumed, Timestamp::now() + SYNC_TIMEOUT, OnCancel::Continue).await?;
-        }
-        let until = Timestamp::now() + self.verification_timeout();
-        let conditions = rollout_conditions(self.plan(), done);
-        let outcome = self.watch(&conditions, until, context.on_cancel).await?;
-        // One failing workload has ended the watch, but the others may still be blocked.
-        let has_several = conditions.windows(2).any(|pair| object_of(&pair[0]) != object_of(&pair[1]));
-        let mut others = Vec::new();
-        if has_several && matches!(outcome, VerifyOutcome::Fails(_)) {
-            others = Box::pin(self.unblock_restored_workloads(context, done)).await?;
-        }
-        let Some(first) = self.problem_of(outcome).await else { return Ok(None) };
-        others.retain(|other| !other.contains(&first));
-        Ok(Some([vec![first], others].concat().join("; ")))
-    }
-
-    async fn problem_of(&self, outcome: VerifyOutcome) -> Option<String> {
-        match outcome {
-            VerifyOutcome::Holds => None,
-            VerifyOutcome::Fails(why)
-            | VerifyOutcome::Halted(why)
-            | VerifyOutcome::SurplusPods(why)
-            | VerifyOutcome::Unknown(why) => Some(why),
-            VerifyOutcome::Reverted(tool) => Some(format!("{tool} has overwritten the undo")),
-            VerifyOutcome::Cancelled(by) => {
-                Some(self.name_of(&by).await + " stopped the check of the rollout")
-            }
-        }
     }
 
     /// Returns why pods still run the change, or `None` if no pod does.
@@ -443,54 +387,4 @@ fn not_undone_in_pods(cause: &str, obstacle: &str) -> RunOutcome {
         advice: None,
     };
     RunOutcome::FailedWith(RunFailure::UndoFailed, report.to_string())
-}
-
-/// Returns the conditions that verify an undo: each restored workload completes its rollout and
-/// does not crash. A workload that already crashed before the change never meets them.
-fn rollout_conditions(plan: &Plan, undone: &[Step]) -> Vec<Condition> {
-    let verified = plan.verify.conditions.iter().filter_map(|condition| match condition {
-        Condition::RolloutComplete { object } => Some(object),
-        _ => None,
-    });
-    let mut conditions = Vec::new();
-    for step in undone {
-        let restored: Vec<&ObjectRef> = match step {
-            Step::Patch { object, body, .. }
-                if WORKLOADS.contains(&object.kind.as_str()) && writes_spec(body) =>
-            {
-                vec![object]
-            }
-            Step::Helm { deletes, .. } if plan.action != action_name::HELM_INSTALL => verified
-                .clone()
-                .filter(|object| !deletes.iter().any(|deleted| deleted.is_same(object)))
-                .collect(),
-            _ => continue,
-        };
-        for object in restored {
-            conditions.push(Condition::RolloutComplete { object: object.clone() });
-            conditions.push(Condition::NotCrashLooping { object: object.clone() });
-            // The controller keeps surplus pods for good if several of them are not ready.
-            if object.kind == "StatefulSet" && may_remove_pods(step) {
-                conditions.push(Condition::NoSurplusPods { object: object.clone() });
-            }
-        }
-    }
-    conditions
-}
-
-/// Returns true if a patch writes the `spec`. Other patches start no rollout.
-fn writes_spec(patch: &Value) -> bool {
-    let touches =
-        |operation: &Value| operation["path"].as_str().is_some_and(|path| path.starts_with("/spec"));
-    patch.get("spec").is_some() || items(patch).any(touches)
-}
-
-fn may_remove_pods(step: &Step) -> bool {
-    let Step::Patch { body, .. } = step else { return true };
-    ["/spec/replicas", "/spec/ordinals"].into_iter().any(|field| {
-        let touches = |operation: &Value| {
-            operation["path"].as_str().is_some_and(|path| path.starts_with(field) || path == "/spec")
-        };
-        body.pointer(field).is_some() || items(body).any(touches)
-    })
 }

@@ -49,7 +49,7 @@ impl Attempt<'_> {
                         let step = DrainStep { nodes: &nodes, force: *force, until, interrupted_since };
                         match self.drain(&cluster, step).await? {
                             StepResult::Done if interrupted_since.is_some() => {
-                                self.result_without_proof(index)
+                                Box::pin(self.result_without_proof(index)).await?
                             }
                             result => result,
                         }

@@ -61,8 +61,8 @@ impl Attempt<'_> {
     }
 
     /// Returns why a change must not be sent now (G2). Call this before each attempt to send it.
-    /// A cancellation stops every change of the plan. An expiry, a freeze and a stricter policy
-    /// stop a change only until one has succeeded.
+    /// A cancellation stops every change of the plan. An expiry, a freeze, a stricter policy and
+    /// the removal of an approver stop a change only until one has succeeded.
     pub async fn why_must_not_send(&self, phase: Phase) -> Result<Option<String>> {
         if phase != Phase::Act {
             return Ok(None);
@@ -70,20 +70,25 @@ impl Attempt<'_> {
         if self.has_changed() {
             return Ok(self.lease.cancelled().map(|_| CANCELLED.into()));
         }
-        let cancelled = self.lease.read_cancellation().await?.map(|_| CANCELLED.into());
-        Ok(cancelled.or_else(|| self.why_too_late(Timestamp::now())))
+        let obstacle = self.why_no_first_change().await?;
+        Ok(self.lease.read_cancellation().await?.map(|_| CANCELLED.into()).or(obstacle))
+    }
+
+    /// Returns why the first change must not be sent: an expiry, a freeze, a stricter policy or a
+    /// removed approver.
+    pub async fn why_no_first_change(&self) -> Result<Option<String>> {
+        let void = Box::pin(self.why_approval_is_void()).await?;
+        Ok(self.why_too_late(Timestamp::now()).or(void))
     }
 
     /// Returns the result of an interrupted step whose effect is visible, but may be somebody
-    /// else's. That must not let an expired or frozen run continue with further changes (G2).
-    pub fn result_without_proof(&self, index: u32) -> StepResult {
+    /// else's. That must not let a run continue if it may no longer make a first change (G2).
+    pub async fn result_without_proof(&self, index: u32) -> Result<StepResult> {
         let has_more = self.plan().steps.iter().skip(index as usize + 1).any(Step::is_change);
-        match self.why_too_late(Timestamp::now()).filter(|_| has_more && !self.has_changed()) {
-            Some(why) => {
-                StepResult::Unknown(format!("somebody else may have done it. The run stops, because {why}"))
-            }
-            None => StepResult::Done,
-        }
+        let why = if has_more && !self.has_changed() { self.why_no_first_change().await? } else { None };
+        Ok(why.map_or(StepResult::Done, |why| {
+            StepResult::Unknown(format!("somebody else may have done it. The run stops, because {why}"))
+        }))
     }
 
     /// Returns why a run must not begin a step, if none of its changes has succeeded yet (G2). That

@@ -174,7 +174,7 @@ pub fn ballot(request: &Request, actor: &str, verdict: Verdict) -> Ballot {
         request: request.id,
         actor: actor.parse::<Actor>().unwrap(),
         verdict,
-        digest: Some(request.digest.to_string()),
+        digest: Some(request.digest_for_votes().to_string()),
         reason: None,
         typed: None,
         passkey_for: None,

@@ -1,8 +1,13 @@
 //! Tests approved requests whose approvers lose their rights before the run begins (G4).
 
-use super::environment::Environment;
-use super::order::{approve_as, ask_for_a_vote};
+use super::environment::{Environment, eventually};
+use super::order::{approve_as, ask_for_a_vote, submit};
+use super::outside::{count, environment, http};
+use crate::metric::standin::StandIn;
+use crate::runbook::write::{at, each, now, op, runbook, value, wait};
+use jiff::{SignedDuration, Timestamp};
 use ledger::RequestState::{Failed, Succeeded};
+use ledger::{Actor, FormulaOperation, LinkOffer, Person};
 
 fn person(name: &str, identity: &str, group: &str) -> String {
     format!("[[person]]\nname = '{name}'\nidentities = ['{identity}']\ngroups = ['{group}']\n")
@@ -66,4 +71,41 @@ async fn the_vote_of_a_person_on_call_counts_until_the_file_removes_them_from_th
         let note = env.ends(id, end).await;
         assert_eq!(note.contains("no longer an approver"), end == Failed, "{note}");
     }
+}
+
+#[tokio::test]
+async fn a_loop_stops_if_its_approver_is_removed_before_any_change_has_succeeded() {
+    let service = StandIn::start(|_| (400, "{}".into())).await;
+    // Each item waits until the Deployment has `n` replicas.
+    let has_n_replicas = op(now("it.spec.replicas"), FormulaOperation::Equal, at("n"));
+    let steps = vec![each("n", value([1, 2]), 1, vec![wait(600, has_n_replicas), http("POST", "es/task")])];
+    let env = environment("approver_loop", &service.url, runbook("call-twice", "Deployment", steps)).await;
+    let rule = "[[rule]]\nname = 'calls'\naction = 'call-twice'\ndecide = 'approve'\nfrom = ['sre']\n";
+    let env = env.with_rules(&(person("ida", "console:ida", "sre") + rule));
+    let id = submit(&env, env.planned("call-twice deploy/checkout", |_| {}).await.ask).await;
+    approve_as(&env, "console:ida", id).await;
+    let _runner = env.runner("w1").await;
+    eventually("the first call", async || count(&service, "POST") == 1).await;
+    env.replace_rules(rule);
+    env.deployment("checkout", 2).await;
+    let (_, note) = env.end(id).await;
+    assert!(note.contains("no longer belongs to ida"), "{note}");
+    assert_eq!(count(&service, "POST"), 1);
+}
+
+#[tokio::test]
+async fn the_vote_of_an_unlinked_identity_stops_counting_at_once() {
+    let env = Environment::new("runner_approver_unlinked").await;
+    env.deployment("checkout", 1).await;
+    let (bob, thief): (Actor, Actor) = ("console:bob".parse().unwrap(), "slack:T1:U9".parse().unwrap());
+    let (person, now) = (Person("bob".into()), Timestamp::now());
+    let offer = LinkOffer { person: person.clone(), actor: bob.clone(), room: None, key: "k".into() };
+    assert!(env.ledger.offer_link(&offer, &[1; 32], SignedDuration::from_mins(10), now).await.unwrap());
+    env.ledger.redeem_link(&[1; 32], &thief, now).await.unwrap();
+    let id = ask_for_a_vote(&env).await;
+    approve_as(&env, thief.as_str(), id).await;
+    assert!(env.ledger.unlink(&person, &thief, &bob, Timestamp::now()).await.unwrap());
+    let _runner = env.runner("w1").await;
+    let note = env.ends(id, Failed).await;
+    assert!(note.contains("no longer belongs to bob"), "{note}");
 }

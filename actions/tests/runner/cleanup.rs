@@ -171,3 +171,21 @@ async fn a_result_names_the_cleanup_and_does_not_say_that_the_change_remains() {
     assert!(note.contains("cleanup did this: change Deployment checkout."), "{note}");
     assert!(!note.contains("in effect"), "{note}");
 }
+
+#[tokio::test]
+async fn a_complete_undo_reports_the_result_of_the_cleanup() {
+    for (status, end, text) in [
+        (200, RequestState::RolledBack, "Undone. The runbook's cleanup did this: "),
+        (400, RequestState::Failed, "Undone. Cleanup failed at "),
+    ] {
+        let service = StandIn::start(move |_| (status, "{}".into())).await;
+        let steps = vec![set("it.spec.replicas", value(3)), on_stop_delete(), wait(600, value(false))];
+        let (env, id) = ask(&format!("undo-cleanup-{status}"), &service, steps).await;
+        let _runner = env.runner("w1").await;
+        eventually("the change", async || env.replicas("checkout") == 3).await;
+        env.cancel(id).await;
+        let note = env.ends(id, end).await;
+        assert!(note.contains(text) && !note.contains("by hand"), "{note}");
+        assert_eq!(env.replicas("checkout"), 1);
+    }
+}

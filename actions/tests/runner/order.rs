@@ -22,7 +22,7 @@ pub(super) async fn ask_for_a_vote(env: &Environment) -> RequestId {
     submit(env, env.planned("set-image deploy/checkout app=shop/app:2", |_| {}).await.ask).await
 }
 
-async fn submit(env: &Environment, ask: Ask) -> RequestId {
+pub(super) async fn submit(env: &Environment, ask: Ask) -> RequestId {
     match env.gate().submit(ask, &RequestOrigin::Other, Timestamp::now()).await.expect("an outcome") {
         SubmitOutcome::Request { request, .. } => request.id,
         other => panic!("no request: {other:?}"),

@@ -98,6 +98,18 @@ async fn a_surplus_pod_does_not_count_for_a_missing_one() {
 }
 
 #[tokio::test]
+async fn a_stateful_set_without_surplus_pods_still_needs_its_wanted_pods() {
+    let env = with_database("surplus_none", 1).await;
+    refuse_new_pods(&env);
+    let _runner = env.runner("w1").await;
+    let only_surplus = |plan: &mut Plan| {
+        let object = plan.steps[0].object().expect("the set").clone();
+        plan.verify.conditions = vec![Condition::NoSurplusPods { object }];
+    };
+    waits_for(&env, env.ask_with("scale sts/db 2", only_surplus).await, "1 of 2 pods ready").await;
+}
+
+#[tokio::test]
 async fn the_undo_of_other_ordinals_waits_for_the_original_pods() {
     let env = with_database("surplus_undo_ordinals", 1).await;
     let _runner = env.runner("w1").await;

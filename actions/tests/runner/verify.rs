@@ -422,3 +422,20 @@ async fn a_verified_run_removes_the_warnings_that_an_earlier_worker_stored() {
     env.ends(id, RequestState::Succeeded).await;
     assert_eq!(env.view(id).await.run.unwrap().warnings, None);
 }
+
+#[tokio::test]
+async fn an_incomplete_undo_checks_the_deployment_that_it_has_restored() {
+    use super::plans::{self, paused, scale, wait};
+    let env = plans::environment("runner_partial_unhealthy").await;
+    env.practice.apply(deployment("cart", 2, "crash"));
+    env.practice.settled().await;
+    let flow = ledger::Flow { undo: ledger::UndoWhen::AfterFailure, ..Default::default() };
+    let id = plans::ask(&env, vec![scale("cart", 3), wait(None, 600)], flow).await;
+    let _runner = env.runner("w1").await;
+    paused(&env, id).await;
+    env.deployment("checkout", 5).await;
+    env.cancel(id).await;
+    let note = env.ends(id, RequestState::Failed).await;
+    assert!(note.contains("could not verify the restored Deployment cart"), "{note}");
+    assert_eq!(env.ledger.gauges().await.unwrap().unhealthy_undos, 1);
+}

@@ -36,7 +36,7 @@ async fn digest_of_revision(
     let view = app.ledger.view(request).await?.filter(|view| view.request.revision == *revision);
     let Some(view) = view else { return Ok(Some(String::new())) };
     // After the start, an approval answers the run's question, which has another digest.
-    Ok((view.request.state == RequestState::Awaiting).then(|| view.request.digest.to_string()))
+    Ok((view.request.state == RequestState::Awaiting).then(|| view.request.digest_for_votes().to_string()))
 }
 
 /// Handles `cancel <ID>`.

@@ -79,7 +79,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A workload may be unhealthy after an undo
-          description: "Petrel has undone {{ $value }} changes within an hour, but could not confirm that their workloads recovered. Look for them in `requests --state rolled_back`, and check these workloads."
+          description: "Petrel has undone {{ $value }} changes within an hour, but could not confirm that their workloads recovered. Look for them in `requests --state rolled_back --state failed`, and check these workloads."
 
       # A busy queue is never empty, so these alerts count only items that have waited over a minute.
       # `max` comes first. Otherwise the last value of a deleted pod would count for the whole time.

@@ -118,7 +118,7 @@ impl Request {
         }
         // A typed vote does not say which plan it is for. It may have waited in the inbox while the
         // plan changed, so refuse a vote that is older than the current plan.
-        if vote.digest != self.digest || self.was_replanned_after(vote.at) {
+        if vote.digest != self.digest_for_votes() || self.was_replanned_after(vote.at) {
             return Err(Refusal::PlanChanged);
         }
         if !vote.is_entitled(quorum) {
@@ -133,6 +133,15 @@ impl Request {
             return Err(Refusal::TypeCluster { cluster: cluster.clone() });
         }
         Ok(())
+    }
+
+    /// Returns the digest that a new vote must name (G3). It differs for each revision, because a
+    /// plan with a new warning or a larger impact can have the same digest as the earlier plan.
+    pub fn digest_for_votes(&self) -> Digest {
+        match self.revision {
+            1 => self.digest,
+            revision => Digest::of(&serde_json::json!([self.digest, revision])),
+        }
     }
 
     /// Whether the request waits for votes on a plan that replaced an earlier plan after `at`.

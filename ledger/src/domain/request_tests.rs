@@ -164,6 +164,17 @@ fn an_approval_for_a_planned_start_expires_soon_after_it_whatever_delays_the_run
 }
 
 #[test]
+fn a_vote_for_an_earlier_revision_is_refused_even_if_the_plan_has_the_same_digest() {
+    let running = approved().start(at(1)).unwrap();
+    let again = running.replan(masked_plan(&plan()), needs(1), "policy-2".into(), at(2)).unwrap();
+    let old_click = Vote { at: at(3), ..vote("bob") };
+    assert_eq!(again.digest, old_click.digest);
+    assert_eq!(again.clone().vote(&[], &old_click), Err(Refusal::PlanChanged));
+    let new_click = Vote { digest: again.digest_for_votes(), ..old_click };
+    assert_eq!(again.vote(&[], &new_click).unwrap().state, RequestState::Approved);
+}
+
+#[test]
 fn a_new_plan_needs_new_votes() {
     let plan = Plan { diff: "another".into(), ..plan() };
     let decision = needs(1);
@@ -171,7 +182,7 @@ fn a_new_plan_needs_new_votes() {
     let again =
         running.clone().replan(masked_plan(&plan), decision.clone(), "policy-2".into(), at(2)).unwrap();
     assert_eq!((again.state, again.revision, again.expires_at), (RequestState::Awaiting, 2, Some(at(602))));
-    let typed_before = Vote { digest: again.digest, at: at(1), ..vote("bob") };
+    let typed_before = Vote { digest: again.digest_for_votes(), at: at(1), ..vote("bob") };
     assert_eq!(again.clone().vote(&[], &typed_before), Err(Refusal::PlanChanged));
     assert_eq!(again.vote(&[], &vote("bob")), Err(Refusal::PlanChanged));
 
@@ -240,7 +251,7 @@ proptest! {
                     let vote = Vote {
                         groups: vec![if entitled { "sre" } else { "guests" }.into()],
                         verdict: if deny { Verdict::Deny } else { Verdict::Approve },
-                        digest: if stale { Digest([0; 32]) } else { request.digest },
+                        digest: if stale { Digest([0; 32]) } else { request.digest_for_votes() },
                         at: now,
                         ..vote(person)
                     };

@@ -24,7 +24,8 @@ pub struct Vote {
     /// The groups of the person at the time of the vote.
     pub groups: Vec<String>,
     pub verdict: Verdict,
-    /// The digest of the plan that the person saw.
+    /// The plan that the person saw. A new vote names [`crate::Request::digest_for_votes`]; a
+    /// stored vote has the digest of the plan.
     pub digest: Digest,
     /// The reason that the person gave. The card shows it.
     pub reason: Option<String>,

@@ -59,7 +59,8 @@ impl Ledger {
                 (select count(*) from run where started_at is not null and ended_at is null and waits_for is null) as "held_runs!",
                 (select count(*) from notice
                     where kind = 'unknown' and due_at > clock_timestamp() - interval '1 day') as "unknown_runs!",
-                (select count(*) from request where failure in ('unverified_unhealthy', 'undone_unhealthy')
+                (select count(*) from request
+                    where failure in ('unverified_unhealthy', 'undone_unhealthy', 'partly_undone_unhealthy')
                     and updated_at > now() - interval '1 hour') as "unhealthy_undos!",
                 (select count(*) from run where ended_at is null and (undo_is_late
                     -- A temporary change has ended or was cancelled, and no worker has claimed its run.

@@ -331,6 +331,16 @@ impl Ledger {
         let done = query.fetch_optional(&self.pool).await.map_err(sql("unlink an identity"))?;
         Ok(done.is_some())
     }
+
+    /// Returns true if an identity is linked to a person, or was unlinked after the time `at`.
+    pub async fn was_linked_since(&self, actor: &Actor, at: Timestamp) -> Result<bool> {
+        let query = sqlx::query_scalar!(
+            r#"select exists (select from identity where actor = $1 and coalesce(unlinked_at >= $2, true)) as "exists!""#,
+            actor.as_str(),
+            utc(at)
+        );
+        query.fetch_one(&self.pool).await.map_err(sql("read a link"))
+    }
 }
 
 /// Marks a valid code as used, and returns its owner.

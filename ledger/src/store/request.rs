@@ -64,6 +64,8 @@ impl Ledger {
             }
             StartDecision::Refuse(refusal) => return Ok(DecisionOutcome::Refused(refusal)),
         };
+        // Store the plan's own digest, because the revision has its own column.
+        let vote = &Vote { digest: request.digest, ..vote.clone() };
         insert_vote(&mut tx, &self.keys, &request, vote).await?;
         write_state(&mut tx, &request).await?;
         record_vote(&mut tx, &request, vote).await?;

@@ -55,7 +55,7 @@ pub fn request(view: &RequestView, labels: &BTreeMap<String, String>, now: Times
         footer: Some(format!("Request {} · {}", request.id.short(), time(request.created_at))),
         link: Some(format!("/requests/{}", request.id)),
         subject: Some(SubjectId::of_request(request.id)),
-        digest: Some(asked.map_or(request.digest, RunQuestion::digest).to_string()),
+        digest: Some(asked.map_or(request.digest_for_votes(), RunQuestion::digest).to_string()),
         finished: is_finished(request, past_time),
         news: (request.ask.break_glass && view.run.is_some())
             .then(|| UnreadSummary::BreakGlass { change: change(request) }),

@@ -164,10 +164,12 @@ pub(super) fn sentence(view: &RequestView, now: Timestamp) -> Option<String> {
             None => note,
         },
         RequestState::Cancelled => note,
-        RequestState::Failed => format!("{note}Check the target before you try again."),
-        RequestState::RolledBack if request.failure == Some(RunFailure::UndoneUnhealthy) => {
+        RequestState::Failed | RequestState::RolledBack if is_unhealthy(request) => {
             format!("{note}Check {} now.", request.plan.target)
         }
+        RequestState::Failed => format!("{note}Check the target before you try again."),
+        // The undo does not take back the changes of a cleanup.
+        RequestState::RolledBack if has_cleanup_changed(view) => note,
         RequestState::RolledBack if note.contains(KEPT) || request.plan.blast.data_loss.is_some() => {
             format!("{note}Everything else was restored.")
         }
@@ -190,6 +192,19 @@ pub fn cancelled_by(request: &Request, by: &Actor) -> String {
     }
 }
 
+/// Whether a workload has a problem after an undo.
+fn is_unhealthy(request: &Request) -> bool {
+    matches!(request.failure, Some(RunFailure::UndoneUnhealthy | RunFailure::PartlyUndoneUnhealthy))
+}
+
+/// Whether the cleanup of a runbook (`on stop`) has begun a change.
+fn has_cleanup_changed(view: &RequestView) -> bool {
+    let records = view.steps.iter().filter(|record| record.phase == Phase::Stop);
+    records
+        .filter_map(|record| view.request.plan.step(record.phase, record.index))
+        .any(|step| step.is_change())
+}
+
 /// Whether Petrel gave up an undo.
 fn is_not_undone(request: &Request) -> bool {
     request.failure == Some(RunFailure::UndoFailed)
@@ -201,7 +216,7 @@ pub(super) fn failed_verification(request: &Request) -> Option<&str> {
         RunFailure::Unverified | RunFailure::UnverifiedUndone | RunFailure::UnverifiedUnhealthy => {
             request.note.as_deref()
         }
-        RunFailure::UndoneUnhealthy | RunFailure::UndoFailed => None,
+        RunFailure::UndoneUnhealthy | RunFailure::PartlyUndoneUnhealthy | RunFailure::UndoFailed => None,
     }
 }
 

@@ -215,7 +215,7 @@ pub struct ApiRequest {
     pub risk: String,
     /// The number of the current plan. It increases when Petrel creates a new plan.
     pub revision: u32,
-    /// The digest of the current plan, for votes.
+    /// Identifies the current plan and its revision, for votes.
     pub digest: String,
     /// The policy's decision, with the rule that made it.
     #[schema(value_type = Object)]
@@ -326,7 +326,7 @@ impl ApiRequest {
             diff: plan.diff.clone(),
             risk: plan.risk.to_string(),
             revision: request.revision,
-            digest: request.digest.to_string(),
+            digest: request.digest_for_votes().to_string(),
             decision: request.decision.clone(),
             policy: request.policy.clone(),
             created_at: request.created_at.to_string(),

@@ -195,7 +195,8 @@ pub(super) async fn question(
     let view = readable(&app, &viewer, &id).await?;
     let (request, asked) = (&view.request, protected(&view).map(|(asked, _)| asked));
     let known = app.ledger.passkeys(&viewer.who().person).await?;
-    let (plan, digest) = (&request.plan, asked.map_or(request.digest, RunQuestion::digest).to_string());
+    let (plan, digest) =
+        (&request.plan, asked.map_or(request.digest_for_votes(), RunQuestion::digest).to_string());
     let types =
         asked.is_none() && matches!(&request.decision, Decision::Needs { quorum, .. } if quorum.type_cluster);
     // The card and the digest come from the same view, so the person confirms what they read (G3).
