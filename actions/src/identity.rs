@@ -22,7 +22,7 @@ pub async fn who(policy: &Policy, ledger: &Ledger, actor: &Actor) -> Result<Opti
         },
     };
     match who {
-        Some(who) if matches!(actor.kind(), "oidc" | "email") => {
+        Some(who) if actor.is_from_provider() => {
             let given = ledger.session_groups(actor, Timestamp::now()).await?;
             Ok(Some(policy.with_oidc_groups(who, given)))
         }

@@ -135,6 +135,7 @@ pub(crate) fn with_run(
         undo_because: (phase == Phase::Undo || steps.iter().any(|(phase, _)| *phase == Phase::Undo))
             .then(|| "2 pods crash-loop".into()),
         undo_cause: None,
+        undo_until: None,
         undo_is_late: false,
         progress: progress.map(String::from),
         warnings: None,

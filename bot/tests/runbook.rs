@@ -193,12 +193,13 @@ async fn people_are_asked_again_if_the_plan_would_differ() {
 
     let approve = format!("approve {}", again.subject.unwrap().as_request().short());
     let refusal = env.said("bob", &approve).await;
-    assert!(refusal.contains(&format!("`{approve} --revision 2`")), "{refusal}");
-    let refusal = env.said("bob", &format!("{approve} --revision 1")).await;
-    assert!(refusal.contains("PlanChanged"), "{refusal}");
+    let (old_code, code) = (&card.digest.unwrap()[..8], &again.digest.unwrap()[..8]);
+    assert!(refusal.contains(&format!("`--code {code}`")), "{refusal}");
+    let refusal = env.said("bob", &format!("{approve} --code {old_code}")).await;
+    assert!(refusal.contains("This code does not match"), "{refusal}");
     let refusal = env.said("ann", &approve).await;
-    assert!(!refusal.contains("--revision"), "the requester cannot approve any plan: {refusal}");
-    env.reply("bob", &format!("{approve} --revision 2")).await;
+    assert!(!refusal.contains("--code"), "the requester cannot approve any plan: {refusal}");
+    env.reply("bob", &format!("{approve} --code {code}")).await;
     eventually("the change", async || if env.replicas() == before { Err(before) } else { Ok(()) }).await;
 }
 

@@ -93,14 +93,19 @@ impl Api {
         Ok(answer)
     }
 
+    /// Votes on a request. Names its current plan or question only if Petrel asks for that.
     pub async fn vote(&self, id: &str, verdict: &str, reason: Option<&str>) -> Result<(StatusCode, Value)> {
-        self.call(
-            reqwest::Method::POST,
-            &format!("/requests/{id}/votes"),
-            None,
-            Some(json!({"verdict": verdict, "reason": reason})),
-        )
-        .await
+        let path = format!("/requests/{id}/votes");
+        let send = |digest: &Value| {
+            let body = json!({"verdict": verdict, "reason": reason, "digest": digest});
+            self.call(reqwest::Method::POST, &path, None, Some(body))
+        };
+        let (status, answer) = send(&Value::Null).await?;
+        if !answer["detail"].as_str().is_some_and(|detail| detail.contains("`digest`")) {
+            return Ok((status, answer));
+        }
+        let request = self.request(id).await?;
+        send(request.pointer("/run/question/digest").unwrap_or(&request["digest"])).await
     }
 
     pub async fn approve(&self, id: &str) {

@@ -18,7 +18,7 @@ pub struct RunAnswer<'a> {
     pub actor: &'a Actor,
     pub choice: RunChoice,
     /// The digest of the question that the person saw.
-    /// `None` means the current question, for typed commands.
+    /// `None` means the current question, unless the answer could be meant for an earlier one.
     pub question: Option<Digest>,
     pub why: Option<&'a str>,
     /// The digest that the person has just confirmed with a passkey.
@@ -74,6 +74,16 @@ impl Gate {
         let asked = view.run.as_ref().and_then(Run::asks);
         if let Err(refusal) = self.may_answer(&policy, &who, answer, &view, now).await {
             return Ok(DecisionOutcome::Refused(refusal));
+        }
+        // A repeated call or a late vote must not answer a question that nobody has read.
+        // A denial is exempt, because it only stops the run.
+        if let Some(asked) = asked.filter(|_| question.is_none() && choice != RunChoice::Deny)
+            && asked.choices(&view.request.plan, &view.steps).contains(&choice)
+        {
+            let may_be_for_plan = choice == RunChoice::Approve && !view.votes.is_empty();
+            if may_be_for_plan || self.ledger.has_earlier_answer(request, asked).await? {
+                return Ok(DecisionOutcome::Refused(needs_code(request, "question", asked.digest())));
+            }
         }
         let mut groups = policy.voting_groups(&who);
         if let Some(QuestionKind::Approval { quorum, .. }) = asked.map(|asked| &asked.asks) {
@@ -133,4 +143,16 @@ impl Gate {
             None => self.check_cancel(policy, who, actor, request, now).await,
         }
     }
+}
+
+/// Returns the refusal of a vote or an answer that does not say what it is for (G3). `new` is
+/// `plan` or `question`, and `digest` identifies the current one.
+pub(super) fn needs_code(request: RequestId, new: &str, digest: Digest) -> Refusal {
+    let reason = format!(
+        "This request has a new {new}. Read it with `request {}`. Then click the button on its card, or \
+         repeat your command with `--code {}`. API clients must send the field `digest`.",
+        request.short(),
+        digest.short()
+    );
+    Refusal::Invalid { reason }
 }

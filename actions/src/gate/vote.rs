@@ -1,6 +1,6 @@
 //! Votes on requests, clicked or typed.
 
-use super::answer::RunAnswer;
+use super::answer::{RunAnswer, needs_code};
 use super::{Gate, refuse_long_text, start, unknown_identity};
 use crate::policy::{Policy, Principal};
 use crate::secret::hide_typed;
@@ -20,7 +20,8 @@ pub struct Ballot {
     pub actor: Actor,
     pub verdict: Verdict,
     /// The value of [`Request::digest_for_votes`] that the voter has seen, in hex.
-    /// `None` means the current plan. An approval needs a digest once a plan has been replaced.
+    /// `None` means the current plan or question, unless an approval could be meant for an earlier
+    /// one.
     pub digest: Option<String>,
     pub reason: Option<String>,
     /// The confirmation that the voter typed, if the rule asks for one.
@@ -103,7 +104,7 @@ impl Gate {
             && ballot.is_ambiguous_for(request)
             && self.may_approve(&voter, request).await?
         {
-            return refused(ambiguous_approval(request));
+            return refused(needs_code(request.id, "plan", request.digest_for_votes()));
         }
         let Some(vote) = ballot.to_vote(&policy, voter, request.as_ref(), now) else {
             return refused(Refusal::PlanChanged);
@@ -179,15 +180,6 @@ impl Ballot {
             at: now,
         })
     }
-}
-
-fn ambiguous_approval(request: &Request) -> Refusal {
-    let (id, revision) = (request.id.short(), request.revision);
-    let reason = format!(
-        "This request has a new plan. Read it with `request {id}`. Then click Approve, or type \
-         `approve {id} --revision {revision}`. API clients must send the request's field `digest`."
-    );
-    Refusal::Invalid { reason }
 }
 
 /// Returns true if a started run asks people to approve its remaining steps.

@@ -114,9 +114,9 @@ impl Policy {
     /// Returns true if the voter `who` is still in one of the approving groups. Shifts and sessions
     /// end, so it is enough to be a candidate for on-call, or to have had the provider's group.
     pub(crate) fn still_counts(&self, who: &Principal, vote: &Vote, quorum: &Quorum) -> bool {
-        let provided = vote.groups.iter().filter(|group| self.oidc_groups.contains(*group));
-        let current = self.voting_groups(who);
-        current.iter().chain(self.off_call(who)).chain(provided).any(|group| quorum.groups.contains(group))
+        let provided = if vote.actor.is_from_provider() { vote.groups.clone() } else { Vec::new() };
+        let current = self.voting_groups(&self.with_oidc_groups(who.clone(), provided));
+        current.iter().chain(self.off_call(who)).any(|group| quorum.groups.contains(group))
     }
 
     /// Returns the refusal for a person who is in none of the groups that may vote.

@@ -38,7 +38,7 @@ impl Attempt<'_> {
             );
         }
         // Links are in the database, so all replicas see their removal at once.
-        let is_void = is_file_current || self.lease.write(|| ledger.was_linked_since(actor, *at)).await?;
+        let is_void = is_file_current || self.lease.write(|| ledger.was_ever_linked(actor)).await?;
         Ok(is_void.then(|| format!("the identity that approved this request no longer belongs to {person}")))
     }
 }

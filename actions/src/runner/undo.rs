@@ -92,7 +92,10 @@ impl Attempt<'_> {
         context: &UndoContext,
         mut results: UndoResults,
     ) -> Result<RunOutcome> {
-        let problems = Box::pin(self.watch_each_workload(context.on_cancel, &results.done)).await?;
+        // A failed or unconfirmed undo step fires an alert anyway, so wait only briefly.
+        let alerts_anyway = results.has_failed || results.first_unknown.is_some();
+        let until = if alerts_anyway { self.short_deadline() } else { self.undo_deadline() };
+        let problems = Box::pin(self.watch_each_workload(context.on_cancel, &results.done, until)).await?;
         let is_healthy = problems.is_empty();
         results.obstacles.extend(problems);
         if let Some(outcome) = self.unknown_undo_outcome(&context.reason, &results) {
@@ -238,19 +241,17 @@ impl Attempt<'_> {
     async fn escalate_if_pods_keep_change(
         &self,
         outcome: RunOutcome,
-        results: UndoResults,
+        mut results: UndoResults,
     ) -> Result<RunOutcome> {
         let (RunOutcome::Failed(note) | RunOutcome::FailedWith(RunFailure::Unverified, note)) = &outcome
         else {
             return Ok(outcome);
         };
-        let mut restored = [results.done, results.needless].concat();
         // Pods can keep a temporary change or a fault after somebody has overwritten the template.
         if self.must_undo() {
-            restored.extend(results.overwritten);
+            results.needless.append(&mut results.overwritten);
         }
-        let patience = self.verification_timeout().unsigned_abs();
-        let obstacle = Box::pin(self.pods_with_change(&restored, patience)).await?;
+        let obstacle = self.pods_with_change_after_rollouts(&results).await?;
         Ok(obstacle.map(|obstacle| not_undone_in_pods(note, &obstacle)).unwrap_or(outcome))
     }
 

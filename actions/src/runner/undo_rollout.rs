@@ -8,24 +8,28 @@ use crate::json::items;
 use crate::objects::WORKLOADS;
 use futures::future::try_join_all;
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Condition, ObjectRef, Plan, Step, action_name};
+use ledger::{Condition, ObjectRef, Phase, Plan, Step, action_name};
 use serde_json::Value;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// How long to wait until a resumed GitOps tool has synced.
 const SYNC_TIMEOUT: SignedDuration = SignedDuration::from_secs(60);
-/// How long an incomplete or failed undo waits for each restored workload.
-const WORKLOAD_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
+/// How long to wait for restored workloads if the undo has already failed, or is overdue.
+const SHORT_TIMEOUT: SignedDuration = SignedDuration::from_mins(2);
 
 impl Attempt<'_> {
     /// Returns the problems of the restored workloads whose rollouts do not complete. The watch
     /// also deletes the pods that block StatefulSets and DaemonSets, which Kubernetes would keep.
-    pub async fn watch_each_workload(&self, on_cancel: OnCancel, done: &[Step]) -> Result<Vec<String>> {
+    pub async fn watch_each_workload(
+        &self,
+        on_cancel: OnCancel,
+        done: &[Step],
+        until: Timestamp,
+    ) -> Result<Vec<String>> {
         if self.has_lost_cluster.load(Relaxed) {
             return Ok(Vec::new());
         }
         let conditions = rollout_conditions(self.plan(), done);
-        let until = Timestamp::now() + self.verification_timeout().min(WORKLOAD_TIMEOUT);
         // Watch each workload separately, because the first failed condition ends a watch.
         let mut watches = Vec::new();
         for own in conditions.chunk_by(|one, next| object_of(one) == object_of(next)) {
@@ -52,18 +56,35 @@ impl Attempt<'_> {
         if !resumed.is_empty() {
             self.watch(&resumed, Timestamp::now() + SYNC_TIMEOUT, OnCancel::Continue).await?;
         }
-        let until = Timestamp::now() + self.verification_timeout();
         let conditions = rollout_conditions(self.plan(), done);
-        let outcome = self.watch(&conditions, until, on_cancel).await?;
+        let outcome = self.watch(&conditions, self.undo_deadline(), on_cancel).await?;
         // One failing workload has ended the watch, but the others may still be blocked.
         let has_several = conditions.windows(2).any(|pair| object_of(&pair[0]) != object_of(&pair[1]));
         if has_several && matches!(outcome, VerifyOutcome::Fails(_)) {
-            let problems = Box::pin(self.watch_each_workload(on_cancel, done)).await?;
+            let problems = Box::pin(self.watch_each_workload(on_cancel, done, self.short_deadline())).await?;
             if !problems.is_empty() {
                 return Ok(Some(problems.join("; ")));
             }
         }
         Ok(self.problem_of(outcome).await)
+    }
+
+    /// Returns the deadline for the rollouts of the undo. A worker that takes over the undo keeps
+    /// the earlier deadline, but gets enough time to delete pods that block a rollout.
+    pub fn undo_deadline(&self) -> Timestamp {
+        let (run, timeout) = (&self.claim.run, self.verification_timeout());
+        let steps = self.records.iter().filter(|record| record.phase == Phase::Undo);
+        match steps.filter_map(|record| record.ended_at).max().filter(|_| run.phase == Phase::Undo) {
+            // Progress can have moved the stored deadline.
+            Some(undone_at) => {
+                (undone_at + timeout).max(run.undo_until.unwrap_or(undone_at)).max(self.short_deadline())
+            }
+            None => Timestamp::now() + timeout,
+        }
+    }
+
+    pub fn short_deadline(&self) -> Timestamp {
+        Timestamp::now() + self.verification_timeout().min(SHORT_TIMEOUT)
     }
 
     async fn problem_of(&self, outcome: VerifyOutcome) -> Option<String> {

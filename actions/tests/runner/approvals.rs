@@ -109,3 +109,23 @@ async fn a_run_cannot_skip_to_its_verification() {
     assert_eq!((state, all_replicas(&env)), (RequestState::Failed, [2, 2, 2]), "{note}");
     assert!(note.contains("directly in the database"), "{note}");
 }
+
+#[tokio::test]
+async fn a_repeated_answer_does_not_pass_the_next_question() {
+    let env = environment("approvals_repeated").await;
+    let steps = vec![approve(&["sre"], "first"), approve(&["sre"], "second")];
+    let id = ask(&env, steps, Flow::default()).await;
+    let _runner = env.runner("w1").await;
+    let first = asked(&env, id).await;
+    let bob = "console:bob".parse().unwrap();
+    let say_yes = async |question| {
+        let given = RunAnswer { question, ..RunAnswer::new(id, &bob, RunChoice::Approve) };
+        env.gate().answer(given, Timestamp::now()).await.unwrap()
+    };
+    assert!(matches!(say_yes(None).await, DecisionOutcome::Accepted(_)));
+    let is_new = async || env.view(id).await.asks().cloned().filter(|asked| *asked != first);
+    let second = eventually("the second question", is_new).await.digest();
+    let DecisionOutcome::Refused(refusal) = say_yes(None).await else { panic!("accepted") };
+    assert!(refusal.to_string().contains(&format!("--code {}", second.short())), "{refusal}");
+    assert!(matches!(say_yes(Some(second)).await, DecisionOutcome::Accepted(_)));
+}

@@ -3,11 +3,13 @@
 use super::environment::{Environment, eventually};
 use super::order::{approve_as, ask_for_a_vote, submit};
 use super::outside::{count, environment, http};
+use super::plans::asked;
 use crate::metric::standin::StandIn;
 use crate::runbook::write::{at, each, now, op, runbook, value, wait};
+use actions::{gate::RunAnswer, runbook::Statement};
 use jiff::{SignedDuration, Timestamp};
 use ledger::RequestState::{Failed, Succeeded};
-use ledger::{Actor, FormulaOperation, LinkOffer, Person};
+use ledger::{Actor, DecisionOutcome, FormulaOperation, LinkOffer, Person, RunChoice};
 
 fn person(name: &str, identity: &str, group: &str) -> String {
     format!("[[person]]\nname = '{name}'\nidentities = ['{identity}']\ngroups = ['{group}']\n")
@@ -94,6 +96,19 @@ async fn a_loop_stops_if_its_approver_is_removed_before_any_change_has_succeeded
 }
 
 #[tokio::test]
+async fn a_group_from_the_file_does_not_count_as_one_from_the_identity_provider() {
+    let rules = |group| format!("oidc_groups = ['sre']\n{}", person("ida", "console:ida", group));
+    let env = Environment::new("runner_approver_oidc").await.with_rules(&rules("sre"));
+    env.deployment("checkout", 1).await;
+    let id = ask_for_a_vote(&env).await;
+    approve_as(&env, "console:ida", id).await;
+    env.replace_rules(&rules("oncall"));
+    let _runner = env.runner("w1").await;
+    let note = env.ends(id, Failed).await;
+    assert!(note.contains("no longer an approver"), "{note}");
+}
+
+#[tokio::test]
 async fn the_vote_of_an_unlinked_identity_stops_counting_at_once() {
     let env = Environment::new("runner_approver_unlinked").await;
     env.deployment("checkout", 1).await;
@@ -108,4 +123,21 @@ async fn the_vote_of_an_unlinked_identity_stops_counting_at_once() {
     let _runner = env.runner("w1").await;
     let note = env.ends(id, Failed).await;
     assert!(note.contains("no longer belongs to bob"), "{note}");
+}
+
+#[tokio::test]
+async fn a_late_approval_of_the_plan_does_not_approve_the_next_steps() {
+    let question = Statement::Approve { groups: vec!["sre".into()], within: value(600), show: None };
+    let asks_first = runbook("ask-first", "Deployment", vec![question, http("POST", "es/task")]);
+    let env = environment("approver_late", "http://127.0.0.1:1", asks_first).await;
+    let env =
+        env.with_rules("[[rule]]\nname = 'r'\naction = 'ask-first'\ndecide = 'approve'\nfrom = ['sre']\n");
+    let id = submit(&env, env.planned("ask-first deploy/checkout", |_| {}).await.ask).await;
+    approve_as(&env, "console:bob", id).await;
+    let _runner = env.runner("w1").await;
+    asked(&env, id).await;
+    let bob = "console:bob".parse().unwrap();
+    let late =
+        env.gate().answer(RunAnswer::new(id, &bob, RunChoice::Approve), Timestamp::now()).await.unwrap();
+    assert!(matches!(&late, DecisionOutcome::Refused(why) if why.to_string().contains("--code")), "{late:?}");
 }

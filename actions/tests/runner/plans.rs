@@ -84,7 +84,8 @@ pub async fn answer(
     why: Option<&str>,
 ) -> DecisionOutcome {
     let who = format!("console:{who}").parse().unwrap();
-    let given = RunAnswer { why, ..RunAnswer::new(id, &who, choice) };
+    let question = env.view(id).await.asks().map(RunQuestion::digest);
+    let given = RunAnswer { why, question, ..RunAnswer::new(id, &who, choice) };
     env.gate().answer(given, Timestamp::now()).await.unwrap()
 }
 

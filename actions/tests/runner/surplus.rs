@@ -130,6 +130,24 @@ async fn the_undo_of_other_ordinals_waits_for_the_original_pods() {
 }
 
 #[tokio::test]
+async fn a_worker_that_takes_over_an_undo_keeps_its_deadline() {
+    let env = with_database("undo_takeover", 2).await;
+    let first = env.runner("w1").await;
+    let id = env.ask("scale sts/db 1 --for 1h").await;
+    paused(&env, id).await;
+    refuse_new_pods(&env);
+    env.cancel(id).await;
+    waits_for(&env, id, "1 of 2 pods ready").await;
+    let deadline = async || env.view(id).await.run.and_then(|run| run.undo_until).expect("a deadline");
+    let before = deadline().await;
+    first.stop().await;
+    delete_pod(&env, "db-0").await;
+    let _second = env.runner("w2").await;
+    waits_for(&env, id, "0 of 2 pods ready").await;
+    assert_eq!(deadline().await, before);
+}
+
+#[tokio::test]
 async fn an_undo_says_that_deleted_claims_do_not_come_back() {
     let env = with_database("surplus_claims", 1).await;
     let _runner = env.runner("w1").await;

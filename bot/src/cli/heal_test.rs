@@ -21,8 +21,8 @@ use anyhow::{Context, Result, bail};
 use cluster::POLL_INTERVAL;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Actor, MaskedPlan, QuestionKind, RequestId, RequestState, RequestView, Run, RunChoice, StepRecord,
-    StepState,
+    Actor, MaskedPlan, QuestionKind, RequestId, RequestState, RequestView, Run, RunChoice, RunQuestion,
+    StepRecord, StepState,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -239,13 +239,21 @@ impl Simulation {
 
     async fn answer_open_question(&self, view: &RequestView, tester: &Actor) -> Result<()> {
         let (id, now) = (view.request.id, Timestamp::now());
-        match view.run.as_ref().and_then(Run::asks).map(|question| &question.asks) {
+        let asked = view.run.as_ref().and_then(Run::asks);
+        let question = asked.map(RunQuestion::digest);
+        match asked.map(|asked| &asked.asks) {
             Some(QuestionKind::Approval { .. }) => {
                 let approver: Actor = APPROVER.parse()?;
-                self.app.gate.answer(RunAnswer::new(id, &approver, RunChoice::Approve), now).await?;
+                self.app
+                    .gate
+                    .answer(RunAnswer { question, ..RunAnswer::new(id, &approver, RunChoice::Approve) }, now)
+                    .await?;
             }
             Some(QuestionKind::Overwrite { .. }) => {
-                self.app.gate.answer(RunAnswer::new(id, tester, RunChoice::Undo), now).await?;
+                self.app
+                    .gate
+                    .answer(RunAnswer { question, ..RunAnswer::new(id, tester, RunChoice::Undo) }, now)
+                    .await?;
             }
             // Cancel the run, because nobody can decide about the failed step.
             Some(QuestionKind::Failure { .. }) if view.request.cancel.is_none() => {

@@ -8,7 +8,9 @@ use super::undo;
 use crate::app::App;
 use actions::gate::{Ballot, RunAnswer};
 use jiff::Timestamp;
-use ledger::{Actor, DecisionOutcome, Digest, LedgerError, RequestId, RequestState, RunChoice, Verdict};
+use ledger::{
+    Actor, DecisionOutcome, Digest, LedgerError, Refusal, RequestId, RunChoice, RunQuestion, Verdict,
+};
 
 /// Handles `approve <ID>` and `deny <ID>`.
 pub async fn handle_vote(app: &App, caller: &Caller, command: &OwnLine, verdict: Verdict) -> CommandResult {
@@ -17,7 +19,7 @@ pub async fn handle_vote(app: &App, caller: &Caller, command: &OwnLine, verdict:
         request,
         actor: caller.actor.clone(),
         verdict,
-        digest: digest_of_revision(app, request, command).await?,
+        digest: named_digest(app, request, command).await?.map(|digest| digest.to_string()),
         reason: command.why(),
         typed: command.text("typed").map(String::from),
         passkey_for: None,
@@ -25,18 +27,17 @@ pub async fn handle_vote(app: &App, caller: &Caller, command: &OwnLine, verdict:
     Ok(vote(app, &ballot, caller.now).await?)
 }
 
-/// Returns the digest of the plan that `--revision` names, or `None` without that option. An
-/// outdated revision gets an empty digest, so that the gate refuses and records the vote.
-async fn digest_of_revision(
-    app: &App,
-    request: RequestId,
-    command: &OwnLine,
-) -> Result<Option<String>, LedgerError> {
-    let Ok(Some(revision)) = command.matches.try_get_one::<u32>("revision") else { return Ok(None) };
-    let view = app.ledger.view(request).await?.filter(|view| view.request.revision == *revision);
-    let Some(view) = view else { return Ok(Some(String::new())) };
-    // After the start, an approval answers the run's question, which has another digest.
-    Ok((view.request.state == RequestState::Awaiting).then(|| view.request.digest_for_votes().to_string()))
+/// Returns the digest of the plan or question that `--code` names, or `None` without that option.
+async fn named_digest(app: &App, request: RequestId, command: &OwnLine) -> Result<Option<Digest>, Stop> {
+    let Some(code) = command.text("code") else { return Ok(None) };
+    let view = app.ledger.view(request).await?;
+    let current = view.map(|view| view.asks().map_or(view.request.digest_for_votes(), RunQuestion::digest));
+    let reason = format!(
+        "This code does not match the current plan or question. Check the request with `request {}`.",
+        request.short()
+    );
+    let named = current.filter(|digest| digest.short().eq_ignore_ascii_case(code));
+    named.map(Some).ok_or_else(|| Refusal::Invalid { reason }.into())
 }
 
 /// Handles `cancel <ID>`.
@@ -53,8 +54,9 @@ pub async fn handle_answer(
     choice: RunChoice,
 ) -> CommandResult {
     let request = resolve_id_unless_late(app, caller, command).await?;
+    let seen = named_digest(app, request, command).await?;
     let reply =
-        answer(app, &caller.actor, request, choice, None, command.why().as_deref(), caller.now).await?;
+        answer(app, &caller.actor, request, choice, seen, command.why().as_deref(), caller.now).await?;
     if choice == RunChoice::Undo
         && matches!(reply, Reply::Refused(_))
         && let Some(view) = app.view_for(&caller.who, request, caller.now).await?
@@ -77,7 +79,7 @@ async fn resolve_id_unless_late(app: &App, caller: &Caller, command: &OwnLine) -
     Ok(request)
 }
 
-/// Answers the question of a started run. `seen` is the digest of the question on the clicked card.
+/// Answers the question of a started run. `seen` is the digest of the question that the person saw.
 pub async fn answer(
     app: &App,
     actor: &Actor,

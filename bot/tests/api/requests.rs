@@ -81,6 +81,19 @@ async fn a_script_can_answer_a_run_whose_step_has_failed() {
 }
 
 #[tokio::test]
+async fn a_typed_answer_counts_only_with_the_code_of_the_current_question() {
+    let env = Environment::new("api_answer_code").await;
+    let (request, question) = env.asking(QuestionKind::Failure { why: "no answer".into() }).await;
+    let is_asking = async || env.app.ledger.view(request.id).await.unwrap().unwrap().asks().is_some();
+    for (code, is_accepted) in [("00000000".into(), false), (question.digest().short().to_uppercase(), true)]
+    {
+        let line = json!({"line": format!("retry {} --code {code}", request.id)});
+        let (_, answer) = env.call("ann", Method::POST, "/api/v1/ask", Some(line)).await;
+        assert_eq!(is_asking().await, !is_accepted, "{answer}");
+    }
+}
+
+#[tokio::test]
 async fn a_vote_reveals_nothing_to_an_approver_who_may_not_read_the_request() {
     let env = Environment::new("api_blind_vote").await;
     let quorum = Quorum { groups: vec!["guests".into()], ..testing::quorum(1) };

@@ -25,6 +25,11 @@ impl Actor {
         self.kind() == "agent"
     }
 
+    /// Returns true for an identity that signs in with OpenID Connect.
+    pub fn is_from_provider(&self) -> bool {
+        matches!(self.kind(), "oidc" | "email")
+    }
+
     /// Whether this is an alert, in whose name healing rules make requests.
     pub fn is_alert(&self) -> bool {
         self.kind() == "alert"

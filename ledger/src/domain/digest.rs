@@ -15,6 +15,11 @@ impl Digest {
     pub fn of(value: &Value) -> Digest {
         Digest(hash(value))
     }
+
+    /// Returns the first eight hexadecimal digits, which people can type.
+    pub fn short(&self) -> String {
+        hex::encode(&self.0[..4])
+    }
 }
 
 impl fmt::Debug for Digest {

@@ -14,6 +14,9 @@ pub struct Run {
     pub attempt: u32,
     /// The deadline of verification. It is extended while a rollout makes progress.
     pub verify_until: Option<Timestamp>,
+    /// The latest deadline for the rollouts of the undo.
+    #[serde(default)]
+    pub undo_until: Option<Timestamp>,
     /// Whether the change has passed its verification. The run then only waits for the next GitOps
     /// sync, and verifies once more.
     #[serde(default)]

@@ -373,6 +373,16 @@ impl Ledger {
         query.execute(tx).await.map(drop).map_err(sql("answer a run's question"))
     }
 
+    /// Returns true if somebody has answered another question of a request than `current`.
+    pub async fn has_earlier_answer(&self, id: RequestId, current: &RunQuestion) -> Result<bool> {
+        let query = sqlx::query_scalar!(
+            r#"select exists (select from answer where request = $1 and question <> $2) as "exists!""#,
+            id.0,
+            current.digest().to_string()
+        );
+        query.fetch_one(&self.pool).await.map_err(sql("read the answers to a run's question"))
+    }
+
     /// Reads the answers to a question, oldest first. Ignores answers without a valid signature.
     pub(super) async fn answers(
         &self,

@@ -332,12 +332,12 @@ impl Ledger {
         Ok(done.is_some())
     }
 
-    /// Returns true if an identity is linked to a person, or was unlinked after the time `at`.
-    pub async fn was_linked_since(&self, actor: &Actor, at: Timestamp) -> Result<bool> {
+    /// Returns true if an identity is linked to a person, or was linked earlier. Ignores the time
+    /// of the removal, which is not signed.
+    pub async fn was_ever_linked(&self, actor: &Actor) -> Result<bool> {
         let query = sqlx::query_scalar!(
-            r#"select exists (select from identity where actor = $1 and coalesce(unlinked_at >= $2, true)) as "exists!""#,
-            actor.as_str(),
-            utc(at)
+            r#"select exists (select from identity where actor = $1) as "exists!""#,
+            actor.as_str()
         );
         query.fetch_one(&self.pool).await.map_err(sql("read a link"))
     }

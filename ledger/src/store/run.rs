@@ -132,7 +132,8 @@ impl Ledger {
             "/* run.progress */ with held_run as (
                  -- Finds no row if another worker has taken over.
                  update run set progress = $3, undo_is_late = $5,
-                     verify_until = case phase when 'verify' then coalesce($4, verify_until) else verify_until end
+                     verify_until = case phase when 'verify' then coalesce($4, verify_until) else verify_until end,
+                     undo_until = case phase when 'undo' then greatest($4, undo_until) end
                  where id = $1 and token = $2 and worker is not null
                  returning request
              ), redrawn_card as (

@@ -121,10 +121,7 @@ pub(super) fn sentence(view: &RequestView, now: Timestamp) -> Option<String> {
         RequestState::Awaiting => match &request.decision {
             Decision::Needs { quorum, .. } => {
                 let plan = if request.revision > 1 {
-                    let revision = request.revision;
-                    format!(
-                        "{note}The plan has changed, so earlier approvals no longer count. This is revision {revision}. "
-                    )
+                    format!("{note}The plan has changed, so earlier approvals no longer count. ")
                 } else {
                     note
                 };

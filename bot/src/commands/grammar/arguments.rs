@@ -50,6 +50,10 @@ pub fn at(purpose: &str) -> Arg {
     Arg::new(AT).long("at").value_name("TIME").value_parser(PlannedStart::from_str).help(help)
 }
 
+pub fn code() -> Arg {
+    option("code", "CODE", "Names the plan or question that you have read, if Petrel asks for it")
+}
+
 pub fn why() -> Arg {
     option(WHY, "REASON", "The reason; shown to approvers and kept in the audit log")
 }

@@ -1,8 +1,8 @@
 //! Name, help text, arguments and example of each command that Petrel answers itself.
 
 use super::arguments::{
-    CLUSTER, NAMESPACE, anywhere, at, duration, id, incident_id, label, reason, release_name, request_id,
-    requests, target, why,
+    CLUSTER, NAMESPACE, anywhere, at, code, duration, id, incident_id, label, reason, release_name,
+    request_id, requests, target, why,
 };
 use actions::query::{flag, option};
 use clap::{Arg, ArgAction, value_parser};
@@ -251,8 +251,7 @@ pub(super) const APPROVE: OwnDefinition = OwnDefinition {
         vec![
             request_id(),
             Arg::new("typed").value_name("CLUSTER").help("The name of the cluster, if the card asks for it"),
-            option("revision", "NUMBER", "The plan that you have read; needed if the plan has changed")
-                .value_parser(value_parser!(u32)),
+            code(),
             why(),
         ]
     },
@@ -295,7 +294,7 @@ pub(super) const PULL_REQUEST: OwnDefinition = OwnDefinition {
 pub(super) const RETRY: OwnDefinition = OwnDefinition {
     name: "retry",
     about: "Retry the failed step of a running request, or continue a paused request",
-    arguments: || vec![request_id()],
+    arguments: || vec![request_id(), code()],
     example: "retry 1f3c9a2b",
     ..DECIDE
 };
@@ -303,7 +302,7 @@ pub(super) const RETRY: OwnDefinition = OwnDefinition {
 pub(super) const SKIP: OwnDefinition = OwnDefinition {
     name: "skip",
     about: "Continue a running request without the step that failed",
-    arguments: || vec![request_id(), why().required(true)],
+    arguments: || vec![request_id(), code(), why().required(true)],
     example: "skip 1f3c9a2b --why \"the node is gone\"",
     ..DECIDE
 };
@@ -311,7 +310,7 @@ pub(super) const SKIP: OwnDefinition = OwnDefinition {
 pub(super) const UNDO: OwnDefinition = OwnDefinition {
     name: "undo",
     about: "Undo what a running request has changed, after one of its steps failed",
-    arguments: || vec![request_id(), why()],
+    arguments: || vec![request_id(), code(), why()],
     example: "undo 1f3c9a2b",
     ..DECIDE
 };

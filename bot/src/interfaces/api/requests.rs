@@ -147,7 +147,7 @@ pub(super) async fn request(
 #[utoipa::path(post, path = "/api/v1/requests/{id}/votes", params(("id" = String, Path)), request_body = VoteBody,
     responses((status = 200, body = ApiRequest),
         (status = 204, description = "Vote accepted; you may not read the request"),
-        (status = 400, body = ApiProblem, description = "A text is too long, or the approval of a changed plan has no digest"),
+        (status = 400, body = ApiProblem, description = "A text is too long, or the vote needs a digest"),
         (status = 404, body = ApiProblem),
         (status = 409, body = ApiProblem,
             description = "Voting has ended, you have already voted, the plan has changed, a cap is reached, or another vote is forged")))]
@@ -173,7 +173,7 @@ pub(super) async fn vote(
 #[utoipa::path(post, path = "/api/v1/requests/{id}/answers", params(("id" = String, Path)), request_body = AnswerBody,
     responses((status = 200, body = ApiRequest),
         (status = 204, description = "Answer accepted; you may not read the request"),
-        (status = 400, body = ApiProblem, description = "The reason is missing or too long"),
+        (status = 400, body = ApiProblem, description = "The reason is missing or too long, or the answer needs a digest"),
         (status = 404, body = ApiProblem),
         (status = 409, body = ApiProblem, description = "The run no longer asks this question")))]
 pub(super) async fn answer(

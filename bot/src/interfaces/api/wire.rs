@@ -67,7 +67,8 @@ pub struct VoteBody {
     /// The name of the cluster, if the request requires it as a confirmation.
     pub typed: Option<String>,
     /// The `digest` of the plan that the voter has seen. Petrel refuses the vote if the plan has
-    /// changed. An approval needs the digest if the request has had more than one plan.
+    /// changed. An approval needs the digest if the request has had more than one plan. To approve
+    /// the next steps of a run, send the `digest` of its question.
     pub digest: Option<String>,
 }
 
@@ -107,7 +108,8 @@ pub struct AnswerBody {
     /// The reason for the decision, which the card shows.
     pub reason: Option<String>,
     /// The `digest` of the question. Petrel refuses the answer if the run now has another question.
-    /// Without a digest, the answer applies to the current question.
+    /// Without a digest, you can answer only the first question. To approve that one, you also
+    /// need the digest if people voted on the plan.
     pub digest: Option<String>,
 }
 
