@@ -197,6 +197,7 @@ async fn people_are_asked_again_if_the_plan_would_differ() {
     assert!(refusal.contains(&format!("`--code {code}`")), "{refusal}");
     let refusal = env.said("bob", &format!("{approve} --code {old_code}")).await;
     assert!(refusal.contains("This code does not match"), "{refusal}");
+    assert_eq!(env.records("vote.refused").await.len(), 2, "both refusals are in the audit log");
     let refusal = env.said("ann", &approve).await;
     assert!(!refusal.contains("--code"), "the requester cannot approve any plan: {refusal}");
     env.reply("bob", &format!("{approve} --code {code}")).await;

@@ -39,13 +39,7 @@ impl Planner<'_> {
             count => count.as_i64(),
         };
         if let Some((first, to)) = replicas(before).zip(replicas(after)).filter(|(from, to)| from != to) {
-            let key = ObjectRef { uid: None, ..object.clone() };
-            // Without the list, the total is too low, so the impact looks larger than it is.
-            if let Ok(pods) = pods_of(self.scope.context.cluster, object, before).await {
-                let uids = pods.iter().map(|pod| text(pod, "/metadata/uid"));
-                self.impact.scaled_pods.insert(key.clone(), uids.collect());
-            }
-            let range = self.impact.replicas.entry(key);
+            let range = self.impact.replicas.entry(ObjectRef { uid: None, ..object.clone() });
             let range = range.or_insert(ReplicaRange { first, lowest: first, highest: first });
             (range.lowest, range.highest) = (range.lowest.min(to), range.highest.max(to));
         }

@@ -14,8 +14,6 @@ pub struct Impact {
     /// The workloads whose pods a catalogue action has already added to the total.
     pub counted: BTreeSet<String>,
     pub replicas: BTreeMap<ObjectRef, ReplicaRange>,
-    /// The uids of the pods of each scaled workload, if Petrel can list them.
-    pub scaled_pods: BTreeMap<ObjectRef, Vec<String>>,
     /// For each namespace, the uids of controllers with the uids of their pods.
     pub owned: BTreeMap<Option<String>, Vec<(String, String)>>,
 }
@@ -41,9 +39,6 @@ impl Impact {
                 PodChange::Replaced
             };
             blast.total_pods = count(self.replicas.values().map(|range| range.first.unsigned_abs()).sum());
-        } else if self.counted.is_empty() {
-            // A catalogue action may already have counted these pods. A lower total is safer.
-            blast.total_pods = blast.total_pods.saturating_add(count(self.pods_of_only_scaled()));
         }
         let stops_all = self.replicas.values().any(|range| range.lowest == 0 && range.first > 0);
         if stops_all && !blast.notes.iter().any(|note| note == NO_REPLICA) {
@@ -51,11 +46,5 @@ impl Impact {
         }
         blast.pods = blast.pods.saturating_add(count(self.pods.len() as u64 + scaled));
         blast.total_pods = blast.total_pods.saturating_add(count(self.of.len() as u64));
-    }
-
-    /// Counts the pods of the scaled workloads that no other step has added to the total.
-    fn pods_of_only_scaled(&self) -> u64 {
-        let is_new = |pods: &&Vec<String>| !pods.iter().any(|pod| self.of.contains(pod));
-        self.scaled_pods.values().filter(is_new).map(|pods| pods.len() as u64).sum()
     }
 }

@@ -121,9 +121,7 @@ async fn the_impact_counts_each_pod_that_a_step_affects() {
         (vec![set("it.spec.replicas", value(0)), set("it.spec.replicas", value(4))], "4 of 3 pods (133 %)"),
         (vec![set(image, value("registry.example/checkout:2"))], "3 of 3 pods (100 %)"),
         (vec![each("pod", call("pods", [at("it")]), 9, vec![label.clone(), label])], "3 of 3 pods (100 %)"),
-        (vec![step("delete", [pod.clone()])], "1 of 2 pods (50 %)"),
-        (vec![step("delete", [pod]), set("it.spec.replicas", value(1))], "3 of 5 pods (60 %)"),
-        (vec![step("restart", [at("it")]), set("it.spec.replicas", value(2))], "4 of 3 pods (133 %)"),
+        (vec![step("delete", [pod])], "1 of 2 pods (50 %)"),
         (vec![set("it.metadata.labels.seen", value("yes"))], "1 Deployment"),
     ] {
         let runbook = runbook("affect-it", "Deployment", steps);

@@ -12,32 +12,49 @@ use ledger::{
     Actor, DecisionOutcome, Digest, LedgerError, Refusal, RequestId, RunChoice, RunQuestion, Verdict,
 };
 
+/// Stands for a `--code` that matches nothing, so that the gate refuses and records the command.
+const WRONG_CODE: Digest = Digest([0; 32]);
+
 /// Handles `approve <ID>` and `deny <ID>`.
 pub async fn handle_vote(app: &App, caller: &Caller, command: &OwnLine, verdict: Verdict) -> CommandResult {
     let request = resolve_id_unless_late(app, caller, command).await?;
+    let seen = named_digest(app, request, command).await?;
     let ballot = Ballot {
         request,
         actor: caller.actor.clone(),
         verdict,
-        digest: named_digest(app, request, command).await?.map(|digest| digest.to_string()),
+        digest: seen.map(|digest| digest.to_string()),
         reason: command.why(),
         typed: command.text("typed").map(String::from),
         passkey_for: None,
     };
-    Ok(vote(app, &ballot, caller.now).await?)
+    Ok(explain_wrong_code(vote(app, &ballot, caller.now).await?, request, seen))
 }
 
 /// Returns the digest of the plan or question that `--code` names, or `None` without that option.
-async fn named_digest(app: &App, request: RequestId, command: &OwnLine) -> Result<Option<Digest>, Stop> {
+async fn named_digest(
+    app: &App,
+    request: RequestId,
+    command: &OwnLine,
+) -> Result<Option<Digest>, LedgerError> {
     let Some(code) = command.text("code") else { return Ok(None) };
     let view = app.ledger.view(request).await?;
     let current = view.map(|view| view.asks().map_or(view.request.digest_for_votes(), RunQuestion::digest));
-    let reason = format!(
-        "This code does not match the current plan or question. Check the request with `request {}`.",
-        request.short()
-    );
-    let named = current.filter(|digest| digest.short().eq_ignore_ascii_case(code));
-    named.map(Some).ok_or_else(|| Refusal::Invalid { reason }.into())
+    Ok(Some(current.filter(|digest| digest.short().eq_ignore_ascii_case(code)).unwrap_or(WRONG_CODE)))
+}
+
+/// Replaces the gate's refusal of a wrong code, because the code may only be mistyped.
+fn explain_wrong_code(reply: Reply, request: RequestId, seen: Option<Digest>) -> Reply {
+    match reply {
+        Reply::Refused(Refusal::PlanChanged | Refusal::Answered) if seen == Some(WRONG_CODE) => {
+            let reason = format!(
+                "This code does not match the current plan or question. Check the request with `request {}`.",
+                request.short()
+            );
+            Reply::Refused(Refusal::Invalid { reason })
+        }
+        reply => reply,
+    }
 }
 
 /// Handles `cancel <ID>`.
@@ -64,7 +81,7 @@ pub async fn handle_answer(
     {
         return Ok(Reply::private_error(undo::advice(&view.request)));
     }
-    Ok(reply)
+    Ok(explain_wrong_code(reply, request, seen))
 }
 
 /// Returns the request that a typed vote or answer names. Refuses a command that the person sent

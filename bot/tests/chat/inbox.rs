@@ -110,7 +110,8 @@ async fn a_late_typed_vote_counts_at_its_arrival_and_never_for_a_newer_plan() {
     let id = env.ask("scale deploy/checkout 9").await.subject.unwrap().as_request();
     let view = async || app.ledger.view(id).await.unwrap().unwrap();
     let approve = async |key: &str, sent_at: Timestamp| {
-        let line = typed_by_ann(key, &format!("approve {id}"));
+        let code = view().await.request.digest_for_votes().short();
+        let line = typed_by_ann(key, &format!("approve {id} --code {code}"));
         let arrival = Arrival { actor: actor("bob"), sent_at: Some(sent_at), ..line };
         let inbound = app.ledger.receive(&arrival, &app.worker, LEASE, Timestamp::now()).await.unwrap();
         format!("{:?}", Box::pin(inbox::handle(app, &inbound.unwrap())).await)

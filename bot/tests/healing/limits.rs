@@ -6,7 +6,7 @@ use crate::environment::{Shop, actor};
 use heal::react::people::Intervention;
 use jiff::{SignedDuration, Timestamp};
 use ledger::incident::HealingResult;
-use ledger::{EntryFilter, RequestFilter, RunOutcome};
+use ledger::{EntryFilter, RequestFilter, RunFailure, RunOutcome};
 use serde_json::json;
 use std::time::Duration;
 
@@ -148,16 +148,24 @@ async fn a_rule_runs_no_else_if_a_person_stops_its_running_request() {
       then [ notify("alerts"), restart(workload) ]
       else [ scale(workload, replicas: +1) ]
     }"#;
-    let (mut sim, _shop) = in_shop("healing_stopped_run", rule).await;
-    report_in_shop(&sim, "firing").await;
-    let (id, ledger) = (sim.reconciled_incident().await.0.healings[0].request, sim.app.ledger.clone());
-    let claim = ledger.claim_runs("w", Duration::from_secs(60), 1, sim.now).await.unwrap().remove(0);
-    assert_eq!(claim.request.id, id, "the incident names the first request, also after a `notify`");
-    ledger.cancel(id, &actor("bob"), None, None, sim.now).await.unwrap();
-    ledger.end_run(&claim.fence, &RunOutcome::RolledBack("stopped".into()), sim.now).await.unwrap();
-    sim.advance_minutes(1);
-    let result = sim.reconciled_incident().await.0.healings[0].result;
-    assert_eq!((result, count_requests(&sim).await), (Some(HealingResult::NotDone), 1));
+    let failed = |failure| RunOutcome::FailedWith(failure, "stopped".into());
+    let ends = [
+        RunOutcome::RolledBack("stopped".into()),
+        failed(RunFailure::PartlyUndoneUnhealthy),
+        failed(RunFailure::UndoFailed),
+    ];
+    for (index, end) in ends.into_iter().enumerate() {
+        let (mut sim, _shop) = in_shop(&format!("healing_stopped_run_{index}"), rule).await;
+        report_in_shop(&sim, "firing").await;
+        let (id, ledger) = (sim.reconciled_incident().await.0.healings[0].request, sim.app.ledger.clone());
+        let claim = ledger.claim_runs("w", Duration::from_secs(60), 1, sim.now).await.unwrap().remove(0);
+        assert_eq!(claim.request.id, id, "the incident names the first request, also after a `notify`");
+        ledger.cancel(id, &actor("bob"), None, None, sim.now).await.unwrap();
+        ledger.end_run(&claim.fence, &end, sim.now).await.unwrap();
+        sim.advance_minutes(1);
+        let result = sim.reconciled_incident().await.0.healings[0].result;
+        assert_eq!((result, count_requests(&sim).await), (Some(HealingResult::NotDone), 1));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -208,10 +208,9 @@ async fn follow(
     let end = match request.state {
         RequestState::Succeeded if request.has_succeeded => StepEnd::Done,
         RequestState::Succeeded => StepEnd::Failed,
-        // Somebody has stopped the request, so it has not failed.
+        // Somebody has stopped the request, so it has not failed, even if its undo has a problem.
         RequestState::Failed | RequestState::RolledBack | RequestState::Unknown
-            if request.cancel.is_some()
-                && matches!(request.failure, None | Some(RunFailure::UndoneUnhealthy)) =>
+            if request.cancel.is_some() && !request.failure.is_some_and(RunFailure::is_unverified) =>
         {
             StepEnd::NotDone
         }

@@ -96,6 +96,14 @@ names! {
 }
 
 impl RunFailure {
+    /// Returns true if this failure says that the verification has failed.
+    pub fn is_unverified(self) -> bool {
+        matches!(
+            self,
+            RunFailure::Unverified | RunFailure::UnverifiedUndone | RunFailure::UnverifiedUnhealthy
+        )
+    }
+
     /// Returns the state in which the request ends.
     pub fn state(self) -> RequestState {
         match self {

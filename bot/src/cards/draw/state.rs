@@ -209,12 +209,7 @@ fn is_not_undone(request: &Request) -> bool {
 
 /// Returns the runner's whole report if a request ended because its verification failed.
 pub(super) fn failed_verification(request: &Request) -> Option<&str> {
-    match request.failure? {
-        RunFailure::Unverified | RunFailure::UnverifiedUndone | RunFailure::UnverifiedUnhealthy => {
-            request.note.as_deref()
-        }
-        RunFailure::UndoneUnhealthy | RunFailure::PartlyUndoneUnhealthy | RunFailure::UndoFailed => None,
-    }
+    request.note.as_deref().filter(|_| request.failure.is_some_and(RunFailure::is_unverified))
 }
 
 /// Summarizes the report of a failed verification: the outcome and the next step, then the reasons.
