@@ -11,9 +11,7 @@ use ledger::{Actor, Ledger, LedgerError, Link, Person};
 ///
 /// The result includes the groups that the identity provider sent for this session.
 pub async fn who(policy: &Policy, ledger: &Ledger, actor: &Actor) -> Result<Option<Principal>, LedgerError> {
-    // For `agent:console:ann`, an AI agent with the token of Ann's terminal, look up `console:ann`.
-    let owner = actor.as_str().strip_prefix("agent:").and_then(|owner| owner.parse().ok());
-    let actor = owner.as_ref().unwrap_or(actor);
+    let actor = &without_agent(actor);
     let who = match policy.who(actor) {
         Some(who) => Some(who),
         None => match ledger.person_of(actor).await? {
@@ -28,6 +26,13 @@ pub async fn who(policy: &Policy, ledger: &Ledger, actor: &Actor) -> Result<Opti
         }
         who => Ok(who),
     }
+}
+
+/// Returns the identity whose token an AI agent uses: `console:ann` for `agent:console:ann`.
+/// Returns other identities unchanged.
+pub(crate) fn without_agent(actor: &Actor) -> Actor {
+    let owner = actor.as_str().strip_prefix("agent:").and_then(|owner| owner.parse().ok());
+    owner.unwrap_or_else(|| actor.clone())
 }
 
 /// Returns the linked identities of a person, oldest first. A link counts only while the identity

@@ -195,8 +195,7 @@ async fn add_restart(workload: &LiveTarget, at: &str, plan: &mut Plan) -> Result
     plan.steps.push(Step::Wait { conditions, within_s });
     plan.diff.push_str(&format!("@@ then restart {} ({}) @@\n", workload.kind_and_name(), pods(blast.pods)));
     plan.verify.within_s = plan.verify.within_s.max(within_s);
-    plan.blast.pods += blast.pods;
-    plan.blast.total_pods += blast.total_pods;
+    plan.blast.add_pods(blast.change, blast.pods, blast.total_pods);
     plan.blast.budgets.extend(blast.budgets);
     add_missing(&mut plan.blast.notes, blast.notes);
     add_missing(&mut plan.blast.serious_warnings, blast.serious_warnings);

@@ -2,7 +2,7 @@
 
 use super::helm_predict::{CRD_KIND, HookObject};
 use super::object_change::{
-    ObjectChange, POWERFUL, add_pods, add_rollout_impact, label, new_autoscaler_warnings, new_privileges,
+    ObjectChange, POWERFUL, add_rollout_impact, label, new_autoscaler_warnings, new_privileges,
 };
 use super::pod_impact::REPLICATORS;
 use super::prelude::*;
@@ -179,7 +179,7 @@ async fn add_workload_impact(
         let (spec, status) = (&change.before["spec"], &change.before["status"]);
         let pods =
             spec["replicas"].as_u64().or(status["currentNumberScheduled"].as_u64()).unwrap_or(1) as u32;
-        add_pods(blast, PodChange::Replaced, pods, pods);
+        blast.add_pods(PodChange::Replaced, pods, pods);
         return Ok(());
     }
     add_rollout_impact(context, change, blast, verify).await

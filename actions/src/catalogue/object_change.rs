@@ -5,7 +5,6 @@ use super::pod_impact::{REPLICATORS, add_scaled_pods, displacement, starts_rollo
 use super::prelude::*;
 use crate::json::items;
 use crate::objects::{hides_command, node_access, service_accounts, text};
-use ledger::PodChange;
 
 /// How many dry runs Petrel sends to the cluster at the same time.
 pub(super) const CONCURRENT_CALLS: usize = 10;
@@ -195,7 +194,7 @@ pub(super) async fn add_rollout_impact(
     let mut own = BlastRadius { total_pods: current, ..BlastRadius::default() };
     if REPLICATORS.contains(&reference.kind.as_str()) {
         add_scaled_pods(reference, before, after, &mut own);
-        add_pods(blast, own.change, own.pods, own.total_pods);
+        blast.add_pods(own.change, own.pods, own.total_pods);
     }
     let is_same = !change.creates() && before["spec"] == after["spec"];
     if is_same || !WORKLOADS.contains(&reference.kind.as_str()) {
@@ -226,7 +225,7 @@ pub(super) async fn add_rollout_impact(
     }
     add_scaled_pods(reference, before, after, &mut own);
     if replaces_pods || own.pods > 0 {
-        add_pods(blast, own.change, own.pods, own.total_pods);
+        blast.add_pods(own.change, own.pods, own.total_pods);
     }
     add_missing(&mut blast.budgets, own.budgets);
     add_missing(&mut blast.notes, own.notes);
@@ -246,16 +245,6 @@ pub(super) async fn add_rollout_impact(
     Ok(())
 }
 
-/// Counts the affected pods of one more workload. A mix of different changes counts as `Replaced`,
-/// which cards show as "changes".
-pub(super) fn add_pods(blast: &mut BlastRadius, change: PodChange, pods: u32, total_pods: u32) {
-    if pods > 0 {
-        blast.change = if blast.pods == 0 || blast.change == change { change } else { PodChange::Replaced };
-    }
-    blast.pods = blast.pods.saturating_add(pods);
-    blast.total_pods = blast.total_pods.saturating_add(total_pods);
-}
-
 pub(super) fn add_missing(all: &mut Vec<String>, more: Vec<String>) {
     let new: Vec<String> = more.into_iter().filter(|one| !all.contains(one)).collect();
     all.extend(new);
@@ -264,15 +253,6 @@ pub(super) fn add_missing(all: &mut Vec<String>, more: Vec<String>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn pods_count_as_added_only_if_no_workload_loses_pods() {
-        let mut blast = BlastRadius::default();
-        add_pods(&mut blast, PodChange::Added, 2, 4);
-        assert_eq!(blast.words(), "adds 2 pods (4 → 6)");
-        add_pods(&mut blast, PodChange::Removed, 1, 2);
-        assert_eq!(blast.words(), "3 of 6 pods (50 %)");
-    }
 
     #[test]
     fn a_diff_lacks_the_ports_that_only_the_dry_run_has_assigned() {

@@ -80,7 +80,9 @@ impl Gate {
         if let Some(asked) = asked.filter(|_| question.is_none() && choice != RunChoice::Deny)
             && asked.choices(&view.request.plan, &view.steps).contains(&choice)
         {
-            let may_be_for_plan = choice == RunChoice::Approve && !view.votes.is_empty();
+            // The view has only the votes on the current plan.
+            let may_have_votes = !view.votes.is_empty() || view.request.revision > 1;
+            let may_be_for_plan = choice == RunChoice::Approve && may_have_votes;
             if may_be_for_plan || self.ledger.has_earlier_answer(request, asked).await? {
                 return Ok(DecisionOutcome::Refused(needs_code(request, "question", asked.digest())));
             }

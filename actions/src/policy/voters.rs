@@ -7,7 +7,7 @@
 
 use super::compiled::{Member, Policy, Rotation};
 use super::types::Principal;
-use ledger::{Actor, Person, Quorum, Refusal, Vote};
+use ledger::{Actor, Person, Quorum, Refusal};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maps the name of each `[[on_call]]` to the people who are on call now according to schedules.
@@ -113,10 +113,18 @@ impl Policy {
 
     /// Returns true if the voter `who` is still in one of the approving groups. Shifts and sessions
     /// end, so it is enough to be a candidate for on-call, or to have had the provider's group.
-    pub(crate) fn still_counts(&self, who: &Principal, vote: &Vote, quorum: &Quorum) -> bool {
-        let provided = if vote.actor.is_from_provider() { vote.groups.clone() } else { Vec::new() };
+    pub(crate) fn still_counts(
+        &self,
+        who: &Principal,
+        actor: &Actor,
+        groups_at_vote: &[String],
+        quorum: &Quorum,
+    ) -> bool {
+        let provided = if actor.is_from_provider() { groups_at_vote.to_vec() } else { Vec::new() };
         let current = self.voting_groups(&self.with_oidc_groups(who.clone(), provided));
-        current.iter().chain(self.off_call(who)).any(|group| quorum.groups.contains(group))
+        // An `approve` step without groups needs no membership.
+        quorum.groups.is_empty()
+            || current.iter().chain(self.off_call(who)).any(|group| quorum.groups.contains(group))
     }
 
     /// Returns the refusal for a person who is in none of the groups that may vote.

@@ -115,17 +115,16 @@ impl Planner<'_> {
     pub async fn count_all(&mut self, object: &ObjectRef, seen: &Value) -> Result<(), PlanError> {
         let uid = |pod: &Value| text(pod, "/metadata/uid");
         if object.kind == "Pod" {
-            if !self.impact.of.contains(&uid(seen)) {
+            if !self.impact.workloads.iter().any(|pods| pods.contains(&uid(seen))) {
                 let beside = self.pods_beside(object, seen).await?;
-                self.impact.of.extend(beside);
-                self.impact.of.insert(uid(seen));
+                self.impact.workloads.insert(beside.into_iter().chain([uid(seen)]).collect());
             }
             self.impact.pods.insert(uid(seen));
             return Ok(());
         }
         match pods_of(self.scope.context.cluster, object, seen).await {
             Ok(pods) => {
-                self.impact.of.extend(pods.iter().map(uid));
+                self.impact.workloads.insert(pods.iter().map(uid).collect());
                 self.impact.pods.extend(pods.iter().map(uid));
             }
             Err(ClusterError::Forbidden { message }) => {

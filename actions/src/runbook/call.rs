@@ -345,10 +345,7 @@ impl Planner<'_> {
                 self.expect_new(object, body)?;
             }
         }
-        self.blast.pods += plan.blast.pods;
-        if self.impact.counted.insert(workload_of(context, &plan).await?) {
-            self.blast.total_pods += plan.blast.total_pods;
-        }
+        self.impact.add_action(workload_of(context, &plan).await?, &plan.blast);
         self.merge_blast(plan.blast);
         let mut planned: Vec<PlannedStep> = plan.steps.into_iter().map(PlannedStep::new).collect();
         if let Some(first) = planned.first_mut() {
@@ -423,7 +420,7 @@ impl Planner<'_> {
 
     /// Adds the blast radius of an action to that of the runbook, except for the counts of pods.
     fn merge_blast(&mut self, blast: BlastRadius) {
-        self.blast.change = blast.change;
+        self.blast.highest_percent = self.blast.highest_percent.max(blast.highest_percent);
         let BlastRadius { budgets, notes, was_failing, unready_pods, serious_warnings, .. } = blast;
         self.blast.was_failing |= was_failing;
         // Add each item only once. Drains of several nodes return the same ones.

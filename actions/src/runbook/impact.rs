@@ -4,15 +4,15 @@ use crate::catalogue::NO_REPLICA;
 use ledger::{BlastRadius, ObjectRef, PodChange};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The pods that `set`, `delete` and `exec` steps affect. Catalogue actions count their own pods.
+/// The pods that the steps of a runbook affect.
 #[derive(Default)]
 pub struct Impact {
-    /// Uids of the pods that the run changes, deletes or replaces.
+    /// Uids of the pods that `set`, `delete` and `exec` steps change, delete or replace.
     pub pods: BTreeSet<String>,
-    /// Uids of all pods of the affected workloads.
-    pub of: BTreeSet<String>,
-    /// The workloads whose pods a catalogue action has already added to the total.
-    pub counted: BTreeSet<String>,
+    /// For each workload of these pods, the uids of all its pods.
+    pub workloads: BTreeSet<BTreeSet<String>>,
+    /// The pods that catalogue actions have counted, by workload.
+    actions: BTreeMap<String, BlastRadius>,
     pub replicas: BTreeMap<ObjectRef, ReplicaRange>,
     /// For each namespace, the uids of controllers with the uids of their pods.
     pub owned: BTreeMap<Option<String>, Vec<(String, String)>>,
@@ -26,25 +26,49 @@ pub struct ReplicaRange {
     pub highest: i64,
 }
 
+impl ReplicaRange {
+    fn change(self) -> PodChange {
+        if self.highest == self.first {
+            PodChange::Removed
+        } else if self.lowest == self.first {
+            PodChange::Added
+        } else {
+            PodChange::Replaced
+        }
+    }
+}
+
 impl Impact {
+    /// Counts the pods of a catalogue action. Only the first action for a workload adds its total.
+    pub fn add_action(&mut self, workload: String, blast: &BlastRadius) {
+        let first = BlastRadius { total_pods: blast.total_pods, ..BlastRadius::default() };
+        self.actions.entry(workload).or_insert(first).add_pods(blast.change, blast.pods, 0);
+    }
+
     pub fn add_to(&self, blast: &mut BlastRadius) {
         let count = |pods: u64| u32::try_from(pods).unwrap_or(u32::MAX);
-        let scaled: u64 = self.replicas.values().map(|range| range.highest.abs_diff(range.lowest)).sum();
-        if scaled > 0 && self.pods.is_empty() && blast.pods == 0 {
-            blast.change = if self.replicas.values().all(|range| range.highest == range.first) {
-                PodChange::Removed
-            } else if self.replicas.values().all(|range| range.lowest == range.first) {
-                PodChange::Added
-            } else {
-                PodChange::Replaced
-            };
-            blast.total_pods = count(self.replicas.values().map(|range| range.first.unsigned_abs()).sum());
+        for action in self.actions.values() {
+            blast.add_pods(action.change, action.pods, action.total_pods);
+        }
+        let all: BTreeSet<&String> = self.workloads.iter().flatten().collect();
+        blast.add_pods(PodChange::Replaced, count(self.pods.len() as u64), count(all.len() as u64));
+        for pods in &self.workloads {
+            blast.record_share(count(pods.intersection(&self.pods).count() as u64), count(pods.len() as u64));
+        }
+        // If other steps affect pods, the total may already contain a scaled workload.
+        let only_scales = blast.pods == 0;
+        if only_scales && !self.replicas.is_empty() {
+            blast.total_pods = 0;
+        }
+        for range in self.replicas.values() {
+            let (pods, before) =
+                (count(range.highest.abs_diff(range.lowest)), count(range.first.unsigned_abs()));
+            blast.add_pods(range.change(), pods, if only_scales { before } else { 0 });
+            blast.record_share(pods, before);
         }
         let stops_all = self.replicas.values().any(|range| range.lowest == 0 && range.first > 0);
         if stops_all && !blast.notes.iter().any(|note| note == NO_REPLICA) {
             blast.notes.push(NO_REPLICA.into());
         }
-        blast.pods = blast.pods.saturating_add(count(self.pods.len() as u64 + scaled));
-        blast.total_pods = blast.total_pods.saturating_add(count(self.of.len() as u64));
     }
 }

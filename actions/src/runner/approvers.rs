@@ -1,44 +1,129 @@
-//! Checks that the approvers of a request may still approve it (G4).
+//! Checks that the requester and the approvers of a request still have their rights (G4).
 
 use super::attempt::Attempt;
+use super::effect::StepOutcome;
 use super::lease::Result;
 use crate::identity;
+use crate::policy::{Policy, Principal};
 use jiff::Timestamp;
-use ledger::{Decision, Quorum, Vote};
+use ledger::{Actor, Decision, Person, Phase, Quorum, Step, StepState, Vote};
+
+/// A vote for a request, or an answer to an `approve` step.
+struct Approval<'a> {
+    person: &'a Person,
+    actor: &'a Actor,
+    /// The person's groups at the time of the approval.
+    groups: &'a [String],
+    at: Timestamp,
+}
+
+/// Whether an identity still belongs to the person who has used it.
+enum Ownership {
+    Kept(Principal),
+    Lost,
+    /// Another replica may have a newer policy file that adds the identity.
+    Unclear,
+}
 
 impl Attempt<'_> {
-    /// Returns why the request's approval no longer counts, or `None` if all votes still count.
-    pub async fn why_approval_is_void(&self) -> Result<Option<String>> {
+    /// Returns why the requester or an approver no longer counts, or `None`.
+    pub async fn why_no_longer_authorized(&self) -> Result<Option<String>> {
+        let (policy, request) = (self.runner.policy.current(), self.request());
+        let (person, actor) = (&request.ask.person, &request.ask.actor);
+        if let Ownership::Lost = self.ownership(&policy, person, actor, request.created_at).await? {
+            return Ok(Some(format!("the identity that made this request no longer belongs to {person}")));
+        }
+        match self.why_votes_are_void().await? {
+            None => self.why_answers_are_void().await,
+            why => Ok(why),
+        }
+    }
+
+    async fn why_votes_are_void(&self) -> Result<Option<String>> {
         let (ledger, request) = (&self.runner.ledger, self.request());
         let Decision::Needs { quorum, .. } = &request.decision else { return Ok(None) };
         let view = self.lease.write(|| ledger.view(request.id)).await?;
         let votes = view.map(|view| view.votes).unwrap_or_default();
-        // The view omits forged votes, which must not let a voter escape the check (G10).
-        if votes.len() < quorum.votes as usize {
-            return Ok(Some("a vote is missing in the database, or forged".into()));
-        }
-        for vote in &votes {
-            if let Some(why) = self.why_vote_is_void(vote, quorum).await? {
+        let approvals = votes.iter().map(|Vote { person, actor, groups, at, .. }| Approval {
+            person,
+            actor,
+            groups,
+            at: *at,
+        });
+        self.why_any_is_void(approvals.collect(), quorum, "this request").await
+    }
+
+    /// Returns why an `approve` step no longer counts. Checks only the steps after the last change
+    /// that has succeeded, because that change has used the earlier approvals.
+    pub async fn why_answers_are_void(&self) -> Result<Option<String>> {
+        let (ledger, id) = (&self.runner.ledger, self.request().id);
+        for (index, step) in self.plan().steps.iter().enumerate().rev() {
+            let record = self.record(Phase::Act, index as u32);
+            let Some(record) = record.filter(|record| record.state == StepState::Done) else { continue };
+            if step.is_change() {
+                break;
+            }
+            let question = StepOutcome::of(record).and_then(|outcome| outcome.question);
+            let (Step::Approve { groups, within_s, .. }, Some(question)) = (step, question) else { continue };
+            let answers = self.lease.write(|| ledger.answers_to(id, &question)).await?;
+            let approvals = answers.iter().map(|given| Approval {
+                person: &given.person,
+                actor: &given.actor,
+                groups: &given.groups,
+                at: given.at,
+            });
+            let (quorum, what) = (self.quorum(groups, *within_s), format!("step {}", index + 1));
+            if let Some(why) = self.why_any_is_void(approvals.collect(), &quorum, &what).await? {
                 return Ok(Some(why));
             }
         }
         Ok(None)
     }
 
-    async fn why_vote_is_void(&self, vote: &Vote, quorum: &Quorum) -> Result<Option<String>> {
-        let (ledger, policy) = (&self.runner.ledger, self.runner.policy.current());
-        let Vote { actor, person, at, .. } = vote;
-        // Another replica may have taken the vote with a newer policy file that adds the voter.
-        let is_file_current = !policy.may_be_outdated_at(*at, Timestamp::now());
-        let who = self.lease.write(|| identity::who(&policy, ledger, actor)).await?;
+    /// Returns why one of the approvals of `what` no longer counts.
+    async fn why_any_is_void(
+        &self,
+        approvals: Vec<Approval<'_>>,
+        quorum: &Quorum,
+        what: &str,
+    ) -> Result<Option<String>> {
+        // The ledger omits forged rows, which must not let an approver escape the check (G10).
+        if approvals.len() < quorum.votes as usize {
+            return Ok(Some("a vote is missing in the database, or forged".into()));
+        }
+        let policy = self.runner.policy.current();
+        for Approval { person, actor, groups, at } in approvals {
+            let why = match self.ownership(&policy, person, actor, at).await? {
+                Ownership::Lost => format!("the identity that approved {what} no longer belongs to {person}"),
+                Ownership::Kept(who)
+                    if !policy.may_be_outdated_at(at, Timestamp::now())
+                        && !policy.still_counts(&who, actor, groups, quorum) =>
+                {
+                    format!("{person} has approved {what}, but is no longer an approver")
+                }
+                Ownership::Kept(_) | Ownership::Unclear => continue,
+            };
+            return Ok(Some(why));
+        }
+        Ok(None)
+    }
+
+    /// Checks whether an identity that a person used at the time `at` still belongs to them.
+    async fn ownership(
+        &self,
+        policy: &Policy,
+        person: &Person,
+        actor: &Actor,
+        at: Timestamp,
+    ) -> Result<Ownership> {
+        let (ledger, actor) = (&self.runner.ledger, &identity::without_agent(actor));
+        let who = self.lease.write(|| identity::who(policy, ledger, actor)).await?;
         if let Some(who) = who.filter(|who| who.person == *person) {
-            let is_void = is_file_current && !policy.still_counts(&who, vote, quorum);
-            return Ok(
-                is_void.then(|| format!("{person} has approved this request, but is no longer an approver"))
-            );
+            return Ok(Ownership::Kept(who));
         }
         // Links are in the database, so all replicas see their removal at once.
-        let is_void = is_file_current || self.lease.write(|| ledger.was_ever_linked(actor)).await?;
-        Ok(is_void.then(|| format!("the identity that approved this request no longer belongs to {person}")))
+        let is_lost = !policy.may_be_outdated_at(at, Timestamp::now())
+            || self.lease.write(|| ledger.was_ever_linked(actor)).await?;
+        Ok(if is_lost { Ownership::Lost } else { Ownership::Unclear })
     }
 }

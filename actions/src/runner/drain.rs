@@ -9,7 +9,7 @@ use crate::runner::lease::{Backoff, Result};
 use crate::secret::HIDDEN;
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
-use ledger::{ObjectRef, Step, StepState};
+use ledger::{ObjectRef, Phase, Step, StepRecord, StepState};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,6 +22,8 @@ const AT_ONCE: usize = 8;
 const MAX_ARRIVALS: usize = 3;
 /// Maximum number of pending pods to read after a drain.
 const MAX_PENDING: u32 = 5_000;
+/// The field of a drain's intent which tells later workers that a pod was evicted.
+const HAS_EVICTED: &str = "hasEvicted";
 
 #[derive(Clone, Copy)]
 pub(super) struct DrainStep<'a> {
@@ -43,24 +45,32 @@ enum Round {
     Blocked(String),
 }
 
-/// The uids of the pods that a drain has found on its nodes.
+/// What this worker has learned in the earlier rounds of a drain.
 #[derive(Default)]
-struct FoundPods {
-    /// The pods of the first round.
+struct DrainHistory {
+    /// The uids of the pods of the first round.
     first: Option<BTreeSet<String>>,
-    /// Later pods that do not tolerate the cordon.
+    /// The uids of later pods that do not tolerate the cordon.
     arrivals: BTreeSet<String>,
+    has_evicted: bool,
+    /// Whether an eviction got no answer, and so may have happened.
+    has_lost_answer: bool,
 }
 
 impl Attempt<'_> {
     /// Drains nodes.
     /// A drain can be repeated after a crash, because it evicts only the pods that are left.
-    pub async fn drain(&self, cluster: &Cluster, step: DrainStep<'_>) -> Result<StepResult> {
+    /// Until it has evicted a pod, each round checks whether the run may still make a change (G2).
+    pub async fn drain(&self, cluster: &Cluster, index: u32, step: DrainStep<'_>) -> Result<StepResult> {
         let mut backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(5));
-        let (mut shown, mut known, until) = (String::new(), FoundPods::default(), step.until);
+        let (mut shown, mut known, until) = (String::new(), DrainHistory::default(), step.until);
+        let record = self.record(Phase::Act, index);
+        known.has_evicted = record.is_some_and(|record| record.intent[HAS_EVICTED] == true);
         let must_stop = || self.lease.ensure_active().is_err() || self.lease.cancelled().is_some();
         loop {
-            let may_evict = Timestamp::now() < until;
+            let had_evicted = known.has_evicted;
+            let obstacle = if had_evicted { None } else { self.why_must_not_send(Phase::Act).await? };
+            let may_evict = Timestamp::now() < until && obstacle.is_none();
             let found = match schedulable(cluster, step.nodes, &must_stop).await {
                 Ok(None) => evict(cluster, step, &mut known, may_evict, &must_stop).await,
                 // Fail if a node is no longer cordoned. Evicted pods could return to it, and the
@@ -72,8 +82,23 @@ impl Attempt<'_> {
             if let Some(by) = self.lease.cancelled() {
                 return Ok(StepResult::Cancelled(by));
             }
+            if let Some(record) = record.filter(|_| known.has_evicted && !had_evicted && !self.has_changed())
+            {
+                self.store_first_eviction(record).await?;
+            }
+            let may_have_evicted = known.has_lost_answer || step.interrupted_since.is_some();
+            let is_empty = matches!(found, Ok(Round::Evicted { left: 0, .. }));
+            let with_status = |why| if shown.is_empty() { why } else { format!("{why} ({shown})") };
+            match obstacle.map(with_status) {
+                Some(why) if !may_have_evicted => return Ok(StepResult::NotSent(why)),
+                _ if is_empty && may_have_evicted && !known.has_evicted => {
+                    return self.result_without_proof(index).await;
+                }
+                _ if is_empty => return Ok(StepResult::Done),
+                Some(why) => return Ok(StepResult::Failed(format!("the drain stopped, because {why}"))),
+                None => {}
+            }
             let line = match found {
-                Ok(Round::Evicted { left: 0, .. }) => return Ok(StepResult::Done),
                 Ok(Round::Evicted { left, refused }) => in_words(left, refused),
                 Ok(Round::Delayed(why)) => why,
                 Ok(Round::Blocked(why)) => return Ok(StepResult::Failed(why)),
@@ -99,6 +124,16 @@ impl Attempt<'_> {
             }
             self.lease.pause(backoff.next()).await?;
         }
+    }
+
+    /// Stores that the run has made its first change, so that another worker completes the drain
+    /// even after the approval has expired. Keeps the start time, on which the time limit depends.
+    async fn store_first_eviction(&self, record: &StepRecord) -> Result<()> {
+        let (ledger, fence, mut intent) = (&self.runner.ledger, self.lease.fence(), record.intent.clone());
+        intent[HAS_EVICTED] = true.into();
+        self.lease
+            .write(|| ledger.intend_step(fence, Phase::Act, record.index, &intent, record.intended_at))
+            .await
     }
 
     /// Counts the pods that were created since this run began to drain, and that fit on no node.
@@ -155,7 +190,7 @@ async fn schedulable(
 async fn evict(
     cluster: &Cluster,
     step: DrainStep<'_>,
-    known: &mut FoundPods,
+    known: &mut DrainHistory,
     may_evict: bool,
     must_stop: &(dyn Fn() -> bool + Sync),
 ) -> Result<Round, ClusterError> {
@@ -195,6 +230,8 @@ async fn evict(
         .map(|pod| async move { (if must_stop() { Ok(()) } else { cluster.evict(&pod).await }, pod) });
     let mut evictions = evictions.buffer_unordered(AT_ONCE);
     while let Some((evicted, pod)) = evictions.next().await {
+        known.has_evicted |= evicted.is_ok();
+        known.has_lost_answer |= matches!(evicted, Err(ClusterError::Unreachable { .. }));
         match evicted {
             // `NotFound` and `Conflict` count as success: the pod is gone, or a new pod has its
             // name.

@@ -169,6 +169,9 @@ pub(super) struct StepOutcome {
     /// True if the step failed without a change, because Petrel was no longer allowed to send it.
     #[serde(rename = "isExpired", skip_serializing_if = "Not::not")]
     pub is_not_sent: bool,
+    /// The question of an `approve` step. It identifies the answers in the ledger.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub question: Option<ledger::Digest>,
     /// True if people denied an approval.
     #[serde(skip_serializing_if = "Not::not")]
     pub is_denied: bool,

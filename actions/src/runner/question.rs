@@ -58,7 +58,7 @@ impl Attempt<'_> {
 
     /// Returns the question that an earlier attempt asked about this step at the time `at`. The
     /// time tells apart several failures of the same step.
-    fn asked(&self, index: u32, at: Timestamp) -> Option<&RunQuestion> {
+    pub fn asked(&self, index: u32, at: Timestamp) -> Option<&RunQuestion> {
         self.claim.run.question.as_ref().filter(|question| (question.step, question.asked_at) == (index, at))
     }
 
@@ -98,7 +98,7 @@ impl Attempt<'_> {
             Some(QuestionKind::Approval { show, .. }) => show.clone(),
             _ => self.display_value(step.show).await,
         };
-        let quorum = self.quorum(&step);
+        let quorum = self.quorum(step.groups, step.within_s);
         let question =
             RunQuestion { step: index, asks: QuestionKind::Approval { quorum, show }, asked_at: since };
         let given = question.settled(&self.request().ask.person, &self.claim.answers);
@@ -132,18 +132,14 @@ impl Attempt<'_> {
     /// Returns who may approve.
     /// If the step names no groups, these are the approvers of the request.
     /// Without approvers, everybody who may cancel the request can approve.
-    fn quorum(&self, step: &ApprovalStep<'_>) -> Quorum {
+    pub fn quorum(&self, groups: &[String], within_s: u32) -> Quorum {
         let quorum = match &self.request().decision {
-            Decision::Needs { quorum, .. } if step.groups.is_empty() => quorum.clone(),
-            _ => Quorum {
-                votes: 1,
-                groups: step.groups.to_vec(),
-                within_s: 0,
-                type_cluster: false,
-                passkey: false,
-            },
+            Decision::Needs { quorum, .. } if groups.is_empty() => quorum.clone(),
+            _ => {
+                Quorum { votes: 1, groups: groups.to_vec(), within_s: 0, type_cluster: false, passkey: false }
+            }
         };
-        Quorum { within_s: step.within_s, type_cluster: false, passkey: false, ..quorum }
+        Quorum { within_s, type_cluster: false, passkey: false, ..quorum }
     }
 }
 

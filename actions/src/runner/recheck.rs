@@ -120,9 +120,9 @@ impl Attempt<'_> {
         self.ensure_may_change(0).await
     }
 
-    /// Ends the run if one of its votes no longer counts.
+    /// Ends the run if its requester or one of its approvers has lost their rights.
     async fn ensure_still_approved(&self) -> Result<()> {
-        let why = Box::pin(self.why_approval_is_void()).await?;
+        let why = Box::pin(self.why_no_longer_authorized()).await?;
         why.map_or(Ok(()), |why| Err(fail_unstarted(&why, messages::REQUEST_AGAIN)))
     }
 

@@ -12,7 +12,7 @@ use crate::runner::effect::StepOutcome;
 use crate::runner::lease::{Backoff, Result};
 use crate::runner::messages;
 use jiff::{SignedDuration, Timestamp};
-use ledger::{Condition, ObjectRef, Phase, PolledConditions, RunWait, Step};
+use ledger::{Condition, ObjectRef, Phase, PolledConditions, RunQuestion, RunWait, Step};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -47,12 +47,7 @@ impl Attempt<'_> {
                     Ok(cluster) => {
                         let interrupted_since = self.is_left_over(Phase::Act, index).then_some(since);
                         let step = DrainStep { nodes: &nodes, force: *force, until, interrupted_since };
-                        match self.drain(&cluster, step).await? {
-                            StepResult::Done if interrupted_since.is_some() => {
-                                Box::pin(self.result_without_proof(index)).await?
-                            }
-                            result => result,
-                        }
+                        Box::pin(self.drain(&cluster, index, step)).await?
                     }
                     Err(error) => StepResult::Failed(error.to_string()),
                 };
@@ -69,7 +64,8 @@ impl Attempt<'_> {
             StepResult::Cancelled(_) if is_in_effect => StepResult::Done,
             result => result,
         };
-        let done = StepOutcome { why: note, ..StepOutcome::default() };
+        let question = self.asked(index, since).map(RunQuestion::digest);
+        let done = StepOutcome { why: note, question, ..StepOutcome::default() };
         self.store_result(Phase::Act, index, &result, done).await?;
         Ok(result)
     }

@@ -61,23 +61,24 @@ impl Attempt<'_> {
     }
 
     /// Returns why a change must not be sent now (G2). Call this before each attempt to send it.
-    /// A cancellation stops every change of the plan. An expiry, a freeze, a stricter policy and
-    /// the removal of an approver stop a change only until one has succeeded.
+    /// A cancellation stops every change of the plan. The loss of an approver of an `approve` step
+    /// stops the next change. All other reasons stop only the run's first change.
     pub async fn why_must_not_send(&self, phase: Phase) -> Result<Option<String>> {
         if phase != Phase::Act {
             return Ok(None);
         }
         if self.has_changed() {
-            return Ok(self.lease.cancelled().map(|_| CANCELLED.into()));
+            let void = Box::pin(self.why_answers_are_void()).await?;
+            return Ok(self.lease.cancelled().map(|_| CANCELLED.into()).or(void));
         }
         let obstacle = self.why_no_first_change().await?;
         Ok(self.lease.read_cancellation().await?.map(|_| CANCELLED.into()).or(obstacle))
     }
 
     /// Returns why the first change must not be sent: an expiry, a freeze, a stricter policy or a
-    /// removed approver.
+    /// removed requester or approver.
     pub async fn why_no_first_change(&self) -> Result<Option<String>> {
-        let void = Box::pin(self.why_approval_is_void()).await?;
+        let void = Box::pin(self.why_no_longer_authorized()).await?;
         Ok(self.why_too_late(Timestamp::now()).or(void))
     }
 
@@ -85,7 +86,11 @@ impl Attempt<'_> {
     /// else's. That must not let a run continue if it may no longer make a first change (G2).
     pub async fn result_without_proof(&self, index: u32) -> Result<StepResult> {
         let has_more = self.plan().steps.iter().skip(index as usize + 1).any(Step::is_change);
-        let why = if has_more && !self.has_changed() { self.why_no_first_change().await? } else { None };
+        let why = match (has_more, self.has_changed()) {
+            (false, _) => None,
+            (true, false) => self.why_no_first_change().await?,
+            (true, true) => Box::pin(self.why_answers_are_void()).await?,
+        };
         Ok(why.map_or(StepResult::Done, |why| {
             StepResult::Unknown(format!("somebody else may have done it. The run stops, because {why}"))
         }))

@@ -133,6 +133,25 @@ async fn the_impact_counts_each_pod_that_a_step_affects() {
 }
 
 #[tokio::test]
+async fn the_percentage_is_at_least_that_of_each_workload() {
+    let environment = Environment::shop().await;
+    let arguments = vec![(None, at("it")), (Some("replicas".into()), value(4))];
+    let scale = Statement::Call { name: "scale".into(), arguments, binds: None };
+    let restart_web = step("restart", [call("object", [value("Deployment"), value("web")])]);
+    let delete = |pod: &String| step("delete", [call("object", [value("Pod"), value(pod.as_str())])]);
+    let (web, checkout) = (environment.pods("web").await, environment.pods("checkout").await);
+    for steps in [
+        vec![restart_web, scale.clone()],
+        vec![scale, delete(&web[0]), delete(&web[1])],
+        vec![delete(&checkout[0]), delete(&web[0]), delete(&web[1])],
+    ] {
+        let runbook = runbook("affect-both", "Deployment", steps);
+        let plan = plan(&environment, &runbook, "affect-both deploy/checkout").await.unwrap();
+        assert_eq!(plan.blast.words(), "3 of 5 pods (100 % of one workload)", "{}", plan.diff);
+    }
+}
+
+#[tokio::test]
 async fn an_action_brings_its_steps_and_its_verification() {
     let environment = Environment::shop().await;
     let steps = vec![

@@ -1,15 +1,15 @@
-//! Tests approved requests whose approvers lose their rights before the run begins (G4).
+//! Tests approved requests whose requester or approvers lose their rights before a change (G4).
 
 use super::environment::{Environment, eventually};
 use super::order::{approve_as, ask_for_a_vote, submit};
 use super::outside::{count, environment, http};
-use super::plans::asked;
+use super::plans::{self, answer, approve, asked, has_replicas, paused, scale};
 use crate::metric::standin::StandIn;
-use crate::runbook::write::{at, each, now, op, runbook, value, wait};
+use crate::runbook::write::{at, each, now, op, runbook, set, value, wait};
 use actions::{gate::RunAnswer, runbook::Statement};
 use jiff::{SignedDuration, Timestamp};
-use ledger::RequestState::{Failed, Succeeded};
-use ledger::{Actor, DecisionOutcome, FormulaOperation, LinkOffer, Person, RunChoice};
+use ledger::RequestState::{Failed, RolledBack, Succeeded};
+use ledger::{Actor, Ask, DecisionOutcome, Flow, FormulaOperation, LinkOffer, Person, RunChoice, UndoWhen};
 
 fn person(name: &str, identity: &str, group: &str) -> String {
     format!("[[person]]\nname = '{name}'\nidentities = ['{identity}']\ngroups = ['{group}']\n")
@@ -108,21 +108,108 @@ async fn a_group_from_the_file_does_not_count_as_one_from_the_identity_provider(
     assert!(note.contains("no longer an approver"), "{note}");
 }
 
+/// Links a thief's identity to Bob, and returns it.
+async fn link_thief(env: &Environment) -> Actor {
+    let (bob, thief): (Actor, Actor) = ("console:bob".parse().unwrap(), "slack:T1:U9".parse().unwrap());
+    let offer = LinkOffer { person: Person("bob".into()), actor: bob, room: None, key: "k".into() };
+    let now = Timestamp::now();
+    assert!(env.ledger.offer_link(&offer, &[1; 32], SignedDuration::from_mins(10), now).await.unwrap());
+    env.ledger.redeem_link(&[1; 32], &thief, now).await.unwrap();
+    thief
+}
+
+async fn unlink(env: &Environment, thief: &Actor) {
+    let bob = "console:bob".parse().unwrap();
+    assert!(env.ledger.unlink(&Person("bob".into()), thief, &bob, Timestamp::now()).await.unwrap());
+}
+
 #[tokio::test]
 async fn the_vote_of_an_unlinked_identity_stops_counting_at_once() {
     let env = Environment::new("runner_approver_unlinked").await;
     env.deployment("checkout", 1).await;
-    let (bob, thief): (Actor, Actor) = ("console:bob".parse().unwrap(), "slack:T1:U9".parse().unwrap());
-    let (person, now) = (Person("bob".into()), Timestamp::now());
-    let offer = LinkOffer { person: person.clone(), actor: bob.clone(), room: None, key: "k".into() };
-    assert!(env.ledger.offer_link(&offer, &[1; 32], SignedDuration::from_mins(10), now).await.unwrap());
-    env.ledger.redeem_link(&[1; 32], &thief, now).await.unwrap();
+    let thief = link_thief(&env).await;
     let id = ask_for_a_vote(&env).await;
     approve_as(&env, thief.as_str(), id).await;
-    assert!(env.ledger.unlink(&person, &thief, &bob, Timestamp::now()).await.unwrap());
+    unlink(&env, &thief).await;
     let _runner = env.runner("w1").await;
     let note = env.ends(id, Failed).await;
     assert!(note.contains("no longer belongs to bob"), "{note}");
+}
+
+#[tokio::test]
+async fn the_request_of_an_unlinked_identity_does_not_run() {
+    let env = Environment::new("runner_requester_unlinked").await;
+    env.deployment("checkout", 1).await;
+    let thief = link_thief(&env).await;
+    let ask = env.planned("scale deploy/checkout 2", |_| {}).await.ask;
+    let id = submit(&env, Ask { actor: thief.clone(), ..ask }).await;
+    unlink(&env, &thief).await;
+    let _runner = env.runner("w1").await;
+    let note = env.ends(id, Failed).await;
+    assert!(note.contains("the identity that made this request no longer belongs to bob"), "{note}");
+    assert_eq!(env.effects(), []);
+}
+
+#[tokio::test]
+async fn a_request_runs_only_if_the_file_still_names_the_identity_that_made_it() {
+    for (actor, identity, end) in [
+        ("console:ida", "console:new", Failed),
+        ("agent:console:ida", "console:new", Failed),
+        ("agent:console:ida", "console:ida", Succeeded),
+    ] {
+        let env = Environment::new(&format!("runner_requester_{}_{end:?}", actor.len()).to_lowercase()).await;
+        let env = env.with_rules(&person("ida", "console:ida", "oncall"));
+        env.deployment("checkout", 1).await;
+        let ask = env.planned("set-image deploy/checkout app=shop/app:2", |_| {}).await.ask;
+        let id = submit(&env, Ask { actor: actor.parse().unwrap(), ..ask }).await;
+        approve_as(&env, "console:bob", id).await;
+        env.replace_rules(&format!("# A new version.\n{}", person("ida", identity, "oncall")));
+        let _runner = env.runner("w1").await;
+        let note = env.ends(id, end).await;
+        assert_eq!(note.contains("no longer belongs to ida"), end == Failed, "{note}");
+    }
+}
+
+#[tokio::test]
+async fn the_approval_of_a_step_is_checked_until_the_next_change_has_succeeded() {
+    let wait = || plans::wait(has_replicas("stock", 3), 600);
+    for (name, steps, is_stopped) in [
+        ("before", vec![approve(&["sre"], 1), wait(), scale("cart", 5)], true),
+        ("after", vec![approve(&["sre"], 1), scale("cart", 4), wait(), scale("cart", 5)], false),
+    ] {
+        let env = plans::environment(&format!("runner_answer_{name}")).await;
+        let env = env.with_rules(&person("ida", "console:ida", "sre"));
+        let flow = Flow { undo: UndoWhen::AfterFailure, ..Flow::default() };
+        let (_runner, id) = (env.runner("w1").await, plans::ask(&env, steps, flow).await);
+        asked(&env, id).await;
+        answer(&env, id, "ida", RunChoice::Approve, None).await;
+        eventually("the wait", async || paused(&env, id).await.asks().is_none().then_some(())).await;
+        env.replace_rules(&person("ida", "console:ida", "oncall"));
+        env.deployment("stock", 3).await;
+        if is_stopped {
+            let note = env.ends(id, RolledBack).await;
+            assert!(note.contains("ida has approved step 2, but is no longer an approver"), "{note}");
+        } else {
+            assert_eq!(env.ends(id, Succeeded).await, "done", "nothing was checked after the last change");
+        }
+        assert_eq!(env.replicas("cart"), if is_stopped { 2 } else { 5 });
+    }
+}
+
+#[tokio::test]
+async fn a_late_approval_of_an_earlier_plan_does_not_approve_the_next_steps() {
+    let question = Statement::Approve { groups: vec!["sre".into()], within: value(600), show: None };
+    let asks_first = runbook("ask-first", "Deployment", vec![question, set("it.spec.replicas", value(5))]);
+    let env = environment("approver_earlier", "http://127.0.0.1:1", asks_first).await;
+    let id = submit(&env, env.planned("ask-first deploy/checkout", |_| {}).await.ask).await;
+    env.deployment("checkout", 3).await;
+    let _runner = env.runner("w1").await;
+    asked(&env, id).await;
+    assert_eq!(env.view(id).await.request.revision, 2);
+    let bob = "console:bob".parse().unwrap();
+    let late =
+        env.gate().answer(RunAnswer::new(id, &bob, RunChoice::Approve), Timestamp::now()).await.unwrap();
+    assert!(matches!(&late, DecisionOutcome::Refused(why) if why.to_string().contains("--code")), "{late:?}");
 }
 
 #[tokio::test]

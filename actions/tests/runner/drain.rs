@@ -1,6 +1,7 @@
 //! Tests how nodes are drained.
 
 use super::environment::{CLUSTER, Environment, NAMESPACE, WEBHOOK, broken_webhook, deployment, eventually};
+use super::freeze::FREEZE;
 use super::plans::{answer, asked};
 use jiff::Timestamp;
 use ledger::{ObjectRef, Phase, RequestState, RunChoice, Step};
@@ -150,6 +151,48 @@ async fn cordoned(name: &str, deployment: Value) -> Environment {
     env.practice.apply(node);
     env.practice.settled().await;
     env
+}
+
+#[tokio::test]
+async fn a_freeze_stops_a_drain_only_until_it_has_evicted_a_pod() {
+    for (keep, end) in [(2, RequestState::Failed), (1, RequestState::Succeeded)] {
+        let name = format!("runner_drain_frozen_{keep}");
+        let env = cordoned(&name, deployment("checkout", 2, "shop/app:1")).await.with_rules("");
+        env.practice.apply(json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
+            "metadata": {"name": "keep", "namespace": NAMESPACE},
+            "spec": {"minAvailable": keep, "selector": {"matchLabels": {"app": "checkout"}}}}));
+        env.practice.settled().await;
+        let (mut runner, id) = (env.runner("w1").await, env.ask("drain node/node-1").await);
+        let progress = async || env.view(id).await.run?.progress.filter(|line| line.contains("budgets"));
+        eventually("the budget", progress).await;
+        env.replace_rules(FREEZE);
+        if end == RequestState::Succeeded {
+            // The next worker must know of the eviction too.
+            runner.stop().await;
+            runner = env.runner("w2").await;
+        }
+        // A round that began before the freeze must not see the deletion of the budget.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        env.practice.delete("policy/v1", "PodDisruptionBudget", Some(NAMESPACE), "keep");
+        let note = env.ends(id, end).await;
+        let is_stopped = note.contains("a freeze began") && note.contains("disruption budgets");
+        assert_eq!(is_stopped, end == RequestState::Failed, "{note}");
+        assert_eq!(apps_on(&env, "node-1").await.is_empty(), !is_stopped);
+        runner.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn another_worker_does_not_begin_to_evict_in_a_freeze() {
+    let env = cordoned("runner_drain_taken_over", deployment("checkout", 2, "shop/app:1")).await;
+    let env = env.with_rules(FREEZE);
+    let (id, now) = (env.ask("drain node/node-1").await, Timestamp::now());
+    let claims = env.ledger.claim_runs("dead", Duration::ZERO, 1, now).await.expect("a claim");
+    env.ledger.intend_step(&claims[0].fence, Phase::Act, 0, &json!({}), now).await.expect("an intent");
+    let _runner = env.runner("w1").await;
+    let note = env.ends(id, RequestState::Failed).await;
+    assert!(note.contains("the drain stopped, because a freeze began"), "{note}");
+    assert!(env.effects().iter().all(|call| call.subresource != "eviction"));
 }
 
 #[tokio::test]

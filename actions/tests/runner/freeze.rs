@@ -8,7 +8,7 @@ use serde_json::json;
 use std::time::Duration;
 
 /// The freeze allows `scale`, so some tests can still run requests.
-const FREEZE: &str = r#"
+pub(super) const FREEZE: &str = r#"
 [[freeze]]
 name = "stocktaking"
 from = "0 0 0 * * *"

@@ -217,3 +217,14 @@ async fn a_paused_run_that_nobody_continues_still_undoes_its_temporary_changes()
     let ended = left_paused("steps_left_temporary", UndoWhen::Always).await;
     assert_eq!(ended, (RequestState::RolledBack, [2, 2, 2]));
 }
+
+#[tokio::test]
+async fn the_result_names_a_failed_check_that_somebody_has_skipped() {
+    let env = environment("runner_skipped_check").await;
+    let _runner = env.runner("w1").await;
+    let id = ask(&env, vec![wait(has_replicas("cart", 9), 1)], Flow::default()).await;
+    eventually("the question", async || env.view(id).await.asks().map(drop)).await;
+    answer(&env, id, "ann", RunChoice::Skip, Some("it is fine")).await;
+    let note = env.ends(id, RequestState::Succeeded).await;
+    assert!(note.ends_with("except for the check in step 2, which somebody skipped"), "{note}");
+}

@@ -36,6 +36,9 @@ pub struct BlastRadius {
     /// Number of pods of the workload before the change.
     #[serde(rename = "of")]
     pub total_pods: u32,
+    /// The highest percentage of any workload, if the plan can change several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub highest_percent: Option<u32>,
     /// Disruption budgets of these pods, with the number of disruptions that they still allow.
     /// Example: `checkout-pdb (1 more)`.
     pub budgets: Vec<String>,
@@ -88,17 +91,35 @@ impl BlastRadius {
         }
     }
 
-    /// The number of changed pods as a percentage of the pods before. Can exceed 100. Returns 0 if
-    /// the workload had no pods.
+    /// Counts the affected pods of one more workload. A mix of different changes counts as
+    /// `Replaced`, which cards show as "changes".
+    pub fn add_pods(&mut self, change: PodChange, pods: u32, total_pods: u32) {
+        if pods > 0 {
+            self.change = if self.pods == 0 || self.change == change { change } else { PodChange::Replaced };
+        }
+        self.pods = self.pods.saturating_add(pods);
+        self.total_pods = self.total_pods.saturating_add(total_pods);
+        self.record_share(pods, total_pods);
+    }
+
+    /// Records that the plan affects `pods` of the `total_pods` of one workload.
+    pub fn record_share(&mut self, pods: u32, total_pods: u32) {
+        self.highest_percent = self.highest_percent.max(Some(percentage(pods, total_pods)));
+    }
+
+    /// The changed pods as a percentage of the pods before. Can exceed 100. It is at least the
+    /// percentage of each workload, so that a large workload cannot hide a small one.
     pub fn percent(&self) -> u32 {
-        let percent = (u64::from(self.pods) * 100).checked_div(self.total_pods.into()).unwrap_or(0);
-        u32::try_from(percent).unwrap_or(u32::MAX)
+        percentage(self.pods, self.total_pods).max(self.highest_percent.unwrap_or(0))
     }
 
     /// Describes the impact: `3 of 3 pods (100 %)`, `adds 4 pods (2 → 6)` or `removes 1 of 3 pods
     /// (33 %)`. If no pods are affected, returns the number of objects, such as `100 Nodes`.
     pub fn words(&self) -> String {
         let count = |pods: u32| if pods == 1 { "1 pod".to_string() } else { format!("{pods} pods") };
+        let overall = percentage(self.pods, self.total_pods);
+        let share_of_one =
+            (self.percent() > overall).then(|| format!("{} % of one workload", self.percent()));
         match (self.pods, self.total_pods, self.change) {
             (0, _, _) => {
                 let objects = self.facts.iter().find(|(label, _)| label == BlastRadius::OBJECTS);
@@ -106,15 +127,23 @@ impl BlastRadius {
             }
             (pods, 0, PodChange::Added) => format!("adds {}", count(pods)),
             (pods, of, PodChange::Added) => {
-                format!("adds {} ({of} → {})", count(pods), u64::from(of) + u64::from(pods))
+                let highest = share_of_one.map(|share| format!(", {share}")).unwrap_or_default();
+                format!("adds {} ({of} → {}{highest})", count(pods), u64::from(of) + u64::from(pods))
             }
             (pods, 0, _) => count(pods),
             (pods, of, change) => {
                 let removes = if change == PodChange::Removed { "removes " } else { "" };
-                format!("{removes}{pods} of {} ({} %)", count(of), self.percent())
+                let share = share_of_one.unwrap_or_else(|| format!("{overall} %"));
+                format!("{removes}{pods} of {} ({share})", count(of))
             }
         }
     }
+}
+
+/// Returns 0 if the workload had no pods.
+fn percentage(pods: u32, total_pods: u32) -> u32 {
+    let percent = (u64::from(pods) * 100).checked_div(total_pods.into()).unwrap_or(0);
+    u32::try_from(percent).unwrap_or(u32::MAX)
 }
 
 /// What happens to the pods of a workload.
@@ -133,6 +162,23 @@ pub enum PodChange {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn pods_count_as_added_only_if_no_workload_loses_pods() {
+        let mut blast = BlastRadius::default();
+        blast.add_pods(PodChange::Added, 2, 4);
+        assert_eq!(blast.words(), "adds 2 pods (4 → 6)");
+        blast.add_pods(PodChange::Removed, 1, 2);
+        assert_eq!(blast.words(), "3 of 6 pods (50 %)");
+    }
+
+    #[test]
+    fn a_large_workload_does_not_hide_a_small_one() {
+        let mut blast = BlastRadius::default();
+        blast.add_pods(PodChange::Replaced, 2, 2);
+        blast.add_pods(PodChange::Added, 1, 98);
+        assert_eq!((blast.percent(), blast.words()), (100, "3 of 100 pods (100 % of one workload)".into()));
+    }
 
     #[test]
     fn the_impact_says_whether_pods_come_or_go() {

@@ -15,7 +15,7 @@ names! {
         Running = "running",
         /// All steps are done, and Petrel checks their effect.
         Verifying = "verifying",
-        /// The change is done and verified.
+        /// The change is done, and has passed the checks of its plan.
         Succeeded = "succeeded",
         Refused = "refused",
         Denied = "denied",

@@ -383,8 +383,12 @@ impl Ledger {
         query.fetch_one(&self.pool).await.map_err(sql("read the answers to a run's question"))
     }
 
-    /// Reads the answers to a question, oldest first. Ignores answers without a valid signature.
-    pub(super) async fn answers(
+    /// Returns the answers to a question, oldest first. Ignores answers without a valid signature.
+    pub async fn answers_to(&self, id: RequestId, question: &Digest) -> Result<Vec<GivenChoice>> {
+        self.answers(&self.pool, id, question).await
+    }
+
+    async fn answers(
         &self,
         executor: impl PgExecutor<'_>,
         id: RequestId,

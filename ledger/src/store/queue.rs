@@ -185,7 +185,7 @@ impl Ledger {
             return self.end_forged(id, UNSIGNED_STEP, now).await;
         };
         let answers = match &run.question {
-            Some(question) => self.answers(&self.pool, id, &question.digest()).await?,
+            Some(question) => self.answers_to(id, &question.digest()).await?,
             None => Vec::new(),
         };
         let fence = Fence { run: run.id, token };
