@@ -3,6 +3,7 @@
 use super::Checker;
 use crate::language::ast::Text;
 use crate::language::ast::runbook::{Part, Term};
+use crate::language::catalogue::{ArgumentKind, NAMESPACE};
 use crate::language::problem::safe_excerpt;
 use crate::language::suggest;
 use std::ops::RangeInclusive;
@@ -45,8 +46,15 @@ impl Checker<'_> {
                 (counts.contains(&unnamed), example.to_string(), names.to_vec())
             }
             (None, Some(shape)) => {
-                let names = shape.parameters.iter().map(|parameter| parameter.name.as_str());
-                (unnamed > 0, format!("{}(workload)", name.value), names.collect())
+                // The target comes first and has no name. It also determines the namespace.
+                let named = shape.parameters.iter().filter(|parameter| {
+                    !matches!(parameter.kind, ArgumentKind::Target(_)) && parameter.name != NAMESPACE
+                });
+                let required = named.clone().filter(|parameter| parameter.required);
+                let required: String = required.map(|parameter| format!(", {}: …", parameter.name)).collect();
+                let fits = unnamed == 1 && matches!(arguments, [(None, _), ..]);
+                let names = named.map(|parameter| parameter.name.as_str());
+                (fits, format!("{}(target{required})", name.value), names.collect())
             }
             (None, None) => {
                 let known = STEPS.iter().map(|step| step.0).chain(actions.map(|shape| shape.name.as_str()));
