@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
 
 /// Delay before retrying while the audit log has no sealed entry.
 const NOTHING_YET: Duration = Duration::from_secs(2);
@@ -94,7 +95,8 @@ pub async fn write(
     let file = folder.join(format!("{:012}-{}.json", checkpoint.seq, now.strftime("%Y%m%dT%H%M%SZ")));
     let save = || {
         fs::create_dir_all(folder)?;
-        let aside = file.with_extension("new");
+        // Two replicas can write the same checkpoint at the same time.
+        let aside = file.with_extension(format!("{}.new", Uuid::new_v4().simple()));
         let mut new = fs::File::create(&aside)?;
         new.write_all(serde_json::to_string_pretty(&checkpoint)?.as_bytes())?;
         new.write_all(b"\n")?;
@@ -262,6 +264,31 @@ mod tests {
         fs::write(&file, "not hex").unwrap();
         let error = signing_key(&file).unwrap_err().to_string();
         assert!(error.contains("64 hex digits") && !error.contains("not hex"), "{error}");
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+    async fn several_replicas_can_write_the_same_checkpoint() {
+        let (url, _) = test_database("same_checkpoint").await.unwrap();
+        let settings = ConnectSettings { url, connections: 4, keys: ledger::private::test_keys() };
+        let (ledger, folder) = (Ledger::connect(&settings).await.unwrap(), tempfile::tempdir().unwrap());
+        let audit = Audit {
+            checkpoint_dir: folder.path().join("checkpoints"),
+            signing_key_file: folder.path().join("key"),
+            every: Duration::from_secs(3600),
+        };
+        let now = Timestamp::now();
+        ledger.record("test", "test:x", None, &json!({}), now).await.unwrap();
+        ledger.seal().await.unwrap();
+        write(&ledger, &audit, 0, now).await.unwrap();
+        let mut writers = tokio::task::JoinSet::new();
+        for _ in 0..40 {
+            let (ledger, audit) = (ledger.clone(), audit.clone());
+            writers.spawn(async move { write(&ledger, &audit, 0, now).await });
+        }
+        for written in writers.join_all().await {
+            written.unwrap();
+        }
+        assert_eq!(fs::read_dir(&audit.checkpoint_dir).unwrap().count(), 1);
     }
 
     #[tokio::test]
