@@ -3,6 +3,7 @@
 use super::attempt::Attempt;
 use super::effect::StepOutcome;
 use super::lease::Result;
+use super::messages::is_completed_change;
 use crate::identity;
 use crate::policy::{Policy, Principal};
 use jiff::Timestamp;
@@ -60,7 +61,7 @@ impl Attempt<'_> {
         for (index, step) in self.plan().steps.iter().enumerate().rev() {
             let record = self.record(Phase::Act, index as u32);
             let Some(record) = record.filter(|record| record.state == StepState::Done) else { continue };
-            if step.is_change() {
+            if is_completed_change(&self.plan().steps, record) {
                 break;
             }
             let question = StepOutcome::of(record).and_then(|outcome| outcome.question);

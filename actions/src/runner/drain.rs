@@ -9,7 +9,7 @@ use crate::runner::lease::{Backoff, Result};
 use crate::secret::HIDDEN;
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
-use ledger::{ObjectRef, Phase, Step, StepRecord, StepState};
+use ledger::{ObjectRef, Phase, Step, StepState};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -35,6 +35,12 @@ pub(super) struct DrainStep<'a> {
     pub interrupted_since: Option<Timestamp>,
 }
 
+pub(super) struct DrainResult {
+    pub result: StepResult,
+    /// True if it is certain that the drain has evicted no pod.
+    pub changed_nothing: bool,
+}
+
 /// The result of one round of evictions.
 enum Round {
     /// The numbers of remaining pods and of refused evictions. Contains no names (G13).
@@ -53,26 +59,48 @@ struct DrainHistory {
     /// The uids of later pods that do not tolerate the cordon.
     arrivals: BTreeSet<String>,
     has_evicted: bool,
-    /// Whether an eviction got no answer, and so may have happened.
-    has_lost_answer: bool,
+    /// Whether an eviction got no answer, or an earlier try of the step may have sent one.
+    may_have_evicted: bool,
 }
 
 impl Attempt<'_> {
     /// Drains nodes.
     /// A drain can be repeated after a crash, because it evicts only the pods that are left.
-    /// Until it has evicted a pod, each round checks whether the run may still make a change (G2).
-    pub async fn drain(&self, cluster: &Cluster, index: u32, step: DrainStep<'_>) -> Result<StepResult> {
+    pub async fn drain(&self, cluster: &Cluster, index: u32, step: DrainStep<'_>) -> Result<DrainResult> {
+        let mut history = DrainHistory {
+            has_evicted: self
+                .record(Phase::Act, index)
+                .is_some_and(|record| record.intent[HAS_EVICTED] == true),
+            may_have_evicted: self
+                .claim
+                .steps
+                .iter()
+                .any(|old| (old.phase, old.index) == (Phase::Act, index)),
+            ..DrainHistory::default()
+        };
+        let result = self.evict_in_rounds(cluster, index, step, &mut history).await?;
+        Ok(DrainResult { result, changed_nothing: !history.has_evicted && !history.may_have_evicted })
+    }
+
+    /// Until a pod is evicted, each round checks whether the run may still make a change (G2).
+    async fn evict_in_rounds(
+        &self,
+        cluster: &Cluster,
+        index: u32,
+        step: DrainStep<'_>,
+        history: &mut DrainHistory,
+    ) -> Result<StepResult> {
         let mut backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(5));
-        let (mut shown, mut known, until) = (String::new(), DrainHistory::default(), step.until);
-        let record = self.record(Phase::Act, index);
-        known.has_evicted = record.is_some_and(|record| record.intent[HAS_EVICTED] == true);
+        let (mut shown, until) = (String::new(), step.until);
+        let earlier_steps = &self.plan().steps[..index as usize];
+        let follows_approval = earlier_steps.iter().any(|step| matches!(step, Step::Approve { .. }));
         let must_stop = || self.lease.ensure_active().is_err() || self.lease.cancelled().is_some();
         loop {
-            let had_evicted = known.has_evicted;
+            let had_evicted = history.has_evicted;
             let obstacle = if had_evicted { None } else { self.why_must_not_send(Phase::Act).await? };
             let may_evict = Timestamp::now() < until && obstacle.is_none();
             let found = match schedulable(cluster, step.nodes, &must_stop).await {
-                Ok(None) => evict(cluster, step, &mut known, may_evict, &must_stop).await,
+                Ok(None) => evict(cluster, step, history, may_evict, &must_stop).await,
                 // Fail if a node is no longer cordoned. Evicted pods could return to it, and the
                 // drain would never end.
                 Ok(Some(name)) => Ok(Round::Blocked(format!("node {name} is no longer cordoned"))),
@@ -82,19 +110,18 @@ impl Attempt<'_> {
             if let Some(by) = self.lease.cancelled() {
                 return Ok(StepResult::Cancelled(by));
             }
-            if let Some(record) = record.filter(|_| known.has_evicted && !had_evicted && !self.has_changed())
-            {
-                self.store_first_eviction(record).await?;
+            // Another worker would check only the first change, or one after an `approve` step.
+            if history.has_evicted && !had_evicted && (!self.has_changed() || follows_approval) {
+                self.store_first_eviction(index).await?;
             }
-            let may_have_evicted = known.has_lost_answer || step.interrupted_since.is_some();
             let is_empty = matches!(found, Ok(Round::Evicted { left: 0, .. }));
             let with_status = |why| if shown.is_empty() { why } else { format!("{why} ({shown})") };
             match obstacle.map(with_status) {
-                Some(why) if !may_have_evicted => return Ok(StepResult::NotSent(why)),
-                _ if is_empty && may_have_evicted && !known.has_evicted => {
+                _ if is_empty && history.may_have_evicted && !history.has_evicted => {
                     return self.result_without_proof(index).await;
                 }
                 _ if is_empty => return Ok(StepResult::Done),
+                Some(why) if !history.may_have_evicted => return Ok(StepResult::NotSent(why)),
                 Some(why) => return Ok(StepResult::Failed(format!("the drain stopped, because {why}"))),
                 None => {}
             }
@@ -126,14 +153,13 @@ impl Attempt<'_> {
         }
     }
 
-    /// Stores that the run has made its first change, so that another worker completes the drain
-    /// even after the approval has expired. Keeps the start time, on which the time limit depends.
-    async fn store_first_eviction(&self, record: &StepRecord) -> Result<()> {
+    /// Stores that the drain has used its approval, so that another worker completes it without
+    /// further checks. Keeps the start time, on which the time limit depends.
+    async fn store_first_eviction(&self, index: u32) -> Result<()> {
+        let Some(record) = self.record(Phase::Act, index) else { return Ok(()) };
         let (ledger, fence, mut intent) = (&self.runner.ledger, self.lease.fence(), record.intent.clone());
         intent[HAS_EVICTED] = true.into();
-        self.lease
-            .write(|| ledger.intend_step(fence, Phase::Act, record.index, &intent, record.intended_at))
-            .await
+        self.lease.write(|| ledger.intend_step(fence, Phase::Act, index, &intent, record.intended_at)).await
     }
 
     /// Counts the pods that were created since this run began to drain, and that fit on no node.
@@ -190,7 +216,7 @@ async fn schedulable(
 async fn evict(
     cluster: &Cluster,
     step: DrainStep<'_>,
-    known: &mut DrainHistory,
+    history: &mut DrainHistory,
     may_evict: bool,
     must_stop: &(dyn Fn() -> bool + Sync),
 ) -> Result<Round, ClusterError> {
@@ -204,10 +230,10 @@ async fn evict(
     }
     let has_returned = |pod: &Value| step.interrupted_since.is_some_and(|at| is_created_since(pod, at));
     let first_pods =
-        known.first.get_or_insert_with(|| pods.iter().filter(|pod| !has_returned(pod)).map(uid).collect());
+        history.first.get_or_insert_with(|| pods.iter().filter(|pod| !has_returned(pod)).map(uid).collect());
     pods.retain(|pod| first_pods.contains(&uid(pod)) || !tolerates_cordon(pod));
-    known.arrivals.extend(pods.iter().map(uid).filter(|uid| !first_pods.contains(uid)));
-    if known.arrivals.len() > MAX_ARRIVALS {
+    history.arrivals.extend(pods.iter().map(uid).filter(|uid| !first_pods.contains(uid)));
+    if history.arrivals.len() > MAX_ARRIVALS {
         let why = "new pods keep arriving despite the cordon; check whether their workload sets nodeName";
         return Ok(Round::Blocked(why.into()));
     }
@@ -230,8 +256,8 @@ async fn evict(
         .map(|pod| async move { (if must_stop() { Ok(()) } else { cluster.evict(&pod).await }, pod) });
     let mut evictions = evictions.buffer_unordered(AT_ONCE);
     while let Some((evicted, pod)) = evictions.next().await {
-        known.has_evicted |= evicted.is_ok();
-        known.has_lost_answer |= matches!(evicted, Err(ClusterError::Unreachable { .. }));
+        history.has_evicted |= evicted.is_ok();
+        history.may_have_evicted |= matches!(evicted, Err(ClusterError::Unreachable { .. }));
         match evicted {
             // `NotFound` and `Conflict` count as success: the pod is gone, or a new pod has its
             // name.

@@ -172,6 +172,9 @@ pub(super) struct StepOutcome {
     /// The question of an `approve` step. It identifies the answers in the ledger.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub question: Option<ledger::Digest>,
+    /// True if a drain succeeded without an eviction, because its pods left by themselves.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub changed_nothing: bool,
     /// True if people denied an approval.
     #[serde(skip_serializing_if = "Not::not")]
     pub is_denied: bool,

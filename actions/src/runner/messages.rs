@@ -32,7 +32,8 @@ fn list_changes(steps: &[Step], plan: &Plan, phase: Phase, records: &[StepRecord
     let stays = phase == Phase::Undo || !cleanup.any(|(_, step)| step.is_change());
     let state_of = |index: usize| {
         let mut records = records.iter().filter(|record| record.phase == phase);
-        records.find(|record| record.index as usize == index).map(|record| record.state)
+        let record = records.find(|record| record.index as usize == index)?;
+        Some(if has_changed_nothing(record) { StepState::Skipped } else { record.state })
     };
     let total = steps.len();
     let changes: Vec<(usize, &Step)> =
@@ -98,10 +99,18 @@ fn has_unfinished_drain(steps: &[Step], phase: Phase, records: &[StepRecord]) ->
 
 /// Returns true if the run has completed a step that changes something.
 pub(super) fn has_changed(steps: &[Step], records: &[StepRecord]) -> bool {
-    records.iter().any(|record| {
-        (record.phase, record.state) == (Phase::Act, StepState::Done)
-            && steps.get(record.index as usize).is_some_and(Step::is_change)
-    })
+    records.iter().any(|record| is_completed_change(steps, record))
+}
+
+/// Returns true if this step of the plan is done, and has changed something.
+pub(super) fn is_completed_change(steps: &[Step], record: &StepRecord) -> bool {
+    (record.phase, record.state) == (Phase::Act, StepState::Done)
+        && steps.get(record.index as usize).is_some_and(Step::is_change)
+        && !has_changed_nothing(record)
+}
+
+fn has_changed_nothing(record: &StepRecord) -> bool {
+    StepOutcome::of(record).is_some_and(|outcome| outcome.changed_nothing)
 }
 
 /// Returns what a person decided: `skipped by bob: it is not needed`.

@@ -121,10 +121,11 @@ impl Attempt<'_> {
             // A failed step without a stored intent has changed nothing, because it failed in the
             // checks before the first change (G2, G3).
             let has_intent = record.intent.as_object().is_some_and(|intent| !intent.is_empty());
-            // A change that Petrel was no longer allowed to send has not happened either.
-            let is_not_sent = StepOutcome::of(record).is_some_and(|outcome| outcome.is_not_sent);
+            // A step has also changed nothing if Petrel did not send its change.
+            let has_no_effect =
+                StepOutcome::of(record).is_some_and(|outcome| outcome.is_not_sent || outcome.changed_nothing);
             record.phase == Phase::Act
-                && !is_not_sent
+                && !has_no_effect
                 && Some(record.index) != except
                 && record.state != StepState::Skipped
                 && (record.state != StepState::Failed || has_intent)

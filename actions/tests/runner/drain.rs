@@ -2,9 +2,10 @@
 
 use super::environment::{CLUSTER, Environment, NAMESPACE, WEBHOOK, broken_webhook, deployment, eventually};
 use super::freeze::FREEZE;
-use super::plans::{answer, asked};
+use super::plans::{self, answer, approve, asked, has_replicas, paused, scale};
+use crate::runbook::write::{call, now, op, runbook, set, step, value, wait};
 use jiff::Timestamp;
-use ledger::{ObjectRef, Phase, RequestState, RunChoice, Step};
+use ledger::{ObjectRef, Phase, RequestId, RequestState, RunChoice, Step};
 use practice::PracticeConfig;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -153,18 +154,94 @@ async fn cordoned(name: &str, deployment: Value) -> Environment {
     env
 }
 
+/// Creates the disruption budget `keep`, which keeps this many pods of `checkout`.
+async fn keep_pods(env: &Environment, pods: u32) {
+    env.practice.apply(json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
+        "metadata": {"name": "keep", "namespace": NAMESPACE},
+        "spec": {"minAvailable": pods, "selector": {"matchLabels": {"app": "checkout"}}}}));
+    env.practice.settled().await;
+}
+
+async fn blocked_by_budget(env: &Environment, id: RequestId) {
+    let progress = async || env.view(id).await.run?.progress.filter(|line| line.contains("budgets"));
+    eventually("the budget", progress).await;
+}
+
+/// Submits a request that executes `before`, drains `node-1`, and executes `after`.
+async fn ask_around_a_drain(env: &Environment, before: Vec<Step>, after: Vec<Step>) -> RequestId {
+    let nodes = vec![ObjectRef::new("v1", "Node", None, "node-1")];
+    let drain = Step::Drain { nodes, within_s: 600, force: false };
+    plans::ask(env, [before, vec![drain], after].concat(), ledger::Flow::default()).await
+}
+
+const IDA: &str = "[[person]]\nname = 'ida'\nidentities = ['console:ida']\ngroups = ['sre']\n";
+
+#[tokio::test]
+async fn a_drain_without_an_eviction_does_not_use_up_an_approval() {
+    let env = cordoned("runner_drain_idle", deployment("checkout", 2, "shop/app:1")).await.with_rules(IDA);
+    env.deployment("cart", 0).await;
+    keep_pods(&env, 4).await;
+    let after = vec![plans::wait(has_replicas("cart", 1), 600), scale("cart", 5)];
+    let id = ask_around_a_drain(&env, vec![approve(&["sre"], 1)], after).await;
+    let _runner = env.runner("w1").await;
+    asked(&env, id).await;
+    answer(&env, id, "ida", RunChoice::Approve, None).await;
+    blocked_by_budget(&env, id).await;
+    env.deployment("checkout", 0).await;
+    paused(&env, id).await;
+    env.replace_rules("");
+    env.practice.apply(deployment("cart", 1, "shop/app:1"));
+    let question = eventually("the question", async || env.view(id).await.asks().cloned()).await;
+    assert!(format!("{question:?}").contains("no longer belongs to ida"), "{question:?}");
+    assert_eq!(env.replicas("cart"), 1);
+}
+
+#[tokio::test]
+async fn another_worker_completes_a_drain_that_has_used_its_approval() {
+    let env = cordoned("runner_drain_used", deployment("checkout", 2, "shop/app:1")).await.with_rules(IDA);
+    keep_pods(&env, 1).await;
+    let id = ask_around_a_drain(&env, vec![approve(&["sre"], 1)], Vec::new()).await;
+    let runner = env.runner("w1").await;
+    asked(&env, id).await;
+    answer(&env, id, "ida", RunChoice::Approve, None).await;
+    blocked_by_budget(&env, id).await;
+    runner.stop().await;
+    env.replace_rules("");
+    env.practice.delete("policy/v1", "PodDisruptionBudget", Some(NAMESPACE), "keep");
+    let _runner = env.runner("w2").await;
+    env.ends(id, RequestState::Succeeded).await;
+}
+
+#[tokio::test]
+async fn a_freeze_holds_back_the_change_after_a_drain_without_an_eviction() {
+    let node = || call("object", [value("Node"), value("node-1")]);
+    let is_released = op(now("it.spec.replicas"), ledger::FormulaOperation::Equal, value(1));
+    let steps =
+        vec![step("drain", [node()]), wait(600, is_released), set("it.metadata.labels.seen", value("yes"))];
+    actions::catalogue::load_runbooks(vec![runbook("drain-then-label", "Deployment", steps).load()]);
+    let env =
+        cordoned("runner_drain_idle_first", deployment("checkout", 2, "shop/app:1")).await.with_rules("");
+    env.deployment("cart", 0).await;
+    keep_pods(&env, 2).await;
+    let (_runner, id) = (env.runner("w1").await, env.ask("drain-then-label deploy/cart").await);
+    blocked_by_budget(&env, id).await;
+    env.deployment("checkout", 0).await;
+    paused(&env, id).await;
+    env.replace_rules(FREEZE);
+    env.practice.apply(deployment("cart", 1, "shop/app:1"));
+    let frozen = async || env.view(id).await.run?.waits_for.filter(|until| until.contains("stocktaking"));
+    eventually("the freeze", frozen).await;
+    assert!(env.get("Deployment", "cart").expect("cart")["metadata"]["labels"]["seen"].is_null());
+}
+
 #[tokio::test]
 async fn a_freeze_stops_a_drain_only_until_it_has_evicted_a_pod() {
     for (keep, end) in [(2, RequestState::Failed), (1, RequestState::Succeeded)] {
         let name = format!("runner_drain_frozen_{keep}");
         let env = cordoned(&name, deployment("checkout", 2, "shop/app:1")).await.with_rules("");
-        env.practice.apply(json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
-            "metadata": {"name": "keep", "namespace": NAMESPACE},
-            "spec": {"minAvailable": keep, "selector": {"matchLabels": {"app": "checkout"}}}}));
-        env.practice.settled().await;
+        keep_pods(&env, keep).await;
         let (mut runner, id) = (env.runner("w1").await, env.ask("drain node/node-1").await);
-        let progress = async || env.view(id).await.run?.progress.filter(|line| line.contains("budgets"));
-        eventually("the budget", progress).await;
+        blocked_by_budget(&env, id).await;
         env.replace_rules(FREEZE);
         if end == RequestState::Succeeded {
             // The next worker must know of the eviction too.

@@ -1,6 +1,6 @@
 //! How a run ends, and what that means for its request.
 
-use crate::{Condition, MaskedPlan, RequestState, Step};
+use crate::{MaskedPlan, RequestState};
 use serde::{Deserialize, Serialize};
 
 /// How a run ended.
@@ -61,7 +61,8 @@ impl RunOutcome {
 
     /// Returns the note of a request whose run of `plan` ended this way.
     pub(super) fn into_note(self, plan: &MaskedPlan) -> String {
-        let done = if checks_its_result(plan) { "done and verified" } else { "done" };
+        // A runbook has no final verification. Its waits may cover only some of its changes.
+        let done = if plan.verify.conditions.is_empty() { "done" } else { "done and verified" };
         match self {
             RunOutcome::Succeeded if plan.steps.is_empty() => "the external change can go ahead".into(),
             RunOutcome::Succeeded => done.into(),
@@ -73,17 +74,6 @@ impl RunOutcome {
             | RunOutcome::FailedWith(_, note) => note,
         }
     }
-}
-
-/// Returns true if a plan checks a condition after its last change.
-fn checks_its_result(plan: &MaskedPlan) -> bool {
-    let is_check =
-        |condition: &Condition| !matches!(condition, Condition::Live { until: None, fails: None, .. });
-    let mut last_steps =
-        plan.steps.iter().rev().map(AsRef::<Step>::as_ref).take_while(|step| !step.is_change());
-    !plan.verify.conditions.is_empty()
-        || last_steps
-            .any(|step| matches!(step, Step::Wait { conditions, .. } if conditions.iter().any(is_check)))
 }
 
 names! {
