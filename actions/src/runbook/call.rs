@@ -420,7 +420,7 @@ impl Planner<'_> {
 
     /// Adds the blast radius of an action to that of the runbook, except for the counts of pods.
     fn merge_blast(&mut self, blast: BlastRadius) {
-        self.blast.highest_percent = self.blast.highest_percent.max(blast.highest_percent);
+        self.blast.highest_percent = self.blast.highest_percent.max(Some(blast.percent()));
         let BlastRadius { budgets, notes, was_failing, unready_pods, serious_warnings, .. } = blast;
         self.blast.was_failing |= was_failing;
         // Add each item only once. Drains of several nodes return the same ones.

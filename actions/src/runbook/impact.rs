@@ -39,10 +39,12 @@ impl ReplicaRange {
 }
 
 impl Impact {
-    /// Counts the pods of a catalogue action. Only the first action for a workload adds its total.
+    /// Counts the pods of a catalogue action. The total of a workload counts only once.
     pub fn add_action(&mut self, workload: String, blast: &BlastRadius) {
-        let first = BlastRadius { total_pods: blast.total_pods, ..BlastRadius::default() };
-        self.actions.entry(workload).or_insert(first).add_pods(blast.change, blast.pods, 0);
+        let counted = self.actions.entry(workload).or_default();
+        counted.add_pods(blast.change, blast.pods, 0);
+        // Some actions, such as `run-on`, count no pods at all.
+        counted.total_pods = counted.total_pods.max(blast.total_pods);
     }
 
     pub fn add_to(&self, blast: &mut BlastRadius) {
@@ -70,5 +72,19 @@ impl Impact {
         if stops_all && !blast.notes.iter().any(|note| note == NO_REPLICA) {
             blast.notes.push(NO_REPLICA.into());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_action_without_pods_does_not_hide_the_total_of_its_target() {
+        let (mut impact, mut blast) = (Impact::default(), BlastRadius::default());
+        impact.add_action("/Node/n1".into(), &BlastRadius::default());
+        impact.add_action("/Node/n1".into(), &BlastRadius { pods: 7, total_pods: 7, ..blast.clone() });
+        impact.add_to(&mut blast);
+        assert_eq!(blast.words(), "7 of 7 pods (100 %)");
     }
 }

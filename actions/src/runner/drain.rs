@@ -5,11 +5,12 @@ use crate::cluster::{Cluster, ClusterError};
 use crate::json::items;
 use crate::objects::{pods_to_move, text};
 use crate::runner::attempt::{Attempt, StepResult, is_transient};
+use crate::runner::effect::Evictions;
 use crate::runner::lease::{Backoff, Result};
 use crate::secret::HIDDEN;
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
-use ledger::{ObjectRef, Phase, Step, StepState};
+use ledger::{ObjectRef, Phase, Step, StepRecord, StepState};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -35,12 +36,6 @@ pub(super) struct DrainStep<'a> {
     pub interrupted_since: Option<Timestamp>,
 }
 
-pub(super) struct DrainResult {
-    pub result: StepResult,
-    /// True if it is certain that the drain has evicted no pod.
-    pub changed_nothing: bool,
-}
-
 /// The result of one round of evictions.
 enum Round {
     /// The numbers of remaining pods and of refused evictions. Contains no names (G13).
@@ -58,28 +53,28 @@ struct DrainHistory {
     first: Option<BTreeSet<String>>,
     /// The uids of later pods that do not tolerate the cordon.
     arrivals: BTreeSet<String>,
-    has_evicted: bool,
-    /// Whether an eviction got no answer, or an earlier try of the step may have sent one.
-    may_have_evicted: bool,
+    evictions: Evictions,
 }
 
 impl Attempt<'_> {
     /// Drains nodes.
     /// A drain can be repeated after a crash, because it evicts only the pods that are left.
-    pub async fn drain(&self, cluster: &Cluster, index: u32, step: DrainStep<'_>) -> Result<DrainResult> {
-        let mut history = DrainHistory {
-            has_evicted: self
-                .record(Phase::Act, index)
-                .is_some_and(|record| record.intent[HAS_EVICTED] == true),
-            may_have_evicted: self
-                .claim
-                .steps
-                .iter()
-                .any(|old| (old.phase, old.index) == (Phase::Act, index)),
-            ..DrainHistory::default()
+    pub async fn drain(
+        &self,
+        cluster: &Cluster,
+        index: u32,
+        step: DrainStep<'_>,
+    ) -> Result<(StepResult, Evictions)> {
+        let evictions = if self.record(Phase::Act, index).is_some_and(has_evicted) {
+            Evictions::Confirmed
+        } else if self.claim.steps.iter().any(|old| (old.phase, old.index) == (Phase::Act, index)) {
+            Evictions::Possible
+        } else {
+            Evictions::None
         };
+        let mut history = DrainHistory { evictions, ..DrainHistory::default() };
         let result = self.evict_in_rounds(cluster, index, step, &mut history).await?;
-        Ok(DrainResult { result, changed_nothing: !history.has_evicted && !history.may_have_evicted })
+        Ok((result, history.evictions))
     }
 
     /// Until a pod is evicted, each round checks whether the run may still make a change (G2).
@@ -96,8 +91,8 @@ impl Attempt<'_> {
         let follows_approval = earlier_steps.iter().any(|step| matches!(step, Step::Approve { .. }));
         let must_stop = || self.lease.ensure_active().is_err() || self.lease.cancelled().is_some();
         loop {
-            let had_evicted = history.has_evicted;
-            let obstacle = if had_evicted { None } else { self.why_must_not_send(Phase::Act).await? };
+            let had_evicted = history.evictions == Evictions::Confirmed;
+            let obstacle = if had_evicted { None } else { self.why_must_not_evict().await? };
             let may_evict = Timestamp::now() < until && obstacle.is_none();
             let found = match schedulable(cluster, step.nodes, &must_stop).await {
                 Ok(None) => evict(cluster, step, history, may_evict, &must_stop).await,
@@ -110,18 +105,19 @@ impl Attempt<'_> {
             if let Some(by) = self.lease.cancelled() {
                 return Ok(StepResult::Cancelled(by));
             }
-            // Another worker would check only the first change, or one after an `approve` step.
-            if history.has_evicted && !had_evicted && (!self.has_changed() || follows_approval) {
+            let is_first_eviction = !had_evicted && history.evictions == Evictions::Confirmed;
+            // Store it only if the next worker would otherwise repeat the checks.
+            if is_first_eviction && (!self.has_changed() || follows_approval) {
                 self.store_first_eviction(index).await?;
             }
             let is_empty = matches!(found, Ok(Round::Evicted { left: 0, .. }));
             let with_status = |why| if shown.is_empty() { why } else { format!("{why} ({shown})") };
             match obstacle.map(with_status) {
-                _ if is_empty && history.may_have_evicted && !history.has_evicted => {
+                _ if is_empty && history.evictions == Evictions::Possible => {
                     return self.result_without_proof(index).await;
                 }
                 _ if is_empty => return Ok(StepResult::Done),
-                Some(why) if !history.may_have_evicted => return Ok(StepResult::NotSent(why)),
+                Some(why) if history.evictions == Evictions::None => return Ok(StepResult::NotSent(why)),
                 Some(why) => return Ok(StepResult::Failed(format!("the drain stopped, because {why}"))),
                 None => {}
             }
@@ -186,6 +182,11 @@ impl Attempt<'_> {
         };
         Some(format!("{pending}. Add a node, or uncordon one"))
     }
+}
+
+/// Returns true if a worker has stored that this drain has evicted a pod.
+pub(super) fn has_evicted(record: &StepRecord) -> bool {
+    record.intent[HAS_EVICTED] == true
 }
 
 /// Returns the name of the first node that accepts new pods.
@@ -256,8 +257,11 @@ async fn evict(
         .map(|pod| async move { (if must_stop() { Ok(()) } else { cluster.evict(&pod).await }, pod) });
     let mut evictions = evictions.buffer_unordered(AT_ONCE);
     while let Some((evicted, pod)) = evictions.next().await {
-        history.has_evicted |= evicted.is_ok();
-        history.may_have_evicted |= matches!(evicted, Err(ClusterError::Unreachable { .. }));
+        history.evictions = history.evictions.max(match evicted {
+            Ok(()) => Evictions::Confirmed,
+            Err(ClusterError::Unreachable { .. }) => Evictions::Possible,
+            Err(_) => Evictions::None,
+        });
         match evicted {
             // `NotFound` and `Conflict` count as success: the pod is gone, or a new pod has its
             // name.

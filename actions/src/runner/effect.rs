@@ -122,6 +122,18 @@ impl RolloutControls {
     }
 }
 
+/// What Petrel knows about the evictions of a drain.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) enum Evictions {
+    #[default]
+    None,
+    /// An eviction got no clear answer, or an earlier try of the step may have sent one.
+    Possible,
+    /// At least one eviction has succeeded. Only then does the drain count as a change (G2).
+    Confirmed,
+}
+
 /// The stored outcome of a step.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -172,9 +184,9 @@ pub(super) struct StepOutcome {
     /// The question of an `approve` step. It identifies the answers in the ledger.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub question: Option<ledger::Digest>,
-    /// True if a drain succeeded without an eviction, because its pods left by themselves.
-    #[serde(skip_serializing_if = "Not::not")]
-    pub changed_nothing: bool,
+    /// Set only for drains. A drain succeeds without an eviction if its pods leave by themselves.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub evictions: Option<Evictions>,
     /// True if people denied an approval.
     #[serde(skip_serializing_if = "Not::not")]
     pub is_denied: bool,

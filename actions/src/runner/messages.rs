@@ -1,6 +1,6 @@
 //! Messages about the end of a run. They say what was done, what was not, and what to do next.
 
-use super::effect::StepOutcome;
+use super::effect::{Evictions, StepOutcome};
 use super::manual_undo::{
     KUBECTL, MAX_LISTED_CHANGES, delete_command, how_to_remove, kubectl_name, manual_undo_advice, prior_state,
 };
@@ -33,7 +33,7 @@ fn list_changes(steps: &[Step], plan: &Plan, phase: Phase, records: &[StepRecord
     let state_of = |index: usize| {
         let mut records = records.iter().filter(|record| record.phase == phase);
         let record = records.find(|record| record.index as usize == index)?;
-        Some(if has_changed_nothing(record) { StepState::Skipped } else { record.state })
+        Some(if evictions(record) == Some(Evictions::None) { StepState::Skipped } else { record.state })
     };
     let total = steps.len();
     let changes: Vec<(usize, &Step)> =
@@ -102,15 +102,15 @@ pub(super) fn has_changed(steps: &[Step], records: &[StepRecord]) -> bool {
     records.iter().any(|record| is_completed_change(steps, record))
 }
 
-/// Returns true if this step of the plan is done, and has changed something.
+/// Returns true if this step of the plan is done, and has certainly changed something.
 pub(super) fn is_completed_change(steps: &[Step], record: &StepRecord) -> bool {
     (record.phase, record.state) == (Phase::Act, StepState::Done)
         && steps.get(record.index as usize).is_some_and(Step::is_change)
-        && !has_changed_nothing(record)
+        && evictions(record).is_none_or(|evictions| evictions == Evictions::Confirmed)
 }
 
-fn has_changed_nothing(record: &StepRecord) -> bool {
-    StepOutcome::of(record).is_some_and(|outcome| outcome.changed_nothing)
+fn evictions(record: &StepRecord) -> Option<Evictions> {
+    StepOutcome::of(record)?.evictions
 }
 
 /// Returns what a person decided: `skipped by bob: it is not needed`.

@@ -171,7 +171,8 @@ impl Attempt<'_> {
     async fn ask_compliance(&self) -> Result<()> {
         let (request, now) =
             (self.with_current_impact.as_deref().unwrap_or(self.request()), Timestamp::now());
-        let impact = |plan: &MaskedPlan| (plan.risk, plan.blast.pods, plan.blast.total_pods);
+        let impact =
+            |plan: &MaskedPlan| (plan.risk, plan.blast.pods, plan.blast.total_pods, plan.blast.percent());
         if now.duration_since(request.created_at) < COMPLIANCE_LASTS
             && impact(&request.plan) == impact(&self.request().plan)
         {

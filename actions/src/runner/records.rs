@@ -3,7 +3,7 @@
 
 use super::attempt::{Attempt, StepResult};
 use crate::runner::effect;
-use crate::runner::effect::{Intent, StepOutcome};
+use crate::runner::effect::{Evictions, Intent, StepOutcome};
 use crate::runner::lease::Result;
 use jiff::Timestamp;
 use ledger::{Phase, Step, StepEnding, StepRecord, StepState};
@@ -122,8 +122,8 @@ impl Attempt<'_> {
             // checks before the first change (G2, G3).
             let has_intent = record.intent.as_object().is_some_and(|intent| !intent.is_empty());
             // A step has also changed nothing if Petrel did not send its change.
-            let has_no_effect =
-                StepOutcome::of(record).is_some_and(|outcome| outcome.is_not_sent || outcome.changed_nothing);
+            let has_no_effect = StepOutcome::of(record)
+                .is_some_and(|outcome| outcome.is_not_sent || outcome.evictions == Some(Evictions::None));
             record.phase == Phase::Act
                 && !has_no_effect
                 && Some(record.index) != except

@@ -48,6 +48,7 @@ impl Attempt<'_> {
         let is_interrupted = |record: &StepRecord| {
             (record.phase, record.state) == (Phase::Act, StepState::Intended)
                 && self.step_of(record).is_change()
+                && !super::drain::has_evicted(record)
         };
         let must_check = !self.has_changed() && self.claim.steps.iter().any(is_interrupted);
         let too_late = if must_check { self.why_no_first_change().await? } else { None };

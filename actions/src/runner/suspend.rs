@@ -10,7 +10,7 @@ use crate::runner::lease::Result;
 use crate::runner::messages;
 use crate::runner::reported_error::ReportedError;
 use jiff::{SignedDuration, Timestamp};
-use ledger::{ObjectRef, PatchKind, Phase, RunOutcome, RunWait, Step, StepState};
+use ledger::{ObjectRef, PatchKind, Phase, RunOutcome, RunWait, StepState};
 use tokio::time::Instant;
 
 impl Attempt<'_> {
@@ -116,23 +116,22 @@ impl Attempt<'_> {
         Ok(self.succeeded().await)
     }
 
-    /// Names the waits that have failed and that a person has skipped.
-    fn describe_skipped_checks(&self) -> Option<String> {
+    /// Names the failed steps that a person has skipped.
+    fn describe_skipped_steps(&self) -> Option<String> {
         let plan = self.plan();
         let skipped = self.records.iter().filter(|record| {
             (record.phase, record.state) == (Phase::Act, StepState::Skipped)
-                && matches!(self.step_of(record), Step::Wait { .. })
                 && !item_failed(&plan.steps, &plan.flow, &self.records, record.index)
         });
         let steps: Vec<String> = skipped.map(|record| format!("step {}", record.index + 1)).collect();
-        (!steps.is_empty()).then(|| format!("the check in {}, which somebody skipped", steps.join(" and ")))
+        (!steps.is_empty()).then(|| format!("{}, which somebody skipped", steps.join(" and ")))
     }
 
     async fn succeeded(&self) -> RunOutcome {
         let failed = describe_failed_items(&self.plan().flow, &self.records);
         let parts = [
             failed.as_deref().map(plain),
-            self.describe_skipped_checks(),
+            self.describe_skipped_steps(),
             Box::pin(self.describe_skipped_nodes()).await,
             Box::pin(self.pending_after_drain()).await,
         ];

@@ -27,7 +27,7 @@ impl Attempt<'_> {
             return Box::pin(self.execute_external_step(Phase::Act, index, step)).await;
         }
         let since = self.record(Phase::Act, index).map_or_else(Timestamp::now, |record| record.intended_at);
-        let mut changed_nothing = false;
+        let mut evictions = None;
         let (result, note) = match step {
             Step::Wait { conditions, within_s } => {
                 let temporary_until = self.plan().temporary_until(&self.records);
@@ -48,9 +48,9 @@ impl Attempt<'_> {
                     Ok(cluster) => {
                         let interrupted_since = self.is_left_over(Phase::Act, index).then_some(since);
                         let step = DrainStep { nodes: &nodes, force: *force, until, interrupted_since };
-                        let drained = Box::pin(self.drain(&cluster, index, step)).await?;
-                        changed_nothing = drained.changed_nothing;
-                        drained.result
+                        let (result, evicted) = Box::pin(self.drain(&cluster, index, step)).await?;
+                        evictions = Some(evicted);
+                        result
                     }
                     Err(error) => StepResult::Failed(error.to_string()),
                 };
@@ -68,7 +68,7 @@ impl Attempt<'_> {
             result => result,
         };
         let question = self.asked(index, since).map(RunQuestion::digest);
-        let done = StepOutcome { why: note, question, changed_nothing, ..StepOutcome::default() };
+        let done = StepOutcome { why: note, question, evictions, ..StepOutcome::default() };
         self.store_result(Phase::Act, index, &result, done).await?;
         Ok(result)
     }

@@ -63,6 +63,7 @@ impl Attempt<'_> {
     /// Returns why a change must not be sent now (G2). Call this before each attempt to send it.
     /// A cancellation stops every change of the plan. The loss of an approver of an `approve` step
     /// stops the next change. All other reasons stop only the run's first change.
+    /// Drains call [`Attempt::why_must_not_evict`] instead.
     pub async fn why_must_not_send(&self, phase: Phase) -> Result<Option<String>> {
         if phase != Phase::Act {
             return Ok(None);
@@ -108,9 +109,28 @@ impl Attempt<'_> {
     /// Returns why a first change that has begun must not be sent again (G2). Such a run cannot
     /// wait for the end of a freeze, because its step is stored as begun.
     pub fn why_too_late(&self, now: Timestamp) -> Option<String> {
+        if self.is_grace_period_over(now) {
+            Some(messages::EXPIRED.into())
+        } else {
+            self.why_policy_forbids(now)
+        }
+    }
+
+    /// Returns why a drain that has evicted no pod yet must stop. Its own time limit applies
+    /// instead of the approval's expiry, because a disruption budget can block it for hours.
+    pub async fn why_must_not_evict(&self) -> Result<Option<String>> {
+        if self.has_changed() {
+            return Box::pin(self.why_answers_are_void()).await;
+        }
+        let void = Box::pin(self.why_no_longer_authorized()).await?;
+        // Update what the lease knows about a cancellation. The drain then reacts to it.
+        self.lease.read_cancellation().await?;
+        Ok(self.why_policy_forbids(Timestamp::now()).or(void))
+    }
+
+    fn why_policy_forbids(&self, now: Timestamp) -> Option<String> {
         let request = self.with_current_impact.as_deref().unwrap_or(self.request());
         let why = match start(&self.runner.clusters, &self.runner.policy.current(), request, now) {
-            _ if self.is_grace_period_over(now) => messages::EXPIRED,
             Ok(Start::WithinLimits(_)) => return None,
             Ok(Start::After(_)) => "a freeze began before the change was made",
             Err(_) => "the policy became stricter before the change was made",

@@ -178,22 +178,31 @@ const IDA: &str = "[[person]]\nname = 'ida'\nidentities = ['console:ida']\ngroup
 
 #[tokio::test]
 async fn a_drain_without_an_eviction_does_not_use_up_an_approval() {
-    let env = cordoned("runner_drain_idle", deployment("checkout", 2, "shop/app:1")).await.with_rules(IDA);
-    env.deployment("cart", 0).await;
-    keep_pods(&env, 4).await;
-    let after = vec![plans::wait(has_replicas("cart", 1), 600), scale("cart", 5)];
-    let id = ask_around_a_drain(&env, vec![approve(&["sre"], 1)], after).await;
-    let _runner = env.runner("w1").await;
-    asked(&env, id).await;
-    answer(&env, id, "ida", RunChoice::Approve, None).await;
-    blocked_by_budget(&env, id).await;
-    env.deployment("checkout", 0).await;
-    paused(&env, id).await;
-    env.replace_rules("");
-    env.practice.apply(deployment("cart", 1, "shop/app:1"));
-    let question = eventually("the question", async || env.view(id).await.asks().cloned()).await;
-    assert!(format!("{question:?}").contains("no longer belongs to ida"), "{question:?}");
-    assert_eq!(env.replicas("cart"), 1);
+    for restarts in [false, true] {
+        let env = cordoned(&format!("runner_drain_idle_{restarts}"), deployment("checkout", 2, "shop/app:1"))
+            .await
+            .with_rules(IDA);
+        env.deployment("cart", 0).await;
+        keep_pods(&env, 4).await;
+        let after = vec![plans::wait(has_replicas("cart", 1), 600), scale("cart", 5)];
+        let id = ask_around_a_drain(&env, vec![approve(&["sre"], 1)], after).await;
+        let mut runner = env.runner("w1").await;
+        asked(&env, id).await;
+        answer(&env, id, "ida", RunChoice::Approve, None).await;
+        blocked_by_budget(&env, id).await;
+        if restarts {
+            runner.stop().await;
+            runner = env.runner("w2").await;
+        }
+        env.deployment("checkout", 0).await;
+        paused(&env, id).await;
+        env.replace_rules("");
+        env.practice.apply(deployment("cart", 1, "shop/app:1"));
+        let question = eventually("the question", async || env.view(id).await.asks().cloned()).await;
+        assert!(format!("{question:?}").contains("no longer belongs to ida"), "{question:?}");
+        assert_eq!(env.replicas("cart"), 1);
+        runner.stop().await;
+    }
 }
 
 #[tokio::test]

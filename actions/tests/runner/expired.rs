@@ -156,6 +156,24 @@ async fn an_expired_run_does_not_continue_because_the_object_of_its_first_deleti
 }
 
 #[tokio::test]
+async fn a_drain_that_has_started_in_time_continues_until_its_own_time_limit() {
+    let env = Environment::new("runner_expired_slow_drain").await;
+    let nodes = vec![ObjectRef::new("v1", "Node", None, "node-1")];
+    let only_drain = |plan: &mut Plan| {
+        plan.steps = vec![Step::Drain { nodes, within_s: 3600, force: false }];
+        plan.verify.conditions.clear();
+    };
+    let claim = claimed_with(&env, SignedDuration::from_mins(2), only_drain).await;
+    let mut node = env.practice.get("v1", "Node", None, "node-1").expect("the node");
+    node["spec"]["unschedulable"] = true.into();
+    env.practice.apply(node);
+    intend(&env, &claim).await;
+    let _runner = env.runner("w2").await;
+    env.ends(claim.request.id, RequestState::Succeeded).await;
+    assert!(env.effects().iter().any(|call| call.subresource == "eviction"));
+}
+
+#[tokio::test]
 async fn an_expired_run_does_not_continue_because_its_first_drain_finds_no_pods() {
     let env = Environment::new("runner_expired_drain").await;
     let drain =

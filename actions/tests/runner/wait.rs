@@ -226,5 +226,5 @@ async fn the_result_names_a_failed_check_that_somebody_has_skipped() {
     eventually("the question", async || env.view(id).await.asks().map(drop)).await;
     answer(&env, id, "ann", RunChoice::Skip, Some("it is fine")).await;
     let note = env.ends(id, RequestState::Succeeded).await;
-    assert!(note.ends_with("except for the check in step 2, which somebody skipped"), "{note}");
+    assert!(note.ends_with("except for step 2, which somebody skipped"), "{note}");
 }

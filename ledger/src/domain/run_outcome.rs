@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 pub enum RunOutcome {
     /// The change is verified.
     Succeeded,
-    /// The change is verified except for the parts that the text names.
+    /// The change is done except for the parts that the text names.
     SucceededExcept(String),
     /// The run failed and was not undone. The text lists which steps were done.
     Failed(String),
