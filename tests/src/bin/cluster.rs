@@ -5,15 +5,19 @@
 //! kubeconfig in the variable `PETREL_TEST_KUBECONFIG`.
 
 use anyhow::{Context, Result};
+use std::path::Path;
 use std::process::ExitCode;
 use tests::control_plane::ControlPlane;
 use tokio::process::Command;
 use tokio::signal::unix::{SignalKind, signal};
 
+const USAGE: &str = "usage: cluster FOLDER [COMMAND...]; the folder must contain kube-apiserver";
+
 #[tokio::main]
 async fn main() -> Result<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
-    let programs = std::path::absolute(arguments.next().context("the folder with kube-apiserver")?)?;
+    let programs = arguments.next().filter(|folder| Path::new(folder).is_dir());
+    let programs = std::path::absolute(programs.context(USAGE)?)?;
     let folder = tempfile::Builder::new().prefix("petrel-cluster-").tempdir()?;
     let mut terminate = signal(SignalKind::terminate())?;
     let run = async {
