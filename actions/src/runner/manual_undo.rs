@@ -95,7 +95,7 @@ fn has_passed_no_undo(plan: &Plan, records: &[StepRecord]) -> bool {
 }
 
 /// Returns the previous state for a message, or `None` if it is unknown or unsafe to restore.
-/// For `apply`, leaves out the objects that the run has not changed, or has already restored.
+/// Leaves out the objects that the run has not changed. For `apply`, also leaves out restored ones.
 pub(super) fn prior_state(plan: &Plan, records: &[StepRecord]) -> Option<String> {
     if has_passed_no_undo(plan, records) {
         return None;
@@ -107,8 +107,24 @@ pub(super) fn prior_state(plan: &Plan, records: &[StepRecord]) -> Option<String>
         let changed: Vec<String> = changed.collect();
         objects.retain(|name, _| changed.contains(name));
     }
+    if let Some(objects) = prior.as_object_mut() {
+        objects.retain(|name, _| !is_untouched(plan, records, name));
+    }
     let is_empty = prior.is_null() || prior.as_object().is_some_and(|fields| fields.is_empty());
     (!is_empty).then(|| truncate_chars(&plain(&prior.to_string()), MAX_PRIOR_CHARS))
+}
+
+/// Returns true if the plan changes the object `name`, but the run has certainly not done so.
+/// The previous state of a runbook has such names as its keys, for example `Deployment cart`.
+fn is_untouched(plan: &Plan, records: &[StepRecord], name: &str) -> bool {
+    let changes_it =
+        |step: &Step| step.object().is_some_and(|object| format!("{} {}", object.kind, object.name) == name);
+    let may_have_changed_it = |record: &StepRecord| {
+        record.phase == Phase::Act
+            && !matches!(record.state, StepState::Failed | StepState::Skipped)
+            && plan.step(record.phase, record.index).is_some_and(changes_it)
+    };
+    plan.steps.iter().any(changes_it) && !records.iter().any(may_have_changed_it)
 }
 
 /// Returns the objects that the run has changed, and whose undo step is not done.

@@ -1,6 +1,8 @@
 //! Runs can be cancelled at any point. Their message says what was done and what was not.
 
 use super::environment::{Environment, NAMESPACE, deployment, eventually};
+use crate::runbook::write::{call, define, runbook, set, value};
+use actions::runbook::{Runbook, Statement};
 use ledger::{Condition, ObjectRef, Phase, RequestState, Step, StepState};
 use serde_json::json;
 use std::time::Duration;
@@ -95,4 +97,19 @@ async fn a_run_cancelled_between_two_steps_skips_the_second() {
         "{note}"
     );
     assert_eq!(env.step_keys(), [format!("{id}/1/act/0")]);
+}
+
+#[tokio::test]
+async fn the_advice_for_a_manual_undo_names_only_the_objects_that_a_runbook_has_changed() {
+    let question = Statement::Approve { groups: vec!["sre".into()], within: value(600), show: None };
+    let steps = vec![set("it.spec.replicas", value(3)), question, set("cart.spec.replicas", value(4))];
+    let before = vec![define("cart", call("object", [value("Deployment"), value("cart")]))];
+    let both = Runbook { before, ..runbook("scale-two", "Deployment", steps) };
+    let env = super::outside::environment("cancel_advice", "http://127.0.0.1:1", both).await;
+    env.deployment("cart", 2).await;
+    let (_runner, id) = (env.runner("w1").await, env.ask("scale-two deploy/checkout").await);
+    super::plans::asked(&env, id).await;
+    env.cancel(id).await;
+    let note = env.ends(id, RequestState::Cancelled).await;
+    assert!(note.ends_with(r#"previous state: {"Deployment checkout":{"spec.replicas":1}}"#), "{note}");
 }
