@@ -96,7 +96,7 @@ pub async fn add_impact(
     let namespace = context.target.namespace.as_deref();
     for change in changes {
         warn_of_object(namespace, change, blast);
-        if WORKLOADS.iter().chain(&REPLICATORS).any(|kind| *kind == change.object.kind) {
+        if WORKLOADS.iter().chain(&REPLICATORS).chain(&["Pod"]).any(|kind| *kind == change.object.kind) {
             add_workload_impact(context, change, blast, verify).await?;
         }
     }

@@ -5,6 +5,7 @@ use super::pod_impact::{REPLICATORS, add_scaled_pods, displacement, starts_rollo
 use super::prelude::*;
 use crate::json::items;
 use crate::objects::{hides_command, node_access, service_accounts, text};
+use ledger::PodChange;
 
 /// How many dry runs Petrel sends to the cluster at the same time.
 pub(super) const CONCURRENT_CALLS: usize = 10;
@@ -189,6 +190,11 @@ pub(super) async fn add_rollout_impact(
     let ObjectChange { object: reference, before, after } = change;
     if scales_to_zero(before, after) && !blast.notes.iter().any(|note| note == NO_REPLICA) {
         blast.notes.push(NO_REPLICA.into());
+    }
+    match reference.kind.as_str() {
+        "Pod" if change.creates() => blast.add_pods(PodChange::Added, 1, 0),
+        "Pod" if before != after => blast.add_pods(PodChange::Replaced, 1, 1),
+        _ => {}
     }
     let current = before["spec"]["replicas"].as_u64().unwrap_or(0) as u32;
     let mut own = BlastRadius { total_pods: current, ..BlastRadius::default() };

@@ -42,7 +42,7 @@ impl Impact {
     /// Counts the pods of a catalogue action. The total of a workload counts only once.
     pub fn add_action(&mut self, workload: String, blast: &BlastRadius) {
         let counted = self.actions.entry(workload).or_default();
-        counted.add_pods(blast.change, blast.pods, 0);
+        counted.count_pods(blast.change, blast.pods);
         // Some actions, such as `run-on`, count no pods at all.
         counted.total_pods = counted.total_pods.max(blast.total_pods);
     }
@@ -65,8 +65,12 @@ impl Impact {
         for range in self.replicas.values() {
             let (pods, before) =
                 (count(range.highest.abs_diff(range.lowest)), count(range.first.unsigned_abs()));
-            blast.add_pods(range.change(), pods, if only_scales { before } else { 0 });
-            blast.record_share(pods, before);
+            if only_scales {
+                blast.add_pods(range.change(), pods, before);
+            } else {
+                blast.count_pods(range.change(), pods);
+                blast.record_share(pods, before);
+            }
         }
         let stops_all = self.replicas.values().any(|range| range.lowest == 0 && range.first > 0);
         if stops_all && !blast.notes.iter().any(|note| note == NO_REPLICA) {

@@ -1,6 +1,8 @@
 //! Tests `apply` for manifest files, and `config-set` for ConfigMaps.
 
 use super::environment::{Environment, NAMESPACE, STEP, deployment, eventually};
+use crate::environment::{all_rights, with_rights};
+use actions::cluster::{RbacResource, Verb, may};
 use actions::gate::{Rejection, SubmitOutcome};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::Deployment;
@@ -140,6 +142,24 @@ async fn nobody_sees_the_data_of_a_secret() {
     let versions = env.ledger.versions(&VersionFilter::of(&target, 5)).await.expect("versions");
     assert_eq!(versions.iter().map(|one| one.request).collect::<Vec<_>>(), [Some(id), Some(request.id)]);
     assert!(versions[0].changes[0].text.contains("(hidden "), "{versions:?}");
+}
+
+#[tokio::test]
+async fn the_impact_counts_a_pod_that_the_file_changes_directly() {
+    let env = Environment::new("runner_apply_pod").await;
+    let rights = [all_rights(), may([Verb::Patch], [RbacResource("", "pods")])].concat();
+    let access = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&access, with_rights(&env.practice, &rights)).unwrap();
+    let env = env.configured(|config| config.kubeconfig = Some(access.path().into()));
+    let pod = |image: &str| {
+        json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "solo", "namespace": NAMESPACE},
+            "spec": {"containers": [{"name": "app", "image": image}]}})
+    };
+    env.practice.apply(pod("shop/app:1"));
+    env.practice.settled().await;
+    let submitted = apply(&env, &[pod("shop/app:2")]).await;
+    let SubmitOutcome::Request { request, .. } = submitted else { panic!("{submitted:?}") };
+    assert_eq!(request.plan.blast.words(), "1 of 1 pod (100 %)");
 }
 
 #[tokio::test]

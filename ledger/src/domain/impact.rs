@@ -94,12 +94,17 @@ impl BlastRadius {
     /// Counts the affected pods of one more workload. A mix of different changes counts as
     /// `Replaced`, which cards show as "changes".
     pub fn add_pods(&mut self, change: PodChange, pods: u32, total_pods: u32) {
+        self.count_pods(change, pods);
+        self.total_pods = self.total_pods.saturating_add(total_pods);
+        self.record_share(pods, total_pods);
+    }
+
+    /// Like [`BlastRadius::add_pods`], but leaves the total and the highest percentage alone.
+    pub fn count_pods(&mut self, change: PodChange, pods: u32) {
         if pods > 0 {
             self.change = if self.pods == 0 || self.change == change { change } else { PodChange::Replaced };
         }
         self.pods = self.pods.saturating_add(pods);
-        self.total_pods = self.total_pods.saturating_add(total_pods);
-        self.record_share(pods, total_pods);
     }
 
     /// Records that the plan affects `pods` of the `total_pods` of one workload.
@@ -140,9 +145,10 @@ impl BlastRadius {
     }
 }
 
-/// Returns 0 if the workload had no pods.
+/// Returns 100 if a workload without pods gets some, so that rules on the percentage apply.
 fn percentage(pods: u32, total_pods: u32) -> u32 {
-    let percent = (u64::from(pods) * 100).checked_div(total_pods.into()).unwrap_or(0);
+    let from_zero = if pods > 0 { 100 } else { 0 };
+    let percent = (u64::from(pods) * 100).checked_div(total_pods.into()).unwrap_or(from_zero);
     u32::try_from(percent).unwrap_or(u32::MAX)
 }
 
@@ -186,7 +192,7 @@ mod tests {
             |pods, total_pods, change| BlastRadius { pods, total_pods, change, ..BlastRadius::default() };
         for (blast, words, percent) in [
             (blast(498, 2, PodChange::Added), "adds 498 pods (2 → 500)", 24_900),
-            (blast(1, 0, PodChange::Added), "adds 1 pod", 0),
+            (blast(1, 0, PodChange::Added), "adds 1 pod", 100),
             (blast(1, 3, PodChange::Removed), "removes 1 of 3 pods (33 %)", 33),
             (blast(3, 3, PodChange::Replaced), "3 of 3 pods (100 %)", 100),
             (blast(0, 3, PodChange::Replaced), "no pods", 0),
