@@ -20,8 +20,8 @@ pub struct Ballot {
     pub actor: Actor,
     pub verdict: Verdict,
     /// The value of [`Request::digest_for_votes`] that the voter has seen, in hex.
-    /// `None` means the current plan or question, unless an approval could be meant for an earlier
-    /// one.
+    /// `None` means the current plan or question, unless the approval could be meant for an
+    /// earlier plan or question.
     pub digest: Option<String>,
     pub reason: Option<String>,
     /// The confirmation that the voter typed, if the rule asks for one.

@@ -124,7 +124,11 @@ fn is_untouched(plan: &Plan, records: &[StepRecord], name: &str) -> bool {
             && !matches!(record.state, StepState::Failed | StepState::Skipped)
             && plan.step(record.phase, record.index).is_some_and(changes_it)
     };
-    plan.steps.iter().any(changes_it) && !records.iter().any(may_have_changed_it)
+    // The cleanup (`on stop`) runs after this message is written.
+    let mut cleanup = plan.on_stop(records).into_iter().flat_map(|(_, steps)| steps);
+    plan.steps.iter().any(changes_it)
+        && !records.iter().any(may_have_changed_it)
+        && !cleanup.any(|(_, step)| changes_it(step))
 }
 
 /// Returns the objects that the run has changed, and whose undo step is not done.

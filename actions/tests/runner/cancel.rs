@@ -102,14 +102,24 @@ async fn a_run_cancelled_between_two_steps_skips_the_second() {
 #[tokio::test]
 async fn the_advice_for_a_manual_undo_names_only_the_objects_that_a_runbook_has_changed() {
     let question = Statement::Approve { groups: vec!["sre".into()], within: value(600), show: None };
-    let steps = vec![set("it.spec.replicas", value(3)), question, set("cart.spec.replicas", value(4))];
-    let before = vec![define("cart", call("object", [value("Deployment"), value("cart")]))];
-    let both = Runbook { before, ..runbook("scale-two", "Deployment", steps) };
-    let env = super::outside::environment("cancel_advice", "http://127.0.0.1:1", both).await;
-    env.deployment("cart", 2).await;
-    let (_runner, id) = (env.runner("w1").await, env.ask("scale-two deploy/checkout").await);
+    let steps = vec![
+        set("it.spec.replicas", value(3)),
+        Statement::OnStop(None, vec![set("stock.spec.replicas", value(5))]),
+        question,
+        set("cart.spec.replicas", value(4)),
+        set("stock.spec.replicas", value(4)),
+    ];
+    let others = ["cart", "stock"];
+    let before = others.map(|name| define(name, call("object", [value("Deployment"), value(name)]))).into();
+    let all = Runbook { before, ..runbook("scale-three", "Deployment", steps) };
+    let env = super::outside::environment("cancel_advice", "http://127.0.0.1:1", all).await;
+    for name in others {
+        env.deployment(name, 2).await;
+    }
+    let (_runner, id) = (env.runner("w1").await, env.ask("scale-three deploy/checkout").await);
     super::plans::asked(&env, id).await;
     env.cancel(id).await;
     let note = env.ends(id, RequestState::Cancelled).await;
-    assert!(note.ends_with(r#"previous state: {"Deployment checkout":{"spec.replicas":1}}"#), "{note}");
+    let prior = r#"{"Deployment checkout":{"spec.replicas":1},"Deployment stock":{"spec.replicas":2}}"#;
+    assert!(note.contains(prior), "{note}");
 }

@@ -4,6 +4,7 @@ use super::environment::{CLUSTER, Environment, NAMESPACE, WEBHOOK, broken_webhoo
 use super::freeze::FREEZE;
 use super::plans::{self, answer, approve, asked, has_replicas, paused, scale};
 use crate::runbook::write::{call, now, op, runbook, set, step, value, wait};
+use actions::runbook::Statement;
 use jiff::Timestamp;
 use ledger::{ObjectRef, Phase, RequestId, RequestState, RunChoice, Step};
 use practice::PracticeConfig;
@@ -203,6 +204,32 @@ async fn a_drain_without_an_eviction_does_not_use_up_an_approval() {
         assert_eq!(env.replicas("cart"), 1);
         runner.stop().await;
     }
+}
+
+#[tokio::test]
+async fn a_freeze_stops_the_cleanup_after_an_interrupted_drain_without_an_eviction() {
+    let is_released = op(now("it.spec.replicas"), ledger::FormulaOperation::Equal, value(1));
+    let steps = vec![
+        step("drain", [call("object", [value("Node"), value("node-1")])]),
+        Statement::OnStop(None, vec![set("it.metadata.labels.cleaned", value("yes"))]),
+        wait(600, is_released),
+        set("it.metadata.labels.seen", value("yes")),
+    ];
+    actions::catalogue::load_runbooks(vec![runbook("drain-and-clean", "Deployment", steps).load()]);
+    let env = cordoned("runner_drain_cleanup", deployment("checkout", 2, "shop/app:1")).await.with_rules("");
+    env.deployment("cart", 0).await;
+    keep_pods(&env, 2).await;
+    let (runner, id) = (env.runner("w1").await, env.ask("drain-and-clean deploy/cart").await);
+    blocked_by_budget(&env, id).await;
+    runner.stop().await;
+    env.deployment("checkout", 0).await;
+    let _runner = env.runner("w2").await;
+    paused(&env, id).await;
+    env.replace_rules(FREEZE);
+    env.practice.apply(deployment("cart", 1, "shop/app:1"));
+    let note = env.ends(id, RequestState::Failed).await;
+    assert!(note.contains("skipped the cleanup, because a freeze began"), "{note}");
+    assert!(env.get("Deployment", "cart").expect("cart")["metadata"]["labels"]["cleaned"].is_null());
 }
 
 #[tokio::test]
