@@ -60,7 +60,7 @@ impl Attempt<'_> {
     /// Drains nodes.
     /// A drain can be repeated after a crash, because it evicts only the pods that are left.
     pub async fn drain(
-        &self,
+        &mut self,
         cluster: &Cluster,
         index: u32,
         step: DrainStep<'_>,
@@ -74,6 +74,11 @@ impl Attempt<'_> {
         };
         let mut history = DrainHistory { evictions, ..DrainHistory::default() };
         let result = self.evict_in_rounds(cluster, index, step, &mut history).await?;
+        // The cleanup reads this record, even if the drain has failed or was cancelled.
+        let own = self.records.iter_mut().find(|record| (record.phase, record.index) == (Phase::Act, index));
+        if let Some(record) = own.filter(|_| history.evictions == Evictions::Confirmed) {
+            record.intent[HAS_EVICTED] = true.into();
+        }
         Ok((result, history.evictions))
     }
 
@@ -254,9 +259,10 @@ async fn evict(
         })
         .collect();
     let evictions = stream::iter(pods)
-        .map(|pod| async move { (if must_stop() { Ok(()) } else { cluster.evict(&pod).await }, pod) });
+        .map(|pod| async move { (if must_stop() { None } else { Some(cluster.evict(&pod).await) }, pod) });
     let mut evictions = evictions.buffer_unordered(AT_ONCE);
     while let Some((evicted, pod)) = evictions.next().await {
+        let Some(evicted) = evicted else { continue };
         history.evictions = history.evictions.max(match evicted {
             Ok(()) => Evictions::Confirmed,
             Err(ClusterError::Unreachable { .. }) => Evictions::Possible,

@@ -5,7 +5,7 @@ use super::records::recorded_why;
 use super::report::plain;
 use super::{live, messages};
 use crate::runner::attempt::{Attempt, ObjectState, StepResult, backoff};
-use crate::runner::effect::{Evictions, StepOutcome};
+use crate::runner::effect::StepOutcome;
 use crate::runner::lease::Result;
 use crate::{live as state, words};
 use jiff::{SignedDuration, Timestamp};
@@ -48,14 +48,13 @@ impl Attempt<'_> {
         let is_interrupted = |record: &StepRecord| {
             (record.phase, record.state) == (Phase::Act, StepState::Intended)
                 && self.step_of(record).is_change()
-                && !super::drain::has_evicted(record)
         };
-        // The same holds for an interrupted drain whose pods have left since.
-        let is_unconfirmed_drain = |record: &StepRecord| {
-            StepOutcome::of(record).is_some_and(|outcome| outcome.evictions == Some(Evictions::Possible))
-        };
+        // The same holds for a drain without a confirmed eviction, however it has ended.
+        let is_drain = |record: &StepRecord| matches!(self.step_of(record), Step::Drain { .. });
+        let has_evicted = self.records.iter().any(super::drain::has_evicted);
         let must_check = !self.has_changed()
-            && (self.claim.steps.iter().any(is_interrupted) || self.records.iter().any(is_unconfirmed_drain));
+            && !has_evicted
+            && (self.claim.steps.iter().any(is_interrupted) || self.records.iter().any(is_drain));
         let too_late = if must_check { self.why_no_first_change().await? } else { None };
         for (when, mut steps) in self.plan().on_stop(&self.records) {
             // If the run has changed nothing, skip the cleanup's changes: no freeze, expiry or plan

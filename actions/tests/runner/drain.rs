@@ -233,6 +233,27 @@ async fn a_freeze_stops_the_cleanup_after_an_interrupted_drain_without_an_evicti
 }
 
 #[tokio::test]
+async fn a_freeze_stops_the_cleanup_of_a_cancelled_drain_only_if_it_has_evicted_no_pod() {
+    let cleanup = Statement::OnStop(None, vec![set("it.metadata.labels.cleaned", value("yes"))]);
+    let drain = step("drain", [call("object", [value("Node"), value("node-1")])]);
+    let steps = vec![drain, cleanup, set("it.metadata.labels.seen", value("yes"))];
+    actions::catalogue::load_runbooks(vec![runbook("drain-and-stop", "Deployment", steps).load()]);
+    for (keep, is_cleaned) in [(2, false), (1, true)] {
+        let name = format!("runner_drain_stop_{keep}");
+        let env = cordoned(&name, deployment("checkout", 2, "shop/app:1")).await.with_rules("");
+        env.deployment("cart", 0).await;
+        keep_pods(&env, keep).await;
+        let (_runner, id) = (env.runner("w1").await, env.ask("drain-and-stop deploy/cart").await);
+        blocked_by_budget(&env, id).await;
+        env.replace_rules(FREEZE);
+        env.cancel(id).await;
+        let (_, note) = env.end(id).await;
+        let cart = env.get("Deployment", "cart").expect("cart");
+        assert_eq!(cart["metadata"]["labels"]["cleaned"] == "yes", is_cleaned, "{note}");
+    }
+}
+
+#[tokio::test]
 async fn another_worker_completes_a_drain_that_has_used_its_approval() {
     let env = cordoned("runner_drain_used", deployment("checkout", 2, "shop/app:1")).await.with_rules(IDA);
     keep_pods(&env, 1).await;
