@@ -158,6 +158,17 @@ fn rolled_back() {
 }
 
 #[test]
+fn an_undo_after_a_deletion_does_not_claim_that_everything_is_restored() {
+    let mut deletes = super::plan();
+    let object = ObjectRef::new("v1", "ConfigMap", Some("shop"), "settings");
+    deletes.steps = vec![Step::Delete { object, grace_period_seconds: None }];
+    let mut ended = verifying().end(RunOutcome::RolledBack("step 2 failed".into()), at(100)).unwrap();
+    ended.plan = testing::masked_plan(&deletes).plan;
+    let text = shown(with_ended_run(ended, &[(Phase::Act, StepState::Done), (Phase::Undo, StepState::Done)]));
+    assert!(text.contains("does not bring back deleted objects") && !text.contains("was restored"), "{text}");
+}
+
+#[test]
 fn unknown() {
     let reason = "the cluster did not answer the change of Deployment checkout";
     let ended = started().end(RunOutcome::Unknown(reason.into()), at(100)).unwrap();

@@ -6,7 +6,7 @@ use actions::{runner::main_reasons, shorten::truncate_chars};
 use jiff::Timestamp;
 use ledger::{
     Actor, Decision, Phase, QuestionKind, Quorum, Request, RequestState, RequestView, RunFailure,
-    RunQuestion, Tally, Verdict,
+    RunQuestion, Step, StepState, Tally, Verdict,
     request_note::{KEPT, without_console},
     tally,
 };
@@ -167,6 +167,9 @@ pub(super) fn sentence(view: &RequestView, now: Timestamp) -> Option<String> {
         RequestState::Failed => format!("{note}Check the target before you try again."),
         // The undo does not take back the changes of a cleanup.
         RequestState::RolledBack if has_cleanup_changed(view) => note,
+        RequestState::RolledBack if may_have_removed_objects(view) => {
+            format!("{note}The undo does not bring back deleted objects or evicted pods.")
+        }
         RequestState::RolledBack if note.contains(KEPT) || request.plan.blast.data_loss.is_some() => {
             format!("{note}Everything else was restored.")
         }
@@ -192,6 +195,22 @@ pub fn cancelled_by(request: &Request, by: &Actor) -> String {
 /// Whether a workload has a problem after an undo.
 fn is_unhealthy(request: &Request) -> bool {
     matches!(request.failure, Some(RunFailure::UndoneUnhealthy | RunFailure::PartlyUndoneUnhealthy))
+}
+
+/// Whether the run has begun a drain, or a deletion that no undo step takes back.
+fn may_have_removed_objects(view: &RequestView) -> bool {
+    let plan = &view.request.plan;
+    let undo_steps = || plan.undo.iter().map(AsRef::<Step>::as_ref);
+    let mut records = view.steps.iter().filter(|record| record.phase == Phase::Act);
+    records.any(|record| match plan.step(record.phase, record.index) {
+        Some(Step::Drain { .. }) => record.state != StepState::Skipped,
+        Some(Step::Delete { object: deleted, .. }) => {
+            !matches!(record.state, StepState::Failed | StepState::Skipped)
+                && !undo_steps()
+                    .any(|step| matches!(step, Step::Create { object, .. } if object.is_same(deleted)))
+        }
+        _ => false,
+    })
 }
 
 /// Whether the cleanup of a runbook (`on stop`) has begun a change.
