@@ -88,6 +88,14 @@ impl Attempt<'_> {
                 return Ok(Some("Petrel skipped a cleanup, because the undo had already begun".into()));
             }
             for (index, step) in steps {
+                // Check again, because a wait or a condition of the cleanup can take long.
+                if must_check
+                    && step.is_change()
+                    && messages::cleaned_up(self.plan(), &self.records).is_none()
+                    && let Some(why) = self.why_no_first_change().await?
+                {
+                    return Ok(Some(format!("Petrel skipped the cleanup, because {why}")));
+                }
                 if let Some(why) = Box::pin(self.clean_up_step(index, step)).await? {
                     let step = words::step(step, &self.plan().target);
                     return Ok(Some(format!("Cleanup failed at \"{step}\": {why}")));

@@ -254,6 +254,29 @@ async fn a_freeze_stops_the_cleanup_of_a_cancelled_drain_only_if_it_has_evicted_
 }
 
 #[tokio::test]
+async fn a_freeze_stops_a_cleanup_that_waits_before_the_first_change() {
+    let is_released = op(now("it.spec.replicas"), ledger::FormulaOperation::Equal, value(1));
+    let cleanup = vec![wait(600, is_released), set("it.metadata.labels.cleaned", value("yes"))];
+    let drain = step("drain", [call("object", [value("Node"), value("node-1")])]);
+    let steps = vec![drain, Statement::OnStop(None, cleanup), set("it.metadata.labels.seen", value("yes"))];
+    actions::catalogue::load_runbooks(vec![runbook("drain-and-wait", "Deployment", steps).load()]);
+    let env =
+        cordoned("runner_drain_stop_wait", deployment("checkout", 2, "shop/app:1")).await.with_rules("");
+    env.deployment("cart", 0).await;
+    keep_pods(&env, 2).await;
+    let (_runner, id) = (env.runner("w1").await, env.ask("drain-and-wait deploy/cart").await);
+    blocked_by_budget(&env, id).await;
+    env.cancel(id).await;
+    let is_cleaning =
+        async || env.view(id).await.steps.iter().any(|step| step.phase == Phase::Stop).then_some(());
+    eventually("the cleanup", is_cleaning).await;
+    env.replace_rules(FREEZE);
+    env.practice.apply(deployment("cart", 1, "shop/app:1"));
+    let (_, note) = env.end(id).await;
+    assert!(note.contains("skipped the cleanup, because a freeze began"), "{note}");
+}
+
+#[tokio::test]
 async fn another_worker_completes_a_drain_that_has_used_its_approval() {
     let env = cordoned("runner_drain_used", deployment("checkout", 2, "shop/app:1")).await.with_rules(IDA);
     keep_pods(&env, 1).await;
