@@ -4,7 +4,7 @@
 use crate::support::*;
 use jiff::{SignedDuration, Timestamp};
 use ledger::*;
-use sqlx::raw_sql;
+use sqlx::{PgPool, raw_sql};
 
 fn session(expires: i64) -> Session {
     Session {
@@ -42,6 +42,44 @@ async fn a_session_ends_with_its_time_or_with_any_sign_out_of_its_person_and_can
         ledger.begin_session(id, &session(expires)).await.unwrap();
         assert_eq!(ledger.has_session_ended(id, &actor("ann"), at(expires)).await.unwrap(), ends, "{id}");
     }
+}
+
+#[tokio::test]
+async fn nobody_can_bring_back_a_session_that_has_ended() {
+    let (ledger, pool, owner) = fresh_with_both_roles("revivesession").await;
+    ledger.begin_session("browser", &session(60)).await.unwrap();
+    // Without its row, signing out would not end the session, and the attacker could restore it.
+    assert!(refused(&pool, "delete from session").await.contains("must stay"));
+    write(&pool, "insert into ended_session (id, expires_at) values ('browser', '2000-01-01')").await;
+    ledger.end_session("browser", &[actor("ann")]).await.unwrap();
+    assert!(refused(&pool, "delete from ended_session").await.contains("must stay"));
+
+    let expired = Session { expires: Timestamp::now() - SignedDuration::from_hours(8 * 24), ..session(0) };
+    ledger.begin_session("expired", &expired).await.unwrap();
+    ledger.end_session("expired", &[]).await.unwrap();
+    assert_eq!(ledger.prune(Retention::default(), 9, Timestamp::now()).await.unwrap(), 2);
+    write(&owner, "delete from session").await;
+}
+
+#[tokio::test]
+async fn nobody_can_bring_back_a_deleted_passkey() {
+    let (ledger, pool, owner) = fresh_with_both_roles("revivepasskey").await;
+    let ann = Person("ann".into());
+    let passkey = Passkey { id: "k1".into(), key: vec![4; 65], counter: 0, added_at: NOW };
+    assert!(ledger.add_passkey(&ann, &actor("ann"), &passkey, 0).await.unwrap());
+    write(&owner, "create table copy as table passkey; grant select on copy to public; delete from passkey")
+        .await;
+    write(&pool, "insert into passkey select * from copy").await;
+    assert_eq!(ledger.passkeys(&ann).await.unwrap(), []);
+    assert!(refused(&pool, "delete from used_passkey_id").await.contains("permission denied"));
+}
+
+/// Returns a ledger, a connection of the serving role, and a connection of the owner.
+async fn fresh_with_both_roles(name: &str) -> (Ledger, PgPool, PgPool) {
+    let (url, owner_url) = private::test_database(name).await.unwrap();
+    let pool = PgPool::connect(&url).await.unwrap();
+    let settings = ConnectSettings { url, connections: 4, keys: private::test_keys() };
+    (Ledger::connect(&settings).await.unwrap(), pool, owner(&owner_url).await)
 }
 
 #[tokio::test]

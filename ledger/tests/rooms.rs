@@ -252,7 +252,9 @@ async fn only_old_and_finished_chat_data_is_deleted() {
     };
     ledger.store_picture(&picture, NOW).await.unwrap();
     assert_eq!(ledger.picture(picture.id).await.unwrap().as_ref(), Some(&picture));
-    let session = ledger::Session { actor: actor("ann"), groups: Vec::new(), expires: at(1), token: None };
+    // The database compares the expiry of a session with its own clock.
+    let expires = Timestamp::now() - SignedDuration::from_mins(1);
+    let session = ledger::Session { actor: actor("ann"), groups: Vec::new(), expires, token: None };
     ledger.begin_session("5e5510", &session).await.unwrap();
     ledger.end_session("5e5510", &[]).await.unwrap();
 
@@ -285,7 +287,7 @@ async fn only_old_and_finished_chat_data_is_deleted() {
     assert_eq!(ledger.picture(picture.id).await.unwrap(), None);
     ledger.begin_session("5e5510", &session).await.unwrap();
     assert!(
-        !ledger.has_session_ended("5e5510", &actor("ann"), at(1)).await.unwrap(),
+        !ledger.has_session_ended("5e5510", &actor("ann"), expires).await.unwrap(),
         "the sign-out is deleted"
     );
     for table in ["entry", "seal", "request", "vote", "run", "step", "identity", "link_offer"] {

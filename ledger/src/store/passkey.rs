@@ -84,7 +84,7 @@ impl Ledger {
     }
 
     /// Stores a new passkey, and writes a log entry. Returns `false` and stores nothing if the id
-    /// exists, or if the person no longer has exactly `expected_count` passkeys.
+    /// has ever been used, or if the person no longer has exactly `expected_count` passkeys.
     pub async fn add_passkey(
         &self,
         person: &Person,

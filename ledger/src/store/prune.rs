@@ -35,7 +35,12 @@ fn old_rows(Retention { rooms, events }: Retention) -> [(&'static str, &'static 
         ("event", "at < $1", events),
         ("trouble", "not going_on and at < $1", events),
         ("link_attempt", "since < $1", events),
-        ("ended_session", "expires_at < $1", events),
+        // A forged row can expire before its session. A trigger then refuses its deletion.
+        (
+            "ended_session",
+            "expires_at < $1 and not exists (select from session s where s.id = t.id and s.expires_at > now())",
+            events,
+        ),
         ("session", "expires_at < $1", events),
         ("accepted_finding", "until < $1", events),
         ("picture", "at < $1", rooms),
