@@ -84,6 +84,11 @@ pub use support::watch::{AppliedProposal, DueStep};
 pub(crate) use support::{json_patch, loss};
 pub(crate) use temporary::temporarily;
 
+/// Returns true if the action with this name is written in Rust, and is not a runbook.
+pub(crate) fn is_built_in(name: &str) -> bool {
+    built_in().iter().any(|action| action.name() == name)
+}
+
 /// Returns the actions that are written in Rust.
 pub fn built_in() -> &'static [&'static dyn Action] {
     &[

@@ -209,7 +209,7 @@ impl Attempt<'_> {
     /// Before the first change of the run, each attempt also checks the plan.
     async fn execute_step(&mut self, index: u32, step: &Step) -> Result<StepResult> {
         let retry_until = Instant::now() + self.cluster_timeout();
-        let is_first_change = !self.has_tried_a_change(Some(index)) && (index == 0 || step.is_change());
+        let is_first_change = !self.may_have_changed(Some(index)) && (index == 0 || step.is_change());
         let mut backoff = backoff();
         loop {
             let seen = if is_first_change {

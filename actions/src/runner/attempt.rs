@@ -83,7 +83,7 @@ impl<'a> Attempt<'a> {
     /// and clusters into objects unchecked, so a key `$` in them is not a placeholder (G12).
     /// Does not look for a runbook, because somebody can remove its file during the run.
     pub fn writes_plain_data(&self) -> bool {
-        catalogue::built_in().iter().any(|action| action.name() == self.plan().action)
+        catalogue::is_built_in(&self.plan().action)
     }
 
     pub fn request(&self) -> &'a Request {

@@ -154,13 +154,11 @@ impl Attempt<'_> {
         }
     }
 
-    /// Stores that the drain has used its approval, so that another worker completes it without
-    /// further checks. Keeps the start time, on which the time limit depends.
+    /// Stores that the drain has used its approval, so that the next worker skips the checks.
     async fn store_first_eviction(&self, index: u32) -> Result<()> {
-        let Some(record) = self.record(Phase::Act, index) else { return Ok(()) };
-        let (ledger, fence, mut intent) = (&self.runner.ledger, self.lease.fence(), record.intent.clone());
-        intent[HAS_EVICTED] = true.into();
-        self.lease.write(|| ledger.intend_step(fence, Phase::Act, index, &intent, record.intended_at)).await
+        let Some(mut record) = self.record(Phase::Act, index).cloned() else { return Ok(()) };
+        record.intent[HAS_EVICTED] = true.into();
+        self.lease.write(|| self.runner.ledger.update_intent(self.lease.fence(), &record)).await
     }
 
     /// Counts the pods that were created since this run began to drain, and that fit on no node.

@@ -1,7 +1,7 @@
 //! Tells people how to undo a run by hand: which command to type, or which state to restore.
 
 use super::report::plain;
-use crate::catalogue::label;
+use crate::catalogue::{is_built_in, label};
 use crate::objects::{can_adopt, listed, masked};
 use crate::shorten::truncate_chars;
 use ledger::{ObjectRef, PatchKind, Phase, Plan, Step, StepRecord, StepState, UndoWhen, api_group};
@@ -14,6 +14,8 @@ pub(super) const KUBECTL: &str = "kubectl --context YOUR_CONTEXT";
 pub(super) const MAX_LISTED_CHANGES: usize = 10;
 /// Maximum number of characters of the previous state in a message.
 const MAX_PRIOR_CHARS: usize = 300;
+/// Where people find the previous state of a runbook with several changes.
+pub(super) const SEE_DIFF: &str = "The diff on the request's page shows the old values of each step.";
 
 /// Returns how to restore the previous state by hand.
 pub(super) fn manual_undo_advice(plan: &Plan, records: &[StepRecord]) -> String {
@@ -32,21 +34,34 @@ fn how_to_restore(plan: &Plan, records: &[StepRecord]) -> String {
         return format!("To undo this, type `{} -c {}`.", plain(&command), plan.target.cluster);
     }
     let remove = how_to_remove(plan, records);
-    let Some(prior) = prior_state(plan, records) else {
-        let advice = match may_keep_objects(plan) {
-            _ if has_passed_no_undo(plan, records) => {
-                "It may not be safe to restore the previous state. Check the objects by hand."
-            }
-            true => "Check the new objects by hand.",
-            false => "The previous state was not recorded.",
-        };
-        return remove.unwrap_or_else(|| advice.to_string());
+    let restore = match (prior_state(plan, records), undo_command(plan)) {
+        (Some(_), Some(command)) => {
+            return format!("To undo this by hand in {}, run {command}.", plan.target.cluster);
+        }
+        (Some(prior), None) => format!("To undo this by hand, restore the previous state: {prior}"),
+        (None, _) if has_passed_no_undo(plan, records) => {
+            let advice = "It may not be safe to restore the previous state. Check the objects by hand.";
+            return remove.unwrap_or_else(|| advice.into());
+        }
+        (None, _) if has_runbook_patched(plan, records) => {
+            format!("To undo this by hand, undo the steps that were done, the last one first. {SEE_DIFF}")
+        }
+        (None, _) if may_keep_objects(plan) => {
+            return remove.unwrap_or_else(|| "Check the new objects by hand.".into());
+        }
+        (None, _) => return remove.unwrap_or_else(|| "The previous state was not recorded.".into()),
     };
-    if let Some(command) = undo_command(plan) {
-        return format!("To undo this by hand in {}, run {command}.", plan.target.cluster);
-    }
-    let remove = remove.map(|remove| format!("{remove} ")).unwrap_or_default();
-    format!("{remove}To undo this by hand, restore the previous state: {prior}")
+    remove.map_or_else(|| restore.clone(), |remove| format!("{remove} {restore}"))
+}
+
+/// Returns true if the plan comes from a runbook, and its run may have changed fields of an object.
+pub(super) fn has_runbook_patched(plan: &Plan, records: &[StepRecord]) -> bool {
+    !is_built_in(&plan.action)
+        && records.iter().any(|record| {
+            let step = plan.step(record.phase, record.index).filter(|_| record.phase == Phase::Act);
+            matches!(step, Some(Step::Patch { .. } | Step::Subresource { .. }))
+                && !matches!(record.state, StepState::Failed | StepState::Skipped)
+        })
 }
 
 /// Returns the command of Petrel that takes back a Helm change or the cordons of a drain.
@@ -94,10 +109,13 @@ fn has_passed_no_undo(plan: &Plan, records: &[StepRecord]) -> bool {
     })
 }
 
-/// Returns the previous state for a message, or `None` if it is unknown or unsafe to restore.
-/// Leaves out the objects that the run has not changed. For `apply`, also leaves out restored ones.
+/// Returns the previous state for a message, or `None` if it is not exact or unsafe to restore.
+/// For `apply`, leaves out the objects that the run has not changed or has restored.
 pub(super) fn prior_state(plan: &Plan, records: &[StepRecord]) -> Option<String> {
-    if has_passed_no_undo(plan, records) {
+    // The previous state of a runbook has the fields of all its `set` steps, even of those that did
+    // not run. It lacks those of called actions and of `on stop`. So it is exact only for one step.
+    let changes = plan.steps.iter().filter(|step| step.is_change() || matches!(step, Step::OnStop { .. }));
+    if has_passed_no_undo(plan, records) || !is_built_in(&plan.action) && changes.count() > 1 {
         return None;
     }
     // The message goes to chats and to the audit log, so it must not contain secrets.
@@ -107,28 +125,8 @@ pub(super) fn prior_state(plan: &Plan, records: &[StepRecord]) -> Option<String>
         let changed: Vec<String> = changed.collect();
         objects.retain(|name, _| changed.contains(name));
     }
-    if let Some(objects) = prior.as_object_mut() {
-        objects.retain(|name, _| !is_untouched(plan, records, name));
-    }
     let is_empty = prior.is_null() || prior.as_object().is_some_and(|fields| fields.is_empty());
     (!is_empty).then(|| truncate_chars(&plain(&prior.to_string()), MAX_PRIOR_CHARS))
-}
-
-/// Returns true if the plan changes the object `name`, but the run has certainly not done so.
-/// The previous state of a runbook has such names as its keys, for example `Deployment cart`.
-fn is_untouched(plan: &Plan, records: &[StepRecord], name: &str) -> bool {
-    let changes_it =
-        |step: &Step| step.object().is_some_and(|object| format!("{} {}", object.kind, object.name) == name);
-    let may_have_changed_it = |record: &StepRecord| {
-        record.phase == Phase::Act
-            && !matches!(record.state, StepState::Failed | StepState::Skipped)
-            && plan.step(record.phase, record.index).is_some_and(changes_it)
-    };
-    // The cleanup (`on stop`) runs after this message is written.
-    let mut cleanup = plan.on_stop(records).into_iter().flat_map(|(_, steps)| steps);
-    plan.steps.iter().any(changes_it)
-        && !records.iter().any(may_have_changed_it)
-        && !cleanup.any(|(_, step)| changes_it(step))
 }
 
 /// Returns the objects that the run has changed, and whose undo step is not done.

@@ -2,7 +2,8 @@
 
 use super::effect::{Evictions, StepOutcome};
 use super::manual_undo::{
-    KUBECTL, MAX_LISTED_CHANGES, delete_command, how_to_remove, kubectl_name, manual_undo_advice, prior_state,
+    KUBECTL, MAX_LISTED_CHANGES, SEE_DIFF, delete_command, has_runbook_patched, how_to_remove, kubectl_name,
+    manual_undo_advice, prior_state,
 };
 use super::report::{CLAIMS_STAY_DELETED, NotUndoneReport, plain};
 use crate::objects::{STEP_ANNOTATION, listed};
@@ -33,7 +34,8 @@ fn list_changes(steps: &[Step], plan: &Plan, phase: Phase, records: &[StepRecord
     let state_of = |index: usize| {
         let mut records = records.iter().filter(|record| record.phase == phase);
         let record = records.find(|record| record.index as usize == index)?;
-        Some(if evictions(record) == Some(Evictions::None) { StepState::Skipped } else { record.state })
+        let was_needless = record.state == StepState::Done && evictions(record) == Some(Evictions::None);
+        Some(if was_needless { StepState::Skipped } else { record.state })
     };
     let total = steps.len();
     let changes: Vec<(usize, &Step)> =
@@ -87,12 +89,13 @@ pub(super) fn cleaned_up(plan: &Plan, records: &[StepRecord]) -> Option<String> 
     Some(format!("The runbook's cleanup did this: {names}. Check the current state."))
 }
 
-/// Returns true if a drain was cancelled or has failed. It may have evicted some pods.
+/// Returns true if a drain was cancelled or has failed, and may have evicted some pods.
 fn has_unfinished_drain(steps: &[Step], phase: Phase, records: &[StepRecord]) -> bool {
     records.iter().any(|record| {
         record.phase == phase
             && matches!(record.state, StepState::Intended | StepState::Failed)
             && !StepOutcome::of(record).is_some_and(|outcome| outcome.is_not_sent)
+            && evictions(record) != Some(Evictions::None)
             && matches!(steps.get(record.index as usize), Some(Step::Drain { .. }))
     })
 }
@@ -287,6 +290,7 @@ pub(super) fn changed_by_others(
     let remove = how_to_remove(plan, records).map(|remove| format!(" {remove}")).unwrap_or_default();
     let prior = prior_state(plan, records)
         .map(|prior| format!(" The previous state was: {prior}"))
+        .or_else(|| has_runbook_patched(plan, records).then(|| format!(" {SEE_DIFF}")))
         .unwrap_or_default();
     let advice = format!(
         "Check what is left of this request with `{}`. \

@@ -31,8 +31,8 @@ impl Attempt<'_> {
         self.records.push(record);
     }
 
-    /// Stores how a step ended. `done` is the outcome of a successful step.
-    /// Stores nothing if the step was cancelled or must be tried again.
+    /// Stores how a step ended. `done` is the outcome of a successful step; a failed drain keeps
+    /// only its evictions. Stores nothing if the step was cancelled or must be tried again.
     pub async fn store_result(
         &mut self,
         phase: Phase,
@@ -42,7 +42,9 @@ impl Attempt<'_> {
     ) -> Result<()> {
         let (state, outcome) = match result {
             StepResult::Done => (StepState::Done, done),
-            StepResult::Failed(why) => (StepState::Failed, StepOutcome::because(why)),
+            StepResult::Failed(why) => {
+                (StepState::Failed, StepOutcome { evictions: done.evictions, ..StepOutcome::because(why) })
+            }
             StepResult::NotSent(why) => {
                 (StepState::Failed, StepOutcome { is_not_sent: true, ..StepOutcome::because(why) })
             }
@@ -115,21 +117,12 @@ impl Attempt<'_> {
         self.records.iter().find(|record| record.phase == phase && record.index == index)
     }
 
-    /// Returns true if a step of this run, other than `except`, has tried to change something.
-    pub fn has_tried_a_change(&self, except: Option<u32>) -> bool {
-        self.records.iter().any(|record| {
-            // A failed step without a stored intent has changed nothing, because it failed in the
-            // checks before the first change (G2, G3).
-            let has_intent = record.intent.as_object().is_some_and(|intent| !intent.is_empty());
-            // A step has also changed nothing if Petrel did not send its change.
-            let has_no_effect = StepOutcome::of(record)
-                .is_some_and(|outcome| outcome.is_not_sent || outcome.evictions == Some(Evictions::None));
-            record.phase == Phase::Act
-                && !has_no_effect
-                && Some(record.index) != except
-                && record.state != StepState::Skipped
-                && (record.state != StepState::Failed || has_intent)
-                && self.plan().steps.get(record.index as usize).is_some_and(Step::is_change)
+    /// Returns true if a step of this run, other than `except`, may have changed something.
+    pub fn may_have_changed(&self, except: Option<u32>) -> bool {
+        let mut others =
+            self.records.iter().filter(|record| record.phase == Phase::Act && Some(record.index) != except);
+        others.any(|record| {
+            self.plan().steps.get(record.index as usize).is_some_and(|step| may_have_effect(step, record))
         })
     }
 
@@ -142,6 +135,26 @@ impl Attempt<'_> {
     pub fn last_change(&self) -> Option<Timestamp> {
         let done = self.records.iter().filter(|record| record.state == StepState::Done);
         done.filter_map(|record| StepOutcome::of(record)?.at).max()
+    }
+}
+
+/// Returns false if a step has certainly changed nothing.
+fn may_have_effect(step: &Step, record: &StepRecord) -> bool {
+    let outcome = StepOutcome::of(record).unwrap_or_default();
+    if !step.is_change() || outcome.is_not_sent || outcome.evictions == Some(Evictions::None) {
+        return false;
+    }
+    // A step without an intent has failed in the checks before its change.
+    let has_intent = record.intent.as_object().is_some_and(|intent| !intent.is_empty());
+    // The API server stores a write completely or not at all. Other changes can fail halfway.
+    let is_one_write = matches!(
+        step,
+        Step::Patch { .. } | Step::Subresource { .. } | Step::Create { .. } | Step::Delete { .. }
+    );
+    match record.state {
+        StepState::Skipped => false,
+        StepState::Failed => has_intent && !is_one_write,
+        StepState::Intended | StepState::Done | StepState::Unknown => true,
     }
 }
 

@@ -184,8 +184,7 @@ impl Attempt<'_> {
                 return Ok(context.give_up(why));
             }
             // Let the caller plan again if the cluster keeps refusing the first change (G3).
-            let is_first_change =
-                context.phase == Phase::Act && !self.has_tried_a_change(Some(context.index));
+            let is_first_change = context.phase == Phase::Act && !self.may_have_changed(Some(context.index));
             let has_changed_nothing = is_first_change && !context.may_have_happened();
             if has_changed_nothing && began.elapsed() >= IMPACT_LASTS.unsigned_abs() {
                 tracing::warn!(%error, "the cluster keeps refusing the first change; trying again");

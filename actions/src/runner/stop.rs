@@ -42,7 +42,7 @@ impl Attempt<'_> {
     /// Executes the steps of `on stop`. Stops at the first failure and returns the reason. People
     /// must then check the remaining cleanup. After a crash, another worker continues.
     pub async fn clean_up(&mut self) -> Result<Option<String>> {
-        let has_tried_a_change = self.has_tried_a_change(None);
+        let may_have_changed = self.may_have_changed(None);
         // A crash has interrupted the first change, which may never have arrived. So the cleanup
         // could be the run's only effect.
         let is_interrupted = |record: &StepRecord| {
@@ -60,7 +60,7 @@ impl Attempt<'_> {
             // If the run has changed nothing, skip the cleanup's changes: no freeze, expiry or plan
             // check would protect them (G2, G3). Also skip its waits, which depend on these
             // changes.
-            if !has_tried_a_change {
+            if !may_have_changed {
                 steps.retain(|(_, step)| !step.is_change() && !matches!(step, Step::Wait { .. }));
             }
             if steps.is_empty() {

@@ -20,8 +20,6 @@ use tokio_util::sync::CancellationToken;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often to check runs whose wait is not over. A freeze can end early if its condition changes.
 const ALL_EVERY: Duration = Duration::from_secs(60);
-/// How often a started run asks the policy again whether a freeze still holds.
-const ASK_AGAIN: SignedDuration = SignedDuration::from_hours(1);
 /// How often a started run checks again whether a cap has room.
 const LOOK_AGAIN: SignedDuration = SignedDuration::from_secs(10);
 /// How long after the approval has expired a worker still completes a first change that has begun.
@@ -144,16 +142,16 @@ impl Attempt<'_> {
 
     fn until_it_may_start(&self, wait: Wait, now: Timestamp) -> RunWait {
         let start_by = self.claim.start_by;
-        let (until, start_by, look_after) = match wait.at {
-            Some(at) if self.request().ask.not_before.is_none() => (at, approval_ends(at), ASK_AGAIN),
+        let (until, start_by, due_at) = match wait.at {
+            Some(at) if self.request().ask.not_before.is_none() => (at, approval_ends(at), at),
             // Keep the approval's expiry, and check again soon. Other runs can free a concurrency
             // cap at any time. The expiry of a request with a planned start is never extended.
-            _ => (start_by, start_by, LOOK_AGAIN),
+            _ => (start_by, start_by, start_by.min(now + LOOK_AGAIN)),
         };
         RunWait {
             progress: Some(format!("waiting until {}", wait.until)),
             start_by,
-            due_at: until.min(now + look_after),
+            due_at,
             ..RunWait::new(wait.until, now, until)
         }
     }
@@ -204,6 +202,12 @@ async fn reconsider(
     // reason.
     let start = start(&runner.clusters, policy, request, now);
     let mut start = start.unwrap_or_else(|_| Start::immediately());
+    if run.started_at.is_some() {
+        // Only a worker can check a run that has started.
+        let is_same_wait =
+            matches!(&start, Start::After(wait) if run.waits_for.as_ref() == Some(&wait.until));
+        return if is_same_wait { Ok(()) } else { runner.ledger.wake_run(run.id).await };
+    }
     if let Start::WithinLimits(_) = start {
         match runner.ledger.reconsider(request.id, &start, now).await? {
             Some(full) => start = Start::After(wait_for_limit(&full)),

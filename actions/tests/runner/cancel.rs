@@ -100,7 +100,7 @@ async fn a_run_cancelled_between_two_steps_skips_the_second() {
 }
 
 #[tokio::test]
-async fn the_advice_for_a_manual_undo_names_only_the_objects_that_a_runbook_has_changed() {
+async fn the_advice_for_a_manual_undo_of_several_changes_points_to_the_diff() {
     let question = Statement::Approve { groups: vec!["sre".into()], within: value(600), show: None };
     let steps = vec![
         set("it.spec.replicas", value(3)),
@@ -120,6 +120,5 @@ async fn the_advice_for_a_manual_undo_names_only_the_objects_that_a_runbook_has_
     super::plans::asked(&env, id).await;
     env.cancel(id).await;
     let note = env.ends(id, RequestState::Cancelled).await;
-    let prior = r#"{"Deployment checkout":{"spec.replicas":1},"Deployment stock":{"spec.replicas":2}}"#;
-    assert!(note.contains(prior), "{note}");
+    assert!(note.contains("The diff on the request's page") && !note.contains("spec.replicas"), "{note}");
 }

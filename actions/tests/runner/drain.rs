@@ -6,7 +6,7 @@ use super::plans::{self, answer, approve, asked, has_replicas, paused, scale};
 use crate::runbook::write::{call, now, op, runbook, set, step, value, wait};
 use actions::runbook::Statement;
 use jiff::Timestamp;
-use ledger::{ObjectRef, Phase, RequestId, RequestState, RunChoice, Step};
+use ledger::{EntryFilter, ObjectRef, Phase, RequestId, RequestState, RunChoice, Step};
 use practice::PracticeConfig;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -207,6 +207,29 @@ async fn a_drain_without_an_eviction_does_not_use_up_an_approval() {
 }
 
 #[tokio::test]
+async fn a_drain_that_fails_without_an_eviction_has_changed_nothing() {
+    let cleanup = Statement::OnStop(None, vec![set("it.metadata.labels.cleaned", value("yes"))]);
+    let drain = step("drain", [call("object", [value("Node"), value("node-1")])]);
+    let steps = vec![drain, cleanup, set("it.metadata.labels.seen", value("yes"))];
+    actions::catalogue::load_runbooks(vec![runbook("drain-and-fail", "Deployment", steps).load()]);
+    for (keep, has_evicted) in [(2, false), (1, true)] {
+        let env =
+            cordoned(&format!("runner_drain_fails_{keep}"), deployment("checkout", 2, "shop/app:1")).await;
+        env.deployment("cart", 0).await;
+        keep_pods(&env, keep).await;
+        let (_runner, id) = (env.runner("w1").await, env.ask("drain-and-fail deploy/cart").await);
+        blocked_by_budget(&env, id).await;
+        let mut node = env.practice.get("v1", "Node", None, "node-1").expect("the node");
+        node["spec"]["unschedulable"] = false.into();
+        env.practice.apply(node);
+        let note = env.ends(id, RequestState::Failed).await;
+        assert_eq!(note.starts_with("nothing was done"), !has_evicted, "{note}");
+        let cart = env.get("Deployment", "cart").expect("cart");
+        assert_eq!(cart["metadata"]["labels"]["cleaned"] == "yes", has_evicted, "{note}");
+    }
+}
+
+#[tokio::test]
 async fn a_freeze_stops_the_cleanup_after_an_interrupted_drain_without_an_eviction() {
     let is_released = op(now("it.spec.replicas"), ledger::FormulaOperation::Equal, value(1));
     let steps = vec![
@@ -290,6 +313,10 @@ async fn another_worker_completes_a_drain_that_has_used_its_approval() {
     env.practice.delete("policy/v1", "PodDisruptionBudget", Some(NAMESPACE), "keep");
     let _runner = env.runner("w2").await;
     env.ends(id, RequestState::Succeeded).await;
+    let filter = EntryFilter { request: Some(id), limit: 200, ..EntryFilter::default() };
+    let entries = env.ledger.entries(&filter).await.expect("the audit log");
+    let starts = entries.iter().filter(|entry| entry.kind == "step.intended" && entry.body["index"] == 2);
+    assert_eq!(starts.count(), 1, "the log shows one start of the drain");
 }
 
 #[tokio::test]

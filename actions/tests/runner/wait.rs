@@ -4,9 +4,9 @@ use super::environment::{Environment, deployment, eventually};
 use super::plans::{SCALE, all_replicas, answer, ask, asked, environment, has_replicas, paused, scale, wait};
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    APPROVAL_LASTS_S, Condition, CountSelection, Flow, MaskedPlanWithDigest, Phase, Plan, PolledConditions,
-    QuestionKind, QueueDepth, Request, RequestId, RequestState, RunChoice, RunWait, StepEnding, StepState,
-    UndoWhen,
+    APPROVAL_LASTS_S, Condition, CountSelection, Flow, Item, MaskedPlanWithDigest, Phase, Plan,
+    PolledConditions, QuestionKind, QueueDepth, Request, RequestId, RequestState, RunChoice, RunWait,
+    StepEnding, StepState, UndoWhen,
 };
 use serde_json::json;
 use std::time::Duration;
@@ -84,8 +84,8 @@ async fn a_run_that_begins_with_a_wait_makes_no_first_change_in_a_freeze() {
     assert!(waits_for.starts_with("the freeze \"stocktaking\" ends, "), "{waits_for}");
     assert_eq!(all_replicas(&env), [2, 2, 2]);
 
+    // The run notices by itself that the freeze has ended early.
     env.replace_rules("");
-    env.ledger.wake_run(run.id).await.unwrap();
     let (state, note) = env.end(id).await;
     assert_eq!((state, all_replicas(&env)), (RequestState::Succeeded, [4, 2, 2]), "{note}");
 }
@@ -99,6 +99,25 @@ async fn a_run_that_begins_with_a_wait_checks_its_plan_again_before_the_first_ch
     let (state, note) = env.end(id).await;
     assert_eq!((state, env.view(id).await.request.revision), (RequestState::Succeeded, 2), "{note}");
     assert_eq!(env.step_keys(), [format!("{id}/2/act/0")], "only the new plan was allowed");
+}
+
+#[tokio::test]
+async fn petrel_plans_again_after_a_loop_has_tolerated_a_refused_first_change() {
+    let env = environment("steps_replan_refused").await;
+    let as_loop = |plan: &mut Plan| {
+        plan.steps.insert(0, scale("cart", 4));
+        plan.flow.items = [0, 1].map(|step| Item { name: step.to_string(), steps: vec![step] }).into();
+        plan.flow.may_fail = 1;
+    };
+    let (id, at) = (env.ask_with(SCALE, as_loop).await, Timestamp::now());
+    let fence = env.ledger.claim_runs("dead", Duration::ZERO, 1, at).await.unwrap().remove(0).fence;
+    env.ledger.intend_step(&fence, Phase::Act, 0, &json!({"key": "sent"}), at).await.unwrap();
+    let ending = StepEnding { state: StepState::Failed, outcome: &json!({"why": "refused"}), at };
+    env.ledger.finish_step(&fence, Phase::Act, 0, ending).await.unwrap();
+    env.practice.apply(deployment("checkout", 3, "shop/app:1"));
+    let _runner = env.runner("w1").await;
+    let (_, note) = env.end(id).await;
+    assert_eq!(env.step_keys(), [format!("{id}/2/act/0")], "only the new plan may run: {note}");
 }
 
 #[tokio::test]

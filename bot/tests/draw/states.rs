@@ -169,6 +169,20 @@ fn an_undo_after_a_deletion_does_not_claim_that_everything_is_restored() {
 }
 
 #[test]
+fn the_card_warns_if_a_plan_deletes_an_object_that_existed_before() {
+    let object = ObjectRef::new("v1", "ConfigMap", Some("shop"), "settings");
+    let create = Step::Create { object: object.clone(), body: serde_json::json!({}) };
+    let delete = Step::Delete { object, grace_period_seconds: None };
+    for (steps, warns) in [(vec![delete.clone(), create.clone()], true), (vec![create, delete], false)] {
+        let (mut plan, mut request) = (super::plan(), verifying());
+        plan.steps.extend(steps);
+        request.plan = testing::masked_plan(&plan).plan;
+        let text = shown(in_verification(request));
+        assert_eq!(text.contains("cannot be fully undone"), warns, "{text}");
+    }
+}
+
+#[test]
 fn unknown() {
     let reason = "the cluster did not answer the change of Deployment checkout";
     let ended = started().end(RunOutcome::Unknown(reason.into()), at(100)).unwrap();

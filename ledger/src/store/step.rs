@@ -8,7 +8,7 @@ use super::current::{LockedRun, lock_run};
 use super::error::corrupt;
 use super::step_row::StepRow;
 use super::time::utc;
-use crate::{Fence, Ledger, Phase, Result, StepState, Wake, entry_kind, sql};
+use crate::{Fence, Ledger, Phase, Result, StepRecord, StepState, Wake, entry_kind, sql};
 use jiff::Timestamp;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -44,6 +44,16 @@ impl Ledger {
         tx.commit().await.map_err(db_error)?;
         self.wake(Wake::Request(request));
         Ok(())
+    }
+
+    /// Replaces the intent of a step that is running. Keeps its start, and writes no log entry.
+    pub async fn update_intent(&self, fence: &Fence, step: &StepRecord) -> Result<()> {
+        let db_error = sql("update a step's intent");
+        let mut tx = self.begin().await.map_err(db_error)?;
+        lock_run(&mut tx, fence).await?;
+        let row = StepRow::intended(fence.run, step.phase, step.index, &step.intent, step.intended_at)?;
+        self.write_intent(&mut tx, &row).await?;
+        tx.commit().await.map_err(db_error)
     }
 
     /// Stores the result of a step after the worker has read it back from the cluster.

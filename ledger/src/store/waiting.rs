@@ -1,5 +1,5 @@
-//! Approved runs that must wait before they start: for their planned start, the end of a freeze, or
-//! a limit. Only the runner's reconciler releases them.
+//! Approved runs that must wait before their first change: for their planned start, the end of a
+//! freeze, or a limit. The runner's reconciler releases them.
 
 use super::change::{FORGED, end_forged, record, write_state};
 use super::current::{Locked, lock_request, lock_run_and_request};
@@ -35,13 +35,18 @@ impl Start {
 
 impl Ledger {
     /// Lists up to 1,000 approved requests that wait to start, with their runs, oldest first. If
-    /// `due` is set, omits requests whose wait ends after that time.
+    /// `due` is set, omits requests whose wait ends after that time. Otherwise, also lists started
+    /// runs that wait between two steps, because a freeze or a cap delays their first change.
     pub async fn waiting(&self, due: Option<Timestamp>) -> Result<Vec<(Request, Run)>> {
         let query = sqlx::query!(
             r#"select row_to_json(r)::text as "request!", row_to_json(u)::text as "run!"
-               from run u join request r on r.id = u.request and r.revision = u.revision
-               where u.ended_at is null and u.waits_for is not null and u.started_at is null
-                 and ($1::timestamptz is null or u.waits_until is null or u.waits_until <= $1)
+               from (select * from run where ended_at is null and waits_for is not null and started_at is null
+                       and ($1::timestamptz is null or waits_until is null or waits_until <= $1)
+                     union all
+                     select * from run where ended_at is null and waits_for is not null and started_at is not null
+                       and $1 is null and phase = 'act' and question is null
+                       and not exists (select from step s where s.run = run.id and s.state = 'intended')) u
+               join request r on r.id = u.request and r.revision = u.revision
                order by u.queued_at"#,
             due.map(utc)
         );

@@ -5,8 +5,8 @@ use crate::cards::{card::Tone, visible::without_backticks};
 use actions::{runner::main_reasons, shorten::truncate_chars};
 use jiff::Timestamp;
 use ledger::{
-    Actor, Decision, Phase, QuestionKind, Quorum, Request, RequestState, RequestView, RunFailure,
-    RunQuestion, Step, StepState, Tally, Verdict,
+    Actor, Decision, MaskedStep, ObjectRef, Phase, QuestionKind, Quorum, Request, RequestState, RequestView,
+    RunFailure, RunQuestion, Step, StepState, Tally, Verdict,
     request_note::{KEPT, without_console},
     tally,
 };
@@ -200,17 +200,19 @@ fn is_unhealthy(request: &Request) -> bool {
 /// Whether the run has begun a drain, or a deletion that no undo step takes back.
 fn may_have_removed_objects(view: &RequestView) -> bool {
     let plan = &view.request.plan;
-    let undo_steps = || plan.undo.iter().map(AsRef::<Step>::as_ref);
     let mut records = view.steps.iter().filter(|record| record.phase == Phase::Act);
     records.any(|record| match plan.step(record.phase, record.index) {
         Some(Step::Drain { .. }) => record.state != StepState::Skipped,
-        Some(Step::Delete { object: deleted, .. }) => {
-            !matches!(record.state, StepState::Failed | StepState::Skipped)
-                && !undo_steps()
-                    .any(|step| matches!(step, Step::Create { object, .. } if object.is_same(deleted)))
+        Some(Step::Delete { object, .. }) => {
+            !matches!(record.state, StepState::Failed | StepState::Skipped) && !creates(&plan.undo, object)
         }
         _ => false,
     })
+}
+
+/// Whether one of these steps creates the object.
+pub(super) fn creates(steps: &[MaskedStep], wanted: &ObjectRef) -> bool {
+    steps.iter().any(|step| matches!(step.as_ref(), Step::Create { object, .. } if object.is_same(wanted)))
 }
 
 /// Whether the cleanup of a runbook (`on stop`) has begun a change.
