@@ -206,7 +206,7 @@ fn is_refusal(error: &ClusterError) -> bool {
         ClusterError::Other { status: Some(500), message, .. } => {
             message.contains("failed to create typed patch object")
         }
-        ClusterError::Other { status: Some(status @ 400..=499), .. } => !matches!(*status, 408 | 429),
+        ClusterError::Other { status: Some(status @ 400..=499), .. } => !matches!(*status, 408 | 429 | 499),
         _ => false,
     }
 }

@@ -182,7 +182,7 @@ mod tests {
         for (kind, before, after, replaced, expected) in [
             ("Deployment", replicas(6), replicas(1), 0, "removes 5 of 6 pods (83 %)"),
             ("Deployment", replicas(6), replicas(1), 6, "6 of 6 pods (100 %)"),
-            ("Deployment", replicas(6), replicas(12), 6, "12 of 6 pods (200 %)"),
+            ("Deployment", replicas(6), replicas(12), 6, "12 pods (6 before, 200 %)"),
             ("Deployment", replicas(6), replicas(20_000), 0, "adds 19994 pods (6 → 20000)"),
             ("Deployment", replicas(6), replicas(6), 0, "no pods"),
             ("StatefulSet", replicas(6), moved, 0, "6 of 6 pods (100 %)"),

@@ -12,7 +12,7 @@ const MAX_MESSAGE_BYTES: usize = 32 << 10;
 
 /// Returns the error for a response that is not 2xx.
 /// `what` names the object: `Deployment shop/checkout`.
-/// After a 5xx response, a write may have been stored, so the error is `Unreachable`.
+/// After 5xx, 408 or 499, a write may have been stored, so the error is `Unreachable`.
 pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool) -> ClusterError {
     let answer: Value = serde_json::from_slice(body).unwrap_or(Value::Null);
     let reason = answer["reason"].as_str().unwrap_or_default().to_string();
@@ -63,9 +63,8 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
         403 => ClusterError::Forbidden { message },
         400 | 413 | 415 | 422 => ClusterError::Invalid { message },
         429 if budget() => ClusterError::Budget { message },
-        // After a server error, a write may have happened, unless it comes from an admission
-        // webhook. The API server calls these webhooks before it stores a change.
-        500.. if writes && !is_denied && !whole.contains("failed calling webhook") => {
+        // After a server error or the timeout of a gateway (408, 499), a write may have happened.
+        408 | 499.. if writes && !is_denied && !is_refused_before_storage(&whole) => {
             ClusterError::Unreachable {
                 cluster: cluster.to_string(),
                 why: format!("{what}: {message} ({status})"),
@@ -73,6 +72,11 @@ pub fn refusal(cluster: &str, what: &str, status: u16, body: &[u8], writes: bool
         }
         _ => other(),
     }
+}
+
+/// Returns true for server errors that the API server reports before it stores a change.
+fn is_refused_before_storage(message: &str) -> bool {
+    ["failed calling webhook", "more than one PodDisruptionBudget"].iter().any(|text| message.contains(text))
 }
 
 pub fn is_denied_by_webhook(message: &str) -> bool {
@@ -236,7 +240,7 @@ mod tests {
 
     #[test]
     fn a_server_error_on_a_write_is_not_a_refusal() {
-        for status in [500, 502, 503, 504] {
+        for status in [408, 499, 500, 502, 503, 504] {
             let timeout = |is_write| of(status, "Timeout", "etcdserver: request timed out", is_write);
             assert!(matches!(timeout(true), ClusterError::Unreachable { .. }), "{status}");
             let expected =
@@ -245,7 +249,13 @@ mod tests {
             assert!(matches!(timeout(false), ClusterError::Other { .. }), "{status}");
         }
         let webhook = "Internal error occurred: failed calling webhook \"x\": context deadline exceeded";
-        assert!(matches!(of(500, "InternalError", webhook, true), ClusterError::Other { .. }));
+        let budgets = "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
+        for message in [webhook, budgets] {
+            assert!(
+                matches!(of(500, "InternalError", message, true), ClusterError::Other { .. }),
+                "{message}"
+            );
+        }
     }
 
     #[test]

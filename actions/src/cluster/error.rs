@@ -67,7 +67,7 @@ impl ClusterError {
             ClusterError::Unreachable { .. } | ClusterError::CircuitOpen { .. } => true,
             // Server-side apply answers with status 500 if a manifest does not match its schema.
             ClusterError::Other { message, .. } if message.contains("failed to create typed patch") => false,
-            ClusterError::Other { status, .. } => matches!(status, None | Some(408 | 429 | 500..)),
+            ClusterError::Other { status, .. } => matches!(status, None | Some(408 | 429 | 499..)),
             _ => false,
         }
     }

@@ -238,7 +238,7 @@ impl Planner<'_> {
             self.scope.bind(name, Binding::Object(known, object.clone()));
         }
         Ok(PlannedStep {
-            diff: changed(&diff_new(&readable(&body))),
+            diff: step_diff(&diff_new(&readable(&body)), None),
             undo: Undo::Steps(vec![Step::Delete { object: object.clone(), grace_period_seconds: None }]),
             ..PlannedStep::new(Step::Create { object, body })
         })
@@ -349,7 +349,7 @@ impl Planner<'_> {
         self.merge_blast(plan.blast);
         let mut planned: Vec<PlannedStep> = plan.steps.into_iter().map(PlannedStep::new).collect();
         if let Some(first) = planned.first_mut() {
-            first.diff = changed(&plan.diff);
+            first.diff = step_diff(&plan.diff, Some(&plan.summary));
             first.undo = Undo::Steps(plan.undo);
         }
         if !plan.verify.conditions.is_empty() {
@@ -458,29 +458,40 @@ async fn workload_of(context: PlanContext<'_>, plan: &Plan) -> Result<String> {
     Ok(format!("{}/{kind}/{name}", namespace.as_deref().unwrap_or_default()))
 }
 
-/// Returns a diff without unchanged lines and line numbers.
-/// The diffs of some actions have no header.
-fn changed(diff: &str) -> String {
+/// Returns a diff without its header and its line numbers. `summary` replaces the first line
+/// numbers. It helps approvers, because a few lines of a manifest may not name their container.
+fn step_diff(diff: &str, summary: Option<&str>) -> String {
     let diff = diff.strip_prefix("--- before\n+++ after\n").unwrap_or(diff);
-    let lines = diff.lines().filter(|line| !line.starts_with(' ') && !line.starts_with("@@ -"));
-    lines.flat_map(|line| [line, "\n"]).collect()
+    // A parameter with a line break must not look like another line of the diff.
+    let mut heading = summary.map(|summary| format!("@@ {} @@\n", summary.replace(char::is_control, " ")));
+    let mut shown = String::new();
+    for line in diff.lines() {
+        if line.starts_with("@@ -") {
+            let next = heading.is_some().then(|| "@@ … @@\n".to_string());
+            shown.extend(std::mem::replace(&mut heading, next));
+        } else {
+            shown.extend([line, "\n"]);
+        }
+    }
+    shown
 }
 
 #[cfg(test)]
 mod tests {
-    use super::changed;
+    use super::step_diff;
 
     #[test]
     fn the_diff_of_an_action_stays_complete() {
         for (diff, shown) in [
-            ("--- before\n+++ after\n@@ -1,2 +1,2 @@\n a\n-b\n+c\n", "-b\n+c\n"),
+            ("--- before\n+++ after\n@@ -1,2 +1,2 @@\n a\n-b\n+c\n", "@@ set b to c @@\n a\n-b\n+c\n"),
+            ("@@ -1 +1 @@\n+a\n@@ -9 +9 @@\n+z\n", "@@ set b to c @@\n+a\n@@ … @@\n+z\n"),
             ("+df -h /data\n", "+df -h /data\n"),
             (
                 "@@ /var/log in Pod a @@\n-a.log.1\n!a.log is emptied\n",
                 "@@ /var/log in Pod a @@\n-a.log.1\n!a.log is emptied\n",
             ),
         ] {
-            assert_eq!(changed(diff), shown);
+            assert_eq!(step_diff(diff, Some("set b\nto c")), shown);
         }
     }
 }

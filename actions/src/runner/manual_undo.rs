@@ -15,7 +15,7 @@ pub(super) const MAX_LISTED_CHANGES: usize = 10;
 /// Maximum number of characters of the previous state in a message.
 const MAX_PRIOR_CHARS: usize = 300;
 /// Where people find the previous state of a runbook with several changes.
-pub(super) const SEE_DIFF: &str = "The diff on the request's page shows the old values of each step.";
+pub(super) const SEE_DIFF: &str = "The diff on the request's page shows the values at the time of the plan. Others may have changed them since.";
 
 /// Returns how to restore the previous state by hand.
 pub(super) fn manual_undo_advice(plan: &Plan, records: &[StepRecord]) -> String {

@@ -6,9 +6,10 @@ use super::drain::DrainStep;
 use super::for_each::is_left_out;
 use super::live;
 use super::question::ApprovalStep;
+use super::waiting::CANCELLED;
 use crate::objects::redact;
 use crate::runner::attempt::{Attempt, StepResult};
-use crate::runner::effect::StepOutcome;
+use crate::runner::effect::{Evictions, StepOutcome};
 use crate::runner::lease::{Backoff, Result};
 use crate::runner::messages;
 use jiff::{SignedDuration, Timestamp};
@@ -67,6 +68,10 @@ impl Attempt<'_> {
             StepResult::Cancelled(_) if is_in_effect => StepResult::Done,
             result => result,
         };
+        // Store that a cancelled drain has evicted no pod, so that it does not count as a change.
+        if matches!(result, StepResult::Cancelled(_)) && evictions == Some(Evictions::None) {
+            self.end_unsent(index, CANCELLED.into()).await?;
+        }
         let question = self.asked(index, since).map(RunQuestion::digest);
         let done = StepOutcome { why: note, question, evictions, ..StepOutcome::default() };
         self.store_result(Phase::Act, index, &result, done).await?;

@@ -118,7 +118,10 @@ async fn the_impact_counts_each_pod_that_a_step_affects() {
             vec![set("it.spec.replicas", value(0)), set("it.spec.replicas", value(3))],
             "removes 3 of 3 pods (100 %)",
         ),
-        (vec![set("it.spec.replicas", value(0)), set("it.spec.replicas", value(4))], "4 of 3 pods (133 %)"),
+        (
+            vec![set("it.spec.replicas", value(0)), set("it.spec.replicas", value(4))],
+            "4 pods (3 before, 133 %)",
+        ),
         (vec![set(image, value("registry.example/checkout:2"))], "3 of 3 pods (100 %)"),
         (vec![each("pod", call("pods", [at("it")]), 9, vec![label.clone(), label])], "3 of 3 pods (100 %)"),
         (vec![step("delete", [pod])], "1 of 2 pods (50 %)"),

@@ -207,22 +207,31 @@ async fn a_drain_without_an_eviction_does_not_use_up_an_approval() {
 }
 
 #[tokio::test]
-async fn a_drain_that_fails_without_an_eviction_has_changed_nothing() {
+async fn a_drain_that_ends_without_an_eviction_has_changed_nothing() {
     let cleanup = Statement::OnStop(None, vec![set("it.metadata.labels.cleaned", value("yes"))]);
     let drain = step("drain", [call("object", [value("Node"), value("node-1")])]);
     let steps = vec![drain, cleanup, set("it.metadata.labels.seen", value("yes"))];
     actions::catalogue::load_runbooks(vec![runbook("drain-and-fail", "Deployment", steps).load()]);
-    for (keep, has_evicted) in [(2, false), (1, true)] {
-        let env =
-            cordoned(&format!("runner_drain_fails_{keep}"), deployment("checkout", 2, "shop/app:1")).await;
+    for (keep, is_cancelled) in [(2, false), (2, true), (1, false), (1, true)] {
+        let has_evicted = keep == 1;
+        let env = cordoned(
+            &format!("runner_drain_ends_{keep}_{is_cancelled}"),
+            deployment("checkout", 2, "shop/app:1"),
+        )
+        .await;
         env.deployment("cart", 0).await;
         keep_pods(&env, keep).await;
         let (_runner, id) = (env.runner("w1").await, env.ask("drain-and-fail deploy/cart").await);
         blocked_by_budget(&env, id).await;
-        let mut node = env.practice.get("v1", "Node", None, "node-1").expect("the node");
-        node["spec"]["unschedulable"] = false.into();
-        env.practice.apply(node);
-        let note = env.ends(id, RequestState::Failed).await;
+        if is_cancelled {
+            env.cancel(id).await;
+        } else {
+            let mut node = env.practice.get("v1", "Node", None, "node-1").expect("the node");
+            node["spec"]["unschedulable"] = false.into();
+            env.practice.apply(node);
+        }
+        let note =
+            env.ends(id, if is_cancelled { RequestState::Cancelled } else { RequestState::Failed }).await;
         assert_eq!(note.starts_with("nothing was done"), !has_evicted, "{note}");
         let cart = env.get("Deployment", "cart").expect("cart");
         assert_eq!(cart["metadata"]["labels"]["cleaned"] == "yes", has_evicted, "{note}");
@@ -287,9 +296,12 @@ async fn a_freeze_stops_a_cleanup_that_waits_before_the_first_change() {
         cordoned("runner_drain_stop_wait", deployment("checkout", 2, "shop/app:1")).await.with_rules("");
     env.deployment("cart", 0).await;
     keep_pods(&env, 2).await;
-    let (_runner, id) = (env.runner("w1").await, env.ask("drain-and-wait deploy/cart").await);
+    let (runner, id) = (env.runner("w1").await, env.ask("drain-and-wait deploy/cart").await);
     blocked_by_budget(&env, id).await;
+    // The next worker cannot know whether the drain has evicted a pod, so it runs the cleanup.
+    runner.stop().await;
     env.cancel(id).await;
+    let _runner = env.runner("w2").await;
     let is_cleaning =
         async || env.view(id).await.steps.iter().any(|step| step.phase == Phase::Stop).then_some(());
     eventually("the cleanup", is_cleaning).await;

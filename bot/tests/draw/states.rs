@@ -169,13 +169,25 @@ fn an_undo_after_a_deletion_does_not_claim_that_everything_is_restored() {
 }
 
 #[test]
-fn the_card_warns_if_a_plan_deletes_an_object_that_existed_before() {
+fn the_card_warns_if_the_undo_cannot_take_back_a_step() {
     let object = ObjectRef::new("v1", "ConfigMap", Some("shop"), "settings");
     let create = Step::Create { object: object.clone(), body: serde_json::json!({}) };
     let delete = Step::Delete { object, grace_period_seconds: None };
-    for (steps, warns) in [(vec![delete.clone(), create.clone()], true), (vec![create, delete], false)] {
+    let address = ledger::Formula::Value("search/orders".into());
+    let call = Step::Http { method: "PUT".into(), address, body: serde_json::json!({}), answer: None };
+    let cleanup = Step::OnStop { when: None, steps: vec![delete.clone()] };
+    let cases = [
+        (vec![delete.clone(), create.clone()], Some(delete.clone()), true),
+        (vec![create.clone(), delete.clone()], Some(delete), false),
+        (vec![create], None, true),
+        (vec![cleanup], None, true),
+        (vec![call.clone()], None, true),
+        (vec![call.clone()], Some(call), false),
+    ];
+    for (steps, undo, warns) in cases {
         let (mut plan, mut request) = (super::plan(), verifying());
         plan.steps.extend(steps);
+        plan.undo.extend(undo);
         request.plan = testing::masked_plan(&plan).plan;
         let text = shown(in_verification(request));
         assert_eq!(text.contains("cannot be fully undone"), warns, "{text}");

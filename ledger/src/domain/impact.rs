@@ -139,6 +139,10 @@ impl BlastRadius {
             (pods, of, change) => {
                 let removes = if change == PodChange::Removed { "removes " } else { "" };
                 let share = share_of_one.unwrap_or_else(|| format!("{overall} %"));
+                // A plan can count more pods than exist, but "5 of 1 pod" looks like a mistake.
+                if pods > of {
+                    return format!("{removes}{} ({of} before, {share})", count(pods));
+                }
                 format!("{removes}{pods} of {} ({share})", count(of))
             }
         }
@@ -195,6 +199,7 @@ mod tests {
             (blast(1, 0, PodChange::Added), "adds 1 pod", 100),
             (blast(1, 3, PodChange::Removed), "removes 1 of 3 pods (33 %)", 33),
             (blast(3, 3, PodChange::Replaced), "3 of 3 pods (100 %)", 100),
+            (blast(5, 1, PodChange::Replaced), "5 pods (1 before, 500 %)", 500),
             (blast(0, 3, PodChange::Replaced), "no pods", 0),
             (blast(u32::MAX, 1, PodChange::Added), "adds 4294967295 pods (1 → 4294967296)", u32::MAX),
         ] {

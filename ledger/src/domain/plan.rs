@@ -117,6 +117,25 @@ impl<S> Plan<S> {
 }
 
 impl<S: AsRef<Step>> Plan<S> {
+    /// Whether a step has an effect that no undo step takes back, such as a deletion or a command.
+    pub fn has_permanent_effect(&self) -> bool {
+        let steps: Vec<&Step> = self.steps.iter().flat_map(|step| step.as_ref().with_inner()).collect();
+        let undo = || self.undo.iter().map(AsRef::as_ref);
+        let is_permanent = |(index, step): (usize, &&Step)| match step {
+            Step::Delete { object, .. } => {
+                !undo().chain(steps[..index].iter().copied()).any(|other| other.creates(object))
+            }
+            Step::Create { .. } | Step::Http { .. } | Step::Helm { .. } => {
+                step.is_change() && !undo().any(|undo| self.takes_back(undo, step))
+            }
+            Step::Drain { .. } => self.blast.pods > 0,
+            Step::Exec { .. } | Step::OnHost { .. } | Step::NoUndo => true,
+            // After a patch, people can write the old values again.
+            _ => false,
+        };
+        self.blast.is_irreversible || steps.iter().enumerate().any(is_permanent)
+    }
+
     /// Returns the objects whose state the plan or its run reveals. These are all objects that the
     /// planner read, or that a step changes, waits for or shows.
     pub fn objects(&self) -> BTreeSet<ObjectRef> {

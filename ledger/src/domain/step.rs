@@ -202,6 +202,11 @@ impl Step {
         }
     }
 
+    /// Whether the step creates this object.
+    pub fn creates(&self, wanted: &ObjectRef) -> bool {
+        matches!(self, Step::Create { object, .. } if object.is_same(wanted))
+    }
+
     /// Whether the step patches `spec.replicas` of its object, or replaces the whole spec.
     pub fn sets_replicas(&self) -> bool {
         match self {

@@ -1,7 +1,7 @@
 //! The labelled facts on the card of a request.
 
 use super::{
-    state::{creates, is_undoing, temporary_until},
+    state::{is_undoing, temporary_until},
     time,
     title::image_change,
     upper,
@@ -11,8 +11,7 @@ use crate::cards::{
     visible::without_markup,
 };
 use ledger::{
-    MaskedPlan, MaskedStep, Phase, PodChange, Request, RequestState, RequestView, Step, StepRecord,
-    StepState, Verdict, action_name,
+    Phase, PodChange, Request, RequestState, RequestView, StepRecord, StepState, Verdict, action_name,
 };
 use std::collections::BTreeSet;
 
@@ -24,7 +23,13 @@ pub(super) fn fields(view: &RequestView) -> Vec<CardField> {
     let (request, run) = (&view.request, view.run.as_ref());
     let (ask, plan, blast) = (&request.ask, &request.plan, &request.plan.blast);
     let impact = blast.words();
-    let undo = undo_warning(plan);
+    let undo = if plan.undo.is_empty() {
+        ", cannot be undone"
+    } else if plan.has_permanent_effect() {
+        ", cannot be fully undone"
+    } else {
+        ""
+    };
     // Write "changes 3 pods", because on an incident's card "3 pods" would look like the size of
     // the outage.
     let affects = if blast.pods > 0 && blast.change == PodChange::Replaced { "changes " } else { "" };
@@ -86,22 +91,6 @@ pub(super) fn fields(view: &RequestView) -> Vec<CardField> {
     ];
     all.extend(others.into_iter().filter_map(|(label, value)| Some(CardField::new(label, value?))));
     all
-}
-
-/// Returns the end of the field "Impact", if an undo cannot take back the whole plan.
-fn undo_warning(plan: &MaskedPlan) -> &'static str {
-    let is_permanent = |(index, step): (usize, &MaskedStep)| match step.as_ref() {
-        Step::Delete { object, .. } => !creates(&plan.undo, object) && !creates(&plan.steps[..index], object),
-        Step::Exec { .. } | Step::OnHost { .. } | Step::NoUndo => true,
-        _ => false,
-    };
-    if plan.undo.is_empty() {
-        ", cannot be undone"
-    } else if plan.steps.iter().enumerate().any(is_permanent) {
-        ", cannot be fully undone"
-    } else {
-        ""
-    }
 }
 
 /// Names who made a request. Also names the healing rule or the AI agent, if there is one.

@@ -5,8 +5,8 @@ use crate::cards::{card::Tone, visible::without_backticks};
 use actions::{runner::main_reasons, shorten::truncate_chars};
 use jiff::Timestamp;
 use ledger::{
-    Actor, Decision, MaskedStep, ObjectRef, Phase, QuestionKind, Quorum, Request, RequestState, RequestView,
-    RunFailure, RunQuestion, Step, StepState, Tally, Verdict,
+    Actor, Decision, Phase, QuestionKind, Quorum, Request, RequestState, RequestView, RunFailure,
+    RunQuestion, Step, StepState, Tally, Verdict,
     request_note::{KEPT, without_console},
     tally,
 };
@@ -204,15 +204,11 @@ fn may_have_removed_objects(view: &RequestView) -> bool {
     records.any(|record| match plan.step(record.phase, record.index) {
         Some(Step::Drain { .. }) => record.state != StepState::Skipped,
         Some(Step::Delete { object, .. }) => {
-            !matches!(record.state, StepState::Failed | StepState::Skipped) && !creates(&plan.undo, object)
+            !matches!(record.state, StepState::Failed | StepState::Skipped)
+                && !plan.undo.iter().any(|step| step.as_ref().creates(object))
         }
         _ => false,
     })
-}
-
-/// Whether one of these steps creates the object.
-pub(super) fn creates(steps: &[MaskedStep], wanted: &ObjectRef) -> bool {
-    steps.iter().any(|step| matches!(step.as_ref(), Step::Create { object, .. } if object.is_same(wanted)))
 }
 
 /// Whether the cleanup of a runbook (`on stop`) has begun a change.
