@@ -134,6 +134,8 @@ impl Endpoint {
             // After a server error the result is unknown, because the service may have done its
             // work before it failed.
             status if status.is_server_error() => CallError::Lost(why),
+            // A gateway can time out after it has forwarded a write.
+            status if !can_repeat && matches!(status.as_u16(), 408 | 499) => CallError::Lost(why),
             _ => CallError::Failed(why),
         })
     }

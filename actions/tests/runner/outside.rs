@@ -112,6 +112,8 @@ async fn a_put_without_an_answer_is_sent_again() {
     let stand_in = StandIn::start(move |_| match calls.fetch_add(1, Ordering::Relaxed) {
         0 => (0, String::new()),
         1 => (503, r#"{"error": {"type": "master_not_discovered_exception"}}"#.into()),
+        2 => (408, String::new()),
+        3 => (499, String::new()),
         _ => (200, r#"{"acknowledged": true}"#.into()),
     });
     let stand_in = stand_in.await;
@@ -120,7 +122,7 @@ async fn a_put_without_an_answer_is_sent_again() {
     let id = env.ask("set-it deploy/checkout").await;
     let _runner = env.runner("w1").await;
     let (state, note) = env.end(id).await;
-    assert_eq!((state, count(&stand_in, "PUT")), (RequestState::Succeeded, 3), "{note}");
+    assert_eq!((state, count(&stand_in, "PUT")), (RequestState::Succeeded, 5), "{note}");
 }
 
 fn flush() -> Step {

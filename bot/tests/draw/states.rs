@@ -7,7 +7,7 @@ use super::{
 use bot::cards::{Button, draw};
 use insta::assert_snapshot;
 use ledger::*;
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// Returns the card as text, with its tone and its buttons.
 fn shown(view: RequestView) -> String {
@@ -168,21 +168,38 @@ fn an_undo_after_a_deletion_does_not_claim_that_everything_is_restored() {
     assert!(text.contains("does not bring back deleted objects") && !text.contains("was restored"), "{text}");
 }
 
+fn call(method: &str, body: Value) -> Step {
+    let address = ledger::Formula::Value("search/orders".into());
+    Step::Http { method: method.into(), address, body, answer: None }
+}
+
+#[test]
+fn an_undo_after_a_call_without_an_undo_does_not_claim_that_everything_is_restored() {
+    let mut calls = super::plan();
+    calls.steps = vec![call("DELETE", Value::Null)];
+    let mut ended = verifying().end(RunOutcome::RolledBack("step 2 failed".into()), at(100)).unwrap();
+    ended.plan = testing::masked_plan(&calls).plan;
+    let text = shown(with_ended_run(ended, &[(Phase::Act, StepState::Done), (Phase::Undo, StepState::Done)]));
+    assert!(text.contains("Some steps have no undo") && !text.contains("was restored"), "{text}");
+}
+
 #[test]
 fn the_card_warns_if_the_undo_cannot_take_back_a_step() {
     let object = ObjectRef::new("v1", "ConfigMap", Some("shop"), "settings");
-    let create = Step::Create { object: object.clone(), body: serde_json::json!({}) };
+    let create = Step::Create { object: object.clone(), body: json!({}) };
     let delete = Step::Delete { object, grace_period_seconds: None };
-    let address = ledger::Formula::Value("search/orders".into());
-    let call = Step::Http { method: "PUT".into(), address, body: serde_json::json!({}), answer: None };
+    let put = |body| call("PUT", body);
     let cleanup = Step::OnStop { when: None, steps: vec![delete.clone()] };
     let cases = [
         (vec![delete.clone(), create.clone()], Some(delete.clone()), true),
         (vec![create.clone(), delete.clone()], Some(delete), false),
         (vec![create], None, true),
         (vec![cleanup], None, true),
-        (vec![call.clone()], None, true),
-        (vec![call.clone()], Some(call), false),
+        (vec![put(json!({"a": 1}))], None, true),
+        (vec![put(json!({"a": {"b": 1}}))], Some(put(json!({"a": null}))), false),
+        (vec![put(json!({"a": 1, "b": 1}))], Some(put(json!({"a": 0}))), true),
+        (vec![call("DELETE", json!({"a": 1}))], Some(put(json!({"a": 0}))), true),
+        (vec![put(json!(null))], Some(put(json!({"a": 0}))), true),
     ];
     for (steps, undo, warns) in cases {
         let (mut plan, mut request) = (super::plan(), verifying());

@@ -149,6 +149,7 @@ shows! {
     a_time_without_unit: "", "wait 15 until now(pool) == null, approve within 2h30";
     a_step_that_does_not_exist: "", "restrat(pool), create(\"Job.batch\"), delete(pool, grace: 5)";
     an_action_that_planning_would_refuse: "", "scale(pool, 3), restart(pool, namespace: \"shop\")";
+    an_action_without_a_required_parameter: "", "set_image(pool, image: \"app:2\")";
     fields_of_two_objects_in_one_set: "let other: object(\"Node\", \"n1\")", "set(pool.spec.a: 1, other.spec.b: 2, pool: 3)";
     a_default_that_the_parameter_refuses: "param add: count(1, 10) default 20 \"How many\"\n  param why: text \"Reason\"", "set(pool.spec.a: add)";
     approval_for_each_item: "revert after 1h", "for each id in pool.status.nodeIds { approve within 1h, no_undo }";

@@ -117,23 +117,27 @@ impl<S> Plan<S> {
 }
 
 impl<S: AsRef<Step>> Plan<S> {
-    /// Whether a step has an effect that no undo step takes back, such as a deletion or a command.
+    /// Whether the plan has an effect that no undo takes back.
     pub fn has_permanent_effect(&self) -> bool {
+        self.blast.is_irreversible || self.blast.data_loss.is_some() || !self.permanent_steps().is_empty()
+    }
+
+    /// Returns the steps that no undo step takes back, such as deletions and commands. Includes the
+    /// steps of `on stop`. Leaves out patches, because people can write the old values again.
+    pub fn permanent_steps(&self) -> Vec<&Step> {
         let steps: Vec<&Step> = self.steps.iter().flat_map(|step| step.as_ref().with_inner()).collect();
         let undo = || self.undo.iter().map(AsRef::as_ref);
-        let is_permanent = |(index, step): (usize, &&Step)| match step {
+        let is_permanent = |(index, step): &(usize, &Step)| match step {
             Step::Delete { object, .. } => {
-                !undo().chain(steps[..index].iter().copied()).any(|other| other.creates(object))
+                !undo().chain(steps[..*index].iter().copied()).any(|other| other.creates(object))
             }
-            Step::Create { .. } | Step::Http { .. } | Step::Helm { .. } => {
-                step.is_change() && !undo().any(|undo| self.takes_back(undo, step))
-            }
+            Step::Create { .. } | Step::Helm { .. } => !undo().any(|undo| undo.has_same_target(step)),
+            Step::Http { .. } => step.is_change() && !undo().any(|undo| undo.resets_all_fields_of(step)),
             Step::Drain { .. } => self.blast.pods > 0,
             Step::Exec { .. } | Step::OnHost { .. } | Step::NoUndo => true,
-            // After a patch, people can write the old values again.
             _ => false,
         };
-        self.blast.is_irreversible || steps.iter().enumerate().any(is_permanent)
+        steps.iter().copied().enumerate().filter(is_permanent).map(|(_, step)| step).collect()
     }
 
     /// Returns the objects whose state the plan or its run reveals. These are all objects that the

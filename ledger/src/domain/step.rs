@@ -243,6 +243,27 @@ impl Step {
         }
     }
 
+    /// Whether this undo step has the method, the address and all the fields of the service call
+    /// `done`. If the steps only share an address or a field, a part of the call can stay.
+    pub(super) fn resets_all_fields_of(&self, done: &Step) -> bool {
+        fn covers(undo: &Value, done: &Value) -> bool {
+            match (undo, done) {
+                (Value::Object(old), Value::Object(new))
+                    if !is_placeholder(undo) && !is_placeholder(done) =>
+                {
+                    new.iter().all(|(key, new)| old.get(key).is_some_and(|old| covers(old, new)))
+                }
+                _ => true,
+            }
+        }
+        match (self, done) {
+            (Step::Http { method, body: old, .. }, Step::Http { method: called, body: new, .. }) => {
+                method == called && self.has_same_target(done) && !new.is_null() && covers(old, new)
+            }
+            _ => false,
+        }
+    }
+
     /// Whether this undo step changes the same object, release or address as the step `done`.
     pub(super) fn has_same_target(&self, done: &Step) -> bool {
         match (self, done) {

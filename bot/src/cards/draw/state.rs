@@ -170,6 +170,9 @@ pub(super) fn sentence(view: &RequestView, now: Timestamp) -> Option<String> {
         RequestState::RolledBack if may_have_removed_objects(view) => {
             format!("{note}The undo does not bring back deleted objects or evicted pods.")
         }
+        RequestState::RolledBack if has_begun_permanent_step(view) => {
+            format!("{note}Some steps have no undo, so their effects can remain.")
+        }
         RequestState::RolledBack if note.contains(KEPT) || request.plan.blast.data_loss.is_some() => {
             format!("{note}Everything else was restored.")
         }
@@ -208,6 +211,21 @@ fn may_have_removed_objects(view: &RequestView) -> bool {
                 && !plan.undo.iter().any(|step| step.as_ref().creates(object))
         }
         _ => false,
+    })
+}
+
+/// Whether the run has begun a step that no undo step takes back, such as a command.
+fn has_begun_permanent_step(view: &RequestView) -> bool {
+    let plan = &view.request.plan;
+    let permanent = plan.permanent_steps();
+    let mut begun =
+        view.steps.iter().filter(|record| record.phase == Phase::Act && record.state != StepState::Skipped);
+    // A failed write has changed nothing, but a failed command or call may have.
+    begun.any(|record| {
+        plan.step(record.phase, record.index).is_some_and(|step| {
+            let is_write = matches!(step, Step::Create { .. } | Step::Delete { .. });
+            permanent.contains(&step) && !(is_write && record.state == StepState::Failed)
+        })
     })
 }
 

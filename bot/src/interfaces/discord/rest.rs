@@ -53,7 +53,7 @@ impl Failed {
 
     /// Whether the call certainly had no effect.
     pub fn left_nothing(&self) -> bool {
-        !matches!(self, Failed::Lost { .. } | Failed::Refused { status: 500.., .. })
+        !matches!(self, Failed::Lost { .. } | Failed::Refused { status: 408 | 499.., .. })
     }
 
     pub fn is_status(&self, wanted: u16) -> bool {

@@ -51,8 +51,12 @@ impl Checker<'_> {
                     !matches!(parameter.kind, ArgumentKind::Target(_)) && parameter.name != NAMESPACE
                 });
                 let required = named.clone().filter(|parameter| parameter.required);
+                let is_given = |wanted: &str| {
+                    arguments.iter().flat_map(|(name, _)| name).any(|name| name.value == wanted)
+                };
+                let is_complete = required.clone().all(|parameter| is_given(&parameter.name));
                 let required: String = required.map(|parameter| format!(", {}: …", parameter.name)).collect();
-                let fits = unnamed == 1 && matches!(arguments, [(None, _), ..]);
+                let fits = is_complete && unnamed == 1 && matches!(arguments, [(None, _), ..]);
                 let names = named.map(|parameter| parameter.name.as_str());
                 (fits, format!("{}(target{required})", name.value), names.collect())
             }
