@@ -5,6 +5,7 @@
 use super::act::recorded_result;
 use super::question::DECISION_TIMEOUT;
 use super::records::recorded_why;
+use super::step::CAN_ARRIVE_FOR;
 use super::undo_step::{UndoStart, UndoStepResult};
 use super::written::contains;
 use crate::objects::redact;
@@ -113,7 +114,7 @@ impl Attempt<'_> {
     }
 
     /// Compares the setting with everything that this run has written to it.
-    /// Waits while the service does not respond.
+    /// Waits while the service does not respond, and while an unconfirmed write can still arrive.
     async fn compare(&self, undo: &Step, known: &Step) -> Result<Setting> {
         let Step::Http { address, body: old, .. } = known else {
             return Ok(Setting::Unclear("this version of Petrel cannot execute this step".into()));
@@ -132,11 +133,16 @@ impl Attempt<'_> {
                 "the run computed the new value, so Petrel cannot compare it".into(),
             ));
         }
+        let unconfirmed =
+            self.written_like(undo).into_iter().filter(|record| record.state == StepState::Unknown);
+        let settles_at = unconfirmed.filter_map(|record| record.ended_at).max().map(|at| at + CAN_ARRIVE_FOR);
         let give_up = Instant::now() + self.cluster_timeout();
         let mut backoff = backoff();
         loop {
+            let can_arrive = settles_at.is_some_and(|at| Timestamp::now() < at);
             match self.read_setting(address).await {
                 Ok(now) if contains(&now, &ours) => return Ok(Setting::Ours),
+                Ok(now) if contains(&now, old) && can_arrive => self.lease.pause(backoff.next()).await?,
                 Ok(now) if contains(&now, old) => return Ok(Setting::Old),
                 Ok(_) if is_visible => return Ok(Setting::Changed),
                 Ok(_) => {

@@ -305,6 +305,51 @@ async fn a_setting_of_a_service_is_taken_back_after_a_failure() {
     assert!(note.contains("es: answered 400"), "{note}");
 }
 
+/// Returns a step that writes these fields of a setting, and has an undo that sets them to 0.
+fn write_setting(method: &str, fields: &[&'static str]) -> Statement {
+    let body = |number: i64| object(fields.iter().map(|field| (*field, value(number))));
+    let arguments = vec![
+        (None, value(method)),
+        (None, value("es/settings")),
+        (None, body(1)),
+        (Some("undo".into()), body(0)),
+    ];
+    Statement::Call { name: "http".into(), arguments, binds: None }
+}
+
+#[tokio::test]
+async fn an_unconfirmed_setting_that_arrives_late_is_taken_back() {
+    let (writes, reads) = (AtomicU32::new(0), AtomicU32::new(0));
+    let stand_in = StandIn::start(move |line| match line.starts_with("GET") {
+        true => (200, json!({"a": u32::from(reads.fetch_add(1, Ordering::Relaxed) > 2)}).to_string()),
+        false => (if writes.fetch_add(1, Ordering::Relaxed) == 0 { 504 } else { 200 }, "{}".into()),
+    });
+    let stand_in = stand_in.await;
+    let steps = vec![write_setting("PATCH", &["a"])];
+    let runbook = Runbook { undo_on_failure: true, ..runbook("set-late", "Deployment", steps) };
+    let env = environment("outside_late", &stand_in.url, runbook).await;
+    let (id, _runner) = (env.ask("set-late deploy/checkout").await, env.runner("w1").await);
+    let (state, note) = env.end(id).await;
+    assert_eq!((state, count(&stand_in, "PATCH")), (RequestState::RolledBack, 2), "{note}");
+}
+
+#[tokio::test]
+async fn the_undo_of_a_call_that_has_not_run_is_not_sent() {
+    let stand_in = StandIn::start(|line| match line.starts_with("POST") {
+        true => (400, "{}".into()),
+        false => (200, json!({"a": 1, "b": 5}).to_string()),
+    });
+    let stand_in = stand_in.await;
+    let steps =
+        vec![write_setting("PUT", &["a"]), http("POST", "es/_flush"), write_setting("PUT", &["a", "b"])];
+    let runbook = Runbook { undo_on_failure: true, ..runbook("set-twice", "Deployment", steps) };
+    let env = environment("outside_not_run", &stand_in.url, runbook).await;
+    let (id, _runner) = (env.ask("set-twice deploy/checkout").await, env.runner("w1").await);
+    let note = env.ends(id, RequestState::RolledBack).await;
+    let undo = env.view(id).await.steps.into_iter().filter(|step| step.phase == ledger::Phase::Undo);
+    assert_eq!(undo.map(|step| step.index).collect::<Vec<_>>(), [1], "{note}");
+}
+
 #[tokio::test]
 async fn a_setting_that_the_service_refuses_to_restore_ends_as_unknown() {
     let shows = |_, _| (200, json!({"enable": "primaries"}));

@@ -280,8 +280,20 @@ impl<S: AsRef<Step>> Plan<S> {
             .unwrap_or(self.undo.len());
         let taken = (0..self.steps.len()).filter(|index| done(*index));
         let taken: Vec<&Step> = taken.map(|index| self.steps[index].as_ref()).collect();
-        let is_needed = |undo: &Step| taken.iter().any(|taken| self.takes_back(undo, taken));
+        let is_needed = |undo: &Step| {
+            taken.iter().any(|taken| self.takes_back(undo, taken) && !self.have_other_partners(undo, taken))
+        };
         (0..end).filter(|index| is_needed(self.undo[*index].as_ref())).collect()
+    }
+
+    /// Whether an undo and a service call only overlap, and each has a partner with exactly its
+    /// fields. The undo then belongs to that partner, which may not have run.
+    fn have_other_partners(&self, undo: &Step, call: &Step) -> bool {
+        let is_pair =
+            |undo: &Step, call: &Step| undo.resets_all_fields_of(call) && call.resets_all_fields_of(undo);
+        !is_pair(undo, call)
+            && self.undo.iter().any(|other| is_pair(other.as_ref(), call))
+            && self.steps.iter().any(|other| is_pair(undo, other.as_ref()))
     }
 
     /// Whether the step `undo` reverts the change of the step `done`.
