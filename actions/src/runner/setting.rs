@@ -43,7 +43,7 @@ impl Attempt<'_> {
         }
         let Ok(step) = self.with_answers(step) else { return false };
         let Step::Http { address, body, .. } = &*step else { return false };
-        self.read_setting(address).await.is_ok_and(|now| contains(&now, body))
+        self.read_setting(address).await.is_ok_and(|now| shows(&now, body))
     }
 
     async fn read_setting(&self, address: &Formula) -> Result<Value, CallError> {
@@ -119,13 +119,17 @@ impl Attempt<'_> {
         let Step::Http { address, body: old, .. } = known else {
             return Ok(Setting::Unclear("this version of Petrel cannot execute this step".into()));
         };
-        let (mut ours, mut is_visible) = (Value::Null, false);
+        // `ours` includes unconfirmed writes, which may never have arrived.
+        let (mut ours, mut confirmed, mut is_visible) = (Value::Null, Value::Null, false);
         for record in self.written_like(undo) {
             is_visible |= StepOutcome::of(record).is_some_and(|outcome| outcome.is_visible);
             let written = self.plan().step(record.phase, record.index).map(|step| self.with_answers(step));
             let Some(Ok(written)) = written else { continue };
             if let Step::Http { body, .. } = &*written {
                 ours = overlaid(ours, body);
+                if record.state == StepState::Done {
+                    confirmed = overlaid(confirmed, body);
+                }
             }
         }
         if has_placeholder(&ours) {
@@ -136,14 +140,18 @@ impl Attempt<'_> {
         let unconfirmed =
             self.written_like(undo).into_iter().filter(|record| record.state == StepState::Unknown);
         let settles_at = unconfirmed.filter_map(|record| record.ended_at).max().map(|at| at + CAN_ARRIVE_FOR);
+        let is_confirmed = |now: &Value| !confirmed.is_null() && shows(now, &confirmed);
         let give_up = Instant::now() + self.cluster_timeout();
         let mut backoff = backoff();
         loop {
             let can_arrive = settles_at.is_some_and(|at| Timestamp::now() < at);
             match self.read_setting(address).await {
-                Ok(now) if contains(&now, &ours) => return Ok(Setting::Ours),
-                Ok(now) if contains(&now, old) && can_arrive => self.lease.pause(backoff.next()).await?,
-                Ok(now) if contains(&now, old) => return Ok(Setting::Old),
+                Ok(now) if shows(&now, &ours) => return Ok(Setting::Ours),
+                Ok(now) if can_arrive && (shows(&now, old) || is_confirmed(&now)) => {
+                    self.lease.pause(backoff.next()).await?
+                }
+                Ok(now) if shows(&now, old) => return Ok(Setting::Old),
+                Ok(now) if is_confirmed(&now) => return Ok(Setting::Ours),
                 Ok(_) if is_visible => return Ok(Setting::Changed),
                 Ok(_) => {
                     let why = "the service does not show whether others have changed this setting";
@@ -183,6 +191,21 @@ impl Attempt<'_> {
     }
 }
 
+/// Returns true if a service shows the wanted values. Unlike in Kubernetes, a list must not have
+/// further items, because a call replaces the whole list.
+fn shows(seen: &Value, wanted: &Value) -> bool {
+    fn has_more_items(seen: &Value, wanted: &Value) -> bool {
+        match (seen, wanted) {
+            (Value::Array(seen), Value::Array(wanted)) => seen.len() > wanted.len(),
+            (_, Value::Object(fields)) => {
+                fields.iter().any(|(name, wanted)| has_more_items(&seen[name], wanted))
+            }
+            _ => false,
+        }
+    }
+    contains(seen, wanted) && !has_more_items(seen, wanted)
+}
+
 /// Merges two JSON values. Where they differ, the second value takes precedence.
 fn overlaid(under: Value, over: &Value) -> Value {
     match (under, over) {
@@ -194,5 +217,21 @@ fn overlaid(under: Value, over: &Value) -> Value {
             Value::Object(fields)
         }
         (_, over) => over.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::shows;
+    use serde_json::json;
+
+    #[test]
+    fn an_item_that_somebody_has_added_to_a_list_is_a_change() {
+        assert!(shows(&json!({"nodes": [], "other": 1}), &json!({"nodes": []})));
+        assert!(!shows(&json!({"nodes": ["bob"]}), &json!({"nodes": []})));
+        assert!(!shows(
+            &json!({"nodes": [{"name": "a"}, {"name": "b"}]}),
+            &json!({"nodes": [{"name": "a"}]})
+        ));
     }
 }

@@ -334,6 +334,22 @@ async fn an_unconfirmed_setting_that_arrives_late_is_taken_back() {
 }
 
 #[tokio::test]
+async fn an_unconfirmed_second_write_that_never_arrives_does_not_prevent_the_undo() {
+    let stand_in = StandIn::start(|line| match line.starts_with("POST") {
+        true => (504, "{}".into()),
+        false => (200, json!({"a": 1}).to_string()),
+    });
+    let stand_in = stand_in.await;
+    let second = step("http", [value("POST"), value("es/settings"), object([("a", value(2))])]);
+    let steps = vec![write_setting("PUT", &["a"]), second];
+    let runbook = Runbook { undo_on_failure: true, ..runbook("set-lost", "Deployment", steps) };
+    let env = environment("outside_lost_second", &stand_in.url, runbook).await;
+    let (id, _runner) = (env.ask("set-lost deploy/checkout").await, env.runner("w1").await);
+    let (state, note) = env.end(id).await;
+    assert_eq!((state, count(&stand_in, "PUT")), (RequestState::RolledBack, 2), "{note}");
+}
+
+#[tokio::test]
 async fn the_undo_of_a_call_that_has_not_run_is_not_sent() {
     let stand_in = StandIn::start(|line| match line.starts_with("POST") {
         true => (400, "{}".into()),

@@ -280,20 +280,25 @@ impl<S: AsRef<Step>> Plan<S> {
             .unwrap_or(self.undo.len());
         let taken = (0..self.steps.len()).filter(|index| done(*index));
         let taken: Vec<&Step> = taken.map(|index| self.steps[index].as_ref()).collect();
-        let is_needed = |undo: &Step| {
-            taken.iter().any(|taken| self.takes_back(undo, taken) && !self.have_other_partners(undo, taken))
+        let is_needed = |index: &usize| {
+            taken.iter().any(|taken| self.takes_back(self.undo[*index].as_ref(), taken))
+                && self.call_of_undo(*index).is_none_or(done)
         };
-        (0..end).filter(|index| is_needed(self.undo[*index].as_ref())).collect()
+        (0..end).filter(is_needed).collect()
     }
 
-    /// Whether an undo and a service call only overlap, and each has a partner with exactly its
-    /// fields. The undo then belongs to that partner, which may not have run.
-    fn have_other_partners(&self, undo: &Step, call: &Step) -> bool {
-        let is_pair =
-            |undo: &Step, call: &Step| undo.resets_all_fields_of(call) && call.resets_all_fields_of(undo);
-        !is_pair(undo, call)
-            && self.undo.iter().any(|other| is_pair(other.as_ref(), call))
-            && self.steps.iter().any(|other| is_pair(undo, other.as_ref()))
+    /// Returns the index of the service call that the undo step at `index` belongs to. That is
+    /// known only if each call of its address has its own undo step. These are in reverse order.
+    fn call_of_undo(&self, index: usize) -> Option<usize> {
+        let undo = Some(self.undo[index].as_ref()).filter(|undo| matches!(undo, Step::Http { .. }))?;
+        let at_address = |steps: &[S]| -> Vec<usize> {
+            (0..steps.len()).filter(|index| undo.has_same_target(steps[*index].as_ref())).collect()
+        };
+        let (calls, undos) = (at_address(&self.steps), at_address(&self.undo));
+        if calls.len() != undos.len() {
+            return None;
+        }
+        undos.into_iter().zip(calls.into_iter().rev()).find(|(own, _)| *own == index).map(|(_, call)| call)
     }
 
     /// Whether the step `undo` reverts the change of the step `done`.
@@ -388,6 +393,31 @@ pub fn changed_lines(diff: &str) -> Vec<&str> {
 mod tests {
     use super::*;
     use crate::{PatchKind, private::test_keys, testing};
+
+    #[test]
+    fn the_undo_of_a_call_is_needed_even_if_it_has_the_fields_of_a_later_call() {
+        let put = |body| Step::Http {
+            method: "PUT".into(),
+            address: crate::Formula::Value("es/settings".into()),
+            body,
+            answer: None,
+        };
+        let plan = Plan {
+            steps: vec![put(json!({"a": 1})), put(json!({"a": 2, "b": 1}))],
+            undo: vec![put(json!({"a": 1})), put(json!({"a": 0, "b": 0}))],
+            ..testing::plan("checkout")
+        };
+        let first_call = StepRecord {
+            phase: Phase::Act,
+            index: 0,
+            state: StepState::Done,
+            intent: json!({}),
+            outcome: None,
+            intended_at: testing::NOW,
+            ended_at: None,
+        };
+        assert_eq!(plan.undoable(&[first_call]), [1]);
+    }
 
     #[test]
     fn the_digest_covers_exactly_the_approved_parts() {
