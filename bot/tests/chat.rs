@@ -28,6 +28,6 @@ async fn wait_for_cards(env: &Environment, count: usize) -> Vec<Card> {
 /// Returns audit entries an hour from now, when Petrel has recorded the attempts of unknown people.
 async fn records_an_hour_later(env: &Environment, kind: &str) -> Vec<Entry> {
     let later = Timestamp::now() + SignedDuration::from_hours(1);
-    env.app.ledger.record_unknown_identities(later).await.unwrap();
+    bot::workers::prune::prune(&env.app, later).await.unwrap();
     env.records(kind).await
 }

@@ -290,6 +290,23 @@ async fn events_of_a_dead_process_are_claimed_at_once_and_those_of_a_living_one_
 }
 
 #[tokio::test]
+async fn a_lease_for_one_piece_of_work_is_short_and_is_renewed_until_the_work_ends() {
+    let (url, _) = test_database("with_lease").await.unwrap();
+    let (ledger, pool) = (connect(url.clone()).await, owner(&url).await);
+    let end = async || {
+        let query = "select until::text from lease where name = 'agent' and until < now() + '11 s'";
+        sqlx::query_scalar::<_, String>(query).fetch_one(&pool).await.expect("a short lease")
+    };
+    let work = async {
+        let first = end().await;
+        eventually("a renewal", async || (end().await != first).then_some(())).await;
+        ledger.take_lease("agent", "other", LONG).await.unwrap()
+    };
+    assert_eq!(ledger.with_lease("agent", work).await.unwrap(), None);
+    assert!(ledger.take_lease("agent", "other", LONG).await.unwrap().is_some());
+}
+
+#[tokio::test]
 async fn only_the_lease_of_a_dead_process_can_be_taken_over_at_once() {
     let (url, _) = test_database("inherited").await.unwrap();
     let (listener, heir) = (connect(url.clone()).await, connect(url).await);

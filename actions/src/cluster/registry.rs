@@ -152,7 +152,7 @@ impl Cluster {
 
     /// Returns the maximum time for planning a request. The upper limit leaves time to answer
     /// `petrel ask`, which waits for 60 s.
-    pub fn planning_timeout(&self) -> Duration {
+    pub(crate) fn planning_timeout(&self) -> Duration {
         self.timeout().clamp(Duration::from_secs(10), Duration::from_secs(45))
     }
 }

@@ -25,9 +25,6 @@ async fn prune_regularly(app: &App) {
     ticker.wait(FIRST);
     while ticker.next().await {
         rotate_events(app).await;
-        if let Err(error) = app.ledger.record_unknown_identities(Timestamp::now()).await {
-            tracing::warn!(%error, "cannot write refused attempts by unknown users to the audit log; trying again in an hour");
-        }
         match prune(app, Timestamp::now()).await {
             Ok(0) => {}
             Ok(deleted) => tracing::info!(deleted, "deleted expired database rows"),
@@ -44,8 +41,12 @@ async fn rotate_events(app: &App) {
     }
 }
 
-/// Deletes all expired rows in batches. Returns the number of deleted rows.
+/// Writes the hourly summaries of refused attempts to the audit log, and deletes all expired rows
+/// in batches. Returns the number of deleted rows.
 pub async fn prune(app: &App, now: Timestamp) -> Result<u64, LedgerError> {
+    if let Err(error) = app.ledger.record_unknown_identities(now).await {
+        tracing::warn!(%error, "cannot write refused attempts by unknown users to the audit log; trying again in an hour");
+    }
     let mut deleted = 0;
     loop {
         let batch = app.ledger.prune(Retention::default(), BATCH, now).await?;

@@ -16,6 +16,8 @@ const LASTS: Duration = Duration::from_secs(10);
 const HEARTBEAT: Duration = Duration::from_secs(3);
 /// How often other replicas try to take the lease.
 const PROBE: Duration = Duration::from_secs(2);
+/// How often [`Ledger::with_lease`] tries to take the lease.
+const RETRY: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lease {
@@ -53,9 +55,7 @@ impl Ledger {
                             tracing::warn!(lease = name, "another replica took the lease and continues the work");
                         }
                     }
-                    if let Err(error) = self.release_lease(&lease).await {
-                        tracing::debug!(%error, lease = name, "cannot return a lease; it expires by itself");
-                    }
+                    self.release_or_let_expire(&lease).await;
                 }
                 Ok(None) => {}
                 Err(error) => tracing::warn!(%error, lease = name, "cannot take a lease; trying again"),
@@ -67,6 +67,31 @@ impl Ledger {
                 () = &mut stop => return,
                 () = sleep(pause) => {}
             }
+        }
+    }
+
+    /// Waits for the lease, runs `work` once, and releases the lease. If the caller dies or is
+    /// cancelled, the lease ends within seconds. The work continues if it loses the lease.
+    pub async fn with_lease<T>(&self, name: &str, work: impl Future<Output = T>) -> Result<T> {
+        let holder = rand::random::<u128>().to_string();
+        let lease = loop {
+            match self.take_lease(name, &holder, LASTS).await? {
+                Some(lease) => break lease,
+                None => sleep(RETRY).await,
+            }
+        };
+        let mut work = pin!(work);
+        let result = tokio::select! {
+            result = &mut work => result,
+            () = self.keep_lease(&lease) => work.await,
+        };
+        self.release_or_let_expire(&lease).await;
+        Ok(result)
+    }
+
+    async fn release_or_let_expire(&self, lease: &Lease) {
+        if let Err(error) = self.release_lease(lease).await {
+            tracing::debug!(%error, lease = lease.name, "cannot return a lease; it expires by itself");
         }
     }
 

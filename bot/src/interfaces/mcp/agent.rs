@@ -22,19 +22,17 @@ use actions::{
 use futures::FutureExt;
 use jiff::{SignedDuration, Timestamp};
 use ledger::{
-    Actor, Ask, Decision, Lease, LedgerError, Phase, Refusal, Request, RequestFilter, RequestId,
-    RequestOrigin, RequestState, RequestView, Step, entry_kind,
+    Actor, Ask, Decision, LedgerError, Phase, Refusal, Request, RequestFilter, RequestId, RequestOrigin,
+    RequestState, RequestView, Step, entry_kind,
 };
 use serde_json::{Map, Value, json};
-use std::time::{Duration, Instant};
-use tokio::time::sleep;
+use std::time::Instant;
 
 /// How long an agent must wait before it can repeat a denied request.
 const DENIAL_LASTS: SignedDuration = SignedDuration::from_hours(24);
 /// Maximum number of earlier requests that Petrel compares with a plan. With the default limits, an
 /// agent makes fewer requests in a day.
 const MAX_COMPARED: u32 = 1_000;
-const TURN_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Clone)]
 pub struct Agent {
@@ -195,30 +193,14 @@ impl Agent {
                 app.view_for(&who, request.id, now).await?.ok_or(Refusal::NoSuchRequest)?.request.id
             }
             None => {
-                let turn = self.acquire_lease(&planned.ask).await?;
-                let made = self.make(planned, key, now).await;
-                app.ledger.release_lease(&turn).await?;
-                made?
+                // The lease keeps concurrent calls for one person from requesting the same change.
+                let lease = format!("agent of {}", planned.ask.person);
+                app.ledger.with_lease(&lease, self.make(planned, key, now).boxed()).await??
             }
         };
         let card = request::request(app, &self.view(request).await?, now);
         let fields = vec![CardField::new("Id", request.to_string())];
         Ok(Reply::public(Card { fields, code: None, steps: Vec::new(), ..card }))
-    }
-
-    /// Takes a lease, so that concurrent calls for the same person cannot request the same change
-    /// several times.
-    async fn acquire_lease(&self, ask: &Ask) -> Result<Lease, LedgerError> {
-        let (name, holder) = (format!("agent of {}", ask.person), RequestId::new().to_string());
-        // The lease must outlast two plannings: one for the comparison, and one for the request.
-        let cluster = self.app.gate.clusters.get(&ask.target.cluster);
-        let lasts = cluster.map_or(Duration::from_secs(30), |cluster| cluster.planning_timeout() * 3);
-        loop {
-            if let Some(lease) = self.app.ledger.take_lease(&name, &holder, lasts).await? {
-                return Ok(lease);
-            }
-            sleep(TURN_PAUSE).await;
-        }
     }
 
     async fn make(&self, planned: Request, key: String, now: Timestamp) -> Result<RequestId, Stop> {
