@@ -5,7 +5,7 @@
 use super::hpa::{SCALABLE, conditions, dry_run};
 use super::prelude::*;
 use crate::autoscaler::{self, FLOORS, Floors};
-use crate::cluster::NODE_METRICS;
+use crate::cluster::{NODE_METRICS, NODES};
 use crate::objects::diff;
 use ledger::PodChange;
 
@@ -20,7 +20,7 @@ const DEFINITION: Definition = Definition {
     risk: Risk::Low,
     rights: &[
         (&[Get], &[DEPLOYMENTS, STATEFUL_SETS]),
-        (&[List], &[PODS, REPLICA_SETS, NODE_METRICS]),
+        (&[List], &[PODS, NODES, QUOTAS, REPLICA_SETS, NODE_METRICS]),
         (&[Get, List, Patch], &[AUTOSCALERS]),
     ],
 };
@@ -81,6 +81,8 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
         ..BlastRadius::default()
     };
     blast.facts.push(("Schedule".into(), format!("step {} of {}", index + 1, floors.last() + 1)));
+    // The risk stays low, because a person has approved this minimum with the schedule.
+    super::growth::assess(&subject, &subject.pods().await?, due, &mut blast).await;
     // Warn about the loss of volume claims, but demand no approval for it. A person already saw
     // this warning when they approved the schedule.
     let warning = super::loss::record_autoscaler_loss(&subject.object, &mut blast);

@@ -100,6 +100,7 @@ pub async fn add_impact(
             add_workload_impact(context, change, blast, verify).await?;
         }
     }
+    super::growth::assess_changes(context.cluster, changes, blast).await;
     blast.notes.extend(new_autoscaler_warnings(changes));
     blast.facts.push((BlastRadius::OBJECTS.into(), count_by_effect(changes)));
     warn_of_hooks(namespace, hooks, blast);

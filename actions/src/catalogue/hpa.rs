@@ -2,11 +2,11 @@
 
 use super::change::merge_patch;
 use super::hpa_facts::{bounds, facts, same_bounds};
-use super::{loss, prelude::*};
+use super::{growth, loss, prelude::*};
 use crate::autoscaler::{
     self, ExplainedProposal, FLOORS, Floors, PREVIOUS, ProposalOptions, RESOURCE, compute_proposal,
 };
-use crate::cluster::{ClusterError, NODE_METRICS, WriteMode};
+use crate::cluster::{ClusterError, NODE_METRICS, NODES, WriteMode};
 use crate::objects::{diff, diff_new, diff_removed, text};
 use forecast::capacity::hpa::{Proposal, ReasonToKeep};
 use forecast::capacity::replay::Autoscaler;
@@ -49,7 +49,7 @@ const DEFINITION: Definition = Definition {
     risk: Risk::Medium,
     rights: &[
         (&[Get], &[DEPLOYMENTS, STATEFUL_SETS]),
-        (&[List], &[PODS, REPLICA_SETS, NODE_METRICS]),
+        (&[List], &[PODS, NODES, QUOTAS, REPLICA_SETS, NODE_METRICS]),
         (&[Get, List, Create, Patch, Delete], &[AUTOSCALERS]),
     ],
 };
@@ -132,6 +132,7 @@ async fn propose(context: PlanContext<'_>) -> Result<Plan> {
     }
     let from = if found.hpa.is_some() { format!(" from {before}") } else { String::new() };
     let mut risk = risk_of_maximum(replicas, found.proposal.current.max, wanted.max);
+    risk = risk.max(growth::assess(&subject, &running, wanted.min, &mut blast).await);
     if let Some(warning) = loss::record_autoscaler_loss(&subject.object, &mut blast) {
         loss::demand_approval(warning, &mut blast);
         risk = Risk::High;
@@ -373,6 +374,8 @@ async fn rollback(context: PlanContext<'_>) -> Result<Plan> {
     plan.blast = impact(replicas, &then, false);
     let old_max = hpa["spec"]["maxReplicas"].as_u64().and_then(|max| u32::try_from(max).ok());
     plan.risk = risk_of_maximum(replicas, old_max.unwrap_or(replicas), then.max);
+    plan.risk =
+        plan.risk.max(growth::assess(&subject, &subject.pods().await?, then.min, &mut plan.blast).await);
     if let Some(warning) = loss::record_autoscaler_loss(&subject.object, &mut plan.blast) {
         loss::demand_approval(warning, &mut plan.blast);
         plan.risk = Risk::High;

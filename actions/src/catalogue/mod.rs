@@ -21,6 +21,7 @@ mod drill_staged;
 mod external;
 mod floor;
 mod free_capacity;
+mod growth;
 mod helm;
 mod helm_claims;
 mod helm_compare;

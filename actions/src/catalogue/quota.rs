@@ -12,10 +12,16 @@ const MAX_OBJECTS: u32 = 100;
 /// Maximum number of quotas that are read in a whole cluster.
 const MAX_IN_CLUSTER: u32 = 10_000;
 
-/// Adds a note for each quota that has no room for `blast.pods` more pods of a workload.
-pub async fn warn_of_more(cluster: &Cluster, workload: &Value, pod_spec: &Value, blast: &mut BlastRadius) {
+/// Adds a note for each quota that has no room for `added` more pods of a workload.
+pub async fn warn_of_more(
+    cluster: &Cluster,
+    workload: &Value,
+    pod_spec: &Value,
+    added: u32,
+    blast: &mut BlastRadius,
+) {
     let quotas = list(cluster, "ResourceQuota", workload, blast).await;
-    blast.notes.extend(quotas.iter().filter_map(|quota| shortage(quota, pod_spec, blast.pods)));
+    blast.notes.extend(quotas.iter().filter_map(|quota| shortage(quota, pod_spec, added)));
 }
 
 /// Returns a warning for each quota that is already exceeded, and so refuses to replace a pod.

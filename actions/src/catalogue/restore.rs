@@ -117,6 +117,7 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     let is_high = is_workload || warning.is_some() || is_high_risk(&change);
     draft.risk = Some(if is_high { Risk::High } else { Risk::Medium });
     draft.blast.notes.extend(new_privileges(&change).into_iter().chain(warning));
+    super::growth::assess_changes(context.cluster, &[change], &mut draft.blast).await;
     draft.plan(context, &subject)
 }
 

@@ -62,11 +62,21 @@ async fn plan(context: PlanContext<'_>) -> Result<Plan> {
     }
     let unless_running = context.parameters["unless_running"] == true;
     let jobs =
-        subject.cluster.list("batch/v1", "Job", object.namespace.as_deref(), None, None, MAX_JOBS).await;
+        subject.cluster.list("batch/v1", "Job", object.namespace.as_deref(), None, None, MAX_JOBS + 1).await;
     // All Jobs of a CronJob are runs of the same work.
     let (kind, work) =
         cron_job.as_ref().map_or((subject.reference.kind.as_str(), source), |owner| ("CronJob", owner));
+    let is_cut = jobs.as_ref().is_ok_and(|jobs| jobs.len() > MAX_JOBS as usize);
     match jobs.map(|jobs| running(work, source, &jobs)) {
+        Ok(running) if running.is_empty() && is_cut => {
+            let why = format!(
+                "the namespace has more than {MAX_JOBS} Jobs, so Petrel cannot tell whether this job is running"
+            );
+            if unless_running {
+                return Err(PlanError::Invalid(format!("{why}; delete finished Jobs")));
+            }
+            blast.notes.push(why);
+        }
         Ok(running) if running.is_empty() => {}
         Ok(running) if unless_running => {
             return Err(PlanError::Nothing(format!(

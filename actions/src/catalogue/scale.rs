@@ -1,9 +1,9 @@
 //! `scale` sets or changes the number of replicas.
 
-use super::{free_capacity::FreeCapacity, prelude::*, quota, workload::budgets};
+use super::{growth, prelude::*, workload::budgets};
 use crate::cluster::{ClusterError, NODES};
 use crate::json::{has_condition, items};
-use crate::objects::{container_statuses, in_trouble, requests};
+use crate::objects::{container_statuses, in_trouble};
 use futures::{
     TryFutureExt,
     future::{try_join, try_join3},
@@ -145,18 +145,7 @@ async fn impact(
         budgets.add_to_blast(&pods, &mut blast);
         if wanted == 0 { Risk::High } else { Risk::Medium }
     } else {
-        let like = spec_of_new_pod(&subject.object, &pods);
-        let mut room = FreeCapacity::on(&subject.cluster, like, blast.pods).await;
-        // Check the template, because every scheduled pod has a `nodeName`.
-        if room.holds(blast.pods) && subject.template()["spec"]["nodeName"].is_string() {
-            room = FreeCapacity::Unknown("its pods must all run on one node".into());
-        }
-        if room.holds(blast.pods) {
-            blast.facts.push(("Capacity".into(), "the nodes have room for all new pods".into()));
-        }
-        blast.notes.extend(shortage(&room, blast.pods));
-        quota::warn_of_more(&subject.cluster, &subject.object, like, &mut blast).await;
-        risk_of_more(now, wanted, &room)
+        growth::assess(subject, &pods, wanted, &mut blast).await
     };
     let failing = pods.iter().filter(|pod| is_failing(pod, at)).count();
     let is_ordered = subject.object["spec"]["podManagementPolicy"] == "OrderedReady";
@@ -182,25 +171,7 @@ async fn impact(
             subject.kind_and_name()
         ));
     }
-    if now > 0 && is_leap(now, wanted) {
-        blast.notes.push(format!("{wanted} replicas are {} times the current number", wanted / now));
-    }
     Ok((blast, risk))
-}
-
-/// Returns a spec with the size of a new pod. Prefers that of a running pod, because the template
-/// lacks defaults and injected sidecars. Skips outdated pods of a StatefulSet that are too small.
-fn spec_of_new_pod<'a>(workload: &'a Value, pods: &'a [Value]) -> &'a Value {
-    let template = &workload["spec"]["template"]["spec"];
-    let is_updated = |pod: &&Value| {
-        pod["metadata"]["labels"]["controller-revision-hash"] == workload["status"]["updateRevision"]
-    };
-    let is_large_enough = |pod: &&Value| {
-        let own = requests(&pod["spec"]);
-        requests(template).iter().all(|(resource, amount)| own.get(resource) >= Some(amount))
-    };
-    let like = pods.iter().find(is_updated).or_else(|| pods.iter().find(is_large_enough));
-    like.map_or(template, |pod| &pod["spec"])
 }
 
 /// Returns true if a pod crash-loops, cannot start, or stays unready. A crash loop also counts
@@ -218,46 +189,9 @@ fn is_failing(pod: &Value, at: Timestamp) -> bool {
     pod["metadata"]["deletionTimestamp"].is_null() && (in_trouble(pod) || crashes || is_late)
 }
 
-fn shortage(room: &FreeCapacity, added: u32) -> Option<String> {
-    match room {
-        FreeCapacity::For(free) if *free >= added => None,
-        FreeCapacity::For(free) => Some(format!(
-            "the nodes have room for {free} more such pods; {} will wait for other nodes",
-            added - free
-        )),
-        FreeCapacity::Unknown(why) => Some(format!("it is unknown whether the nodes have room: {why}")),
-    }
-}
-
-/// Returns true if the increase is large enough to overload a dependency, such as a database.
-fn is_leap(now: u32, wanted: u32) -> bool {
-    wanted >= 20 && wanted / now.max(1) >= 5
-}
-
-/// Returns the risk of running more replicas.
-/// More replicas are easy to revert, but can take resources from others or overload services.
-fn risk_of_more(now: u32, wanted: u32, room: &FreeCapacity) -> Risk {
-    let fits = room.holds(wanted - now);
-    match (is_leap(now, wanted), room) {
-        (true, _) if !fits => Risk::High,
-        (true, _) => Risk::Medium,
-        (false, FreeCapacity::For(_)) if !fits => Risk::Medium,
-        (false, _) => Risk::Low,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::{super::action::typed, *};
-
-    #[test]
-    fn an_outdated_pod_gives_the_size_of_new_pods_unless_the_template_is_larger() {
-        let spec = |cpu: &str| json!({"containers": [{"resources": {"requests": {"cpu": cpu}}}]});
-        let set = json!({"spec": {"template": {"spec": spec("2")}}, "status": {"updateRevision": "new"}});
-        for (old, expected) in [("1", "2"), ("3", "3")] {
-            assert_eq!(*spec_of_new_pod(&set, &[json!({"spec": spec(old)})]), spec(expected));
-        }
-    }
 
     #[test]
     fn a_relative_change_stops_at_its_limits_and_never_reverses() {
@@ -270,22 +204,6 @@ mod tests {
         assert_eq!(wanted(&json!("+1"), 1, Some(10), None), Ok(2));
         assert!(wanted(&json!("-4"), 3, None, None).is_err());
         assert_eq!(wanted(&json!(20), 1, None, None), Ok(20));
-    }
-
-    #[test]
-    fn the_risk_of_more_replicas_depends_on_their_number_and_the_free_room() {
-        let unknown = FreeCapacity::Unknown("no rights".into());
-        for (now, wanted, room, risk) in [
-            (3, 5, FreeCapacity::For(40), Risk::Low),
-            (3, 5, unknown.clone(), Risk::Low),
-            (3, 5, FreeCapacity::For(1), Risk::Medium),
-            (2, 500, FreeCapacity::For(900), Risk::Medium),
-            (2, 500, FreeCapacity::For(100), Risk::High),
-            (2, 500, unknown, Risk::High),
-            (0, 500, FreeCapacity::For(100), Risk::High),
-        ] {
-            assert_eq!(risk_of_more(now, wanted, &room), risk, "{now} to {wanted}, {room:?}");
-        }
     }
 
     #[test]

@@ -339,3 +339,16 @@ pub(super) fn what(object: &ObjectRef) -> String {
         None => format!("{} {}", object.kind, object.name),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn petrel_never_writes_an_empty_list_of_field_managers() {
+        let ours = json!({"manager": FIELD_MANAGER, "operation": "Update"});
+        let helm = json!({"manager": "helm", "operation": "Apply"});
+        assert_eq!(managers(&json!({"metadata": {"managedFields": [ours]}}), false), None);
+        assert_eq!(managers(&json!({"metadata": {"managedFields": [ours, helm]}}), false), Some(vec![helm]));
+    }
+}

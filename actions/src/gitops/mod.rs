@@ -5,7 +5,7 @@ mod fields;
 mod owner;
 mod pause;
 
-use crate::cluster::{Cluster, RbacResource, Right, Verb, may};
+use crate::cluster::{Cluster, ClusterError, RbacResource, Right, Verb, may};
 use crate::json::items;
 use crate::objects::controller;
 use fields::overrides;
@@ -60,10 +60,8 @@ pub async fn warn(cluster: &Cluster, plan: &mut Plan) {
         plan.steps.iter().filter_map(change).take(MAX_CHECKED_CHANGES).collect();
     let until = Instant::now() + WITHIN;
     let asked = changes.iter().map(|(object, change)| async move {
-        timeout_at(until, predict_revert(cluster, object, change)).await.unwrap_or_else(|_| {
-            let warning = "it is unknown whether a GitOps tool reverts this: the cluster is too slow".into();
-            Some(RevertPrediction { warning, in_manifests: false, within_s: None })
-        })
+        let predicted = timeout_at(until, predict_revert(cluster, object, change)).await;
+        predicted.unwrap_or_else(|_| Some(unknown_revert("the cluster is too slow")))
     });
     let mut objects: BTreeMap<String, Vec<&ObjectRef>> = BTreeMap::new();
     for (warning, (object, _)) in join_all(asked).await.into_iter().zip(&changes) {
@@ -191,7 +189,12 @@ fn change(step: &Step) -> Option<(&ObjectRef, &Value)> {
 }
 
 async fn predict_revert(cluster: &Cluster, object: &ObjectRef, change: &Value) -> Option<RevertPrediction> {
-    let seen = cluster.get(object).await.ok()?;
+    let seen = match cluster.get(object).await {
+        Ok(seen) => seen,
+        // An earlier step of the plan creates the object.
+        Err(ClusterError::NotFound { .. }) => return None,
+        Err(_) => return Some(unknown_revert("Petrel cannot read the object")),
+    };
     if controller(&seen).is_some() {
         let warning = operated(cluster, object, seen, change).await?;
         return Some(RevertPrediction { warning, in_manifests: false, within_s: None });
@@ -199,6 +202,11 @@ async fn predict_revert(cluster: &Cluster, object: &ObjectRef, change: &Value) -
     let owner = Owner::of(&seen)?;
     let source = owner.source(cluster, object, &seen).await.ok().flatten();
     owner.predict_revert(source.as_ref(), &seen, change)
+}
+
+fn unknown_revert(why: &str) -> RevertPrediction {
+    let warning = format!("it is unknown whether a GitOps tool reverts this: {why}");
+    RevertPrediction { warning, in_manifests: false, within_s: None }
 }
 
 /// Returns the warning for an object that an operator has created from a custom resource.
@@ -243,5 +251,14 @@ mod tests {
         ]});
         let addresses: Vec<String> = argo_sources(&spec).into_iter().map(|source| source.address).collect();
         assert_eq!(addresses, ["https://git.example/shop"]);
+    }
+
+    #[tokio::test]
+    async fn a_revert_is_unknown_if_the_object_cannot_be_read() {
+        let config = toml::from_str("name = 'prod'\nkubeconfig = '/dev/null'").unwrap();
+        let cluster = crate::cluster::Clusters::new(vec![config]).get("prod").unwrap();
+        let object = ObjectRef::new("apps/v1", "Deployment", Some("shop"), "web");
+        let warning = predict_revert(&cluster, &object, &ANYTHING).await.unwrap().warning;
+        assert!(warning.starts_with("it is unknown"), "{warning}");
     }
 }

@@ -347,6 +347,7 @@ impl Planner<'_> {
         }
         self.impact.add_action(workload_of(context, &plan).await?, &plan.blast);
         self.merge_blast(plan.blast);
+        self.risk = self.risk.max(plan.risk);
         let mut planned: Vec<PlannedStep> = plan.steps.into_iter().map(PlannedStep::new).collect();
         if let Some(first) = planned.first_mut() {
             first.diff = step_diff(&plan.diff, Some(&plan.summary));

@@ -32,6 +32,7 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
         expected: BTreeMap::new(),
         can_dry_run: true,
         blast: BlastRadius::default(),
+        risk: runbook.risk,
         impact: Impact::default(),
         answers: BTreeSet::new(),
         written: Vec::new(),
@@ -62,7 +63,7 @@ pub async fn plan(runbook: &Runbook, definition: &Definition, context: PlanConte
     }
     blast.facts.extend(assembled.facts);
     let risk =
-        if blast.approval_reason.is_some() || blast.is_irreversible { Risk::High } else { runbook.risk };
+        if blast.approval_reason.is_some() || blast.is_irreversible { Risk::High } else { planner.risk };
     let plan = Plan {
         action: runbook.name.clone(),
         parameters: context.parameters.clone(),
@@ -112,6 +113,8 @@ pub struct Planner<'a> {
     /// In a `for each`, only the changes of the first item are tested.
     pub can_dry_run: bool,
     pub blast: BlastRadius,
+    /// The highest risk of the runbook itself and of the actions that it calls.
+    pub risk: Risk,
     pub impact: Impact,
     /// Names of the step results that later steps can use.
     pub answers: BTreeSet<String>,

@@ -321,6 +321,21 @@ async fn run_job_unless_running_notices_a_job_that_somebody_started_manually() {
 }
 
 #[tokio::test]
+async fn run_job_unless_running_is_refused_if_there_are_too_many_jobs_to_check() {
+    let environment = Environment::shop().await;
+    let spec = json!({"restartPolicy": "Never", "containers": [{"name": "app", "image": "report:1"}]});
+    for number in 0..5_001 {
+        environment.practice.apply(json!({"apiVersion": "batch/v1", "kind": "Job",
+            "metadata": {"name": format!("old-{number}"), "namespace": "shop"},
+            "spec": {"suspend": true, "template": {"spec": spec}}}));
+    }
+    let patient = environment.also(&environment.practice.kubeconfig(), 60);
+    let refused =
+        environment.plan_on(&patient, "run-job cj/nightly-report --unless-running").await.unwrap_err();
+    assert!(refused.to_string().contains("more than 5000 Jobs"), "{refused}");
+}
+
+#[tokio::test]
 async fn a_repeated_job_belongs_to_the_cron_job_of_the_first_one() {
     let environment = Environment::shop().await;
     let first = environment.plan("run-job cj/nightly-report").await.unwrap();

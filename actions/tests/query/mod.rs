@@ -199,6 +199,20 @@ async fn the_logs_of_a_workload_name_the_chosen_pod() {
 }
 
 #[tokio::test]
+async fn a_token_in_a_log_is_hidden() {
+    let environment = Environment::shop().await;
+    // The practice cluster writes the name of a container into its log.
+    let token = ["xoxb", "123456789012", "123456789012", "abcdefghijklmnopqrstuvwx"].join("-");
+    environment.practice.apply(json!({
+        "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "report", "namespace": "shop"},
+        "spec": {"containers": [{"name": token, "image": "report:1"}]},
+    }));
+    environment.practice.settled().await;
+    let log = environment.ask("logs pod/report", Some("shop")).await.unwrap().code.unwrap();
+    assert!(log.contains("service=(hidden)") && !log.contains(&token), "{log}");
+}
+
+#[tokio::test]
 async fn logs_since_a_time_omit_older_lines() {
     let environment = Environment::shop().await;
     let ago = |hours: i64| (jiff::Timestamp::now() - jiff::SignedDuration::from_hours(hours)).to_string();

@@ -4,7 +4,7 @@ use actions::catalogue;
 use actions::cluster::WriteMode;
 use actions::runbook::{Precondition, Runbook, Statement};
 use ledger::{
-    Formula, FormulaOperation::*, LiveValues, PatchKind, Step, UndoWhen, fill_placeholders,
+    Formula, FormulaOperation::*, LiveValues, PatchKind, Risk, Step, UndoWhen, fill_placeholders,
     private::test_keys,
 };
 use serde_json::json;
@@ -353,5 +353,22 @@ async fn a_runbook_is_refused_with_a_reason() {
     ] {
         let said = refused(&environment, &runbook, "try-it deploy/checkout").await;
         assert!(said.starts_with(why), "{said}");
+    }
+}
+
+#[tokio::test]
+async fn a_runbook_has_at_least_the_risk_of_the_actions_that_it_calls() {
+    let environment = Environment::shop().await;
+    for (declared, replicas, risk) in [
+        (Risk::Low, 4, Risk::Low),
+        (Risk::Low, 1, Risk::Medium),
+        (Risk::Low, 5_000, Risk::High),
+        (Risk::High, 4, Risk::High),
+    ] {
+        let arguments = vec![(None, at("it")), (Some("replicas".into()), value(replicas))];
+        let scale = Statement::Call { name: "scale".into(), arguments, binds: None };
+        let runbook = Runbook { risk: declared, ..runbook("resize", "Deployment", vec![scale]) };
+        let plan = plan(&environment, &runbook, "resize deploy/checkout").await.unwrap();
+        assert_eq!(plan.risk, risk, "{declared}, {replicas} replicas");
     }
 }

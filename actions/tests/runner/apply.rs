@@ -525,3 +525,21 @@ async fn a_plan_warns_of_a_limit_range_and_of_the_replicas_of_a_new_autoscaler()
     assert!(notes.contains("an undo deletes the HPA web, but keeps the replicas"), "{notes}");
     assert!(!notes.contains("the HPA new"), "{notes}");
 }
+
+#[tokio::test]
+async fn the_risk_of_more_replicas_in_a_file_depends_on_the_room_of_the_nodes() {
+    let env = Environment::new("runner_apply_room").await;
+    let sized = |name: &str, replicas: u32| deployment(name, replicas, "registry.example/web:1");
+    env.practice.apply(sized("web", 2));
+    env.practice.settled().await;
+    for (file, risk, says) in [
+        (vec![sized("web", 4)], Risk::Medium, "room for all new pods of Deployment web"),
+        (vec![sized("web", 50_000)], Risk::High, "will wait for other nodes"),
+        (vec![sized("new", 50_000), sized("web", 3)], Risk::High, "checked only for Deployment new"),
+        (vec![sized("new", 30), sized("web", 25)], Risk::High, "other workloads were not checked"),
+    ] {
+        let SubmitOutcome::Request { request, .. } = apply(&env, &file).await else { panic!("no request") };
+        let impact = format!("{:?}", request.plan.blast);
+        assert!(request.plan.risk == risk && impact.contains(says), "{}: {impact}", request.plan.risk);
+    }
+}

@@ -188,6 +188,16 @@ async fn in_production_at_least_two_replicas_are_proposed_unless_asked_otherwise
 }
 
 #[tokio::test]
+async fn a_minimum_for_which_the_nodes_have_no_room_is_a_high_risk() {
+    let env = Environment::with_prometheus("runner_hpa_room", &prometheus(0.02).await.url).await;
+    shop(&env, None).await;
+    let line = "hpa propose deploy/checkout --min 500";
+    let plan = plan(&env, line, "2026-11-21T12:00:00Z").await.expect("a proposal");
+    assert_eq!(plan.risk, Risk::High, "{:?}", plan.blast);
+    assert!(plan.blast.notes.concat().contains("will wait for other nodes"), "{:?}", plan.blast);
+}
+
+#[tokio::test]
 async fn a_missing_autoscaler_is_created_and_its_rollback_deletes_it() {
     let env = Environment::with_prometheus("runner_hpa_new", &prometheus(0.02).await.url).await;
     shop(&env, None).await;
