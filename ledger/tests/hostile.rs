@@ -73,6 +73,33 @@ async fn the_serving_role_can_insert_only_named_columns() {
 }
 
 #[tokio::test]
+async fn temporary_tables_can_neither_borrow_nor_mislead_a_trigger() {
+    let (_ledger, pool) = fresh_with_sql("hostiletriggers").await;
+    let query = sqlx::query_scalar(
+        "select proname::text from pg_proc p
+         where pronamespace = 'public'::regnamespace
+           and (prosecdef and has_function_privilege('public', oid, 'execute')
+                or exists (select from pg_trigger where tgfoid = p.oid)
+                   and coalesce(proconfig::text, '') !~ 'public, pg_temp')",
+    );
+    let functions: Vec<String> = query.fetch_all(&pool).await.unwrap();
+    assert!(functions.is_empty(), "set the search path of {functions:?}, or revoke them from public");
+}
+
+#[tokio::test]
+async fn migrating_revokes_the_rights_from_default_privileges() {
+    let (url, owner_url) = ledger::private::test_database("hostiledefaults").await.unwrap();
+    raw_sql("grant all on all tables in schema public to petrel")
+        .execute(&owner(&owner_url).await)
+        .await
+        .unwrap();
+    ledger::Ledger::migrate(&owner_url, "petrel").await.unwrap();
+    let pool = owner(&url).await;
+    assert_not_permitted(&pool, "delete from used_passkey_id").await;
+    assert_not_permitted(&pool, "delete from _sqlx_migrations").await;
+}
+
+#[tokio::test]
 async fn sealing_in_a_writing_transaction_cannot_hide_an_entry() {
     let (ledger, pool) = fresh_with_sql("hostilehide").await;
     record(&ledger, 1).await;

@@ -210,7 +210,7 @@ pub(super) async fn migrate(owner_url: &str, serving_role: &str) -> Result<()> {
     query.execute(&mut owner).await.map_err(db_error)?;
     apply_migrations(&mut owner).await?;
     let database = owned_database(&mut owner).await?;
-    let script = grant_script(serving_role, database.as_deref());
+    let script = grant_script(serving_role, database.as_deref(), &owned_tables(&mut owner).await?);
     owner.execute(AssertSqlSafe(script)).await.map_err(db_error)?;
     owner.close().await.map_err(db_error)
 }
@@ -244,13 +244,24 @@ async fn owned_database(owner: &mut PgConnection) -> Result<Option<String>> {
     query.fetch_optional(owner).await.map_err(sql("migrate the database"))
 }
 
+/// Returns the quoted names of the migrating role's tables, separated by commas.
+async fn owned_tables(owner: &mut PgConnection) -> Result<String> {
+    let query = sqlx::query_scalar(
+        "select string_agg(oid::regclass::text, ', ') from pg_class
+         where relnamespace = 'public'::regnamespace and relkind in ('r', 'p') and pg_has_role(relowner, 'usage')",
+    );
+    query.fetch_one(owner).await.map_err(sql("migrate the database"))
+}
+
 /// Returns one transaction that gives the serving role the rights in [`GRANTS`] and no others.
-fn grant_script(serving_role: &str, owned_database: Option<&str>) -> String {
+fn grant_script(serving_role: &str, owned_database: Option<&str>, tables: &str) -> String {
     let role = quote_identifier(serving_role);
     let mut statements = vec![
         format!("revoke create on schema public from {role}, public"),
         format!("grant usage on schema public to {role}"),
         format!("revoke all on all sequences in schema public from {role}, public"),
+        // Default privileges can give the role rights on tables that `GRANTS` does not list.
+        format!("revoke all on {tables} from {role}, public"),
         format!("grant select on _sqlx_migrations to {role}"),
     ];
     for (object, rights) in GRANTS {
