@@ -95,8 +95,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:
-              summary: A drill or a temporary change stays after its end
-              description: "1 changes are not undone yet. Their undo fails, or waits for a cluster, a worker or another request. `requests --state running --state verifying` lists them."
+              summary: A change should be undone, but is still in effect
+              description: "1 changes are not undone yet. Their undo fails, or waits for a cluster, a service, a decision, a worker or another request. `requests --state running --state verifying` lists them."
 
   - name: the last value of a deleted pod raises no alert
     interval: 1m

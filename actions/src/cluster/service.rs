@@ -16,7 +16,7 @@ impl Cluster {
         let (name, path) = address.split_at(address.find(['/', '?']).unwrap_or(address.len()));
         let mut segments = path.split('?').next().unwrap_or_default().split('/');
         if segments.any(|segment| matches!(segment, "." | "..")) {
-            return Err(format!("'{}' must not contain the path segments . and ..", address.escape_debug()));
+            return Err(format!("'{}' must not have '.' or '..' as a path segment", address.escape_debug()));
         }
         let found = self.endpoints().iter().find(|endpoint| endpoint.name() == name);
         found.map(|endpoint| (endpoint, path)).ok_or_else(|| {
@@ -46,9 +46,11 @@ impl Cluster {
     async fn secret(&self, SecretKey { namespace, name, key }: &SecretKey) -> Result<String, CallError> {
         let object = ObjectRef::new("v1", "Secret", Some(namespace), name);
         let found = self.as_petrel().get(&object).await.map_err(|error| match error {
-            ClusterError::Unreachable { .. } | ClusterError::CircuitOpen { .. } => {
-                CallError::NotSent(error.to_string())
-            }
+            ClusterError::Unreachable { .. }
+            | ClusterError::CircuitOpen { .. }
+            | ClusterError::Other { .. } => CallError::NotSent(error.to_string()),
+            // A cluster refuses Petrel's token while people replace it.
+            error if error.is_unauthenticated() => CallError::NotSent(error.to_string()),
             error => CallError::Failed(error.to_string()),
         })?;
         let value = found["data"][key].as_str().and_then(|text| BASE64_STANDARD.decode(text).ok());

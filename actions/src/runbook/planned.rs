@@ -168,9 +168,13 @@ fn undo(planned: &[PlannedStep]) -> Result<Vec<Step>, String> {
         for way in ways.into_iter().rev() {
             match way {
                 Undo::Nothing => {}
-                // Add an identical HTTP call only once. It restores the same setting for all items.
+                // Of identical undos, keep only that of the earliest call. It runs last, so it
+                // restores the original value.
                 Undo::Steps(more) if matches!(more.as_slice(), [Step::Http { .. }]) => {
-                    steps.extend(more.into_iter().find(|step| !steps.contains(step)));
+                    if let Some(later) = steps[start..].iter().position(|step| *step == more[0]) {
+                        steps.remove(start + later);
+                    }
+                    steps.extend(more);
                 }
                 Undo::Steps(more) => steps.extend(more),
                 Undo::Fields(object, changes) => {

@@ -272,9 +272,14 @@ impl<'a> VariableScope<'a> {
         let resolved = self.resolve(&template::address(template)).await?;
         let address = resolved.fold(&|name| self.meaning(name)).map_err(PlanError::Invalid)?;
         match resolved.fold(&|name| self.masked_meaning(name)) {
-            Ok(redacted) if redacted == address => Ok(address),
-            _ => Err(PlanError::Invalid(format!("\"{template}\" would contain a secret"))),
+            Ok(redacted) if redacted == address => {}
+            _ => return Err(PlanError::Invalid(format!("\"{template}\" would contain a secret"))),
         }
+        // Check the address again, because a parameter can be `..`.
+        if let Formula::Value(Value::String(known)) = &address {
+            self.context.cluster.service(known).map_err(PlanError::Invalid)?;
+        }
+        Ok(address)
     }
 
     /// Reads the arguments `"Node", name` or `"ConfigMap", name, namespace`.

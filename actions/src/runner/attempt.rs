@@ -12,6 +12,7 @@ use ledger::{
     Actor, Claim, ObjectRef, Plan, Request, RunOutcome, Step, StepRecord, UndoCause, UndoWhen, action_name,
 };
 use serde_json::Value;
+use std::fmt::Display;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -185,13 +186,17 @@ impl<'a> Attempt<'a> {
     }
 
     /// Reports in the log and on the request's card that a call failed and will be retried.
-    pub async fn report_retry(&self, error: &ClusterError, reported: &mut ReportedError) -> Result<()> {
+    pub async fn report_retry(
+        &self,
+        error: &(impl Display + Sync),
+        reported: &mut ReportedError,
+    ) -> Result<()> {
         self.release_if_cluster_is_replaced()?;
         if !reported.update(error) {
             return Ok(());
         }
         if !self.must_undo() {
-            tracing::warn!(%error, "a call to the cluster failed; trying again");
+            tracing::warn!(%error, "a call failed; trying again");
             return self.show_progress(&format!("Trying again: {error}")).await;
         }
         tracing::warn!(%error, "cannot undo a change yet; trying again");

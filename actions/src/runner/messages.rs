@@ -292,10 +292,12 @@ pub(super) fn changed_by_others(
         .map(|prior| format!(" The previous state was: {prior}"))
         .or_else(|| has_runbook_patched(plan, records).then(|| format!(" {SEE_DIFF}")))
         .unwrap_or_default();
+    let how = match changed {
+        Some(_) => format!("with `{}`", describe_command(&plan.target, changed)),
+        None => "in the service's settings".into(),
+    };
     let advice = format!(
-        "Check what is left of this request with `{}`. \
-         An undo by hand can discard the later change.{remove}{prior}",
-        describe_command(&plan.target, changed.or_else(|| last_object(plan)))
+        "Check what is left of this request {how}. An undo by hand can discard the later change.{remove}{prior}"
     );
     let report = NotUndoneReport {
         cause: plain(because),

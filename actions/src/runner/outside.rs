@@ -5,6 +5,7 @@ use super::effect::step_key;
 use super::for_each::{item_failed, may_fail};
 use super::helm::HelmStep;
 use super::report::plain;
+use super::reported_error::ReportedError;
 use super::step::EXEC_LIMITS;
 use super::waiting::CANCELLED;
 use crate::cluster::Cluster;
@@ -142,8 +143,16 @@ impl<'a> Attempt<'a> {
             ));
         };
         let give_up = Instant::now() + self.cluster_timeout();
-        let mut backoff = backoff();
+        let (mut backoff, mut reported) = (backoff(), ReportedError::default());
+        let mut is_retry = may_have_happened;
         loop {
+            if phase == Phase::Undo
+                && is_retry
+                && let Some(result) = Box::pin(self.recheck_setting(index, step)).await?
+            {
+                return Ok((result, None));
+            }
+            is_retry = true;
             let body = self.with_live_values(body).await;
             if step.is_change()
                 && let Some(why) = self.why_must_not_send(phase).await?
@@ -182,7 +191,10 @@ impl<'a> Attempt<'a> {
             {
                 return Ok((StepResult::Cancelled(by), None));
             }
-            tracing::info!(step = index, why, "the call to a service failed; retrying");
+            match phase {
+                Phase::Undo => self.report_retry(&why, &mut reported).await?,
+                _ => tracing::info!(step = index, why, "the call to a service failed; retrying"),
+            }
             self.lease.pause(backoff.next()).await?;
         }
     }

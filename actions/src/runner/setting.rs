@@ -5,6 +5,7 @@
 use super::act::recorded_result;
 use super::question::DECISION_TIMEOUT;
 use super::records::recorded_why;
+use super::reported_error::ReportedError;
 use super::step::CAN_ARRIVE_FOR;
 use super::undo_step::{UndoStart, UndoStepResult};
 use super::written::contains;
@@ -20,7 +21,7 @@ use jiff::Timestamp;
 use ledger::{
     Formula, LiveValues, Phase, QuestionKind, RunChoice, Step, StepRecord, StepState, has_placeholder,
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::time::Instant;
 
 /// The state of a setting before the runner restores it.
@@ -95,10 +96,11 @@ impl Attempt<'_> {
                     let why = format!("the service already has the values that \"{what}\" would set");
                     return Ok(UndoStepResult::Needless(why));
                 }
-                Setting::Changed => {
-                    let why = format!("somebody else has changed what \"{what}\" sets");
-                    return Ok(UndoStepResult::ChangedByOthers(why));
+                // The new value can include the temporary one, so people must check it (G6).
+                Setting::Changed if self.must_undo() => {
+                    return Ok(UndoStepResult::ChangedInPart(self.why_setting_stays(undo)));
                 }
+                Setting::Changed => return Ok(UndoStepResult::ChangedByOthers(self.why_setting_stays(undo))),
                 Setting::Unclear(why) => {
                     self.begin_undo(start).await?;
                     self.store_external_intent(Phase::Undo, index).await?;
@@ -113,56 +115,74 @@ impl Attempt<'_> {
         })
     }
 
+    /// Compares a setting again before its undo step is repeated. Returns the step's result if the
+    /// undo must not be sent.
+    pub async fn recheck_setting(&self, index: u32, known: &Step) -> Result<Option<StepResult>> {
+        let undo = self.plan().step(Phase::Undo, index).unwrap_or(known);
+        Ok(match self.compare(undo, known).await? {
+            Setting::Ours => None,
+            Setting::Old => Some(StepResult::Done),
+            Setting::Changed if self.must_undo() => Some(StepResult::Failed(self.why_setting_stays(undo))),
+            Setting::Changed => Some(StepResult::Denied(self.why_setting_stays(undo))),
+            Setting::Unclear(why) => Some(StepResult::Unknown(why)),
+        })
+    }
+
+    fn why_setting_stays(&self, undo: &Step) -> String {
+        format!("somebody else has changed what \"{}\" sets", words::step(undo, &self.plan().target))
+    }
+
     /// Compares the setting with everything that this run has written to it.
     /// Waits while the service does not respond, and while an unconfirmed write can still arrive.
     async fn compare(&self, undo: &Step, known: &Step) -> Result<Setting> {
         let Step::Http { address, body: old, .. } = known else {
             return Ok(Setting::Unclear("this version of Petrel cannot execute this step".into()));
         };
-        // `ours` includes unconfirmed writes, which may never have arrived.
-        let (mut ours, mut confirmed, mut is_visible) = (Value::Null, Value::Null, false);
-        for record in self.written_like(undo) {
-            is_visible |= StepOutcome::of(record).is_some_and(|outcome| outcome.is_visible);
-            let written = self.plan().step(record.phase, record.index).map(|step| self.with_answers(step));
-            let Some(Ok(written)) = written else { continue };
-            if let Step::Http { body, .. } = &*written {
-                ours = overlaid(ours, body);
-                if record.state == StepState::Done {
-                    confirmed = overlaid(confirmed, body);
-                }
-            }
-        }
-        if has_placeholder(&ours) {
+        let writes = self.writes_to(undo);
+        if has_placeholder(&writes.all) {
             return Ok(Setting::Unclear(
                 "the run computed the new value, so Petrel cannot compare it".into(),
             ));
         }
-        let unconfirmed =
-            self.written_like(undo).into_iter().filter(|record| record.state == StepState::Unknown);
-        let settles_at = unconfirmed.filter_map(|record| record.ended_at).max().map(|at| at + CAN_ARRIVE_FOR);
-        let is_confirmed = |now: &Value| !confirmed.is_null() && shows(now, &confirmed);
         let give_up = Instant::now() + self.cluster_timeout();
-        let mut backoff = backoff();
+        let (mut backoff, mut reported) = (backoff(), ReportedError::default());
         loop {
-            let can_arrive = settles_at.is_some_and(|at| Timestamp::now() < at);
-            match self.read_setting(address).await {
-                Ok(now) if shows(&now, &ours) => return Ok(Setting::Ours),
-                Ok(now) if can_arrive && (shows(&now, old) || is_confirmed(&now)) => {
-                    self.lease.pause(backoff.next()).await?
+            let can_arrive = writes.settle_at.is_some_and(|at| Timestamp::now() < at);
+            let outage = match self.read_setting(address).await {
+                // A gateway can answer with a page of its own, and the status 200.
+                Ok(Value::String(_)) if writes.are_visible && writes.all.is_object() => {
+                    Some("the service answers with a text instead of JSON".to_string())
                 }
-                Ok(now) if shows(&now, old) => return Ok(Setting::Old),
-                Ok(now) if is_confirmed(&now) => return Ok(Setting::Ours),
-                Ok(_) if is_visible => return Ok(Setting::Changed),
-                Ok(_) => {
-                    let why = "the service does not show whether others have changed this setting";
-                    return Ok(Setting::Unclear(why.into()));
-                }
-                Err(CallError::NotSent(_) | CallError::Lost(_)) if Instant::now() < give_up => {
-                    self.lease.pause(backoff.next()).await?;
-                }
-                Err(error) => return Ok(Setting::Unclear(error.to_string())),
+                Ok(now) if can_arrive && writes.is_one_missing(&now, old) => None,
+                Ok(now) => return Ok(writes.classify(&now, old)),
+                Err(CallError::NotSent(why) | CallError::Lost(why)) => Some(why),
+                Err(CallError::Failed(why)) => return Ok(Setting::Unclear(why)),
+            };
+            match outage {
+                Some(why) if Instant::now() >= give_up => return Ok(Setting::Unclear(why)),
+                Some(why) => self.report_retry(&why, &mut reported).await?,
+                None => {}
+            }
+            self.lease.pause(backoff.next()).await?;
+        }
+    }
+
+    fn writes_to(&self, undo: &Step) -> SettingWrites {
+        let mut writes = SettingWrites::default();
+        for record in self.written_like(undo) {
+            let written = self.plan().step(record.phase, record.index).map(|step| self.with_answers(step));
+            let Some(Ok(written)) = written else { continue };
+            let Step::Http { body, .. } = &*written else { continue };
+            writes.all = overlaid(writes.all, body);
+            writes.are_visible |=
+                has_values(body) && StepOutcome::of(record).is_some_and(|outcome| outcome.is_visible);
+            if record.state == StepState::Done {
+                writes.confirmed = Some(overlaid(writes.confirmed.unwrap_or_default(), body));
+            } else {
+                writes.settle_at = writes.settle_at.max(record.ended_at.map(|at| at + CAN_ARRIVE_FOR));
             }
         }
+        writes
     }
 
     /// Returns the records of this run's writes to the setting of an undo step, oldest first.
@@ -191,12 +211,78 @@ impl Attempt<'_> {
     }
 }
 
+/// The values that a run has written to a setting.
+#[derive(Default)]
+struct SettingWrites {
+    /// Includes unconfirmed writes, which may never have arrived.
+    all: Value,
+    confirmed: Option<Value>,
+    /// Whether the service has shown a written value.
+    are_visible: bool,
+    /// The time until which an unconfirmed write can arrive.
+    settle_at: Option<Timestamp>,
+}
+
+impl SettingWrites {
+    /// Returns the state of the setting. `now` is the service's answer, and `old` the undo's body.
+    fn classify(&self, now: &Value, old: &Value) -> Setting {
+        let hidden =
+            || Setting::Unclear("the service does not show whether others have changed this setting".into());
+        let unless_overwriting = |written: &Value| match overwrites_other_fields(now, old, written) {
+            true => Setting::Unclear("the undo would also change a field that this run has not set".into()),
+            false => Setting::Ours,
+        };
+        if self.all.is_object() && !now.is_object() {
+            hidden()
+        } else if shows(now, &self.all) {
+            unless_overwriting(&self.all)
+        } else if shows(now, old) {
+            // A missing field proves nothing if the service did not show it after the write either.
+            if has_values(old) || self.are_visible || self.confirmed.is_none() {
+                Setting::Old
+            } else {
+                hidden()
+            }
+        } else if let Some(confirmed) = self.confirmed_in(now) {
+            unless_overwriting(confirmed)
+        } else if self.are_visible {
+            Setting::Changed
+        } else {
+            hidden()
+        }
+    }
+
+    /// Returns true if the setting still has its value from before an unconfirmed write.
+    fn is_one_missing(&self, now: &Value, old: &Value) -> bool {
+        !shows(now, &self.all) && (shows(now, old) || self.confirmed_in(now).is_some())
+    }
+
+    fn confirmed_in(&self, now: &Value) -> Option<&Value> {
+        self.confirmed.as_ref().filter(|confirmed| !confirmed.is_null() && shows(now, confirmed))
+    }
+}
+
+/// Returns false if a body only removes fields, so that even an empty answer matches it.
+fn has_values(body: &Value) -> bool {
+    !contains(&json!({}), body)
+}
+
+/// Returns true if the undo `old` would replace a value in a field that the run has not written.
+fn overwrites_other_fields(now: &Value, old: &Value, written: &Value) -> bool {
+    let (Value::Object(old), Value::Object(written)) = (old, written) else { return false };
+    old.iter().any(|(name, old)| match written.get(name) {
+        Some(written) => overwrites_other_fields(&now[name], old, written),
+        None => !now[name].is_null() && !shows(&now[name], old),
+    })
+}
+
 /// Returns true if a service shows the wanted values. Unlike in Kubernetes, a list must not have
-/// further items, because a call replaces the whole list.
+/// further items, because a call replaces the whole list. The same holds for an empty map.
 fn shows(seen: &Value, wanted: &Value) -> bool {
     fn has_more_items(seen: &Value, wanted: &Value) -> bool {
         match (seen, wanted) {
             (Value::Array(seen), Value::Array(wanted)) => seen.len() > wanted.len(),
+            (Value::Object(seen), Value::Object(wanted)) if wanted.is_empty() => !seen.is_empty(),
             (_, Value::Object(fields)) => {
                 fields.iter().any(|(name, wanted)| has_more_items(&seen[name], wanted))
             }
@@ -222,8 +308,7 @@ fn overlaid(under: Value, over: &Value) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use super::shows;
-    use serde_json::json;
+    use super::*;
 
     #[test]
     fn an_item_that_somebody_has_added_to_a_list_is_a_change() {
@@ -233,5 +318,28 @@ mod tests {
             &json!({"nodes": [{"name": "a"}, {"name": "b"}]}),
             &json!({"nodes": [{"name": "a"}]})
         ));
+    }
+
+    #[test]
+    fn an_answer_counts_only_if_it_proves_the_state_of_the_setting() {
+        for (written, are_visible, old, now, expected) in [
+            (json!({"a": 1}), true, json!({"a": null}), json!({}), "old"),
+            (json!({"a.b": 1}), false, json!({"a.b": null}), json!({"a": {"b": 1}}), "unclear"),
+            (json!({"a": 1}), true, json!({"a": null}), Value::Null, "unclear"),
+            (json!({"a": 1}), true, json!({"a": 0, "b": 0}), json!({"a": 1, "b": 0}), "ours"),
+            (json!({"a": 1}), true, json!({"a": 0, "b": 0}), json!({"a": 1, "b": 7}), "unclear"),
+            (json!({"m": {}}), false, json!({"m": {"a": 1}}), json!({"m": {}}), "ours"),
+            (json!({"m": {}}), false, json!({"m": {"a": 1}}), json!({"m": {"b": 7}}), "unclear"),
+        ] {
+            let confirmed = Some(written.clone());
+            let writes = SettingWrites { all: written, confirmed, are_visible, settle_at: None };
+            let found = match writes.classify(&now, &old) {
+                Setting::Ours => "ours",
+                Setting::Old => "old",
+                Setting::Changed => "changed",
+                Setting::Unclear(_) => "unclear",
+            };
+            assert_eq!(found, expected, "{} is now {now}", writes.all);
+        }
     }
 }

@@ -37,6 +37,7 @@ mod rollout;
 mod rotate;
 mod runbook;
 mod secret;
+mod setting;
 mod steps;
 mod surplus;
 mod temporary;

@@ -1,7 +1,7 @@
 //! Tests steps outside of the cluster: calls of services, and commands on hosts.
 
 use super::{
-    environment::{Environment, NAMESPACE, RunnerTask, eventually},
+    environment::{Environment, NAMESPACE, eventually},
     plans::{self, answer, asked, replicas},
 };
 use crate::{
@@ -18,8 +18,8 @@ use actions::{
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
 use ledger::{
-    Flow, Formula, FormulaOperation::*, Item, QuestionKind, RequestId, RequestState, RunChoice, Step,
-    StepState, placeholder,
+    Flow, Formula, FormulaOperation::*, Item, QuestionKind, RequestState, RunChoice, Step, StepState,
+    placeholder,
 };
 use serde_json::{Value, json};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -88,6 +88,27 @@ async fn a_password_from_a_secret_is_sent_and_shown_nowhere() {
         stored.contains("headers") && !stored.contains("swordfish") && !stored.contains(&header),
         "{stored}"
     );
+}
+
+#[tokio::test]
+async fn a_call_can_be_repeated_if_the_cluster_refuses_the_token_for_its_secret() {
+    let env = Environment::new("outside_token").await.configured(|config| {
+        config.endpoints = vec![service("http://127.0.0.1:1")];
+        let secret = json!({"namespace": NAMESPACE, "name": "es-user", "key": "elastic"});
+        config.endpoints[0].secret = serde_json::from_value(secret).unwrap();
+    });
+    env.practice.faults().fail_share(1.0, 401);
+    let error = env.cluster().call_service(::http::Method::GET, "es", &Value::Null).await.unwrap_err();
+    assert!(format!("{error:?}").starts_with("NotSent"), "{error:?}");
+}
+
+#[tokio::test]
+async fn an_address_that_leaves_its_path_is_refused_in_the_plan() {
+    let steps = vec![Statement::Let("index".into(), value("..")), http("POST", "es/$index/_flush")];
+    let env =
+        environment("outside_path", "http://127.0.0.1:1", runbook("leave-it", "Deployment", steps)).await;
+    let why = env.refused("leave-it deploy/checkout").await;
+    assert!(why.contains("as a path segment"), "{why}");
 }
 
 #[tokio::test]
@@ -253,149 +274,6 @@ async fn a_missing_part_of_an_answer_fails_at_once() {
     });
     let said = question.await;
     assert!(said.contains(r#"header(task, "user-task-id") has no value"#), "{said} {:?}", view.request.state);
-}
-
-/// Runs a runbook that changes a setting of a service, and then fails. The callback `shows` answers
-/// each read of the setting, given the numbers of changes and reads so far.
-async fn changed_setting(
-    name: &str,
-    undo_status: u16,
-    shows: impl Fn(u32, u32) -> (u16, Value) + Send + Sync + 'static,
-) -> (Environment, RequestId, StandIn, RunnerTask) {
-    let (changes, looks) = (AtomicU32::new(0), AtomicU32::new(0));
-    let stand_in = StandIn::start(move |line| match line.split(' ').next() {
-        Some("PUT") => match changes.fetch_add(1, Ordering::Relaxed) {
-            0 => (200, "{}".into()),
-            _ => (undo_status, "{}".into()),
-        },
-        Some("GET") => {
-            let (status, body) =
-                shows(changes.load(Ordering::Relaxed), looks.fetch_add(1, Ordering::Relaxed));
-            (status, body.to_string())
-        }
-        _ => (400, r#"{"error": "no"}"#.into()),
-    });
-    let stand_in = stand_in.await;
-    let settings = Statement::Call {
-        name: "http".into(),
-        arguments: vec![
-            (None, value("PUT")),
-            (None, value("es/_cluster/settings")),
-            (None, object([("enable", value("primaries"))])),
-            (Some("undo".into()), object([("enable", value(Value::Null))])),
-        ],
-        binds: None,
-    };
-    let steps = vec![settings, http("POST", "es/_flush")];
-    let runbook = Runbook { undo_on_failure: true, ..runbook("hold-it", "Deployment", steps) };
-    let env = environment(name, &stand_in.url, runbook).await;
-    let id = env.ask("hold-it deploy/checkout").await;
-    let runner = env.runner("w1").await;
-    (env, id, stand_in, runner)
-}
-
-#[tokio::test]
-async fn a_setting_of_a_service_is_taken_back_after_a_failure() {
-    let shows = |changes, _| (200, if changes == 1 { json!({"enable": "primaries"}) } else { json!({}) });
-    let (env, id, stand_in, _runner) = changed_setting("outside_undo", 200, shows).await;
-    let diff = env.view(id).await.request.plan.diff;
-    assert!(diff.contains("-{\"enable\":null}\n+{\"enable\":\"primaries\"}\n"), "{diff}");
-    let (state, note) = env.end(id).await;
-    assert_eq!((state, count(&stand_in, "PUT")), (RequestState::RolledBack, 2), "{note}");
-    assert!(note.contains("es: answered 400"), "{note}");
-}
-
-/// Returns a step that writes these fields of a setting, and has an undo that sets them to 0.
-fn write_setting(method: &str, fields: &[&'static str]) -> Statement {
-    let body = |number: i64| object(fields.iter().map(|field| (*field, value(number))));
-    let arguments = vec![
-        (None, value(method)),
-        (None, value("es/settings")),
-        (None, body(1)),
-        (Some("undo".into()), body(0)),
-    ];
-    Statement::Call { name: "http".into(), arguments, binds: None }
-}
-
-#[tokio::test]
-async fn an_unconfirmed_setting_that_arrives_late_is_taken_back() {
-    let (writes, reads) = (AtomicU32::new(0), AtomicU32::new(0));
-    let stand_in = StandIn::start(move |line| match line.starts_with("GET") {
-        true => (200, json!({"a": u32::from(reads.fetch_add(1, Ordering::Relaxed) > 2)}).to_string()),
-        false => (if writes.fetch_add(1, Ordering::Relaxed) == 0 { 504 } else { 200 }, "{}".into()),
-    });
-    let stand_in = stand_in.await;
-    let steps = vec![write_setting("PATCH", &["a"])];
-    let runbook = Runbook { undo_on_failure: true, ..runbook("set-late", "Deployment", steps) };
-    let env = environment("outside_late", &stand_in.url, runbook).await;
-    let (id, _runner) = (env.ask("set-late deploy/checkout").await, env.runner("w1").await);
-    let (state, note) = env.end(id).await;
-    assert_eq!((state, count(&stand_in, "PATCH")), (RequestState::RolledBack, 2), "{note}");
-}
-
-#[tokio::test]
-async fn an_unconfirmed_second_write_that_never_arrives_does_not_prevent_the_undo() {
-    let stand_in = StandIn::start(|line| match line.starts_with("POST") {
-        true => (504, "{}".into()),
-        false => (200, json!({"a": 1}).to_string()),
-    });
-    let stand_in = stand_in.await;
-    let second = step("http", [value("POST"), value("es/settings"), object([("a", value(2))])]);
-    let steps = vec![write_setting("PUT", &["a"]), second];
-    let runbook = Runbook { undo_on_failure: true, ..runbook("set-lost", "Deployment", steps) };
-    let env = environment("outside_lost_second", &stand_in.url, runbook).await;
-    let (id, _runner) = (env.ask("set-lost deploy/checkout").await, env.runner("w1").await);
-    let (state, note) = env.end(id).await;
-    assert_eq!((state, count(&stand_in, "PUT")), (RequestState::RolledBack, 2), "{note}");
-}
-
-#[tokio::test]
-async fn the_undo_of_a_call_that_has_not_run_is_not_sent() {
-    let stand_in = StandIn::start(|line| match line.starts_with("POST") {
-        true => (400, "{}".into()),
-        false => (200, json!({"a": 1, "b": 5}).to_string()),
-    });
-    let stand_in = stand_in.await;
-    let steps =
-        vec![write_setting("PUT", &["a"]), http("POST", "es/_flush"), write_setting("PUT", &["a", "b"])];
-    let runbook = Runbook { undo_on_failure: true, ..runbook("set-twice", "Deployment", steps) };
-    let env = environment("outside_not_run", &stand_in.url, runbook).await;
-    let (id, _runner) = (env.ask("set-twice deploy/checkout").await, env.runner("w1").await);
-    let note = env.ends(id, RequestState::RolledBack).await;
-    let undo = env.view(id).await.steps.into_iter().filter(|step| step.phase == ledger::Phase::Undo);
-    assert_eq!(undo.map(|step| step.index).collect::<Vec<_>>(), [1], "{note}");
-}
-
-#[tokio::test]
-async fn a_setting_that_the_service_refuses_to_restore_ends_as_unknown() {
-    let shows = |_, _| (200, json!({"enable": "primaries"}));
-    let (env, id, _stand_in, _runner) = changed_setting("outside_undo_refused", 403, shows).await;
-    let note = env.ends(id, RequestState::Unknown).await;
-    assert!(note.contains("answered 403"), "{note}");
-}
-
-#[tokio::test]
-async fn a_setting_that_somebody_else_has_changed_since_stays() {
-    let shows = |_, looks| (200, json!({"enable": if looks == 0 { "primaries" } else { "none" }}));
-    let (env, id, stand_in, _runner) = changed_setting("outside_theirs", 200, shows).await;
-    let (state, note) = env.end(id).await;
-    assert_eq!((state, count(&stand_in, "PUT")), (RequestState::Failed, 1), "{note}");
-    assert!(note.contains("somebody else has changed what"), "{note}");
-}
-
-#[tokio::test]
-async fn people_decide_about_a_setting_that_the_service_does_not_show() {
-    for (choice, state, changes) in
-        [(RunChoice::Undo, RequestState::RolledBack, 2), (RunChoice::Skip, RequestState::Failed, 1)]
-    {
-        let name = format!("outside_hidden_{}", choice.as_str());
-        let (env, id, stand_in, _runner) = changed_setting(&name, 200, |_, _| (405, json!({}))).await;
-        let asks = asked(&env, id).await.asks;
-        assert!(matches!(&asks, QuestionKind::Overwrite { why } if why.contains("405")), "{asks:?}");
-        answer(&env, id, "ann", choice, Some("nobody else uses it")).await;
-        let (ended, note) = env.end(id).await;
-        assert_eq!((ended, count(&stand_in, "PUT")), (state, changes), "{note}");
-    }
 }
 
 #[tokio::test]

@@ -60,7 +60,7 @@ impl DatabaseGauges {
             overdue_undos: add(
                 registry,
                 "overdue_undos",
-                "Drills and temporary changes whose time is over, and whose undo fails or waits",
+                "Undos that need a decision, and late undos of drills and temporary changes",
             ),
             undelivered_cards: add(registry, "undelivered_cards", "Cards that wait for their delivery"),
             given_up_cards: add(

@@ -71,8 +71,8 @@ groups:
         for: 7m
         labels: {severity: critical}
         annotations:
-          summary: A drill or a temporary change stays after its end
-          description: "{{ $value }} changes are not undone yet. Their undo fails, or waits for a cluster, a worker or another request. `requests --state running --state verifying` lists them."
+          summary: A change should be undone, but is still in effect
+          description: "{{ $value }} changes are not undone yet. Their undo fails, or waits for a cluster, a service, a decision, a worker or another request. `requests --state running --state verifying` lists them."
 
       - alert: PetrelUnhealthyAfterUndo
         expr: max(last_over_time(petrel_unhealthy_undos[5m])) > 0

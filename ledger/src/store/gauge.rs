@@ -14,6 +14,7 @@ pub struct Gauges {
     /// Number of undos within the last hour after which the target may be unhealthy.
     pub unhealthy_undos: u64,
     /// Number of drills and temporary changes whose time is over, and whose undo fails or waits.
+    /// Also counts each undo that waits for a decision.
     pub overdue_undos: u64,
     /// Number of cards that wait for delivery.
     pub undelivered_cards: u64,
@@ -63,6 +64,7 @@ impl Ledger {
                     where failure in ('unverified_unhealthy', 'undone_unhealthy', 'partly_undone_unhealthy')
                     and updated_at > now() - interval '1 hour') as "unhealthy_undos!",
                 (select count(*) from run where ended_at is null and (undo_is_late
+                    or phase = 'undo' and question is not null
                     -- A temporary change has ended or was cancelled, and no worker has claimed its run.
                     or aside and phase = 'act' and question is null and coalesce(waits_until < now(), true)))
                     as "overdue_undos!",
